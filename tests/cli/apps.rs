@@ -46,7 +46,7 @@ gamma     suspect, drain   192.0.2.3:7400   2          0.5/4   512MiB/8GiB   lin
 fn networks_are_listed_and_inspected_with_their_members() {
     let cluster = Cluster::new(SHOP);
     check(&cluster.run("network ls -q"), 0, "", "");
-    assert_eq!(cluster.run("up -q").code, 0);
+    cluster.succeeds("up -q");
     let table = "\
 NAME           APP    HOSTS   SERVICES   REPLICAS   INTERNAL   PART OF   SUBNETS
 shop_default   shop   1       3          3          -          -         10.208.0.64/26
@@ -82,7 +82,7 @@ networks: {front: {external: true, name: edge}}
 ";
     let cluster = Cluster::new(file);
     for app in ["one", "two"] {
-        assert_eq!(cluster.run(&format!("up -q -p {app}")).code, 0);
+        cluster.succeeds(&format!("up -q -p {app}"));
     }
     let listed = "\
 NAME        APP   HOSTS   SERVICES   REPLICAS   INTERNAL   PART OF   SUBNETS
@@ -166,8 +166,7 @@ create   web/1     beta    new
 create   web/2     gamma   new
 ";
     check(&cluster.run("plan"), 2, table, "app `shop`: 6 to create\n");
-    let ended = cluster.run("plan --json db");
-    assert_eq!(ended.code, 2);
+    let ended = cluster.exits("plan --json db", 2);
     let json: serde_json::Value = serde_json::from_str(&ended.stdout).unwrap();
     assert_eq!(json["changes"].as_array().unwrap().len(), 1);
     assert!(cluster.agent.state().submitted.is_empty());
@@ -211,8 +210,7 @@ fn plan_notes_are_not_fatal() {
     let table = "ACTION   SUBJECT   HOST   REASON\ncreate   db/1      beta   new\n";
     let notes = "note: `old` is no longer used\nnote: `new` starts empty\n  hint: rename it\n";
     check(&cluster.run("plan db"), 2, table, &format!("app `shop`: 1 to create\n{notes}"));
-    let up = cluster.run("up db");
-    assert_eq!(up.code, 0);
+    let up = cluster.succeeds("up db");
     assert!(up.stderr.starts_with(&format!("{table}\n{notes}revision 1 ")), "{}", up.stderr);
     let folder = cluster.agent.state().submitted[0].folder.clone();
     assert_eq!(folder.as_deref(), cluster.sandbox.project().to_str(), "whose files are meant");
@@ -220,8 +218,7 @@ fn plan_notes_are_not_fatal() {
 
 #[test]
 fn ps_and_ls_show_what_runs() {
-    let cluster = Cluster::new(SHOP);
-    assert_eq!(cluster.run("up").code, 0);
+    let cluster = Cluster::running(SHOP);
     let table = "\
 REPLICA   HOST    STATUS       IMAGE           ADDRESS      PORTS
 agent/1   beta    running 1m   node-exporter   10.208.0.2   -
@@ -260,8 +257,7 @@ fn failing_service_fails_up_with_the_reason() {
     let cluster = Cluster::new("services:\n  web:\n    image: broken:1\n");
     cluster.agent.state().logs =
         vec![line("web", 1, "reading settings"), line("web", 1, "no settings")];
-    let ended = cluster.run("up");
-    assert_eq!(ended.code, 1);
+    let ended = cluster.exits("up", 1);
     let end = "\
 web/1 on beta: failed: exited with code 1
 web-1 | reading settings
@@ -298,18 +294,17 @@ error: no image `postgres:17`
 
 #[test]
 fn partial_up_leaves_other_services_unchanged() {
-    let cluster = Cluster::new(SHOP);
-    assert_eq!(cluster.run("up").code, 0);
+    let cluster = Cluster::running(SHOP);
     let changed = SHOP.replace("nginx:1.27", "nginx:1.28").replace("postgres:17", "postgres:18");
     cluster.sandbox.write("compose.yaml", &changed);
-    assert_eq!(cluster.run("up --no-deps web").code, 0);
+    cluster.succeeds("up --no-deps web");
     let images = |cluster: &Cluster| {
         let state = cluster.agent.state();
         let deployments = state.apps[&"shop".into()].0.deployments.values();
         deployments.map(|one| one.container.image.clone()).collect::<Vec<_>>()
     };
     assert_eq!(images(&cluster), ["node-exporter", "postgres:17", "nginx:1.28"]);
-    assert_eq!(cluster.run("up web").code, 0);
+    cluster.succeeds("up web");
     assert_eq!(images(&cluster), ["node-exporter", "postgres:18", "nginx:1.28"]);
 }
 
@@ -337,8 +332,7 @@ fn dry_run_changes_nothing() {
 
 #[test]
 fn scale_changes_only_the_replica_count() {
-    let cluster = Cluster::new(SHOP);
-    assert_eq!(cluster.run("up").code, 0);
+    let cluster = Cluster::running(SHOP);
     let json = cluster.json("scale web=3 db=0 --json");
     assert_eq!(json["submitted"]["sequence"], 2);
     assert_eq!(json["app"]["summary"]["wanted"], 6);
@@ -361,8 +355,7 @@ fn scale_changes_only_the_replica_count() {
 
 #[test]
 fn invalid_scale_fails_with_the_reason() {
-    let cluster = Cluster::new(SHOP);
-    assert_eq!(cluster.run("up").code, 0);
+    let cluster = Cluster::running(SHOP);
     let global = "\
 error: service `agent` cannot be scaled
   hint: remove `deploy.mode: global`, which runs it once on each host
@@ -380,8 +373,7 @@ error: app `shop` has no service `cache`
 fn down_keeps_volumes_by_default() {
     let file =
         "services:\n  db:\n    image: postgres\n    volumes: [data:/data]\nvolumes:\n  data: {}\n";
-    let cluster = Cluster::new(file);
-    assert_eq!(cluster.run("up").code, 0);
+    let cluster = Cluster::running(file);
     let ended = cluster.run("down");
     let talk = "\
 ACTION   SUBJECT   HOST   REASON
@@ -395,16 +387,15 @@ removed app `shop` after [TIME] s
     assert_eq!(cluster.agent.state().submitted[1].revision.intent, Intent::Remove);
     let nothing = "warning: no app `shop` in this cluster; nothing to remove\n";
     check(&cluster.run("down"), 0, "", nothing);
-    assert_eq!(cluster.run("up").code, 0);
-    assert_eq!(cluster.run("down -v --verbose").code, 0);
+    cluster.succeeds("up");
+    cluster.succeeds("down -v --verbose");
     let intent = cluster.agent.state().submitted.last().unwrap().revision.intent;
     assert_eq!(intent, Intent::RemoveWithVolumes);
 }
 
 #[test]
 fn logs_are_prefixed_and_go_to_stdout() {
-    let cluster = Cluster::new(SHOP);
-    assert_eq!(cluster.run("up").code, 0);
+    let cluster = Cluster::running(SHOP);
     cluster.agent.state().logs =
         vec![line("web", 1, "hello"), line("agent", 3, "hi \u{1b}[1mthere")];
     let lines = "web-1   | hello\nagent-3 | hi \u{1b}[1mthere\n";
@@ -418,8 +409,7 @@ fn logs_are_prefixed_and_go_to_stdout() {
 
 #[test]
 fn broken_log_stream_reports_the_reason() {
-    let cluster = Cluster::new(SHOP);
-    assert_eq!(cluster.run("up").code, 0);
+    let cluster = Cluster::running(SHOP);
     let error = ApiError::cluster("host `beta` went away");
     cluster.agent.state().logs = vec![line("web", 1, "hello"), Err(error)];
     let message = "\
@@ -495,8 +485,7 @@ error: the token is unknown or was used
 
 #[test]
 fn following_logs_reports_agent_shutdown() {
-    let cluster = Cluster::new(SHOP);
-    assert_eq!(cluster.run("up").code, 0);
+    let cluster = Cluster::running(SHOP);
     cluster.agent.state().logs = vec![line("web", 1, "hello")];
     let mut child = cluster.sandbox.command("logs -f").spawn().unwrap();
     let mut first = String::new();

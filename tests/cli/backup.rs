@@ -12,7 +12,7 @@ use muster::api::client::Client;
 use muster::api::{Liveness, Node};
 use muster::model::AppName;
 
-use crate::access::operators::{Host, assert_ok, assert_refused, laptop};
+use crate::access::operators::{Host, assert_ok, laptop};
 use crate::exec::consoles::Terminal;
 use crate::harness::{Cluster, isolated, wait_until};
 
@@ -40,7 +40,7 @@ volumes:
 fn shop() -> Cluster {
     let mut cluster = Cluster::new(SHOP);
     cluster.sandbox.write("key", "very secret");
-    assert_ok(&cluster.run("up"));
+    cluster.succeeds("up");
     cluster.sandbox.set(VARIABLE, PASSPHRASE);
     cluster
 }
@@ -52,8 +52,7 @@ fn path(cluster: &Cluster, file: &str) -> std::path::PathBuf {
 #[test]
 fn backup_file_is_private_and_not_overwritten_by_default() {
     let cluster = shop();
-    let ended = cluster.run("cluster backup save.age");
-    assert_ok(&ended);
+    let ended = cluster.succeeds("cluster backup save.age");
     let message = "saved cluster `fake`: 1 app, 0 hosts, 0 operators;";
     assert!(ended.stderr.starts_with(message), "{}", ended.stderr);
     let save = path(&cluster, "save.age");
@@ -61,11 +60,11 @@ fn backup_file_is_private_and_not_overwritten_by_default() {
     let before = std::fs::read(&save).unwrap();
     assert!(!before.windows(SECRET.len()).any(|part| part == SECRET.as_bytes()));
 
-    assert_refused(&cluster.run("cluster backup save.age"), 1, "`save.age` already exists");
-    assert_refused(&cluster.run("cluster backup ."), 1, "`.` is a folder");
-    assert_refused(&cluster.run("cluster backup no/such.age"), 1, "cannot write `no/such.age`");
+    cluster.refuses("cluster backup save.age", "`save.age` already exists");
+    cluster.refuses("cluster backup .", "`.` is a folder");
+    cluster.refuses("cluster backup no/such.age", "cannot write `no/such.age`");
     assert_eq!(std::fs::read(&save).unwrap(), before);
-    assert_ok(&cluster.run("cluster backup save.age --force"));
+    cluster.succeeds("cluster backup save.age --force");
     assert_ne!(std::fs::read(&save).unwrap(), before);
     let left = std::fs::read_dir(cluster.sandbox.project()).unwrap();
     assert_eq!(left.count(), 3, "the file, the key and the backup");
@@ -95,12 +94,8 @@ fn encrypt(text: &str) -> Vec<u8> {
 #[test]
 fn invalid_restore_fails_clearly_and_changes_nothing() {
     let mut cluster = shop();
-    assert_ok(&cluster.run("cluster backup save.age"));
-    assert_refused(
-        &cluster.run("cluster restore save.age --yes"),
-        1,
-        "already belongs to cluster `fake`",
-    );
+    cluster.succeeds("cluster backup save.age");
+    cluster.refuses("cluster restore save.age --yes", "already belongs to cluster `fake`");
     cluster.agent.state().in_cluster = false;
     let whole = std::fs::read(path(&cluster, "save.age")).unwrap();
     let mut flipped = whole.clone();
@@ -117,17 +112,13 @@ fn invalid_restore_fails_clearly_and_changes_nothing() {
     ];
     for (name, bytes, message) in files {
         std::fs::write(path(&cluster, name), bytes).unwrap();
-        assert_refused(&cluster.run(&format!("cluster restore {name} --yes")), 1, message);
+        cluster.refuses(&format!("cluster restore {name} --yes"), message);
     }
     let ended = cluster.run("cluster restore none.age --yes");
     assert!(ended.stderr.contains("cannot read `none.age`"), "{}", ended.stderr);
-    assert_refused(&cluster.run("cluster restore save.age"), 1, "cannot ask for confirmation");
+    cluster.refuses("cluster restore save.age", "cannot ask for confirmation");
     cluster.sandbox.set(VARIABLE, "");
-    assert_refused(
-        &cluster.run("cluster restore save.age --yes"),
-        1,
-        "cannot ask for a passphrase",
-    );
+    cluster.refuses("cluster restore save.age --yes", "cannot ask for a passphrase");
     cluster.sandbox.write("pass", "wrong\n");
     let ended = cluster.run("cluster restore save.age --yes --passphrase-file pass");
     let message = "error: wrong passphrase for `save.age`\n";
@@ -135,9 +126,7 @@ fn invalid_restore_fails_clearly_and_changes_nothing() {
     assert!(cluster.agent.state().restored.is_none());
 
     cluster.sandbox.write("pass", &format!("{PASSPHRASE}\nnot this\n"));
-    assert_ok(
-        &cluster.run("cluster restore save.age --yes --passphrase-file pass --label disk=ssd"),
-    );
+    cluster.succeeds("cluster restore save.age --yes --passphrase-file pass --label disk=ssd");
     let restored = cluster.agent.state().restored.take().unwrap();
     assert_eq!(restored.labels["disk"], "ssd");
     assert_eq!(restored.backup.revisions.len(), 1);
@@ -180,16 +169,11 @@ fn passphrase_is_typed_twice_and_never_shown() {
 #[test]
 fn removed_app_is_restored_into_a_live_cluster() {
     let cluster = shop();
-    assert_ok(&cluster.run("cluster backup save.age"));
-    assert_ok(&cluster.run("down"));
-    assert_refused(
-        &cluster.run("cluster restore save.age --yes --app blog"),
-        1,
-        "has no app `blog`",
-    );
+    cluster.succeeds("cluster backup save.age");
+    cluster.succeeds("down");
+    cluster.refuses("cluster restore save.age --yes --app blog", "has no app `blog`");
     let ended = cluster.run("cluster restore save.age --yes --app shop");
-    assert_ok(&ended);
-    assert!(ended.stderr.contains("app `shop` is up after"), "{}", ended.stderr);
+    ended.assert_exit(0, "app `shop` is up after");
     let submitted = cluster.agent.state().submitted.last().unwrap().clone();
     assert_eq!(submitted.command, "cluster restore of revision 1");
     assert!(submitted.revision.deployments.contains_key(&"web".into()));
@@ -260,20 +244,14 @@ fn lose(host: &Host, port: u16) {
 fn lost_cluster_is_restored_and_operators_keep_access() {
     isolated(|| {
         let lost = host(7400);
-        assert_ok(&lost.run("init --name one --label disk=ssd"));
-        assert_ok(&lost.run("up --no-monitor"));
-        assert_ok(&lost.run("configs create shared key"));
+        lost.succeeds("init --name one --label disk=ssd");
+        lost.succeeds("up --no-monitor");
+        lost.succeeds("configs create shared key");
         let laptop = laptop();
         let invitation = lost.token("operator create anna");
-        assert_ok(&laptop.run(&format!("context add lab {invitation}")));
-        assert_refused(
-            &laptop.run("--context lab cluster backup x.age"),
-            1,
-            "only available on the host itself",
-        );
-        let ended = lost.run("cluster backup save.age");
-        assert_ok(&ended);
-        assert!(ended.stderr.contains("`shop_data` of app `shop`, on `one`"), "{}", ended.stderr);
+        laptop.succeeds(&format!("context add lab {invitation}"));
+        laptop.refuses("--context lab cluster backup x.age", "only available on the host itself");
+        lost.run("cluster backup save.age").assert_exit(0, "`shop_data` of app `shop`, on `one`");
         let (before, authority) = (revision(&lost).unwrap(), fingerprint(&lost));
         lose(&lost, 7400);
 
@@ -281,8 +259,7 @@ fn lost_cluster_is_restored_and_operators_keep_access() {
         let new = host(7400);
         copy_backup(&lost, &new);
         let ended = new.run("cluster restore save.age --yes --name one");
-        assert_ok(&ended);
-        assert!(ended.stderr.contains("hosts      one (127.0.0.1:7400)"), "{}", ended.stderr);
+        ended.assert_exit(0, "hosts      one (127.0.0.1:7400)");
         assert!(ended.stderr.contains("operators  anna"), "{}", ended.stderr);
         assert_eq!(revision(&new).as_ref(), Some(&before));
         assert!(before.1.contains(SECRET));
@@ -298,15 +275,14 @@ fn lost_cluster_is_restored_and_operators_keep_access() {
         assert_eq!(nodes.len(), 2);
         assert!(nodes.iter().all(|node| node.labels["disk"] == "ssd"), "{nodes:?}");
         let old = nodes.iter().find(|node| !node.this).unwrap();
-        assert_ok(&new.run(&format!("node rm {} --force", old.id)));
+        new.succeeds(&format!("node rm {} --force", old.id));
         wait_until("the database", || n_ready(&new, "db") == 1);
         // It survives a restart and admits new hosts.
         new.stop();
         new.start();
         assert_eq!(laptop.run("--context lab ls -q").stdout, "shop\n");
         let second = host(7401);
-        let token = new.token("token create");
-        assert_ok(&second.run(&format!("join {token} --name two")));
+        second.join(&new, "--name two");
         wait_until("the app on the other host", || revision(&second).as_ref() == Some(&before));
     });
 }
@@ -315,31 +291,22 @@ fn lost_cluster_is_restored_and_operators_keep_access() {
 fn live_cluster_is_not_restored_twice_and_old_host_rejoins() {
     isolated(|| {
         let (old, new) = (host(7400), host(7401));
-        assert_ok(&old.run("init --name old"));
-        assert_ok(&old.run("up --no-monitor"));
-        assert_ok(&old.run("cluster backup save.age"));
+        old.succeeds("init --name old");
+        old.succeeds("up --no-monitor");
+        old.succeeds("cluster backup save.age");
         let laptop = laptop();
         let invitation = old.token("operator create anna");
-        assert_ok(&laptop.run(&format!("context add lab {invitation}")));
+        laptop.succeeds(&format!("context add lab {invitation}"));
         copy_backup(&old, &new);
         let restore = "cluster restore save.age --yes --name new";
-        assert_refused(
-            &new.run(restore),
-            1,
-            "is still running: host `old` responds at 127.0.0.1:7400",
-        );
-        assert_refused(&new.run("nodes"), 1, "belongs to no cluster");
+        new.refuses(restore, "is still running: host `old` responds at 127.0.0.1:7400");
+        new.refuses("nodes", "belongs to no cluster");
         lose(&old, 7400);
-        assert_refused(
-            &new.run(&format!("{restore} --without nas")),
-            1,
-            "the backup has no host `nas`",
-        );
-        assert_ok(&new.run(restore));
+        new.refuses(&format!("{restore} --without nas"), "the backup has no host `nas`");
+        new.succeeds(restore);
         wait_until("the web service", || n_ready(&new, "web") == 2);
-        let unreachable = laptop.run("--context lab ls -q");
-        assert_eq!(unreachable.code, 3, "{}", unreachable.stderr);
-        assert_ok(&laptop.run("context move lab 127.0.0.1:7401"));
+        laptop.exits("--context lab ls -q", 3);
+        laptop.succeeds("context move lab 127.0.0.1:7401");
         assert_eq!(laptop.run("--context lab ls -q").stdout, "shop\n");
 
         old.start();
@@ -354,12 +321,12 @@ fn live_cluster_is_not_restored_twice_and_old_host_rejoins() {
 fn excluded_host_learns_of_its_removal_on_return() {
     isolated(|| {
         let (old, new) = (host(7400), host(7401));
-        assert_ok(&old.run("init --name old"));
-        assert_ok(&old.run("up --no-monitor"));
-        assert_ok(&old.run("cluster backup save.age"));
+        old.succeeds("init --name old");
+        old.succeeds("up --no-monitor");
+        old.succeeds("cluster backup save.age");
         copy_backup(&old, &new);
         lose(&old, 7400);
-        assert_ok(&new.run("cluster restore save.age --yes --name new --without old"));
+        new.succeeds("cluster restore save.age --yes --name new --without old");
         wait_until("a database that begins empty", || n_ready(&new, "db") == 1);
         old.start();
         let told = "this host was removed from cluster";
@@ -372,15 +339,15 @@ fn excluded_host_learns_of_its_removal_on_return() {
 fn crash_leftovers_do_not_leak_into_the_next_cluster() {
     isolated(|| {
         let host = host(7400);
-        assert_ok(&host.run("init --name one"));
-        assert_ok(&host.run("up --no-monitor"));
+        host.succeeds("init --name one");
+        host.succeeds("up --no-monitor");
         host.stop();
         // The identity is written last. Without it, the host is not a member.
         let data = host.sandbox.project().join("../data");
         std::fs::remove_file(data.join("identity.json")).unwrap();
         host.start();
-        assert_refused(&host.run("ls"), 1, "belongs to no cluster");
-        assert_ok(&host.run("init --name one"));
+        host.refuses("ls", "belongs to no cluster");
+        host.succeeds("init --name one");
         assert_eq!(host.run("ls -q").stdout, "");
         assert!(data.join("state.old").is_dir(), "it may be the only copy");
     });
@@ -390,14 +357,12 @@ fn crash_leftovers_do_not_leak_into_the_next_cluster() {
 fn removed_host_can_rejoin() {
     isolated(|| {
         let (one, two) = (host(7400), host(7401));
-        assert_ok(&one.run("init --name one"));
-        let token = one.token("token create");
-        assert_ok(&two.run(&format!("join {token} --name two")));
+        one.succeeds("init --name one");
+        two.join(&one, "--name two");
         wait_until("both", || live_hosts(&one).len() == 2);
-        assert_ok(&one.run("node rm two --force"));
+        one.succeeds("node rm two --force");
         wait_until("that it is told", || two.run("nodes").stderr.contains("was removed"));
-        let token = one.token("token create");
-        assert_ok(&two.run(&format!("join {token} --name two")));
+        two.join(&one, "--name two");
         wait_until("both again", || live_hosts(&one).len() == 2 && live_hosts(&two).len() == 2);
     });
 }
@@ -406,20 +371,18 @@ fn removed_host_can_rejoin() {
 fn host_leaves_its_own_cluster_and_joins_another() {
     isolated(|| {
         let (one, two) = (host(7400), host(7401));
-        assert_ok(&one.run("init --name one"));
-        assert_ok(&two.run("init --name two"));
-        assert_ok(&two.run("up --no-monitor"));
+        one.succeeds("init --name one");
+        two.succeeds("init --name two");
+        two.succeeds("up --no-monitor");
         let token = one.token("token create");
         let join = format!("join {token} --name two");
-        assert_refused(&two.run(&join), 1, "to join another cluster, run `muster leave` first");
-        assert_refused(&two.run("leave"), 1, "app `shop` is still running on this host");
-        let ended = two.run("leave --force");
-        assert_ok(&ended);
-        assert!(ended.stderr.contains("removed the containers of app `shop`"), "{}", ended.stderr);
+        two.refuses(&join, "to join another cluster, run `muster leave` first");
+        two.refuses("leave", "app `shop` is still running on this host");
+        two.run("leave --force").assert_exit(0, "removed the containers of app `shop`");
         assert!(two.engine.with(|engine| engine.containers().unwrap()).is_empty());
-        assert_ok(&two.run(&join));
+        two.succeeds(&join);
         wait_until("one cluster", || live_hosts(&one).len() == 2 && live_hosts(&two).len() == 2);
         assert_eq!(two.run("ls -q").stdout, "");
-        assert_refused(&two.run("leave"), 1, "run `muster node rm two` on another host");
+        two.refuses("leave", "run `muster node rm two` on another host");
     });
 }

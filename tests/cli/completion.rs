@@ -57,7 +57,7 @@ fn errors_print_nothing() {
 #[test]
 fn names_in_the_cluster_are_completed() {
     let cluster = Cluster::new(SHOP);
-    assert_eq!(cluster.run("up -q").code, 0);
+    cluster.succeeds("up -q");
     let sandbox = &cluster.sandbox;
     check_completions(sandbox, &["node", "drain", ""], "alpha beta gamma");
     check_completions(sandbox, &["-p", ""], "shop");
@@ -99,7 +99,7 @@ fn man_pages_are_written_to_a_folder() {
 #[test]
 fn closest_name_is_suggested() {
     let cluster = Cluster::new(SHOP);
-    assert_eq!(cluster.run("up -q").code, 0);
+    cluster.succeeds("up -q");
     for (message, expected) in [
         ("up wbe", "  hint: did you mean `web`?"),
         ("ps wbe", "  hint: did you mean `web`?"),

@@ -8,7 +8,7 @@ use muster::api::{ApiError, RolloutView};
 use muster::docker::fake::{Behaviour, FakeExit, FakeImage};
 use muster::model::{Intent, Revision, SealedRevision, Stage};
 
-use crate::access::operators::{Host, assert_ok};
+use crate::access::operators::Host;
 use crate::exec::consoles::Terminal;
 use crate::harness::{Cluster, Ended, isolated, wait_until};
 
@@ -36,14 +36,14 @@ fn cluster(image: &str) -> Cluster {
          volumes: {{data: {{}}}}\n"
     ));
     cluster.sandbox.write("pass", "a b c\n");
-    assert_eq!(cluster.run("backup set /mnt/nas --password-file pass").code, 0);
+    cluster.succeeds("backup set /mnt/nas --password-file pass");
     cluster
 }
 
 /// Returns a cluster that has accepted the app.
 fn deployed(image: &str) -> Cluster {
     let cluster = cluster(image);
-    assert_eq!(cluster.run("up -d").code, 0);
+    cluster.succeeds("up -d");
     cluster
 }
 
@@ -93,7 +93,7 @@ fn service_that_serves_and_then_crashes_fails_a_script() {
         host.engine.with(|engine| engine.add_image("crashes", image));
         let file = "services: {web: {image: crashes, expose: [80], restart: 'no'}}\n";
         host.sandbox.write("compose.yaml", file);
-        assert_ok(&host.run("init --name one"));
+        host.succeeds("init --name one");
         fails("up", &host.run("up"), 1, "exited with code 9");
     });
 }
@@ -138,8 +138,8 @@ fn up_times_out_if_the_agent_never_gets_the_app() {
 fn command_after_a_detached_up_finds_the_app() {
     let cluster = cluster("postgres");
     cluster.agent.state().lag = 3;
-    assert_eq!(cluster.run("up -d").code, 0);
-    assert_eq!(cluster.run("ps").code, 0);
+    cluster.succeeds("up -d");
+    cluster.succeeds("ps");
 }
 
 #[test]
@@ -255,7 +255,7 @@ fn no_command_succeeds_without_an_agent() {
 #[test]
 fn drain_with_volumes_fails_if_data_stays() {
     let cluster = deployed("pinned");
-    assert_eq!(cluster.run("node drain beta").code, 0);
+    cluster.succeeds("node drain beta");
     let message = "node drain beta --with-volumes";
     fails(message, &cluster.run(message), 1, "error: `shop/db/1` stays on `beta`");
 }

@@ -38,8 +38,7 @@ fn files(sandbox: &Sandbox, folder: &str) -> Vec<String> {
 #[test]
 fn each_format_writes_a_folder_with_a_report() {
     let sandbox = Sandbox::with_file(SHOP);
-    let plain = sandbox.run("export --to kubernetes -o plain");
-    assert_eq!(plain.code, 0, "{}", plain.stderr);
+    let plain = sandbox.succeeds("export --to kubernetes -o plain");
     assert!(plain.stderr.contains("`services.web.logging.driver` at compose.yaml:6 is ignored"));
     let ours = [
         ".gitignore",
@@ -55,13 +54,13 @@ fn each_format_writes_a_folder_with_a_report() {
     assert!(!text.contains("hunter2"), "{text}");
     check(&sandbox.run("export --validate plain"), 0, "", "checked 3 files; found no problems\n");
 
-    assert_eq!(sandbox.run("export --to kustomize -o tree").code, 0);
+    sandbox.succeeds("export --to kustomize -o tree");
     let tree = files(&sandbox, "tree");
     for path in ["base/kustomization.yaml", "overlays/debug/kustomization.yaml"] {
         assert!(tree.iter().any(|file| file == path), "{tree:?}");
     }
 
-    assert_eq!(sandbox.run("export --to helm -o chart").code, 0);
+    sandbox.succeeds("export --to helm -o chart");
     let values = fs::read_to_string(sandbox.project().join("chart/values.yaml")).unwrap();
     assert!(values.contains("LEVEL: info") && values.contains("TAG: "), "{values}");
     assert!(!values.contains("hunter2"), "{values}");
@@ -70,14 +69,11 @@ fn each_format_writes_a_folder_with_a_report() {
 #[test]
 fn export_stops_on_strict_mode_or_modified_files() {
     let sandbox = Sandbox::with_file(SHOP);
-    let strict = sandbox.run("export --to kubernetes -o out --strict");
-    assert_eq!(strict.code, 1);
+    sandbox.exits("export --to kubernetes -o out --strict", 1);
     assert!(!sandbox.project().join("out").exists(), "nothing is written");
-    assert_eq!(sandbox.run("export --to kubernetes -o out").code, 0);
+    sandbox.succeeds("export --to kubernetes -o out");
     sandbox.write("out/web-service.yaml", "changed");
-    let again = sandbox.run("export --to kubernetes -o out");
-    assert_eq!(again.code, 1);
-    assert!(again.stderr.contains("web-service.yaml"), "{}", again.stderr);
+    sandbox.run("export --to kubernetes -o out").assert_exit(1, "web-service.yaml");
     sandbox.write("own/file", "theirs");
     assert_eq!(sandbox.run("export --to kubernetes -o own").code, 1);
 }

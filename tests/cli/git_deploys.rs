@@ -86,12 +86,6 @@ fn version(number: u32) -> String {
     web("nginx:1.27", &format!("environment: {{VERSION: '{number}'}}"))
 }
 
-fn cluster() -> Host {
-    let host = Host::new();
-    assert_ok(&host.run("init --name one"));
-    host
-}
-
 /// Returns the output of a command without placeholders for ids.
 fn output(host: &Host, message: &str) -> String {
     String::from_utf8(host.sandbox.command(message).output().unwrap().stdout).unwrap()
@@ -104,11 +98,10 @@ pub(crate) fn status(host: &Host) -> GitView {
 #[test]
 fn app_follows_its_branch_and_shows_drift() {
     isolated(|| {
-        let (host, repository) = (cluster(), Repository::new());
+        let (host, repository) = (Host::initialized(), Repository::new());
         let first = repository.commit("compose.yaml", &version(1));
         let add = format!("deploy git {} --every 5s", repository.path());
-        let planned = host.run(&format!("{add} --dry-run"));
-        assert!(planned.code == 0 && planned.stderr.contains("web/1"), "{planned:?}");
+        host.run(&format!("{add} --dry-run")).assert_exit(0, "web/1");
         assert_eq!(host.run("deploy ls -q").stdout + &host.run("ls -q").stdout, "");
         let added = host.run(&add);
         let summary = format!("app `shop` runs commit {} of `main`\n", &first[..7]);
@@ -123,21 +116,21 @@ fn app_follows_its_branch_and_shows_drift() {
             host.run("history -p shop").stdout.contains(&format!("deploy git {}", &second[..7]))
         );
 
-        assert_ok(&host.run("scale -p shop -d web=2"));
+        host.succeeds("scale -p shop -d web=2");
         let view = status(&host);
         assert_eq!(view.state, GitState::Drifted);
         assert_eq!(view.drift, ["web: replicas.count 1 -> 2"]);
-        assert_ok(&host.run("deploy sync shop"));
+        host.succeeds("deploy sync shop");
         assert_eq!(status(&host).state, GitState::Synced);
-        assert_ok(&host.run("rollback -p shop -d 1"));
+        host.succeeds("rollback -p shop -d 1");
         let view = status(&host);
         assert_eq!(view.running_commit, Some(first));
         assert_eq!(view.drift, ["web: environment.VERSION 2 -> 1"]);
 
-        assert_refused(&host.run("deploy rm shops"), 1, "follows no Git branch");
-        assert_ok(&host.run("deploy rm shop"));
+        host.refuses("deploy rm shops", "follows no Git branch");
+        host.succeeds("deploy rm shop");
         assert_eq!(host.run("deploy ls -q").stdout + &host.run("ls -q").stdout, "shop\n");
-        assert_refused(&host.run(&add), 1, "cannot ask for confirmation");
+        host.refuses(&add, "cannot ask for confirmation");
         let checkouts = fs::read_dir(host.sandbox.project().join("../data/git")).unwrap();
         assert_eq!(checkouts.count(), 0);
     });
@@ -146,18 +139,18 @@ fn app_follows_its_branch_and_shows_drift() {
 #[test]
 fn request_numbers_increase_after_a_source_is_re_added() {
     isolated(|| {
-        let (host, repository) = (cluster(), Repository::new());
+        let (host, repository) = (Host::initialized(), Repository::new());
         repository.commit("compose.yaml", &version(1));
         let add = format!("deploy git {}", repository.path());
-        assert_ok(&host.run(&add));
+        host.succeeds(&add);
         for _ in 0..20 {
-            assert_ok(&host.run("deploy sync shop --detach"));
+            host.succeeds("deploy sync shop --detach");
         }
-        assert_ok(&host.run("deploy sync shop"));
+        host.succeeds("deploy sync shop");
         let last = status(&host).handled;
 
-        assert_ok(&host.run("deploy rm shop"));
-        assert_ok(&host.run(&add));
+        host.succeeds("deploy rm shop");
+        host.succeeds(&add);
 
         assert!(status(&host).handled > last);
     });
@@ -166,13 +159,13 @@ fn request_numbers_increase_after_a_source_is_re_added() {
 #[test]
 fn sync_waits_for_a_restart_that_followed_the_commit() {
     isolated(|| {
-        let (host, repository) = (cluster(), Repository::new());
+        let (host, repository) = (Host::initialized(), Repository::new());
         let slow = Behaviour { stop_delay: Duration::from_secs(2), ..<_>::default() };
         host.engine.with(|engine| engine.add_image("nginx:slow", FakeImage::new(slow)));
         repository.commit("compose.yaml", &web("nginx:slow", ""));
-        assert_ok(&host.run(&format!("deploy git {}", repository.path())));
-        assert_ok(&host.run("restart -p shop -d"));
-        assert_ok(&host.run("deploy sync shop"));
+        host.succeeds(&format!("deploy git {}", repository.path()));
+        host.succeeds("restart -p shop -d");
+        host.succeeds("deploy sync shop");
         assert_eq!(status(&host).state, GitState::Synced);
     });
 }
@@ -180,22 +173,19 @@ fn sync_waits_for_a_restart_that_followed_the_commit() {
 #[test]
 fn bad_commit_is_reported_and_the_last_good_one_keeps_running() {
     isolated(|| {
-        let (host, repository) = (cluster(), Repository::new());
+        let (host, repository) = (Host::initialized(), Repository::new());
         let crashes = Behaviour { fail_start: Some("no entrypoint".to_owned()), ..<_>::default() };
         host.engine.with(|engine| engine.add_image("nginx:bad", FakeImage::new(crashes)));
         let chat = Receiver::http();
-        assert_ok(
-            &host.run(&format!(
-                "notify add chat --after 0 --webhook http://127.0.0.1:{}",
-                chat.port
-            )),
-        );
+        host.succeeds(&format!(
+            "notify add chat --after 0 --webhook http://127.0.0.1:{}",
+            chat.port
+        ));
         let good = Some(repository.commit("compose.yaml", &version(1)));
-        assert_ok(&host.run(&format!("deploy git {} --every 5s", repository.path())));
+        host.succeeds(&format!("deploy git {} --every 5s", repository.path()));
 
         repository.commit("compose.yaml", &web("nginx:1.27", "prots: [80]"));
-        let ended = host.run("deploy sync shop");
-        assert!(ended.code == 1 && ended.stderr.contains("compose.yaml:5"), "{ended:?}");
+        host.run("deploy sync shop").assert_exit(1, "compose.yaml:5");
         let view = status(&host);
         assert_eq!(
             (view.state, &view.running_commit, view.sequence),
@@ -217,7 +207,7 @@ fn bad_commit_is_reported_and_the_last_good_one_keeps_running() {
         assert_eq!(GitView { checked: before.checked, ..status(&host) }, before, "no retry");
 
         let fixed = repository.commit("compose.yaml", &version(3));
-        assert_ok(&host.run("deploy sync shop"));
+        host.succeeds("deploy sync shop");
         assert_eq!(status(&host).running_commit, Some(fixed));
     });
 }
@@ -225,27 +215,23 @@ fn bad_commit_is_reported_and_the_last_good_one_keeps_running() {
 #[test]
 fn commit_waits_for_a_deployer_to_approve_it() {
     isolated(|| {
-        let (host, repository) = (cluster(), Repository::new());
+        let (host, repository) = (Host::initialized(), Repository::new());
         let first = repository.commit("compose.yaml", &version(1));
         let add = format!("deploy git {} --approve", repository.path());
-        assert_ok(&host.run(&add));
+        host.succeeds(&add);
         assert_eq!(host.run("ls -q").stdout, "");
         let second = repository.commit("compose.yaml", &version(2));
-        assert_ok(&host.run("deploy sync shop"));
+        host.succeeds("deploy sync shop");
         let shown = host.run("deploy status shop").stdout;
         assert!(shown.contains(&format!("pending   {} Change", &second[..7])), "{shown}");
         assert!(shown.contains("web/1"), "{shown}");
-        assert_refused(
-            &host.run(&format!("deploy approve shop {first}")),
-            1,
-            "is waiting for approval, not",
-        );
-        assert_refused(&host.run("deploy approve shop"), 1, "cannot ask for confirmation");
+        host.refuses(&format!("deploy approve shop {first}"), "is waiting for approval, not");
+        host.refuses("deploy approve shop", "cannot ask for confirmation");
 
         let laptop = laptop();
         for (name, role) in [("olga", "operator"), ("vic", "viewer"), ("dana", "member")] {
             let invitation = host.token(&format!("operator create {name} --role {role}"));
-            assert_ok(&laptop.run(&format!("context add {name} {invitation}")));
+            laptop.succeeds(&format!("context add {name} {invitation}"));
         }
         let run = |name: &str, message: &str| laptop.run(&format!("--context {name} {message}"));
         assert_refused(&run("olga", &add), 1, "can only be chosen on a host");
@@ -257,7 +243,7 @@ fn commit_waits_for_a_deployer_to_approve_it() {
             assert_refused(&run(name, "deploy approve shop -y"), 1, "permission denied");
             assert_refused(&run(name, "deploy sync shop"), 1, "permission denied");
         }
-        assert_ok(&host.run("project grant shop dana deployer"));
+        host.succeeds("project grant shop dana deployer");
         assert_eq!(run("dana", "deploy ls -q").stdout, "shop\n");
         assert_refused(&run("dana", &add), 1, "permission denied");
         assert_refused(&run("dana", "deploy rm shop"), 1, "permission denied");
@@ -267,18 +253,14 @@ fn commit_waits_for_a_deployer_to_approve_it() {
             (view.running_commit, view.approved_by.as_deref()),
             (Some(second), Some("dana"))
         );
-        assert_refused(
-            &host.run("deploy approve shop -y"),
-            1,
-            "no commit of app `shop` is waiting",
-        );
+        host.refuses("deploy approve shop -y", "no commit of app `shop` is waiting");
     });
 }
 
 #[test]
 fn project_gets_repository_files_and_only_its_own_variables() {
     isolated(|| {
-        let (host, repository) = (cluster(), Repository::new());
+        let (host, repository) = (Host::initialized(), Repository::new());
         repository.0.write("common/site.conf", "listen 80;");
         repository.0.write("apps/web/.env", "A=file\nB=file\n");
         let more = "environment: {ALL: '$A $B ${PATH:-no} ${HOME:-no} ${MUSTER_TEST_INSIDE:-no} $C'}\n    \
@@ -288,7 +270,7 @@ fn project_gets_repository_files_and_only_its_own_variables() {
         repository.git("branch stable");
         repository.commit("apps/web/prod.yaml", "not a project");
         let options = "--branch stable --path apps/web/prod.yaml -e B=option";
-        assert_ok(&host.run(&format!("deploy git {} {options}", repository.path())));
+        host.succeeds(&format!("deploy git {} {options}", repository.path()));
         let client = muster::api::client::Client::new(host.sandbox.socket());
         let revision = host.runtime.block_on(client.revision(&"shop".into())).unwrap();
         let container = &revision.deployments[&"web".into()].container;
@@ -303,7 +285,7 @@ fn project_gets_repository_files_and_only_its_own_variables() {
 #[test]
 fn token_opens_a_private_repository_and_is_never_shown() {
     isolated(|| {
-        let (host, repository) = (cluster(), Repository::new());
+        let (host, repository) = (Host::initialized(), Repository::new());
         let commit = repository.commit("compose.yaml", &version(1));
         let add = format!("deploy git {}", repository.serve("127.0.0.1", "hidden"));
         let with_token = |token: &str| {
@@ -312,11 +294,11 @@ fn token_opens_a_private_repository_and_is_never_shown() {
             writeln!(child.stdin.take().unwrap(), "{token}").unwrap();
             host.sandbox.end_of(child)
         };
-        assert_refused(&host.run(&add), 1, "`--token-stdin`");
+        host.refuses(&add, "`--token-stdin`");
         assert_refused(&with_token("wrong"), 1, "Authentication failed");
         let added = with_token("hidden");
         assert_ok(&added);
-        assert_ok(&host.run(&format!("{add} --every 2m")));
+        host.succeeds(&format!("{add} --every 2m"));
         let view = status(&host);
         assert_eq!((view.running_commit, view.every_seconds), (Some(commit), 120));
         let commands = ["deploy ls --json", "deploy status shop", "audit", "secret ls --json"];
@@ -328,9 +310,9 @@ fn token_opens_a_private_repository_and_is_never_shown() {
 #[test]
 fn invalid_source_is_rejected() {
     isolated(|| {
-        let (host, repository) = (cluster(), Repository::new());
+        let (host, repository) = (Host::initialized(), Repository::new());
         let path = repository.path();
-        assert_refused(&host.run(&format!("deploy git {path}")), 1, "has no default branch");
+        host.refuses(&format!("deploy git {path}"), "has no default branch");
         repository.0.write("big/content", &"x".repeat(2 << 20));
         repository.0.write("big/compose.yaml", &web("nginx:1.27", "volumes: ['.:/srv:ro']"));
         repository.commit("app/compose.yaml", &version(1));
@@ -348,7 +330,7 @@ fn invalid_source_is_rejected() {
             ("http://me:password@127.0.0.1:1/shop".to_owned(), "contains credentials"),
             ("git@127.0.0.1:shop".to_owned(), "an SSH URL needs a key"),
         ] {
-            assert_refused(&host.run(&format!("deploy git {options}")), 1, message);
+            host.refuses(&format!("deploy git {options}"), message);
         }
         assert_eq!(host.run("deploy ls -q").stdout + &host.run("ls -q").stdout, "");
     });
@@ -358,17 +340,16 @@ fn invalid_source_is_rejected() {
 fn another_host_continues_when_the_polling_host_is_down() {
     isolated(|| {
         let (one, two, repository) = (Host::at(7400), Host::at(7401), Repository::new());
-        assert_ok(&one.run("init --name one --advertise 127.0.0.1:7400"));
-        let token = one.token("token create");
-        assert_ok(&two.run(&format!("join {token} --name two --advertise 127.0.0.1:7401")));
+        one.succeeds("init --name one --advertise 127.0.0.1:7400");
+        two.join(&one, "--name two --advertise 127.0.0.1:7401");
         repository.commit("compose.yaml", &version(1));
-        assert_ok(&one.run(&format!("deploy git {} --approve", repository.path())));
+        one.succeeds(&format!("deploy git {} --approve", repository.path()));
         let view = status(&two);
         assert!(view.host == "one" && view.checked.is_some(), "{view:?}");
         one.stop();
         let second = Some(repository.commit("compose.yaml", &version(2)));
         wait_until("the takeover", || status(&two).pending_commit == second);
-        assert_ok(&two.run("deploy approve shop -y -d"));
+        two.succeeds("deploy approve shop -y -d");
         wait_until("the commit", || status(&two).running_commit == second);
         assert_eq!(status(&two).host, "two");
     });

@@ -1,5 +1,6 @@
 //! A folder with a Compose file, a fake agent, and a way to run the binary and look at the result.
 
+use std::ops::Deref;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
@@ -22,6 +23,14 @@ pub(crate) struct Ended {
     pub(crate) code: i32,
     pub(crate) stdout: String,
     pub(crate) stderr: String,
+}
+
+impl Ended {
+    /// Asserts the exit code, and that standard error contains `message`.
+    #[track_caller]
+    pub(crate) fn assert_exit(&self, code: i32, message: &str) {
+        assert!(self.code == code && self.stderr.contains(message), "{self:?}");
+    }
 }
 
 /// A folder to run in.
@@ -116,6 +125,33 @@ impl Sandbox {
         self.end_of(child)
     }
 
+    /// Runs a command that must exit with `code`.
+    #[track_caller]
+    pub(crate) fn exits(&self, line: &str, code: i32) -> Ended {
+        let ended = self.run(line);
+        assert_eq!(ended.code, code, "{line}\n{}\n{}", ended.stdout, ended.stderr);
+        ended
+    }
+
+    /// Runs a command that must succeed.
+    #[track_caller]
+    pub(crate) fn succeeds(&self, line: &str) -> Ended {
+        self.exits(line, 0)
+    }
+
+    /// Runs a command that must fail as a user error, with this message and a hint.
+    #[track_caller]
+    pub(crate) fn refuses(&self, line: &str, message: &str) {
+        let stderr = self.exits(line, 1).stderr;
+        assert!(stderr.contains(message) && stderr.contains("hint: "), "{stderr}");
+    }
+
+    /// Runs a command and parses its JSON output.
+    #[track_caller]
+    pub(crate) fn json(&self, line: &str) -> serde_json::Value {
+        serde_json::from_str(&self.succeeds(line).stdout).expect("it is JSON")
+    }
+
     /// Waits for a command.
     pub(crate) fn end_of(&self, child: Child) -> Ended {
         let pid = child.id();
@@ -182,21 +218,25 @@ impl Cluster {
         Self { sandbox, agent, supervisor, runtime }
     }
 
-    pub(crate) fn run(&self, message: &str) -> Ended {
-        self.sandbox.run(message)
-    }
-
-    /// Runs a command and parses its JSON output.
+    /// A cluster with the app of this file up.
     #[track_caller]
-    pub(crate) fn json(&self, message: &str) -> serde_json::Value {
-        let ended = self.run(message);
-        assert_eq!(ended.code, 0, "{}", ended.stderr);
-        serde_json::from_str(&ended.stdout).expect("it is JSON")
+    pub(crate) fn running(file: &str) -> Self {
+        let cluster = Self::new(file);
+        cluster.succeeds("up");
+        cluster
     }
 
     /// Stops the agent.
     pub(crate) fn stop(&self) {
         self.runtime.block_on(self.supervisor.stop());
+    }
+}
+
+impl Deref for Cluster {
+    type Target = Sandbox;
+
+    fn deref(&self) -> &Sandbox {
+        &self.sandbox
     }
 }
 

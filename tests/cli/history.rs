@@ -14,9 +14,9 @@ services:
 /// A cluster with two revisions of the app.
 fn with_two_revisions() -> Cluster {
     let cluster = Cluster::new(SHOP);
-    assert_eq!(cluster.run("up -q").code, 0);
+    cluster.succeeds("up -q");
     cluster.sandbox.write("compose.yaml", &SHOP.replace("1.27", "1.28"));
-    assert_eq!(cluster.run("up -q").code, 0);
+    cluster.succeeds("up -q");
     cluster
 }
 
@@ -85,8 +85,7 @@ fn rolling(stage: Stage, reason: Option<&str>) -> RolloutView {
 #[test]
 fn history_lists_revisions_and_diff_compares_two() {
     let cluster = with_two_revisions();
-    let ended = cluster.run("history");
-    assert_eq!(ended.code, 0, "{ended:?}");
+    let ended = cluster.succeeds("history");
     let lines: Vec<&str> = ended.stdout.lines().collect();
     assert!(lines[0].starts_with("REVISION"), "{ended:?}");
     assert!(lines[1].starts_with("2 *") && lines[2].starts_with("1 "), "{ended:?}");
@@ -104,12 +103,10 @@ web       image   nginx:1.27   nginx:1.28
 #[test]
 fn rollback_shows_its_plan_and_makes_an_older_revision_the_newest() {
     let cluster = with_two_revisions();
-    let looked = cluster.run("rollback --dry-run");
-    assert_eq!(looked.code, 0, "{looked:?}");
+    let looked = cluster.succeeds("rollback --dry-run");
     assert!(looked.stdout.contains("replace   web/1"), "{looked:?}");
     assert_eq!(cluster.agent.state().submitted.len(), 2, "nothing was changed");
-    let ended = cluster.run("rollback");
-    assert_eq!(ended.code, 0, "{ended:?}");
+    let ended = cluster.succeeds("rollback");
     assert!(ended.stderr.starts_with("rolling back app `shop` to revision 1\n"), "{ended:?}");
     let submitted = cluster.agent.state().submitted.clone();
     let last = submitted.last().unwrap();
@@ -122,7 +119,7 @@ fn rollback_shows_its_plan_and_makes_an_older_revision_the_newest() {
 #[test]
 fn up_and_ps_report_a_rollback_with_its_reason() {
     let cluster = Cluster::new(SHOP);
-    assert_eq!(cluster.run("up -q").code, 0);
+    cluster.succeeds("up -q");
     let reason = "replica `web/2` is not healthy: its health check fails";
     let view = rolling(Stage::RolledBack, Some(reason));
     cluster.agent.state().rollouts.insert("web".into(), view);
@@ -141,7 +138,7 @@ fn up_and_ps_report_a_rollback_with_its_reason() {
 #[test]
 fn rollout_can_be_inspected_and_controlled() {
     let cluster = Cluster::new(SHOP);
-    assert_eq!(cluster.run("up -q").code, 0);
+    cluster.succeeds("up -q");
     check(
         &cluster.run("rollout status"),
         0,
@@ -157,10 +154,10 @@ web       canary   1/4   1        -
     let ended = cluster.run("ps");
     let hint = "update the others with `muster rollout promote web`";
     assert!(ended.stderr.contains(hint), "{ended:?}");
-    assert_eq!(cluster.run("rollout promote web -d").code, 0);
+    cluster.succeeds("rollout promote web -d");
     let submitted = cluster.agent.state().submitted.clone();
     let last = submitted.last().unwrap();
     assert_eq!(last.command, "rollout promote web");
     assert_eq!(last.order.as_ref().map(|decided| decided.order), Some(RolloutOrder::Promote));
-    assert_eq!(cluster.run("rollout abort web -d").code, 0);
+    cluster.succeeds("rollout abort web -d");
 }

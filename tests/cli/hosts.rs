@@ -17,16 +17,9 @@ services:
     image: pinned:17
 ";
 
-/// A cluster with the app up.
-fn with_shop() -> Cluster {
-    let cluster = Cluster::new(SHOP);
-    assert_eq!(cluster.run("up").code, 0);
-    cluster
-}
-
 #[test]
 fn drain_prints_plan_progress_and_pinned_replicas() {
-    let cluster = with_shop();
+    let cluster = Cluster::running(SHOP);
     let talk = "\
 ACTION   SUBJECT      HOST    REASON
 move     shop/web/1   gamma   drained
@@ -49,7 +42,7 @@ warning: `shop/db/1` stays on `beta`: its data is there
 
 #[test]
 fn drain_dry_run_prints_to_stdout_and_changes_nothing() {
-    let cluster = with_shop();
+    let cluster = Cluster::running(SHOP);
     let table = "\
 ACTION   SUBJECT      HOST    REASON
 move     shop/web/1   gamma   drained
@@ -65,7 +58,7 @@ stay     shop/db/1    beta    its data is there
 
 #[test]
 fn drain_json_lists_moved_and_pinned_replicas() {
-    let cluster = with_shop();
+    let cluster = Cluster::running(SHOP);
     let json = cluster.json("node drain beta --json --yes");
     assert_eq!(json["changed"]["stored"], 2);
     assert_eq!(json["end"]["moved"].as_array().unwrap().len(), 2);
@@ -74,7 +67,7 @@ fn drain_json_lists_moved_and_pinned_replicas() {
 
 #[test]
 fn no_op_is_reported_and_unknown_host_is_an_error() {
-    let cluster = with_shop();
+    let cluster = Cluster::running(SHOP);
     check(&cluster.run("node drain gamma"), 0, "", "host `gamma` is drained already\n");
     let unknown = "\
 error: no host `delta` in this cluster
@@ -86,30 +79,26 @@ error: no host `delta` in this cluster
 
 #[test]
 fn drain_timeout_says_how_to_check_progress() {
-    let cluster = with_shop();
-    let ended = cluster.run("node drain beta --timeout 0");
-    assert_eq!(ended.code, 3);
+    let cluster = Cluster::running(SHOP);
+    let ended = cluster.exits("node drain beta --timeout 0", 3);
     let end = "\
 error: 2 replicas on `beta` did not move within [TIME] s
   hint: the cluster continues; check with `muster nodes` how many replicas `beta` has
 ";
     assert!(ended.stderr.ends_with(end), "{}", ended.stderr);
-    let ended = cluster.run("node drain beta --detach");
-    assert_eq!(ended.code, 0);
-    assert!(ended.stderr.contains("check with `muster nodes`"), "{}", ended.stderr);
+    cluster.run("node drain beta --detach").assert_exit(0, "check with `muster nodes`");
 }
 
 #[test]
 fn labels_are_set_and_removed() {
-    let cluster = with_shop();
-    assert_eq!(cluster.run("node label alpha disk=ssd zone-").code, 0);
+    let cluster = Cluster::running(SHOP);
+    cluster.succeeds("node label alpha disk=ssd zone-");
     let changes = cluster.agent.state().host_changes.clone();
     let labels: Vec<_> = changes[0].labels.clone().into_iter().collect();
     let expected = [("disk".to_owned(), Some("ssd".to_owned())), ("zone".to_owned(), None)];
     assert_eq!(labels, expected);
     assert_eq!(changes[0].availability, None);
-    let ended = cluster.run("node label alpha disk");
-    assert_eq!(ended.code, 2);
+    let ended = cluster.exits("node label alpha disk", 2);
     let message = "invalid label `disk`: use `disk=ssd` to set one, or `disk-` to remove it";
     assert!(ended.stderr.contains(message), "{}", ended.stderr);
     assert_eq!(cluster.run("node ls -q").stdout, "alpha\nbeta\ngamma\n");
@@ -163,8 +152,7 @@ fn events_print_time_and_host_or_json() {
 fn doctor_without_an_agent_checks_locally_and_exits_with_1() {
     let sandbox = Sandbox::new();
     let ended =
-        sandbox.run("doctor --json --docker unix:///nowhere/docker.sock --listen 127.0.0.1:0");
-    assert_eq!(ended.code, 1, "{}", ended.stderr);
+        sandbox.exits("doctor --json --docker unix:///nowhere/docker.sock --listen 127.0.0.1:0", 1);
     let findings: serde_json::Value = serde_json::from_str(&ended.stdout).unwrap();
     let of = |check: &str| {
         let mut all = findings.as_array().unwrap().iter();
@@ -181,8 +169,7 @@ fn doctor_without_an_agent_checks_locally_and_exits_with_1() {
 #[test]
 fn doctor_queries_the_agent_for_other_hosts() {
     let cluster = Cluster::new(SHOP);
-    let ended = cluster.run("doctor --docker unix:///nowhere/docker.sock");
-    assert_eq!(ended.code, 1);
+    let ended = cluster.exits("doctor --docker unix:///nowhere/docker.sock", 1);
     let lines = ended.stdout.lines().collect::<Vec<_>>();
     let says = |message: &str| lines.iter().any(|line| line.contains(message));
     assert!(says("`beta` at 192.0.2.2:7400 responds in 0.5 ms"), "{}", ended.stdout);
@@ -220,8 +207,7 @@ fn doctor_shows_all_hosts_in_one_table_and_fixes_only_when_asked() {
 #[test]
 fn systemd_unit_includes_the_given_options() {
     let sandbox = Sandbox::new();
-    let ended = sandbox.run("agent install --print --listen 0.0.0.0:7411");
-    assert_eq!(ended.code, 0, "{}", ended.stderr);
+    let ended = sandbox.succeeds("agent install --print --listen 0.0.0.0:7411");
     for line in ["Type=notify", "WatchdogSec=60", "Restart=always", "KillMode=process"] {
         assert!(ended.stdout.lines().any(|one| one == line), "{line}: {}", ended.stdout);
     }
@@ -294,8 +280,7 @@ gamma   suspect   has it
 authority 1 is in use, from 2027-01-15T08:00:00Z to 2065-01-24T05:20:00Z: [ID]
 ";
     check(&cluster.run("ca"), 0, table, talk);
-    let ended = cluster.run("ca rotate --yes");
-    assert_eq!(ended.code, 0, "{}", ended.stderr);
+    let ended = cluster.succeeds("ca rotate --yes");
     assert!(ended.stdout.contains("gamma   suspect   has an older one"), "{}", ended.stdout);
     assert!(ended.stderr.contains("CA 2 is new"), "{}", ended.stderr);
     assert!(ended.stderr.contains("1 host without it"), "{}", ended.stderr);
@@ -306,7 +291,7 @@ authority 1 is in use, from 2027-01-15T08:00:00Z to 2065-01-24T05:20:00Z: [ID]
 
 #[test]
 fn provider_is_set_changed_shown_and_removed() {
-    let cluster = with_shop();
+    let cluster = Cluster::running(SHOP);
     let none = "no program adds hosts; set one with `muster node provider set PROGRAM`\n";
     check(&cluster.run("node provider"), 0, "", none);
     let message = "`/etc/muster/provider` adds hosts, 1 to 8 of them\n";
@@ -328,8 +313,7 @@ fn provider_is_set_changed_shown_and_removed() {
         host: None,
         reason: "`shop/web/4` has no room".to_owned(),
     });
-    let ended = cluster.run("node provider show");
-    assert_eq!(ended.code, 0);
+    let ended = cluster.succeeds("node provider show");
     assert!(ended.stdout.contains("waiting for machine 3: `shop/web/4` has no room"), "{ended:?}");
     assert_eq!(ended.stderr, format!("warning: {problem}\n"));
     cluster.agent.state().provider.problem = None;
@@ -350,9 +334,7 @@ fn token_is_read_from_standard_input() {
         child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
         cluster.sandbox.end_of(child)
     };
-    let ended = join("\n");
-    assert_eq!(ended.code, 1);
-    assert!(ended.stderr.contains("there is no token on standard input"), "{ended:?}");
+    join("\n").assert_exit(1, "there is no token on standard input");
     let ended = join("good-token\n");
     assert_eq!((ended.code, ended.stderr.contains("joined: host")), (0, true), "{ended:?}");
 }

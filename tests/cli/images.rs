@@ -35,8 +35,7 @@ fn image(cluster: &Cluster, service: &str) -> String {
 fn unchanged_context_is_built_once() {
     let cluster = cluster();
     let ended = cluster.run("up");
-    assert_eq!(ended.code, 0, "{}", ended.stderr);
-    assert!(ended.stderr.contains("building `web` from 3 files"), "{}", ended.stderr);
+    ended.assert_exit(0, "building `web` from 3 files");
     assert!(ended.stderr.contains("Step 1/1 : FROM scratch"), "{}", ended.stderr);
     let (web, api) = (image(&cluster, "web"), image(&cluster, "api"));
     assert!(web.starts_with("shop-web:muster-") && web.len() == 28, "{web}");
@@ -49,18 +48,18 @@ fn unchanged_context_is_built_once() {
     assert_eq!(cluster.agent.state().builds.len(), 2);
     // Other files do.
     cluster.sandbox.write("index.html", "hello there");
-    assert_eq!(cluster.run("up").code, 0);
+    cluster.succeeds("up");
     assert_eq!(cluster.agent.state().builds.len(), 3);
     assert_ne!(image(&cluster, "web"), web);
     assert_eq!(image(&cluster, "api"), api);
-    assert_eq!(cluster.run("up --build").code, 0);
+    cluster.succeeds("up --build");
     assert_eq!(cluster.agent.state().builds.len(), 5);
 }
 
 #[test]
 fn build_uses_options_from_the_file() {
     let cluster = cluster();
-    assert_eq!(cluster.run("up api").code, 0);
+    cluster.succeeds("up api");
     let state = cluster.agent.state();
     let [(build, size)] = state.builds.as_slice() else { panic!("one build was expected") };
     assert_eq!(build.args["LEVEL"], "high");
@@ -71,8 +70,7 @@ fn build_uses_options_from_the_file() {
 #[test]
 fn plan_lists_builds_without_running_them() {
     let cluster = cluster();
-    let ended = cluster.run("plan web");
-    assert_eq!(ended.code, 2);
+    let ended = cluster.exits("plan web", 2);
     assert!(ended.stderr.starts_with("`muster up` would build shop-web:muster-"));
     assert!(cluster.agent.state().builds.is_empty());
 }
@@ -91,23 +89,21 @@ fn plan_accepts_an_unbuilt_image() {
     cluster.agent.state().refusals = vec![lacks(&image)];
     assert_eq!(cluster.run("plan web").code, 2);
     cluster.agent.state().refusals = vec![lacks(&image), lacks("shop-web")];
-    let ended = cluster.run("plan web");
-    assert_eq!(ended.code, 1);
+    let ended = cluster.exits("plan web", 1);
     assert!(ended.stderr.ends_with("error: there is no `shop-web`\n"), "{}", ended.stderr);
 }
 
 #[test]
 fn missing_image_is_an_error_with_no_build() {
     let cluster = cluster();
-    let ended = cluster.run("up --no-build web");
-    assert_eq!(ended.code, 1);
+    let ended = cluster.exits("up --no-build web", 1);
     let message = "\
 error: the image of service `web` has not been built
   hint: remove `--no-build`
 ";
     assert_eq!(ended.stderr, message);
-    assert_eq!(cluster.run("up web").code, 0);
-    assert_eq!(cluster.run("up --no-build web").code, 0);
+    cluster.succeeds("up web");
+    cluster.succeeds("up --no-build web");
 }
 
 #[test]
@@ -116,8 +112,7 @@ fn failed_build_reports_why_and_submits_nothing() {
     cluster
         .sandbox
         .write("compose.yaml", "services:\n  web:\n    build: {context: ., target: broken}\n");
-    let ended = cluster.run("up -q");
-    assert_eq!(ended.code, 1);
+    let ended = cluster.exits("up -q", 1);
     let message = "\
 Step 1/1 : FROM scratch
 error: cannot build service `web`: failed to build: no stage `broken`
@@ -140,15 +135,14 @@ secrets:
     cluster.sandbox.write("compose.yaml", file);
     cluster.sandbox.write(".env", "TOKEN=open sesame\n");
     cluster.sandbox.write("key", "private");
-    let ended = cluster.run("up -v");
-    assert_eq!(ended.code, 0, "{}", ended.stderr);
+    let ended = cluster.succeeds("up -v");
     let answer = |text: &'static str| vec![Answer::Piece(text.into()), Answer::End];
     let expected =
         [("id_key".to_owned(), answer("private")), ("token".to_owned(), answer("open sesame"))];
     assert_eq!(cluster.agent.state().build_secrets, expected);
     assert!(!format!("{}{}", ended.stdout, ended.stderr).contains("sesame"), "{}", ended.stderr);
     std::fs::remove_file(cluster.sandbox.project().join("key")).expect("it is there");
-    assert_eq!(cluster.run("up --build").code, 0);
+    cluster.succeeds("up --build");
     let state = cluster.agent.state();
     let (_, answers) = &state.build_secrets[2];
     assert!(matches!(answers.as_slice(), [Answer::Failed(reason)] if reason.contains("key")));
@@ -201,7 +195,7 @@ fn image_in_use_is_not_removed() {
     check(&cluster.run("image rm -q nginx:1.26"), 0, "alpha: nginx:1.26 (20MB)\n", "");
     let kept = cluster.run("image rm nginx:1.27");
     let message = "error: `nginx:1.27` stays on host `alpha`: a container uses it\n";
-    assert!(kept.code == 1 && kept.stderr.contains(message), "{kept:?}");
+    kept.assert_exit(1, message);
     let none = cluster.run("image rm redis");
     let message =
         "error: no host has image `redis`\n  hint: run `muster image ls` to see all images\n";
@@ -212,14 +206,12 @@ fn image_in_use_is_not_removed() {
 fn pull_skips_built_images_and_push_uploads_them() {
     let cluster = Cluster::new(PULLED);
     cluster.sandbox.write("Dockerfile", "FROM scratch\n");
-    let pulled = cluster.run("pull");
-    assert_eq!(pulled.code, 0, "{pulled:?}");
+    let pulled = cluster.succeeds("pull");
     assert!(pulled.stderr.contains("nginx:1.27: new version (sha256:abababababab)\n"));
     assert!(pulled.stderr.ends_with("2 images changed; run `muster up` to use them\n"));
     assert!(cluster.run("pull web").stderr.ends_with("all images are up to date\n"));
-    let missing = cluster.run("push");
-    assert!(missing.code == 1 && missing.stderr.contains("has not been built"), "{missing:?}");
-    assert_eq!(cluster.run("up -q").code, 0);
+    cluster.run("push").assert_exit(1, "has not been built");
+    cluster.succeeds("up -q");
     let pushed = cluster.run("push");
     check(&pushed, 0, "", "shop-job: pushing\nshop-job: pushed\n");
     assert_eq!(cluster.agent.state().pushed[0].1, "shop-job");
@@ -229,9 +221,9 @@ fn pull_skips_built_images_and_push_uploads_them() {
 fn up_honours_pull_policy_always() {
     let cluster = Cluster::new(PULLED);
     cluster.sandbox.write("Dockerfile", "FROM scratch\n");
-    assert_eq!(cluster.run("up -q").code, 0);
+    cluster.succeeds("up -q");
     assert_eq!(cluster.agent.state().pulled.iter().collect::<Vec<_>>(), ["nginx:1.27"]);
-    assert_eq!(cluster.run("up -q --pull always").code, 0);
+    cluster.succeeds("up -q --pull always");
     let state = cluster.agent.state();
     assert_eq!(state.pulled.iter().collect::<Vec<_>>(), ["nginx:1.27", "postgres:17"]);
 }
@@ -239,13 +231,12 @@ fn up_honours_pull_policy_always() {
 #[test]
 fn build_always_builds_and_can_push() {
     let cluster = cluster();
-    let built = cluster.run("build --build-arg LEVEL=low --no-cache api");
-    assert_eq!(built.code, 0, "{built:?}");
+    let built = cluster.succeeds("build --build-arg LEVEL=low --no-cache api");
     let message = "built 1 image\nwarning: `muster up` does not use these images";
     assert!(built.stderr.contains(message), "{built:?}");
     let (build, _) = cluster.agent.state().builds[0].clone();
     assert_eq!((build.args["LEVEL"].as_str(), build.no_cache), ("low", true));
-    assert_eq!(cluster.run("build --push").code, 0);
+    cluster.succeeds("build --push");
     let state = cluster.agent.state();
     assert_eq!(state.builds.len(), 3);
     let targets: Vec<&str> = state.pushed.iter().map(|(_, target)| target.as_str()).collect();

@@ -12,7 +12,7 @@ use muster::api::client::Client;
 use muster::logic::testing::{deployment, revision};
 use muster::model::Route;
 
-use crate::access::operators::{Host, assert_ok, assert_refused};
+use crate::access::operators::Host;
 use crate::harness::{Cluster, check, isolated, wait_until};
 use pebble::{Checks, Pebble, serve_names};
 
@@ -54,7 +54,7 @@ fn settings_are_read_from_files() {
     cluster.sandbox.write("ca.pem", "PEM");
     let line = "ingress set --email a@example.org --staging --directory-ca ca.pem --eab-key-id me \
                 --eab-key-file key --dns-command /etc/muster/dns";
-    assert_eq!(cluster.run(line).code, 0);
+    cluster.succeeds(line);
     let set = cluster.agent.state().acme.clone().unwrap();
     assert!(set.directory.unwrap().contains("staging"));
     assert_eq!(set.directory_ca.as_deref(), Some("PEM"));
@@ -87,7 +87,7 @@ fn certificates_are_added_and_removed() {
     let wrong = cluster.run("ingress certificate add --cert site.key --key site.key");
     check(&wrong, 1, "", "error: there is no certificate in PEM\n");
     let none = cluster.run("ingress certificate add --cert none --key site.key");
-    assert!(none.code == 1 && none.stderr.contains("cannot read `none`"), "{none:?}");
+    none.assert_exit(1, "cannot read `none`");
     let message = "the certificate `example.org` is removed on 2 of 3 hosts\n";
     check(&cluster.run("ingress certificate rm example.org"), 0, "", message);
     assert_eq!(cluster.run("ingress certificate rm example.org").code, 1);
@@ -121,8 +121,7 @@ fn wait_for(host: &Host, origin: &str) {
 #[test]
 fn site_gets_cluster_acme_and_custom_certificates() {
     isolated(|| {
-        let host = Host::new();
-        assert_ok(&host.run("init --name one"));
+        let host = Host::initialized();
         assert!(host.run("ingress ca").stderr.contains("no ingress CA yet"));
         submit(&host);
         wait_for(&host, "local");
@@ -145,7 +144,7 @@ fn site_gets_cluster_acme_and_custom_certificates() {
             "ingress set --email anna@example.org --directory {directory} --directory-ca ca.pem \
              --dns-command {program}"
         );
-        assert_ok(&host.run(&set));
+        host.succeeds(&set);
         wait_for(&host, "acme");
         let events = host.run("events").stdout;
         assert!(events.contains("obtained a certificate for `photos.example.org`"), "{events}");
@@ -153,9 +152,9 @@ fn site_gets_cluster_acme_and_custom_certificates() {
         let own = rcgen::generate_simple_self_signed(vec![SITE.to_owned()]).unwrap();
         host.sandbox.write("own.pem", &own.cert.pem());
         host.sandbox.write("own.key", &own.signing_key.serialize_pem());
-        assert_ok(&host.run("ingress certificate add --cert own.pem --key own.key"));
+        host.succeeds("ingress certificate add --cert own.pem --key own.key");
         wait_for(&host, "own");
-        assert_ok(&host.run(&format!("ingress certificate rm {SITE}")));
+        host.succeeds(&format!("ingress certificate rm {SITE}"));
         wait_for(&host, "acme");
     });
 }
@@ -164,19 +163,18 @@ fn site_gets_cluster_acme_and_custom_certificates() {
 fn hosts_share_a_ca_and_report_failed_orders() {
     isolated(|| {
         let (one, two) = (Host::new(), Host::at(7401));
-        assert_ok(&one.run("init --name one"));
-        let token = one.token("token create");
-        assert_ok(&two.run(&format!("join {token} --name two")));
+        one.succeeds("init --name one");
+        two.join(&one, "--name two");
         submit(&one);
         wait_for(&one, "local");
         wait_for(&two, "local");
         assert_eq!(one.run("ingress ca").stdout, two.run("ingress ca").stdout);
         let issuer = |host: &Host| host.json("ingress ls --json")["sites"][0]["issuer"].clone();
-        assert_ok(&two.run("ingress ca rotate --only --name other.example.org"));
+        two.succeeds("ingress ca rotate --only --name other.example.org");
         wait_until("self-signed certificates", || {
             issuer(&one) == "muster" && issuer(&two) == "muster"
         });
-        assert_ok(&one.run("ingress ca rotate"));
+        one.succeeds("ingress ca rotate");
         wait_for(&one, "local");
         wait_for(&two, "local");
         wait_until("new certificates", || issuer(&one) != "muster" && issuer(&one) == issuer(&two));
@@ -188,7 +186,7 @@ fn hosts_share_a_ca_and_report_failed_orders() {
         two.sandbox.write("ca.pem", &pebble.ca);
         let directory = pebble.directory();
         let set = "ingress set --email anna@example.org --directory-ca ca.pem --directory";
-        assert_ok(&two.run(&format!("{set} {directory}")));
+        two.succeeds(&format!("{set} {directory}"));
         for host in [&one, &two] {
             wait_until("the reason", || {
                 let told = host.run("ingress ls").stderr;
@@ -223,8 +221,7 @@ fn wait_for_signed(host: &Host, expected: &[bool]) {
 #[test]
 fn name_outside_the_constraints_is_trusted_after_a_rotation() {
     isolated(|| {
-        let host = Host::new();
-        assert_ok(&host.run("init --name one"));
+        let host = Host::initialized();
         submit(&host);
         wait_for(&host, "local");
         let old = host.run("ingress ca");
@@ -240,7 +237,7 @@ fn name_outside_the_constraints_is_trusted_after_a_rotation() {
         let warnings = host.run("ingress ls").stderr;
         assert_eq!(warnings.matches("is not valid for this name").count(), 2, "{warnings}");
 
-        assert_refused(&host.run("ingress ca rotate --name https://a.org"), 1, "is not a domain");
+        host.refuses("ingress ca rotate --name https://a.org", "is not a domain");
         assert_eq!(host.run("ingress ca").stdout, old.stdout);
         let rotated = host.json("ingress ca rotate --name example.net --json");
         assert!(rotated["permitted"]["domains"].to_string().contains("example.net"), "{rotated}");

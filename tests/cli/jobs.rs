@@ -36,8 +36,7 @@ fn line(service: &str, index: u32, text: &str) -> Result<LogLine, muster::api::A
 fn up_waits_for_one_shots_and_reports_them() {
     let cluster = Cluster::new(SHOP);
     let up = cluster.run("up");
-    assert_eq!(up.code, 0, "{}", up.stderr);
-    assert!(up.stderr.contains("migrate/2 on gamma: completed"), "{}", up.stderr);
+    up.assert_exit(0, "migrate/2 on gamma: completed");
     assert!(up.stderr.contains("migrate   2/2 completed"), "{}", up.stderr);
     let status = cluster.run("ps migrate");
     assert_eq!(status.stdout.matches("completed").count(), 2, "{}", status.stdout);
@@ -49,7 +48,7 @@ fn up_waits_for_one_shots_and_reports_them() {
 #[test]
 fn jobs_and_their_runs_are_listed() {
     let cluster = Cluster::new(SHOP);
-    assert_eq!(cluster.run("up -q").code, 0);
+    cluster.succeeds("up -q");
     let none = "\
 JOB      TRIGGERS                         LAST RUN   NEXT                   LEFT OUT
 backup   manual, 0 3 * * * Europe/Paris   -          2027-01-15T08:10:00Z   -
@@ -59,7 +58,7 @@ tidy     manual                           -          -                      -
     check(&cluster.run("job ls"), 0, none, "");
     let said = "started run 1 of job `tidy`; show its output with `muster job logs tidy 1`\n";
     check(&cluster.run("job run tidy"), 0, "", said);
-    assert_eq!(cluster.run("job ls tidy").code, 0);
+    cluster.succeeds("job ls tidy");
     let runs = "\
 RUN   STATE       CAUSE            HOST   BEGAN                  TOOK   EXIT   REASON
 1     succeeded   asked by alpha   beta   2027-01-15T08:00:01Z   3s     0      -
@@ -83,7 +82,7 @@ error: app `shop` has no job `nightly`
 #[test]
 fn run_output_is_printed_in_full() {
     let cluster = Cluster::new(SHOP);
-    assert_eq!(cluster.run("up -q").code, 0);
+    cluster.succeeds("up -q");
     cluster.agent.state().logs =
         vec![line("tidy", 1, "one"), line("web", 1, "other"), line("tidy", 2, "two")];
     check(&cluster.run("job run tidy --wait"), 0, "one\n", "");
@@ -100,7 +99,7 @@ error: job `tidy` has no run 7
 #[test]
 fn run_starts_one_container_and_forwards_its_exit_code() {
     let cluster = Cluster::new(SHOP);
-    assert_eq!(cluster.run("up -q").code, 0);
+    cluster.succeeds("up -q");
     cluster.agent.state().logs = vec![line("web-run", 1, "hello")];
     check(&cluster.run("run -e A=1 --user root -w /srv web exit 3"), 3, "hello\n", "");
     let started = cluster.agent.state().started[0].clone();

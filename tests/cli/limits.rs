@@ -6,7 +6,7 @@ use std::os::unix::net::UnixStream;
 
 use serde_json::{Value, json};
 
-use crate::access::operators::{Host, assert_ok, assert_refused};
+use crate::access::operators::Host;
 use crate::harness::{Sandbox, isolated};
 
 /// Returns a file with `count` services that have these keys, followed by `rest`. `PREVIOUS` is the service before.
@@ -80,10 +80,9 @@ fn post(host: &Host, path: &str, body: &Value) -> String {
 #[test]
 fn agent_checks_requests_itself() {
     isolated(|| {
-        let host = Host::new();
-        assert_ok(&host.run("init --name one"));
+        let host = Host::initialized();
         host.sandbox.write("big", &"a".repeat(100_000));
-        assert_ok(&host.run("configs create big big"));
+        host.succeeds("configs create big big");
         let web = json!({
             "replicas": {"count": 1}, "container": {"image": "nginx:1.27"}, "restart": "always",
             "update": {"parallelism": 1, "delay_ms": 0},
@@ -107,6 +106,6 @@ fn agent_checks_requests_itself() {
                 assert!(response.contains(" 400 ") && response.contains(message), "{response}");
             }
         }
-        assert_refused(&host.run("ps"), 1, "no app `shop`");
+        host.refuses("ps", "no app `shop`");
     });
 }

@@ -70,14 +70,11 @@ fn usage_error_exits_with_2() {
     for message in
         ["", "fly", "up --wings", "scale", "scale web", "token", "config --images --services"]
     {
-        let ended = sandbox.run(message);
-        assert_eq!(ended.code, 2, "{message}: {}", ended.stderr);
+        let ended = sandbox.exits(message, 2);
         assert_eq!(ended.stdout, "", "{message}");
         assert!(ended.stderr.contains("--help"), "{message}: {}", ended.stderr);
     }
-    let ended = sandbox.run("scale web=many");
-    assert_eq!(ended.code, 2);
-    assert!(ended.stderr.contains("invalid target `web=many`: use "), "{}", ended.stderr);
+    sandbox.run("scale web=many").assert_exit(2, "invalid target `web=many`: use ");
 }
 
 #[test]
@@ -129,8 +126,7 @@ fn unusable_socket_is_reported() {
     sandbox.set("MUSTER_SOCKET", "/proc/self/mem");
     let ended = sandbox.run("ls");
     // Root passes the permission check, and then the connection is refused.
-    assert_eq!(ended.code, 1, "{}", ended.stderr);
-    assert!(ended.stderr.contains("/proc/self/mem"), "{}", ended.stderr);
+    ended.assert_exit(1, "/proc/self/mem");
 }
 
 /// A key of each verdict.
@@ -196,8 +192,7 @@ fn check_fails_when_a_key_is_refused() {
         (1, "error: the app cannot be run: 1 key refused\n")
     );
     assert!(ended.stdout.contains("  line 4  services.web.use_api_socket\n"), "{}", ended.stdout);
-    let ended = sandbox.run("check --json");
-    assert_eq!(ended.code, 1);
+    let ended = sandbox.exits("check --json", 1);
     let json: serde_json::Value = serde_json::from_str(&ended.stdout).unwrap();
     assert_eq!(json["app"], "shop");
     assert_eq!(json["summary"]["refused"], 1);

@@ -40,7 +40,7 @@ fn secrets_are_listed_with_the_apps_that_use_them() {
     check(&with_input(&cluster.sandbox, create, "very secret"), 0, "", stored);
     let stored = "config `site` is stored on 2 of 3 hosts\n";
     check(&cluster.run("configs create site site"), 0, "", stored);
-    assert_ok(&cluster.run("up -q"));
+    cluster.succeeds("up -q");
     let table = "\
 NAME          SIZE   APPS   UPDATED                CREATED                LABELS
 db_password   12B    shop   2027-01-15T08:00:00Z   2027-01-15T08:00:00Z   team=a
@@ -68,8 +68,7 @@ fn login_is_stored_per_registry_and_up_shares_the_docker_login() {
     let folder = cluster.sandbox.project().join("docker");
     cluster.sandbox.set("DOCKER_CONFIG", folder.to_str().unwrap());
     let shared = "stored your login for `ghcr.io` in the cluster";
-    let up = cluster.run("up");
-    assert!(up.code == 0 && up.stderr.contains(shared), "{}", up.stderr);
+    cluster.run("up").assert_exit(0, shared);
     assert!(!cluster.run("up").stderr.contains(shared), "it is there already");
     check(&cluster.run("registry ls -q"), 0, "ghcr.io\nregistry.example:5000\n", "");
     let removed = "the login for `ghcr.io` was removed on 2 of 3 hosts\n";
@@ -80,7 +79,7 @@ fn login_is_stored_per_registry_and_up_shares_the_docker_login() {
 fn rotation_shows_a_plan_and_updates_each_app() {
     let cluster = Cluster::new(SHOP);
     assert_ok(&with_input(&cluster.sandbox, "secret create db_password", "one"));
-    assert_ok(&cluster.run("up -q"));
+    cluster.succeeds("up -q");
     let ended = with_input(&cluster.sandbox, "secret rotate db_password", "two");
     assert_ok(&ended);
     let shown = [
@@ -116,8 +115,7 @@ fn typed_secret_is_not_echoed() {
 #[test]
 fn check_lists_required_external_resources() {
     let sandbox = Sandbox::with_file(SHOP);
-    let ended = sandbox.run("check");
-    assert_ok(&ended);
+    let ended = sandbox.succeeds("check");
     for message in ["the cluster must have secret `db_password`", "muster configs create site FILE"]
     {
         assert!(ended.stdout.contains(message), "{}", ended.stdout);
@@ -140,49 +138,43 @@ fn external_secret_reaches_the_app_but_not_viewers() {
         for host in [&one, &two] {
             host.sandbox.write("compose.yaml", SHOP);
         }
-        assert_ok(&one.run("init --name one"));
-        let token = one.token("token create");
-        assert_ok(&two.run(&format!("join {token} --name two")));
+        one.succeeds("init --name one");
+        two.join(&one, "--name two");
 
         let missing = "the cluster has no secret `db_password`";
-        assert_refused(&one.run("plan"), 1, missing);
-        assert_refused(&one.run("up"), 1, "run `muster configs create site FILE` to create it");
+        one.refuses("plan", missing);
+        one.refuses("up", "run `muster configs create site FILE` to create it");
         assert_eq!(one.run("ls -q").stdout, "", "nothing was changed");
         assert_ok(&with_input(&one.sandbox, "secret create db_password", "first"));
         assert_ok(&with_input(&one.sandbox, "configs create site", "server {}"));
         let twice = with_input(&one.sandbox, "secret create db_password", "x");
         assert_refused(&twice, 1, "secret `db_password` already exists");
         assert_refused(&with_input(&one.sandbox, "secret create new", ""), 1, "is empty");
-        assert_refused(&one.run("secret create new /dev/zero"), 1, "larger than 500 KiB");
+        one.refuses("secret create new /dev/zero", "larger than 500 KiB");
 
         // From the other host.
         let names = || two.run("secret ls -q").stdout + &two.run("configs ls -q").stdout;
         wait_until("both on the other host", || names() == "db_password\nsite\n");
-        assert_ok(&two.run("up --no-monitor"));
+        two.succeeds("up --no-monitor");
         assert_eq!(contents(&two), ["c2VydmVyIHt9", "Zmlyc3Q="]);
         assert_eq!(two.run("plan").code, 0, "nothing would change");
-        assert_refused(
-            &two.run("secret rm db_password"),
-            1,
-            "secret `db_password` is used by app `shop`",
-        );
+        two.refuses("secret rm db_password", "secret `db_password` is used by app `shop`");
 
         let ended = with_input(&two.sandbox, "secret rotate db_password --no-update", "second");
-        assert_ok(&ended);
-        assert!(ended.stderr.contains("not updated to the new secret: `shop`"), "{}", ended.stderr);
+        ended.assert_exit(0, "not updated to the new secret: `shop`");
         assert_eq!(contents(&two)[1], "Zmlyc3Q=");
         assert_eq!(two.run("plan").code, 2, "the next `up` takes the new one");
         assert_ok(&with_input(&two.sandbox, "secret rotate db_password", "third"));
         assert_eq!(contents(&two)[1], "dGhpcmQ=");
         let history = two.run("history");
         assert!(history.stdout.contains("secret rotate db_password"), "{}", history.stdout);
-        assert_ok(&two.run("rollback"));
+        two.succeeds("rollback");
         assert_eq!(contents(&two)[1], "Zmlyc3Q=", "an old revision has its old content");
 
         let laptop = laptop();
         laptop.write("compose.yaml", SHOP);
         let invitation = one.token("operator create ben --role viewer");
-        assert_ok(&laptop.run(&format!("context add look {invitation}")));
+        laptop.succeeds(&format!("context add look {invitation}"));
         check(&laptop.run("--context look secret ls -q"), 0, "db_password\n", "");
         assert_eq!(laptop.run("--context look plan").code, 2);
         laptop.write("content", "x");
@@ -191,8 +183,8 @@ fn external_secret_reaches_the_app_but_not_viewers() {
             assert_refused(&ended, 1, "which may not change anything");
         }
 
-        assert_ok(&two.run("down"));
-        assert_ok(&two.run("secret rm db_password"));
+        two.succeeds("down");
+        two.succeeds("secret rm db_password");
         wait_until("the removal on the other host", || one.run("secret ls -q").stdout.is_empty());
         let audit = two.run("audit");
         for what in ["secret rotate db_password", "secret rm db_password"] {

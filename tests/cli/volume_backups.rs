@@ -27,8 +27,7 @@ fn settings_reach_the_agent_and_credentials_come_from_files() {
     let other = cluster.run("backup set /mnt/other");
     let why = "error: a new repository needs a password\n  hint: use `--password-file FILE`\n";
     check(&other, 2, "", why);
-    let removed = cluster.run("backup rm");
-    assert!(removed.code == 0 && removed.stderr.contains("the repository is kept"), "{removed:?}");
+    cluster.run("backup rm").assert_exit(0, "the repository is kept");
     let why = "error: no repository for backups is set\n";
     check(&cluster.run("backup run"), 1, "", why);
 }
@@ -43,7 +42,7 @@ fn server_keys_come_from_files_and_hosts_without_access_are_listed() {
     let set =
         cluster.run(&format!("backup set rest:https://me:word@nas/ --password-file pass {files}"));
     let message = "warning: host `beta` cannot use the repository: cannot reach the server";
-    assert!(set.code == 0 && set.stderr.contains(message), "{set:?}");
+    set.assert_exit(0, message);
     let said = cluster.agent.state().backups.clone().unwrap();
     let texts = [said.ssh_key, said.known_hosts, said.ca_certificate, said.client_certificate];
     assert_eq!(texts.map(Option::unwrap), ["one", "two", "three", "four"]);
@@ -82,10 +81,9 @@ fn backups_are_listed_with_problems() {
 #[test]
 fn restore_asks_before_replacing_data() {
     let cluster = cluster();
-    assert_eq!(cluster.run("up -d").code, 0);
-    let unasked = cluster.run("restore shop");
-    assert!(unasked.code == 1 && unasked.stderr.contains("will be replaced"), "{unasked:?}");
-    assert_eq!(cluster.run("restore shop --dry-run").code, 0);
+    cluster.succeeds("up -d");
+    cluster.run("restore shop").assert_exit(1, "will be replaced");
+    cluster.succeeds("restore shop --dry-run");
     assert_eq!(cluster.agent.state().restored_volumes, []);
     let restored = cluster.run("restore shop -y --at aaaa1111 --volume data --host alpha");
     assert!(restored.stderr.ends_with("restored 1 volume\n"), "{restored:?}");
@@ -93,7 +91,6 @@ fn restore_asks_before_replacing_data() {
     let said = cluster.agent.state().restored_volumes.clone();
     assert_eq!(said.len(), 1);
     assert_eq!((said[0].at.as_deref(), said[0].host.as_deref()), (Some("aaaa1111"), Some("alpha")));
-    let since = cluster.run("restore -y --at 2026-12-22T19:48:30Z");
-    assert_eq!(since.code, 0, "{since:?}");
+    cluster.succeeds("restore -y --at 2026-12-22T19:48:30Z");
     assert_eq!(cluster.agent.state().restored_volumes[1].until, Some(1_797_968_910));
 }

@@ -56,8 +56,8 @@ fn standby_promotion_requires_confirmation() {
 
     let unsure = cluster.run("volume promote shop_data");
     assert!(unsure.code != 0 && unsure.stderr.contains("--yes"), "{unsure:?}");
-    assert_eq!(cluster.run("up -d").code, 0);
+    cluster.succeeds("up -d");
     let done = cluster.run("volume promote -y shop_data beta");
     let message = "the volume continues on host `beta`\n";
-    assert!(done.code == 0 && done.stderr.contains(message), "{done:?}");
+    done.assert_exit(0, message);
 }

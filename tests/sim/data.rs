@@ -273,8 +273,7 @@ impl Model {
             Action::PowerOff(host) => self.world.power_off(is_on(host)?),
             Action::Isolate(host) => {
                 let rest: Vec<usize> = (0..N_HOSTS).filter(|other| *other != host).collect();
-                self.world.wires.partition(&[host], &rest);
-                self.world.met.partitions += 1;
+                self.world.partition(&[host], &rest);
             }
             Action::KillAgent(host) => self.world.kill_agent(host),
             Action::HangAgent(host) => {

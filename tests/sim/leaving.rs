@@ -30,8 +30,7 @@ pub(crate) fn measure_removal(n: usize, times: usize, loss: u64, seed: u64) -> R
     let mut left = RemovalTimes::default();
     for round in 0..times {
         run.world.wires.loss = loss;
-        let wait = run.millis(500, 1_500);
-        run.world.run_for(wait);
+        run.wait_millis(500, 1_500);
         let service = ["web", "db"][round % 2];
         let (host, container, address) = ready_replica(&run.world, service, round);
         let engine = &mut run.world.hosts[host].engine;

@@ -57,8 +57,7 @@ fn host_of(world: &World, service: &str) -> Option<usize> {
 
 /// Starts the app, and returns the host of the writer.
 fn setup(run: &mut Run) -> usize {
-    run.up(&notes(run, "1"), "up");
-    run.expect_settled("with a writer");
+    run.deploy(&notes(run, "1"), "with a writer");
     host_of(&run.world, "notes").expect("it runs")
 }
 
@@ -79,8 +78,7 @@ fn expect_reason(run: &Run, from: usize, message: &str) {
 
 fn cut_off(run: &mut Run, host: usize) {
     let rest: Vec<usize> = (0..run.n_hosts()).filter(|other| *other != host).collect();
-    run.world.wires.partition(&[host], &rest);
-    run.world.met.partitions += 1;
+    run.world.partition(&[host], &rest);
 }
 
 fn set_availability(run: &mut Run, host: usize, availability: Availability) {
@@ -135,8 +133,7 @@ pub(crate) fn failures(run: &mut Run) {
 pub(crate) fn unfenced(run: &mut Run) {
     let mut app = notes(run, "1");
     app.deployments.values_mut().for_each(|one| one.update.start_first = Some(true));
-    run.up(&app, "up");
-    run.expect_settled("with a writer");
+    run.deploy(&app, "with a writer");
     let from = host_of(&run.world, "notes").expect("it runs");
     run.world.hosts[from].paused_until = run.world.now + OBSERVATION_PERIOD;
     run.world.met.pauses += 1;
@@ -196,8 +193,7 @@ pub(crate) fn chaos(run: &mut Run) {
             }
             5 => {
                 _ = run.world.submit(any, removed(Intent::Remove), "down");
-                let pause = run.millis(1, 3_000);
-                run.world.run_for(pause);
+                run.wait_millis(1, 3_000);
                 _ = run.world.submit(any, notes(run, "again"), "up");
             }
             _ => _ = run.world.submit(any, notes(run, &format!("{round}")), "up"),
@@ -212,6 +208,5 @@ pub(crate) fn chaos(run: &mut Run) {
     }
     clear_faults(run);
     run.world.run_for(Duration::from_secs(20));
-    run.up(&notes(run, "last"), "up");
-    run.expect_settled("after everything was mended");
+    run.deploy(&notes(run, "last"), "after everything was mended");
 }

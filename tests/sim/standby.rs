@@ -88,8 +88,7 @@ fn takeover(run: &Run) -> Option<Takeover> {
 
 /// Begins with a copy of a volume, and returns the host that has it.
 fn setup(run: &mut Run, auto: bool) -> usize {
-    run.up(&shop_with_standby(auto, "1"), "up");
-    run.expect_settled("with a copy of its volume");
+    run.deploy(&shop_with_standby(auto, "1"), "with a copy of its volume");
     advance(run, Duration::from_secs(20));
     host_of_db(&run.world).expect("it runs")
 }
@@ -106,8 +105,7 @@ pub(crate) fn deaths(run: &mut Run) {
     for _ in 0..2 {
         let from = setup(run, true);
         let last = run.world.wall(from);
-        let wait = run.millis(0, 5_000);
-        run.world.run_for(wait);
+        run.wait_millis(0, 5_000);
         run.world.power_off(from);
         let took = expect_failover(run, from);
         assert!(took >= TAKEOVER_DELAY, "after {took:?}");
@@ -127,16 +125,14 @@ pub(crate) fn cuts(run: &mut Run) {
         let from = setup(run, true);
         let rest: Vec<usize> = (0..run.n_hosts()).filter(|host| *host != from).collect();
         if run.rng.below(2) == 0 {
-            run.world.wires.partition(&[from], &rest);
-            run.world.met.partitions += 1;
+            run.world.partition(&[from], &rest);
         } else {
             let is_out = run.rng.below(2) == 0;
             let cut = rest.iter().map(|host| if is_out { (from, *host) } else { (*host, from) });
             run.world.wires.cut.extend(cut);
             run.world.met.one_way += 1;
         }
-        let wait = run.millis(1_000, 150_000);
-        run.world.run_for(wait);
+        run.wait_millis(1_000, 150_000);
         run.world.wires.cut.clear();
         advance(run, Duration::from_secs(20));
         run.expect_settled("after the cut");
@@ -161,8 +157,7 @@ fn chaos_by(step: Duration, run: &mut Run) {
         match run.rng.below(4) {
             0 if run.world.hosts[victim].powered => run.world.power_off(victim),
             1 => {
-                run.world.wires.partition(&[victim], &rest);
-                run.world.met.partitions += 1;
+                run.world.partition(&[victim], &rest);
             }
             2 if run.world.hosts[victim].powered => {
                 run.world.kill_agent(victim);
@@ -178,8 +173,7 @@ fn chaos_by(step: Duration, run: &mut Run) {
     }
     crate::simulator::scenario::clear_faults(run);
     advance(run, Duration::from_secs(20));
-    run.up(&shop_with_standby(true, "last"), "up");
-    run.expect_settled("after everything was mended");
+    run.deploy(&shop_with_standby(true, "last"), "after everything was mended");
 }
 
 /// With two hosts, promotion is manual. The old host must not start its services before it learns of it.
@@ -193,8 +187,7 @@ pub(crate) fn promoted(run: &mut Run) {
     run.world.event(other, Event::Promoted(VOLUME.to_owned(), to));
     expect_failover(run, from);
     // It comes back without a network.
-    run.world.wires.partition(&[from], &[other]);
-    run.world.met.partitions += 1;
+    run.world.partition(&[from], &[other]);
     run.world.power_on(from);
     run.world.run_for(Duration::from_secs(60));
     run.world.wires.cut.clear();

@@ -4,16 +4,15 @@ use std::net::TcpStream;
 
 use serde_json::json;
 
-use super::operators::{Host, assert_ok};
+use super::operators::Host;
 use crate::browser::{curl, link, request_json, sign_in};
 use crate::harness::{isolated, wait_until};
 
 #[test]
 fn bad_requests_are_not_reported_as_cluster_failures() {
     isolated(|| {
-        let host = Host::new();
-        assert_ok(&host.run("init --name one"));
-        assert_ok(&host.run("dashboard enable"));
+        let host = Host::initialized();
+        host.succeeds("dashboard enable");
         let session = sign_in(&link(&host.sandbox, ""));
         let copy = json!({"app": "shop", "key": "data", "from": "a", "to": "b"});
         for (path, body, message) in [
@@ -39,11 +38,10 @@ fn bad_requests_are_not_reported_as_cluster_failures() {
 #[test]
 fn dashboard_can_be_enabled_right_after_it_was_disabled() {
     isolated(|| {
-        let host = Host::new();
-        assert_ok(&host.run("init --name one"));
-        assert_ok(&host.run("dashboard enable"));
+        let host = Host::initialized();
+        host.succeeds("dashboard enable");
         wait_until("the dashboard", || TcpStream::connect("127.0.0.1:7443").is_ok());
-        assert_ok(&host.run("dashboard disable"));
-        assert_ok(&host.run("dashboard enable"));
+        host.succeeds("dashboard disable");
+        host.succeeds("dashboard enable");
     });
 }

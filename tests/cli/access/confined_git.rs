@@ -13,8 +13,7 @@ const SERVER: &str = "192.0.2.1";
 fn cluster() -> Host {
     let added = Command::new("ip").args(["address", "add", SERVER, "dev", "lo"]).status();
     assert!(added.unwrap().success());
-    let host = Host::new();
-    assert_ok(&host.run("init --name one"));
+    let host = Host::initialized();
     host
 }
 
@@ -26,7 +25,7 @@ fn confined_commit_has_member_rights_and_no_host_files() {
         let rest = "volumes: ['./api:/api:ro']\n  api: {build: ./api}";
         let good = repository.commit("compose.yaml", &web("nginx:1.27", rest));
         let add = format!("deploy git {} --confined", repository.path());
-        assert_ok(&host.run(&add));
+        host.succeeds(&add);
         assert!(status(&host).confined && host.run("history").stdout.contains("git:shop"));
 
         host.sandbox.write("private.env", "PASSWORD=private\n");
@@ -44,7 +43,7 @@ fn confined_commit_has_member_rights_and_no_host_files() {
             ("build: https://example.org/a.git", "or from a URL"),
         ] {
             repository.commit("compose.yaml", &web("nginx:1.27", keys));
-            assert_refused(&host.run("deploy sync shop"), 1, message);
+            host.refuses("deploy sync shop", message);
         }
         assert_eq!(status(&host).running_commit, Some(good));
 
@@ -54,7 +53,7 @@ fn confined_commit_has_member_rights_and_no_host_files() {
             unconfined.code != 0 && unconfined.stderr.contains("is confined"),
             "{unconfined:?}"
         );
-        assert_ok(&host.run(&format!("deploy git {} --yes", repository.path())));
+        host.succeeds(&format!("deploy git {} --yes", repository.path()));
         assert!(!status(&host).confined);
     });
 }
@@ -75,31 +74,31 @@ fn admin_manages_only_confined_sources_of_its_own_project() {
         assert_ok(&with_token(&host.sandbox, &format!("-p blog deploy git {url} --approve")));
 
         let add = format!("deploy git {url} --confined");
-        assert_refused(&ben.run(&add), 1, "is not an admin of any project");
-        assert_refused(&anna.run(&format!("deploy git {url}")), 1, "can add `--confined`");
-        assert_refused(&anna.run(&add), 1, "cannot read the repository");
+        ben.refuses(&add, "is not an admin of any project");
+        anna.refuses(&format!("deploy git {url}"), "can add `--confined`");
+        anna.refuses(&add, "cannot read the repository");
         assert_refused(
             &with_token(&anna, &format!("-p blog {add}")),
             1,
             "no role in project `blog`",
         );
-        assert_refused(&anna.run("deploy rm blog"), 1, "no role in project `blog`");
+        anna.refuses("deploy rm blog", "no role in project `blog`");
         for (url, message) in [
             (repository.path(), "can only be chosen on a host"),
             (repository.serve("127.0.0.1", "t0ken"), "which only hosts reach"),
             (format!("git://{SERVER}/shop"), "this kind of repository URL"),
         ] {
-            assert_refused(&anna.run(&format!("deploy git {url} --confined")), 1, message);
+            anna.refuses(&format!("deploy git {url} --confined"), message);
         }
         assert_ok(&with_token(&anna, &add));
         assert!(anna.run("deploy status shop").stdout.contains("confined"));
-        assert_ok(&ben.run("deploy sync shop"));
+        ben.succeeds("deploy sync shop");
         repository.commit("compose.yaml", &format!("name: blog\n{}", web("nginx:1.27", "")));
-        assert_refused(&anna.run(&add), 1, "no role in project `blog`");
-        assert_ok(&anna.run("deploy rm shop"));
+        anna.refuses(&add, "no role in project `blog`");
+        anna.succeeds("deploy rm shop");
 
-        assert_ok(&host.run(&format!("-p shop deploy git {url} --approve")));
-        assert_refused(&anna.run("deploy rm shop"), 1, "it is not confined");
-        assert_refused(&anna.run(&format!("-p shop {add}")), 1, "it is not confined");
+        host.succeeds(&format!("-p shop deploy git {url} --approve"));
+        anna.refuses("deploy rm shop", "it is not confined");
+        anna.refuses(&format!("-p shop {add}"), "it is not confined");
     });
 }

@@ -2,6 +2,7 @@
 //! own namespaces, because an agent sets up networks.
 
 use std::io::{BufRead, BufReader};
+use std::ops::Deref;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Stdio;
 use std::sync::{Arc, Mutex};
@@ -41,6 +42,13 @@ pub(crate) struct Host {
 impl Host {
     pub(crate) fn new() -> Self {
         Self::at(7400)
+    }
+
+    /// Creates the host `one` of a new cluster.
+    pub(crate) fn initialized() -> Self {
+        let host = Self::new();
+        host.succeeds("init --name one");
+        host
     }
 
     /// Creates a host that listens on `port`.
@@ -111,23 +119,16 @@ impl Host {
         (ca["number"].as_u64().unwrap(), names.collect())
     }
 
-    pub(crate) fn run(&self, message: &str) -> Ended {
-        self.sandbox.run(message)
-    }
-
-    /// Runs a command and parses its JSON output.
+    /// Joins the cluster of `member` with a new token.
     #[track_caller]
-    pub(crate) fn json(&self, message: &str) -> serde_json::Value {
-        let ended = self.run(message);
-        assert_ok(&ended);
-        serde_json::from_str(&ended.stdout).unwrap()
+    pub(crate) fn join(&self, member: &Self, options: &str) {
+        self.succeeds(&format!("join {} {options}", member.token("token create")));
     }
 
     /// Returns the invitation or token that a command prints.
     #[track_caller]
     pub(crate) fn token(&self, message: &str) -> String {
-        let ended = self.run(message);
-        assert_eq!(ended.code, 0, "{}", ended.stderr);
+        let ended = self.succeeds(message);
         ended.stdout.trim().to_owned()
     }
 
@@ -138,6 +139,14 @@ impl Host {
         let text = |value: &serde_json::Value| value.as_str().unwrap().to_owned();
         let of = entries.filter(|one| text(&one["who"]).split(' ').next() == Some(who));
         of.map(|one| (text(&one["what"]), text(&one["result"]))).collect()
+    }
+}
+
+impl Deref for Host {
+    type Target = Sandbox;
+
+    fn deref(&self) -> &Sandbox {
+        &self.sandbox
     }
 }
 
@@ -171,27 +180,18 @@ pub(crate) fn assert_refused(ended: &Ended, code: i32, message: &str) {
 #[test]
 fn operator_is_admitted_works_remotely_and_is_removed() {
     isolated(|| {
-        let host = Host::new();
-        assert_ok(&host.run("init --name one"));
+        let host = Host::initialized();
         let laptop = laptop();
 
         // A token of another kind, and one that was used.
         let join = host.token("token create");
-        assert_refused(
-            &laptop.run(&format!("context add lab {join}")),
-            1,
-            "this token is for a host",
-        );
+        laptop.refuses(&format!("context add lab {join}"), "this token is for a host");
         let token = host.token("operator create anna");
-        assert_refused(&host.run("operator create no/name"), 1, "invalid operator name `no/name`");
-        assert_ok(&laptop.run(&format!("context add lab {token}")));
-        assert_refused(&laptop.run(&format!("context add two {token}")), 1, "was already used");
-        assert_refused(
-            &laptop.run(&format!("context add lab {token}")),
-            1,
-            "context `lab` already exists",
-        );
-        assert_refused(&host.run("operator create anna"), 1, "there is already an operator `anna`");
+        host.refuses("operator create no/name", "invalid operator name `no/name`");
+        laptop.succeeds(&format!("context add lab {token}"));
+        laptop.refuses(&format!("context add two {token}"), "was already used");
+        laptop.refuses(&format!("context add lab {token}"), "context `lab` already exists");
+        host.refuses("operator create anna", "there is already an operator `anna`");
         check_key_permissions(&laptop);
 
         check_agent_selection(&laptop);
@@ -223,9 +223,9 @@ fn check_agent_selection(laptop: &Sandbox) {
     for _ in 0..20 {
         check(&laptop.run("--context lab ls -q"), 0, "", "");
     }
-    assert_refused(&laptop.run("--context elsewhere nodes"), 1, "context `elsewhere`: no context");
-    assert_refused(&laptop.run("context use elsewhere"), 1, "no context `elsewhere`");
-    assert_ok(&laptop.run("context use lab"));
+    laptop.refuses("--context elsewhere nodes", "context `elsewhere`: no context");
+    laptop.refuses("context use elsewhere", "no context `elsewhere`");
+    laptop.succeeds("context use lab");
     let ended = laptop.run("context ls");
     assert!(ended.stdout.contains("lab *"), "{}", ended.stdout);
     check(&laptop.run("nodes -q"), 0, "one\n", "");
@@ -234,17 +234,12 @@ fn check_agent_selection(laptop: &Sandbox) {
     assert_eq!(shown["role"], "operator");
     assert_eq!(shown["members"].as_array().unwrap().len(), 1);
     // The socket wins.
-    assert_refused(
-        &laptop.run("--socket /nowhere.sock nodes"),
-        1,
-        "no agent is running on `/nowhere.sock`",
-    );
+    laptop.refuses("--socket /nowhere.sock nodes", "no agent is running on `/nowhere.sock`");
 }
 
 fn check_remote_up(laptop: &Sandbox) {
     let ended = laptop.run("up --no-monitor");
-    assert_ok(&ended);
-    assert!(ended.stderr.contains("app `shop` is up after"), "{}", ended.stderr);
+    ended.assert_exit(0, "app `shop` is up after");
     assert!(!ended.stderr.contains("started an agent"), "{}", ended.stderr);
     let ended = laptop.run("ps -q");
     check(&ended, 0, "api/1\nweb/1\nweb/2\n", "");
@@ -253,30 +248,30 @@ fn check_remote_up(laptop: &Sandbox) {
     check(&laptop.run("ls -q"), 0, "shop\n", "");
     let ended = laptop.run("events");
     assert!(ended.stdout.contains("app `shop` has revision 1"), "{}", ended.stdout);
-    assert_ok(&laptop.run("scale web=3"));
+    laptop.succeeds("scale web=3");
     assert_eq!(laptop.run("ps -q web").stdout, "web/1\nweb/2\nweb/3\n");
     assert_eq!(laptop.run("plan").code, 2, "the file says two");
-    assert_ok(&laptop.run("config -q"));
+    laptop.succeeds("config -q");
     // The host's Docker is checked, and not that of this machine.
     let doctor = laptop.run("doctor -q").stdout;
     assert!(doctor.contains("`/nowhere`") && !doctor.contains("docker.sock"), "{doctor}");
 }
 
 fn check_local_only_commands(laptop: &Sandbox) {
-    assert_refused(&laptop.run("init"), 1, "only available on the host itself");
-    assert_refused(&laptop.run("join muster-x"), 1, "only available on the host itself");
+    laptop.refuses("init", "only available on the host itself");
+    laptop.refuses("join muster-x", "only available on the host itself");
     laptop.write("bound.yaml", "services:\n  web:\n    image: nginx:1.27\n    volumes: [./x:/x]\n");
     laptop.write("x", "");
     let ended = laptop.run("-f bound.yaml up");
     let why = "`services.web.volumes` at bound.yaml:4 cannot be run: no host has the file `./x`";
     assert_refused(&ended, 1, why);
-    assert_refused(&laptop.run("operator rm anna"), 1, "an operator cannot remove itself");
+    laptop.refuses("operator rm anna", "an operator cannot remove itself");
 }
 
 fn check_viewer_is_read_only(host: &Host, laptop: &Sandbox) {
     // Invited by an operator, from elsewhere.
     let token = laptop.run("operator create ben --role viewer").stdout.trim().to_owned();
-    assert_ok(&laptop.run(&format!("context add look {token}")));
+    laptop.succeeds(&format!("context add look {token}"));
     check(&host.run("operator ls -q"), 0, "anna\nben\n", "");
     let all = laptop.run("operator ls");
     assert!(all.stdout.contains("anna ([ID])"), "who invited: {}", all.stdout);
@@ -285,9 +280,9 @@ fn check_viewer_is_read_only(host: &Host, laptop: &Sandbox) {
     assert_eq!(laptop.run("--context look plan api").code, 0, "secrets it cannot see");
     let message = "permission denied: `ben` has the role `viewer`, which may not change anything";
     for command in ["up", "down", "scale web=1", "token create", "operator create eve"] {
-        assert_refused(&laptop.run(&format!("--context look {command}")), 1, message);
+        laptop.refuses(&format!("--context look {command}"), message);
     }
-    assert_refused(&laptop.run("--context look node drain one"), 1, message);
+    laptop.refuses("--context look node drain one", message);
     assert_eq!(laptop.run("ps -q web").stdout, "web/1\nweb/2\nweb/3\n", "nothing was changed");
     let by_ben = host.audit_entries("ben");
     assert!(by_ben.len() >= 6, "{by_ben:?}");
@@ -309,7 +304,7 @@ fn check_operator_removal(host: &Host, laptop: &Sandbox) {
     let mut lines = BufReader::new(follow.stdout.take().unwrap()).lines();
     lines.next().unwrap().unwrap();
     let begun = Instant::now();
-    assert_ok(&host.run("operator rm anna"));
+    host.succeeds("operator rm anna");
     // Its output ends when it exits.
     assert!(lines.all(|line| line.is_ok()));
     let ended = laptop.end_of(follow);
@@ -317,16 +312,16 @@ fn check_operator_removal(host: &Host, laptop: &Sandbox) {
     assert_ne!(ended.code, 0, "{}", ended.stderr);
     let out = "context `lab`: this operator was removed from the cluster";
     for command in ["ps", "up", "operator ls"] {
-        assert_refused(&laptop.run(command), 1, out);
+        laptop.refuses(command, out);
     }
     check(&host.run("operator ls -q"), 0, "ben\n", "");
-    assert_refused(&host.run("operator rm anna"), 1, "no operator `anna`");
-    assert_ok(&laptop.run("--context look ls"));
+    host.refuses("operator rm anna", "no operator `anna`");
+    laptop.succeeds("--context look ls");
     // The name is free again, and the context can be recreated.
     let token = host.token("operator create anna");
-    assert_ok(&laptop.run("context rm lab"));
+    laptop.succeeds("context rm lab");
     assert!(laptop.run("context ls").stdout.contains("look"), "the other one stays");
-    assert_ok(&laptop.run(&format!("context add lab {token}")));
+    laptop.succeeds(&format!("context add lab {token}"));
     check(&laptop.run("--context lab ls -q"), 0, "shop\n", "");
 }
 
@@ -334,21 +329,19 @@ fn check_operator_removal(host: &Host, laptop: &Sandbox) {
 fn ca_rotation_with_an_offline_host_keeps_operator_access() {
     isolated(|| {
         let (one, two) = (Host::new(), Host::at(7401));
-        assert_ok(&one.run("init --name one"));
-        let token = one.token("token create");
-        assert_ok(&two.run(&format!("join {token} --name two")));
+        one.succeeds("init --name one");
+        two.join(&one, "--name two");
         let laptop = laptop();
         let invitation = one.token("operator create anna");
-        assert_ok(&laptop.run(&format!("context add lab {invitation}")));
+        laptop.succeeds(&format!("context add lab {invitation}"));
         let void = one.token("operator create ben");
         wait_until("both hosts in the list", || one.ca_status() == (1, names(&["one", "two"])));
         two.stop();
-        let ended = one.run("ca rotate");
-        assert_ok(&ended);
+        let ended = one.succeeds("ca rotate");
         assert!(ended.stdout.contains("has an older one"), "{}", ended.stdout);
         assert_eq!(one.ca_status(), (2, names(&["one"])));
         assert_eq!(one.audit_entries("local").last().unwrap().0, "ca rotate");
-        assert_refused(&laptop.run(&format!("context add late {void}")), 1, "another cluster");
+        laptop.refuses(&format!("context add late {void}"), "another cluster");
         // An existing operator gets a certificate from the new CA with any command.
         let file = laptop.project().join("../.config/muster/contexts/lab.json");
         let before = std::fs::read_to_string(&file).unwrap();

@@ -3,17 +3,16 @@
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
-use super::operators::{Host, assert_ok, assert_refused, laptop};
+use super::operators::{Host, laptop};
 use crate::harness::{Sandbox, check, isolated, wait_until};
 
 const BLOG: &str = "name: blog\nservices:\n  web: {image: 'nginx:1.27', volumes: [data:/data]}\nvolumes: {data: }\n";
 
 /// Returns a cluster in which an operator has deployed `blog`.
 fn cluster() -> Host {
-    let host = Host::new();
-    assert_ok(&host.run("init --name one"));
+    let host = Host::initialized();
     host.sandbox.write("blog.yaml", BLOG);
-    assert_ok(&host.run("-f blog.yaml up -d"));
+    host.succeeds("-f blog.yaml up -d");
     host
 }
 
@@ -21,9 +20,9 @@ fn cluster() -> Host {
 pub(crate) fn member(host: &Host, name: &str, role: &str) -> Sandbox {
     let token = host.token(&format!("operator create {name} --role member"));
     let mut laptop = laptop();
-    assert_ok(&laptop.run(&format!("context add lab {token}")));
+    laptop.succeeds(&format!("context add lab {token}"));
     laptop.set("MUSTER_CONTEXT", "lab");
-    assert_ok(&host.run(&format!("project grant shop {name} {role}")));
+    host.succeeds(&format!("project grant shop {name} {role}"));
     laptop
 }
 
@@ -38,41 +37,36 @@ fn deployer_works_in_one_project_and_sees_no_other() {
         let anna = member(&host, "anna", "deployer");
         let missing = anna.run("ps");
         assert!(!missing.stderr.contains("blog"), "{}", missing.stderr);
-        assert_ok(&host.run("project grant blog2 anna viewer"));
+        host.succeeds("project grant blog2 anna viewer");
         for command in ["-p blog2 ps", "-p blog2 logs"] {
             assert!(!anna.run(command).stderr.contains("`blog`"), "{command}");
             assert!(host.run(command).stderr.contains("`blog`"), "{command}");
         }
-        assert_ok(&host.run("project revoke blog2 anna"));
-        assert_ok(&anna.run("up --no-monitor"));
+        host.succeeds("project revoke blog2 anna");
+        anna.succeeds("up --no-monitor");
         check(&anna.run("ls -q"), 0, "shop\n", "");
         check(&anna.run("project ls -q"), 0, "shop\n", "");
         check(&anna.run("ps -q"), 0, "api/1\nweb/1\nweb/2\n", "");
         check(&anna.run("logs web --no-log-prefix"), 0, "served\nserved\n", "");
         for command in ["plan", "exec -T web cat", "scale -d web=3", "rollback -d", "history"] {
-            assert_ok(&anna.run(command));
+            anna.succeeds(command);
         }
         for command in ["events", "volume ls", "network ls", "ingress ls"] {
-            let ended = anna.run(command);
-            assert_ok(&ended);
+            let ended = anna.succeeds(command);
             assert!(!ended.stdout.contains("blog"), "{command}: {}", ended.stdout);
         }
         assert!(anna.run("events").stdout.contains("app `shop` has revision 1"));
         for command in ["ps", "logs", "exec web cat", "scale web=2", "up web", "plan", "down"] {
-            assert_refused(
-                &anna.run(&format!("-p blog {command}")),
-                1,
-                "has no role in project `blog`",
-            );
+            anna.refuses(&format!("-p blog {command}"), "has no role in project `blog`");
         }
         assert!(host.run("audit --json").stdout.contains("has no role in project `blog`"));
         for command in ["nodes", "secret ls", "token create", "project limit shop --cpus 9"] {
-            assert_refused(&anna.run(command), 1, "concerns the whole cluster");
+            anna.refuses(command, "concerns the whole cluster");
         }
-        assert_refused(&anna.run("project grant shop anna admin"), 1, "but needs `admin`");
-        assert_refused(&anna.run("down -v"), 1, "but needs `admin`");
+        anna.refuses("project grant shop anna admin", "but needs `admin`");
+        anna.refuses("down -v", "but needs `admin`");
         check_project_isolation(&host, &anna);
-        assert_ok(&anna.run("down"));
+        anna.succeeds("down");
         check(&host.run("ls -q"), 0, "blog\n", "");
     });
 }
@@ -80,29 +74,25 @@ fn deployer_works_in_one_project_and_sees_no_other() {
 fn check_project_isolation(host: &Host, anna: &Sandbox) {
     anna.write("root.yaml", &web("privileged: true"));
     for command in ["-f root.yaml plan", "-f root.yaml up"] {
-        assert_refused(
-            &anna.run(command),
-            1,
-            "may not deploy service `web` with `privileged: true`",
-        );
+        anna.refuses(command, "may not deploy service `web` with `privileged: true`");
     }
-    assert_refused(&anna.run("exec --privileged web cat"), 1, "may not run privileged commands");
-    assert_refused(&anna.run("run --cap-add SYS_ADMIN web"), 1, "`cap_add: SYS_ADMIN`");
+    anna.refuses("exec --privileged web cat", "may not run privileged commands");
+    anna.refuses("run --cap-add SYS_ADMIN web", "`cap_add: SYS_ADMIN`");
     anna.write("build.yaml", "services:\n  web: {image: nginx, build: ./api}\n");
-    assert_refused(&anna.run("-f build.yaml build"), 1, "members may not build `nginx:");
+    anna.refuses("-f build.yaml build", "members may not build `nginx:");
     // What an operator has deployed can be scaled, but not entered.
     host.sandbox.write("root.yaml", &web("privileged: true"));
-    assert_ok(&host.run("-f root.yaml up -d"));
-    assert_ok(&anna.run("scale -d web=2"));
-    assert_refused(&anna.run("exec web cat"), 1, "may not enter service `web`");
+    host.succeeds("-f root.yaml up -d");
+    anna.succeeds("scale -d web=2");
+    anna.refuses("exec web cat", "may not enter service `web`");
     for command in ["restart -d", "stop", "start", "-f root.yaml up -d"] {
-        assert_ok(&anna.run(command));
+        anna.succeeds(command);
     }
     anna.write("open.yaml", &web("privileged: true, ports: ['8099:80']"));
-    assert_refused(&anna.run("-f open.yaml up"), 1, "may not change service `web`");
+    anna.refuses("-f open.yaml up", "may not change service `web`");
     let mount = "volumes: [{type: volume, source: a, target: /a, volume: {subpath: ../..}}]";
     anna.write("up.yaml", &(web(mount) + "volumes: {a: }"));
-    assert_refused(&anna.run("-f up.yaml up"), 1, "`../..` is outside of volume `a`");
+    anna.refuses("-f up.yaml up", "`../..` is outside of volume `a`");
 }
 
 #[test]
@@ -111,36 +101,36 @@ fn grants_and_revocations_apply_immediately() {
         let host = cluster();
         let (anna, ben) = (member(&host, "anna", "admin"), member(&host, "ben", "viewer"));
         anna.write("compose.yaml", &(web("volumes: [data:/data]") + "volumes: {data: }\n"));
-        assert_ok(&anna.run("up --no-monitor"));
+        anna.succeeds("up --no-monitor");
         check(&ben.run("ps -q"), 0, "web/1\n", "");
-        assert_refused(&ben.run("scale web=2"), 1, "has the role `viewer` in project `shop`");
-        assert_refused(&anna.run("project grant blog anna admin"), 1, "no role in project `blog`");
-        assert_refused(&anna.run("project revoke shop bem"), 1, "`bem` has no role");
-        assert_refused(&host.run("project grant Shop ben admin"), 1, "invalid project name `Shop`");
+        ben.refuses("scale web=2", "has the role `viewer` in project `shop`");
+        anna.refuses("project grant blog anna admin", "no role in project `blog`");
+        anna.refuses("project revoke shop bem", "`bem` has no role");
+        host.refuses("project grant Shop ben admin", "invalid project name `Shop`");
         let granted = "`ben` has the role `deployer` in project `shop`; stored on 1 of 1 host\n";
         check(&anna.run("project grant shop ben deployer"), 0, "", granted);
-        assert_ok(&ben.run("restart -d"));
+        ben.succeeds("restart -d");
 
         let mut logs = ben.command("logs -f --no-log-prefix").spawn().unwrap();
         let mut shell = ben.command("exec -T web cat").stdin(Stdio::piped()).spawn().unwrap();
         let (_input, mut line) = (shell.stdin.take(), String::new());
         BufReader::new(logs.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
         wait_until("the shell", || host.run("audit").stdout.contains("exec shop"));
-        assert_ok(&anna.run("project revoke shop ben"));
-        assert_refused(&ben.run("ps"), 1, "has no role in project `shop`");
+        anna.succeeds("project revoke shop ben");
+        ben.refuses("ps", "has no role in project `shop`");
         for stream in [logs, shell] {
             let ended = ben.end_of(stream);
             assert!(ended.stderr.contains("has no role in project `shop`"), "{ended:?}");
         }
 
-        assert_ok(&anna.run("down"));
-        assert_refused(&anna.run("volume rm blog_data"), 1, "is not an admin of a project with");
-        assert_ok(&anna.run("volume rm --yes shop_data"));
+        anna.succeeds("down");
+        anna.refuses("volume rm blog_data", "is not an admin of a project with");
+        anna.succeeds("volume rm --yes shop_data");
         host.stop();
         host.start();
         assert!(host.run("project show shop").stdout.contains("anna"));
         assert!(host.run("operator ls").stdout.contains("member"));
-        assert_ok(&host.run("operator rm anna"));
+        host.succeeds("operator rm anna");
         check(&host.run("project ls -q"), 0, "blog\n", "");
     });
 }
@@ -151,13 +141,9 @@ fn limits_block_growth_but_stop_nothing() {
         let host = cluster();
         let write = |keys: &str| host.sandbox.write("compose.yaml", &web(keys));
         assert!(host.run("project limit shop --memory lots").stderr.contains("such as `4G`"));
-        assert_ok(&host.run("project limit shop --cpus 1 --memory 1G --ports 0 --sites 1"));
+        host.succeeds("project limit shop --cpus 1 --memory 1G --ports 0 --sites 1");
         write("cpus: 0.5");
-        assert_refused(
-            &host.run("plan"),
-            1,
-            "service `web` has no memory limit, but project `shop`",
-        );
+        host.refuses("plan", "service `web` has no memory limit, but project `shop`");
         write(
             "cpus: 0.5, mem_limit: 512M, scale: 3, ports: ['8080:80'], x-ingress: [a.test, b.test]",
         );
@@ -167,17 +153,17 @@ fn limits_block_growth_but_stop_nothing() {
             "needs 1 published port",
             "needs 2 sites",
         ] {
-            assert_refused(&host.run("plan"), 1, message);
+            host.refuses("plan", message);
         }
         write("cpus: 0.25, mem_limit: 128M, scale: 3");
-        assert_ok(&host.run("up --no-monitor"));
-        assert_refused(&host.run("scale web=5"), 1, "needs 1.25 CPUs");
-        assert_refused(&host.run("run --publish 9000:80 web"), 1, "needs 1 published port");
+        host.succeeds("up --no-monitor");
+        host.refuses("scale web=5", "needs 1.25 CPUs");
+        host.refuses("run --publish 9000:80 web", "needs 1 published port");
 
         let lowered = host.run("project limit shop --replicas 1 --ports none");
         assert!(lowered.stderr.contains("already has 3 replicas"), "{}", lowered.stderr);
         check(&host.run("ps -q"), 0, "web/1\nweb/2\nweb/3\n", "");
-        assert_ok(&host.run("scale web=2"));
+        host.succeeds("scale web=2");
         let table = "\
 RESOURCE          USED     LIMIT
 CPU               0.5      1
@@ -189,7 +175,7 @@ sites             0        1
 ";
         let warning = "warning: `shop` is above its limit for replicas\n";
         check(&host.run("project show shop"), 0, table, warning);
-        assert_ok(&host.run("run -d web"));
+        host.succeeds("run -d web");
         let jobs = host.run("job ls web-run").stdout;
         assert!(jobs.contains("fits into the project's limit of 1 replica"), "{jobs}");
     });

@@ -11,9 +11,8 @@ const CREATOR_REMOVED: &str = "the person who created it was removed";
 
 fn two_hosts() -> (Host, Host) {
     let (one, two) = (Host::at(7400), Host::at(7401));
-    assert_ok(&one.run("init --name one --advertise 127.0.0.1:7400"));
-    let token = one.token("token create");
-    assert_ok(&two.run(&format!("join {token} --name two --advertise 127.0.0.1:7401")));
+    one.succeeds("init --name one --advertise 127.0.0.1:7400");
+    two.join(&one, "--name two --advertise 127.0.0.1:7401");
     wait_until("both hosts", || one.run("nodes -q").stdout == "one\ntwo\n");
     (one, two)
 }
@@ -21,8 +20,8 @@ fn two_hosts() -> (Host, Host) {
 /// Returns the laptop of a person whom a host has admitted.
 fn admit(host: &Host, person: &str) -> Sandbox {
     let (laptop, invitation) = (laptop(), host.token(&format!("operator create {person}")));
-    assert_ok(&laptop.run(&format!("context add lab {invitation}")));
-    assert_ok(&laptop.run("context use lab"));
+    laptop.succeeds(&format!("context add lab {invitation}"));
+    laptop.succeeds("context use lab");
     laptop
 }
 
@@ -43,14 +42,13 @@ fn join(token: &str) -> Ended {
 #[test]
 fn tokens_expire_with_their_creator_even_if_the_name_is_reused() {
     isolated(|| {
-        let host = Host::new();
-        assert_ok(&host.run("init --name one"));
+        let host = Host::initialized();
         let spare = host.token("operator create bob --ttl 30d");
         let bob = admit(&host, "bob");
         let invitation = secret(&bob.run("operator create bob2 --ttl 30d"));
         let token = secret(&bob.run("token create --reusable 5 --ttl 30d"));
         let unrelated = host.token("operator create carl");
-        assert_ok(&host.run("operator rm bob"));
+        host.succeeds("operator rm bob");
         assert_refused(&accept(&invitation), 1, CREATOR_REMOVED);
         assert_refused(&accept(&spare), 1, "the person that it invites was removed");
 
@@ -92,10 +90,10 @@ fn tokens_of_all_hosts_are_listed_and_revoked() {
         // The harness masks ids.
         let ids = String::from_utf8(one.sandbox.command("token ls -q").output().unwrap().stdout);
         let remove = format!("token rm {}", ids.unwrap().lines().last().unwrap());
-        assert_refused(&member.run("token ls"), 1, "permission denied");
-        assert_refused(&viewer.run(&remove), 1, "permission denied");
-        assert_refused(&one.run("token rm anna"), 1, "invalid token id");
-        assert_refused(&one.run("token rm 0123456789ab"), 1, "no token");
+        member.refuses("token ls", "permission denied");
+        viewer.refuses(&remove, "permission denied");
+        one.refuses("token rm anna", "invalid token id");
+        one.refuses("token rm 0123456789ab", "no token");
 
         check(&one.run(&remove), 0, "", "revoked invitation `[ID]` for `anna` on host `two`\n");
         assert_eq!(two.json(&format!("token rm {token} --json"))["host"], "one");
@@ -119,7 +117,7 @@ fn host_rejects_tokens_revoked_while_it_was_offline() {
         let invitation = secret(&bob.run("operator create bob2"));
         let of_the_host = two.token("operator create carl");
         two.stop();
-        assert_ok(&one.run("operator rm bob"));
+        one.succeeds("operator rm bob");
         one.stop();
         two.start();
         assert_refused(&accept(&invitation), 1, "reaches no other host");
@@ -133,7 +131,7 @@ fn host_rejects_tokens_revoked_while_it_was_offline() {
         wait_until("the reason", || accept(&invitation).stderr.contains(CREATOR_REMOVED));
 
         two.stop();
-        assert_ok(&one.run("node rm two --force"));
+        one.succeeds("node rm two --force");
         two.start();
         assert_ne!(accept(&of_the_host).code, 0);
     });
@@ -143,8 +141,8 @@ fn host_rejects_tokens_revoked_while_it_was_offline() {
 fn sessions_and_their_invitations_expire_with_their_creator() {
     isolated(|| {
         let host = Host::new();
-        assert_ok(&host.run("init --name one --advertise 127.0.0.1:7400"));
-        assert_ok(&host.run("dashboard enable"));
+        host.succeeds("init --name one --advertise 127.0.0.1:7400");
+        host.succeeds("dashboard enable");
         let invite = |session: &str, name: &str| {
             let request = json!({"name": name, "role": "operator", "ttl_seconds": 3600});
             request_json(session, "operators/create", Some(request))["token"]
@@ -160,21 +158,21 @@ fn sessions_and_their_invitations_expire_with_their_creator() {
         let carl = sign_in(&link(&bob, "carl --role operator"));
         let (used, unused) = (invite(&carl, "dora"), invite(&carl, "eve"));
         assert_ok(&accept(&used));
-        assert_ok(&host.run("operator rm bob"));
+        host.succeeds("operator rm bob");
         assert!(has_ended(&early) && has_ended(&carl));
         assert_refused(&accept(&unused), 1, CREATOR_REMOVED);
 
         let invitation = invite(&sign_in(&link(&host.sandbox, "finn --role operator")), "eve");
-        assert_ok(&host.run("dashboard revoke finn"));
+        host.succeeds("dashboard revoke finn");
         sign_in(&link(&host.sandbox, "finn --role operator"));
         assert_refused(&accept(&invitation), 1, "the dashboard session that created it has ended");
 
         let (two, token) = (Host::at(7401), host.token("token create"));
-        assert_ok(&two.run(&format!("join {token} --name two --advertise 127.0.0.1:7401")));
+        two.succeeds(&format!("join {token} --name two --advertise 127.0.0.1:7401"));
         wait_until("the settings", || two.run("dashboard sessions -q").stdout == "finn\n");
         let of_two = sign_in(&link(&two.sandbox, "gus --role operator --host one"));
         assert!(!has_ended(&of_two));
-        assert_ok(&host.run("node rm two --force"));
+        host.succeeds("node rm two --force");
         assert!(has_ended(&of_two));
     });
 }

@@ -2,7 +2,7 @@
 
 use muster::model::SealedRevision;
 
-use super::operators::{Host, assert_ok, assert_refused, laptop};
+use super::operators::{Host, laptop};
 use crate::harness::{Sandbox, isolated};
 
 /// Every credential contains the variable `TOKEN`, which has eight characters.
@@ -37,7 +37,7 @@ fn output(machine: &Sandbox, token: &str, message: &str) -> (Option<i32>, String
 fn invite(host: &Host, name: &str, role: &str) -> Sandbox {
     let mut machine = laptop();
     let invitation = host.token(&format!("operator create {name} --role {role}"));
-    assert_ok(&machine.run(&format!("context add lab {invitation}")));
+    machine.succeeds(&format!("context add lab {invitation}"));
     machine.set("MUSTER_CONTEXT", "lab");
     machine.write("compose.yaml", SHOP);
     machine
@@ -46,8 +46,7 @@ fn invite(host: &Host, name: &str, role: &str) -> Sandbox {
 #[test]
 fn viewer_learns_nothing_that_depends_on_a_secret() {
     isolated(|| {
-        let host = Host::new();
-        assert_ok(&host.run("init --name one"));
+        let host = Host::initialized();
         host.sandbox.write("compose.yaml", SHOP);
         let client = muster::api::client::Client::new(host.sandbox.socket());
         let mut revisions: Vec<SealedRevision> = Vec::new();
@@ -58,9 +57,9 @@ fn viewer_learns_nothing_that_depends_on_a_secret() {
         }
         assert!(output(&host.sandbox, "", "diff 1 2").1.contains("Bearer private2"));
         host.sandbox.write("key", "private");
-        assert_ok(&host.run("secret create key key"));
+        host.succeeds("secret create key key");
         let (ben, eve) = (invite(&host, "ben", "viewer"), invite(&host, "eve", "member"));
-        assert_ok(&host.run("project grant shop eve viewer"));
+        host.succeeds("project grant shop eve viewer");
         crate::harness::wait_until("the update", || {
             host.runtime.block_on(client.app(&"shop".into())).unwrap().settled
         });
@@ -79,14 +78,10 @@ fn viewer_learns_nothing_that_depends_on_a_secret() {
                 let has_id = revisions.iter().any(|one| said.contains(one.id().short()));
                 assert!(code == Some(0) && !has_id && !said.contains("private"), "{said}");
             }
-            assert_refused(
-                &viewer.run(&format!("diff 1 {}", revisions[1].id().short())),
-                1,
-                "no revision",
-            );
+            viewer.refuses(&format!("diff 1 {}", revisions[1].id().short()), "no revision");
             let history: serde_json::Value =
                 serde_json::from_str(&output(viewer, "", "history --json").1).unwrap();
-            assert_ok(&viewer.run(&format!("diff 1 {}", history[0]["revision"].as_str().unwrap())));
+            viewer.succeeds(&format!("diff 1 {}", history[0]["revision"].as_str().unwrap()));
         }
         assert!(ben.run("secret ls --json").stdout.contains(r#""size": 0"#));
     });

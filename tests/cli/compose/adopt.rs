@@ -27,8 +27,7 @@ fn cluster(image: &str) -> Cluster {
 #[test]
 fn running_project_moves_into_the_cluster() {
     let cluster = cluster("nginx");
-    let ended = cluster.run("adopt -y");
-    assert_eq!(ended.code, 0, "{ended:?}");
+    let ended = cluster.succeeds("adopt -y");
     for message in ["shop-web-1", "`web` may have been started from another", "now runs project"] {
         assert!(ended.stderr.contains(message), "{message}: {ended:?}");
     }
@@ -48,8 +47,7 @@ fn running_project_moves_into_the_cluster() {
 #[test]
 fn nothing_changes_without_a_confirmation() {
     let cluster = cluster("nginx");
-    let ended = cluster.run("adopt shop");
-    assert!(ended.code == 1 && ended.stderr.contains("--yes"), "{ended:?}");
+    cluster.run("adopt shop").assert_exit(1, "--yes");
     assert!(cluster.agent.state().submitted.is_empty());
 }
 
@@ -58,7 +56,7 @@ fn adopted_app_is_removed_if_it_fails_to_start() {
     let cluster = cluster("broken");
     let ended = cluster.run("adopt -y");
     let why = "error: cannot take over project `shop`: `web` does not start";
-    assert!(ended.code == 1 && ended.stderr.contains(why), "{ended:?}");
+    ended.assert_exit(1, why);
     let state = cluster.agent.state();
     assert_eq!(state.submitted.last().map(|last| last.revision.intent), Some(Intent::Remove));
 }

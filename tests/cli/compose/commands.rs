@@ -81,8 +81,7 @@ fn table_lists_only_compose_options() {
 
 fn up(file: &str) -> Cluster {
     let cluster = Cluster::new(file);
-    let ended = cluster.run("up -q");
-    assert_eq!(ended.code, 0, "{}", ended.stderr);
+    cluster.succeeds("up -q");
     cluster
 }
 
@@ -115,8 +114,7 @@ fn services_are_stopped_paused_removed_and_started() {
         ("rm -fsv db", Some(Held::Removed), None, "removed `db` after [TIME] s"),
         ("up -d --wait", None, None, "app `shop` is up after [TIME] s"),
     ] {
-        let ended = cluster.run(message);
-        assert_eq!(ended.code, 0, "{message}: {}", ended.stderr);
+        let ended = cluster.succeeds(message);
         assert!(ended.stderr.trim_end().ends_with(said), "{message}: {}", ended.stderr);
         let expected = [("db".to_owned(), db), ("web".to_owned(), web)];
         assert_eq!(hold_states(&cluster), expected, "{message}");
@@ -142,8 +140,7 @@ fn restarts_and_signals_are_requests_to_containers() {
         ("kill -s hup web", restart(Some(3)), signal("SIGHUP")),
         ("up --force-recreate", recreate.clone(), recreate.clone()),
     ] {
-        let ended = cluster.run(message);
-        assert_eq!(ended.code, 0, "{message}: {}", ended.stderr);
+        cluster.succeeds(message);
         let services = services(&cluster);
         let action = |name: &str| {
             let request = services[&ServiceName::from(name)].request.clone();
@@ -161,11 +158,11 @@ error: `SIGSTOP` is not a signal that a program can receive
 #[test]
 fn services_are_created_without_being_started() {
     let cluster = Cluster::new(SHOP);
-    assert_eq!(cluster.run("create").code, 0);
+    cluster.succeeds("create");
     let stopped = Some(Held::Stopped);
     assert_eq!(hold_states(&cluster), [("db".to_owned(), stopped), ("web".to_owned(), stopped)]);
-    assert_eq!(cluster.run("start db").code, 0);
-    assert_eq!(cluster.run("up --no-start").code, 0);
+    cluster.succeeds("start db");
+    cluster.succeeds("up --no-start");
     assert_eq!(hold_states(&cluster), [("db".to_owned(), None), ("web".to_owned(), stopped)]);
 }
 
@@ -175,16 +172,16 @@ fn changed_file_does_not_recreate_kept_services() {
     cluster.sandbox.write("compose.yaml", &SHOP.replace("nginx:1.27", "nginx:1.28"));
     let image =
         |cluster: &Cluster| services(cluster)[&ServiceName::from("web")].container.image.clone();
-    assert_eq!(cluster.run("up --no-recreate").code, 0);
+    cluster.succeeds("up --no-recreate");
     assert_eq!(image(&cluster), "nginx:1.27");
-    assert_eq!(cluster.run("up").code, 0);
+    cluster.succeeds("up");
     assert_eq!(image(&cluster), "nginx:1.28");
 }
 
 #[test]
 fn ps_supports_compose_output_formats() {
     let cluster = up(SHOP);
-    assert_eq!(cluster.run("stop db").code, 0);
+    cluster.succeeds("stop db");
     check(
         &cluster.run("ps -a --format {{.Service}}:{{.State}}"),
         0,
@@ -197,8 +194,7 @@ fn ps_supports_compose_output_formats() {
     let first: serde_json::Value = serde_json::from_str(lines.lines().next().unwrap()).unwrap();
     assert_eq!(first["Name"], "shop-web-1");
     assert_eq!(first["Publishers"][0]["PublishedPort"], 8080);
-    let wrong = cluster.run("ps --filter name=web");
-    assert!(wrong.code == 2 && wrong.stderr.contains("use `status=running`"), "{}", wrong.stderr);
+    cluster.run("ps --filter name=web").assert_exit(2, "use `status=running`");
     assert_eq!(
         (&first["Names"], &first["Ports"]),
         (&first["Name"], &"0.0.0.0:8080->80/tcp".into())
@@ -220,18 +216,18 @@ fn scripts_stop_and_remove_services_that_have_no_containers_yet() {
         check(&cluster.run(message), 0, "", nothing);
     }
     assert_eq!(cluster.run("stop nothing").code, 1);
-    assert_eq!(cluster.run("up -q db").code, 0);
-    assert_eq!(cluster.run("rm -fsv web db").code, 0);
+    cluster.succeeds("up -q db");
+    cluster.succeeds("rm -fsv web db");
     assert_eq!(hold_states(&cluster), [("db".to_owned(), Some(Held::Removed))]);
-    assert_eq!(cluster.run("down").code, 0);
+    cluster.succeeds("down");
     check(&cluster.run("rm --stop --force"), 0, "", nothing);
 }
 
 #[test]
 fn options_can_be_repeated() {
     let cluster = Cluster::new(SHOP);
-    assert_eq!(cluster.run("up --wait -d db --wait -d").code, 0);
-    assert_eq!(cluster.run("logs --tail 1 --tail 2 db").code, 0);
+    cluster.succeeds("up --wait -d db --wait -d");
+    cluster.succeeds("logs --tail 1 --tail 2 db");
 }
 
 #[test]
@@ -255,7 +251,7 @@ local    shop_data     db         beta
 #[test]
 fn wait_returns_the_container_exit_code() {
     let cluster = up(SHOP);
-    assert_eq!(cluster.run("stop db").code, 0);
+    cluster.succeeds("stop db");
     check(&cluster.run("wait db"), 0, "`db/1` exited with code 0\n", "");
     let removed = cluster.run("wait --down-project db web");
     assert_eq!((removed.code, removed.stdout.as_str()), (0, "`db/1` exited with code 0\n"));
@@ -265,8 +261,7 @@ fn wait_returns_the_container_exit_code() {
 #[test]
 fn option_without_an_equivalent_is_explained() {
     let cluster = up(SHOP);
-    let ignored = cluster.run("--ansi never --parallel 4 up --remove-orphans");
-    assert_eq!(ignored.code, 0);
+    let ignored = cluster.succeeds("--ansi never --parallel 4 up --remove-orphans");
     let told = "ignoring `--parallel`: each host limits its own operations\n";
     assert!(
         ignored.stderr.starts_with(told) && !ignored.stderr.contains("orphans"),
@@ -288,7 +283,7 @@ error: cannot run `publish`: muster cannot publish Compose files to a registry
 #[test]
 fn single_service_is_taken_down() {
     let cluster = up(SHOP);
-    assert_eq!(cluster.run("down web").code, 0);
+    cluster.succeeds("down web");
     assert_eq!(
         hold_states(&cluster),
         [("db".to_owned(), None), ("web".to_owned(), Some(Held::Removed))]
@@ -298,7 +293,5 @@ error: volumes can only be removed together with the app
   hint: run `muster down -v` without services
 ";
     check(&cluster.run("down -v web"), 1, "", refused);
-    let ended = cluster.run("down -t 1 --remove-orphans");
-    assert_eq!(ended.code, 0, "{}", ended.stderr);
-    assert!(ended.stderr.contains("removed app `shop`"), "{}", ended.stderr);
+    cluster.run("down -t 1 --remove-orphans").assert_exit(0, "removed app `shop`");
 }

@@ -75,18 +75,14 @@ fn docker_cli_finds_the_plugin() {
     let ended = plugin("--log-level warn muster up -d");
     assert_eq!(ended.code, 0, "{}", ended.stderr);
     check(&plugin("muster ps -q web"), 0, "shop-web-1\n", "");
-    let elsewhere = plugin("--context far muster ps");
-    assert_eq!(elsewhere.code, 2);
-    assert!(elsewhere.stderr.contains("docker muster --context NAME"), "{}", elsewhere.stderr);
+    plugin("--context far muster ps").assert_exit(2, "docker muster --context NAME");
 }
 
 #[test]
 fn options_behave_as_in_docker_compose() {
     let cluster = Cluster::new(SHOP);
     // `-d` returns once the containers are running.
-    let ended = compose(&cluster, "up -d --timeout 5 --wait-timeout 60");
-    assert_eq!(ended.code, 0, "{}", ended.stderr);
-    assert!(ended.stderr.contains("app `shop` is up"), "{}", ended.stderr);
+    compose(&cluster, "up -d --timeout 5 --wait-timeout 60").assert_exit(0, "app `shop` is up");
     assert_eq!(compose(&cluster, "stop db").code, 0);
     check(&compose(&cluster, "ps -q"), 0, "shop-web-1\n", "");
     check(&compose(&cluster, "ps -aq"), 0, "shop-db-1\nshop-web-1\n", "");
@@ -184,13 +180,11 @@ fn boolean_flags_accept_values() {
 
 #[test]
 fn run_can_override_service_settings() {
-    let cluster = Cluster::new(SHOP);
-    assert_eq!(cluster.run("up").code, 0);
+    let cluster = Cluster::running(SHOP);
     cluster.sandbox.write("test.env", "A=file\nB='two words'\n");
     let message =
         "run -T --env-from-file test.env -e A=own --cap-add SYS_PTRACE --cap-drop ALL web";
-    let ended = cluster.run(message);
-    assert_eq!(ended.code, 0, "{}", ended.stderr);
+    cluster.succeeds(message);
     let started = cluster.agent.state().started.last().cloned().unwrap();
     let variables = started.environment.iter().map(|(name, value)| format!("{name}={value}"));
     assert_eq!(variables.collect::<Vec<_>>(), ["A=own", "B=two words"]);
@@ -257,7 +251,7 @@ fn completed_services_rerun_on_the_next_up() {
         assert_eq!(compose(&cluster, message).code, 0);
         assert_eq!(services().collect::<Vec<_>>(), [setup, web]);
     }
-    assert_eq!(cluster.run("up").code, 0);
+    cluster.succeeds("up");
     assert_eq!(services().next_back(), Some(web(RestartPolicy::Always)));
 }
 

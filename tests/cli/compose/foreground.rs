@@ -43,8 +43,7 @@ fn pipeline_gets_the_exit_code_of_its_tests() {
     let cluster = Cluster::new(TESTS);
     write(&cluster, "tests", "1 test failed");
     write(&cluster, "db", "ready");
-    let ended = cluster.run("up --abort-on-container-exit --exit-code-from tests");
-    assert_eq!(ended.code, 3, "{}", ended.stderr);
+    let ended = cluster.exits("up --abort-on-container-exit --exit-code-from tests", 3);
     assert_eq!(ended.stdout, "tests-1 | 1 test failed\ndb-1    | ready\n");
     let said = "tests-1 exited with code 3\nstopping the services; press Ctrl-C to kill them\n";
     assert!(ended.stderr.contains(said), "{}", ended.stderr);
@@ -58,12 +57,10 @@ fn pipeline_gets_the_exit_code_of_its_tests() {
 fn up_exits_when_all_containers_have_exited() {
     let cluster = Cluster::new("services: {one: {image: a}, two: {image: exits-2}}");
     let ended = cluster.run("up --no-log-prefix");
-    assert_eq!(ended.code, 0, "{}", ended.stderr);
-    assert!(ended.stderr.contains("one-1 exited with code 0\n"), "{}", ended.stderr);
+    ended.assert_exit(0, "one-1 exited with code 0\n");
     assert!(ended.stderr.contains("two-1 exited with code 2\n"), "{}", ended.stderr);
     assert_eq!(hold_states(&cluster), [None; 2]);
-    let ended = cluster.run("up --abort-on-container-failure --force-recreate");
-    assert_eq!(ended.code, 2, "{}", ended.stderr);
+    cluster.exits("up --abort-on-container-failure --force-recreate", 2);
 }
 
 /// Waits for a line on standard error.
@@ -111,8 +108,7 @@ services:
         ("up --no-attach db --no-attach web", ""),
     ] {
         let cluster = Cluster::new(file);
-        let ended = cluster.run(message);
-        assert_eq!(ended.code, 0, "{message}: {}", ended.stderr);
+        cluster.succeeds(message);
         let state = cluster.agent.state();
         let asked = state.logs_asked.first().map(|query| query.services.clone());
         let asked: Vec<String> =

@@ -17,7 +17,7 @@ services:
 
 fn shop() -> Cluster {
     let cluster = Cluster::new(SHOP);
-    assert_eq!(cluster.run("up -q").code, 0);
+    cluster.succeeds("up -q");
     cluster
 }
 

@@ -16,7 +16,7 @@ const SHOP: &str = "services: {web: {image: \"nginx:1.27\", deploy: {replicas: 2
 /// A service whose containers have a few files.
 fn shop() -> Cluster {
     let cluster = Cluster::new(SHOP);
-    assert_eq!(cluster.run("up -q").code, 0);
+    cluster.succeeds("up -q");
     files(&cluster, |files| {
         let mut file = |path: &str, text: &str, mode| {
             files.put(path, FakeNode::File(text.to_owned().into()), mode);
@@ -177,7 +177,7 @@ fn cp_prints_a_summary() {
 fn cp_uploads_to_all_replicas() {
     let cluster = shop();
     // The fake starts replicas when it is queried.
-    assert_eq!(cluster.run("ps -q").code, 0);
+    cluster.succeeds("ps -q");
     write(&cluster, "one", "1", 0o644);
     let message =
         "copied 1 file, 1B from `one` to `web:/tmp`: replica 1 on `alpha`, replica 2 on `beta`\n";

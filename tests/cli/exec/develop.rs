@@ -73,7 +73,7 @@ fn shop() -> Cluster {
     cluster.sandbox.write("conf", "1");
     cluster.sandbox.write("hook/a", "1");
     cluster.sandbox.write("schema/a", "1");
-    assert_eq!(cluster.run("up -q").code, 0);
+    cluster.succeeds("up -q");
     cluster
 }
 
@@ -229,7 +229,7 @@ fn initial_sync_copies_all_files() {
     let file = SHOP.replace("ignore: [cache]", "initial_sync: true");
     let cluster = Cluster::new(&file);
     cluster.sandbox.write("src/a/b", "1");
-    assert_eq!(cluster.run("up -q").code, 0);
+    cluster.succeeds("up -q");
     let _watch = RunningCommand::new(&cluster, "watch --no-up");
     await_file(&cluster, "/app/a/b", "1");
 }

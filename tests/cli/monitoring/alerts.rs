@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use muster::docker::fake::{Behaviour, FakeImage};
 
 use super::receivers::Receiver;
-use crate::access::operators::{Host, assert_ok, assert_refused, laptop};
+use crate::access::operators::{Host, laptop};
 use crate::harness::{isolated, wait_until};
 
 const TEST: &str = "this is a test";
@@ -14,14 +14,11 @@ const TEST: &str = "this is a test";
 #[test]
 fn each_type_of_channel_gets_a_test_message() {
     isolated(|| {
-        let host = Host::new();
-        assert_ok(&host.run("init --name one"));
+        let host = Host::initialized();
         let (web, mail) = (Receiver::http(), Receiver::smtp());
         let at = format!("127.0.0.1:{}", web.port);
-        assert_ok(&host.run(&format!("notify add chat --webhook http://{at}/hooks/secret")));
-        assert_ok(
-            &host.run(&format!("notify add phone --ntfy http://:token@{at}/topic --after 5m")),
-        );
+        host.succeeds(&format!("notify add chat --webhook http://{at}/hooks/secret"));
+        host.succeeds(&format!("notify add phone --ntfy http://:token@{at}/topic --after 5m"));
         let [hook, ntfy] = &web.messages()[..] else { panic!("{:?}", web.messages()) };
         assert!(
             hook.starts_with("POST /hooks/secret ") && hook.contains(r#""kind":"test""#),
@@ -33,8 +30,8 @@ fn each_type_of_channel_gets_a_test_message() {
 
         let email = "notify add mail --email a@example.org --email b@example.org --smtp";
         let plain = format!("127.0.0.1:{}", mail.port);
-        assert_refused(&host.run(&format!("{email} smtp://{plain}")), 1, "STARTTLS");
-        assert_ok(&host.run(&format!("{email} smtp+plain://{plain}")));
+        host.refuses(&format!("{email} smtp://{plain}"), "STARTTLS");
+        host.succeeds(&format!("{email} smtp+plain://{plain}"));
         for part in
             ["MAIL FROM:<a@example.org>", "RCPT TO:<b@example.org>", "Subject: muster: this"]
         {
@@ -45,18 +42,14 @@ fn each_type_of_channel_gets_a_test_message() {
         host.sandbox.write("tell", "#!/bin/sh\ncat >>\"$0.json\"\n");
         fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
         let command = format!("notify add own --command {}", program.display());
-        assert_ok(&host.run(&command));
-        assert_ok(&host.run("notify test own"));
+        host.succeeds(&command);
+        host.succeeds("notify test own");
         let received = fs::read_to_string(program.with_extension("json")).unwrap();
         assert_eq!(received.lines().filter(|line| line.contains(TEST)).count(), 2);
 
         let laptop = laptop();
-        assert_ok(&laptop.run(&format!("context add lab {}", host.token("operator create anna"))));
-        assert_refused(
-            &laptop.run(&format!("--context lab {command}")),
-            1,
-            "can only be chosen on a host",
-        );
+        laptop.succeeds(&format!("context add lab {}", host.token("operator create anna")));
+        laptop.refuses(&format!("--context lab {command}"), "can only be chosen on a host");
         let shown =
             ["notify ls", "notify ls --json", "audit"].map(|message| host.run(message).stdout);
         assert!(shown[0].contains(&format!("ntfy      http://{at}")), "{}", shown[0]);
@@ -67,8 +60,7 @@ fn each_type_of_channel_gets_a_test_message() {
 #[test]
 fn invalid_channel_is_rejected() {
     isolated(|| {
-        let host = Host::new();
-        assert_ok(&host.run("init --name one"));
+        let host = Host::initialized();
         let web = Receiver::http();
         web.refuse(Some(401));
         let hook = format!("--webhook http://127.0.0.1:{}/", web.port);
@@ -83,15 +75,11 @@ fn invalid_channel_is_rejected() {
             let ended = host.run(&format!("notify add one {options}"));
             assert!(ended.code == 1 && ended.stderr.contains(message), "{options}: {ended:?}");
         }
-        assert_refused(
-            &host.run(&format!("notify add a/b {hook}")),
-            1,
-            "not a valid name for a channel",
-        );
+        host.refuses(&format!("notify add a/b {hook}"), "not a valid name for a channel");
         assert_eq!(host.run("notify ls -q").stdout, "");
-        assert_ok(&host.run(&format!("notify add chat {hook} --no-test")));
-        assert_refused(&host.run("notify rm chats"), 1, "did you mean `chat`");
-        assert_ok(&host.run("notify rm chat"));
+        host.succeeds(&format!("notify add chat {hook} --no-test"));
+        host.refuses("notify rm chats", "did you mean `chat`");
+        host.succeeds("notify rm chat");
         assert_eq!(host.run("notify ls -q").stdout, "");
     });
 }
@@ -101,12 +89,12 @@ fn invalid_channel_is_rejected() {
 fn host_outage_and_recovery_each_alert_once() {
     isolated(|| {
         let hosts = [("one", Host::at(7400)), ("two", Host::at(7401))];
-        assert_ok(&hosts[0].1.run("init --name one --advertise 127.0.0.1:7400"));
+        hosts[0].1.succeeds("init --name one --advertise 127.0.0.1:7400");
         let token = hosts[0].1.token("token create");
-        assert_ok(&hosts[1].1.run(&format!("join {token} --name two --advertise 127.0.0.1:7401")));
+        hosts[1].1.succeeds(&format!("join {token} --name two --advertise 127.0.0.1:7401"));
         let web = Receiver::http();
         let add = format!("notify add chat --after 0 --webhook http://127.0.0.1:{}/", web.port);
-        assert_ok(&hosts[1].1.run(&add));
+        hosts[1].1.succeeds(&add);
         for (down, other) in [(&hosts[0], &hosts[1].1), (&hosts[1], &hosts[0].1)] {
             let (name, host) = down;
             let count = |status: &str| {
@@ -130,15 +118,14 @@ fn host_outage_and_recovery_each_alert_once() {
 #[test]
 fn container_text_is_escaped_in_alerts() {
     isolated(|| {
-        let host = Host::new();
-        assert_ok(&host.run("init --name one"));
+        let host = Host::initialized();
         let (chat, phone, mail) = (Receiver::http(), Receiver::http(), Receiver::smtp());
         for channel in [
             format!("chat --webhook http://127.0.0.1:{}/", chat.port),
             format!("phone --ntfy http://127.0.0.1:{}/topic", phone.port),
             format!("mail --email a@example.org --smtp smtp+plain://127.0.0.1:{}", mail.port),
         ] {
-            assert_ok(&host.run(&format!("notify add {channel} --after 0 --no-test")));
+            host.succeeds(&format!("notify add {channel} --after 0 --no-test"));
         }
         let reason = "=?UTF-8?B?Cg==?= <!channel> @everyone [a](https://a.example)";
         let behaviour = Behaviour { fail_start: Some(reason.to_owned()), ..Behaviour::default() };

@@ -6,7 +6,7 @@ use std::net::UdpSocket;
 use jiff::Timestamp;
 
 use super::receivers::Receiver;
-use crate::access::operators::{Host, assert_ok, assert_refused, laptop};
+use crate::access::operators::{Host, laptop};
 use crate::harness::{check, isolated, wait_until};
 
 /// Deploys or updates a single-container app.
@@ -15,7 +15,7 @@ fn deploy(host: &Host, version: u32) {
         format!("services:\n  web:\n    image: nginx:1.27\n    environment: [V={version}]\n");
     host.sandbox
         .write("compose.yaml", &format!("{file}    deploy: {{update_config: {{monitor: 1ms}}}}\n"));
-    assert_ok(&host.run("up"));
+    host.succeeds("up");
 }
 
 /// Appends a line to the container's log.
@@ -29,8 +29,7 @@ fn write(host: &Host, line: &str) {
 #[test]
 fn output_outlives_its_container_and_can_be_searched() {
     isolated(|| {
-        let host = Host::new();
-        assert_ok(&host.run("init --name one"));
+        let host = Host::initialized();
         let logs = |options: &str| host.run(&format!("logs --no-log-prefix {options}"));
         deploy(&host, 1);
         check(&logs("--previous"), 0, "", "no saved logs found for app `shop`\n");
@@ -43,9 +42,8 @@ fn output_outlives_its_container_and_can_be_searched() {
         check(&logs("--grep (?i)^error"), 0, "Error 1\nerror 2\n", "");
         check(&logs("--grep ^E --since 1h --until 2100-01-01T00:00:00Z"), 0, "Error 1\n", "");
         check(&logs("--since 2100-01-01T00:00:00Z"), 0, "", "");
-        let invalid = logs("--grep (");
-        assert!(invalid.code == 2 && invalid.stderr.contains("invalid pattern `(`"), "{invalid:?}");
-        assert_ok(&host.run("down --volumes"));
+        logs("--grep (").assert_exit(2, "invalid pattern `(`");
+        host.succeeds("down --volumes");
         host.stop();
         host.start();
         check(&logs("--previous --grep rror web"), 0, "Error 1\nerror 2\n", "");
@@ -55,16 +53,15 @@ fn output_outlives_its_container_and_can_be_searched() {
 #[test]
 fn every_line_reaches_each_sink_once_despite_outages() {
     isolated(|| {
-        let host = Host::new();
-        assert_ok(&host.run("init --name one"));
+        let host = Host::initialized();
         deploy(&host, 1);
         let (loki, syslog) = (Receiver::http(), Receiver::syslog());
         let file = host.sandbox.project().join("all.jsonl");
         let to_file = format!("log-sink add disk file://{}", file.display());
-        assert_ok(&host.run(&to_file));
-        assert_ok(&host.run(&format!("log-sink add loki loki+http://127.0.0.1:{}", loki.port)));
-        assert_ok(&host.run(&format!("log-sink add nas syslog+tcp://127.0.0.1:{}", syslog.port)));
-        assert_ok(&host.run(&format!("log-sink add other file://{}2 --app other", file.display())));
+        host.succeeds(&to_file);
+        host.succeeds(&format!("log-sink add loki loki+http://127.0.0.1:{}", loki.port));
+        host.succeeds(&format!("log-sink add nas syslog+tcp://127.0.0.1:{}", syslog.port));
+        host.succeeds(&format!("log-sink add other file://{}2 --app other", file.display()));
         let in_file = || fs::read_to_string(&file).unwrap();
         let counts =
             |line: &str| [loki.count(line), syslog.count(line), in_file().matches(line).count()];
@@ -90,13 +87,9 @@ fn every_line_reaches_each_sink_once_despite_outages() {
         assert_eq!(fs::read_to_string(format!("{}2", file.display())).unwrap().lines().count(), 1);
 
         let laptop = laptop();
-        assert_ok(&laptop.run(&format!("context add lab {}", host.token("operator create anna"))));
-        assert_refused(
-            &laptop.run(&format!("--context lab {to_file}")),
-            1,
-            "can only be chosen on a host",
-        );
-        assert_ok(&laptop.run("--context lab log-sink rm disk"));
+        laptop.succeeds(&format!("context add lab {}", host.token("operator create anna")));
+        laptop.refuses(&format!("--context lab {to_file}"), "can only be chosen on a host");
+        laptop.succeeds("--context lab log-sink rm disk");
         check(&host.run("log-sink ls -q"), 0, "loki\nnas\nother\n", "");
     });
 }
@@ -104,20 +97,13 @@ fn every_line_reaches_each_sink_once_despite_outages() {
 #[test]
 fn sink_is_only_added_if_a_test_line_arrives() {
     isolated(|| {
-        let host = Host::new();
-        assert_ok(&host.run("init --name one"));
+        let host = Host::initialized();
         for url in ["syslog+tcp://127.0.0.1:1", "syslog+udp://127.0.0.1:1", "file:///nowhere/all"] {
-            assert_refused(
-                &host.run(&format!("log-sink add one {url}")),
-                1,
-                "cannot send a test line",
-            );
+            host.refuses(&format!("log-sink add one {url}"), "cannot send a test line");
         }
         assert_eq!(host.run("log-sink ls -q").stdout, "");
         let server = UdpSocket::bind("127.0.0.1:0").unwrap();
-        assert_ok(
-            &host.run(&format!("log-sink add one syslog+udp://{}", server.local_addr().unwrap())),
-        );
+        host.succeeds(&format!("log-sink add one syslog+udp://{}", server.local_addr().unwrap()));
         server.set_nonblocking(true).unwrap();
         let mut message = [0; 512];
         let length = server.recv(&mut message).unwrap();

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 
 use jiff::Timestamp;
 
-use crate::access::operators::{Host, assert_ok};
+use crate::access::operators::Host;
 use crate::harness::{isolated, wait_until};
 
 const EVERYWHERE: &str = "\
@@ -85,10 +85,9 @@ fn follow_continues_when_hosts_restart_or_join() {
     isolated(|| {
         let (one, two) = (Host::new(), Host::at(7401));
         one.sandbox.write("compose.yaml", EVERYWHERE);
-        assert_ok(&one.run("init --name one"));
-        let token = one.token("token create");
-        assert_ok(&two.run(&format!("join {token} --name two")));
-        assert_ok(&one.run("up --no-monitor"));
+        one.succeeds("init --name one");
+        two.join(&one, "--name two");
+        one.succeeds("up --no-monitor");
 
         let logs = FollowCommand::new(&one, "logs -f");
         let events = FollowCommand::new(&one, "events -f");
@@ -117,8 +116,7 @@ fn follow_continues_when_hosts_restart_or_join() {
         }
 
         let three = Host::at(7402);
-        let token = one.token("token create");
-        assert_ok(&three.run(&format!("join {token} --name three")));
+        three.join(&one, "--name three");
         events.await_line("three: `shop/web/3` is ready");
         write(&three, &["from the new one"]);
         logs.await_line("from the new one");

@@ -18,18 +18,11 @@ services:
     image: postgres:17
 ";
 
-/// A cluster with the app up.
-fn with_shop() -> Cluster {
-    let cluster = Cluster::new(SHOP);
-    assert_eq!(cluster.run("up").code, 0);
-    cluster
-}
-
 const SILENT: &str = "warning: no response from `gamma`: nothing answers\n";
 
 #[test]
 fn stats_print_once_without_a_terminal() {
-    let cluster = with_shop();
+    let cluster = Cluster::running(SHOP);
     let table = "\
 REPLICA   HOST    CPU %    MEM USAGE / LIMIT   MEM %   NET I/O         CONNECTIONS   PIDS
 db/1      beta    25.00%   96MiB / 1GiB        9.38%   1.5MB / 3.1MB   1             4
@@ -46,7 +39,7 @@ web       2/2     50.00%   192MiB   12.5     2             2kB / 4.1kB
 
 #[test]
 fn stats_filter_by_service_and_print_json() {
-    let cluster = with_shop();
+    let cluster = Cluster::running(SHOP);
     let json = cluster.json("stats --no-stream --json web");
     assert_eq!(json["services"].as_array().unwrap().len(), 1);
     assert_eq!(json["services"][0]["service"], "web");
@@ -59,9 +52,7 @@ error: app `shop` has no service `cache`
   hint: use one of: db, web
 ";
     check(&cluster.run("stats cache"), 1, "", message);
-    let ended = cluster.run("stats -p other");
-    assert_eq!(ended.code, 1);
-    assert!(ended.stderr.contains("no app `other`"), "{}", ended.stderr);
+    cluster.run("stats -p other").assert_exit(1, "no app `other`");
 }
 
 #[test]
@@ -80,8 +71,7 @@ fn metrics_are_served_on_the_socket() {
 #[test]
 fn network_doctor_prints_a_host_matrix_and_problems() {
     let cluster = Cluster::new(SHOP);
-    let ended = cluster.run("doctor --network");
-    assert_eq!(ended.code, 1, "{}", ended.stderr);
+    let ended = cluster.exits("doctor --network", 1);
     let table = "\
 FROM \\ TO   alpha                    beta                     gamma
 alpha       -                        0.3/0.4/0.9 ms, 1434 B   dead
@@ -142,8 +132,7 @@ services:
 
 #[test]
 fn autoscale_shows_replica_limits() {
-    let cluster = Cluster::new(SIZED);
-    assert_eq!(cluster.run("up").code, 0);
+    let cluster = Cluster::running(SIZED);
     let table = "\
 SERVICE   READY   TARGET   MIN   MAX   WOULD DO
 web       2       3        2     5     0.75 CPUs, 64MiB
@@ -171,8 +160,7 @@ warning: replica `web/2` on `beta` keeps its limits: it uses 300 MiB, which is t
 
 #[test]
 fn autoscale_shows_scaling_status() {
-    let cluster = Cluster::new(SCALED);
-    assert_eq!(cluster.run("up").code, 0);
+    let cluster = Cluster::running(SCALED);
     let table = "\
 SERVICE   READY   TARGET   MIN   MAX   WOULD DO
 web       2       3        1     5     0.75 CPUs, 64MiB
@@ -193,21 +181,19 @@ error: app `shop` has no service `db` with `x-autoscale`
   hint: use one of: web
 ";
     check(&cluster.run("autoscale db"), 1, "", message);
-    let plain = with_shop();
+    let plain = Cluster::running(SHOP);
     check(&plain.run("autoscale"), 0, "", "no service of app `shop` has `x-autoscale`\n");
 }
 
 #[test]
 fn manual_scale_stays_within_autoscale_bounds() {
-    let cluster = Cluster::new(SCALED);
-    assert_eq!(cluster.run("up").code, 0);
+    let cluster = Cluster::running(SCALED);
     let message = "\
 error: service `web` can have 1 to 5 replicas
   hint: change `min` or `max` of its `x-autoscale`, then `muster up`
 ";
     check(&cluster.run("scale web=6"), 1, "", message);
-    let ended = cluster.run("scale web=4");
-    assert_eq!(ended.code, 0, "{}", ended.stderr);
+    let ended = cluster.succeeds("scale web=4");
     let message = "autoscaling of service `web` continues from 4 replicas; \
                  check it with `muster autoscale web`";
     assert!(ended.stderr.contains(message), "{}", ended.stderr);
@@ -223,8 +209,7 @@ error: service `web` can have 1 to 5 replicas
 fn invalid_rules_are_reported_with_their_location() {
     let text = SCALED.replace("{min: 1, max: 5, cpu: 70}", "{min: 7, max: 5, cpu: 70}");
     let cluster = Cluster::new(&text);
-    let ended = cluster.run("up");
-    assert_eq!(ended.code, 1, "{}", ended.stderr);
+    let ended = cluster.exits("up", 1);
     let place = "at compose.yaml:6";
     for message in [place, "`min` is 7, but `max` is only 5", "increase `max`"] {
         assert!(ended.stderr.contains(message), "{message}: {}", ended.stderr);
@@ -234,7 +219,7 @@ fn invalid_rules_are_reported_with_their_location() {
 
 #[test]
 fn host_outage_and_recovery_are_reported_on_stderr() {
-    let cluster = with_shop();
+    let cluster = Cluster::running(SHOP);
     let note = |missing: Option<&str>| HostNote {
         host: "gamma".to_owned(),
         missing: missing.map(str::to_owned),
@@ -249,7 +234,7 @@ fn host_outage_and_recovery_are_reported_on_stderr() {
 
 #[test]
 fn stats_report_host_outage_and_recovery_once() {
-    let cluster = with_shop();
+    let cluster = Cluster::running(SHOP);
     let terminal = Terminal::run(&cluster, "MUSTER stats 2> said");
     let said = || std::fs::read_to_string(cluster.sandbox.project().join("said"));
     let looks = || cluster.agent.state().measured;
@@ -270,7 +255,7 @@ const ESCAPED: &str = "bad\\x1b[2J\\x9b31m\\x07\\nerror: forged";
 
 #[test]
 fn untrusted_control_characters_are_escaped() {
-    let cluster = with_shop();
+    let cluster = Cluster::running(SHOP);
     let check = |message: &str| {
         let ended = cluster.run(message);
         let all = ended.stdout + &ended.stderr;

@@ -13,8 +13,7 @@ const TIMEOUT_SECONDS: &str = "900";
 
 #[test]
 fn dashboard_works_in_a_browser() {
-    let cluster = Cluster::form(2);
-    cluster.load_everywhere(&["busybox:1"]);
+    let cluster = Cluster::with_images(2, &["busybox:1"]);
     unittest(&["tests.dashboard.test_cluster"], &[("MUSTER_LAB_NAME", cluster.name())]);
 }
 

@@ -17,8 +17,7 @@ LABEL muster.pre_stop='{"hooks":[{"command":["true"],"privileged":true}],"limit_
 
 #[test]
 fn member_deploys_until_the_volume_limit_is_reached() {
-    let cluster = Cluster::form(2);
-    cluster.load_everywhere(&["busybox:1"]);
+    let cluster = Cluster::with_images(2, &["busybox:1"]);
     let folder = cluster.compose("shop", FILE);
     std::fs::write(folder.join("Dockerfile"), DOCKERFILE).expect("the folder is ours");
     let token = cluster.muster("h1", &["operator", "create", "anna", "--role", "member"]).success();

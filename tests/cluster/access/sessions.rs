@@ -49,8 +49,7 @@ fn session_works_on_every_host_until_revoked() {
     let cluster = Cluster::form(2);
     let folder = cluster.folder("browser");
     let muster = |line: &str| cluster.shell("h1", &folder, &format!("MUSTER {line}"));
-    let early = muster("dashboard link");
-    assert!(early.code == 1 && early.stderr.contains("muster dashboard enable"), "{early:?}");
+    muster("dashboard link").assert_exit(1, "muster dashboard enable");
     muster("dashboard enable").success();
     muster("ingress ca >ca.pem").success();
     let browser = Browser { cluster: &cluster, folder: folder.clone() };
@@ -69,8 +68,7 @@ fn session_works_on_every_host_until_revoked() {
     assert_eq!(post("/v1/apps/shop/apply", r#"{"action":"restart"}"#), 403);
     assert_eq!(post("/v1/dashboard/link", r#"{"ttl_seconds":60,"session_seconds":60}"#), 403);
 
-    cluster.control(&["stop", "h1", "agent", "KILL"]);
-    cluster.start_agent("h1");
+    cluster.restart_agent("h1", "KILL");
     browser.wait_for_status("h1", &ben, 200);
     cluster.await_alive("h1", 2);
     assert!(muster("dashboard sessions").success().contains("ben"));

@@ -111,9 +111,7 @@ fn project_is_adopted_with_its_data_or_left_running() {
     let before = shop.docker("ps -q --no-trunc").success();
     let broken = FILE.replace("httpd, -f", "'false', -f");
     std::fs::write(shop.folder.join("compose.yaml"), broken).expect("the folder is ours");
-    let failed = shop.muster("adopt -y");
-    assert_eq!(failed.code, 1, "{failed:?}");
-    assert!(failed.stderr.contains("its old containers run again"), "{failed:?}");
+    shop.muster("adopt -y").assert_exit(1, "its old containers run again");
     assert_eq!(shop.docker("ps -q --no-trunc").success(), before, "the same containers run");
     wait_for("all rows are there", SHORT_TIMEOUT, || shop.rows("shop-db-1") == Some(1000));
     let policies = "inspect -f '{{.HostConfig.RestartPolicy.Name}}' shop-web-1 shop-cache-1";
@@ -149,8 +147,7 @@ fn power_cut_during_adoption_leaves_only_new_containers() {
     shop.cluster.spawn_in("h1", "adopt", &shop.folder, &[MUSTER, "adopt", "-y"]);
     let cut_power = || {
         shop.cluster.control(&["kill", "h1"]);
-        shop.cluster.control(&["boot", "h1"]);
-        shop.cluster.start_agent("h1");
+        shop.cluster.boot("h1");
     };
     wait_for("the first old container stops", LONG_TIMEOUT, || shop.running()[0].len() < 3);
     cut_power();

@@ -44,8 +44,7 @@ fn states(cluster: &Cluster, folder: &Path) -> String {
 
 #[test]
 fn stop_start_and_restart_reuse_containers() {
-    let cluster = Cluster::form(2);
-    cluster.load_everywhere(&["busybox:1"]);
+    let cluster = Cluster::with_images(2, &["busybox:1"]);
     let folder = cluster.compose("habits", FILE);
     run(&cluster, &folder, "up");
     let first = start_times(&cluster, "web");
@@ -64,8 +63,7 @@ fn stop_start_and_restart_reuse_containers() {
     assert_eq!(states(&cluster, &folder), "db:exited web:exited web:exited web:exited ");
     // Stopped services stay stopped after a power failure.
     cluster.control(&["kill", "h2"]);
-    cluster.control(&["boot", "h2"]);
-    cluster.start_agent("h2");
+    cluster.boot("h2");
     cluster.await_alive("h1", 2);
     cluster.await_settled("h1", "habits");
     assert!(start_times(&cluster, "web").is_empty(), "they stay stopped");
@@ -113,8 +111,7 @@ const PIPELINE: &str = "services:
 
 #[test]
 fn pipeline_gets_the_output_and_the_exit_code_of_its_tests() {
-    let cluster = Cluster::form(2);
-    cluster.load_everywhere(&["busybox:1"]);
+    let cluster = Cluster::with_images(2, &["busybox:1"]);
     let words = ["up", "--abort-on-container-exit", "--exit-code-from", "tests"];
     let check = |file: &str, code: i32| {
         let folder = cluster.compose("pipeline", file);
@@ -153,8 +150,7 @@ const NAMED: &str = "services:
 
 #[test]
 fn scripts_find_and_stop_containers_with_docker() {
-    let cluster = Cluster::form(1);
-    cluster.load("h1", &["busybox:1"]);
+    let cluster = Cluster::with_images(1, &["busybox:1"]);
     let folder = cluster.compose("named", NAMED);
     run(&cluster, &folder, "up");
     let docker = |message: &str| cluster.docker("h1", &message.split(' ').collect::<Vec<_>>());
@@ -227,8 +223,7 @@ docker cp $(docker-compose ps -q store):/data/file restored
 
 #[test]
 fn scripts_with_docker_see_an_app_that_stays_on_their_host() {
-    let cluster = Cluster::form(3);
-    cluster.load_everywhere(&["busybox:1"]);
+    let cluster = Cluster::with_images(3, &["busybox:1"]);
     let folder = cluster.compose("script", STORE);
     std::fs::write(folder.join(".env"), "MUSTER_HOST=h1\n").unwrap();
     std::fs::write(folder.join("backup.sh"), BACKUP).unwrap();

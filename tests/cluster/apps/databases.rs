@@ -86,8 +86,7 @@ fn volumes(cluster: &Cluster) -> BTreeMap<String, String> {
 
 #[test]
 fn database_members_discover_each_other_and_survive_host_loss() {
-    let cluster = Cluster::form(3);
-    cluster.load_everywhere(&[IMAGE]);
+    let cluster = Cluster::with_images(3, &[IMAGE]);
     cluster.muster_in("h1", &example(APP), &["up"]).success();
     let first = members(&cluster, APP, 3);
     assert_eq!(cluster.spread(&HOSTS, "etcd").len(), 3, "{first:?}");
@@ -99,8 +98,7 @@ fn database_members_discover_each_other_and_survive_host_loss() {
     first.values().for_each(|member| await_value(&cluster, member, "colour", "blue"));
 
     // A restarted agent finds nothing to change.
-    cluster.control(&["stop", "h1", "agent", "KILL"]);
-    cluster.start_agent("h1");
+    cluster.restart_agent("h1", "KILL");
     cluster.await_alive("h1", 3);
     cluster.await_settled("h1", APP);
     assert_eq!(members(&cluster, APP, 3), first, "nothing was replaced");
@@ -117,8 +115,7 @@ fn database_members_discover_each_other_and_survive_host_loss() {
     });
     assert_eq!(cluster.spread(&["h1", "h2"], "etcd").values().sum::<usize>(), 2);
 
-    cluster.control(&["boot", dead]);
-    cluster.start_agent(dead);
+    cluster.boot(dead);
     cluster.await_settled("h1", APP);
     let back = members(&cluster, APP, 3);
     back.values().for_each(|member| await_value(&cluster, member, "colour", "green"));
@@ -126,8 +123,7 @@ fn database_members_discover_each_other_and_survive_host_loss() {
     let file = std::fs::read_to_string(example(APP).join("compose.yaml")).expect("it is there");
     let changed =
         file.replace("ETCD_DATA_DIR", "ETCD_AUTO_COMPACTION_RETENTION: 1h\n      ETCD_DATA_DIR");
-    let folder = cluster.compose(APP, &changed);
-    cluster.muster_in("h2", &folder, &["up", "--wait"]).success();
+    cluster.up("h2", APP, &changed, &["--wait"]);
     let updated = members(&cluster, APP, 3);
     for (index, member) in &updated {
         assert_ne!(member.1, back[index].1, "replica {index} was replaced");
@@ -142,10 +138,8 @@ fn database_members_discover_each_other_and_survive_host_loss() {
 
 #[test]
 fn per_replica_volume_moves_with_its_replica_only() {
-    let cluster = Cluster::form(3);
-    cluster.load_everywhere(&["busybox:1"]);
-    let folder = cluster.compose("notes", NOTES);
-    cluster.muster_in("h1", &folder, &["up"]).success();
+    let cluster = Cluster::with_images(3, &["busybox:1"]);
+    let folder = cluster.up("h1", "notes", NOTES, &[]);
     let before = members(&cluster, "notes", 2);
     let (stays, from) = (&before[&1].0, &before[&2].0);
     let to = HOSTS.into_iter().find(|host| host != stays && host != from).expect("there are three");

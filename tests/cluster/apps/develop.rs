@@ -74,8 +74,7 @@ const QUERY_SCRIPT: &str =
 
 #[test]
 fn watch_and_forward_work_from_a_laptop() {
-    let cluster = Cluster::form(2);
-    cluster.load_everywhere(&["python:3.11-slim"]);
+    let cluster = Cluster::with_images(2, &["python:3.11-slim"]);
     let folder = cluster.compose("dev", FILE);
     write(&folder, "Dockerfile", DOCKERFILE);
     write(&folder, "version", "1");

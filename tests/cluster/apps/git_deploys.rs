@@ -29,8 +29,7 @@ const SHOP: &str = "services:
 
 #[test]
 fn commits_are_built_and_deployed_even_after_a_power_cut() {
-    let cluster = Cluster::form(2);
-    cluster.load_everywhere(&["busybox:1"]);
+    let cluster = Cluster::with_images(2, &["busybox:1"]);
     let folder = cluster.folder("git");
     let shell = |host: &str, line: &str| cluster.shell(host, &folder, line);
     shell("outside", PREPARE).success();

@@ -10,8 +10,7 @@ const PORT: u16 = 8090;
 
 #[test]
 fn guestbook_waits_for_its_database_and_keeps_entries() {
-    let cluster = Cluster::form(2);
-    cluster.load_everywhere(&["python:3.11-slim", "postgres:15"]);
+    let cluster = Cluster::with_images(2, &["python:3.11-slim", "postgres:15"]);
     cluster.muster_in("h1", &example(APP), &["up"]).success();
     check_start_order(&cluster);
 

@@ -37,10 +37,8 @@ fn failing(which: &str, code: u32) -> String {
 
 #[test]
 fn start_and_stop_hooks_survive_an_agent_restart() {
-    let cluster = Cluster::form(2);
-    cluster.load_everywhere(&["busybox:1"]);
-    let folder = cluster.compose("hooks", HOOKS_APP);
-    cluster.muster_in("h1", &folder, &["up"]).success();
+    let cluster = Cluster::with_images(2, &["busybox:1"]);
+    let folder = cluster.up("h1", "hooks", HOOKS_APP, &[]);
     let host = cluster.host_of("app");
     let lines = || -> Vec<String> {
         let volume = ["-v", "hooks_log:/log", "busybox:1", "cat", "/log/lines"];
@@ -57,8 +55,7 @@ fn start_and_stop_hooks_survive_an_agent_restart() {
     assert_eq!(left, "", "steps that passed are removed");
 
     // A restarted agent does not repeat the post-start hooks.
-    cluster.control(&["stop", &host, "agent", "KILL"]);
-    cluster.start_agent(&host);
+    cluster.restart_agent(&host, "KILL");
     cluster.await_alive("h1", 2);
     cluster.await_settled(&host, "hooks");
     assert_eq!(lines(), first);
@@ -81,9 +78,7 @@ fn start_and_stop_hooks_survive_an_agent_restart() {
     ] {
         let code = if which == "post_start" { 3 } else { 4 };
         let folder = cluster.compose(&which.replace('_', "-"), &failing(which, code));
-        let ended = cluster.muster_in("h1", &folder, &["up"]);
-        assert_eq!(ended.code, 1, "{ended:?}");
-        assert!(ended.stderr.contains(message), "{ended:?}");
+        cluster.muster_in("h1", &folder, &["up"]).assert_exit(1, message);
         cluster.muster_in("h1", &folder, &["down"]).success();
     }
     wait_for("nothing is left", LONG_TIMEOUT, || {
@@ -123,8 +118,7 @@ const TWO_HOSTS: [&str; 2] = ["h1", "h2"];
 
 #[test]
 fn row_31_failed_probes_exclude_or_restart_replicas() {
-    let cluster = Cluster::form(2);
-    cluster.load_everywhere(&["busybox:1"]);
+    let cluster = Cluster::with_images(2, &["busybox:1"]);
     let folder = cluster.compose("asked", PROBED_APP);
     // `hanging` is never ready, and `up` does not wait for ever.
     cluster.muster_in("h1", &folder, &["up", "--detach"]).success();
@@ -195,8 +189,7 @@ fn row_31_failed_probes_exclude_or_restart_replicas() {
 
     // A restarted agent assumes the previous state, so no request fails.
     let before = replica(2).expect("it runs");
-    cluster.control(&["stop", &host, "agent", "KILL"]);
-    cluster.start_agent(&host);
+    cluster.restart_agent(&host, "KILL");
     cluster.await_alive("h1", 2);
     wait_for("both are ready", SHORT_TIMEOUT, || is_ready(1) && is_ready(2));
     assert_eq!(replica(2).expect("it runs").restarts, before.restarts);
@@ -220,10 +213,8 @@ fn slow(version: u32) -> String {
 
 #[test]
 fn update_without_a_health_check_waits_for_the_port() {
-    let cluster = Cluster::form(2);
-    cluster.load_everywhere(&["busybox:1"]);
-    let folder = cluster.compose("slow", &slow(1));
-    cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
+    let cluster = Cluster::with_images(2, &["busybox:1"]);
+    let folder = cluster.up("h1", "slow", &slow(1), &["--wait"]);
     let pages = TWO_HOSTS.map(|host| cluster.page(host, 8000));
     assert!(pages.iter().all(Option::is_some), "`up` ends before it listens: {pages:?}");
     let containers = || TWO_HOSTS.map(|host| cluster.containers(host, "slow")).concat();
@@ -260,10 +251,8 @@ const CRASHING_APP: &str = r#"services:
 
 #[test]
 fn row_05_28_29_exited_containers_restart_and_ps_says_why() {
-    let cluster = Cluster::form(2);
-    cluster.load_everywhere(&["busybox:1"]);
-    let folder = cluster.compose("ending", CRASHING_APP);
-    cluster.muster_in("h1", &folder, &["up", "--detach"]).success();
+    let cluster = Cluster::with_images(2, &["busybox:1"]);
+    cluster.up("h1", "ending", CRASHING_APP, &["--detach"]);
     wait_for("the page is served", LONG_TIMEOUT, || {
         TWO_HOSTS.iter().all(|host| cluster.page(host, 8000).is_some())
     });
@@ -345,10 +334,8 @@ volumes: {{ out: }}
 
 #[test]
 fn dependents_restart_after_and_stop_before_dependencies() {
-    let cluster = Cluster::form(2);
-    cluster.load_everywhere(&["busybox:1"]);
-    let folder = cluster.compose("chain", &chain(1));
-    cluster.muster_in("h1", &folder, &["up"]).success();
+    let cluster = Cluster::with_images(2, &["busybox:1"]);
+    let folder = cluster.up("h1", "chain", &chain(1), &[]);
     let host = cluster.host_of("app");
     let app = cluster.containers(&host, "app");
     std::fs::write(folder.join("compose.yaml"), chain(2)).expect("the folder is ours");

@@ -50,8 +50,7 @@ fn bad_input_changes_nothing() {
     let cluster = Cluster::form(2);
     cluster.load("h1", &["busybox:1"]);
     let good = "services:\n  one:\n    image: busybox:1\n    command: httpd -f -p 9000\n    stop_signal: SIGKILL\n    ports: [\"9000:9000\"]\n";
-    let folder = cluster.compose("good", good);
-    cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
+    let folder = cluster.up("h1", "good", good, &["--wait"]);
     let before = state(&cluster);
 
     let cases: [(&str, &str, &[&str]); 6] = [
@@ -98,8 +97,7 @@ fn state(cluster: &Cluster) -> Vec<String> {
             .join("\n")
     };
     let mut state: Vec<String> = HOSTS.iter().map(|host| list(host)).collect();
-    let known = cluster.muster("h1", &["ls", "--json"]).success();
-    let known: serde_json::Value = serde_json::from_str(&known).expect("it is JSON");
+    let known: serde_json::Value = cluster.muster("h1", &["ls", "--json"]).json();
     let apps = known.as_array().expect("a list of apps").iter();
     state.extend(apps.map(|app| format!("{} {}", app["app"], app["revision"])));
     state
@@ -188,8 +186,6 @@ fn host_port_conflict_is_detected_during_planning() {
     let folder = cluster.compose("port", &file(&there));
     assert_eq!(cluster.muster_in("h1", &folder, &["plan"]).code, 2, "{there}");
     // Changing a port's target is no conflict, since we already hold the port.
-    let folder = cluster.compose("port", &file("'9001:80'"));
-    cluster.muster_in("h1", &folder, &["up"]).success();
-    let folder = cluster.compose("port", &file("'9001:81'"));
-    cluster.muster_in("h1", &folder, &["up"]).success();
+    cluster.up("h1", "port", &file("'9001:80'"), &[]);
+    cluster.up("h1", "port", &file("'9001:81'"), &[]);
 }

@@ -77,9 +77,7 @@ configs:
 "#;
 
 fn job(cluster: &Cluster, host: &str, name: &str) -> JobView {
-    let text = cluster.muster(host, &["job", "ls", "-p", "jobs", "--json"]).success();
-    let all: Vec<JobView> =
-        serde_json::from_str(&text).unwrap_or_else(|error| panic!("{error}: {text}"));
+    let all: Vec<JobView> = cluster.muster(host, &["job", "ls", "-p", "jobs", "--json"]).json();
     all.into_iter().find(|job| job.name.as_str() == name).expect("it is in the file")
 }
 
@@ -95,8 +93,7 @@ fn all_containers(cluster: &Cluster, name: &str) -> BTreeMap<String, usize> {
 
 #[test]
 fn manual_and_scheduled_jobs_run_once_despite_failures() {
-    let cluster = Cluster::form(3);
-    cluster.load_everywhere(&["python:3.11-slim"]);
+    let cluster = Cluster::with_images(3, &["python:3.11-slim"]);
     let folder = cluster.compose("jobs", FILE);
     check_one_shots(&cluster, &folder);
     check_manual_job(&cluster);
@@ -107,9 +104,7 @@ fn manual_and_scheduled_jobs_run_once_despite_failures() {
 }
 
 fn check_one_shots(cluster: &Cluster, folder: &Path) {
-    let up = cluster.muster_in("h1", folder, &["up"]);
-    assert_eq!(up.code, 0, "{up:?}");
-    assert!(up.stderr.contains("3/3 completed"), "{up:?}");
+    cluster.muster_in("h1", folder, &["up"]).assert_exit(0, "3/3 completed");
     let once = || all_containers(cluster, "once").values().sum::<usize>();
     assert_eq!(once(), 3, "one on each host");
     let again = cluster.muster_in("h2", folder, &["up"]);
@@ -123,8 +118,7 @@ fn check_one_shots(cluster: &Cluster, folder: &Path) {
     assert_eq!(once(), 3);
     // A failing one-shot is retried up to its limit, and `up` reports how it exited.
     let failing = cluster.muster_in("h1", folder, &["--profile", "failing", "up"]);
-    assert_eq!(failing.code, 1, "{failing:?}");
-    assert!(failing.stderr.contains("exited with code 4"), "{failing:?}");
+    failing.assert_exit(1, "exited with code 4");
     wait_for("it has failed for good", SHORT_TIMEOUT, || {
         phases("retried") == [Some(Phase::Failed)]
     });
@@ -204,8 +198,7 @@ fn check_schedule_during_failover(cluster: &Cluster) {
             n_begun() >= before + 3
         });
         println!("three runs of one every {INTERVAL_SECONDS} s without {host}: after {took:?}");
-        cluster.control(&["boot", host]);
-        cluster.start_agent(host);
+        cluster.boot(host);
         cluster.await_alive("h1", 3);
         let before = n_begun();
         wait_for("it ticks with all", LONG_TIMEOUT, || {
@@ -222,9 +215,7 @@ fn check_schedule_during_failover(cluster: &Cluster) {
 
 fn check_gang(cluster: &Cluster) {
     let folder = cluster.compose("train", TRAINING_APP);
-    let up = cluster.muster_in("h2", &folder, &["up"]);
-    assert_eq!(up.code, 0, "{up:?}");
-    assert!(up.stderr.contains("train     3/3"), "{up:?}");
+    cluster.muster_in("h2", &folder, &["up"]).assert_exit(0, "train     3/3");
     let logs = || cluster.muster("h1", &["logs", "-p", "train", "--no-log-prefix"]).success();
     wait_for("all have met", SHORT_TIMEOUT, || logs().contains("met ['1', '2']"));
     let logs = logs();

@@ -12,11 +12,9 @@ const LINES: usize = 50_000;
 
 #[test]
 fn non_coordinator_accepts_an_app_larger_than_one_message() {
-    let cluster = Cluster::form(2);
-    cluster.load_everywhere(&["busybox:1"]);
+    let cluster = Cluster::with_images(2, &["busybox:1"]);
     let small = "services:\n  web: {image: busybox:1, command: sleep 1d, stop_signal: SIGKILL}\n";
-    let folder = cluster.compose("large", small);
-    cluster.muster_in("h1", &folder, &["up"]).success();
+    let folder = cluster.up("h1", "large", small, &[]);
     let coordinator = cluster.ps("h1", "large").expect("it runs").summary.coordinator;
     let nodes = cluster.nodes("h1");
     let other =

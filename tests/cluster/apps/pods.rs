@@ -44,15 +44,12 @@ fn is_served(cluster: &Cluster, hosts: &[&str], text: &str) -> bool {
 
 #[test]
 fn pod_members_stay_on_the_same_host() {
-    let cluster = Cluster::form(3);
-    cluster.load_everywhere(&["python:3.11-slim"]);
-    let folder = cluster.compose("pods", &pods("one"));
-    cluster.muster_in("h1", &folder, &["up"]).success();
+    let cluster = Cluster::with_images(3, &["python:3.11-slim"]);
+    let folder = cluster.up("h1", "pods", &pods("one"), &[]);
     assert!(are_colocated(&cluster));
     wait_for("all hosts serve", SHORT_TIMEOUT, || is_served(&cluster, &HOSTS, "one"));
     let refused = cluster.muster_in("h2", &folder, &["scale", "page=3"]);
-    assert_eq!(refused.code, 1, "{refused:?}");
-    assert!(refused.stderr.contains("whose network it shares"), "{refused:?}");
+    refused.assert_exit(1, "whose network it shares");
 
     check_pod_restart(&cluster);
 

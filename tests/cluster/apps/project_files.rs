@@ -44,8 +44,7 @@ fn expect_page(cluster: &Cluster, text: &str) {
 
 #[test]
 fn project_files_reach_every_host() {
-    let cluster = Cluster::form(2);
-    cluster.load_everywhere(&["busybox:1"]);
+    let cluster = Cluster::with_images(2, &["busybox:1"]);
     let folder = cluster.folder("site");
     let in_own_folder = |line: &str| {
         let line = format!("mkdir -p {HOST_LOCAL_DIR} && cd {HOST_LOCAL_DIR} && {line}");
@@ -70,8 +69,7 @@ fn project_files_reach_every_host() {
     expect_page(&cluster, "first");
 
     cluster.control(&["kill", "h2"]);
-    cluster.control(&["boot", "h2"]);
-    cluster.start_agent("h2");
+    cluster.boot("h2");
     expect_page(&cluster, "first");
     in_own_folder("MUSTER down").success();
     let left = "find /run/muster/secrets /var/lib/muster/programs -type f";

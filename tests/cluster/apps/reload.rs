@@ -72,8 +72,7 @@ fn expect_page(cluster: &Cluster, before: &[(&str, String)], text: &str) {
 
 #[test]
 fn changed_secrets_and_configs_are_reloaded_in_place() {
-    let cluster = Cluster::form(2);
-    cluster.load_everywhere(&["python:3.11-slim"]);
+    let cluster = Cluster::with_images(2, &["python:3.11-slim"]);
     let folder = cluster.compose("reload", FILE);
     let write = |name: &str, text: &str| {
         std::fs::write(folder.join(name), text).expect("the folder is ours");
@@ -102,8 +101,7 @@ fn changed_secrets_and_configs_are_reloaded_in_place() {
 
     // A power cut loses the host's in-memory state about its containers.
     cluster.control(&["kill", "h2"]);
-    cluster.control(&["boot", "h2"]);
-    cluster.start_agent("h2");
+    cluster.boot("h2");
     let serves = || cluster.page("h2", 8090).as_deref() == Some("second here");
     wait_for("the page after a power cut", SHORT_TIMEOUT, serves);
 }

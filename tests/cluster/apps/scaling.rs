@@ -51,8 +51,7 @@ const QUEUES: &str = r#"services:
 const WORKERS: [&str; 3] = ["by-json", "by-command", "at-rest"];
 
 fn autoscale(cluster: &Cluster, host: &str, app: &str) -> Vec<AutoscaleView> {
-    let text = cluster.muster(host, &["autoscale", "-p", app, "--json"]).success();
-    serde_json::from_str(&text).unwrap_or_else(|error| panic!("{error}: {text}"))
+    cluster.muster(host, &["autoscale", "-p", app, "--json"]).json()
 }
 
 fn running(cluster: &Cluster, service: &str) -> usize {
@@ -80,10 +79,8 @@ fn set_length(cluster: &Cluster, length: u32) {
 
 #[test]
 fn replicas_scale_with_queue_length_and_hold_without_metrics() {
-    let cluster = Cluster::form(3);
-    cluster.load_everywhere(&["busybox:1", "python:3.11-slim"]);
-    let folder = cluster.compose("scaling", QUEUES);
-    cluster.muster_in("h1", &folder, &["up"]).success();
+    let cluster = Cluster::with_images(3, &["busybox:1", "python:3.11-slim"]);
+    cluster.up("h1", "scaling", QUEUES, &[]);
     set_length(&cluster, 0);
     wait_for("one rests and the others do not", LONG_TIMEOUT, || {
         WORKERS.map(|service| running(&cluster, service)) == [1, 1, 0]
@@ -154,8 +151,7 @@ fn check_missing_metrics(cluster: &Cluster) {
 
 fn check_manual_scaling(cluster: &Cluster) {
     let refused = cluster.muster("h2", &["scale", "-p", "scaling", "by-json=13"]);
-    assert_eq!(refused.code, 1, "{refused:?}");
-    assert!(refused.stderr.contains("can have 1 to 12 replicas"), "{refused:?}");
+    refused.assert_exit(1, "can have 1 to 12 replicas");
     cluster.muster("h2", &["scale", "-p", "scaling", "by-json=4"]).success();
     assert_eq!(running(cluster, "by-json"), 4);
     wait_for("the rules go on", LONG_TIMEOUT, || running(cluster, "by-json") == 2);
@@ -177,10 +173,8 @@ const BUSY: &str = r#"services:
 
 #[test]
 fn replicas_scale_with_cpu_usage() {
-    let cluster = Cluster::form(3);
-    cluster.load_everywhere(&["busybox:1"]);
-    let folder = cluster.compose("busy", BUSY);
-    cluster.muster_in("h1", &folder, &["up"]).success();
+    let cluster = Cluster::with_images(3, &["busybox:1"]);
+    cluster.up("h1", "busy", BUSY, &[]);
     let host = cluster.host_of("busy");
     let container = cluster.containers(&host, "busy")[0].clone();
     let compute = "touch /busy; while [ -e /busy ]; do :; done";
@@ -253,8 +247,7 @@ fn all_have_limits(held: &[[String; 5]], millis: u64, mib: u64) -> bool {
 
 #[test]
 fn replicas_are_resized_without_a_restart() {
-    let cluster = Cluster::form(3);
-    cluster.load_everywhere(&["busybox:1"]);
+    let cluster = Cluster::with_images(3, &["busybox:1"]);
     let folder = cluster.compose("sized", SIZED);
     // Do not wait until they have proven stable, which takes half of the window.
     cluster.muster_in("h1", &folder, &["up", "--detach"]).success();
@@ -311,8 +304,7 @@ fn replicas_are_resized_without_a_restart() {
 
     // Removing the rules from the file restores the original limits.
     let text = SIZED.split("    x-autoscale").next().expect("it has some");
-    let folder = cluster.compose("sized", text);
-    cluster.muster_in("h2", &folder, &["up"]).success();
+    cluster.up("h2", "sized", text, &[]);
     wait_for("they have what the file says", SHORT_TIMEOUT, || {
         all_have_limits(&inspect_limits(&cluster), 1_000, 256)
     });

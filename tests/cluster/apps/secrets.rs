@@ -24,8 +24,7 @@ configs: { known: { file: ./known } }
 
 #[test]
 fn row_55_secret_survives_a_power_cut_without_plaintext_on_disk() {
-    let cluster = Cluster::form(1);
-    cluster.load("h1", &["busybox:1"]);
+    let cluster = Cluster::with_images(1, &["busybox:1"]);
     let folder = cluster.compose("vault", VAULT);
     let text = |word: &str| format!("{word} of process {}", std::process::id());
     let (secret, known) = (text("secret"), text("config"));
@@ -38,8 +37,7 @@ fn row_55_secret_survives_a_power_cut_without_plaintext_on_disk() {
     let before = cluster.containers("h1", "vault");
 
     cluster.control(&["kill", "h1"]);
-    cluster.control(&["boot", "h1"]);
-    cluster.start_agent("h1");
+    cluster.boot("h1");
     wait_for("the page is the secret after a power cut", LONG_TIMEOUT, serves);
     assert_eq!(cluster.containers("h1", "vault"), before, "it is the same container");
 

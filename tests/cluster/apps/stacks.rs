@@ -22,8 +22,7 @@ networks:
 
 #[test]
 fn apply_deploys_a_folder_and_prunes_missing_apps() {
-    let cluster = Cluster::form(2);
-    cluster.load_everywhere(&["busybox:1"]);
+    let cluster = Cluster::with_images(2, &["busybox:1"]);
     let stacks = cluster.folder("stacks");
     let write = |app: &str, text: &str| {
         fs::create_dir_all(stacks.join(app)).expect("the folder is ours");
@@ -33,8 +32,7 @@ fn apply_deploys_a_folder_and_prunes_missing_apps() {
         cluster.shell("h1", &stacks, &format!("COMPOSE_FILE=none.yaml MUSTER apply . {options}"))
     };
     let running = || {
-        let apps = cluster.muster("h1", &["ls", "--json"]).success();
-        let apps: Vec<AppSummary> = serde_json::from_str(&apps).expect("a list of apps");
+        let apps: Vec<AppSummary> = cluster.muster("h1", &["ls", "--json"]).json();
         let running = apps.into_iter().filter(|app| app.ready > 0);
         running.map(|app| app.app.to_string()).collect::<Vec<_>>()
     };

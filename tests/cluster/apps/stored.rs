@@ -37,13 +37,10 @@ fn expect_page(cluster: &Cluster, text: &str) {
 
 #[test]
 fn stored_secret_reaches_containers_and_is_rotated() {
-    let cluster = Cluster::form(2);
-    cluster.load_everywhere(&["python:3.11-slim"]);
+    let cluster = Cluster::with_images(2, &["python:3.11-slim"]);
     let folder = cluster.compose("vault", FILE);
     std::fs::write(folder.join("site"), "x".repeat(SIZE)).expect("the folder is ours");
-    let refused = cluster.muster_in("h1", &folder, &["up"]);
-    assert_eq!(refused.code, 1, "{refused:?}");
-    assert!(refused.stderr.contains("muster secret create shared_key"), "{refused:?}");
+    cluster.muster_in("h1", &folder, &["up"]).assert_exit(1, "muster secret create shared_key");
 
     run(&cluster, "h1", &folder, "printf first | MUSTER secret create shared_key");
     run(&cluster, "h1", &folder, "MUSTER configs create site site");

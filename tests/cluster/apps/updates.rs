@@ -34,10 +34,8 @@ configs:
 
 #[test]
 fn update_drops_no_requests() {
-    let cluster = Cluster::form(3);
-    cluster.load_everywhere(&["python:3.11-slim"]);
-    let folder = cluster.compose("pages", &pages(1));
-    cluster.muster_in("h1", &folder, &["up"]).success();
+    let cluster = Cluster::with_images(3, &["python:3.11-slim"]);
+    let folder = cluster.up("h1", "pages", &pages(1), &[]);
     wait_for("version 1 is served", SHORT_TIMEOUT, || {
         cluster.page("h2", 8081).as_deref() == Some("1\n")
     });
@@ -86,10 +84,8 @@ fn unhealthy_pages(version: u32) -> String {
 
 #[test]
 fn row_31_unhealthy_version_rolls_back_without_dropping_requests() {
-    let cluster = Cluster::form(3);
-    cluster.load_everywhere(&["python:3.11-slim"]);
-    let folder = cluster.compose("pages", &pages(1));
-    cluster.muster_in("h1", &folder, &["up"]).success();
+    let cluster = Cluster::with_images(3, &["python:3.11-slim"]);
+    let folder = cluster.up("h1", "pages", &pages(1), &[]);
     wait_for("all hosts serve", SHORT_TIMEOUT, || {
         HOSTS.iter().all(|host| cluster.page(host, 8081).as_deref() == Some("1\n"))
     });
@@ -172,8 +168,7 @@ fn row_29_early_crash_fails_up_and_prints_the_last_logs() {
 
 #[test]
 fn row_29_late_crash_is_rolled_back_and_reported() {
-    let cluster = Cluster::form(1);
-    cluster.load("h1", &["busybox:1"]);
+    let cluster = Cluster::with_images(1, &["busybox:1"]);
     let up = |version: u32, then: &str, options: &[&str]| {
         let text = format!(
             "services:
@@ -187,8 +182,7 @@ fn row_29_late_crash_is_rolled_back_and_reported() {
         cluster.muster_in("h1", &cluster.compose("late", &text), &[&["up"], options].concat())
     };
     up(1, "sleep 1d", &[]).success();
-    let ended = up(2, "sleep 2; exit 3", &[]);
-    assert!(ended.code == 1 && ended.stderr.contains("was rolled back"), "{ended:?}");
+    up(2, "sleep 2; exit 3", &[]).assert_exit(1, "was rolled back");
     // A slow `up` may see the crash itself.
     let ended = up(2, "sleep 2; exit 4", &["--no-monitor"]);
     let expected = if ended.code == 0 { "is still watching `page`" } else { "was rolled back" };
@@ -204,7 +198,7 @@ fn row_29_late_crash_is_rolled_back_and_reported() {
 
     let ended = up(3, "sleep 1d", &[]);
     let warning = "warning: since the last change, service `page` was rolled back to revision 1";
-    assert!(ended.code == 0 && ended.stderr.contains(warning), "{ended:?}");
+    ended.assert_exit(0, warning);
     wait_for("version 3 is served", SHORT_TIMEOUT, || {
         cluster.page("h1", 8082).as_deref() == Some("3\n")
     });
@@ -220,16 +214,13 @@ fn stage(detail: &AppDetail) -> Option<Stage> {
 }
 
 fn history(cluster: &Cluster) -> Vec<RevisionView> {
-    let text = cluster.muster("h2", &["history", "pages", "--json"]).success();
-    serde_json::from_str(&text).unwrap_or_else(|error| panic!("{error}: {text}"))
+    cluster.muster("h2", &["history", "pages", "--json"]).json()
 }
 
 #[test]
 fn drain_drops_no_requests_and_keeps_the_host_empty() {
-    let cluster = Cluster::form(3);
-    cluster.load_everywhere(&["python:3.11-slim"]);
-    let folder = cluster.compose("pages", &pages(1));
-    cluster.muster_in("h1", &folder, &["up"]).success();
+    let cluster = Cluster::with_images(3, &["python:3.11-slim"]);
+    let folder = cluster.up("h1", "pages", &pages(1), &[]);
     wait_for("all hosts serve", SHORT_TIMEOUT, || {
         HOSTS.iter().all(|host| cluster.page(host, 8081).as_deref() == Some("1\n"))
     });

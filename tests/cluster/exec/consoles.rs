@@ -23,10 +23,8 @@ const PIPED_BYTES: usize = 8 << 20;
 
 #[test]
 fn interactive_exec_works_across_hosts() {
-    let cluster = Cluster::form(2);
-    cluster.load_everywhere(&["debian:bookworm-slim"]);
-    let folder = cluster.compose("front", FILE);
-    cluster.muster_in("h1", &folder, &["up"]).success();
+    let cluster = Cluster::with_images(2, &["debian:bookworm-slim"]);
+    let folder = cluster.up("h1", "front", FILE, &[]);
     let [there, here] = cluster.host_and_other("page");
     for host in HOSTS {
         check_exec_from(&cluster, host, &folder);
@@ -251,9 +249,7 @@ fn check_remote_operator(cluster: &Cluster, folder: &Path) {
     assert_eq!((run.code, run.stdout.as_str()), (0, "typed\n"), "{run:?}");
     let token = cluster.muster("h1", &["operator", "create", "ben", "--role", "viewer"]).success();
     asks(&format!("MUSTER context add looks {token}")).success();
-    let refused = asks("MUSTER --context looks exec page ls");
-    assert_eq!(refused.code, 1, "{refused:?}");
-    assert!(refused.stderr.contains("which may not change anything"), "{refused:?}");
+    asks("MUSTER --context looks exec page ls").assert_exit(1, "which may not change anything");
 }
 
 fn check_lost_host(cluster: &Cluster, here: &str, there: &str, folder: &Path) {

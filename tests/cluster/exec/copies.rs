@@ -35,10 +35,8 @@ const LARGE_FILE_SIZE: usize = 64 << 20;
 
 #[test]
 fn cp_works_across_hosts() {
-    let cluster = Cluster::form(2);
-    cluster.load_everywhere(&["debian:bookworm-slim"]);
-    let folder = cluster.compose("copies", FILE);
-    cluster.muster_in("h1", &folder, &["up", "--detach"]).success();
+    let cluster = Cluster::with_images(2, &["debian:bookworm-slim"]);
+    let folder = cluster.up("h1", "copies", FILE, &["--detach"]);
     let runs = |host: &str, service: &str| !cluster.containers(host, service).is_empty();
     wait_for("they run", LONG_TIMEOUT, || {
         ["page", "closed"].iter().all(|one| HOSTS.iter().any(|host| runs(host, one)))
@@ -167,7 +165,7 @@ fn check_tar_streams(cluster: &Cluster, host: &str, folder: &Path, n: usize) {
     let came = folder.join(format!("streamed-{n}/tree"));
     assert_eq!(list_tree(&came), list_tree(&folder.join("tree")));
     let json = cluster.muster_in(host, folder, &["cp", "--json", "page:/etc/hostname", "name"]);
-    let said: serde_json::Value = serde_json::from_str(&json.success()).expect("it is JSON");
+    let said: serde_json::Value = json.json();
     assert_eq!((&said["replicas"][0]["index"], &said["files"]), (&1.into(), &1.into()));
     let name = std::fs::read_to_string(folder.join("name")).expect("it came");
     assert_eq!(name, "page-1\n");
@@ -220,8 +218,7 @@ fn check_remote_operator(cluster: &Cluster, folder: &Path) {
     let token = cluster.muster("h1", &["operator", "create", "ben", "--role", "viewer"]).success();
     asks(&format!("MUSTER context add looks {token}")).success();
     let refused = asks("MUSTER --context looks cp page:/etc/hosts hosts");
-    assert_eq!(refused.code, 1, "{refused:?}");
-    assert!(refused.stderr.contains("which may not change anything"), "{refused:?}");
+    refused.assert_exit(1, "which may not change anything");
 }
 
 fn check_interrupted_copy(cluster: &Cluster, here: &str, there: &str, folder: &Path) {

@@ -20,10 +20,8 @@ const SPREAD: &str = "services:
 
 #[test]
 fn row_08_brief_partition_restarts_nothing() {
-    let cluster = Cluster::form(3);
-    cluster.load_everywhere(&["busybox:1"]);
-    let folder = cluster.compose("spread", SPREAD);
-    cluster.muster_in("h1", &folder, &["up"]).success();
+    let cluster = Cluster::with_images(3, &["busybox:1"]);
+    cluster.up("h1", "spread", SPREAD, &[]);
     let before = HOSTS.map(|host| start_times(&cluster, host, &SERVICES));
     assert_eq!(before.iter().map(Vec::len).sum::<usize>(), 7, "{before:?}");
 

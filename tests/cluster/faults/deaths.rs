@@ -11,10 +11,8 @@ const FAILURE_RATIO_MAX: f64 = 0.2;
 
 #[test]
 fn row_06_07_replicas_of_a_dead_host_are_rescheduled() {
-    let cluster = Cluster::form(3);
-    cluster.load_everywhere(&["busybox:1"]);
-    let folder = cluster.compose("page", PAGE);
-    cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
+    let cluster = Cluster::with_images(3, &["busybox:1"]);
+    cluster.up("h1", "page", PAGE, &["--wait"]);
     let before = cluster.spread(&HOSTS, "page");
     assert_eq!(before.values().copied().collect::<Vec<_>>(), [2, 2, 2], "{before:?}");
 
@@ -27,8 +25,7 @@ fn row_06_07_replicas_of_a_dead_host_are_rescheduled() {
     let at_failover = visitors.stats();
     cluster.await_alive("h2", 2);
 
-    cluster.control(&["boot", "h1"]);
-    cluster.start_agent("h1");
+    cluster.boot("h1");
     cluster.await_alive("h2", 3);
     wait_for("no replica runs twice", LONG_TIMEOUT, || {
         let spread = cluster.spread(&HOSTS, "page");
@@ -47,10 +44,8 @@ fn row_06_07_replicas_of_a_dead_host_are_rescheduled() {
 
 #[test]
 fn row_03_only_replicas_that_die_with_docker_are_rescheduled() {
-    let cluster = Cluster::form(3);
-    cluster.load_everywhere(&["busybox:1"]);
-    let folder = cluster.compose("page", PAGE);
-    cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
+    let cluster = Cluster::with_images(3, &["busybox:1"]);
+    cluster.up("h1", "page", PAGE, &["--wait"]);
     // Containers of h2 run on without Docker, those of h3 do not.
     let set = "sed -i 's/^{/{ \"live-restore\": true,/' /etc/docker/daemon.json";
     assert_eq!(cluster.exec("h2", &["sh", "-c", set]).code, 0);
@@ -92,10 +87,8 @@ fn row_03_only_replicas_that_die_with_docker_are_rescheduled() {
 
 #[test]
 fn last_of_three_hosts_still_accepts_up() {
-    let cluster = Cluster::form(3);
-    cluster.load_everywhere(&["busybox:1"]);
-    let folder = cluster.compose("page", PAGE);
-    cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
+    let cluster = Cluster::with_images(3, &["busybox:1"]);
+    let folder = cluster.up("h1", "page", PAGE, &["--wait"]);
     // Kill h1 first, to show that the founding host is not special.
     cluster.control(&["kill", "h1"]);
     cluster.await_alive("h3", 2);
@@ -111,8 +104,7 @@ fn last_of_three_hosts_still_accepts_up() {
     assert!(cluster.page("h3", PORT).is_some(), "the page answers");
 
     for host in ["h1", "h2"] {
-        cluster.control(&["boot", host]);
-        cluster.start_agent(host);
+        cluster.boot(host);
     }
     cluster.await_alive("h1", 3);
     wait_for("the hosts that were away follow", LONG_TIMEOUT, || {
@@ -124,16 +116,13 @@ fn last_of_three_hosts_still_accepts_up() {
 
 #[test]
 fn row_01_killed_agent_restarts_no_container() {
-    let cluster = Cluster::form(2);
-    cluster.load_everywhere(&["busybox:1"]);
-    let folder = cluster.compose("page", PAGE);
-    cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
+    let cluster = Cluster::with_images(2, &["busybox:1"]);
+    cluster.up("h1", "page", PAGE, &["--wait"]);
     let started = |host: &&str| start_times(&cluster, host, &["page"]);
     let before: Vec<Vec<String>> = HOSTS[..2].iter().map(started).collect();
     assert_eq!(before.iter().map(Vec::len).sum::<usize>(), 6);
 
-    cluster.control(&["stop", "h1", "agent", "KILL"]);
-    cluster.start_agent("h1");
+    cluster.restart_agent("h1", "KILL");
     cluster.await_alive("h2", 2);
     cluster.await_settled("h1", "page");
     let after: Vec<Vec<String>> = HOSTS[..2].iter().map(started).collect();

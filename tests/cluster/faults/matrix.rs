@@ -12,10 +12,8 @@ use crate::support::{
 
 /// Three hosts that run six replicas of a page.
 fn page() -> Cluster {
-    let cluster = Cluster::form(3);
-    cluster.load_everywhere(&["busybox:1"]);
-    let folder = cluster.compose("page", PAGE);
-    cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
+    let cluster = Cluster::with_images(3, &["busybox:1"]);
+    cluster.up("h1", "page", PAGE, &["--wait"]);
     let spread = cluster.spread(&HOSTS, "page");
     assert_eq!(spread.values().copied().collect::<Vec<_>>(), [2, 2, 2], "{spread:?}");
     cluster
@@ -25,8 +23,7 @@ fn page() -> Cluster {
 #[track_caller]
 fn up(cluster: &Cluster, host: &str, replicas: usize) {
     let text = PAGE.replace("replicas: 6", &format!("replicas: {replicas}"));
-    let folder = cluster.compose("page", &text);
-    cluster.muster_in(host, &folder, &["up", "--detach"]).success();
+    cluster.up(host, "page", &text, &["--detach"]);
 }
 
 /// Containers of the page by id, on every host.
@@ -169,10 +166,8 @@ fn row_09_12_43_both_sides_of_a_partition_work_and_converge() {
 
 #[test]
 fn row_09_both_hosts_of_a_split_pair_keep_working() {
-    let cluster = Cluster::form(2);
-    cluster.load_everywhere(&["busybox:1"]);
-    let folder = cluster.compose("page", PAGE);
-    cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
+    let cluster = Cluster::with_images(2, &["busybox:1"]);
+    cluster.up("h1", "page", PAGE, &["--wait"]);
     cluster.control(&["partition", "h1", "h2"]);
     cluster.await_alive("h1", 1);
     cluster.await_alive("h2", 1);
@@ -214,8 +209,7 @@ fn row_20_full_disk_rejects_changes_but_keeps_serving() {
     cluster.exec("h1", &["mount", "-t", "tmpfs", "-o", "size=32m", "tmpfs", disk]).success();
     cluster.start_agent("h1");
     cluster.muster("h1", &["init"]).success();
-    let folder = cluster.compose("page", PAGE);
-    cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
+    let folder = cluster.up("h1", "page", PAGE, &["--wait"]);
     let before = cluster.containers("h1", "page");
     let fill = ["sh", "-c", "yes | dd of=/var/lib/muster/ballast bs=64k status=none; sync"];
     cluster.exec("h1", &fill);
@@ -245,8 +239,7 @@ fn row_20_full_disk_rejects_changes_but_keeps_serving() {
     assert_eq!(cluster.containers("h1", "page"), before, "what runs goes on");
     assert!(cluster.page("h1", PORT).is_some(), "the page answers");
     // An agent can start on a full disk.
-    cluster.control(&["stop", "h1", "agent", "KILL"]);
-    cluster.start_agent("h1");
+    cluster.restart_agent("h1", "KILL");
     cluster.await_settled("h1", "page");
     assert_eq!(cluster.containers("h1", "page"), before, "what runs goes on");
     cluster.exec("h1", &["rm", "/var/lib/muster/ballast"]).success();
@@ -269,8 +262,7 @@ fn row_21_host_with_a_full_docker_disk_gets_no_new_replicas() {
     }
     cluster.init_and_join(&[]);
     cluster.load("h1", &["busybox:1"]);
-    let folder = cluster.compose("page", PAGE);
-    cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
+    cluster.up("h1", "page", PAGE, &["--wait"]);
     assert_eq!(cluster.spread(&HOSTS, "page").len(), 3, "a small image fits on all three");
     let before = cluster.containers("h2", "page");
     // An image that does not fit on h2: 100 MB that do not compress.
@@ -279,8 +271,7 @@ fn row_21_host_with_a_full_docker_disk_gets_no_new_replicas() {
                  printf 'FROM busybox:1\\nCOPY large /\\n' > Dockerfile && docker build -q -t large:1 .";
     cluster.shell("h1", &context, build).success();
     let text = PAGE.replace("page:", "large:").replace("busybox:1", "large:1");
-    let large = cluster.compose("large", &text.replace("8000:8000", "8001:8000"));
-    cluster.muster_in("h1", &large, &["up"]).success();
+    cluster.up("h1", "large", &text.replace("8000:8000", "8001:8000"), &[]);
     let spread = cluster.spread(&HOSTS, "large");
     assert_eq!(spread.keys().collect::<Vec<_>>(), ["h1", "h3"], "{spread:?}");
     assert_eq!(cluster.containers("h2", "page"), before, "what runs there goes on");
@@ -298,8 +289,7 @@ fn row_27_cold_start_in_any_order_recovers_automatically() {
     }
     // h1, which made the cluster, stays away.
     for host in ["h3", "h2"] {
-        cluster.control(&["boot", host]);
-        cluster.start_agent(host);
+        cluster.boot(host);
     }
     let took = wait_for("six replicas run on two hosts", LONG_TIMEOUT, || {
         cluster.spread(&["h2", "h3"], "page").values().sum::<usize>() == 6
@@ -313,11 +303,9 @@ fn row_44_agents_are_replaced_one_by_one_during_an_update() {
     let cluster = page();
     let visitors = LoadGenerator::start(&cluster, &HOSTS, PORT);
     let text = PAGE.replace("httpd -f", "httpd -f -v");
-    let folder = cluster.compose("page", &text);
-    cluster.muster_in("h1", &folder, &["up", "--detach"]).success();
+    cluster.up("h1", "page", &text, &["--detach"]);
     for host in HOSTS {
-        cluster.control(&["stop", host, "agent", "KILL"]);
-        cluster.start_agent(host);
+        cluster.restart_agent(host, "KILL");
         cluster.await_alive(host, 3);
     }
     await_convergence(&cluster, 6);

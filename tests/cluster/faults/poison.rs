@@ -45,10 +45,8 @@ fn add_unreadable(cluster: &Cluster, host: &str) {
 
 #[test]
 fn row_51_agent_serves_despite_unreadable_state() {
-    let cluster = Cluster::form(2);
-    cluster.load_everywhere(&["busybox:1"]);
-    let folder = cluster.compose("page", PAGE);
-    cluster.muster_in("h1", &folder, &["up"]).success();
+    let cluster = Cluster::with_images(2, &["busybox:1"]);
+    cluster.up("h1", "page", PAGE, &[]);
     let before = cluster.containers("h1", "page");
     assert_eq!(before.len(), 3);
 
@@ -70,7 +68,6 @@ fn row_51_agent_serves_despite_unreadable_state() {
     assert_eq!(cluster.containers("h1", "page"), before, "its containers run on");
 
     let text = PAGE.replace("replicas: 6", "replicas: 8");
-    let folder = cluster.compose("page", &text);
-    cluster.muster_in("h1", &folder, &["up"]).success();
+    cluster.up("h1", "page", &text, &[]);
     assert_eq!(cluster.containers("h1", "page").len(), 4, "it takes changes");
 }

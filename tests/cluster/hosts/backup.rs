@@ -46,8 +46,7 @@ fn check_job_secret(cluster: &Cluster) {
 
 #[test]
 fn backup_restores_a_lost_cluster_on_new_machines() {
-    let cluster = Cluster::form(2);
-    cluster.load_everywhere(&["python:3.11-slim"]);
+    let cluster = Cluster::with_images(2, &["python:3.11-slim"]);
     let folder = cluster.compose("vault", FILE);
     std::fs::write(folder.join("key"), SECRET).expect("the folder is ours");
     cluster.muster_in("h1", &folder, &["up"]).success();
@@ -58,9 +57,7 @@ fn backup_restores_a_lost_cluster_on_new_machines() {
     std::fs::write(folder.join("pass"), "a b c\n").expect("the folder is ours");
     let passphrase = ["--passphrase-file", "pass"];
     let backup = [&["cluster", "backup", "save.age"][..], &passphrase].concat();
-    let saved = cluster.muster_in("h2", &folder, &backup);
-    assert_eq!(saved.code, 0, "{saved:?}");
-    assert!(saved.stderr.contains("`vault_data` of app `vault`"), "{saved:?}");
+    cluster.muster_in("h2", &folder, &backup).assert_exit(0, "`vault_data` of app `vault`");
 
     // New disks and engines with the addresses of the old ones.
     cluster.control(&["down"]);

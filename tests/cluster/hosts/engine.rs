@@ -154,10 +154,8 @@ fn lab_injects_faults_and_cleans_up() {
 
 #[test]
 fn an_internal_network_spans_hosts_and_stays_isolated_after_upgrade() {
-    let cluster = Cluster::form(2);
-    cluster.load_everywhere(&["python:3.11-slim", "busybox:1"]);
-    let folder = cluster.compose("inner", INTERNAL);
-    cluster.muster_in("h1", &folder, &["up"]).success();
+    let cluster = Cluster::with_images(2, &["python:3.11-slim", "busybox:1"]);
+    cluster.up("h1", "inner", INTERNAL, &[]);
     cluster.await_settled("h1", "inner");
     let first = cluster.docker("h1", &["ps", "-aq", "--filter", "label=muster.service=first"]);
     let code = cluster.docker("h1", &["inspect", "-f", "{{.State.ExitCode}}", &first]);

@@ -262,7 +262,7 @@ fn remove_host_with_data(machines: &Machines) {
     let remove = |options: &str| machines.run(&format!("MUSTER host rm -i id {options} H1"));
     let assert_refused = |reason: &str| {
         for refused in ["--dry-run", ""].map(remove) {
-            assert!(refused.code == 1 && refused.stderr.contains(reason), "{refused:?}");
+            refused.assert_exit(1, reason);
         }
         assert!(!machines.run("MUSTER nodes").success().contains("drain"), "nothing was changed");
     };
@@ -275,6 +275,5 @@ fn remove_host_with_data(machines: &Machines) {
     assert!(plan.contains("starts with an empty volume") && !plan.contains("stay "), "{plan}");
     machines.run("MUSTER -p store down").success();
     assert_refused("`store_data`");
-    let removed = remove("--force");
-    assert!(removed.code == 0 && removed.stderr.contains("volume store_data"), "{removed:?}");
+    remove("--force").assert_exit(0, "volume store_data");
 }

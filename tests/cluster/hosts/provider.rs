@@ -122,14 +122,12 @@ fn write_program(path: &Path, text: &str) {
 }
 
 fn provider(cluster: &Cluster, host: &str) -> ProviderView {
-    let text = cluster.muster(host, &["node", "provider", "--json"]).success();
-    serde_json::from_str(&text).unwrap_or_else(|error| panic!("{error}: {text}"))
+    cluster.muster(host, &["node", "provider", "--json"]).json()
 }
 
 #[test]
 fn provider_adds_a_host_when_full_and_removes_it_when_empty() {
-    let cluster = Cluster::form(2);
-    cluster.load_everywhere(&["busybox:1"]);
+    let cluster = Cluster::with_images(2, &["busybox:1"]);
     let mut shelf = MachinePool::new(&cluster);
     refused(&cluster);
     fs::write(shelf.place("h3"), "").expect("the folder is ours");
@@ -139,8 +137,7 @@ fn provider_adds_a_host_when_full_and_removes_it_when_empty() {
     let set = cluster.muster("h1", &set);
     assert!(set.code == 0 && !set.stderr.contains("warning"), "{set:?}");
 
-    let folder = cluster.compose("wide", ONE_PER_HOST);
-    cluster.muster_in("h2", &folder, &["up"]).success();
+    cluster.up("h2", "wide", ONE_PER_HOST, &[]);
     cluster.muster("h2", &["scale", "-p", "wide", "--detach", "wide=3"]).success();
     shelf.wait_for("a third host runs the third replica", |cluster| {
         cluster.is_running("h3", "agent")

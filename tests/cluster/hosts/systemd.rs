@@ -77,8 +77,7 @@ fn row_52_systemd_restarts_an_agent_that_exits_or_hangs() {
     std::fs::write(drop_in, "[Service]\nWatchdogSec=10\n").expect("the folder is ours");
     host.run(&[MUSTER, "agent", "install"]);
     cluster.muster("h1", &["init"]).success();
-    let folder = cluster.compose("page", PAGE);
-    cluster.muster_in("h1", &folder, &["up"]).success();
+    cluster.up("h1", "page", PAGE, &[]);
     let before = start_times(cluster, "h1", &["page"]);
 
     let kill = ["systemctl", "kill", "--kill-who=main", "--signal=KILL", "muster"];

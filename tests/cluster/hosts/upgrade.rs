@@ -236,8 +236,8 @@ impl MixedCluster<'_> {
                 let command = ["exec", "-T", "--index", replica, "page", "cat", "/etc/hostname"];
                 self.muster(index, &command).success();
             }
-            let stats = self.muster(index, &["stats", "--no-stream", "--json"]).success();
-            let stats: serde_json::Value = serde_json::from_str(&stats).expect("it is JSON");
+            let stats: serde_json::Value =
+                self.muster(index, &["stats", "--no-stream", "--json"]).json();
             assert_eq!(stats["silent"], serde_json::json!([]), "all hosts answer {host}");
             self.muster(index, &["logs", "--tail", "1"]).success();
         }

@@ -57,8 +57,7 @@ while True:
 
 #[test]
 fn up_builds_with_secrets_and_an_ssh_agent() {
-    let cluster = Cluster::form(1);
-    cluster.load("h1", &["python:3.11-slim"]);
+    let cluster = Cluster::with_images(1, &["python:3.11-slim"]);
     let folder = cluster.compose("shop", SHOP);
     for (name, text) in [
         ("Dockerfile", DOCKERFILE),
@@ -75,7 +74,7 @@ fn up_builds_with_secrets_and_an_ssh_agent() {
     let token = cluster.muster("h1", &["operator", "create", "anna"]).success();
     cluster.operator(&folder, &format!("MUSTER context add lab {token}")).success();
     let up = cluster.operator(&folder, "MUSTER --context lab up");
-    assert!(up.code == 0 && up.stderr.contains("RUN --mount=type=secret"), "{up:?}");
+    up.assert_exit(0, "RUN --mount=type=secret");
     assert!(!up.stderr.contains("sesame"), "{up:?}");
     let read = cluster.muster_in("h1", &folder, &["exec", "-T", "web", "cat", "/result"]);
     assert_eq!(read.success(), "11 7");

@@ -54,10 +54,10 @@ fn one_login_works_on_all_hosts() {
     let refused = cluster.muster_in("h2", &folder, &["up"]);
     let message = "registry `127.0.0.1:5000` denied access to image `127.0.0.1:5000/shop/web:1`\n  \
                  hint: log in with `muster registry login 127.0.0.1:5000`";
-    assert!(refused.code == 1 && refused.stderr.contains(message), "{refused:?}");
+    refused.assert_exit(1, message);
     let wrong = cluster.shell("h2", &folder, &format!("echo guessed | MUSTER {LOGIN}"));
     let message = "`127.0.0.1:5000` rejected the login";
-    assert!(wrong.code == 1 && wrong.stderr.contains(message), "{wrong:?}");
+    wrong.assert_exit(1, message);
     assert_eq!(cluster.muster("h1", &["registry", "ls", "-q"]).stdout, "");
 
     let right = cluster.shell("h2", &folder, &format!("echo open sesame | MUSTER {LOGIN}"));
@@ -72,7 +72,7 @@ fn one_login_works_on_all_hosts() {
     // `up` shares the login of whoever runs it.
     let up = cluster.shell("h1", &folder, "DOCKER_CONFIG=$PWD/docker MUSTER up");
     let message = "stored your login for `127.0.0.1:5000` in the cluster";
-    assert!(up.code == 0 && up.stderr.contains(message), "{up:?}");
+    up.assert_exit(0, message);
     assert_eq!(cluster.spread(&["h1", "h2"], "web").len(), 2);
 }
 

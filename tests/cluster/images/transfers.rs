@@ -50,8 +50,7 @@ fn only_missing_layers_are_transferred() {
 
     let moved = ["web:1", "web:2"].map(|image| {
         let before = received(&cluster, "h2");
-        let folder = cluster.compose("web", &service_on("h2", image));
-        cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
+        cluster.up("h1", "web", &service_on("h2", image), &["--wait"]);
         assert_eq!(cluster.containers("h2", "idle").len(), 1);
         received(&cluster, "h2") - before
     });
@@ -80,8 +79,7 @@ fn image_transfer_works_for_any_reference_form() {
         names.push(format!("busybox:1@{id}"));
     }
     for name in names {
-        let folder = cluster.compose("named", &service_on("h2", &name));
-        cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
+        cluster.up("h1", "named", &service_on("h2", &name), &["--wait"]);
         assert_eq!(cluster.containers("h2", "idle").len(), 1, "{name}");
     }
     let images = cluster.docker("h2", &["images", "--format", "{{.Repository}}:{{.Tag}}"]);
@@ -96,8 +94,7 @@ fn images_transfer_between_docker_and_containerd_stores() {
         return;
     }
     let run = |host: &str, image: &str| {
-        let folder = cluster.compose(host, &service_on(host, image));
-        cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
+        cluster.up("h1", host, &service_on(host, image), &["--wait"]);
         let [container] = &cluster.containers(host, "idle")[..] else { panic!("there is one") };
         container.clone()
     };
@@ -118,8 +115,7 @@ fn images_transfer_between_docker_and_containerd_stores() {
 
 #[test]
 fn unused_images_are_removed() {
-    let cluster = Cluster::form(2);
-    cluster.load_everywhere(&["busybox:1"]);
+    let cluster = Cluster::with_images(2, &["busybox:1"]);
     cluster.docker("h1", &["tag", "busybox:1", "web:1"]);
     cluster.docker("h2", &["tag", "busybox:1", "mine:1"]);
     cluster.control(&["stop", "h2", "agent"]);

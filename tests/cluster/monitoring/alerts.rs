@@ -27,8 +27,7 @@ fn chatty(version: u32) -> String {
 
 #[test]
 fn logs_of_all_hosts_outlive_an_update_and_problems_are_reported() {
-    let cluster = Cluster::form(2);
-    cluster.load_everywhere(&["busybox:1"]);
+    let cluster = Cluster::with_images(2, &["busybox:1"]);
     let out = cluster.folder("out");
     let (sink, tell) = (out.join("all.jsonl"), out.join("tell"));
     fs::write(&tell, "#!/bin/sh\ncat >>\"$0.json\"\n").expect("the folder is ours");
@@ -99,13 +98,15 @@ fn check_doctor_fixes_remote_limits(cluster: &Cluster) {
 
 #[test]
 fn doctor_warns_when_containers_cannot_start() {
-    let cluster = Cluster::form(1);
-    cluster.load("h1", &["busybox:1"]);
+    let cluster = Cluster::with_images(1, &["busybox:1"]);
     let disk = ["mount", "-t", "tmpfs", "-o", "ro", "disk", "/var/lib/docker/containers"];
     cluster.exec("h1", &disk).success();
-    let folder =
-        cluster.compose("shop", "services: { web: { image: 'busybox:1', command: sleep 600 } }");
-    cluster.muster_in("h1", &folder, &["up", "--detach"]).success();
+    cluster.up(
+        "h1",
+        "shop",
+        "services: { web: { image: 'busybox:1', command: sleep 600 } }",
+        &["--detach"],
+    );
     // In some Docker versions, the first failure leaks the container's name, which changes the error of the retries.
     let failures = || cluster.output_of("h1", "agent").matches("failed to create").count();
     wait_for("the agent retries", SHORT_TIMEOUT, || failures() > 2);

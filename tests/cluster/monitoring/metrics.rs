@@ -50,8 +50,7 @@ const LOOKUP_SCRIPT: &str = "import socket, sys
 for n in range(int(sys.argv[1])): socket.gethostbyname('page.seeing.internal')";
 
 fn stats(cluster: &Cluster, host: &str) -> AppStats {
-    let text = cluster.muster(host, &["stats", "-p", "seeing", "--no-stream", "--json"]).success();
-    serde_json::from_str(&text).unwrap_or_else(|error| panic!("{error}: {text}"))
+    cluster.muster(host, &["stats", "-p", "seeing", "--no-stream", "--json"]).json()
 }
 
 /// Returns all metrics of a host's agent, and validates their format.
@@ -102,10 +101,8 @@ fn client(cluster: &Cluster, script: &str, argument: u64) {
 
 #[test]
 fn metrics_match_the_generated_load() {
-    let cluster = Cluster::form(3);
-    cluster.load_everywhere(&["python:3.11-slim"]);
-    let folder = cluster.compose("seeing", FILE);
-    cluster.muster_in("h1", &folder, &["up"]).success();
+    let cluster = Cluster::with_images(3, &["python:3.11-slim"]);
+    cluster.up("h1", "seeing", FILE, &[]);
     for host in HOSTS {
         wait_for(&format!("the page answers through {host}"), SHORT_TIMEOUT, || {
             cluster.page(host, 8080).is_some()

@@ -29,7 +29,7 @@ const FILE: &str = r#"services:
 fn trends(cluster: &Cluster, path: &str) -> TrendsView {
     let url = format!("http://muster/v1/{path}");
     let text = cluster.exec("h1", &["curl", "-fsS", "--unix-socket", "/run/muster.sock", &url]);
-    serde_json::from_str(&text.success()).expect("the agent responds with JSON")
+    text.json()
 }
 
 fn is_positive(list: &[Option<f64>]) -> bool {
@@ -38,9 +38,8 @@ fn is_positive(list: &[Option<f64>]) -> bool {
 
 #[test]
 fn usage_history_persists_and_any_host_aggregates_it() {
-    let cluster = Cluster::form(2);
-    cluster.load_everywhere(&["python:3.11-slim"]);
-    cluster.muster_in("h1", &cluster.compose("graphs", FILE), &["up"]).success();
+    let cluster = Cluster::with_images(2, &["python:3.11-slim"]);
+    cluster.up("h1", "graphs", FILE, &[]);
     let visitors = LoadGenerator::start(&cluster, &["h2"], 80);
     wait_for("both services have all their values", LONG_TIMEOUT, || {
         let view = trends(&cluster, "apps/graphs/trends");

@@ -58,16 +58,14 @@ fn check_source_address(cluster: &Cluster, from: &str, host: &str) {
 
 #[test]
 fn client_address_is_preserved_through_every_host() {
-    let cluster = Cluster::form(3);
-    cluster.load_everywhere(&["python:3.11-slim"]);
+    let cluster = Cluster::with_images(3, &["python:3.11-slim"]);
     // A JSON string is valid YAML.
     let serve = serde_json::to_string(SERVER_SCRIPT).expect("it is text");
     let file = format!(
         "services:\n  who:\n    image: python:3.11-slim\n    init: true\n    \
          command: [python3, -uc, {serve}]\n    ports: ['8081:80', '8081:80/udp']\n"
     );
-    let folder = cluster.compose("address", &file);
-    cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
+    cluster.up("h1", "address", &file, &["--wait"]);
     let there = cluster.host_of("who");
     let others: Vec<String> = cluster.hosts().into_iter().filter(|host| *host != there).collect();
     for host in cluster.hosts() {
@@ -87,8 +85,7 @@ fn client_address_is_preserved_through_every_host() {
     let lines = || cluster.output_of("outside", "listener").lines().count();
     for host in [&others[0], &there] {
         wait_for("it gets lines", SHORT_TIMEOUT, || lines() > 0);
-        cluster.control(&["stop", host, "agent", "KILL"]);
-        cluster.start_agent(host);
+        cluster.restart_agent(host, "KILL");
         let before = lines();
         wait_for("it gets more", SHORT_TIMEOUT, || lines() > before + 1);
         check_source_address(&cluster, "outside", &others[0]);

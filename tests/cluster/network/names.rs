@@ -48,10 +48,8 @@ fn name_server(cluster: &Cluster, host: &str, answer: &str) -> String {
 
 #[test]
 fn compose_and_external_names_resolve() {
-    let cluster = Cluster::form(2);
-    cluster.load_everywhere(&["python:3.11-slim"]);
-    let folder = cluster.compose("names", FILE);
-    cluster.muster_in("h1", &folder, &["up"]).success();
+    let cluster = Cluster::with_images(2, &["python:3.11-slim"]);
+    let folder = cluster.up("h1", "names", FILE, &[]);
     let in_client = |client: &str, script: &str, argument: &str| {
         let command = ["exec", "-T", client, "python3", "-c", script, argument];
         cluster.muster_in("h1", &folder, &command)

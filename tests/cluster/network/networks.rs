@@ -76,13 +76,11 @@ fn addresses(detail: &AppDetail, service: &str, network: &str) -> Vec<String> {
 
 #[test]
 fn multi_network_service_reaches_only_its_networks() {
-    let cluster = Cluster::form(2);
-    cluster.load_everywhere(&["python:3.11-slim"]);
+    let cluster = Cluster::with_images(2, &["python:3.11-slim"]);
     // A JSON string is valid YAML.
     let text = |program: &str| serde_json::to_string(program).expect("it is text");
     let file = FILE.replace("SERVE", &text(SERVER_SCRIPT)).replace("ASK", &text(QUERY_SCRIPT));
-    let folder = cluster.compose("several", &file);
-    cluster.muster_in("h1", &folder, &["up"]).success();
+    cluster.up("h1", "several", &file, &[]);
     let detail = cluster.ps("h1", "several").expect("it is up");
     let mut replicas = detail.replicas.iter();
     let eager = replicas.find(|one| one.replica.service.as_str() == "eager").expect("it ran");
@@ -126,15 +124,14 @@ fn multi_network_service_reaches_only_its_networks() {
 
 #[test]
 fn down_warns_about_a_network_that_docker_refuses_to_remove() {
-    let cluster = Cluster::form(1);
-    cluster.load("h1", &["busybox:1"]);
+    let cluster = Cluster::with_images(1, &["busybox:1"]);
     let folder = cluster.compose("page", PAGE);
     let shell = |line: &str| cluster.shell("h1", &folder, line);
     shell("MUSTER up --no-monitor").success();
     shell("docker run -d --name guest --network page_default busybox:1 sleep 1d").success();
     let down = shell("MUSTER down");
     let warning = "network `page_default` stays on host `h1`";
-    assert!(down.code == 0 && down.stderr.contains(warning), "{down:?}");
+    down.assert_exit(0, warning);
 
     shell("MUSTER up --no-monitor").success();
     wait_for("the app uses it again", LONG_TIMEOUT, || cluster.page("h1", PORT).is_some());

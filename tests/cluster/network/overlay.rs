@@ -140,10 +140,8 @@ fn join_and_serve(cluster: &Cluster, overlay: &str) {
     // A JSON string is valid YAML.
     let serve = serde_json::to_string(SERVER_SCRIPT).expect("it is text");
     let file = FILE.replace("SERVE", &serve);
-    let folder = cluster.compose("reach", &file);
-    cluster.muster_in("h1", &folder, &["up"]).success();
-    let folder = cluster.compose("guests", GUESTS);
-    cluster.muster_in("h2", &folder, &["up"]).success();
+    cluster.up("h1", "reach", &file, &[]);
+    cluster.up("h2", "guests", GUESTS, &[]);
 }
 
 /// Runs Python in a service's container and returns its output.
@@ -266,8 +264,7 @@ fn row_18_packets_cross_an_mtu_black_hole() {
     // A larger path MTU is detected within about a minute, a smaller one immediately.
     for host in ["h1", "h2"] {
         cluster.exec(host, &["nft", "delete", "table", "netdev", "narrow"]).success();
-        cluster.control(&["stop", host, "agent", "TERM"]);
-        cluster.start_agent(host);
+        cluster.restart_agent(host, "TERM");
     }
     let wide = || {
         // The MTU of the host that sends the bulk data.
@@ -453,8 +450,7 @@ fn check_connection_survives_agent_kill(cluster: &Cluster) {
     std::thread::scope(|scope| {
         let reading = scope.spawn(|| python(cluster, "h1", "far", &[READER_SCRIPT, "slow"]));
         await_connection(cluster);
-        cluster.control(&["stop", "h2", "agent", "KILL"]);
-        cluster.start_agent("h2");
+        cluster.restart_agent("h2", "KILL");
         let read = reading.join().expect("it reads to the end");
         assert_eq!(read, "0\n1\n2\n3\n4\n5\n6\n7\n8\n9\nended");
     });

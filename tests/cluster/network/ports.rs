@@ -32,11 +32,9 @@ fn squat(cluster: &Cluster, host: &str, name: &str) {
 
 #[test]
 fn row_33_port_conflict_places_replicas_on_other_hosts() {
-    let cluster = Cluster::form(3);
-    cluster.load_everywhere(&["busybox:1"]);
+    let cluster = Cluster::with_images(3, &["busybox:1"]);
     squat(&cluster, "h1", "squatter");
-    let folder = cluster.compose("here", HOST_PORT_APP);
-    cluster.muster_in("h2", &folder, &["up"]).success();
+    cluster.up("h2", "here", HOST_PORT_APP, &[]);
     let began = Instant::now();
     wait_for("both are where the port is free", LONG_TIMEOUT, || {
         let spread: Vec<_> = cluster.spread(&HOSTS, "here").into_iter().collect();

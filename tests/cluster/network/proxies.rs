@@ -84,20 +84,17 @@ fn check_closed(cluster: &Cluster) {
 
 #[test]
 fn removing_a_proxy_publishes_nothing_until_its_sites_are_handed_over() {
-    let cluster = Cluster::form(2);
-    cluster.load_everywhere(&["busybox:1"]);
+    let cluster = Cluster::with_images(2, &["busybox:1"]);
     let (proxy, app) = (cluster.compose("proxy", PROXY), cluster.compose("app", APP));
     let run = |folder: &PathBuf, arguments: &[&str]| cluster.muster_in("h1", folder, arguments);
 
     run(&proxy, &["up"]).success();
     run(&app, &["up"]).success();
     await_status(&cluster, &HOSTS, NOTES, "401");
-    let refused = run(&app, &HANDOVER);
-    assert!(refused.code == 1 && refused.stderr.contains("`proxy` publishes"), "{refused:?}");
+    run(&app, &HANDOVER).assert_exit(1, "`proxy` publishes");
     run(&proxy, &["down"]).success();
     check_withheld(&cluster, &HOSTS);
-    let up = run(&app, &["up"]);
-    assert!(up.code == 0 && up.stderr.contains("`muster ingress serve app`"), "{up:?}");
+    run(&app, &["up"]).assert_exit(0, "`muster ingress serve app`");
     let containers = || HOSTS.map(|host| cluster.containers(host, "notes"));
     let before = containers();
     run(&app, &HANDOVER).success();
@@ -105,8 +102,7 @@ fn removing_a_proxy_publishes_nothing_until_its_sites_are_handed_over() {
     assert_eq!(containers(), before);
 
     // The ingress has port 80 now.
-    let up = run(&proxy, &["up"]);
-    assert!(up.code == 0 && up.stderr.contains("stops serving the sites of `app`"), "{up:?}");
+    run(&proxy, &["up"]).assert_exit(0, "stops serving the sites of `app`");
     await_status(&cluster, &HOSTS, NOTES, "401");
     run(&proxy, &["down"]).success();
     for command in ["kill", "boot"] {
@@ -124,8 +120,7 @@ fn removing_a_proxy_publishes_nothing_until_its_sites_are_handed_over() {
     cluster.await_settled("h2", "app");
     check_withheld(&cluster, &["h2"]);
 
-    let partly = run(&app, &HANDOVER);
-    assert!(partly.code == 1 && partly.stderr.contains("on `h1`"), "{partly:?}");
+    run(&app, &HANDOVER).assert_exit(1, "on `h1`");
     await_status(&cluster, &["h2"], NOTES, "200");
     cluster.docker("h1", &["rm", "-f", "own"]);
     check_withheld(&cluster, &["h1"]);
@@ -135,8 +130,7 @@ fn removing_a_proxy_publishes_nothing_until_its_sites_are_handed_over() {
 
 #[test]
 fn sites_can_be_handed_over_as_soon_as_their_proxy_has_stopped() {
-    let cluster = Cluster::form(1);
-    cluster.load("h1", &["busybox:1"]);
+    let cluster = Cluster::with_images(1, &["busybox:1"]);
     let line = "docker run -d --name own -p 80:80 busybox:1 httpd -f && MUSTER up --no-monitor && \
                 docker rm -f own && MUSTER ingress serve app";
     cluster.shell("h1", &cluster.compose("app", APP), line).success();
@@ -145,8 +139,7 @@ fn sites_can_be_handed_over_as_soon_as_their_proxy_has_stopped() {
 
 #[test]
 fn new_proxy_disables_label_routes_on_all_hosts() {
-    let cluster = Cluster::form(2);
-    cluster.load_everywhere(&["busybox:1"]);
+    let cluster = Cluster::with_images(2, &["busybox:1"]);
     let app = cluster.compose("app", APP);
     // In one of the rounds, the proxy is not on the host that coordinates the app.
     for (proxy_host, other) in [("h1", "h2"), ("h2", "h1")] {
@@ -164,8 +157,7 @@ fn new_proxy_disables_label_routes_on_all_hosts() {
 
 #[test]
 fn losing_a_proxy_never_publishes_its_sites() {
-    let cluster = Cluster::form(3);
-    cluster.load_everywhere(&["busybox:1"]);
+    let cluster = Cluster::with_images(3, &["busybox:1"]);
     let on =
         |host: &str| format!("deploy: {{ placement: {{ constraints: [node.hostname=={host}] }} }}");
     let with_ports = format!("{PROXY}    {}\n", on("h3"));

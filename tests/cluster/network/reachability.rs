@@ -167,7 +167,7 @@ impl<'c> Matrix<'c> {
             matrix.sh(host, &script);
         }
         for (app, file) in [("shop", PROJECT), ("other", OTHER_PROJECT)] {
-            cluster.muster_in("h1", &cluster.compose(app, file), &["up"]).success();
+            cluster.up("h1", app, file, &[]);
         }
         for service in ["web", "db"] {
             let container = &cluster.containers("h2", service)[0];

@@ -46,10 +46,8 @@ fn fetch_page(cluster: &Cluster, host: &str, folder: &Path, url: &str) -> String
 
 #[test]
 fn sites_stay_available_on_every_host_during_changes() {
-    let cluster = Cluster::form(3);
-    cluster.load_everywhere(&["python:3.11-slim"]);
-    let folder = cluster.compose("pages", &site(1));
-    cluster.muster_in("h1", &folder, &["up"]).success();
+    let cluster = Cluster::with_images(3, &["python:3.11-slim"]);
+    let folder = cluster.up("h1", "pages", &site(1), &[]);
     let ca = || cluster.muster("h2", &["ingress", "ca"]);
     wait_for("the cluster has created its CA", SHORT_TIMEOUT, || ca().code == 0);
     let ca = ca().success();
@@ -72,8 +70,7 @@ fn sites_stay_available_on_every_host_during_changes() {
             fetch_page(&cluster, host, &folder, "https://photos.example/").starts_with("2\n 200")
         })
     });
-    cluster.control(&["stop", "h2", "agent", "KILL"]);
-    cluster.start_agent("h2");
+    cluster.restart_agent("h2", "KILL");
     cluster.await_alive("h2", 3);
     cluster.muster_in("h3", &folder, &["scale", "page=5"]).success();
     cluster.await_settled("h3", "pages");
@@ -138,8 +135,7 @@ impl WebSocket {
              x-ingress: {{ host: echo.example, tls: false, port: 80 }}\n    command:\n      - python3\n      \
              - -c\n      - |\n{echo}"
         );
-        let own = cluster.compose("echo", &file);
-        cluster.muster_in("h3", &own, &["up"]).success();
+        cluster.up("h3", "echo", &file, &[]);
         let address = cluster.address(host);
         cluster.spawn_in(
             "outside",
@@ -165,8 +161,7 @@ impl WebSocket {
 
 #[test]
 fn idle_service_sleeps_until_the_next_request() {
-    let cluster = Cluster::form(2);
-    cluster.load_everywhere(&["python:3.11-slim"]);
+    let cluster = Cluster::with_images(2, &["python:3.11-slim"]);
     let file = r#"services:
   page:
     image: python:3.11-slim
@@ -180,8 +175,7 @@ fn idle_service_sleeps_until_the_next_request() {
       interval: 1s
       behavior: { down: { window: 5s } }
 "#;
-    let folder = cluster.compose("idle", file);
-    cluster.muster_in("h1", &folder, &["up"]).success();
+    cluster.up("h1", "idle", file, &[]);
     let replicas = || cluster.spread(&["h1", "h2"], "page").values().sum::<usize>();
     wait_for("nobody needs it", LONG_TIMEOUT, || replicas() == 0);
     let url = format!("http://{}/", cluster.address("h2"));
@@ -254,8 +248,7 @@ fn start_ca(cluster: &Cluster, folder: &Path, site: &str) -> String {
 
 #[test]
 fn acme_challenge_succeeds_through_any_host() {
-    let cluster = Cluster::form(3);
-    cluster.load_everywhere(&["python:3.11-slim"]);
+    let cluster = Cluster::with_images(3, &["python:3.11-slim"]);
     let folder = cluster.folder("authority");
     let directory = start_ca(&cluster, &folder, &cluster.address("h3"));
     let sites = example("web-addresses");

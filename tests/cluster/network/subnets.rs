@@ -64,8 +64,7 @@ fn subnet_conflict_renumbers_one_host_and_its_containers() {
     cluster.control(&["stop", "h3", "agent", "KILL"]);
     cluster.exec("h3", &["find", "/var/lib/muster", "-mindepth", "1", "-delete"]).success();
     cluster.start_agent("h3");
-    let folder = cluster.compose("page", PAGE);
-    cluster.muster_in("h1", &folder, &["up", "--detach"]).success();
+    cluster.up("h1", "page", PAGE, &["--detach"]);
     let sides = [("h1", "h4"), ("h2", "h3")];
     for one in [sides[0].0, sides[0].1] {
         for other in [sides[1].0, sides[1].1] {

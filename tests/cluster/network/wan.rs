@@ -29,8 +29,7 @@ impl<'c> Stream<'c> {
     /// Only h1 has the image, so it also has to get to the other hosts.
     fn start(cluster: &'c Cluster, from: &'static str, to: &'static str) -> Self {
         cluster.load("h1", &[IMAGE]);
-        let folder = cluster.compose("pair", &idle_on(&[from, to]));
-        cluster.muster_in("h1", &folder, &["up"]).success();
+        cluster.up("h1", "pair", &idle_on(&[from, to]), &[]);
         let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/support/echo.py");
         let inspect = |host: &str, format: &str| {
             let container = &cluster.containers(host, &format!("on-{host}"))[0];
@@ -216,10 +215,7 @@ fn host_is_found_by_dns_when_all_addresses_are_stale() {
         }
     };
     let refused = cluster.muster("h1", &["init", "--advertise", "home.test"]);
-    assert!(
-        refused.code == 1 && refused.stderr.contains("cannot resolve `home.test"),
-        "{refused:?}"
-    );
+    refused.assert_exit(1, "cannot resolve `home.test");
     publish(&cluster.address("h1"));
     cluster.init_and_join(&["--advertise", "home.test"]);
     await_path(&cluster, ("h1", "h2"), "direct");
@@ -272,7 +268,7 @@ fn host_on_a_slow_link_gets_its_own_zone_until_a_faster_one_appears() {
         || matches!(&zones()[..], [Some(a), Some(b), Some(far)] if a == b && a != far),
     );
     cluster.load_everywhere(&[IMAGE]);
-    cluster.muster_in("h1", &cluster.compose("zones", NAMED_PAGES), &["up"]).success();
+    cluster.up("h1", "zones", NAMED_PAGES, &[]);
     assert_eq!(cluster.containers("h3", "web").len(), 1, "one replica in each zone");
     let near = cluster.spread(&["h1", "h2"], "web").into_keys().next().expect("the other one");
     let only = |host: &str| {

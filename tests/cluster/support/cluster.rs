@@ -34,6 +34,14 @@ impl Cluster {
         cluster
     }
 
+    /// Like [`Self::form`], with these images on every host.
+    #[track_caller]
+    pub(crate) fn with_images(n_hosts: usize, images: &[&str]) -> Self {
+        let cluster = Self::form(n_hosts);
+        cluster.load_everywhere(images);
+        cluster
+    }
+
     /// Joins all hosts into one cluster. `options` are passed to `init`.
     #[track_caller]
     pub(crate) fn init_and_join(&self, options: &[&str]) {
@@ -63,6 +71,18 @@ impl Cluster {
     /// Starts the agent of a host and waits until it answers.
     pub(crate) fn start_agent(&self, host: &str) {
         self.start_agent_with(host, &[]);
+    }
+
+    /// Boots a host and starts its agent.
+    pub(crate) fn boot(&self, host: &str) {
+        self.control(&["boot", host]);
+        self.start_agent(host);
+    }
+
+    /// Stops the agent of a host with a signal, and starts it again.
+    pub(crate) fn restart_agent(&self, host: &str, signal: &str) {
+        self.control(&["stop", host, "agent", signal]);
+        self.start_agent(host);
     }
 
     /// Starts an agent with extra options, and waits until it answers.
@@ -114,8 +134,7 @@ impl Cluster {
     /// Returns the output of `muster nodes` on a host.
     #[track_caller]
     pub(crate) fn nodes(&self, host: &str) -> Vec<Node> {
-        let text = self.muster(host, &["nodes", "--json"]).success();
-        serde_json::from_str(&text).unwrap_or_else(|error| panic!("{error}: {text}"))
+        self.muster(host, &["nodes", "--json"]).json()
     }
 
     /// Returns the output of `muster ps` on a host, or `None` if it does not know the app.
@@ -192,6 +211,14 @@ impl Cluster {
         let url = format!("http://{}:{port}/", self.address(host));
         let ended = self.exec("outside", &["curl", "-fsS", "-m", "5", &url]);
         (ended.code == 0).then_some(ended.stdout)
+    }
+
+    /// Writes a Compose file and deploys it from a host. Returns its folder.
+    #[track_caller]
+    pub(crate) fn up(&self, host: &str, app: &str, text: &str, options: &[&str]) -> PathBuf {
+        let folder = self.compose(app, text);
+        self.muster_in(host, &folder, &[&["up"], options].concat()).success();
+        folder
     }
 
     /// Writes a Compose file into a folder of its own.

@@ -32,6 +32,19 @@ impl CommandOutput {
         assert_eq!(self.code, 0, "stdout:\n{}\nstderr:\n{}", self.stdout, self.stderr);
         self.stdout.trim_end().to_owned()
     }
+
+    /// Parses the standard output of a command that must succeed.
+    #[track_caller]
+    pub(crate) fn json<T: serde::de::DeserializeOwned>(self) -> T {
+        let text = self.success();
+        serde_json::from_str(&text).unwrap_or_else(|error| panic!("{error}: {text}"))
+    }
+
+    /// Asserts the exit code, and that standard error contains `message`.
+    #[track_caller]
+    pub(crate) fn assert_exit(&self, code: i32, message: &str) {
+        assert!(self.code == code && self.stderr.contains(message), "{self:?}");
+    }
 }
 
 pub(crate) fn repository_file(path: &str) -> PathBuf {

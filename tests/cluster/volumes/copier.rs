@@ -30,10 +30,8 @@ const CREATE: &str = "mkdir -p a/$p b/$p; echo deep >b/$p/file; mv b a/$p
 
 #[test]
 fn standby_and_move_copy_long_paths_sparse_and_replaced_files() {
-    let cluster = Cluster::form(2);
-    cluster.load_everywhere(&["busybox:1"]);
-    let folder = cluster.compose("shop", FILES);
-    cluster.muster_in("h1", &folder, &["up"]).success();
+    let cluster = Cluster::with_images(2, &["busybox:1"]);
+    cluster.up("h1", "shop", FILES, &[]);
     let [first, second] = cluster.host_and_other("files");
     let run =
         |host: &str, line: &str| cluster.docker_exec(host, "files", &format!("{PRELUDE}; {line}"));
@@ -58,8 +56,7 @@ fn standby_and_move_copy_long_paths_sparse_and_replaced_files() {
 
 #[test]
 fn upload_keeps_files_sparse_and_warns_about_attributes() {
-    let cluster = Cluster::form(1);
-    cluster.load_everywhere(&["busybox:1"]);
+    let cluster = Cluster::with_images(1, &["busybox:1"]);
     let service = FILES.split("\nvolumes:").next().expect("there is a first part");
     let folder = cluster.compose("shop", &service.replace("'data:", "'./data:"));
     fs::create_dir(folder.join("data")).unwrap();

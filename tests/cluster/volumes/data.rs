@@ -98,8 +98,7 @@ volumes:
 
 #[test]
 fn services_are_placed_with_their_data_from_any_host() {
-    let cluster = Cluster::form(3);
-    cluster.load_everywhere(&["busybox:1"]);
+    let cluster = Cluster::with_images(3, &["busybox:1"]);
     check_external_volume(&cluster);
     check_update_stays_with_folder(&cluster);
     check_renamed_volume(&cluster);
@@ -158,8 +157,7 @@ fn fill(cluster: &Cluster, host: &str, volume: &str) {
 }
 
 fn check_update_stays_with_folder(cluster: &Cluster) {
-    let folder = cluster.compose("notes", &notes("blue"));
-    cluster.muster_in("h3", &folder, &["up"]).success();
+    let folder = cluster.up("h3", "notes", &notes("blue"), &[]);
     cluster.compose("notes", &notes("green"));
     cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
     assert_eq!(cluster.host_of("notes"), "h3");
@@ -185,8 +183,7 @@ fn starts(cluster: &Cluster) -> String {
 }
 
 fn check_renamed_volume(cluster: &Cluster) {
-    let folder = cluster.compose("diary", &diary("db"));
-    cluster.muster_in("h1", &folder, &["up"]).success();
+    let folder = cluster.up("h1", "diary", &diary("db"), &[]);
     let host = cluster.host_of("diary");
     cluster.compose("diary", &diary("data"));
     let message = format!(
@@ -269,8 +266,7 @@ fn check_shared_mount_failover(cluster: &Cluster) {
     let text = notes("one").replace(FOLDER, SHARE).replace("notes", "files");
     // Otherwise, it is a single writer, which takes a minute to fail over.
     let text = text + "    deploy: {update_config: {order: start-first}}\n";
-    let folder = cluster.compose("files", &text);
-    cluster.muster_in("h1", &folder, &["up"]).success();
+    cluster.up("h1", "files", &text, &[]);
     let first = cluster.host_of("files");
     let other = if first == "h1" { "h2" } else { "h1" };
     cluster.control(&["kill", &first]);
@@ -280,16 +276,14 @@ fn check_shared_mount_failover(cluster: &Cluster) {
     let starts = std::fs::read_to_string(server.join("starts")).expect("it has written it");
     assert_eq!(starts, "one\none\n", "with the same files");
     cluster.muster(other, &["down", "-p", "files"]).success();
-    cluster.control(&["boot", &first]);
-    cluster.start_agent(&first);
+    cluster.boot(&first);
     cluster.await_alive(other, 3);
 }
 
 /// Goes on with what [`check_update_stays_with_folder`] left.
 fn check_data_on_dead_host(cluster: &Cluster) {
     cluster.control(&["kill", "h3"]);
-    let folder = cluster.compose("notes", &notes("red"));
-    cluster.muster_in("h1", &folder, &["up", "--detach"]).success();
+    cluster.up("h1", "notes", &notes("red"), &["--detach"]);
     cluster.await_alive("h1", 2);
     let expected = format!("`{FOLDER}` is on `h3`, which does not respond");
     wait_for("it is said where the data is", LONG_TIMEOUT, || {
@@ -298,19 +292,17 @@ fn check_data_on_dead_host(cluster: &Cluster) {
     });
     let album = cluster.compose("album", &PHOTOS.replace("family-photos", "holidays"));
     let missing = cluster.muster_in("h1", &album, &["plan"]);
-    assert_eq!(missing.code, 1, "{missing:?}");
-    assert!(missing.stderr.contains("`h3` did not respond and may have it"), "{missing:?}");
+    missing.assert_exit(1, "`h3` did not respond and may have it");
     // Services that can start do so, and the output says what is unknown.
     let diary = cluster.compose("journal", &diary("db"));
     let ended = cluster.muster_in("h1", &diary, &["up"]);
     let message =
         "`journal_db` is not on any host that responded, and starts empty; `h3` did not respond";
-    assert!(ended.code == 0 && ended.stderr.contains(message), "{ended:?}");
+    ended.assert_exit(0, message);
     assert_eq!(cluster.spread(&["h1", "h2"], "notes").len(), 0);
 
     // It is back with its data.
-    cluster.control(&["boot", "h3"]);
-    cluster.start_agent("h3");
+    cluster.boot("h3");
     wait_for("the new version runs with the data", LONG_TIMEOUT, || {
         let starts = starts(cluster);
         starts.starts_with("blue\ngreen\nblue\n") && starts.ends_with("red\n")
@@ -320,8 +312,7 @@ fn check_data_on_dead_host(cluster: &Cluster) {
 
 #[test]
 fn anonymous_volumes_outlive_their_container() {
-    let cluster = Cluster::form(2);
-    cluster.load_everywhere(&["busybox:1"]);
+    let cluster = Cluster::with_images(2, &["busybox:1"]);
     let folder = cluster.folder("diary");
     let write = |name: &str, text: &str| {
         std::fs::write(folder.join(name), text).expect("the folder is ours");

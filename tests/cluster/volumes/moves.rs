@@ -47,8 +47,7 @@ pub(crate) fn confirmed(folder: &Path) -> Vec<u32> {
 fn database_move_keeps_all_acknowledged_writes() {
     let cluster = Cluster::form(2);
     cluster.load("h1", &["postgres:15"]);
-    let folder = cluster.compose("shop", DATABASE);
-    cluster.muster_in("h1", &folder, &["up"]).success();
+    let folder = cluster.up("h1", "shop", DATABASE, &[]);
     sql(&cluster, &folder, "CREATE TABLE log (n integer)");
     sql(&cluster, &folder, "CREATE TABLE ballast AS SELECT generate_series(1, 200000) AS n");
     let writer = WRITER.replace("MUSTER", MUSTER);

@@ -93,8 +93,7 @@ impl<'a> App<'a> {
 
 #[test]
 fn moves_and_removals_keep_the_data_of_stopped_and_other_apps() {
-    let cluster = Cluster::form(2);
-    cluster.load_everywhere(&["busybox:1"]);
+    let cluster = Cluster::with_images(2, &["busybox:1"]);
     let shop = App::new(&cluster, "shop", SHOP);
     shop.run("up --no-monitor").success();
     let [first, second] = cluster.host_and_other("db");
@@ -140,8 +139,7 @@ fn moves_and_removals_keep_the_data_of_stopped_and_other_apps() {
     let external = SHOP.replace("  data:\n", "  data: {external: true, name: shop_data}\n");
     let blog = App::new(&cluster, "blog", &external);
     blog.run("up --no-monitor").success();
-    let removed = shop.run("down -v");
-    assert!(removed.code == 0 && removed.stderr.contains("`shop_data` stays"), "{removed:?}");
+    shop.run("down -v").assert_exit(0, "`shop_data` stays");
     blog.run("down -v").success();
     blog.run("up --no-monitor").success();
     assert_eq!(blog.log(), "one two");
@@ -160,14 +158,12 @@ fn moves_and_removals_keep_the_data_of_stopped_and_other_apps() {
 
     // A container that muster does not know.
     cluster.docker(&host, &["create", "--name", "mine", "-v", "wiki_data:/data", "busybox:1"]);
-    let removed = wiki.run("down -v");
-    assert!(removed.code == 0 && removed.stderr.contains("`mine` uses it"), "{removed:?}");
+    wiki.run("down -v").assert_exit(0, "`mine` uses it");
     wait_for("the host has tried", SHORT_TIMEOUT, || {
         cluster.output_of(&host, "agent").contains("is in use")
     });
     cluster.docker(&host, &["rm", "mine"]);
-    cluster.control(&["stop", &host, "agent", "TERM"]);
-    cluster.start_agent(&host);
+    cluster.restart_agent(&host, "TERM");
     cluster.await_alive("h1", 2);
     // By the time it has handled other apps, it would have deleted the volume.
     let pinned =
@@ -181,8 +177,7 @@ fn moves_and_removals_keep_the_data_of_stopped_and_other_apps() {
 
 #[test]
 fn standby_copy_outlives_restarts_and_the_removal_of_its_source() {
-    let cluster = Cluster::form(2);
-    cluster.load_everywhere(&["busybox:1"]);
+    let cluster = Cluster::with_images(2, &["busybox:1"]);
     let text = SHOP.replace("  data:\n", "  data:\n    x-standby: {every: 10s}\n");
     let shop = App::new(&cluster, "shop", &text);
     shop.run("up --no-monitor").success();
@@ -203,8 +198,7 @@ fn standby_copy_outlives_restarts_and_the_removal_of_its_source() {
     shop.append("two");
     shop.run("restart db").success();
     shop.run("scale db=1").success();
-    cluster.control(&["boot", "h2"]);
-    cluster.start_agent("h2");
+    cluster.boot("h2");
     shop.await_volume("h2", "replaced by a standby copy");
     assert_eq!(shop.log(), "one two");
 

@@ -22,8 +22,7 @@ const INIT_OPTIONS: &str = "--password-file pass --no-schedule --keep-last 1";
 
 /// Starts the app on a cluster of two hosts.
 fn setup() -> (Cluster, PathBuf) {
-    let cluster = Cluster::form(2);
-    cluster.load_everywhere(&["busybox:1", RESTIC]);
+    let cluster = Cluster::with_images(2, &["busybox:1", RESTIC]);
     let folder = cluster.compose("shop", FILE);
     run(&cluster, &folder, "echo 'a b c' >pass && echo other >wrong && MUSTER up");
     (cluster, folder)

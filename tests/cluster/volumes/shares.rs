@@ -50,19 +50,17 @@ fn await_text(file: &Path, expected: &str) {
 
 #[test]
 fn single_writer_never_runs_on_two_hosts() {
-    let cluster = Cluster::form(2);
-    cluster.load_everywhere(&["busybox:1"]);
+    let cluster = Cluster::with_images(2, &["busybox:1"]);
     let server = cluster.folder("server");
     let log = server.join("log");
     mount(&cluster, "h1", &server);
     mount(&cluster, "h2", &server);
-    cluster.muster_in("h1", &cluster.compose("notes", WRITER), &["up"]).success();
+    cluster.up("h1", "notes", WRITER, &[]);
     let [first, second] = cluster.host_and_other("writer");
 
     cluster.control(&["stop", &first, "agent", "STOP"]);
     await_reason(&cluster, &second, "notes", "but its agent does not respond");
-    let refused = cluster.muster(&second, &["node", "rm", &first]);
-    assert!(refused.code == 1 && refused.stderr.contains("may still be writing"), "{refused:?}");
+    cluster.muster(&second, &["node", "rm", &first]).assert_exit(1, "may still be writing");
     assert_eq!(cluster.ps(&second, "notes").expect("it exists").replicas[0].host, first);
     cluster.control(&["stop", &first, "agent", "CONT"]);
     cluster.await_alive(&second, 2);
@@ -80,8 +78,7 @@ fn single_writer_never_runs_on_two_hosts() {
 #[test]
 fn service_waits_for_its_share_to_be_mounted() {
     const WAITS: &str = "waiting for the file server with `/var/lib/muster/nas/media`";
-    let cluster = Cluster::form(1);
-    cluster.load_everywhere(&["busybox:1"]);
+    let cluster = Cluster::with_images(1, &["busybox:1"]);
     let server = cluster.folder("server");
     let starts = server.join("media/starts");
     let muster = |tag: &str, arguments: &[&str]| {
@@ -98,8 +95,7 @@ fn service_waits_for_its_share_to_be_mounted() {
 
     // The container exists.
     cluster.control(&["kill", "h1"]);
-    cluster.control(&["boot", "h1"]);
-    cluster.start_agent("h1");
+    cluster.boot("h1");
     waits();
     mount(&cluster, "h1", &server);
     await_text(&starts, "one\none\n");

@@ -53,8 +53,7 @@ fn lose_all_hosts(cluster: &Cluster, folder: &Path, images: &[&str]) {
 
 #[test]
 fn new_cluster_restores_data_from_a_lost_one() {
-    let cluster = Cluster::form(2);
-    cluster.load_everywhere(&["postgres:15"]);
+    let cluster = Cluster::with_images(2, &["postgres:15"]);
     cluster.load("h1", &[RESTIC]);
     let folder = setup(&cluster, DATABASE);
     sql(&cluster, &folder, "CREATE TABLE log (n integer)");
@@ -94,8 +93,7 @@ volumes:
 
 #[test]
 fn new_cluster_restores_built_images_from_a_lost_one() {
-    let cluster = Cluster::form(1);
-    cluster.load_everywhere(&["busybox:1", RESTIC]);
+    let cluster = Cluster::with_images(1, &["busybox:1", RESTIC]);
     let folder = setup(&cluster, BUILT);
     run(&cluster, &folder, "MUSTER exec -T site sh -c 'echo written >/data/page'");
     let table = run(&cluster, &folder, "MUSTER backup run");
@@ -129,8 +127,7 @@ const CREATE_LONG_PATH: &str = "d=$(printf %0200d 0); p=deep; for n in $(seq 11)
 
 #[test]
 fn scheduled_backups_run_commands_and_replace_old_ones() {
-    let cluster = Cluster::form(1);
-    cluster.load_everywhere(&["busybox:1", RESTIC]);
+    let cluster = Cluster::with_images(1, &["busybox:1", RESTIC]);
     let folder = setup(&cluster, DUMPED);
     run(
         &cluster,
@@ -188,8 +185,7 @@ const INTERRUPT: &str = r#"set -e
 
 #[test]
 fn backups_and_restores_preserve_data_and_locks() {
-    let cluster = Cluster::form(1);
-    cluster.load_everywhere(&["busybox:1", RESTIC]);
+    let cluster = Cluster::with_images(1, &["busybox:1", RESTIC]);
     let folder = setup(&cluster, TWO_VOLUMES);
     let inside =
         |line: &str| run(&cluster, &folder, &format!("MUSTER exec -T store sh -c '{line}'"));
@@ -252,8 +248,7 @@ volumes:
 
 #[test]
 fn service_restarts_after_a_power_cut_during_backup() {
-    let cluster = Cluster::form(1);
-    cluster.load_everywhere(&["busybox:1", RESTIC]);
+    let cluster = Cluster::with_images(1, &["busybox:1", RESTIC]);
     let folder = setup(&cluster, STUBBORN);
     cluster.spawn_in("h1", "backup", &folder, &[MUSTER, "backup", "run"]);
     // It ignores the signal, so Docker waits for ten seconds.
@@ -264,8 +259,7 @@ fn service_restarts_after_a_power_cut_during_backup() {
     let volumes = || cluster.docker("h1", &["volume", "ls", "-q"]);
     assert!(volumes().contains("shop_data.backup"), "{}", volumes());
     cluster.control(&["kill", "h1"]);
-    cluster.control(&["boot", "h1"]);
-    cluster.start_agent("h1");
+    cluster.boot("h1");
     wait_for("it runs again", LONG_TIMEOUT, || cluster.containers("h1", "store").len() == 1);
     wait_for("the copy is gone", LONG_TIMEOUT, || volumes() == "shop_data");
     assert_eq!(run(&cluster, &folder, "MUSTER exec -T store cat /data/log"), "started\nstarted");

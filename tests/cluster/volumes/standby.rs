@@ -68,12 +68,10 @@ fn assert_has_all(found: &[u32], expected: &[u32]) {
 
 #[test]
 fn database_fails_over_to_its_standby() {
-    let cluster = Cluster::form(3);
-    cluster.load_everywhere(&["postgres:15"]);
+    let cluster = Cluster::with_images(3, &["postgres:15"]);
     let text =
         DATABASE.replace("  data:\n", "  data:\n    x-standby: {every: 10s, failover: auto}\n");
-    let folder = cluster.compose("shop", &text);
-    cluster.muster_in("h1", &folder, &["up"]).success();
+    let folder = cluster.up("h1", "shop", &text, &[]);
     if cluster.host_of("db") == "h1" {
         // Commands run on the first host.
         cluster.muster_in("h1", &folder, &["volume", "mv", "shop_data", "h2"]).success();
@@ -101,8 +99,7 @@ fn database_fails_over_to_its_standby() {
     let events = cluster.muster("h1", &["events"]).success();
     assert!(events.contains("volume `shop_data` continues on"), "{events}");
 
-    cluster.control(&["boot", &lost]);
-    cluster.start_agent(&lost);
+    cluster.boot(&lost);
     let mut aside = String::new();
     wait_for("the old data is put aside", LONG_TIMEOUT, || {
         let all = cluster.docker(&lost, &["volume", "ls", "-q"]);
@@ -122,11 +119,9 @@ fn database_fails_over_to_its_standby() {
 
 #[test]
 fn standby_stays_usable_after_an_interrupted_sync() {
-    let cluster = Cluster::form(2);
-    cluster.load_everywhere(&["busybox:1"]);
+    let cluster = Cluster::with_images(2, &["busybox:1"]);
     let folder = cluster.compose("shop", FILES);
-    let ended = cluster.muster_in("h1", &folder, &["up"]);
-    assert!(ended.code == 0 && ended.stderr.contains("muster volume promote"), "{ended:?}");
+    cluster.muster_in("h1", &folder, &["up"]).assert_exit(0, "muster volume promote");
     let [lost, here] = cluster.host_and_other("files");
     let run = |host: &str, line: &str| cluster.docker_exec(host, "files", line);
     run(&lost, "dd if=/dev/urandom of=/data/all bs=1M count=60");

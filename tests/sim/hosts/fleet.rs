@@ -127,8 +127,7 @@ fn capacity(hosts: usize) -> u32 {
 
 /// Configures the provider on all hosts, once replicas with reservations are running.
 fn setup(run: &mut Run, change: impl FnOnce(&mut Provider)) {
-    run.up(&heavy_shop(2), "up");
-    run.expect_settled("with reservations");
+    run.deploy(&heavy_shop(2), "with reservations");
     run.world.cloud.program = Some(PROGRAM.to_owned());
     for host in 0..run.n_hosts() {
         run.world.event(host, Event::Provides(Some(PROGRAM.to_owned())));
@@ -169,13 +168,11 @@ pub(crate) fn scale_up(run: &mut Run) {
     run.up(&heavy_shop(capacity(before) + 1), "up");
     wait_for(run, "a machine is asked for", LONG_TIMEOUT, |world| world.cloud.asked(Verb::Add) > 0);
     let (decider, ..) = run.world.cloud.asked[0];
-    let wait = run.millis(0, 25_000);
-    run.world.run_for(wait);
+    run.wait_millis(0, 25_000);
     run.world.kill_agent(decider);
     run.world.met.coordinators_killed += 1;
     // Long enough for others to take over, too short for its replicas to be placed elsewhere.
-    let wait = run.millis(1_000, 8_000);
-    run.world.run_for(wait);
+    run.wait_millis(1_000, 8_000);
     run.world.start_agent(decider);
     run.expect_settled("with a host more");
     assert_eq!(run.world.met.machines, 1, "one was enough: {:?}", run.world.cloud);
@@ -239,13 +236,10 @@ pub(crate) fn partition(run: &mut Run) {
     setup(run, |_| {});
     let before = run.n_hosts();
     run.up(&heavy_shop(capacity(before) + 1), "up");
-    let wait = run.millis(0, 50_000);
-    run.world.run_for(wait);
+    run.wait_millis(0, 50_000);
     let (a, b) = run.random_split();
-    run.world.wires.partition(&a, &b);
-    run.world.met.partitions += 1;
-    let wait = run.millis(5_000, 60_000);
-    run.world.run_for(wait);
+    run.world.partition(&a, &b);
+    run.wait_millis(5_000, 60_000);
     run.world.wires.cut.clear();
     run.world.run_for(LONG_TIMEOUT);
     run.expect_settled("after the heal");

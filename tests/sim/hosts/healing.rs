@@ -30,19 +30,15 @@ pub(crate) fn heal(n: usize, times: usize, seed: u64) -> HealStats {
     for _ in 0..times {
         let order = run.shuffled();
         let (a, b) = order.split_at(n / 2);
-        run.world.wires.partition(a, b);
-        run.world.met.partitions += 1;
-        let wait = run.millis(25_000, 35_000);
-        run.world.run_for(wait);
+        run.world.partition(a, b);
+        run.wait_millis(25_000, 35_000);
         run.world.submit(a[0], shop(4, "left"), "up");
         run.world.submit(b[0], shop(5, "right"), "up");
-        let wait = run.millis(5_000, 10_000);
-        run.world.run_for(wait);
+        run.wait_millis(5_000, 10_000);
         run.world.wires.cut.clear();
         let healed = run.world.wait_for(CONVERGENCE_TIMEOUT, agree);
         took.push(healed.unwrap_or_else(|| panic!("no agreement: {}", run.describe())));
-        run.up(&shop(3, "1"), "up");
-        run.expect_settled("after the partition healed");
+        run.deploy(&shop(3, "1"), "after the partition healed");
     }
     HealStats { took, packets, bytes }
 }
@@ -72,8 +68,7 @@ fn partitions_in_a_row(run: &mut Run, times: usize) {
         run.world.met.partitions += 1;
         // From a blip to long enough for replicas to move.
         let wait = if run.rng.below(3) == 0 { (6_000, 14_000) } else { (100, 6_000) };
-        let wait = run.millis(wait.0, wait.1);
-        run.world.run_for(wait);
+        run.wait_millis(wait.0, wait.1);
         if run.rng.below(4) == 0 {
             let nth = run.random_host();
             let at = *a.iter().chain(&b).nth(nth).expect("each host is in one part");
@@ -81,14 +76,11 @@ fn partitions_in_a_row(run: &mut Run, times: usize) {
             // It does not matter whether the submit is accepted.
             run.world.submit(at, shop(replicas, &format!("{round}")), "up");
         }
-        let wait = run.millis(0, 2_000);
-        run.world.run_for(wait);
+        run.wait_millis(0, 2_000);
         run.world.wires.cut.clear();
-        let wait = run.millis(0, 4_000);
-        run.world.run_for(wait);
+        run.wait_millis(0, 4_000);
     }
     let agreed = run.world.wait_for(SETTLE_TIMEOUT, agree).is_some();
     assert!(agreed, "no agreement after {times} partitions: {}", run.describe());
-    run.up(&shop(3, "1"), "up");
-    run.expect_settled("after many partitions");
+    run.deploy(&shop(3, "1"), "after many partitions");
 }

@@ -42,19 +42,16 @@ fn with_configs(tag: &str, edition: usize, n: usize) -> Revision {
 
 /// An app with large configs reaches every host. An update of the image does not send the configs again.
 pub(crate) fn large_configs(run: &mut Run) {
-    run.up(&with_configs("1", 0, N_CONFIGS), "up");
-    run.expect_settled("with large configs");
+    run.deploy(&with_configs("1", 0, N_CONFIGS), "with large configs");
     let sent = run.world.wires.bytes;
-    run.up(&with_configs("2", 0, N_CONFIGS), "up");
-    run.expect_settled("with the same configs in another revision");
+    run.deploy(&with_configs("2", 0, N_CONFIGS), "with the same configs in another revision");
     let again = run.world.wires.bytes - sent;
     assert!(again < CONFIG_SIZE as u64, "{again} bytes were sent for a new tag");
 }
 
 /// A host that missed many changes catches up, even if the transfer is interrupted.
 pub(crate) fn large_catch_up(run: &mut Run) {
-    run.up(&with_configs("1", 0, 1), "up");
-    run.expect_settled("before a host leaves");
+    run.deploy(&with_configs("1", 0, 1), "before a host leaves");
     let late = run.rng.below(run.n_hosts() as u64) as usize;
     run.world.power_off(late);
     run.world.run_for(Duration::from_secs(20));

@@ -28,8 +28,7 @@ fn revision_counts(run: &Run) -> Vec<usize> {
 /// The history of a removed app is deleted after a month, also on disk. A host that was offline all the time does not
 /// bring the app back.
 pub(crate) fn months(run: &mut Run) {
-    run.up(&shop(3, "2"), "up");
-    run.expect_settled("after an update");
+    run.deploy(&shop(3, "2"), "after an update");
     run.world.run_for(CLEANUP_DELAY);
     let away = (run.n_hosts() > 1).then(|| run.random_host());
     if let Some(away) = away {
@@ -76,6 +75,5 @@ pub(crate) fn months(run: &mut Run) {
     run.world.met.returns += 1;
     // The earlier ones were deleted with the app.
     run.world.acknowledged.clear();
-    run.up(&shop(2, "3"), "up");
-    run.expect_settled("with a new app of the same name");
+    run.deploy(&shop(2, "3"), "with a new app of the same name");
 }

@@ -38,8 +38,7 @@ fn expect_untouched(run: &Run, before: &BTreeSet<(String, String, i64)>, when: &
 
 fn setup(run: &mut Run) -> BTreeSet<(String, String, i64)> {
     let replicas = 1 + run.rng.below(6) as u32;
-    run.up(&with_global(replicas), "up");
-    run.expect_settled("with a service on every host");
+    run.deploy(&with_global(replicas), "with a service on every host");
     running(run)
 }
 
@@ -48,15 +47,12 @@ pub(crate) fn short(run: &mut Run) {
     let before = setup(run);
     for _ in 0..3 {
         let (a, b) = run.random_split();
-        run.world.wires.partition(&a, &b);
-        run.world.met.partitions += 1;
-        let time = run.millis(5_000, 30_000);
-        run.world.run_for(time);
+        run.world.partition(&a, &b);
+        let time = run.wait_millis(5_000, 30_000);
         expect_untouched(run, &before, &format!("during a cut of {time:?}"));
         run.world.wires.cut.clear();
         // The next partition sometimes starts before the cluster has recovered.
-        let time = run.millis(100, 20_000);
-        run.world.run_for(time);
+        run.wait_millis(100, 20_000);
         expect_untouched(run, &before, "after a cut");
     }
     run.expect_settled("after several cuts");

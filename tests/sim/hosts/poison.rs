@@ -90,8 +90,7 @@ pub(crate) fn poison_reaches_all_hosts(run: &mut Run) {
     let done = run.world.wait_for(SETTLE_TIMEOUT, is_frozen).is_some();
     assert!(done, "nobody stopped to plan the App: {}", run.describe());
     // Other apps can be changed, and hosts pass on what they ignore.
-    run.up(&shop(4, "2"), "up");
-    run.expect_settled("beside an App that nobody can plan");
+    run.deploy(&shop(4, "2"), "beside an App that nobody can plan");
     for host in run.world.running() {
         let state = host.core.as_ref().expect("it runs").state();
         assert!(state.winner(&poisoned()).is_some(), "{} lost the App", host.name);

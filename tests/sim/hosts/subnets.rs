@@ -91,8 +91,7 @@ pub(crate) fn concurrent_joins(run: &mut Run) {
 /// renumbers.
 pub(crate) fn partitioned_joins(run: &mut Run) {
     let (one, other) = run.random_split();
-    run.world.wires.partition(&one, &other);
-    run.world.met.partitions += 1;
+    run.world.partition(&one, &other);
     run.world.run_for(std::time::Duration::from_secs(20));
     let subnet = offered_subnet(&run.world, one[0]);
     let old = run.rng.below(3);
@@ -127,8 +126,7 @@ pub(crate) fn partitioned_joins(run: &mut Run) {
         let restarted = before.iter().find(|(id, at)| after.get(*id).is_some_and(|now| now != *at));
         assert_eq!(restarted, None, "a container was restarted");
     }
-    run.up(&shop(4, "healed"), "up");
-    run.expect_settled("after a host moved to other addresses");
+    run.deploy(&shop(4, "healed"), "after a host moved to other addresses");
     assert_eq!(subnets(run).len(), run.n_hosts(), "two hosts have the same addresses");
     assert_eq!(run.world.met.renumbered, 1, "both hosts moved");
     let keeper = if old < 2 { new[old as usize] } else { new[1] };

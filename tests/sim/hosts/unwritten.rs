@@ -141,8 +141,7 @@ pub(crate) fn transient_write_failures(run: &mut Run) {
             let at = run.random_host();
             run.world.submit(at, shop(2 + step, &format!("{round}.{step}")), "up");
             set_availability(run, step == 3);
-            let wait = run.millis(0, 2_000);
-            run.world.run_for(wait);
+            run.wait_millis(0, 2_000);
         }
         let victim = run.random_host();
         kill_all(run, victim);
@@ -155,8 +154,7 @@ pub(crate) fn transient_write_failures(run: &mut Run) {
         if run.rng.below(2) == 0 {
             let victim = refusing[0];
             run.world.power_off(victim);
-            let wait = run.millis(0, 20_000);
-            run.world.run_for(wait);
+            run.wait_millis(0, 20_000);
             refuse(run, &refusing, full, false);
             run.world.power_on(victim);
         }

@@ -7,8 +7,8 @@ use muster::docker::fake::{Answers, Behaviour, FakeExit, FakeHealth, FakeImage};
 use muster::logic::testing;
 use muster::model::{
     AppName, Check, Checks, Condition, ContainerSpec, Dependency, Deployment, Health, HostId,
-    Intent, Mount, MountSource, NetworkSpec, Origin, ProbeAction, RestartPolicy, Revision,
-    ServiceName, Templates, UpdatePolicy, VolumeSpec, WallSeconds,
+    Intent, Mount, NetworkSpec, Origin, ProbeAction, RestartPolicy, Revision, ServiceName,
+    Templates, UpdatePolicy, VolumeSpec, WallSeconds,
 };
 
 /// Images that every host has.
@@ -61,11 +61,7 @@ pub(crate) fn shop(replicas: u32, tag: &str) -> Revision {
 pub(crate) fn shop_of(image: &str, replicas: u32, tag: &str) -> Revision {
     let environment = BTreeMap::from([("TAG".to_owned(), tag.to_owned())]);
     let web = ContainerSpec { image: image.to_owned(), environment, ..ContainerSpec::default() };
-    let data = Mount {
-        target: "/data".to_owned(),
-        read_only: false,
-        source: MountSource::Volume { name: "data".to_owned(), nocopy: false, subpath: None },
-    };
+    let data = testing::volume("data");
     let db =
         ContainerSpec { image: "db:1".to_owned(), mounts: vec![data], ..ContainerSpec::default() };
     let job = ContainerSpec { image: "job:1".to_owned(), ..ContainerSpec::default() };
@@ -136,11 +132,7 @@ pub(crate) fn shop_with_companion(replicas: u32, tag: &str) -> Revision {
 /// The shop with a clustered database: three replicas, each with a volume of its own.
 pub(crate) fn shop_with_members(tag: &str) -> Revision {
     let mut shop = shop(3, "1");
-    let data = Mount {
-        target: "/data".to_owned(),
-        read_only: false,
-        source: MountSource::Volume { name: "member".to_owned(), nocopy: false, subpath: None },
-    };
+    let data = Mount { target: "/data".to_owned(), ..testing::volume("member") };
     let container = ContainerSpec {
         image: "db:1".to_owned(),
         environment: BTreeMap::from([("TAG".to_owned(), tag.to_owned())]),

@@ -21,20 +21,16 @@ pub(crate) fn power_cuts(run: &mut Run) {
             let at = run.random_host();
             let revision = shop(2 + run.rng.below(4) as u32, &format!("{round}.{change}"));
             run.world.submit(at, revision, "up");
-            let wait = run.millis(0, 400);
-            run.world.run_for(wait);
+            run.wait_millis(0, 400);
         }
-        let wait = run.millis(0, 9_000);
-        run.world.run_for(wait);
+        run.wait_millis(0, 9_000);
         if run.world.hosts[victim].powered {
             run.world.power_off(victim);
         }
-        let wait = run.millis(0, 3_000);
-        run.world.run_for(wait);
+        run.wait_millis(0, 3_000);
         run.world.power_on(victim);
     }
-    run.up(&shop(3, "last"), "up");
-    run.expect_settled("after power cuts");
+    run.deploy(&shop(3, "last"), "after power cuts");
 }
 
 /// Minimum size in bytes at which a truncated file still contains a change.
@@ -45,8 +41,7 @@ pub(crate) fn damaged_disks(run: &mut Run) {
     for round in 0..2 {
         let victim = run.random_host();
         run.up(&shop(3, &format!("{round}")), "up");
-        let wait = run.millis(0, 2_000);
-        run.world.run_for(wait);
+        run.wait_millis(0, 2_000);
         run.world.power_off(victim);
         let (cut, draw) = (run.rng.below(2) == 0, run.rng.next_u64());
         run.world.hosts[victim].disk.files.corrupt(|newest| {
@@ -61,8 +56,7 @@ pub(crate) fn damaged_disks(run: &mut Run) {
             }
         });
         run.world.met.damages += 1;
-        let wait = run.millis(0, 9_000);
-        run.world.run_for(wait);
+        run.wait_millis(0, 9_000);
         run.world.power_on(victim);
         run.expect_settled("after a disk was damaged");
     }
@@ -96,8 +90,7 @@ pub(crate) fn unwritable_disks(run: &mut Run) {
         host.disk.files.set_room(None);
         host.disk.files.set_read_only(false);
     }
-    run.up(&shop(4, "room"), "up");
-    run.expect_settled("after the disks had room again");
+    run.deploy(&shop(4, "room"), "after the disks had room again");
 }
 
 /// Disk syncs fail intermittently, followed by a power cut.
@@ -107,17 +100,14 @@ pub(crate) fn failing_syncs(run: &mut Run) {
         run.world.hosts[victim].disk.files.fail_next_sync();
         let at = run.random_host();
         run.world.submit(at, shop(2 + round % 4, &format!("{round}")), "up");
-        let wait = run.millis(0, 3_000);
-        run.world.run_for(wait);
+        run.wait_millis(0, 3_000);
         if run.rng.below(2) == 0 {
             run.world.power_off(victim);
-            let wait = run.millis(0, 3_000);
-            run.world.run_for(wait);
+            run.wait_millis(0, 3_000);
             run.world.power_on(victim);
         }
     }
-    run.up(&shop(3, "last"), "up");
-    run.expect_settled("after disks failed to sync");
+    run.deploy(&shop(3, "last"), "after disks failed to sync");
 }
 
 /// A link goes down for 2 s every 10 s.
@@ -148,8 +138,7 @@ pub(crate) fn cold_start(run: &mut Run) {
     let mut order: Vec<usize> = (0..run.n_hosts()).filter(|host| *host != missing).collect();
     run.rng.shuffle(&mut order);
     for host in order {
-        let wait = run.millis(0, 8_000);
-        run.world.run_for(wait);
+        run.wait_millis(0, 8_000);
         // Clocks without a battery start at an arbitrary time.
         run.world.hosts[host].wall_error = run.rng.below(4_000_000_000) as i64 - 1_800_000_000;
         run.world.power_on(host);
@@ -276,8 +265,7 @@ pub(crate) fn clocks_jump(run: &mut Run) {
         assert_eq!(run.web(), before, "a start with a clock off by {jump} s moved replicas");
         run.world.met.clock_jumps += 1;
     }
-    run.up(&shop(4, "after"), "up");
-    run.expect_settled("with clocks that are wrong");
+    run.deploy(&shop(4, "after"), "with clocks that are wrong");
 }
 
 /// An engine hangs or disappears for a while. Its host stays alive, and the others keep working.
@@ -325,8 +313,7 @@ pub(crate) fn engine_stops(run: &mut Run) {
 pub(crate) fn duplicates(run: &mut Run) {
     run.world.wires.duplicate = 100;
     for replicas in [5, 2] {
-        run.up(&shop(replicas, &format!("{replicas}")), "up");
-        run.expect_settled("with messages that come twice");
+        run.deploy(&shop(replicas, &format!("{replicas}")), "with messages that come twice");
     }
 }
 
@@ -334,8 +321,7 @@ pub(crate) fn duplicates(run: &mut Run) {
 pub(crate) fn reorder(run: &mut Run) {
     run.world.wires.late = 250;
     for replicas in [5, 2] {
-        run.up(&shop(replicas, &format!("{replicas}")), "up");
-        run.expect_settled("with messages that are overtaken");
+        run.deploy(&shop(replicas, &format!("{replicas}")), "with messages that are overtaken");
     }
     assert!(run.world.declared_dead().is_empty());
 }

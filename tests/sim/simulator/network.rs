@@ -15,7 +15,7 @@ const REORDER_DELAY: Duration = Duration::from_millis(500);
 const BYTES_PER_MS: u64 = 12_500;
 
 /// Network faults and counters.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct SimNetwork {
     /// Messages dropped per thousand.
     pub(crate) loss: u64,
@@ -44,27 +44,16 @@ pub(crate) struct SimNetwork {
     waiting: BTreeMap<(usize, usize), Vec<(u64, usize)>>,
 }
 
-impl Default for SimNetwork {
-    fn default() -> Self {
+impl SimNetwork {
+    /// A network without faults, with the delays of a LAN.
+    pub(crate) fn lan() -> Self {
         Self {
-            loss: 0,
-            duplicate: 0,
-            late: 0,
             delay: Duration::from_millis(1),
             jitter: Duration::from_millis(2),
-            cut: BTreeSet::new(),
-            lost: 0,
-            duplicated: 0,
-            overtaken: 0,
-            bytes: 0,
-            out: BTreeMap::new(),
-            into: BTreeMap::new(),
-            waiting: BTreeMap::new(),
+            ..Self::default()
         }
     }
-}
 
-impl SimNetwork {
     /// Returns the transmission time of a message, including the queue before it, or `None` if it is dropped.
     pub(crate) fn transmit(
         &mut self,

@@ -47,8 +47,7 @@ pub(crate) fn measure(hosts: usize, replicas: u32) {
     let mut run = Run { world, rng: Rng::new(1) };
     run.world.spent = Some(BTreeMap::new());
     run.settle_hosts();
-    run.up(&shop(replicas, "1"), "up");
-    run.expect_settled("with many replicas");
+    run.deploy(&shop(replicas, "1"), "with many replicas");
     print("while they come up", &mut run.world);
     run.world.run_for(Duration::from_secs(20));
     let spent = run.world.spent.iter().flat_map(BTreeMap::values);
@@ -94,8 +93,7 @@ impl Run {
         let world = World::new(seed, hosts, &images(), &registry());
         let mut run = Self { world, rng: Rng::new(seed ^ 0xfa17) };
         run.settle_hosts();
-        run.up(&shop(3, "1"), "up");
-        run.expect_settled("after the first up");
+        run.deploy(&shop(3, "1"), "after the first up");
         run
     }
 
@@ -128,6 +126,13 @@ impl Run {
         Duration::from_millis(least + self.rng.below(most - least))
     }
 
+    /// Runs for a random time within these bounds, and returns it.
+    pub(crate) fn wait_millis(&mut self, least: u64, most: u64) -> Duration {
+        let time = self.millis(least, most);
+        self.world.run_for(time);
+        time
+    }
+
     fn settle_hosts(&mut self) {
         let n = self.n_hosts();
         let limit = self.world.now + SETTLE_TIMEOUT;
@@ -156,6 +161,12 @@ impl Run {
             self.world.run_for(Duration::from_millis(200));
         }
         panic!("nobody took `{command}`");
+    }
+
+    /// Submits a revision with `up`, and expects the cluster to settle.
+    pub(crate) fn deploy(&mut self, revision: &Revision, when: &str) {
+        self.up(revision, "up");
+        self.expect_settled(when);
     }
 
     pub(crate) fn expect_settled(&mut self, when: &str) {
@@ -246,11 +257,9 @@ impl Run {
     /// Kills the agent of some host within `most` milliseconds, and starts it again within 1.5 s.
     pub(crate) fn crash_an_agent(&mut self, most: u64) {
         let victim = self.random_host();
-        let wait = self.millis(0, most);
-        self.world.run_for(wait);
+        self.wait_millis(0, most);
         self.world.kill_agent(victim);
-        let wait = self.millis(0, 1_500);
-        self.world.run_for(wait);
+        self.wait_millis(0, 1_500);
         self.world.start_agent(victim);
     }
 

@@ -37,8 +37,7 @@ pub(crate) fn calm(run: &mut Run) {
             host.engine.containers().expect("up").len() + host.engine.networks().expect("up").len();
         assert_eq!(left, 0, "{} keeps something after down", host.name);
     }
-    run.up(&shop(2, "1"), "up");
-    run.expect_settled("after the App came again");
+    run.deploy(&shop(2, "1"), "after the App came again");
 }
 
 /// Hosts lose power one after another and come back.
@@ -46,8 +45,7 @@ pub(crate) fn deaths(run: &mut Run) {
     for _ in 0..2 {
         let victim = run.random_host();
         run.lose_power(victim);
-        let wait = run.millis(0, 20_000);
-        run.world.run_for(wait);
+        run.wait_millis(0, 20_000);
         run.world.power_on(victim);
         run.expect_settled("after the host came back");
     }
@@ -68,16 +66,13 @@ pub(crate) fn one_death(run: &mut Run) {
 pub(crate) fn partitions(run: &mut Run) {
     for _ in 0..2 {
         let (a, b) = run.random_split();
-        run.world.wires.partition(&a, &b);
-        run.world.met.partitions += 1;
-        let wait = run.millis(2_000, 20_000);
-        run.world.run_for(wait);
+        run.world.partition(&a, &b);
+        run.wait_millis(2_000, 20_000);
         // Both sides may be changed meanwhile.
         let (left, right) = (a[0], b[0]);
         let one = run.world.submit(left, shop(4, "left"), "up");
         let other = run.rng.below(2) == 0 && run.world.submit(right, shop(5, "right"), "up");
-        let wait = run.millis(0, 15_000);
-        run.world.run_for(wait);
+        run.wait_millis(0, 15_000);
         run.world.wires.cut.clear();
         run.expect_agreement("after the partition healed");
         let core = run.world.hosts[left].core.as_ref().expect("it runs");
@@ -85,8 +80,7 @@ pub(crate) fn partitions(run: &mut Run) {
         assert!(!conflict || (one && other), "a conflict that nobody made");
         run.world.met.conflicts += u64::from(conflict);
         run.expect_settled("after the partition healed");
-        run.up(&shop(3, "1"), "up");
-        run.expect_settled("after the conflict was resolved");
+        run.deploy(&shop(3, "1"), "after the conflict was resolved");
     }
 }
 
@@ -96,8 +90,7 @@ pub(crate) fn loss(run: &mut Run) {
     run.world.wires.duplicate = 100;
     run.world.wires.jitter = Duration::from_millis(40);
     run.expect_all_alive(60, "at 10 % loss");
-    run.up(&shop(6, "2"), "up");
-    run.expect_settled("at 10 % loss");
+    run.deploy(&shop(6, "2"), "at 10 % loss");
     assert!(run.world.declared_dead().is_empty());
 }
 
@@ -111,8 +104,7 @@ pub(crate) fn latency(run: &mut Run) {
         assert_eq!(before, run.web(), "a delay of {delay_ms} ms moved replicas");
         run.world.met.slow += 1;
     }
-    run.up(&shop(6, "2"), "up");
-    run.expect_settled("with a second between question and answer");
+    run.deploy(&shop(6, "2"), "with a second between question and answer");
     assert!(run.world.declared_dead().is_empty());
 }
 
@@ -156,8 +148,7 @@ pub(crate) fn crashes(run: &mut Run) {
         let victim = run.random_host();
         let before = ids(run, victim);
         run.world.kill_agent(victim);
-        let wait = run.millis(200, 2_200);
-        run.world.run_for(wait);
+        run.wait_millis(200, 2_200);
         assert_eq!(before, ids(run, victim), "a crash of the agent touched containers");
         run.world.start_agent(victim);
         run.expect_settled("after the agent came back");
@@ -179,8 +170,7 @@ fn ids(run: &Run, host: usize) -> Vec<String> {
 pub(crate) fn containers_fail(run: &mut Run) {
     for _ in 0..10 {
         inject_fault(run);
-        let wait = run.millis(100, 6_000);
-        run.world.run_for(wait);
+        run.wait_millis(100, 6_000);
     }
     clear_faults(run);
     run.expect_settled("after containers failed");
@@ -226,8 +216,7 @@ pub(crate) fn bad_revisions(run: &mut Run) {
         let core = run.world.running().next().and_then(|host| host.core.as_ref());
         let now = serving(&run.world, 0, &Run::app());
         assert!(core.is_some() && now >= least);
-        run.up(&shop(3, "1"), "up");
-        run.expect_settled("after a bad revision was replaced");
+        run.deploy(&shop(3, "1"), "after a bad revision was replaced");
     }
 }
 
@@ -372,8 +361,7 @@ pub(crate) fn chaos(run: &mut Run) {
             1 => run.world.kill_agent(victim),
             2 => {
                 let rest: Vec<usize> = (0..n).filter(|host| *host != victim).collect();
-                run.world.wires.partition(&[victim], &rest);
-                run.world.met.partitions += 1;
+                run.world.partition(&[victim], &rest);
             }
             3 => {
                 let (tag, replicas) = (format!("{round}"), 2 + run.rng.below(5) as u32);
@@ -394,14 +382,12 @@ pub(crate) fn chaos(run: &mut Run) {
             }
             _ => clear_faults(run),
         }
-        let wait = run.millis(200, 8_000);
-        run.world.run_for(wait);
+        run.wait_millis(200, 8_000);
     }
     clear_faults(run);
     run.world.wires.loss = 0;
     run.world.run_for(Duration::from_secs(15));
-    run.up(&shop(3, "last"), "up");
-    run.expect_settled("after everything was mended");
+    run.deploy(&shop(3, "last"), "after everything was mended");
 }
 
 pub(crate) fn clear_faults(run: &mut Run) {

@@ -182,7 +182,7 @@ impl World {
             now: Moment(0),
             index: hosts.iter().enumerate().map(|(index, h)| (h.id.clone(), index)).collect(),
             hosts,
-            wires: SimNetwork::default(),
+            wires: SimNetwork::lan(),
             pool,
             met: FaultCounts::default(),
             contents: Contents::default(),
@@ -204,6 +204,12 @@ impl World {
             world.start_agent(index);
         }
         world
+    }
+
+    /// Cuts all links between two groups of hosts, and counts the fault.
+    pub(crate) fn partition(&mut self, a: &[usize], b: &[usize]) {
+        self.wires.partition(a, b);
+        self.met.partitions += 1;
     }
 
     fn both_clocks(&self, host: usize) -> Now {

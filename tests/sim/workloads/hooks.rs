@@ -46,15 +46,13 @@ fn exec_counts(run: &Run, word: &str) -> BTreeMap<(usize, String), usize> {
 /// Without faults, every hook runs the expected number of times.
 pub(crate) fn calm(run: &mut Run) {
     let n_steps = |run: &Run| -> u64 { run.world.hosts.iter().map(|h| h.engine.n_steps()).sum() };
-    run.up(&with_hooks(3, "1"), "up");
-    run.expect_settled("with hooks");
+    run.deploy(&with_hooks(3, "1"), "with hooks");
     assert_eq!(n_steps(run), 1 + 3, "one for all, and one for each");
     assert_eq!(exec_counts(run, "hello").len(), 3);
     run.up(&with_hooks(5, "1"), "scale");
     run.expect_settled("after scaling");
     assert_eq!(n_steps(run), 1 + 5, "what is for all is not run again for more replicas");
-    run.up(&with_hooks(5, "2"), "up");
-    run.expect_settled("after an update");
+    run.deploy(&with_hooks(5, "2"), "after an update");
     assert_eq!(n_steps(run), 1 + 5 + 1 + 5, "a changed spec runs all of them again");
     assert_eq!(exec_counts(run, "bye").len(), 5, "each old copy was told");
     let hello = exec_counts(run, "hello");

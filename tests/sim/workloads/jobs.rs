@@ -187,8 +187,7 @@ pub(crate) fn clocks_jump_while_jobs_are_due(run: &mut Run) {
 pub(crate) fn manual_runs(run: &mut Run) {
     let mut revision = with_job("asked");
     revision.jobs.values_mut().for_each(|job| job.schedule.clear());
-    run.up(&revision, "up");
-    run.expect_settled("with a job");
+    run.deploy(&revision, "with a job");
     let mut seen = ObservedRuns::default();
     let mut asked = 0;
     for _ in 0..N_TICKS / 2 {

@@ -11,16 +11,14 @@ use crate::simulator::scenario::{clear_faults, inject_fault};
 /// Hosts, agents and links fail during an update, and each replica stays with its volume. The invariants in `checks`
 /// ensure that no volume has two writers.
 pub(crate) fn members(run: &mut Run) {
-    run.up(&shop_with_members("1"), "up");
-    run.expect_settled("with members");
+    run.deploy(&shop_with_members("1"), "with members");
     let first = volume_hosts(run);
     assert_eq!(first.len(), 3, "{first:?}");
     for round in 0..4 {
         inject_fault(run);
         if run.rng.below(2) == 0 {
             let (one, other) = run.random_split();
-            run.world.wires.partition(&one, &other);
-            run.world.met.partitions += 1;
+            run.world.partition(&one, &other);
         } else {
             let victim = run.random_host();
             run.world.power_off(victim);
@@ -28,8 +26,7 @@ pub(crate) fn members(run: &mut Run) {
         if run.rng.below(2) == 0 {
             run.up(&shop_with_members(&format!("{round}")), "up");
         }
-        let wait = run.millis(1_000, 30_000);
-        run.world.run_for(wait);
+        run.wait_millis(1_000, 30_000);
         clear_faults(run);
         run.expect_settled("after a fault");
         assert_eq!(volume_hosts(run), first, "{}", run.describe());

@@ -20,8 +20,7 @@ fn db_runs(world: &World) -> bool {
 /// `db` stops after all its dependents, even if an agent dies.
 pub(crate) fn down(run: &mut Run) {
     for dies in [false, true] {
-        run.up(&shop(4, "1"), "up");
-        run.expect_settled("before it goes");
+        run.deploy(&shop(4, "1"), "before it goes");
         run.up(&removed(Intent::Remove), "down");
         let (victim, at) = (run.random_host(), run.rng.below(60));
         for step in 0..3_000 {
@@ -41,8 +40,7 @@ pub(crate) fn down(run: &mut Run) {
         run.expect_settled("after it went");
         assert_eq!(n_of(&run.world, "db"), 0, "{}", run.describe());
     }
-    run.up(&shop(2, "1"), "up");
-    run.expect_settled("after it came again");
+    run.deploy(&shop(2, "1"), "after it came again");
 }
 
 /// The shop in which replacing `db` also replaces `web`.
@@ -60,12 +58,10 @@ fn cascading_shop(replicas: u32, db: &str) -> Revision {
 pub(crate) fn cascading_update(run: &mut Run) {
     let generations =
         |run: &Run| -> Vec<u64> { run.web().iter().map(|a| a.generation.0).collect() };
-    run.up(&cascading_shop(4, "1"), "up");
-    run.expect_settled("before the update");
+    run.deploy(&cascading_shop(4, "1"), "before the update");
     let before = generations(run);
     run.world.floor = Some(4);
-    run.up(&cascading_shop(4, "2"), "up");
-    run.expect_settled("after the update");
+    run.deploy(&cascading_shop(4, "2"), "after the update");
     run.world.floor = None;
     let after = generations(run);
     let once = before.iter().zip(&after).all(|(before, after)| after == &(before + 1));

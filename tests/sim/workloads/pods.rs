@@ -9,8 +9,7 @@ use crate::simulator::scenario::{clear_faults, inject_fault};
 /// Containers, agents and hosts fail while a pod runs and is updated. A container that joins a network ends up on the
 /// same host as the network's owner, and starts after it.
 pub(crate) fn pods(run: &mut Run) {
-    run.up(&shop_with_companion(3, "1"), "up");
-    run.expect_settled("with companions");
+    run.deploy(&shop_with_companion(3, "1"), "with companions");
     check_colocated(run);
     for round in 0..4 {
         if run.rng.below(2) == 0 {
@@ -18,8 +17,7 @@ pub(crate) fn pods(run: &mut Run) {
         }
         for _ in 0..3 {
             inject_fault(run);
-            let wait = run.millis(100, 4_000);
-            run.world.run_for(wait);
+            run.wait_millis(100, 4_000);
         }
         let victim = run.random_host();
         if run.n_hosts() > 1 && run.rng.below(2) == 0 {
@@ -27,8 +25,7 @@ pub(crate) fn pods(run: &mut Run) {
         } else {
             run.world.kill_agent(victim);
         }
-        let wait = run.millis(100, 12_000);
-        run.world.run_for(wait);
+        run.wait_millis(100, 12_000);
         clear_faults(run);
         run.expect_settled("after a pod failed");
         check_colocated(run);

@@ -36,8 +36,7 @@ fn all_serve(run: &Run, count: u32) -> bool {
 pub(crate) fn ready_and_live(run: &mut Run) {
     // It answers only after two seconds.
     let check = || Check { start_period_ms: 5_000, ..check() };
-    run.up(&with_probes(shop_of("late:1", 3, "1"), Some(check()), None), "up");
-    run.expect_settled("with a ready check");
+    run.deploy(&with_probes(shop_of("late:1", 3, "1"), Some(check()), None), "with a ready check");
     let is_late = run.world.running_of("web").all(|one| one.image == "late:1");
     assert!(is_late, "it was undone: {}", run.describe());
     let one = some_web(run);
@@ -77,8 +76,7 @@ pub(crate) fn ready_and_live(run: &mut Run) {
 
     // The check is not part of the container, so changing it replaces nothing.
     let before = run.web();
-    run.up(&with_probes(shop_of("late:1", 3, "1"), None, Some(check())), "up");
-    run.expect_settled("with a live check");
+    run.deploy(&with_probes(shop_of("late:1", 3, "1"), None, Some(check())), "with a live check");
     let same = run.web().iter().zip(&before).all(|(now, then)| now.generation == then.generation);
     assert!(same, "a change of a check replaced a container: {}", run.describe());
     run.world.hosts[one.0].engine.deafen(&one.1);
@@ -90,6 +88,5 @@ pub(crate) fn ready_and_live(run: &mut Run) {
     run.expect_settled("after it was started again");
     assert_eq!(status(run, &one).restarts, 1);
     assert!(all_serve(run, 3), "{}", run.describe());
-    run.up(&shop(3, "1"), "up");
-    run.expect_settled("without checks");
+    run.deploy(&shop(3, "1"), "without checks");
 }

@@ -54,13 +54,11 @@ fn n_signals(run: &Run) -> usize {
 
 /// A secret is rotated on a calm cluster, while an agent dies, and while a host loses power.
 pub(crate) fn rotated(run: &mut Run) {
-    run.up(&shop_with("first"), "up");
-    run.expect_settled("before the first rotation");
+    run.deploy(&shop_with("first"), "before the first rotation");
     let before = copies(run);
 
     run.world.floor = Some(REPLICAS as usize);
-    run.up(&shop_with("second"), "up");
-    run.expect_settled("after a rotation");
+    run.deploy(&shop_with("second"), "after a rotation");
     expect_secret(run, "second", "after a rotation");
     assert_eq!(copies(run), before, "no replica is replaced: {}", run.describe());
     assert_eq!(n_signals(run), REPLICAS as usize, "each is told once");
@@ -74,12 +72,10 @@ pub(crate) fn rotated(run: &mut Run) {
     assert_eq!(n_signals(run), 2 * REPLICAS as usize, "each is told once more");
 
     run.up(&shop_with("fourth"), "up");
-    let wait = run.millis(0, 12_000);
-    run.world.run_for(wait);
+    run.wait_millis(0, 12_000);
     let victim = run.random_host();
     run.world.power_off(victim);
-    let wait = run.millis(0, 2_000);
-    run.world.run_for(wait);
+    run.wait_millis(0, 2_000);
     run.world.power_on(victim);
     run.expect_settled("after a power cut");
     expect_secret(run, "fourth", "after a power cut");

@@ -65,8 +65,7 @@ pub(crate) fn stopped(run: &mut Run) {
     run.crash_an_agent(1_000);
     let victim = run.random_host();
     run.world.power_off(victim);
-    let wait = run.millis(0, 20_000);
-    run.world.run_for(wait);
+    run.wait_millis(0, 20_000);
     run.world.power_on(victim);
     run.expect_settled("after a power cut");
     assert_eq!(n_running(run), 0, "{}", run.describe());
@@ -81,8 +80,7 @@ pub(crate) fn stopped(run: &mut Run) {
     run.up(&held(Held::Removed), "rm");
     run.expect_settled("after the containers were removed");
     assert!(starts(run).is_empty(), "{}", run.describe());
-    run.up(&shop(REPLICAS, "1"), "up");
-    run.expect_settled("at the end");
+    run.deploy(&shop(REPLICAS, "1"), "at the end");
     assert_eq!(n_running(run), all, "{}", run.describe());
 }
 
@@ -107,8 +105,7 @@ pub(crate) fn restarted(run: &mut Run) {
     assert!(after.iter().all(|(_, _, n)| *n > first), "{after:?}: {}", run.describe());
     assert_eq!(ids(after), ids(once.clone()), "no container is replaced: {}", run.describe());
 
-    run.up(&request(&ContainerAction::Recreate), "up");
-    run.expect_settled("after all were replaced");
+    run.deploy(&request(&ContainerAction::Recreate), "after all were replaced");
     run.world.run_for(Duration::from_secs(1));
     let new = ids(starts(run));
     assert!(

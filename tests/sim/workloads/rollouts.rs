@@ -61,8 +61,7 @@ fn expect_rolled_back(run: &mut Run, before: &str, bad: &str, when: &str) {
 
 /// Deploys a healthy app with enough replicas, and returns its spec hash.
 fn setup(run: &mut Run, tag: &str) -> String {
-    run.up(&shop(REPLICAS, tag), "up");
-    run.expect_settled("before the update");
+    run.deploy(&shop(REPLICAS, tag), "before the update");
     expect_stage(run, None, "before the update");
     spec(run).expect("all run the same")
 }
@@ -158,8 +157,7 @@ pub(crate) fn watched(run: &mut Run) {
 /// Versions whose probes hang or fail are rolled back, and enough replicas serve throughout.
 pub(crate) fn never_ready(run: &mut Run) {
     for image in ["mute:1", "rude:1"] {
-        run.up(&with_probes(shop(REPLICAS, "good"), Some(check()), None), "up");
-        run.expect_settled("before the update");
+        run.deploy(&with_probes(shop(REPLICAS, "good"), Some(check()), None), "before the update");
         let before = spec(run).expect("all run the same");
         run.world.floor = Some(REPLICAS as usize);
         run.up(&with_probes(bad(image, policy(1, true)), Some(check()), None), "up");
@@ -222,13 +220,10 @@ pub(crate) fn bad_version_in_a_partition(run: &mut Run) {
     let image = ["sick:1", "crash:1", "none:1"][run.rng.below(3) as usize];
     let before = setup(run, "good");
     run.up(&bad(image, policy(1, true)), "up");
-    let wait = run.millis(0, 6_000);
-    run.world.run_for(wait);
+    run.wait_millis(0, 6_000);
     let (a, b) = run.random_split();
-    run.world.wires.partition(&a, &b);
-    run.world.met.partitions += 1;
-    let wait = run.millis(500, 25_000);
-    run.world.run_for(wait);
+    run.world.partition(&a, &b);
+    run.wait_millis(500, 25_000);
     run.world.wires.cut.clear();
     run.expect_agreement("after the partition healed");
     expect_rolled_back(run, &before, image, "after a partition");
@@ -289,8 +284,7 @@ pub(crate) fn paused(run: &mut Run) {
         run.expect_settled("after it was aborted");
         assert_eq!(spec(run), Some(before));
     } else {
-        run.up(&shop(REPLICAS, "better"), "up");
-        run.expect_settled("after a better version");
+        run.deploy(&shop(REPLICAS, "better"), "after a better version");
         assert!(all_report(&run.world, None), "{}", run.describe());
     }
     run.world.floor = None;
@@ -300,11 +294,12 @@ pub(crate) fn paused(run: &mut Run) {
 /// every container stop.
 pub(crate) fn stops(run: &mut Run) {
     for image in ["sudden:1", "stubborn:1"] {
-        run.up(&shop_of(image, REPLICAS, "1"), "up");
-        run.expect_settled("with the first version");
+        run.deploy(&shop_of(image, REPLICAS, "1"), "with the first version");
         run.world.floor = Some(REPLICAS as usize);
-        run.up(&with_update_policy(shop_of(image, REPLICAS, "2"), policy(2, true)), "up");
-        run.expect_settled("with the second version");
+        run.deploy(
+            &with_update_policy(shop_of(image, REPLICAS, "2"), policy(2, true)),
+            "with the second version",
+        );
         run.world.floor = None;
     }
 }

@@ -103,8 +103,7 @@ fn reversals(targets: &[u32]) -> usize {
 
 /// Deploys the shop and lets its rules scale `web` to `replicas`.
 fn setup(run: &mut Run, replicas: u32) {
-    run.up(&scaled(replicas), "up");
-    run.expect_settled("with rules");
+    run.deploy(&scaled(replicas), "with rules");
     assert_eq!(target(run), replicas, "it begins where the file says: {}", run.describe());
     // Run long enough for the initial samples to expire.
     let load = f64::from(replicas);
@@ -137,8 +136,7 @@ pub(crate) fn track_load(hosts: usize, steps: &[(u32, u32)], seed: u64) -> Scali
         let wait = run.millis(0, DECISION_INTERVAL.as_millis() as u64);
         run_under_load(&mut run, Duration::from_secs(wait.as_secs()), |_| Some(f64::from(*from)));
         step(&mut run, *to, &mut scaled);
-        run.up(&shop(*from, "1"), "up");
-        run.expect_settled("without rules");
+        run.deploy(&shop(*from, "1"), "without rules");
     }
     setup(&mut run, 10);
     let cycle = 1_200.0;

@@ -91,8 +91,7 @@ fn measure(run: &mut Run, index: usize, cpus: f64, memory: f64) {
 
 /// Runs the full lifecycle.
 pub(crate) fn lifecycle(run: &mut Run) {
-    run.up(&sized(3, true), "up");
-    run.expect_settled("with `vertical`");
+    run.deploy(&sized(3, true), "with `vertical`");
     let first = starts(run);
     assert!(all_have_limits(run, FILE_LIMITS), "{}", run.describe());
     let idle = (0.1, 30.0);
@@ -103,8 +102,7 @@ pub(crate) fn lifecycle(run: &mut Run) {
     container_dies(run, idle);
     engine_rejects_resize(run);
     let before = starts(run);
-    run.up(&sized(3, false), "up");
-    run.expect_settled("without `vertical`");
+    run.deploy(&sized(3, false), "without `vertical`");
     run.world.run_for(Duration::from_secs(10));
     assert!(all_have_limits(run, FILE_LIMITS), "the file counts again: {}", run.describe());
     assert_eq!(starts(run), before, "and nothing is started again");
@@ -139,11 +137,9 @@ fn container_dies(run: &mut Run, idle: (f64, f64)) {
     run_under_load(run, Duration::from_secs(20), idle);
     run.expect_settled("with one started again");
     assert!(all_have_limits(run, IDLE), "{}", run.describe());
-    run.up(&sized(4, true), "up");
-    run.expect_settled("with one more");
+    run.deploy(&sized(4, true), "with one more");
     assert!(all_have_limits(run, IDLE), "a new one begins so: {}", run.describe());
-    run.up(&sized(3, true), "up");
-    run.expect_settled("with one less");
+    run.deploy(&sized(3, true), "with one less");
 }
 
 /// One host cannot change limits. This is reported, the others are resized, and no replica is disturbed.

@@ -50,12 +50,10 @@ pub(crate) fn two_writers(run: &mut Run) {
     expect(run, Some('a'), "after it was created");
     for _ in 0..3 {
         let (one, other) = run.random_split();
-        run.world.wires.partition(&one, &other);
-        run.world.met.partitions += 1;
+        run.world.partition(&one, &other);
         store(run, one[0], Some('b'));
         store(run, other[0], Some('c'));
-        let time = run.millis(100, 20_000);
-        run.world.run_for(time);
+        run.wait_millis(100, 20_000);
         run.world.wires.cut.clear();
         run.expect_agreement("after a partition");
         let core = run.world.hosts[one[0]].core.as_ref().expect("it runs");
