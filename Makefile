@@ -46,7 +46,7 @@ releases:
 build: ## Build the `muster` binary (target/debug/muster)
 	@$(CARGO) build --locked
 
-package: ## Build static programs and Debian packages for amd64 and arm64, in target/package
+package: ## Build static binaries and Debian packages for amd64 and arm64, in target/package
 	@CARGO="$(CARGO)" src/package/package.sh build
 
 test: images ## Run the tests, with those on real Docker hosts (Linux, root): TESTS=NAME selects some
@@ -111,7 +111,7 @@ api-fuzz: setup build ## Send generated requests to the API as each role: SEED=1
 export-check: build ## Export a corpus and have schemas, helm and kubectl judge it: CORPUS=folder with files.tsv
 	@tests/kubernetes/run.sh "$(CORPUS)"
 
-# MUSTER=PATH uses an existing program. RATE=N sets the shop's highest number of requests per second.
+# MUSTER=PATH uses an existing binary. RATE=N sets the shop's highest number of requests per second.
 examples: setup $(if $(MUSTER),,build) ## Run the larger examples on three Docker hosts and check their results: EXAMPLE=shop
 	@python3 -B -m tests.examples $(if $(RESULTS),--results "$(RESULTS)") $(EXAMPLE)
 
@@ -131,7 +131,8 @@ conform: setup build ## Run HTTP conformance suites on a web address: H1SPEC=com
 	@tests/bench/conform.sh
 
 # Optimised, with every assertion on; what it is linked with is as the other tests have it.
-OPTIMISED := $(foreach crate,muster muster-agent muster-model muster-logic muster-docker muster-swarm, \
+OPTIMISED := $(foreach crate,muster muster-agent muster-model muster-logic muster-gossip muster-reconcile \
+	muster-views muster-docker muster-swarm, \
 	--config 'profile.dev.package.$(crate).opt-level=3' --config 'profile.dev.package.$(crate).codegen-units=4')
 
 sim: ## Simulate hosts in virtual time: SEEDS=200 SEED=1 HOSTS=5

@@ -205,6 +205,10 @@ impl Backend for Agent {
         cluster.core.query(move |core| views::app(core, &app, wall)).await?
     }
 
+    async fn state_changes(&self) -> Result<tokio::sync::watch::Receiver<()>, ApiError> {
+        Ok(self.cluster()?.core.changed.subscribe())
+    }
+
     async fn revision(&self, app: &AppName) -> Result<SealedRevision, ApiError> {
         let cluster = self.cluster()?;
         let name = app.clone();

@@ -14,6 +14,7 @@ use http_body_util::{BodyExt, BodyStream, Full};
 use hyper::body::Incoming;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -147,14 +148,10 @@ impl Client {
         path: &str,
         limit: Duration,
     ) -> Result<T, ClientError> {
-        let request = || {
-            let request = Request::builder().uri(path).body(whole(Bytes::new()));
-            request.expect("the path is escaped")
-        };
-        match (self.read(request(), limit).await, &self.way) {
+        match (self.read(get_request(path), limit).await, &self.way) {
             // The member may be gone, but others may respond, and repeating a read-only request is safe.
             (Err(ClientError::Broken { .. }), Way::Elsewhere(_)) => {
-                self.read(request(), limit).await
+                self.read(get_request(path), limit).await
             }
             (answer, _) => answer,
         }
@@ -250,9 +247,13 @@ impl Client {
         end.unwrap_or_else(|| ClientError::Broken { agent: self.agent(), detail: chain(error) })
     }
 
-    fn timed_out(&self, limit: Duration) -> ClientError {
+    pub(crate) fn timed_out(&self, limit: Duration) -> ClientError {
         ClientError::TimedOut { agent: self.agent(), limit }
     }
+}
+
+pub(crate) fn get_request(path: &str) -> Request<Body> {
+    Request::builder().uri(path).body(whole(Bytes::new())).expect("the path is escaped")
 }
 
 pub(crate) fn post_json(path: &str, body: &impl Serialize) -> Request<Body> {
@@ -281,17 +282,9 @@ pub(crate) fn pieces(
 
 /// Percent-encodes special characters for use in a path or query.
 pub(crate) fn escape(value: impl fmt::Display) -> String {
-    let text = value.to_string();
-    let mut escaped = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        match byte {
-            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' => {
-                escaped.push(char::from(byte));
-            }
-            _ => escaped.push_str(&format!("%{byte:02X}")),
-        }
-    }
-    escaped
+    const RESERVED: &AsciiSet =
+        &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
+    utf8_percent_encode(&value.to_string(), RESERVED).to_string()
 }
 
 #[cfg(test)]

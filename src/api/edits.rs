@@ -1,7 +1,10 @@
 //! Changes to the revision of a running app that the command line and the dashboard share. Pure.
 
+mod up;
+
 use std::collections::BTreeSet;
 
+pub use self::up::{ApplyOptions, OnExit, Recreate, dependency_closure};
 use super::{ApiError, one_of};
 use muster_model::limits::{Limit, REPLICAS_MAX};
 use muster_model::{

@@ -31,6 +31,7 @@ pub use self::apps::actions::*;
 pub use self::apps::changes::*;
 pub use self::apps::history::*;
 pub use self::apps::jobs::*;
+pub use self::apps::progress::AppProgress;
 pub use self::apps::stored::*;
 pub use self::apps::*;
 pub use self::autoscale::*;

@@ -50,12 +50,14 @@ where
     T: DeserializeOwned + Send + 'static,
     S: Stream<Item = Result<Bytes, String>> + Send + Unpin + 'static,
 {
-    let reader = Reader { pieces, held: BytesMut::new(), ended: false };
-    Box::pin(futures_util::stream::unfold(reader, |mut reader| async move {
-        let item = reader.next().await?;
-        reader.ended = item.is_err();
-        Some((item, reader))
-    }))
+    Reader::decode(pieces, LINE_MAX)
+}
+
+/// Like [`decode_items`], for items that are whole responses, such as plans. Their size depends on the app.
+pub(crate) fn decode_responses<T: DeserializeOwned + Send + 'static>(
+    pieces: impl Stream<Item = Result<Bytes, String>> + Send + Unpin + 'static,
+) -> BoxStream<Result<FollowItem<T>, ApiError>> {
+    Reader::decode(pieces, usize::MAX)
 }
 
 /// Drops the notes about hosts and returns only the lines.
@@ -79,18 +81,31 @@ pub fn is_disconnect(error: &ApiError) -> bool {
 
 struct Reader<S> {
     pieces: S,
+    line_max: usize,
     held: BytesMut,
     ended: bool,
 }
 
-impl<S: Stream<Item = Result<Bytes, String>> + Unpin> Reader<S> {
+impl<S: Stream<Item = Result<Bytes, String>> + Send + Unpin + 'static> Reader<S> {
+    fn decode<T: DeserializeOwned + Send + 'static>(
+        pieces: S,
+        line_max: usize,
+    ) -> BoxStream<Result<FollowItem<T>, ApiError>> {
+        let reader = Self { pieces, line_max, held: BytesMut::new(), ended: false };
+        Box::pin(futures_util::stream::unfold(reader, |mut reader| async move {
+            let item = reader.next().await?;
+            reader.ended = item.is_err();
+            Some((item, reader))
+        }))
+    }
+
     async fn next<T: DeserializeOwned>(&mut self) -> Option<Result<FollowItem<T>, ApiError>> {
         while !self.ended {
             if let Some(end) = self.held.iter().position(|byte| *byte == b'\n') {
                 let line = self.held.split_to(end + 1);
                 return Some(read_item(&line[..end]));
             }
-            if self.held.len() > LINE_MAX {
+            if self.held.len() > self.line_max {
                 return Some(Err(ApiError::cluster("the agent sent an incomplete line")));
             }
             match self.pieces.next().await {

@@ -7,11 +7,12 @@ use super::errors::{CliError, Outcome};
 use super::state::Context;
 use crate::commands::{
     adopt, agent, apply, attach, audit, autoscale, backup, build, ca, check, cluster, completion,
-    compose_top, config, configs, context, cp, create, dashboard, deploy, diff, doctor, down,
-    events, exec, export, forward, history, host, image, images, ingress, init, job, join, kill,
-    leave, log_sink, logs, ls, network, node, nodes, notify, operator, pause, plan, port, project,
-    ps, pull, push, registry, restart, restore, rm, rollback, rollout, run, scale, secret, start,
-    stats, stop, token, top, unpause, up, upgrade, version, volume, volumes, wait, watch,
+    compose_export, compose_top, config, configs, context, cp, create, dashboard, deploy, diff,
+    doctor, down, events, exec, export, forward, history, host, image, images, ingress, init, job,
+    join, kill, leave, log_sink, logs, ls, network, node, nodes, notify, operator, pause, plan,
+    port, project, ps, pull, push, registry, restart, restore, rm, rollback, rollout, run, scale,
+    secret, start, stats, stop, token, top, unpause, up, upgrade, version, volume, volumes, wait,
+    watch,
 };
 use crate::compose_cli::{drop_in, unsupported};
 
@@ -98,7 +99,7 @@ pub(super) enum Command {
     #[command(hide = true)]
     Publish(unsupported::IgnoredArgs),
     #[command(hide = true)]
-    ComposeExport(cp::ExportArgs),
+    ComposeExport(compose_export::ExportArgs),
     #[command(hide = true)]
     ComposeTop(compose_top::ProcessesArgs),
     #[command(hide = true)]
@@ -191,7 +192,7 @@ pub(super) async fn dispatch(
         Command::Bridge(_) => Err(unsupported::refuse("bridge")),
         Command::Commit(_) => Err(unsupported::refuse("commit")),
         Command::Publish(_) => Err(unsupported::refuse("publish")),
-        Command::ComposeExport(args) => cp::export(args, project, context).await,
+        Command::ComposeExport(args) => compose_export::export(args, project, context).await,
         Command::ComposeTop(args) => compose_top::run(args, project, context).await,
         Command::DockerCliPluginMetadata => drop_in::describe(context),
         // `main` runs it without a runtime.

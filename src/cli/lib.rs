@@ -4,6 +4,7 @@
 pub mod commands;
 pub mod compose_cli;
 mod connection;
+mod copy;
 mod deploy;
 pub mod errors;
 pub mod ui;

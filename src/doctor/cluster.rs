@@ -27,7 +27,7 @@ pub fn check_client(own: &Version, agents: &[Version]) -> Finding {
     }
     let theirs: BTreeSet<String> = agents.iter().map(Version::to_string).collect();
     let theirs = Vec::from_iter(theirs).join(", ");
-    let remedy = "use the same program as the agents, or run `muster upgrade` with the newer one";
+    let remedy = "use the same binary as the agents, or run `muster upgrade` with the newer one";
     Finding::warning("client", format!("{found}, but the agents run {theirs}"), remedy)
 }
 

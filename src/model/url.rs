@@ -1,4 +1,7 @@
 //! URLs of pages that agents fetch: only plain HTTP.
+//!
+//! The `url` crate would normalise hosts and paths. Here, a host is a case-sensitive service name, and agents of all
+//! versions must read a stored URL alike.
 
 /// A URL such as `http://host:port/path`.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -277,7 +277,7 @@ beta    alive     has it
 gamma   suspect   has it
 ";
     let talk = "\
-authority 1 is in use, from 2027-01-15T08:00:00Z to 2065-01-24T05:20:00Z: [ID]
+CA 1 is in use, from 2027-01-15T08:00:00Z to 2065-01-24T05:20:00Z: [ID]
 ";
     check(&cluster.run("ca"), 0, table, talk);
     let ended = cluster.succeeds("ca rotate --yes");

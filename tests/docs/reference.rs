@@ -37,11 +37,11 @@ fn lists_all(page: &str, files: &[&str], start: &str) {
 
 #[test]
 fn metrics_page_lists_every_metric() {
-    let parts = fs::read_dir(root().join("src/agent/monitoring/metrics")).unwrap();
+    let parts = fs::read_dir(root().join("src/monitoring/metrics")).unwrap();
     let parts = parts.map(|file| file.unwrap().path()).filter(|path| !path.ends_with("tests.rs"));
     let parts: Vec<_> = parts.collect();
     let parts = parts.iter().map(|path| path.to_str().unwrap());
-    let files: Vec<&str> = parts.chain(["src/agent/monitoring/metrics.rs"]).collect();
+    let files: Vec<&str> = parts.chain(["src/monitoring/metrics.rs"]).collect();
     lists_all("metrics.md", &files, "muster_");
     lists_all("metrics.md", &files, "process_");
 }

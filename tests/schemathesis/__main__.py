@@ -52,6 +52,8 @@ def run_as(name: str, options: list[str]) -> bool:
         *["--phases", "coverage,fuzzing", "--generation-database", "none", "--suppress-health-check", "all"],
         # A server that refuses a request without reading its body closes the connection, which the next one may use.
         *["--request-retries", "1"],
+        # This stream never ends.
+        *["--exclude-path", "/v1/apps/{app}/progress"],
         *["--continue-on-failure", "--no-shrink", "--warnings", "off", *options],
     ]
     if PEOPLE[name].role == "operator":

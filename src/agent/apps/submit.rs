@@ -27,7 +27,7 @@ use crate::event_loop::changes::Draft;
 use crate::handle::Agent;
 use crate::rpc::calls;
 use crate::rpc::client::{RPC_TIMEOUT, RpcError, live_members};
-use crate::volumes::locate::PathOrigin;
+use crate::volumes::locate::{LocatedData, PathOrigin};
 use crate::volumes::standby;
 use muster_api::{
     ApiError, PlanPreview, PlanQuery, Principal, Refusal, SubmitRequest, Submitted, forbidden,
@@ -53,6 +53,13 @@ const RETRY_DELAY: Duration = Duration::from_millis(250);
 const REPLICATION_FACTOR: u32 = 2;
 /// Maximum length of the command of a submit in bytes. The history and the audit log keep it.
 const COMMAND_MAX: usize = 64 * 1024;
+
+/// Result of the checks of a revision.
+struct Validation {
+    /// The revision with the location of its data; `None` if it reaches outside a member's project.
+    data: Option<LocatedData>,
+    refusals: Vec<Refusal>,
+}
 
 impl Agent {
     /// Sends a user's submit to the app's coordinator, unless it is rejected.
@@ -87,28 +94,14 @@ impl Agent {
         }
         // Other hosts fetch images from here that were just built or loaded.
         cluster.observer.refresh().await;
-        let revision = self.with_digests(cluster, request.revision).await?;
-        let (filled, missing) = self.with_stored(cluster, revision).await?;
-        check_size(cluster, &filled).await?;
-        let outside =
-            self.project_violations(cluster, asker, &filled, request.expected.clone()).await?;
-        if let Some(refusal) = outside.into_iter().next() {
-            return Err(forbidden(refusal.message).hint_if(refusal.hint));
+        let (from, folder) = (request.expected.clone(), request.folder.take());
+        let Validation { data, refusals } =
+            self.validate(cluster, asker, request.revision, from, folder).await?;
+        if let Some(Refusal { message, hint, .. }) = refusals.into_iter().next() {
+            let error = if data.is_some() { ApiError::user(message) } else { forbidden(message) };
+            return Err(error.hint_if(hint));
         }
-        if let Some(refusal) = missing.into_iter().next() {
-            return Err(ApiError::user(refusal.message).hint_if(refusal.hint));
-        }
-        request.revision = filled;
-        let folder = request.folder.take();
-        let typed = PathOrigin::new(&cluster.host, asker, &request.revision, folder);
-        // Both query other hosts. In parallel, a hanging host costs its timeout only once.
-        let (found, refusals) = tokio::try_join!(
-            self.find_data(cluster, &request.revision, typed),
-            self.refusals(cluster, &request.revision),
-        )?;
-        if let Some(refusal) = refusals.into_iter().chain(found.refusals()).next() {
-            return Err(ApiError::user(refusal.message).hint_if(refusal.hint));
-        }
+        let found = data.ok_or_else(|| ApiError::cluster("bug: the data was not located"))?;
         (request.revision, request.located) = (found.0.revision, true);
         if request.revision.origin.host.as_str().is_empty() {
             let mut revision = unseal(&request.revision)?;
@@ -145,25 +138,14 @@ impl Agent {
         revision: SealedRevision,
         query: PlanQuery,
     ) -> Result<PlanPreview, ApiError> {
-        let me = asker.me(self).await?;
-        me.require(&revision.app, ProjectRole::Viewer)?;
-        let revision = self.with_digests(cluster, revision).await?;
-        let (revision, missing) = self.with_stored(cluster, revision).await?;
-        // A refusal must not tell a viewer how long the secrets are.
-        check_size(cluster, &me.redact(revision.clone())).await?;
+        let app = revision.app.clone();
+        asker.me(self).await?.require(&app, ProjectRole::Viewer)?;
         let from = self.current_id(cluster, &revision).await?;
-        let refusals = self.project_violations(cluster, asker, &revision, from.clone()).await?;
-        if !refusals.is_empty() {
-            // The other checks would tell a member about the hosts' files and about other projects.
-            let (app, changes, notes) = (revision.app.clone(), Vec::new(), Vec::new());
-            return Ok(PlanPreview { app, from, changes, refusals, notes });
-        }
-        let typed = PathOrigin::new(&cluster.host, asker, &revision, query.folder);
-        let (found, refusals) = tokio::try_join!(
-            self.find_data(cluster, &revision, typed),
-            self.refusals(cluster, &revision),
-        )?;
-        let refusals = missing.into_iter().chain(refusals).chain(found.refusals()).collect();
+        let Validation { data, refusals } =
+            self.validate(cluster, asker, revision, from.clone(), query.folder).await?;
+        let Some(found) = data else {
+            return Ok(PlanPreview { app, from, changes: Vec::new(), refusals, notes: Vec::new() });
+        };
         let known = self.with_platforms(cluster, &found.0.revision).await?;
         let revision = known.map_or_else(|| unseal(&found.0.revision), Ok)?;
         let wall = cluster.core.now().wall;
@@ -178,6 +160,34 @@ impl Agent {
             Ok(PlanPreview { refusals, ..preview })
         };
         cluster.core.on_snapshot(shown).await?
+    }
+
+    /// Completes and checks a revision that would replace `from`. Plans and submits share this, so they cannot disagree.
+    async fn validate(
+        &self,
+        cluster: &Cluster,
+        asker: &Principal,
+        revision: SealedRevision,
+        from: Option<RevisionId>,
+        folder: Option<String>,
+    ) -> Result<Validation, ApiError> {
+        let revision = self.with_digests(cluster, revision).await?;
+        let (revision, missing) = self.with_stored(cluster, revision).await?;
+        // A refusal must not tell a viewer how long the secrets are.
+        check_size(cluster, &asker.me(self).await?.redact(revision.clone())).await?;
+        let refusals = self.project_violations(cluster, asker, &revision, from).await?;
+        if !refusals.is_empty() {
+            // The other checks would tell a member about the hosts' files and about other projects.
+            return Ok(Validation { data: None, refusals });
+        }
+        let origin = PathOrigin::new(&cluster.host, asker, &revision, folder);
+        // Both query other hosts. In parallel, a hanging host costs its timeout only once.
+        let (data, refusals) = tokio::try_join!(
+            self.find_data(cluster, &revision, origin),
+            self.refusals(cluster, &revision),
+        )?;
+        let refusals = missing.into_iter().chain(refusals).chain(data.refusals()).collect();
+        Ok(Validation { data: Some(data), refusals })
     }
 
     /// Returns the id of the revision that `asked` would replace.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
 use super::clock::Clock;
 use muster_api::ApiError;
@@ -32,6 +32,8 @@ pub(crate) struct CoreHandle {
     commands: mpsc::Sender<Command>,
     clock: Clock,
     snapshots: Arc<Semaphore>,
+    /// Notified after each event.
+    pub(crate) changed: watch::Sender<()>,
 }
 
 impl std::fmt::Debug for CoreHandle {
@@ -44,7 +46,8 @@ impl CoreHandle {
     /// Returns a handle, and the receiver for the task.
     pub(crate) fn new(clock: Clock) -> (Self, mpsc::Receiver<Command>) {
         let (commands, inbox) = mpsc::channel(QUEUE_SIZE);
-        (Self { commands, clock, snapshots: Arc::new(Semaphore::new(SNAPSHOTS_MAX)) }, inbox)
+        let snapshots = Arc::new(Semaphore::new(SNAPSHOTS_MAX));
+        (Self { commands, clock, snapshots, changed: watch::Sender::new(()) }, inbox)
     }
 
     /// Sends an event. Waits while the queue is full.

@@ -80,7 +80,7 @@ pub(crate) fn start(
     supervisor.spawn_until_stop("disk state", report_writable(disk, handle.clone()));
     let outlet = Arc::new(EffectDispatcher { hands, core: core_handle, writable });
     let ledger = EffectQueue::start(host, Arc::new(store), outlet, &supervisor);
-    let driver = Driver { core, is_wary, clock, reporter, ledger };
+    let driver = Driver { core, is_wary, clock, reporter, ledger, changed: handle.changed.clone() };
     supervisor.spawn_until_stop("core", async move {
         let ended = AssertUnwindSafe(driver.run(inbox)).catch_unwind().await;
         // A panic elsewhere in this task also leaves the host without a core.
@@ -98,6 +98,7 @@ struct Driver {
     clock: Clock,
     reporter: Reporter,
     ledger: EffectQueue,
+    changed: watch::Sender<()>,
 }
 
 /// Tells the core whether the disk accepts writes.
@@ -163,6 +164,7 @@ impl Driver {
         }
         self.reporter.record(&self.core, now.wall);
         self.ledger.push(effects, kept).await;
+        self.changed.send_replace(());
         Ok(())
     }
 }

@@ -35,7 +35,8 @@ pub(crate) async fn watch(agent: Agent, cluster: Arc<Cluster>) {
                     "another host has the same subnet; changing to another one"
                 );
                 agent.end.send_replace(Some(ExitReason::Moved));
-                return;
+                // The supervisor would take a return for a failure, and restart this task.
+                return std::future::pending().await;
             }
             Err(error) => tracing::warn!(%error, "cannot change the subnet yet"),
         }

@@ -9,7 +9,7 @@ use super::{down, up};
 use crate::Context;
 use crate::args::{self, ProjectArgs};
 use crate::build::{self, Mode};
-use crate::deploy::desired::{ApplyOptions, DesiredApp};
+use crate::deploy::desired::DesiredApp;
 use crate::deploy::failure_logs::{failed_replicas, failure_logs};
 use crate::deploy::follow::{POLL_INTERVAL, RESPONSE_TIMEOUT, is_transient};
 use crate::deploy::load::TranslatedProject;
@@ -20,6 +20,7 @@ use crate::ui::bars::Bars;
 use crate::ui::show::{self, Column};
 use crate::ui::{printer, terminal};
 use muster_api::client::{Client, ClientError};
+use muster_api::edits::ApplyOptions;
 use muster_api::{AdoptProject, AppDetail, SubmitRequest, did_you_mean};
 use muster_model::{AdoptionStage, AppName, ComposeContainer, Constraint, HostId, Revision};
 use muster_translate::Translation;
@@ -145,8 +146,12 @@ impl Takeover<'_> {
         let manner = ApplyOptions { scale: survey.scale, ..ApplyOptions::default() };
         let wanted =
             DesiredApp { translation, folder, selected: Vec::new(), host: None, monitored };
-        let submit =
+        let folder = wanted.folder.clone();
+        let mut submit =
             up::prepare_request(wanted, (&manner, false), "adopt", client, context).await?;
+        let plan = client.plan_project(&submit.revision, &folder).await?;
+        crate::deploy::submit::show_plan(&plan, context)?;
+        submit.expected = plan.from;
         terminal::confirm(yes, &context.printer).await?;
         // The time starts now.
         client.adopt(&request).await?;

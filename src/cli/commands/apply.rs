@@ -13,7 +13,7 @@ use serde::Serialize;
 use super::{down, up};
 use crate::args::{CommonProjectArgs, ProjectArgs};
 use crate::deploy::autostart;
-use crate::deploy::desired::{ApplyOptions, DesiredApp, Selection};
+use crate::deploy::desired::{DesiredApp, Selection};
 use crate::deploy::follow::{Until, follow_current};
 use crate::deploy::submit::{Wait, check_refusals, show_notes};
 use crate::errors::{CliError, Outcome};
@@ -22,6 +22,7 @@ use crate::ui::{printer, show};
 use crate::{Context, args};
 use muster_api::PlanPreview;
 use muster_api::client::Client;
+use muster_api::edits::ApplyOptions;
 use muster_compose::has_project;
 use muster_model::{AppName, Intent, ServiceName};
 

@@ -1,11 +1,11 @@
 //! `muster attach`.
 
-use super::logs::{self, Style};
 use super::ps;
 use crate::Context;
 use crate::args::ProjectArgs;
 use crate::deploy::load;
 use crate::errors::{CliError, Outcome};
+use crate::ui::logs::{self, Style};
 use muster_api::LogsQuery;
 use muster_model::ServiceName;
 

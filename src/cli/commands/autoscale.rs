@@ -12,8 +12,8 @@ use muster_api::{AutoscaleView, ScaleDecisionView, one_of};
 
 /// Show autoscaling: what was measured, and what was decided and why
 ///
-/// WOULD DO is what a replica should reserve: its recent memory usage, and enough CPU for 90 % of
-/// the time, both plus 15 %. GIVEN are the limits that `x-autoscale.vertical` has set. ASKS FOR is
+/// RECOMMENDED is what a replica should reserve: its recent memory usage, and enough CPU for 90 % of
+/// the time, both plus 15 %. GIVEN are the limits that `x-autoscale.vertical` has set. REPLICAS is
 /// the number of replicas for one metric alone. The highest one counts, then windows, steps, `min`
 /// and `max`. `muster scale SERVICE=N` sets another number within `min` and `max`.
 #[derive(Debug, clap::Args)]
@@ -80,7 +80,7 @@ fn render(all: &[AutoscaleView], width: Option<u16>) -> String {
         Column::new("TARGET"),
         Column::new("MIN"),
         Column::new("MAX"),
-        Column::new("WOULD DO"),
+        Column::new("RECOMMENDED"),
     ];
     let rows = all.iter().map(|one| {
         let numbers = [one.ready, one.target, one.min, one.max].map(|number| number.to_string());
@@ -96,7 +96,7 @@ fn render(all: &[AutoscaleView], width: Option<u16>) -> String {
         Column::new("METRIC"),
         Column::new("NOW"),
         Column::new("TARGET"),
-        Column::new("ASKS FOR"),
+        Column::new("REPLICAS"),
         Column::wrapping("PROBLEM"),
     ];
     let rows = all.iter().flat_map(|one| {

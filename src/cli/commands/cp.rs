@@ -1,39 +1,19 @@
 //! `muster cp`.
-//!
-//! [`rules`] determines the destination paths. [`out`] copies files out of a container, and [`into`] copies them into
-//! one. [`unpack`] and [`pack`] read and write local files, and [`wire`] handles the connection. [`each`] copies
-//! individual files for `muster watch`, and [`volume`] whole folders to new volumes.
-
-mod each;
-mod export;
-mod into;
-mod out;
-mod pack;
-mod rules;
-mod unpack;
-mod volume;
-mod wire;
 
 use std::collections::BTreeSet;
 
-use indicatif::{ProgressBar, ProgressStyle};
 use serde::Serialize;
 
-pub(crate) use self::each::write_each;
-pub(crate) use self::export::{ExportArgs, export};
-use self::rules::Direction;
-pub(crate) use self::volume::fill;
-use self::wire::Replicas;
 use crate::Context;
 use crate::args::ProjectArgs;
+use crate::copy::rules::Direction;
+use crate::copy::wire::Replicas;
+use crate::copy::{CopyOptions, CopyStats, Ownership, into, out, warn_of_skipped};
 use crate::deploy::load;
 use crate::errors::{CliError, Outcome};
 use crate::ui::show;
 use muster_api::StatResponse;
 use muster_model::{Phase, ServiceName};
-
-/// Maximum number of skipped files to list.
-const SKIPPED_LISTED_MAX: usize = 5;
 
 /// Copy files between this machine and a container of a service
 ///
@@ -62,33 +42,6 @@ pub(crate) struct CpArgs {
     /// Target: `SERVICE:PATH`, a path on this machine, or `-`
     #[arg(value_name = "TO")]
     to: String,
-}
-
-/// Owner of copied files.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Ownership {
-    /// The same numeric ids as at the source.
-    Kept,
-    /// Root in a container, or the user of this command on this machine.
-    OfTheOtherSide,
-}
-
-/// Options for copying files.
-#[derive(Debug, Clone, Copy)]
-struct CopyOptions {
-    owners: Ownership,
-    follows: bool,
-}
-
-/// Result of a copy.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-struct CopyStats {
-    /// Number of files and links.
-    files: usize,
-    /// Size of the files in bytes.
-    bytes: u64,
-    /// Paths that are neither files, folders nor links.
-    left_out: Vec<String>,
 }
 
 /// Output of `--json`.
@@ -178,41 +131,4 @@ fn finish(
         looked.iter().map(|one| format!("replica {} on `{}`", one.index, one.host)).collect();
     context.printer.say(&format!("copied {what} from `{from}` to `{to}`: {}", places.join(", ")));
     Ok(())
-}
-
-fn warn_of_skipped(done: &CopyStats, context: &Context) {
-    let n = done.left_out.len();
-    if n == 0 {
-        return;
-    }
-    let names = done.left_out.iter().take(SKIPPED_LISTED_MAX).map(|name| format!("`{name}`"));
-    let more = (n > SKIPPED_LISTED_MAX).then(|| format!("and {} more", n - SKIPPED_LISTED_MAX));
-    let names: Vec<String> = names.chain(more).collect();
-    let message = "skipped, because they are neither files, folders nor links";
-    context.printer.warn(&format!("{message}: {}", names.join(", ")));
-}
-
-/// Creates a progress bar that counts bytes.
-fn bar(context: &Context, message: &str) -> ProgressBar {
-    if !context.printer.can_move() {
-        return ProgressBar::hidden();
-    }
-    let template = "{spinner} {msg}  {binary_bytes}  {binary_bytes_per_sec}";
-    let style = ProgressStyle::with_template(template).expect("the template is a constant");
-    let bar = context.printer.bars().add(ProgressBar::new_spinner());
-    bar.set_style(style);
-    bar.set_message(message.to_owned());
-    bar.tick();
-    bar
-}
-
-/// Returns the error of a copy that was interrupted.
-fn incomplete(error: CliError) -> CliError {
-    let message = format!("the copy was interrupted and may be incomplete: {error}");
-    let hint = error.complaints.into_iter().find_map(|complaint| complaint.hint);
-    let error = CliError::new(error.kind, message);
-    match hint {
-        Some(hint) => error.hint(hint),
-        None => error,
-    }
 }

@@ -1,9 +1,9 @@
 //! `muster ls`.
 
-use super::ps::State;
 use crate::Context;
 use crate::compose_cli::drop_in::Dialect;
 use crate::errors::{CliError, Outcome};
+use crate::ui::format::container::State;
 use crate::ui::format::{self, Format, container};
 use crate::ui::show::Column;
 use crate::ui::{printer, show};

@@ -12,6 +12,7 @@ pub(crate) mod ca;
 pub(crate) mod check;
 pub(crate) mod cluster;
 pub mod completion;
+pub(crate) mod compose_export;
 pub(crate) mod compose_top;
 pub(crate) mod config;
 pub(crate) mod configs;

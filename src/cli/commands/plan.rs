@@ -2,9 +2,10 @@
 
 use crate::Context;
 use crate::args::ProjectArgs;
-use crate::deploy::desired::{ApplyOptions, DesiredApp, Selection};
+use crate::deploy::desired::{DesiredApp, Selection};
 use crate::deploy::submit;
 use crate::errors::{CliError, Outcome};
+use muster_api::edits::ApplyOptions;
 
 /// Show what `up` would change
 ///

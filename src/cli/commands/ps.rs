@@ -8,11 +8,12 @@ use crate::args::{ProjectArgs, now};
 use crate::compose_cli::drop_in::Dialect;
 use crate::deploy::load;
 use crate::errors::{CliError, Outcome};
+use crate::ui::format::container::State;
 use crate::ui::format::{self, Format, container};
 use crate::ui::show::Column;
 use crate::ui::{printer, show};
 use muster_api::{AppDetail, ReplicaView, one_of};
-use muster_model::{Health, Held, NetworkName, Phase, ServiceName, WallSeconds, run_name};
+use muster_model::{Health, NetworkName, ServiceName, WallSeconds, run_name};
 
 /// List the replicas of an app, on all hosts
 ///
@@ -40,52 +41,6 @@ pub(crate) struct PsArgs {
     /// Only these services
     #[arg(value_name = "SERVICE")]
     only: Vec<String>,
-}
-
-/// State of a container, as Docker names it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-pub(crate) enum State {
-    Created,
-    Running,
-    Paused,
-    Restarting,
-    Removing,
-    Exited,
-    Dead,
-}
-
-impl State {
-    pub(crate) fn of(replica: &ReplicaView) -> Self {
-        match (replica.held, replica.phase) {
-            (Some(Held::Paused), _) => Self::Paused,
-            (Some(Held::Stopped | Held::Killed | Held::Removed), _) => Self::Exited,
-            (None, Some(Phase::Running)) => Self::Running,
-            (None, Some(Phase::Backoff)) => Self::Restarting,
-            (None, Some(Phase::Stopping)) => Self::Removing,
-            (None, Some(Phase::Completed | Phase::Failed)) => Self::Exited,
-            (None, Some(Phase::Pending | Phase::Pulling | Phase::Starting) | None) => Self::Created,
-        }
-    }
-
-    /// Returns true if Docker lists such a container without `--all`.
-    pub(crate) fn is_active(self) -> bool {
-        match self {
-            Self::Running | Self::Paused | Self::Restarting => true,
-            Self::Created | Self::Removing | Self::Exited | Self::Dead => false,
-        }
-    }
-
-    pub(crate) fn as_str(self) -> &'static str {
-        match self {
-            Self::Created => "created",
-            Self::Running => "running",
-            Self::Paused => "paused",
-            Self::Restarting => "restarting",
-            Self::Removing => "removing",
-            Self::Exited => "exited",
-            Self::Dead => "dead",
-        }
-    }
 }
 
 /// Parses `status=STATE`.

@@ -11,12 +11,13 @@ use crate::Context;
 use crate::args::ProjectArgs;
 use crate::build::{Mode, build_images};
 use crate::compose_cli::drop_in::Dialect;
-use crate::deploy::desired::{ApplyOptions, DesiredApp, Selection};
-use crate::deploy::submit::{Wait, apply};
+use crate::deploy::desired::{DesiredApp, Selection};
+use crate::deploy::submit::plan_and_apply;
 use crate::deploy::{autostart, load};
 use crate::errors::{CliError, Outcome};
 use crate::ui::follow_run::{attach, attach_terminal, outcome};
 use crate::ui::interactive::LocalIo;
+use muster_api::edits::ApplyOptions;
 use muster_api::{ForgetRun, StartRun};
 use muster_compose::ShortMount;
 use muster_model::{Attended, Extras, Mount, MountSource, ReplicaId, ServiceName, clean_path};
@@ -236,7 +237,7 @@ async fn deploy(
     };
     let request = up::prepare_request(wanted, (&manner, false), "run", &client, context).await?;
     // The container waits for its dependencies itself.
-    apply(context, &client, request, Wait::No).await?;
+    plan_and_apply(context, &client, request, None).await?;
     context.set_interrupt_hint("nothing was run");
     Ok(image)
 }

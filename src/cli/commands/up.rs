@@ -9,14 +9,15 @@ use crate::Context;
 use crate::args::{ProjectArgs, Timeout, TimeoutParser};
 use crate::build::{self, Mode};
 use crate::compose_cli::drop_in::Dialect;
-use crate::deploy::desired::{ApplyOptions, DesiredApp, Recreate, Selection};
+use crate::deploy::desired::{DesiredApp, Selection};
 use crate::deploy::follow::{Until, earlier_failures};
 use crate::deploy::foreground::{OutputArgs, Session};
 use crate::deploy::lifecycle::manually_stopped;
-use crate::deploy::submit::{self, ApplyOutput, Wait, apply, apply_until};
+use crate::deploy::submit::{self, ApplyOutput, Wait, plan_and_apply};
 use crate::deploy::{autostart, exits, folders, one_host};
 use crate::errors::{CliError, Outcome};
 use muster_api::client::Client;
+use muster_api::edits::{ApplyOptions, Recreate};
 use muster_api::{AppDetail, SubmitRequest};
 use muster_model::AppName;
 
@@ -274,15 +275,13 @@ async fn bring_up(
     let app = request.revision.app.clone();
     // Scripts rely on the exit code, and those that read the JSON on the final state of the app.
     let returns_early = args.no_monitor || io::stderr().is_terminal();
-    let applied = match wait {
+    let until = match wait {
         Wait::UpTo(limit) if returns_early && !args.wait && !context.json => {
-            let until = Some((Until::Serving(&monitored), limit));
-            apply_until(context, &client, request, until).await?
+            Some((Until::Serving(&monitored), limit))
         }
-        Wait::UpTo(_) | Wait::Started(_) | Wait::No => {
-            apply(context, &client, request, wait).await?
-        }
+        Wait::UpTo(_) | Wait::Started(_) | Wait::No => wait.until(request.revision.intent),
     };
+    let applied = plan_and_apply(context, &client, request, until).await?;
     if detach {
         context.printer.say(&crate::deploy::follow::status_hint(&app));
     }
@@ -294,12 +293,12 @@ async fn bring_up(
     Ok(Outcome::Done)
 }
 
-/// Pulls images, copies folders from a laptop, prints the changes, and returns the request to apply them. With
+/// Pulls images, copies folders from a laptop, and returns the request that applies the project. With
 /// `pulls_all`, also pulls images that a host already has.
 ///
 /// # Errors
 ///
-/// If an image cannot be pulled, or the plan has refusals.
+/// If an image cannot be pulled, or a folder cannot be copied.
 pub(crate) async fn prepare_request(
     wanted: DesiredApp,
     (manner, pulls_all): (&ApplyOptions, bool),
@@ -311,10 +310,7 @@ pub(crate) async fn prepare_request(
     registry::share(&revision, client, context).await?;
     pull::for_up(&wanted.translation, pulls_all, client, context).await?;
     folders::send(&wanted, &revision, client, context).await?;
-    let preview = client.plan_project(&revision, &wanted.folder).await?;
-    submit::show_plan(&preview, context)?;
-    // Refers to the revision of the plan, so that the shown changes are applied.
-    let request = SubmitRequest::new(revision, preview.from, command).retrying();
+    let request = SubmitRequest::new(revision, None, command).retrying();
     Ok(SubmitRequest { folder: Some(wanted.folder), ..request })
 }
 
@@ -335,7 +331,7 @@ pub(crate) async fn apply_project(
     let stopped = before.as_ref().map(manually_stopped).unwrap_or_default();
     let manner = ApplyOptions { stopped, ..ApplyOptions::default() };
     let request = prepare_request(wanted, (&manner, false), command, &client, context).await?;
-    apply_until(context, &client, request, until).await
+    plan_and_apply(context, &client, request, until).await
 }
 
 /// Returns the current state of an app, or `None` if it does not exist.

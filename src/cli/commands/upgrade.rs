@@ -1,4 +1,4 @@
-//! `muster upgrade`: replaces the program on all hosts over SSH, one at a time.
+//! `muster upgrade`: replaces the binary on all hosts over SSH, one at a time.
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -22,18 +22,18 @@ use muster_model::HostId;
 /// Polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Replaces `$path` by the copied program, keeps the previous one, and restarts the agent.
+/// Replaces `$path` by the copied binary, keeps the previous one, and restarts the agent.
 const REPLACE_SCRIPT: &str = r#"
-# The file may be newer than the program that runs, after an interruption.
+# The file may be newer than the binary that runs, after an interruption.
 agent=$(systemctl show --property=MainPID --value muster)
 if [ "$agent" = 0 ]; then previous=$path; else previous=/proc/$agent/exe; fi
 install "$previous" "$path.previous" && mv "$path.new" "$path" || exit
 restart "$@"
 "#;
 
-/// Puts the previous program back. It may be unable to read encrypted state, so the present one decrypts it first.
+/// Puts the previous binary back. It may be unable to read encrypted state, so the present one decrypts it first.
 const ROLLBACK_SCRIPT: &str = r#"
-[ -x "$path.previous" ] || { echo "error: there is no previous program" >&2; exit 1; }
+[ -x "$path.previous" ] || { echo "error: there is no previous binary" >&2; exit 1; }
 systemctl stop muster
 log=$(mktemp)
 "$path" agent "$@" --state-key none >"$log" 2>&1 &
@@ -59,17 +59,17 @@ restart() {
 
 /// Upgrade muster on all hosts, one at a time
 ///
-/// Copies this program to each host with `ssh`, restarts the agent, and continues once the host and all apps are
-/// as healthy as before. Otherwise, it restores the previous program on that host and stops. Containers keep running.
+/// Copies this binary to each host with `ssh`, restarts the agent, and continues once the host and all apps are
+/// as healthy as before. Otherwise, it restores the previous binary on that host and stops. Containers keep running.
 #[derive(Debug, clap::Args)]
 pub(crate) struct UpgradeArgs {
     /// The hosts, as for `ssh` [default: root at the address of each host of the cluster]
     #[arg(value_name = "[USER@]HOST[:PORT]")]
     machines: Vec<String>,
-    /// The new program [default: this one]
+    /// The new binary [default: this one]
     #[arg(long, value_name = "FILE", conflicts_with = "back")]
     program: Option<PathBuf>,
-    /// Put back the program that the last upgrade replaced
+    /// Put back the binary that the last upgrade replaced
     #[arg(long)]
     back: bool,
     /// Private key for `ssh`
@@ -140,11 +140,11 @@ fn target(node: &Node) -> String {
 struct Host {
     machine: Machine,
     id: HostId,
-    /// Path of the agent's program.
+    /// Path of the agent's binary.
     path: String,
     /// Options of the agent.
     options: String,
-    /// Whether it has the new program already.
+    /// Whether it has the new binary already.
     is_current: bool,
 }
 
@@ -156,7 +156,7 @@ impl Host {
         };
         let Some((path, options)) = &survey.service else {
             return Err(refuse("does not run the agent as a service of systemd")
-                .hint("run `muster agent install` there, or replace the program by hand"));
+                .hint("run `muster agent install` there, or replace the binary by hand"));
         };
         if let Some(new) = new.filter(|new| new.machine != survey.machine) {
             let message = format!("has the processor {}, not {}", survey.machine, new.machine);
@@ -186,7 +186,7 @@ async fn upgrade(
     for host in hosts {
         let target = &host.machine.target;
         if host.is_current {
-            context.printer.say(&format!("{target} already has this program"));
+            context.printer.say(&format!("{target} already has this binary"));
             continue;
         }
         if args.dry_run {
@@ -198,7 +198,7 @@ async fn upgrade(
         let line = ProgressLine::new(&context.printer, target);
         let replaced = match new {
             Some(program) => {
-                line.set_message("copying the program");
+                line.set_message("copying the binary");
                 let copied = copy(&host.machine, program, &format!("{}.new", host.path)).await;
                 if copied.is_err() {
                     line.finish(&copied);
@@ -208,7 +208,7 @@ async fn upgrade(
                 host.run(REPLACE_SCRIPT).await
             }
             None => {
-                line.set_message("putting back the previous program");
+                line.set_message("putting back the previous binary");
                 host.run(ROLLBACK_SCRIPT).await
             }
         };
@@ -222,10 +222,10 @@ async fn upgrade(
             continue;
         };
         if !args.back {
-            line.set_message("putting back the previous program");
+            line.set_message("putting back the previous binary");
             let message = match host.run(ROLLBACK_SCRIPT).await {
-                Ok(()) => format!("`{target}` runs its previous program again"),
-                Err(error) => format!("the previous program could not be put back: {error}"),
+                Ok(()) => format!("`{target}` runs its previous binary again"),
+                Err(error) => format!("the previous binary could not be put back: {error}"),
             };
             let hint = Some(format!("see `journalctl -u muster` on `{target}`"));
             error.complaints.push(ErrorMessage { message, hint });

@@ -13,12 +13,12 @@ use muster_runtime::version::Version;
 /// Maximum time to wait for the versions of the agents. People run this command when something hangs.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Print the version and commit of this program, and of each agent
+/// Print the version and commit of this binary, and of each agent
 ///
 /// Agents are listed if one responds. Without one, the command still succeeds.
 #[derive(Debug, clap::Args)]
 pub(crate) struct VersionArgs {
-    /// Print only the version number of this program
+    /// Print only the version number of this binary
     #[arg(long)]
     short: bool,
     /// Output format

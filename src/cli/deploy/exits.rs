@@ -5,31 +5,9 @@ use std::collections::BTreeSet;
 use super::{failure_logs, follow};
 use crate::errors::CliError;
 use crate::ui::show;
+use muster_api::edits::OnExit;
 use muster_api::{AppDetail, ReplicaView};
-use muster_model::{AppName, Held, Phase, ReplicaId, RestartPolicy, ServiceName};
-
-/// What happens when a container exits.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum OnExit {
-    /// Keep the others running.
-    Continue,
-    /// Stop the others if its exit code is not 0.
-    StopAfterFailure,
-    /// Stop the others.
-    Stop,
-}
-
-impl OnExit {
-    /// Returns true if a container must not restart, so that its exit can end the command. As in Docker Compose, a
-    /// service without a restart policy never restarts.
-    pub(crate) fn runs_once(self, policy: RestartPolicy, is_default: bool) -> bool {
-        match (self, policy) {
-            (Self::Continue, _) => is_default,
-            (Self::StopAfterFailure, RestartPolicy::OnFailure { .. }) | (Self::Stop, _) => true,
-            (Self::StopAfterFailure, RestartPolicy::Always | RestartPolicy::Never) => is_default,
-        }
-    }
-}
+use muster_model::{AppName, Held, Phase, ReplicaId, ServiceName};
 
 /// When to end the command.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -11,7 +11,7 @@ use rustix::io::Errno;
 use super::desired::DesiredApp;
 use super::submit;
 use crate::Context;
-use crate::commands::cp;
+use crate::copy;
 use crate::errors::CliError;
 use crate::ui::show;
 use muster_api::client::Client;
@@ -139,7 +139,7 @@ pub(crate) async fn send(
             owner: (about.uid(), about.gid()),
             mode: about.mode() & 0o7777,
         };
-        cp::fill(context, client, path, &request).await?;
+        copy::fill(context, client, path, &request).await?;
     }
     Ok(())
 }

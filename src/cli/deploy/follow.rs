@@ -12,12 +12,12 @@ use crate::ui::bars::Bars;
 use crate::ui::progress::describe;
 use crate::ui::show;
 use muster_api::client::{Client, ClientError};
-use muster_api::{AppDetail, AppSummary, ReplicaView, ServiceView, Submitted};
+use muster_api::{AppDetail, AppProgress, AppSummary, ReplicaView, ServiceView, Submitted};
 use muster_model::{AppName, Intent, ServiceName, Stage};
 
 /// Polling interval.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// Initial polling interval. It grows with the elapsed time, up to [`POLL_INTERVAL`].
+/// Polling interval while a revision propagates.
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(20);
 /// How long a command that could return early waits before it prints the reason for waiting.
 const EXPLAIN_DELAY: Duration = Duration::from_secs(1);
@@ -111,8 +111,9 @@ pub(crate) async fn follow(
     let mut moved = Instant::now();
     let mut told = false;
     let mut start = (goal.until == Until::Started).then(StartTracker::default);
+    let mut updates = AppProgress::new(client, goal.app);
     let result = loop {
-        match client.app(goal.app).await {
+        match updates.next().await {
             Ok(mut detail) => {
                 heard = Instant::now();
                 if let Until::Using(users) = goal.until {
@@ -165,7 +166,6 @@ pub(crate) async fn follow(
         if let Some(limit) = goal.limit.filter(|limit| begun.elapsed() >= *limit) {
             break Err(timeout_error(goal.app, limit));
         }
-        tokio::time::sleep((begun.elapsed() / 25).clamp(POLL_INTERVAL_MIN, POLL_INTERVAL)).await;
     };
     progress.finish(last.as_ref());
     match (result, &last) {

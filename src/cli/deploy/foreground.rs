@@ -11,17 +11,17 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 pub(crate) use self::options::OutputArgs;
 use super::exits;
 use super::exits::{Exit, ExitRules, ExitTracker};
-use super::follow::{self, POLL_INTERVAL, RESPONSE_TIMEOUT, is_transient};
+use super::follow::{self, RESPONSE_TIMEOUT, is_transient};
 use super::lifecycle::Change;
-use super::submit::{Wait, apply, submit};
+use super::submit::{Wait, apply, plan_and_submit};
 use crate::Context;
-use crate::commands::logs::Output;
 use crate::errors::{CliError, Outcome};
 use crate::ui::bars::Bars;
 use crate::ui::interactive::exit_outcome;
+use crate::ui::logs::Output;
 use crate::ui::show;
 use muster_api::client::Client;
-use muster_api::{AppDetail, SubmitRequest};
+use muster_api::{AppDetail, AppProgress, SubmitRequest};
 use muster_model::{AppName, Condition, Held, Intent, ServiceName};
 use muster_translate::Translation;
 
@@ -38,6 +38,7 @@ pub(crate) struct Session<'c> {
     grace: Option<u32>,
     /// `None` if no output is printed.
     output: Option<Output<'c>>,
+    app_exists: bool,
     exits: ExitTracker,
 }
 
@@ -87,6 +88,7 @@ impl<'c> Session<'c> {
             selected,
             grace: args.grace,
             output,
+            app_exists: before.is_some(),
             exits: ExitTracker::new(rules, before),
         })
     }
@@ -102,17 +104,18 @@ impl<'c> Session<'c> {
         request: SubmitRequest,
         limit: Option<Duration>,
     ) -> Result<Outcome, CliError> {
-        if let Some(output) = self.output.as_mut().filter(|_| request.expected.is_some()) {
+        if let Some(output) = self.output.as_mut().filter(|_| self.app_exists) {
             output.skip().await?;
         }
-        let submitted = submit(self.context, &self.client, &request).await?;
+        let submitted = plan_and_submit(self.context, &self.client, &request).await?;
         let mut signals = Signals::install(self.context)?;
         let mut watch = AppWatcher::new(self.context, &self.app, submitted.sequence, limit);
+        let mut updates = AppProgress::new(&self.client, &self.app);
         let is_interrupted = loop {
             // All branches are cancel-safe.
             let event = tokio::select! {
                 error = read(&mut self.output) => return Err(error),
-                event = watch.next(&self.client, &mut self.exits) => event?,
+                event = watch.next(&mut updates, &mut self.exits) => event?,
                 () = signals.next() => Event::Interrupted,
             };
             match event {
@@ -132,6 +135,7 @@ impl<'c> Session<'c> {
                 Event::Interrupted => break true,
             }
         };
+        drop(updates);
         watch.finish();
         let is_interrupted = self.stop(&mut signals).await? || is_interrupted;
         catch_up(&mut self.output).await?;
@@ -227,10 +231,13 @@ impl<'c> AppWatcher<'c> {
     }
 
     /// Waits until containers have exited.
-    async fn next(&mut self, client: &Client, exits: &mut ExitTracker) -> Result<Event, CliError> {
+    async fn next(
+        &mut self,
+        updates: &mut AppProgress,
+        exits: &mut ExitTracker,
+    ) -> Result<Event, CliError> {
         loop {
-            tokio::time::sleep(POLL_INTERVAL).await;
-            let detail = match client.app(&self.app).await {
+            let detail = match updates.next().await {
                 Ok(detail) => Some(detail),
                 Err(error) if error.is_not_found() && self.last.is_some() => {
                     return self.on_removed(exits);

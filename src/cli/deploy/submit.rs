@@ -31,6 +31,18 @@ impl Wait {
         if detach { Self::No } else { Self::UpTo(timeout) }
     }
 
+    /// Returns the goal for a revision with this intent, and the timeout.
+    pub(crate) fn until(self, intent: Intent) -> Option<(Until<'static>, Duration)> {
+        match self {
+            Self::No => None,
+            Self::UpTo(limit) | Self::Started(limit) if intent != Intent::Run => {
+                Some((Until::Removed, limit))
+            }
+            Self::UpTo(limit) => Some((Until::Ready, limit)),
+            Self::Started(limit) => Some((Until::Started, limit)),
+        }
+    }
+
     /// Does not wait for ready replicas if the command is one of Docker Compose, which only starts containers.
     pub(crate) fn for_dialect(self, dialect: Dialect) -> Self {
         match (self, dialect) {
@@ -135,14 +147,7 @@ pub(crate) async fn apply(
     request: SubmitRequest,
     wait: Wait,
 ) -> Result<ApplyOutput, CliError> {
-    let until = match wait {
-        Wait::No => None,
-        Wait::UpTo(limit) | Wait::Started(limit) if request.revision.intent != Intent::Run => {
-            Some((Until::Removed, limit))
-        }
-        Wait::UpTo(limit) => Some((Until::Ready, limit)),
-        Wait::Started(limit) => Some((Until::Started, limit)),
-    };
+    let until = wait.until(request.revision.intent);
     apply_until(context, client, request, until).await
 }
 
@@ -157,9 +162,39 @@ pub(crate) async fn apply_until(
     request: SubmitRequest,
     until: Option<(Until<'_>, Duration)>,
 ) -> Result<ApplyOutput, CliError> {
+    let send = async { Ok(client.submit(&request).await?) };
+    await_result(context, client, &request, submit(context, &request, send), until).await
+}
+
+/// Like [`apply_until`], but prints the plan first.
+pub(crate) async fn plan_and_apply(
+    context: &Context,
+    client: &Client,
+    request: SubmitRequest,
+    until: Option<(Until<'_>, Duration)>,
+) -> Result<ApplyOutput, CliError> {
+    await_result(context, client, &request, plan_and_submit(context, client, &request), until).await
+}
+
+/// Prints the plan of a revision, and submits it unless the plan has refusals.
+pub(crate) async fn plan_and_submit(
+    context: &Context,
+    client: &Client,
+    request: &SubmitRequest,
+) -> Result<Submitted, CliError> {
+    submit(context, request, client.up(request, |plan| show_plan(plan, context))).await
+}
+
+async fn await_result(
+    context: &Context,
+    client: &Client,
+    request: &SubmitRequest,
+    submit: impl Future<Output = Result<Submitted, CliError>>,
+    until: Option<(Until<'_>, Duration)>,
+) -> Result<ApplyOutput, CliError> {
     let begun = Instant::now();
     let app = request.revision.app.clone();
-    let submitted = submit(context, client, &request).await?;
+    let submitted = submit.await?;
     let detail = match until {
         None if request.revision.intent != Intent::Run => None,
         None => {
@@ -175,18 +210,14 @@ pub(crate) async fn apply_until(
 }
 
 /// Submits a revision, and reports where it is stored. The agent may not have it yet.
-///
-/// # Errors
-///
-/// If it is refused.
-pub(crate) async fn submit(
+async fn submit(
     context: &Context,
-    client: &Client,
     request: &SubmitRequest,
+    send: impl Future<Output = Result<Submitted, CliError>>,
 ) -> Result<Submitted, CliError> {
     let hint = status_hint(&request.revision.app);
     context.set_interrupt_hint(format!("it may have been submitted; {hint}"));
-    let submitted = client.submit(request).await?;
+    let submitted = send.await?;
     context.set_interrupt_hint(hint);
     if submitted.changed {
         report_stored(&submitted, context);

@@ -6,6 +6,7 @@ pub(crate) mod follow_run;
 pub(crate) mod format;
 pub(crate) mod interactive;
 pub(crate) mod line;
+pub(crate) mod logs;
 pub(crate) mod paths;
 pub mod printer;
 pub(crate) mod progress;

@@ -134,10 +134,10 @@ services:
 fn autoscale_shows_replica_limits() {
     let cluster = Cluster::running(SIZED);
     let table = "\
-SERVICE   READY   TARGET   MIN   MAX   WOULD DO
+SERVICE   READY   TARGET   MIN   MAX   RECOMMENDED
 web       2       3        2     5     0.75 CPUs, 64MiB
 
-SERVICE   METRIC   NOW    TARGET   ASKS FOR   PROBLEM
+SERVICE   METRIC   NOW    TARGET   REPLICAS   PROBLEM
 web       cpu      91 %   70 %     3          -
 
 SERVICE   WHEN                   FROM   TO   WHY
@@ -162,10 +162,10 @@ warning: replica `web/2` on `beta` keeps its limits: it uses 300 MiB, which is t
 fn autoscale_shows_scaling_status() {
     let cluster = Cluster::running(SCALED);
     let table = "\
-SERVICE   READY   TARGET   MIN   MAX   WOULD DO
+SERVICE   READY   TARGET   MIN   MAX   RECOMMENDED
 web       2       3        1     5     0.75 CPUs, 64MiB
 
-SERVICE   METRIC   NOW    TARGET   ASKS FOR   PROBLEM
+SERVICE   METRIC   NOW    TARGET   REPLICAS   PROBLEM
 web       cpu      91 %   70 %     3          -
 
 SERVICE   WHEN                   FROM   TO   WHY

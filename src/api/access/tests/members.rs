@@ -27,6 +27,7 @@ const OPEN_ROUTES: &[&str] = &[
 /// Routes that require a role in the app that the request names. All others are closed to members.
 const PROJECT_ROUTES: &[(&str, ProjectRole)] = &[
     ("/v1/apps/{app}", Viewer),
+    ("/v1/apps/{app}/progress", Viewer),
     ("/v1/apps/{app}/revision", Viewer),
     ("/v1/apps/{app}/stats", Viewer),
     ("/v1/apps/{app}/autoscale", Viewer),
@@ -41,6 +42,7 @@ const PROJECT_ROUTES: &[(&str, ProjectRole)] = &[
     ("/v1/logs", Viewer),
     ("/v1/events", Viewer),
     ("/v1/submit", Deployer),
+    ("/v1/up", Deployer),
     ("/v1/runs/start", Deployer),
     ("/v1/runs/forget", Deployer),
     ("/v1/exec", Deployer),
@@ -66,7 +68,9 @@ const GIT_ROUTES: [&str; 3] = ["/v1/git/confined/plan", "/v1/git/confined/set", 
 fn body(path: &str) -> Value {
     match path {
         "/v1/plan" => json!(revision("")),
-        "/v1/submit" => json!({"revision": revision(""), "expected": null, "command": "up"}),
+        "/v1/submit" | "/v1/up" => {
+            json!({"revision": revision(""), "expected": null, "command": "up"})
+        }
         _ => json!({
             "app": "shop", "of": "web", "name": "web", "run": 1, "service": "web", "services": [],
             "hook": {"command": ["true"]}, "step": {"look": {"path": "/"}}, "key": "data",

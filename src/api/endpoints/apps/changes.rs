@@ -206,13 +206,18 @@ async fn plan(
 }
 
 async fn submit(cx: RequestContext, body: Body) -> Response {
-    let submit = async {
-        let revision_of = |bytes: &[u8]| Ok(parse::<Unsealed>(bytes)?.revision);
-        let request: SubmitRequest = read_with_revision(body, revision_of).await?;
-        cx.me.require_submit(&request.revision)?;
-        cx.backend.submit(&cx.asker, request).await
-    };
-    json(submit.await)
+    json(async { cx.backend.submit(&cx.asker, read_submit(&cx, body).await?).await }.await)
+}
+
+/// Reads a request, and checks that the client may submit it.
+pub(super) async fn read_submit(
+    cx: &RequestContext,
+    body: Body,
+) -> Result<SubmitRequest, crate::ApiError> {
+    let revision_of = |bytes: &[u8]| Ok(parse::<Unsealed>(bytes)?.revision);
+    let request: SubmitRequest = read_with_revision(body, revision_of).await?;
+    cx.me.require_submit(&request.revision)?;
+    Ok(request)
 }
 
 /// The part of a [`SubmitRequest`] that has limits.

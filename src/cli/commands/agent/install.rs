@@ -52,7 +52,7 @@ pub(crate) struct UninstallArgs {}
 
 pub(crate) async fn install(args: &InstallArgs, context: &Context) -> Result<Outcome, CliError> {
     let program = std::env::current_exe()
-        .map_err(|error| CliError::cluster(format!("cannot find this program: {error}")))?;
+        .map_err(|error| CliError::cluster(format!("cannot find this binary: {error}")))?;
     let unit = unit(&program, &args.agent, &context.socket)?;
     if args.print {
         context.printer.raw(&unit)?;

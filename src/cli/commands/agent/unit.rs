@@ -16,7 +16,7 @@ use muster_runtime::config::{AgentConfig, DEFAULT_DATA_DIR, DEFAULT_SOCKET, Stat
 ///
 /// # Errors
 ///
-/// If systemd cannot run a program at this path.
+/// If systemd cannot run a binary at this path.
 pub(crate) fn unit(program: &Path, agent: &RunArgs, socket: &Path) -> Result<String, CliError> {
     let is_special = |byte: &u8| byte.is_ascii_control() || b"'\"\\".contains(byte);
     if program.as_os_str().as_bytes().iter().any(is_special) {
@@ -24,7 +24,7 @@ pub(crate) fn unit(program: &Path, agent: &RunArgs, socket: &Path) -> Result<Str
         return Err(CliError::user(format!(
             "{message}: its path must not contain quotes, backslashes or control characters"
         ))
-        .hint("move the program, for example to `/usr/local/bin/muster`"));
+        .hint("move the binary, for example to `/usr/local/bin/muster`"));
     }
     let state = match agent.data_dir == Path::new(DEFAULT_DATA_DIR) {
         true => {
@@ -145,7 +145,7 @@ pub(crate) fn absolute(path: &Path) -> PathBuf {
 /// Position of a word in a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Position {
-    /// The program. systemd does not expand variables in it.
+    /// The binary. systemd does not expand variables in it.
     Program,
     Argument,
 }

@@ -57,7 +57,7 @@ pub(crate) struct AddArgs {
     /// Private key for `ssh`
     #[arg(short, long, value_name = "FILE")]
     identity: Option<PathBuf>,
-    /// Program to install, for machines with another processor [default: this one]
+    /// Binary to install, for machines with another processor [default: this one]
     #[arg(long, value_name = "FILE")]
     program: Option<PathBuf>,
     /// Only show what would be done

@@ -34,7 +34,7 @@ rmdir /var/lib/muster /etc/muster 2>/dev/null || true
 /// Remove a machine from the cluster and uninstall muster there
 ///
 /// Moves its replicas to other hosts, removes it from the cluster, and deletes the agent, its state, its network
-/// and firewall settings, and the program. Docker and the volumes stay.
+/// and firewall settings, and the binary. Docker and the volumes stay.
 #[derive(Debug, clap::Args)]
 pub(crate) struct RmArgs {
     /// The machine, as for `ssh`; the user must be root or may use `sudo` without a password

@@ -12,7 +12,7 @@ use muster_runtime::config::DEFAULT_PORT;
 /// Maximum difference between two clocks in seconds. A machine that is further behind rejects new certificates, because
 /// they are not valid yet.
 const CLOCK_SKEW_MAX: u64 = 60;
-/// Free space that a host needs for the program and its state, in kB.
+/// Free space that a host needs for the binary and its state, in kB.
 const FREE_KB_MIN: u64 = 500_000;
 
 /// Installs `$packages`. A new machine often runs apt by itself, and `apt-get update` does not wait for its lock.
@@ -32,7 +32,7 @@ command -v docker >/dev/null || install docker-cli
 /// What to do on a machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// Copy the program.
+    /// Copy the binary.
     Program,
     /// Install packages of the distribution with this command.
     Packages { names: Vec<&'static str>, command: String },
@@ -63,7 +63,7 @@ impl Step {
     }
 }
 
-/// The program to install.
+/// The binary to install.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Binary {
     /// Its SHA-256 hash.

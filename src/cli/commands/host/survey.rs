@@ -8,7 +8,7 @@ use muster_api::Node;
 use muster_docker::Unsupported;
 use muster_doctor::Firewall;
 
-/// Where the program is installed.
+/// Where the binary is installed.
 pub(crate) const BINARY_PATH: &str = "/usr/local/bin/muster";
 
 /// Prints each property as a line `KEY VALUE`, followed by the hosts of the cluster as JSON.
@@ -73,11 +73,11 @@ pub(crate) struct MachineFacts {
     pub(crate) unsupported_docker: Option<Unsupported>,
     pub(crate) has_nft: bool,
     pub(crate) firewall: Option<Firewall>,
-    /// Hash of the installed program.
+    /// Hash of the installed binary.
     pub(crate) program: Option<String>,
-    /// The program of the agent's service, and its options.
+    /// The binary of the agent's service, and its options.
     pub(crate) service: Option<(String, String)>,
-    /// Hash of the program that runs.
+    /// Hash of the binary that runs.
     pub(crate) service_hash: Option<String>,
     /// Whether another program uses the agent's port.
     pub(crate) port_is_used: bool,

@@ -12,7 +12,7 @@ use crate::ui::line::ProgressLine;
 use muster_api::Status;
 use muster_model::sha256_hex;
 
-/// Writes standard input to `$path` if it is a program that runs there.
+/// Writes standard input to `$path` if it is a binary that runs there.
 const COPY_SCRIPT: &str = r#"
 new=$(mktemp "$(dirname "$path")/.muster.XXXXXX")
 trap 'rm -f "$new"' EXIT
@@ -28,27 +28,27 @@ mv "$new" "$path"
 /// Length of the ELF header up to and including the processor type.
 const ELF_HEADER_LEN: usize = 20;
 
-/// Reads the program to install, by default this one.
+/// Reads the binary to install, by default this one.
 ///
 /// # Errors
 ///
-/// If it cannot be read, or is not a program for Linux.
+/// If it cannot be read, or is not a binary for Linux.
 pub(crate) fn read_binary(chosen: Option<&Path>) -> Result<(PathBuf, Binary), CliError> {
     let path = match chosen {
         Some(path) => path.to_owned(),
         None => std::env::current_exe()
-            .map_err(|error| CliError::cluster(format!("cannot find this program: {error}")))?,
+            .map_err(|error| CliError::cluster(format!("cannot find this binary: {error}")))?,
     };
     let bytes = std::fs::read(&path)
         .map_err(|error| CliError::user(format!("cannot read `{}`: {error}", path.display())))?;
     let machine = elf_arch(&bytes).ok_or_else(|| {
-        CliError::user(format!("`{}` is not a Linux program for x86_64 or aarch64", path.display()))
+        CliError::user(format!("`{}` is not a Linux binary for x86_64 or aarch64", path.display()))
             .hint("use the file `muster` that `cargo build --release` creates")
     })?;
     Ok((path, Binary { hash: sha256_hex(&bytes), machine }))
 }
 
-/// Returns the processor of a program as `uname -m` names it, see elf(5).
+/// Returns the processor of a binary as `uname -m` names it, see elf(5).
 fn elf_arch(program: &[u8]) -> Option<&'static str> {
     let header = program.get(..ELF_HEADER_LEN).filter(|header| header.starts_with(b"\x7fELF"))?;
     match [header[18], header[19]] {
@@ -86,7 +86,7 @@ impl HostOptions {
     }
 }
 
-/// Copies a program to a path on a machine. An existing file stays if the program does not run there.
+/// Copies a binary to a path on a machine. An existing file stays if the binary does not run there.
 ///
 /// # Errors
 ///

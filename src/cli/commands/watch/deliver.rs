@@ -6,7 +6,7 @@ use futures_util::StreamExt;
 use tokio::sync::mpsc;
 
 use super::deliveries::{Delivery, Removals};
-use crate::commands::cp::write_each;
+use crate::copy::write_each;
 use crate::errors::{CliError, Kind};
 use muster_api::client::Client;
 use muster_api::{ApiError, ExecRequest, Frame};

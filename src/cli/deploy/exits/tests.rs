@@ -2,6 +2,7 @@
 
 use super::*;
 use muster_api::fake::samples;
+use muster_model::RestartPolicy;
 
 /// A replica: service, number, state, exit code, start time.
 type ReplicaRow<'a> = (&'a str, u32, Phase, Option<i64>, u64);

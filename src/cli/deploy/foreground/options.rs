@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use crate::Context;
-use crate::commands::logs::{Output, Prefixes, Style};
-use crate::deploy::exits::OnExit;
 use crate::deploy::lifecycle;
 use crate::errors::CliError;
+use crate::ui::logs::{Output, Prefixes, Style};
 use crate::ui::printer;
+use muster_api::edits::OnExit;
 use muster_api::{LogsQuery, edits};
 use muster_model::{ReplicaId, Replicas, Revision, ServiceName};
 

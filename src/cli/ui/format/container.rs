@@ -5,9 +5,54 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use super::{Row, row};
-use crate::commands::ps::State;
 use muster_api::ReplicaView;
-use muster_model::{Health, MountSource, PublishedPort, SealedRevision, WallSeconds};
+use muster_model::{Health, Held, MountSource, Phase, PublishedPort, SealedRevision, WallSeconds};
+
+/// State of a container, as Docker names it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum State {
+    Created,
+    Running,
+    Paused,
+    Restarting,
+    Removing,
+    Exited,
+    Dead,
+}
+
+impl State {
+    pub(crate) fn of(replica: &ReplicaView) -> Self {
+        match (replica.held, replica.phase) {
+            (Some(Held::Paused), _) => Self::Paused,
+            (Some(Held::Stopped | Held::Killed | Held::Removed), _) => Self::Exited,
+            (None, Some(Phase::Running)) => Self::Running,
+            (None, Some(Phase::Backoff)) => Self::Restarting,
+            (None, Some(Phase::Stopping)) => Self::Removing,
+            (None, Some(Phase::Completed | Phase::Failed)) => Self::Exited,
+            (None, Some(Phase::Pending | Phase::Pulling | Phase::Starting) | None) => Self::Created,
+        }
+    }
+
+    /// Returns true if Docker lists such a container without `--all`.
+    pub(crate) fn is_active(self) -> bool {
+        match self {
+            Self::Running | Self::Paused | Self::Restarting => true,
+            Self::Created | Self::Removing | Self::Exited | Self::Dead => false,
+        }
+    }
+
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Self::Created => "created",
+            Self::Running => "running",
+            Self::Paused => "paused",
+            Self::Restarting => "restarting",
+            Self::Removing => "removing",
+            Self::Exited => "exited",
+            Self::Dead => "dead",
+        }
+    }
+}
 
 /// Adds the fields that come from the Compose file.
 pub(crate) fn add_spec(fields: &mut Row, replica: &ReplicaView, revision: &SealedRevision) {

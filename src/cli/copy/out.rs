@@ -23,7 +23,7 @@ struct Source {
 
 /// Copies `from` out of a replica. Returns the replica and the result. Files in a stream are not
 /// counted.
-pub(super) async fn run(
+pub(crate) async fn run(
     context: &Context,
     replicas: &Replicas,
     (index, from): (Option<u32>, &CopyPath),
@@ -67,7 +67,7 @@ pub(super) async fn run(
     Ok((vec![looked], copied?, is_counted))
 }
 
-pub(super) fn check_stream(context: &Context) -> Result<(), CliError> {
+pub(crate) fn check_stream(context: &Context) -> Result<(), CliError> {
     if context.json {
         let message = "`--json` and `-` both use standard output";
         return Err(CliError::user(message).hint("remove one of them"));
@@ -142,7 +142,7 @@ async fn to_disk(
 }
 
 /// Writes a tar stream to standard output or a file.
-pub(super) async fn to_output(
+pub(crate) async fn to_output(
     frames: Frames,
     mut output: File,
     bar: &indicatif::ProgressBar,

@@ -22,10 +22,10 @@ const TRAILER_LEN: usize = 1024;
 
 /// The replicas of a service.
 #[derive(Debug)]
-pub(super) struct Replicas {
-    pub(super) client: Client,
-    pub(super) app: AppName,
-    pub(super) service: ServiceName,
+pub(crate) struct Replicas {
+    pub(crate) client: Client,
+    pub(crate) app: AppName,
+    pub(crate) service: ServiceName,
 }
 
 impl Replicas {
@@ -46,7 +46,7 @@ impl Replicas {
     /// # Errors
     ///
     /// If there is no such replica, or the agent does not respond.
-    pub(super) async fn stat(
+    pub(crate) async fn stat(
         &self,
         index: Option<u32>,
         path: &str,
@@ -68,7 +68,7 @@ impl Replicas {
     /// # Errors
     ///
     /// If the path does not exist, or the agent does not respond.
-    pub(super) async fn read(
+    pub(crate) async fn read(
         &self,
         index: u32,
         path: String,
@@ -81,7 +81,7 @@ impl Replicas {
     /// # Errors
     ///
     /// If the agent does not respond.
-    pub(super) async fn write(
+    pub(crate) async fn write(
         &self,
         index: u32,
         folder: String,
@@ -95,7 +95,7 @@ impl Replicas {
 /// # Errors
 ///
 /// If the stream is truncated, or `take` fails.
-pub(super) async fn receive(
+pub(crate) async fn receive(
     mut frames: Frames,
     mut take: impl AsyncFnMut(Bytes) -> Result<(), CliError>,
 ) -> Result<(), CliError> {
@@ -116,7 +116,7 @@ pub(super) async fn receive(
 /// # Errors
 ///
 /// If writing failed.
-pub(super) async fn await_completion(mut frames: Frames) -> Result<(), CliError> {
+pub(crate) async fn await_completion(mut frames: Frames) -> Result<(), CliError> {
     while next_output(&mut frames).await?.is_some() {}
     Ok(())
 }
@@ -144,19 +144,19 @@ async fn next_output(frames: &mut Frames) -> Result<Option<Bytes>, CliError> {
 }
 
 /// Writer for data to a container.
-pub(super) struct FrameWriter {
+pub(crate) struct FrameWriter {
     to: mpsc::Sender<Frame>,
     held: BytesMut,
     bar: ProgressBar,
 }
 
 impl FrameWriter {
-    pub(super) fn new(to: mpsc::Sender<Frame>, bar: ProgressBar) -> Self {
+    pub(crate) fn new(to: mpsc::Sender<Frame>, bar: ProgressBar) -> Self {
         Self { to, held: BytesMut::with_capacity(FRAME_MAX), bar }
     }
 
     /// Marks the end of the data.
-    pub(super) fn finish(mut self) {
+    pub(crate) fn finish(mut self) {
         // The receiver may be closed already. Its response contains the result.
         if self.flush().is_ok() {
             let _ = self.to.blocking_send(Frame::InputEnd);
@@ -188,19 +188,19 @@ impl Write for FrameWriter {
 
 /// Returns true if the error only means that the receiver is closed. The response contains the
 /// reason.
-pub(super) fn is_receiver_closed(error: &CliError) -> bool {
+pub(crate) fn is_receiver_closed(error: &CliError) -> bool {
     error.kind == Kind::BrokenPipe
 }
 
 /// Reader for data from a container.
-pub(super) struct ChunkReader {
+pub(crate) struct ChunkReader {
     from: mpsc::Receiver<Option<Bytes>>,
     piece: Bytes,
     is_whole: bool,
 }
 
 /// Creates a channel to a thread. `None` marks the end; without it, the data is truncated.
-pub(super) fn chunk_channel() -> (mpsc::Sender<Option<Bytes>>, ChunkReader) {
+pub(crate) fn chunk_channel() -> (mpsc::Sender<Option<Bytes>>, ChunkReader) {
     let (to, from) = mpsc::channel(CHUNK_QUEUE_CAPACITY);
     (to, ChunkReader { from, piece: Bytes::new(), is_whole: false })
 }

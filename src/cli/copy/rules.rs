@@ -6,7 +6,7 @@ use muster_model::clean_path;
 
 /// Direction of a copy.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Direction {
+pub(crate) enum Direction {
     /// From a container.
     Out { service: String, from: CopyPath, to: LocalEnd },
     /// To a container.
@@ -15,7 +15,7 @@ pub(super) enum Direction {
 
 /// The local path or stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum LocalEnd {
+pub(crate) enum LocalEnd {
     Path(CopyPath),
     /// A tar stream on standard input or output.
     Stream,
@@ -23,18 +23,18 @@ pub(super) enum LocalEnd {
 
 /// A path, and what its notation implies.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct CopyPath {
+pub(crate) struct CopyPath {
     /// Absolute path without `.`, `..` and empty names.
-    pub(super) path: String,
+    pub(crate) path: String,
     /// Whether it ends in `/` or `/.`, and so must be a folder.
-    pub(super) asks_folder: bool,
+    pub(crate) asks_folder: bool,
     /// Whether it ends in `/.` or is the root, and so refers to the content of the folder.
-    pub(super) is_content: bool,
+    pub(crate) is_content: bool,
 }
 
 /// What exists at the target, after following links.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Target {
+pub(crate) enum Target {
     Missing,
     Folder,
     Other,
@@ -42,7 +42,7 @@ pub(super) enum Target {
 
 /// Destination of a copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Destination {
+pub(crate) enum Destination {
     /// The content goes into the existing folder.
     Content,
     /// It goes into the existing folder under its own name.
@@ -62,7 +62,7 @@ impl Direction {
     /// # Errors
     ///
     /// Unless exactly one of them is in a service.
-    pub(super) fn parse(from: &str, to: &str, folder: &str) -> Result<Self, CliError> {
+    pub(crate) fn parse(from: &str, to: &str, folder: &str) -> Result<Self, CliError> {
         match (Endpoint::parse(from, folder)?, Endpoint::parse(to, folder)?) {
             (Endpoint::Inside(service, from), Endpoint::Here(to)) => {
                 Ok(Self::Out { service, from, to })
@@ -114,7 +114,7 @@ impl CopyPath {
     /// # Errors
     ///
     /// If the path is invalid.
-    pub(super) fn new(text: &str, folder: &str) -> Result<Self, CliError> {
+    pub(crate) fn new(text: &str, folder: &str) -> Result<Self, CliError> {
         if text.is_empty() {
             return Err(CliError::user("a path is empty").hint("use `.` for this folder"));
         }
@@ -134,13 +134,13 @@ impl CopyPath {
     }
 
     /// Returns the parent folder and the name. The name of the root is empty.
-    pub(super) fn split(&self) -> (&str, &str) {
+    pub(crate) fn split(&self) -> (&str, &str) {
         split(&self.path)
     }
 }
 
 /// Returns the parent folder and the name of a normalised path. The name of the root is empty.
-pub(super) fn split(path: &str) -> (&str, &str) {
+pub(crate) fn split(path: &str) -> (&str, &str) {
     match path.rsplit_once('/') {
         Some(("", name)) => ("/", name),
         Some(parts) => parts,
@@ -153,7 +153,7 @@ pub(super) fn split(path: &str) -> (&str, &str) {
 /// # Errors
 ///
 /// If the source cannot be copied there.
-pub(super) fn destination(
+pub(crate) fn destination(
     (source, is_folder): (&CopyPath, bool),
     (spot, target): (&CopyPath, Target),
 ) -> Result<Destination, CliError> {

@@ -34,7 +34,7 @@ enum Source<'s> {
 
 /// Copies `from` into the replicas, one after the other. Returns the replicas and the result for
 /// each. Files in a stream are not counted.
-pub(super) async fn run(
+pub(crate) async fn run(
     context: &Context,
     replicas: &Replicas,
     (indices, to): (&[Option<u32>], &CopyPath),
@@ -159,7 +159,7 @@ async fn resolve_path(
 type Channel = (mpsc::Sender<Frame>, Frames);
 
 /// Sends what `pack` writes, and waits until it is extracted.
-pub(super) async fn from_disk<T: Send + 'static>(
+pub(crate) async fn from_disk<T: Send + 'static>(
     (sender, frames): Channel,
     pack: impl FnOnce(FrameWriter) -> Result<(T, FrameWriter), CliError> + Send + 'static,
     bar: &ProgressBar,

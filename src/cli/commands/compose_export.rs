@@ -5,11 +5,11 @@ use std::path::PathBuf;
 
 use tokio::fs::File;
 
-use super::bar;
-use super::out::{check_stream, to_output};
-use super::wire::Replicas;
 use crate::Context;
 use crate::args::ProjectArgs;
+use crate::copy::bar;
+use crate::copy::out::{check_stream, to_output};
+use crate::copy::wire::Replicas;
 use crate::deploy::load;
 use crate::errors::{CliError, Outcome};
 use crate::ui::interactive::dup_stdio;

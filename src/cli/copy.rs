@@ -1,0 +1,88 @@
+//! Copies files between this machine and containers or volumes, for `cp`, `watch` and `up`.
+//!
+//! [`rules`] determines the destination paths. [`out`] copies files out of a container, and [`into`] copies them into
+//! one. [`unpack`] and [`pack`] read and write local files, and [`wire`] handles the connection. [`each`] copies
+//! individual files for `muster watch`, and [`volume`] whole folders to new volumes.
+
+mod each;
+pub(crate) mod into;
+pub(crate) mod out;
+mod pack;
+pub(crate) mod rules;
+mod unpack;
+mod volume;
+pub(crate) mod wire;
+
+use indicatif::{ProgressBar, ProgressStyle};
+
+pub(crate) use self::each::write_each;
+pub(crate) use self::volume::fill;
+use crate::Context;
+use crate::errors::CliError;
+
+/// Maximum number of skipped files to list.
+const SKIPPED_LISTED_MAX: usize = 5;
+
+/// Owner of copied files.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Ownership {
+    /// The same numeric ids as at the source.
+    Kept,
+    /// Root in a container, or the user of this command on this machine.
+    OfTheOtherSide,
+}
+
+/// Options for copying files.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct CopyOptions {
+    pub(crate) owners: Ownership,
+    pub(crate) follows: bool,
+}
+
+/// Result of a copy.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct CopyStats {
+    /// Number of files and links.
+    pub(crate) files: usize,
+    /// Size of the files in bytes.
+    pub(crate) bytes: u64,
+    /// Paths that are neither files, folders nor links.
+    left_out: Vec<String>,
+}
+
+pub(crate) fn warn_of_skipped(done: &CopyStats, context: &Context) {
+    let n = done.left_out.len();
+    if n == 0 {
+        return;
+    }
+    let names = done.left_out.iter().take(SKIPPED_LISTED_MAX).map(|name| format!("`{name}`"));
+    let more = (n > SKIPPED_LISTED_MAX).then(|| format!("and {} more", n - SKIPPED_LISTED_MAX));
+    let names: Vec<String> = names.chain(more).collect();
+    let message = "skipped, because they are neither files, folders nor links";
+    context.printer.warn(&format!("{message}: {}", names.join(", ")));
+}
+
+/// Creates a progress bar that counts bytes.
+pub(crate) fn bar(context: &Context, message: &str) -> ProgressBar {
+    if !context.printer.can_move() {
+        return ProgressBar::hidden();
+    }
+    let template = "{spinner} {msg}  {binary_bytes}  {binary_bytes_per_sec}";
+    let style = ProgressStyle::with_template(template).expect("the template is a constant");
+    let bar = context.printer.bars().add(ProgressBar::new_spinner());
+    bar.set_style(style);
+    bar.set_message(message.to_owned());
+    bar.tick();
+    bar
+}
+
+/// Returns the error of a copy that was interrupted.
+fn incomplete(error: CliError) -> CliError {
+    let message = format!("the copy was interrupted and may be incomplete: {error}");
+    let hint = error.complaints.into_iter().find_map(|complaint| complaint.hint);
+    let error = CliError::new(error.kind, message);
+    match hint {
+        Some(hint) => error.hint(hint),
+        None => error,
+    }
+}
