@@ -138,7 +138,7 @@ impl Source {
     }
 
     fn is_in(&self, places: &[&str]) -> bool {
-        places.iter().any(|place| self.path.starts_with(place))
+        places.iter().any(|prefix| self.path.starts_with(prefix))
     }
 }
 

@@ -88,20 +88,20 @@ pub fn answer(zone: &Zone, asker: IpAddr, question: &Query, rotation: u64) -> An
     }
     let mut name = LowerName::new(&question.name);
     name.set_fqdn(true);
-    let asked = QueryContext { zone, question, name, rotation };
-    if asked.name.is_localhost() {
-        return asked.localhost();
+    let context = QueryContext { zone, question, name, rotation };
+    if context.name.is_localhost() {
+        return context.localhost();
     }
-    let apex = zone.apex(&asked.name);
+    let apex = zone.apex(&context.name);
     let Some(view) = zone.view(asker) else {
-        return if apex.is_some() { Answer::Refused(Refusal::NoView) } else { asked.forward() };
+        return if apex.is_some() { Answer::Refused(Refusal::NoView) } else { context.forward() };
     };
-    let apex = apex.or_else(|| view.apex(&asked.name));
-    let searched = zone.strip_search_domain(&asked.name);
-    match (view.entry(searched.as_ref().unwrap_or(&asked.name)), apex) {
-        (Some(entry), apex) => asked.answer_known(view, entry, apex),
-        (None, Some(apex)) => asked.answer_unknown(view, apex),
-        (None, None) => asked.forward(),
+    let apex = apex.or_else(|| view.apex(&context.name));
+    let searched = zone.strip_search_domain(&context.name);
+    match (view.entry(searched.as_ref().unwrap_or(&context.name)), apex) {
+        (Some(entry), apex) => context.answer_known(view, entry, apex),
+        (None, Some(apex)) => context.answer_unknown(view, apex),
+        (None, None) => context.forward(),
     }
 }
 

@@ -215,7 +215,7 @@ impl Forwarder {
             let answer = tokio::time::timeout(left.min(self.options.try_for), lookup).await;
             match answer {
                 Ok(Ok(lookup)) => {
-                    return Reply::Foreign {
+                    return Reply::Forwarded {
                         code: ResponseCode::NoError,
                         answers: lookup.answers().to_vec(),
                         authorities: Vec::new(),
@@ -266,7 +266,7 @@ fn negative_reply(none: NoRecords) -> Reply {
         record.ttl = none.negative_ttl.unwrap_or(record.ttl).min(record.ttl);
         record
     });
-    Reply::Foreign {
+    Reply::Forwarded {
         code: none.response_code,
         answers: Vec::new(),
         authorities: soa.into_iter().collect(),

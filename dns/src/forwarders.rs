@@ -10,10 +10,10 @@ use crate::zone::Zone;
 /// All forwarders of a server. No lock is held across an await.
 #[derive(Debug)]
 pub(crate) struct Forwarders {
-    common: RwLock<Option<Arc<Forwarder>>>,
+    default: RwLock<Option<Arc<Forwarder>>>,
     /// One forwarder per distinct list of resolvers. Each has its own cache, because different resolvers may give
     /// different answers.
-    own: RwLock<HashMap<Arc<[SocketAddr]>, Arc<Forwarder>>>,
+    custom: RwLock<HashMap<Arc<[SocketAddr]>, Arc<Forwarder>>>,
     options: ForwardOptions,
     listen: Vec<SocketAddr>,
 }
@@ -27,7 +27,7 @@ impl Forwarders {
         listen: Vec<SocketAddr>,
     ) -> Result<Self, ForwardError> {
         let forwarders =
-            Self { common: RwLock::default(), own: RwLock::default(), options, listen };
+            Self { default: RwLock::default(), custom: RwLock::default(), options, listen };
         forwarders.replace(upstreams)?;
         Ok(forwarders)
     }
@@ -42,14 +42,14 @@ impl Forwarders {
             true => None,
             false => Some(Arc::new(Forwarder::new(&upstreams, self.options.clone())?)),
         };
-        *self.common.write().unwrap_or_else(PoisonError::into_inner) = common;
+        *self.default.write().unwrap_or_else(PoisonError::into_inner) = common;
         Ok(())
     }
 
     /// Creates the forwarders for the clients of a zone, and removes unused ones.
     pub(crate) fn prepare(&self, zone: &Zone) {
         let wanted: HashSet<&Arc<[SocketAddr]>> = zone.upstreams().collect();
-        let mut own = self.own.write().unwrap_or_else(PoisonError::into_inner);
+        let mut own = self.custom.write().unwrap_or_else(PoisonError::into_inner);
         own.retain(|upstreams, _| wanted.contains(upstreams));
         for upstreams in wanted {
             if own.contains_key(upstreams) {
@@ -78,14 +78,14 @@ impl Forwarders {
 
     /// Returns true if there are resolvers for all clients.
     pub(crate) fn has_default(&self) -> bool {
-        self.common.read().unwrap_or_else(PoisonError::into_inner).is_some()
+        self.default.read().unwrap_or_else(PoisonError::into_inner).is_some()
     }
 
     /// Returns the forwarder for `source`, or `None` if there is none.
     pub(crate) fn for_source(&self, zone: &Zone, source: IpAddr) -> Option<Arc<Forwarder>> {
         let own = zone.upstreams_of(source).and_then(|upstreams| {
-            self.own.read().unwrap_or_else(PoisonError::into_inner).get(upstreams).cloned()
+            self.custom.read().unwrap_or_else(PoisonError::into_inner).get(upstreams).cloned()
         });
-        own.or_else(|| self.common.read().unwrap_or_else(PoisonError::into_inner).clone())
+        own.or_else(|| self.default.read().unwrap_or_else(PoisonError::into_inner).clone())
     }
 }

@@ -36,16 +36,16 @@ pub fn message_target(bytes: &[u8]) {
     let (reply, max) = match wire::read(bytes) {
         Incoming::Ignore => return,
         Incoming::Reply(message) => (*message, UDP_MAX),
-        Incoming::Ask(request) => {
+        Incoming::Query(request) => {
             let own = answer(&ZONE, CLIENT, &request.query, 0);
-            (request.reply(Reply::Own(own), true), request.udp_max())
+            (request.reply(Reply::Authoritative(own), true), request.udp_max())
         }
     };
     let id = reply.id;
     let encoded = wire::encode(reply, max).expect("every response fits after truncation");
     assert!(encoded.bytes.len() <= usize::from(max), "{} bytes", encoded.bytes.len());
     let read = Message::from_vec(&encoded.bytes).expect("our own responses can be parsed");
-    let asked = bytes.first_chunk::<2>().map(|id| u16::from_be_bytes(*id));
-    assert_eq!((read.id, Some(read.id)), (id, asked));
+    let query_id = bytes.first_chunk::<2>().map(|id| u16::from_be_bytes(*id));
+    assert_eq!((read.id, Some(read.id)), (id, query_id));
     assert_eq!(read.truncation, encoded.truncated);
 }

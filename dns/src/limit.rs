@@ -16,12 +16,12 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 /// Decision about a query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    Pass,
+    Allowed,
     /// Over the limit for the first time since the source's bucket was full. A source that continuously exceeds the
     /// limit is only reported once.
-    First,
+    NewlyLimited,
     /// Still over the limit.
-    Over,
+    Limited,
 }
 
 /// Token buckets by source address.
@@ -32,13 +32,13 @@ pub(crate) struct Limiter {
     buckets: HashMap<IpAddr, Bucket>,
     /// Shared by all sources that do not fit into the table.
     shared: Option<Bucket>,
-    swept: Option<Instant>,
+    last_sweep: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Bucket {
     tokens: f64,
-    at: Instant,
+    updated_at: Instant,
     limited: bool,
 }
 
@@ -46,7 +46,7 @@ impl Limiter {
     /// Allows `rate` queries per second on average, and bursts of `burst`.
     pub(crate) fn new(rate: u32, burst: u32) -> Self {
         let (rate, burst) = (f64::from(rate), f64::from(burst));
-        Self { rate, burst, buckets: HashMap::new(), shared: None, swept: None }
+        Self { rate, burst, buckets: HashMap::new(), shared: None, last_sweep: None }
     }
 
     /// Counts a query of `source` at `now`. A source that `is_known` always has its own bucket, however many unknown
@@ -58,21 +58,25 @@ impl Limiter {
         is_known: impl FnOnce() -> bool,
     ) -> Verdict {
         let (rate, burst) = (self.rate, self.burst);
-        let fresh = Bucket { tokens: burst, at: now, limited: false };
+        let fresh = Bucket { tokens: burst, updated_at: now, limited: false };
         let bucket = if self.has_bucket(source, now, is_known) {
             self.buckets.entry(source).or_insert(fresh)
         } else {
             self.shared.get_or_insert(fresh)
         };
         bucket.tokens = bucket.tokens_at(rate, burst, now);
-        bucket.at = now;
+        bucket.updated_at = now;
         // With a burst of 0, no query ever passes, and none counts as the first.
         bucket.limited &= bucket.tokens < burst.max(1.0);
         if bucket.tokens >= 1.0 {
             bucket.tokens -= 1.0;
-            return Verdict::Pass;
+            return Verdict::Allowed;
         }
-        if std::mem::replace(&mut bucket.limited, true) { Verdict::Over } else { Verdict::First }
+        if std::mem::replace(&mut bucket.limited, true) {
+            Verdict::Limited
+        } else {
+            Verdict::NewlyLimited
+        }
     }
 
     /// Returns the number of sources with their own bucket.
@@ -95,9 +99,9 @@ impl Limiter {
 
     /// Removes sources with a full bucket, which are equivalent to new ones.
     fn sweep(&mut self, now: Instant) {
-        let due = self.swept.is_none_or(|swept| now.duration_since(swept) >= SWEEP_INTERVAL);
+        let due = self.last_sweep.is_none_or(|swept| now.duration_since(swept) >= SWEEP_INTERVAL);
         if due {
-            self.swept = Some(now);
+            self.last_sweep = Some(now);
             let (rate, burst) = (self.rate, self.burst);
             self.buckets.retain(|_, bucket| bucket.tokens_at(rate, burst, now) < burst);
         }
@@ -106,7 +110,7 @@ impl Limiter {
 
 impl Bucket {
     fn tokens_at(&self, rate: f64, burst: f64, now: Instant) -> f64 {
-        (self.tokens + now.duration_since(self.at).as_secs_f64() * rate).min(burst)
+        (self.tokens + now.duration_since(self.updated_at).as_secs_f64() * rate).min(burst)
     }
 }
 
@@ -114,22 +118,22 @@ impl Bucket {
 /// use at most half of the total, so that they cannot block known ones.
 #[derive(Debug)]
 pub(crate) struct ConcurrencyLimiter {
-    each_max: usize,
+    per_source_max: usize,
     total_max: usize,
     total: usize,
     sources: HashMap<IpAddr, usize>,
 }
 
 impl ConcurrencyLimiter {
-    pub(crate) fn new(each_max: usize, total_max: usize) -> Self {
-        Self { each_max, total_max, total: 0, sources: HashMap::new() }
+    pub(crate) fn new(per_source_max: usize, total_max: usize) -> Self {
+        Self { per_source_max, total_max, total: 0, sources: HashMap::new() }
     }
 
     /// Reserves a slot for `source`, which must be released with [`release`](Self::release).
     pub(crate) fn acquire(&mut self, source: IpAddr, is_known: bool) -> bool {
         let count = self.sources.get(&source).copied().unwrap_or(0);
         let total_max = if is_known { self.total_max } else { self.total_max.div_ceil(2) };
-        if self.total >= total_max || count >= self.each_max {
+        if self.total >= total_max || count >= self.per_source_max {
             return false;
         }
         self.sources.insert(source, count + 1);
@@ -172,9 +176,9 @@ mod tests {
             .iter()
             .map(|ms| {
                 match limiter.take(source(1), start + Duration::from_millis(*ms), unknown_source) {
-                    Verdict::Pass => '.',
-                    Verdict::First => '!',
-                    Verdict::Over => 'x',
+                    Verdict::Allowed => '.',
+                    Verdict::NewlyLimited => '!',
+                    Verdict::Limited => 'x',
                 }
             })
             .collect();
@@ -192,9 +196,9 @@ mod tests {
     fn sources_do_not_share_a_bucket() {
         let now = Instant::now();
         let mut limiter = Limiter::new(1, 1);
-        assert_eq!(limiter.take(source(1), now, unknown_source), Verdict::Pass);
-        assert_eq!(limiter.take(source(1), now, unknown_source), Verdict::First);
-        assert_eq!(limiter.take(source(2), now, unknown_source), Verdict::Pass);
+        assert_eq!(limiter.take(source(1), now, unknown_source), Verdict::Allowed);
+        assert_eq!(limiter.take(source(1), now, unknown_source), Verdict::NewlyLimited);
+        assert_eq!(limiter.take(source(2), now, unknown_source), Verdict::Allowed);
     }
 
     #[test]
@@ -203,9 +207,10 @@ mod tests {
         let mut limiter = Limiter::new(1, 2);
         let n_sources = u32::try_from(SOURCES_MAX).unwrap();
         for n in 0..n_sources {
-            assert_eq!(limiter.take(source(n), start, unknown_source), Verdict::Pass);
+            assert_eq!(limiter.take(source(n), start, unknown_source), Verdict::Allowed);
         }
-        for (n, expected) in [Verdict::Pass, Verdict::Pass, Verdict::First].into_iter().enumerate()
+        for (n, expected) in
+            [Verdict::Allowed, Verdict::Allowed, Verdict::NewlyLimited].into_iter().enumerate()
         {
             let late = source(n_sources + u32::try_from(n).unwrap());
             assert_eq!(
@@ -215,12 +220,12 @@ mod tests {
             );
         }
         assert_eq!(limiter.n_sources(), SOURCES_MAX);
-        for expected in [Verdict::Pass, Verdict::Pass, Verdict::First] {
+        for expected in [Verdict::Allowed, Verdict::Allowed, Verdict::NewlyLimited] {
             assert_eq!(limiter.take(source(n_sources + 7), start, || true), expected, "known");
         }
         assert_eq!(limiter.n_sources(), SOURCES_MAX + 1);
         let later = start + Duration::from_secs(5);
-        assert_eq!(limiter.take(source(n_sources + 9), later, unknown_source), Verdict::Pass);
+        assert_eq!(limiter.take(source(n_sources + 9), later, unknown_source), Verdict::Allowed);
         assert_eq!(limiter.n_sources(), 1, "idle sources are forgotten");
     }
 
@@ -228,14 +233,14 @@ mod tests {
     fn sustained_flood_is_reported_once() {
         let start = Instant::now();
         let mut limiter = Limiter::new(1000, 2000);
-        let ask = |n: u64| {
+        let take = |n: u64| {
             limiter.take(source(1), start + Duration::from_micros(n * 100), unknown_source)
         };
-        let verdicts: Vec<Verdict> = (0..100_000).map(ask).collect();
+        let verdicts: Vec<Verdict> = (0..100_000).map(take).collect();
         let n_of = |wanted| verdicts.iter().filter(|verdict| **verdict == wanted).count();
-        assert_eq!(n_of(Verdict::First), 1);
+        assert_eq!(n_of(Verdict::NewlyLimited), 1);
         // The burst, plus the rate for ten seconds.
-        assert!((11_900..=12_000).contains(&n_of(Verdict::Pass)), "{}", n_of(Verdict::Pass));
+        assert!((11_900..=12_000).contains(&n_of(Verdict::Allowed)), "{}", n_of(Verdict::Allowed));
     }
 
     #[test]

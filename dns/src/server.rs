@@ -149,8 +149,8 @@ impl Server {
         stop.await;
         // An error means that every task has already ended.
         let _ = stopping.send(true);
-        let ended = async { while tasks.join_next().await.is_some() {} };
-        if tokio::time::timeout(STOP_GRACE_PERIOD, ended).await.is_err() {
+        let drained = async { while tasks.join_next().await.is_some() {} };
+        if tokio::time::timeout(STOP_GRACE_PERIOD, drained).await.is_err() {
             tracing::debug!("cancelling pending responses");
             tasks.shutdown().await;
         }
@@ -187,7 +187,7 @@ impl Handle {
     /// Returns the counters since the start.
     #[must_use]
     pub fn counts(&self) -> Counts {
-        self.shared.tally.read()
+        self.shared.counters.read()
     }
 
     /// Returns the number of sources with their own rate limit: at most [`SOURCES_MAX`](crate::SOURCES_MAX) besides

@@ -82,7 +82,7 @@ pub struct Counts {
 /// The atomic version of [`Counts`].
 #[derive(Debug, Default)]
 pub(crate) struct AtomicCounts {
-    pub(crate) questions: AtomicU64,
+    pub(crate) queries: AtomicU64,
     pub(crate) records: AtomicU64,
     pub(crate) negative: AtomicU64,
     pub(crate) forwarded: AtomicU64,
@@ -97,7 +97,7 @@ impl AtomicCounts {
     pub(crate) fn read(&self) -> Counts {
         let read = |count: &AtomicU64| count.load(Ordering::Relaxed);
         Counts {
-            questions: read(&self.questions),
+            questions: read(&self.queries),
             records: read(&self.records),
             negative: read(&self.negative),
             forwarded: read(&self.forwarded),
@@ -120,7 +120,7 @@ pub(crate) fn increment(counter: &AtomicU64) {
 pub(crate) struct Shared {
     zone: RwLock<Arc<Zone>>,
     /// Notified when the zone is replaced.
-    swapped: watch::Sender<()>,
+    zone_changed: watch::Sender<()>,
     allowed: Vec<Network>,
     pub(crate) limits: Limits,
     pub(crate) forwarders: Forwarders,
@@ -128,7 +128,7 @@ pub(crate) struct Shared {
     connections: Mutex<ConcurrencyLimiter>,
     forwards: Mutex<ConcurrencyLimiter>,
     rotation: AtomicU64,
-    pub(crate) tally: AtomicCounts,
+    pub(crate) counters: AtomicCounts,
 }
 
 /// A reserved slot, which is released on drop.
@@ -164,7 +164,7 @@ impl Shared {
         forwarders.prepare(&zone);
         Self {
             zone: RwLock::new(Arc::new(zone)),
-            swapped: watch::Sender::new(()),
+            zone_changed: watch::Sender::new(()),
             allowed,
             forwarders,
             limiter: Mutex::new(Limiter::new(limits.rate, limits.burst)),
@@ -174,7 +174,7 @@ impl Shared {
             )),
             forwards: Mutex::new(ConcurrencyLimiter::new(limits.forwards_each, limits.forwards)),
             rotation: AtomicU64::new(0),
-            tally: AtomicCounts::default(),
+            counters: AtomicCounts::default(),
             limits,
         }
     }
@@ -183,7 +183,7 @@ impl Shared {
         self.forwarders.prepare(&zone);
         let zone = Arc::new(zone);
         *self.zone.write().unwrap_or_else(PoisonError::into_inner) = zone;
-        self.swapped.send_replace(());
+        self.zone_changed.send_replace(());
     }
 
     pub(crate) fn zone(&self) -> Arc<Zone> {
@@ -208,14 +208,14 @@ impl Shared {
             limiter.take(key, Instant::now(), || !is_allowed || self.zone().knows(source));
         drop(limiter);
         match verdict {
-            Verdict::Pass => return true,
-            Verdict::First => tracing::warn!(
+            Verdict::Allowed => return true,
+            Verdict::NewlyLimited => tracing::warn!(
                 %source, rate = self.limits.rate,
                 "client exceeds the query rate limit"
             ),
-            Verdict::Over => {}
+            Verdict::Limited => {}
         }
-        increment(&self.tally.limited);
+        increment(&self.counters.limited);
         false
     }
 
@@ -225,7 +225,7 @@ impl Shared {
 
     /// Decides how to process a query: answer it, forward it, or wait.
     pub(crate) fn step(self: &Arc<Self>, request: &Request, source: IpAddr) -> Step {
-        increment(&self.tally.questions);
+        increment(&self.counters.queries);
         self.decide(request, source, !self.limits.newcomer.is_zero())
     }
 
@@ -235,7 +235,7 @@ impl Shared {
         request: &Request,
         source: IpAddr,
     ) -> Reply {
-        let mut swapped = self.swapped.subscribe();
+        let mut swapped = self.zone_changed.subscribe();
         let known = async {
             while !self.zone().knows(source) {
                 // This cannot fail, because we hold the sender.
@@ -254,28 +254,28 @@ impl Shared {
         let answer = answer(&self.zone(), source, &request.query, rotation);
         if may_wait
             && matches!(answer, Answer::Refused(Refusal::NoView))
-            && let Some(place) = self.try_acquire(PermitKind::Forward, source)
+            && let Some(permit) = self.try_acquire(PermitKind::Forward, source)
         {
-            return Step::Wait(place);
+            return Step::Wait(permit);
         }
         match &answer {
-            Answer::Records { .. } => increment(&self.tally.records),
-            Answer::NoData { .. } | Answer::NxDomain { .. } => increment(&self.tally.negative),
+            Answer::Records { .. } => increment(&self.counters.records),
+            Answer::NoData { .. } | Answer::NxDomain { .. } => increment(&self.counters.negative),
             Answer::Refused(reason) => {
                 tracing::debug!(%source, name = %request.query.name, %reason, "refused");
-                increment(&self.tally.refused);
+                increment(&self.counters.refused);
             }
             Answer::Forward if self.can_forward(source) && request.wants_recursion() => {
-                if let Some(place) = self.try_acquire(PermitKind::Forward, source) {
-                    increment(&self.tally.forwarded);
-                    return Step::Forward(place);
+                if let Some(permit) = self.try_acquire(PermitKind::Forward, source) {
+                    increment(&self.counters.forwarded);
+                    return Step::Forward(permit);
                 }
-                increment(&self.tally.failed);
+                increment(&self.counters.failed);
                 return Step::Reply(Reply::Code(ResponseCode::ServFail));
             }
-            Answer::Forward => increment(&self.tally.refused),
+            Answer::Forward => increment(&self.counters.refused),
         }
-        Step::Reply(Reply::Own(answer))
+        Step::Reply(Reply::Authoritative(answer))
     }
 
     /// Forwards a query. Takes at most [`ForwardOptions::total`](crate::ForwardOptions::total), or twice as long if the
@@ -293,7 +293,7 @@ impl Shared {
             reply = other.resolve(&request.query).await;
         }
         if failed(&reply) {
-            increment(&self.tally.failed);
+            increment(&self.counters.failed);
         }
         reply
     }

@@ -46,18 +46,18 @@ pub(crate) async fn serve(
         match event {
             Event::Connection(stream, source) => {
                 if !shared.allows(source) {
-                    increment(&shared.tally.refused);
+                    increment(&shared.counters.refused);
                     continue;
                 }
-                let Some(place) = shared.connect(source) else {
+                let Some(permit) = shared.connect(source) else {
                     tracing::debug!(%source, "too many connections");
-                    increment(&shared.tally.limited);
+                    increment(&shared.counters.limited);
                     continue;
                 };
                 let (shared, stops) = (shared.clone(), stops.clone());
                 connections.spawn(async move {
                     serve_connection(stream, source, &shared, stops).await;
-                    drop(place);
+                    drop(permit);
                 });
             }
             Event::Failed(error) => {
@@ -80,17 +80,17 @@ async fn serve_connection(
 ) {
     let idle = shared.limits.tcp_idle;
     loop {
-        let question = tokio::select! {
+        let query = tokio::select! {
             biased;
             _ = stopped.wait_for(|stopped| *stopped) => None,
             question = timeout(idle, read_query(&mut stream)) => question.ok().flatten(),
         };
         // Not cancel-safe: if interrupted while reading a query, the connection is closed.
-        let Some(question) = question else { return };
+        let Some(query) = query else { return };
         if !shared.within_rate(source, true) {
             return;
         }
-        let Some(bytes) = reply(&question, source, shared).await else { return };
+        let Some(bytes) = reply(&query, source, shared).await else { return };
         match timeout(idle, stream.write_all(&bytes)).await {
             Ok(Ok(())) => {}
             Ok(Err(_)) | Err(_) => return,
@@ -104,23 +104,23 @@ async fn read_query(stream: &mut TcpStream) -> Option<Vec<u8>> {
     if length > QUERY_SIZE_MAX {
         return None;
     }
-    let mut question = vec![0; length];
-    stream.read_exact(&mut question).await.ok()?;
-    Some(question)
+    let mut query = vec![0; length];
+    stream.read_exact(&mut query).await.ok()?;
+    Some(query)
 }
 
 /// Returns the response with its length prefix, or `None` to close the connection.
-async fn reply(question: &[u8], source: IpAddr, shared: &Arc<Shared>) -> Option<Vec<u8>> {
-    let message = match wire::read(question) {
+async fn reply(query: &[u8], source: IpAddr, shared: &Arc<Shared>) -> Option<Vec<u8>> {
+    let message = match wire::read(query) {
         Incoming::Ignore => {
-            increment(&shared.tally.malformed);
+            increment(&shared.counters.malformed);
             return None;
         }
         Incoming::Reply(message) => {
-            increment(&shared.tally.malformed);
+            increment(&shared.counters.malformed);
             *message
         }
-        Incoming::Ask(request) => {
+        Incoming::Query(request) => {
             let reply = match shared.step(&request, source) {
                 Step::Reply(reply) => reply,
                 Step::Forward(place) => {
@@ -139,7 +139,7 @@ async fn reply(question: &[u8], source: IpAddr, shared: &Arc<Shared>) -> Option<
     };
     let encoded = wire::encode(message, u16::MAX)?;
     if encoded.truncated {
-        increment(&shared.tally.truncated);
+        increment(&shared.counters.truncated);
     }
     let length = u16::try_from(encoded.bytes.len()).expect("encode respects its limit");
     let mut bytes = Vec::with_capacity(encoded.bytes.len() + 2);

@@ -98,19 +98,19 @@ fn handle_packet(
         false => wire::read(packet),
     };
     let request = match incoming {
-        Incoming::Ask(request) => request,
+        Incoming::Query(request) => request,
         Incoming::Reply(message) if is_allowed => {
-            increment(&shared.tally.malformed);
+            increment(&shared.counters.malformed);
             return Some((*message, wire::UDP_MAX));
         }
         Incoming::Reply(_) | Incoming::Ignore => {
-            increment(&shared.tally.malformed);
+            increment(&shared.counters.malformed);
             return None;
         }
     };
     let max = request.udp_max();
     if !is_allowed {
-        increment(&shared.tally.refused);
+        increment(&shared.counters.refused);
         return Some((request.reply(Reply::Code(ResponseCode::Refused), false), max));
     }
     match shared.step(&request, source) {
@@ -148,7 +148,7 @@ async fn send(socket: &UdpSocket, shared: &Shared, (message, max): SizedMessage,
         return;
     };
     if encoded.truncated {
-        increment(&shared.tally.truncated);
+        increment(&shared.counters.truncated);
     }
     // If the client is still there, it repeats its query.
     if let Err(error) = socket.send_to(&encoded.bytes, to).await {

@@ -34,7 +34,7 @@ pub(crate) enum Incoming {
     /// An invalid query, with the error response.
     Reply(Box<Message>),
     /// A valid query.
-    Ask(Box<Request>),
+    Query(Box<Request>),
 }
 
 /// A query, and the fields that the response must repeat.
@@ -49,9 +49,9 @@ pub(crate) struct Request {
 #[derive(Debug)]
 pub(crate) enum Reply {
     /// An answer from our zone.
-    Own(Answer),
+    Authoritative(Answer),
     /// An answer from a resolver: response code, and the records of two sections.
-    Foreign { code: ResponseCode, answers: Vec<Record>, authorities: Vec<Record> },
+    Forwarded { code: ResponseCode, answers: Vec<Record>, authorities: Vec<Record> },
     /// Only a response code.
     Code(ResponseCode),
 }
@@ -81,7 +81,7 @@ pub(crate) fn read(bytes: &[u8]) -> Incoming {
     if request.edns.as_ref().is_some_and(|edns| edns.version() != 0) {
         return Incoming::Reply(Box::new(request.reply(Reply::Code(ResponseCode::BADVERS), false)));
     }
-    Incoming::Ask(Box::new(request))
+    Incoming::Query(Box::new(request))
 }
 
 impl Request {
@@ -104,10 +104,10 @@ impl Request {
         message.metadata = Metadata::response_from_request(&self.metadata);
         message.metadata.recursion_available = forwards;
         message.queries.push(self.query.clone());
-        if let Some(asked) = &self.edns {
+        if let Some(request_edns) = &self.edns {
             let mut edns = Edns::new();
             // RFC 3225 section 3: copy the DO bit. We have no signatures to send.
-            edns.set_max_payload(UDP_MAX).set_dnssec_ok(asked.flags().dnssec_ok);
+            edns.set_max_payload(UDP_MAX).set_dnssec_ok(request_edns.flags().dnssec_ok);
             message.edns = Some(edns);
         }
         fill(&mut message, reply);
@@ -118,27 +118,27 @@ impl Request {
 fn fill(message: &mut Message, reply: Reply) {
     match reply {
         Reply::Code(code) => message.metadata.response_code = code,
-        Reply::Foreign { code, answers, authorities } => {
+        Reply::Forwarded { code, answers, authorities } => {
             message.metadata.response_code = code;
             message.answers = answers;
             message.authorities = authorities;
         }
-        Reply::Own(Answer::Records { answers, additionals }) => {
+        Reply::Authoritative(Answer::Records { answers, additionals }) => {
             message.metadata.authoritative = true;
             message.answers = answers;
             message.additionals = additionals;
         }
-        Reply::Own(Answer::NoData { soa }) => {
+        Reply::Authoritative(Answer::NoData { soa }) => {
             message.metadata.authoritative = true;
             message.authorities.push(*soa);
         }
-        Reply::Own(Answer::NxDomain { soa }) => {
+        Reply::Authoritative(Answer::NxDomain { soa }) => {
             message.metadata.authoritative = true;
             message.metadata.response_code = ResponseCode::NXDomain;
             message.authorities.push(*soa);
         }
         // The name is outside our zone, and forwarding is disabled.
-        Reply::Own(Answer::Forward | Answer::Refused(_)) => {
+        Reply::Authoritative(Answer::Forward | Answer::Refused(_)) => {
             message.metadata.response_code = ResponseCode::Refused;
         }
     }
@@ -166,8 +166,8 @@ pub(crate) fn encode(mut message: Message, max: u16) -> Option<Encoded> {
         }
     }
     message.authorities.clear();
-    let room = max - if message.edns.is_some() { OPT_LENGTH } else { 0 };
-    let n_fitting = count_fitting(&message, room)?;
+    let budget = max - if message.edns.is_some() { OPT_LENGTH } else { 0 };
+    let n_fitting = count_fitting(&message, budget)?;
     message.answers.truncate(n_fitting);
     message.metadata.truncation = true;
     let bytes = message.to_vec().ok()?;
@@ -175,11 +175,11 @@ pub(crate) fn encode(mut message: Message, max: u16) -> Option<Encoded> {
     Some(Encoded { bytes, truncated: true })
 }
 
-/// Returns how many answers fit into `room` bytes besides header and question.
-fn count_fitting(message: &Message, room: u16) -> Option<usize> {
-    let mut bytes = Vec::with_capacity(usize::from(room));
+/// Returns how many answers fit into `budget` bytes besides header and question.
+fn count_fitting(message: &Message, budget: u16) -> Option<usize> {
+    let mut bytes = Vec::with_capacity(usize::from(budget));
     let mut encoder = BinEncoder::new(&mut bytes);
-    encoder.set_max_size(room);
+    encoder.set_max_size(budget);
     let header = hickory_proto::op::emit_message_parts(
         &message.metadata,
         &mut message.queries.iter(),
@@ -230,7 +230,7 @@ mod tests {
         let seen = match read(&bytes) {
             Incoming::Ignore => "ignore".to_owned(),
             Incoming::Reply(message) => format!("{} {:?}", message.id, message.response_code),
-            Incoming::Ask(request) => format!("ask {}", request.query),
+            Incoming::Query(request) => format!("ask {}", request.query),
         };
         assert_eq!(seen, expected);
     }
@@ -261,7 +261,7 @@ mod tests {
                 changed[at] = value;
                 let next = (at + 1) % bytes.len();
                 changed[next] = value.rotate_left(3);
-                if let Incoming::Ask(request) = read(&changed) {
+                if let Incoming::Query(request) = read(&changed) {
                     let reply = request.reply(Reply::Code(ResponseCode::Refused), true);
                     assert!(encode(reply, request.udp_max()).is_some(), "{at} {value}");
                 }
@@ -273,10 +273,10 @@ mod tests {
     #[track_caller]
     fn sizes(edns: Option<u16>, n: u32, n_additionals: u32, expected: (usize, bool)) {
         let bytes = question(edns).to_vec().unwrap();
-        let Incoming::Ask(request) = read(&bytes) else { panic!("a question") };
+        let Incoming::Query(request) = read(&bytes) else { panic!("a question") };
         let answers = records(n);
         let additionals = records(n_additionals);
-        let reply = Reply::Own(Answer::Records { answers, additionals });
+        let reply = Reply::Authoritative(Answer::Records { answers, additionals });
         let max = request.udp_max();
         let encoded = encode(request.reply(reply, false), max).unwrap();
         assert!(encoded.bytes.len() <= usize::from(max), "{} bytes", encoded.bytes.len());

@@ -215,10 +215,11 @@ impl Zone {
 
     fn reverse_apex(&self, name: &Name) -> Option<Name> {
         // Parsing fails for every name that is not under in-addr.arpa or ip6.arpa.
-        let asked = if self.reverse.is_empty() { None } else { name.parse_arpa_name().ok() }?;
-        let ours = self.reverse.iter().any(|network| {
-            network.contains(asked.addr()) && asked.prefix_len() >= network.prefix()
-        });
+        let arpa = if self.reverse.is_empty() { None } else { name.parse_arpa_name().ok() }?;
+        let ours = self
+            .reverse
+            .iter()
+            .any(|network| network.contains(arpa.addr()) && arpa.prefix_len() >= network.prefix());
         ours.then(|| name.trim_to(2))
     }
 }

@@ -164,14 +164,17 @@ fn all_names_resolve_under_the_search_domain() {
     let mut zone = builder();
     zone.search("names.internal");
     let zone = zone.build().0;
-    let ask = |question, expected| check_in(&zone, SHOP, question, expected);
-    ask("redis.names.internal. A", "redis.names.internal. 1 A 10.223.0.1");
-    ask("redis.shop.names.internal. A", "redis.shop.names.internal. 1 A 10.223.0.1");
-    ask("api.example.com.names.internal. A", "api.example.com.names.internal. 1 A 10.223.0.9");
-    ask("redis.names.internal. MX", "no data, names.internal. 1");
+    let check_query = |question, expected| check_in(&zone, SHOP, question, expected);
+    check_query("redis.names.internal. A", "redis.names.internal. 1 A 10.223.0.1");
+    check_query("redis.shop.names.internal. A", "redis.shop.names.internal. 1 A 10.223.0.1");
+    check_query(
+        "api.example.com.names.internal. A",
+        "api.example.com.names.internal. 1 A 10.223.0.9",
+    );
+    check_query("redis.names.internal. MX", "no data, names.internal. 1");
     // The client then queries the name without the search domain.
-    ask("www.example.com.names.internal. A", "no name, names.internal. 1");
-    ask("names.internal. A", "no data, names.internal. 1");
+    check_query("www.example.com.names.internal. A", "no name, names.internal. 1");
+    check_query("names.internal. A", "no data, names.internal. 1");
     check_in(&zone, BLOG, "redis.names.internal. A", "redis.names.internal. 1 A 10.223.1.1");
 }
 

@@ -41,18 +41,18 @@ const CONCURRENCY: usize = 8;
 pub(super) fn start(
     engine: Arc<dyn Engine>,
     core: CoreHandle,
-    measures: UsageMonitor,
+    usage: UsageMonitor,
     ingress: Ingress,
     supervisor: &Supervisor,
 ) {
-    let gauge = Collector { engine, core, measures, ingress };
+    let gauge = Collector { engine, core, usage, ingress };
     supervisor.spawn_essential("scaling", gauge.run());
 }
 
 struct Collector {
     engine: Arc<dyn Engine>,
     core: CoreHandle,
-    measures: UsageMonitor,
+    usage: UsageMonitor,
     ingress: Ingress,
 }
 
@@ -60,13 +60,13 @@ struct Collector {
 #[derive(Debug, Default)]
 struct CollectionPlan {
     /// Interval between measurements.
-    every: Duration,
+    interval: Duration,
     replicas: Vec<UsageTarget>,
     connections: Vec<(AppName, ServiceName, f64)>,
     requests: Vec<(AppName, ServiceName, f64)>,
-    numbers: Vec<MetricTarget>,
+    custom_metrics: Vec<MetricTarget>,
     /// Autoscaled services with replicas on this host.
-    here: Vec<(AppName, ServiceName)>,
+    local_services: Vec<(AppName, ServiceName)>,
 }
 
 /// A replica on this host whose resource usage is measured.
@@ -86,27 +86,27 @@ struct MetricTarget {
     app: AppName,
     service: ServiceName,
     metric: ScaleMetric,
-    aim: f64,
+    target: f64,
     source: Source,
 }
 
 impl Collector {
     async fn run(mut self) {
         // Other hosts may still have values reported by the previous agent.
-        let mut told = true;
+        let mut has_reported = true;
         loop {
             // The core only stops with the agent.
             let Ok(wishes) = self.core.query(collection_plan).await else { return };
             if wishes.is_empty() {
-                if std::mem::take(&mut told) {
+                if std::mem::take(&mut has_reported) {
                     self.core.event(Event::Measured(BTreeMap::new())).await;
                 }
                 sleep(IDLE_INTERVAL).await;
                 continue;
             }
-            let every = wishes.every;
+            let every = wishes.interval;
             let measured = self.collect(wishes).await;
-            told = true;
+            has_reported = true;
             self.core.event(Event::Measured(measured)).await;
             tokio::select! {
                 () = sleep(every) => {}
@@ -116,21 +116,28 @@ impl Collector {
     }
 
     async fn collect(&self, wishes: CollectionPlan) -> BTreeMap<AppName, Measured> {
-        let CollectionPlan { every, replicas, connections, requests, numbers, here } = wishes;
+        let CollectionPlan {
+            interval,
+            replicas,
+            connections,
+            requests,
+            custom_metrics,
+            local_services,
+        } = wishes;
         let mut all: BTreeMap<AppName, Measured> = BTreeMap::new();
         if !(replicas.is_empty() && connections.is_empty()) {
-            self.measures.refresh().await;
+            self.usage.refresh().await;
         }
         let now = self.core.now().moment;
-        let age = u64::try_from((every * FAILURES_MAX).as_millis()).unwrap_or(u64::MAX);
+        let age = u64::try_from((interval * FAILURES_MAX).as_millis()).unwrap_or(u64::MAX);
         let since = Moment(now.0.saturating_sub(age));
-        for wish in replicas {
-            let taken = self.measures.usage(&wish.container, every, since);
-            let one = measured(&wish, taken);
-            all.entry(wish.replica.app).or_default().replicas.push(one);
+        for target in replicas {
+            let taken = self.usage.usage(&target.container, interval, since);
+            let replica = measured(&target, taken);
+            all.entry(target.replica.app).or_default().replicas.push(replica);
         }
         for (app, service, aim) in connections {
-            let rate = self.measures.connection_rate((&app, &service), every, since);
+            let rate = self.usage.connection_rate((&app, &service), interval, since);
             if let Some(rate) = rate {
                 all.entry(app).or_default().connections.insert(service, rounded(rate, aim));
             }
@@ -140,30 +147,30 @@ impl Collector {
             for (app, service, aim) in requests {
                 let own = traffic.get(&(app.clone(), service.clone())).copied().unwrap_or_default();
                 let measured = all.entry(app).or_default();
-                if own.is_awaited {
+                if own.has_waiters {
                     measured.awaited.insert(service.clone());
                 }
                 measured.requests.insert(service, rounded(own.per_second, aim));
             }
         }
-        for (app, service) in here {
-            if let Some(Peak { cpus, memory }) = self.measures.peak(&app, &service) {
+        for (app, service) in local_services {
+            if let Some(Peak { cpus, memory }) = self.usage.peak(&app, &service) {
                 let peak = Peak { cpus: rounded(cpus, cpus), memory: rounded(memory, memory) };
                 all.entry(app).or_default().peaks.insert(service, peak);
             }
         }
-        let fetched = stream::iter(numbers).map(async |wanted| {
+        let fetched = stream::iter(custom_metrics).map(async |wanted| {
             let fetched = fetch(&*self.engine, &wanted.metric, &wanted.source).await;
             (wanted, fetched)
         });
         let fetched: Vec<_> = fetched.buffer_unordered(CONCURRENCY).collect().await;
-        for (MetricTarget { app, service, metric, aim, source: _ }, fetched) in fetched {
+        for (MetricTarget { app, service, metric, target: aim, source: _ }, fetched) in fetched {
             let fetched = match fetched {
                 Fetched::Number(number) => Fetched::of(rounded(number, aim)),
                 Fetched::Failed(reason) => Fetched::Failed(reason),
             };
-            let numbers = &mut all.entry(app).or_default().numbers;
-            numbers.entry(service).or_default().insert(metric.key(), fetched);
+            let custom_metrics = &mut all.entry(app).or_default().numbers;
+            custom_metrics.entry(service).or_default().insert(metric.key(), fetched);
         }
         all
     }
@@ -171,22 +178,23 @@ impl Collector {
 
 impl CollectionPlan {
     fn is_empty(&self) -> bool {
-        let Self { every: _, replicas, connections, requests, numbers, here } = self;
+        let Self { interval: _, replicas, connections, requests, custom_metrics, local_services } =
+            self;
         replicas.is_empty()
             && connections.is_empty()
             && requests.is_empty()
-            && numbers.is_empty()
-            && here.is_empty()
+            && custom_metrics.is_empty()
+            && local_services.is_empty()
     }
 }
 
-fn measured(wish: &UsageTarget, taken: ResourceUsage) -> MeasuredReplica {
+fn measured(target: &UsageTarget, taken: ResourceUsage) -> MeasuredReplica {
     let part = |taken: Option<f64>, aim: Option<f64>| Some(rounded(taken?, aim?));
     MeasuredReplica {
-        replica: wish.replica.clone(),
-        generation: wish.generation,
-        cpus: part(taken.cpus, wish.cpus),
-        memory: part(taken.memory, wish.memory),
+        replica: target.replica.clone(),
+        generation: target.generation,
+        cpus: part(taken.cpus, target.cpus),
+        memory: part(taken.memory, target.memory),
     }
 }
 
@@ -197,7 +205,7 @@ fn is_autoscaled(revision: &Revision) -> bool {
 
 /// Returns the metrics that this host has to collect for all rules.
 fn collection_plan(core: &Core) -> CollectionPlan {
-    let mut wishes = CollectionPlan { every: REPORT_INTERVAL_MAX, ..CollectionPlan::default() };
+    let mut wishes = CollectionPlan { interval: REPORT_INTERVAL_MAX, ..CollectionPlan::default() };
     let state = core.state();
     // Most clusters have no rules, so return early.
     let apps: Vec<&AppName> = state
@@ -214,11 +222,11 @@ fn collection_plan(core: &Core) -> CollectionPlan {
     for app in apps {
         let Some(revision) = state.winner(app) else { continue };
         let plan = view.plans.get(app).copied();
-        let scene = AppContext { core, view: &view, app, revision, plan };
+        let context = AppContext { core, view: &view, app, revision, plan };
         let sized = with_sizes(revision).map(|(service, ..)| service);
         let all: BTreeSet<_> = with_rules(revision).map(|(s, ..)| s).chain(sized).collect();
         for service in all {
-            scene.add(service, &mut wishes);
+            context.add(service, &mut wishes);
         }
     }
     wishes
@@ -237,30 +245,31 @@ impl AppContext<'_> {
     fn add(&self, service: &ServiceName, wishes: &mut CollectionPlan) {
         let deployment = &self.revision.deployments[service];
         let (rules, vertical) = (deployment.autoscale.as_ref(), deployment.vertical);
-        let intervals = [rules.map(Autoscale::interval), vertical.map(|one| one.interval())];
+        let intervals =
+            [rules.map(Autoscale::interval), vertical.map(|vertical| vertical.interval())];
         for interval in intervals.into_iter().flatten() {
-            wishes.every = wishes.every.min((interval / 3).max(REPORT_INTERVAL_MIN));
+            wishes.interval = wishes.interval.min((interval / 3).max(REPORT_INTERVAL_MIN));
         }
         let resources = &deployment.container.resources;
         let basis = Basis::of(resources);
-        let of = |metric: &ScaleMetric| {
+        let metric_target = |metric: &ScaleMetric| {
             let rule = rules?.rules.iter().find(|rule| rule.metric == *metric)?;
             basis.aim(rule)
         };
-        let given = vertical.map(|vertical| self.limits(service, resources, vertical));
-        let cpus = of(&ScaleMetric::Cpu).or(given.map(|given| given.cpus));
-        let memory = of(&ScaleMetric::Memory).or(given.map(|given| given.memory));
-        let here = self.core.machine().seen().containers.iter().filter(|container| {
+        let limits = vertical.map(|vertical| self.limits(service, resources, vertical));
+        let cpus = metric_target(&ScaleMetric::Cpu).or(limits.map(|limits| limits.cpus));
+        let memory = metric_target(&ScaleMetric::Memory).or(limits.map(|limits| limits.memory));
+        let local = self.core.machine().seen().containers.iter().filter(|container| {
             let replica = &container.replica;
             replica.app == *self.app
                 && replica.service == *service
                 && container.state == ContainerState::Running
         });
-        if here.clone().next().is_some() {
-            wishes.here.push((self.app.clone(), service.clone()));
+        if local.clone().next().is_some() {
+            wishes.local_services.push((self.app.clone(), service.clone()));
         }
         if cpus.is_some() || memory.is_some() {
-            wishes.replicas.extend(here.map(|container| UsageTarget {
+            wishes.replicas.extend(local.map(|container| UsageTarget {
                 replica: container.replica.clone(),
                 generation: container.generation,
                 container: container.id.clone(),
@@ -268,19 +277,19 @@ impl AppContext<'_> {
                 memory,
             }));
         }
-        if let Some(aim) = of(&ScaleMetric::Connections) {
+        if let Some(aim) = metric_target(&ScaleMetric::Connections) {
             wishes.connections.push((self.app.clone(), service.clone(), aim));
         }
-        if let Some(aim) = of(&ScaleMetric::Requests) {
+        if let Some(aim) = metric_target(&ScaleMetric::Requests) {
             wishes.requests.push((self.app.clone(), service.clone(), aim));
         }
         for rule in rules.iter().flat_map(|rules| &rules.rules) {
             if let Some(source) = self.source(service, &rule.metric) {
-                wishes.numbers.push(MetricTarget {
+                wishes.custom_metrics.push(MetricTarget {
                     app: self.app.clone(),
                     service: service.clone(),
                     metric: rule.metric.clone(),
-                    aim: aim(rule),
+                    target: aim(rule),
                     source,
                 });
             }
@@ -289,14 +298,14 @@ impl AppContext<'_> {
 
     /// Returns the limits of the replicas, to which their usage is compared.
     fn limits(&self, service: &ServiceName, file: &Resources, vertical: Vertical) -> Peak {
-        let given = self.plan.map(|plan| plan.size(service)).unwrap_or_default();
-        let given = given.or(Size::of(file));
+        let current = self.plan.map(|plan| plan.size(service)).unwrap_or_default();
+        let current = current.or(Size::of(file));
         let most = |given: Option<u64>, bounds: Option<Bounds>, else_: u64| {
             given.or(bounds.map(|bounds| bounds.max)).unwrap_or(else_) as f64
         };
         Peak {
-            cpus: most(given.cpu_millis, vertical.cpu_millis, 1_000) / 1_000.0,
-            memory: most(given.memory, vertical.memory, 256 << 20),
+            cpus: most(current.cpu_millis, vertical.cpu_millis, 1_000) / 1_000.0,
+            memory: most(current.memory, vertical.memory, 256 << 20),
         }
     }
 
@@ -321,19 +330,19 @@ impl AppContext<'_> {
     fn pages(&self, service: &ServiceName, url: &str) -> Source {
         let url = match HttpUrl::parse(url) {
             Ok(url) => url,
-            Err(reason) => return Source::Nowhere(reason.to_owned()),
+            Err(reason) => return Source::Unavailable(reason.to_owned()),
         };
         let Some(named) = self.resolve_service(&url.host) else {
-            return Source::Pages { url, of: Vec::new() };
+            return Source::Http { url, addresses: Vec::new() };
         };
-        let mut of: Vec<IpAddr> = self.addresses(named);
-        if of.is_empty() {
-            return Source::Nowhere(format!("no replica of `{named}` is ready"));
+        let mut addresses: Vec<IpAddr> = self.addresses(named);
+        if addresses.is_empty() {
+            return Source::Unavailable(format!("no replica of `{named}` is ready"));
         }
         if named != service {
-            of.truncate(1);
+            addresses.truncate(1);
         }
-        Source::Pages { url, of }
+        Source::Http { url, addresses }
     }
 
     /// Returns the service to which a host name refers: by its name, with or without the app's name, or by a network
@@ -341,11 +350,11 @@ impl AppContext<'_> {
     fn resolve_service(&self, host: &str) -> Option<&ServiceName> {
         let bare = host.strip_suffix(".internal").unwrap_or(host);
         let bare = bare.strip_suffix(&format!(".{}", self.app)).unwrap_or(bare);
-        let has = |(name, deployment): &(&ServiceName, &muster_model::Deployment)| {
+        let matches = |(name, deployment): &(&ServiceName, &muster_model::Deployment)| {
             let mut aliases = deployment.networks.values().flat_map(|network| &network.aliases);
             [host, bare].contains(&name.as_str()) || aliases.any(|alias| alias == host)
         };
-        self.revision.deployments.iter().find(has).map(|(name, _)| name)
+        self.revision.deployments.iter().find(matches).map(|(name, _)| name)
     }
 
     fn addresses(&self, service: &ServiceName) -> Vec<IpAddr> {
@@ -355,11 +364,12 @@ impl AppContext<'_> {
     }
 
     /// The host of the first replica runs the command.
-    fn command(&self, of: &ServiceName, command: &[String]) -> Option<Source> {
-        let serving = self.plan.map(|plan| serving(self.view, plan, of)).unwrap_or_default();
+    fn command(&self, service: &ServiceName, command: &[String]) -> Option<Source> {
+        let serving = self.plan.map(|plan| serving(self.view, plan, service)).unwrap_or_default();
         let Some(first) = serving.first() else {
             let is_mine = self.core.coordinator(self.app) == self.core.me();
-            return is_mine.then(|| Source::Nowhere(format!("no replica of `{of}` is ready")));
+            return is_mine
+                .then(|| Source::Unavailable(format!("no replica of `{service}` is ready")));
         };
         if first.host != *self.core.me() {
             return None;

@@ -49,7 +49,7 @@ impl Backend for Agent {
 
     async fn create_token(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: TokenRequest,
     ) -> Result<Token, ApiError> {
         let cluster = self.cluster()?;
@@ -60,7 +60,7 @@ impl Backend for Agent {
             ));
         }
         let lifetime = Duration::from_secs(ttl_seconds);
-        let token = tokens::create(&cluster, asker, lifetime, Purpose::Host, uses).await?;
+        let token = tokens::create(&cluster, principal, lifetime, Purpose::Host, uses).await?;
         Ok(Token { token, ttl_seconds, uses })
     }
 
@@ -70,19 +70,19 @@ impl Backend for Agent {
 
     async fn create_operator(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: OperatorRequest,
     ) -> Result<OperatorToken, ApiError> {
-        operators::invite(&*self.cluster()?, asker, request).await
+        operators::invite(&*self.cluster()?, principal, request).await
     }
 
     async fn remove_operator(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: RemoveOperatorRequest,
     ) -> Result<OperatorRemoved, ApiError> {
         let cluster = self.cluster()?;
-        self.handle_remove_operator(&cluster, asker, &request.operator).await
+        self.handle_remove_operator(&cluster, principal, &request.operator).await
     }
 
     async fn authority(&self) -> Result<Authority, ApiError> {
@@ -92,9 +92,9 @@ impl Backend for Agent {
         self.authority_status(&cluster, &handed).await
     }
 
-    async fn rotate_authority(&self, asker: &Principal) -> Result<Authority, ApiError> {
+    async fn rotate_authority(&self, principal: &Principal) -> Result<Authority, ApiError> {
         let cluster = self.cluster()?;
-        self.rotate(&cluster, &asker.by()).await
+        self.rotate(&cluster, &principal.by()).await
     }
 
     async fn renew(&self, caller: &Caller, request: RenewRequest) -> Result<Renewal, ApiError> {
@@ -102,8 +102,8 @@ impl Backend for Agent {
         self.handle_renew_operator(&cluster, caller, request).await
     }
 
-    async fn note_refused(&self, asker: &Principal, what: &str, error: &ApiError) {
-        self.audit_denial(&asker.by(), what, error).await;
+    async fn note_refused(&self, principal: &Principal, action: &str, error: &ApiError) {
+        self.audit_denial(&principal.by(), action, error).await;
     }
 
     async fn nodes(&self) -> Result<Vec<Node>, ApiError> {
@@ -158,34 +158,34 @@ impl Backend for Agent {
 
     async fn change_host(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         change: HostChange,
     ) -> Result<HostChanged, ApiError> {
         let cluster = self.cluster()?;
-        self.handle_host_change(&cluster, &asker.by(), change).await
+        self.handle_host_change(&cluster, &principal.by(), change).await
     }
 
     async fn reboot_host(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: RebootRequest,
     ) -> Result<RebootPlan, ApiError> {
-        self.reboot(&*self.cluster()?, &asker.by(), request).await
+        self.reboot(&*self.cluster()?, &principal.by(), request).await
     }
 
     async fn remove_node(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: RemoveRequest,
     ) -> Result<Removal, ApiError> {
         let cluster = self.cluster()?;
-        let (what, dry_run) = (format!("node rm {}", request.host), request.dry_run);
+        let (operation, dry_run) = (format!("node rm {}", request.host), request.dry_run);
         let removal = self.remove_from(&cluster, request).await;
         if !dry_run {
             let id = removal.as_ref().map(|removal| removal.id.to_string());
             let changed =
-                AuditChange { what, old: id.unwrap_or_default(), ..AuditChange::default() };
-            self.audit_change(&asker.by(), changed, &removal).await;
+                AuditChange { operation, old: id.unwrap_or_default(), ..AuditChange::default() };
+            self.audit_change(&principal.by(), changed, &removal).await;
         }
         removal
     }
@@ -222,36 +222,36 @@ impl Backend for Agent {
 
     async fn revision_at(&self, app: &AppName, which: &str) -> Result<SealedRevision, ApiError> {
         let (app, which) = (app.clone(), which.to_owned());
-        let look = move |core: &Core| history::find(core.state(), &app, &which).cloned();
-        self.cluster()?.core.query(look).await?
+        let query = move |core: &Core| history::find(core.state(), &app, &which).cloned();
+        self.cluster()?.core.query(query).await?
     }
 
     async fn diff(&self, app: &AppName, from: &str, to: &str) -> Result<Vec<Difference>, ApiError> {
         let (app, from, to) = (app.clone(), from.to_owned(), to.to_owned());
-        let look = move |core: &Core| {
+        let query = move |core: &Core| {
             let from = history::find(core.state(), &app, &from)?;
             Ok(history::differences(Some(from), history::find(core.state(), &app, &to)?))
         };
-        self.cluster()?.core.query(look).await?
+        self.cluster()?.core.query(query).await?
     }
 
     async fn plan(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         revision: SealedRevision,
         query: PlanQuery,
     ) -> Result<PlanPreview, ApiError> {
         let cluster = self.cluster()?;
-        self.handle_plan(&cluster, asker, revision, query).await
+        self.handle_plan(&cluster, principal, revision, query).await
     }
 
     async fn submit(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: SubmitRequest,
     ) -> Result<Submitted, ApiError> {
         let cluster = self.cluster()?;
-        self.handle_submit(&cluster, asker, request).await
+        self.handle_submit(&cluster, principal, request).await
     }
 
     async fn logs(
@@ -272,19 +272,23 @@ impl Backend for Agent {
 
     async fn build(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         build: BuildImage,
         host: Option<HostId>,
         context: BoxStream<Bytes>,
     ) -> Result<BoxStream<Result<BuildEvent, ApiError>>, ApiError> {
-        if asker.member().is_some() {
-            let asked = build.clone();
-            let check = move |state: &_, member: &_| confine::check_build(state, member, &asked);
-            self.cluster()?.confine(asker, check).await?;
+        if principal.member().is_some() {
+            let request = build.clone();
+            let check = move |state: &_, member: &_| confine::check_build(state, member, &request);
+            self.cluster()?.confine(principal, check).await?;
         }
-        let what = format!("build {}", build.reference);
-        self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &Ok(()))
-            .await;
+        let operation = format!("build {}", build.reference);
+        self.audit_change(
+            &principal.by(),
+            AuditChange { operation, ..AuditChange::default() },
+            &Ok(()),
+        )
+        .await;
         if let (Some(host), Ok(cluster)) = (host, self.cluster())
             && host != cluster.host
         {

@@ -104,7 +104,7 @@ pub(super) struct Cluster {
     /// Fetches images.
     pub(super) images: ImageFetcher,
     /// Images that muster pulled, copied or built on this host.
-    pub(super) managed: Arc<ManagedImages>,
+    pub(super) managed_images: Arc<ManagedImages>,
     /// Copies volumes to this host.
     pub(super) mover: Arc<Mover>,
     /// Containers that are paused while another host copies their volumes.
@@ -118,11 +118,11 @@ pub(super) struct Cluster {
     /// Why alerts or logs cannot be delivered.
     pub(super) failures: Failures,
     /// Resource usage of containers.
-    pub(super) measures: UsageMonitor,
+    pub(super) usage: UsageMonitor,
     /// Resource usage over the last day.
     pub(super) trends: SharedTrends,
     /// Statistics of the agent.
-    pub(super) counts: Arc<GossipCounters>,
+    pub(super) counters: Arc<GossipCounters>,
     /// The store on disk.
     pub(super) store: Store,
     /// The DNS resolver for containers.
@@ -132,11 +132,11 @@ pub(super) struct Cluster {
     /// Certificates of sites.
     pub(super) certificates: CertificateCache,
     /// Allows one backup or restore at a time, so that no volume is copied twice.
-    pub(super) backing_up: Semaphore,
+    pub(super) backup_lock: Semaphore,
     /// Coordinates backups and restores of several hosts.
-    pub(super) together: BackupCoordinator,
+    pub(super) backup_coordinator: BackupCoordinator,
     /// Limits concurrent tests of the network paths to other hosts.
-    pub(super) tries: Semaphore,
+    pub(super) path_test_permits: Semaphore,
     /// Connections to other hosts.
     pub(super) transport: Transport,
     /// What this host knows about its addresses.
@@ -146,7 +146,7 @@ pub(super) struct Cluster {
     /// Tunnels to other hosts, or `None` with the direct overlay.
     pub(super) tunnels: Option<Tunnels>,
     /// Subnets reserved for hosts that joined here.
-    pub(super) given: ReservedSubnets,
+    pub(super) reserved_subnets: ReservedSubnets,
     /// Whether this host was removed from the cluster.
     pub(super) removed: watch::Receiver<bool>,
     /// Supervises its tasks.

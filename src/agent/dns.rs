@@ -228,15 +228,18 @@ mod tests {
         table.askers.insert(container, scope);
         let zone = zone(&table, pool, host);
         let name = Name::from_ascii(VERSION_NAME).unwrap();
-        let ask = |asker| {
+        let resolve = |asker| {
             answer(&zone, IpAddr::V4(asker), &Query::query(name.clone(), RecordType::TXT), 0)
         };
         for asker in [container, host] {
-            let Answer::Records { answers, .. } = ask(asker) else { panic!("{:?}", ask(asker)) };
-            let told: Vec<String> = answers.iter().map(|record| record.data.to_string()).collect();
-            assert_eq!(told, [env!("CARGO_PKG_VERSION")]);
+            let Answer::Records { answers, .. } = resolve(asker) else {
+                panic!("{:?}", resolve(asker))
+            };
+            let records: Vec<String> =
+                answers.iter().map(|record| record.data.to_string()).collect();
+            assert_eq!(records, [env!("CARGO_PKG_VERSION")]);
         }
-        assert!(matches!(ask(other), Answer::Refused(_)), "{:?}", ask(other));
+        assert!(matches!(resolve(other), Answer::Refused(_)), "{:?}", resolve(other));
     }
 
     #[test]
@@ -251,9 +254,9 @@ mod tests {
         table.views.insert(scope, names.into());
         let zone = zone(&table, pool, "10.208.0.1".parse().unwrap());
         for name in ["my_service.", "My_Service.", "my_service.shop.", "api.v1."] {
-            let question = Query::query(Name::from_ascii(name).unwrap(), RecordType::A);
-            let said = answer(&zone, IpAddr::V4(container), &question, 0);
-            let Answer::Records { answers, .. } = said else { panic!("{name}: {said:?}") };
+            let query = Query::query(Name::from_ascii(name).unwrap(), RecordType::A);
+            let response = answer(&zone, IpAddr::V4(container), &query, 0);
+            let Answer::Records { answers, .. } = response else { panic!("{name}: {response:?}") };
             assert_eq!(answers[0].data.to_string(), service.to_string(), "{name}");
         }
     }

@@ -48,7 +48,7 @@ const NAME_MAX: usize = 64;
 /// A started operation.
 enum StartedOperation {
     /// It is already complete.
-    Said(Vec<Frame>),
+    Completed(Vec<Frame>),
     /// A program.
     Console(Console),
     /// A file copy.
@@ -67,7 +67,7 @@ enum StartedOperation {
 impl Consoles for Agent {
     async fn exec(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: ExecRequest,
         input: Frames,
     ) -> Result<Frames, ApiError> {
@@ -76,69 +76,78 @@ impl Consoles for Agent {
             return Err(ApiError::user("the command is empty"));
         }
         let ExecRequest { app, service, index, hook, terminal, detach } = request;
-        if asker.member().is_some() {
-            asker.me(self).await?.require(&app, ProjectRole::Deployer)?;
+        if principal.member().is_some() {
+            principal.me(self).await?.require(&app, ProjectRole::Deployer)?;
             if hook.privileged {
                 return Err(forbidden("members may not run privileged commands")
                     .hint("remove `--privileged`"));
             }
         }
-        let (place, replica) =
-            find(&cluster, asker, (&app, &service, index), RequiredState::Running).await?;
+        let (target, replica) =
+            find(&cluster, principal, (&app, &service, index), RequiredState::Running).await?;
         let what = format!("exec {app} {replica} {}", program_name(&hook));
-        let wish = ExecOperation::Exec { hook, terminal, detach };
-        self.open_session(&cluster, asker, (place, wish, Some(what)), input).await
+        let operation = ExecOperation::Exec { hook, terminal, detach };
+        self.open_session(&cluster, principal, (target, operation, Some(what)), input).await
     }
 
     async fn attach(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: AttachRequest,
         input: Frames,
     ) -> Result<Frames, ApiError> {
         let cluster = self.cluster()?;
-        authorize_exec(&cluster, asker, &request.app, &request.name).await?;
+        authorize_exec(&cluster, principal, &request.app, &request.name).await?;
         let what = format!("attach {} {}/{}", request.app, request.name, request.run);
-        let place =
+        let target =
             cluster.core.query(move |core| target::find_run(&core.view(), &request)).await?;
-        self.open_session(&cluster, asker, (place, ExecOperation::Attach, Some(what)), input).await
+        self.open_session(&cluster, principal, (target, ExecOperation::Attach, Some(what)), input)
+            .await
     }
 
     async fn copy(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: CopyRequest,
         input: Frames,
     ) -> Result<Frames, ApiError> {
         let cluster = self.cluster()?;
         let CopyRequest { app, service, index, step } = request;
         step.check()?;
-        let (place, replica) =
-            find(&cluster, asker, (&app, &service, index), RequiredState::Container).await?;
+        let (target, replica) =
+            find(&cluster, principal, (&app, &service, index), RequiredState::Exists).await?;
         let what = copies::audit_description(&step, app.as_str(), &replica);
-        self.open_session(&cluster, asker, (place, ExecOperation::Copy(step), what), input).await
+        self.open_session(&cluster, principal, (target, ExecOperation::Copy(step), what), input)
+            .await
     }
 
     async fn fill(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: FillVolume,
         input: Frames,
     ) -> Result<Frames, ApiError> {
         let cluster = self.cluster()?;
         let FillVolume { app, service, host, name, .. } = request.clone();
-        let (of, volume) = (app.clone(), name.clone());
-        cluster.confine(asker, move |state, _| confine::check_volume(state, &of, &volume)).await?;
+        let (app_name, volume) = (app.clone(), name.clone());
+        cluster
+            .confine(principal, move |state, _| confine::check_volume(state, &app_name, &volume))
+            .await?;
         let replica = ReplicaId { app, service, index: 1 };
-        let place = cluster.core.query(move |core| target::on_host(&core.view(), &host, replica));
-        let (place, what) = (place.await?, format!("create volume {name}"));
-        self.open_session(&cluster, asker, (place, ExecOperation::Fill(request), Some(what)), input)
-            .await
+        let target = cluster.core.query(move |core| target::on_host(&core.view(), &host, replica));
+        let (place, what) = (target.await?, format!("create volume {name}"));
+        self.open_session(
+            &cluster,
+            principal,
+            (place, ExecOperation::Fill(request), Some(what)),
+            input,
+        )
+        .await
     }
 
     async fn forward(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: ForwardRequest,
         input: Frames,
     ) -> Result<Frames, ApiError> {
@@ -147,12 +156,12 @@ impl Consoles for Agent {
         // The user may want to debug a replica that is not ready.
         let ready = index.is_none();
         let need = if ready { RequiredState::Ready } else { RequiredState::Running };
-        let (place, replica) = find(&cluster, asker, (&app, &service, index), need).await?;
+        let (target, replica) = find(&cluster, principal, (&app, &service, index), need).await?;
         let what = format!("forward {app} {replica}");
         self.open_session(
             &cluster,
-            asker,
-            (place, ExecOperation::Forward { ready }, Some(what)),
+            principal,
+            (target, ExecOperation::Forward { ready }, Some(what)),
             input,
         )
         .await
@@ -162,33 +171,38 @@ impl Consoles for Agent {
 /// Refuses members for containers with access to their host.
 async fn authorize_exec(
     cluster: &Cluster,
-    asker: &Principal,
+    principal: &Principal,
     app: &AppName,
     name: &ServiceName,
 ) -> Result<(), ApiError> {
     let (app, name) = (app.clone(), name.clone());
-    cluster.confine(asker, move |state, _| confine::check_console(state, &app, &name)).await
+    cluster.confine(principal, move |state, _| confine::check_console(state, &app, &name)).await
 }
 
 /// Returns the host of a replica, and the description for logs.
 async fn find(
     cluster: &Cluster,
-    asker: &Principal,
+    principal: &Principal,
     (app, service, index): (&AppName, &ServiceName, Option<u32>),
-    need: RequiredState,
+    required: RequiredState,
 ) -> Result<(Result<ReplicaLocation, ApiError>, String), ApiError> {
-    authorize_exec(cluster, asker, app, service).await?;
+    authorize_exec(cluster, principal, app, service).await?;
     // Remote operators are connected to an arbitrary host, so do not prefer its replicas.
-    let is_near = *asker == Principal::Local;
-    let sought =
-        ReplicaSelector { app: app.clone(), service: service.clone(), index, is_near, need };
+    let prefer_local = *principal == Principal::Local;
+    let sought = ReplicaSelector {
+        app: app.clone(),
+        service: service.clone(),
+        index,
+        prefer_local,
+        required,
+    };
     let find = move |core: &Core| target::find_replica(&core.view(), &sought);
-    let place = cluster.core.query(find).await?;
-    let replica = match &place {
+    let target = cluster.core.query(find).await?;
+    let replica = match &target {
         Ok(place) => format!("{service}/{}", place.replica.index),
         Err(_) => service.to_string(),
     };
-    Ok((place, replica))
+    Ok((target, replica))
 }
 
 /// Returns the first word of a command. The arguments may contain secrets.
@@ -202,16 +216,16 @@ impl Agent {
     async fn open_session(
         &self,
         cluster: &Arc<Cluster>,
-        asker: &Principal,
+        principal: &Principal,
         (place, wish, what): (Result<ReplicaLocation, ApiError>, ExecOperation, Option<String>),
         input: Frames,
     ) -> Result<Frames, ApiError> {
-        let name = place.as_ref().map(|place| place.name.clone()).unwrap_or_default();
+        let name = place.as_ref().map(|target| target.name.clone()).unwrap_or_default();
         let frames = match place {
             Ok(place) => {
-                let by = match asker {
+                let by = match principal {
                     Principal::Local => None,
-                    Principal::Operator(_) => Some(asker.by()),
+                    Principal::Operator(_) => Some(principal.by()),
                 };
                 let order = RemoteExec { by, replica: place.replica.clone(), wish };
                 if place.host == cluster.host {
@@ -225,7 +239,7 @@ impl Agent {
         if let Some(what) = what {
             let changed = AuditChange::to(what, name);
             let result = frames.as_ref().map(|_| ()).map_err(Clone::clone);
-            self.audit_change(&asker.by(), changed, &result).await;
+            self.audit_change(&principal.by(), changed, &result).await;
         }
         frames
     }
@@ -237,24 +251,24 @@ impl Agent {
         order: &RemoteExec,
         input: Frames,
     ) -> Result<Frames, ApiError> {
-        let seat = self.seats.acquire_local()?;
-        let begun = start_operation(cluster, order).await?;
-        Ok(stream_of(self.run_session(cluster, (begun, seat), input)))
+        let permit = self.exec_limiter.acquire_local()?;
+        let start = start_operation(cluster, order).await?;
+        Ok(stream_of(self.run_session(cluster, (start, permit), input)))
     }
 
     /// Runs a session to its end, and returns its output.
     fn run_session(
         &self,
         cluster: &Cluster,
-        (begun, seat): (StartedOperation, OwnedSemaphorePermit),
+        (start, seat): (StartedOperation, OwnedSemaphorePermit),
         input: Frames,
     ) -> mpsc::Receiver<Result<Frame, ApiError>> {
         let (output, inbox) = mpsc::channel(FRAME_QUEUE_SIZE);
         let (engine, stop) = (Arc::clone(&self.engine), cluster.supervisor.stop_token());
         let (core, mover) = (cluster.core.clone(), Arc::clone(&cluster.mover));
         cluster.supervisor.spawn("console", async move {
-            match begun {
-                StartedOperation::Said(frames) => {
+            match start {
+                StartedOperation::Completed(frames) => {
                     for frame in frames {
                         // The user may have disconnected.
                         let _ = output.send(Ok(frame)).await;
@@ -296,17 +310,18 @@ async fn start_operation(
         }
         ExecOperation::Exec { hook, terminal, detach } => {
             let container = containers(core, &order.replica).await?.into_iter();
-            let mut running = container.filter(|one| one.state == ContainerState::Running);
+            let mut running =
+                container.filter(|container| container.state == ContainerState::Running);
             let container = running.next().ok_or_else(|| {
                 let message = format!("replica {index} of `{service}` is not running on `{host}`");
                 ApiError::user(message)
                     .hint(format!("run `muster ps {service}` to see where it is"))
             })?;
             // Docker refuses while the update of a standby copy has paused the container.
-            let _turn = cluster.pauses.turn.read().await;
+            let _turn = cluster.pauses.lock.read().await;
             if *detach {
                 engine.launch(&container.id, hook).await.map_err(api_error)?;
-                return Ok(StartedOperation::Said(vec![Frame::Begun, Frame::Ended(0)]));
+                return Ok(StartedOperation::Completed(vec![Frame::Begun, Frame::Ended(0)]));
             }
             let program = Program { hook: hook.clone(), terminal: *terminal };
             engine
@@ -343,13 +358,14 @@ async fn start_operation(
 /// Returns the containers of a replica on this host, newest first.
 async fn containers(core: &CoreHandle, replica: &ReplicaId) -> Result<Vec<Container>, ApiError> {
     let replica = replica.clone();
-    let look = move |core: &Core| {
+    let query = move |core: &Core| {
         let all = core.machine().seen().containers.iter();
-        let mut all: Vec<Container> = all.filter(|one| one.replica == replica).cloned().collect();
-        all.sort_by_key(|one| std::cmp::Reverse(one.generation));
+        let mut all: Vec<Container> =
+            all.filter(|container| container.replica == replica).cloned().collect();
+        all.sort_by_key(|container| std::cmp::Reverse(container.generation));
         all
     };
-    core.query(look).await
+    core.query(query).await
 }
 
 fn api_error(error: EngineError) -> ApiError {

@@ -62,13 +62,13 @@ impl GitDeploys for Agent {
 
     async fn plan_git(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: GitRequest,
     ) -> Result<GitPreview, ApiError> {
         let cluster = self.cluster()?;
         let known = cluster.core.query(|core| records::all(core.state())).await?;
-        let me = asker.me(self).await?;
-        let request = settings::validate((asker, &me), request, &known)?;
+        let me = principal.me(self).await?;
+        let request = settings::validate((principal, &me), request, &known)?;
         let repository = Repository::open(&request, me.is_member()).await?;
         let (branch, commit) = repository.head(request.branch.as_deref()).await?;
         let checkout = Checkout::new(self, &request, None);
@@ -92,7 +92,7 @@ impl GitDeploys for Agent {
 
     async fn set_git(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: GitRequest,
     ) -> Result<GitAccepted, ApiError> {
         let cluster = self.cluster()?;
@@ -100,8 +100,8 @@ impl GitDeploys for Agent {
         let mut changed = AuditChange::of(what);
         let set = async {
             let known = cluster.core.query(|core| records::all(core.state())).await?;
-            let me = asker.me(self).await?;
-            let settings = settings::validate((asker, &me), request, &known)?;
+            let me = principal.me(self).await?;
+            let settings = settings::validate((principal, &me), request, &known)?;
             let (app, branch) = settings::app_and_branch(&settings)?;
             // This host polls first.
             repository::check_installed().await?;
@@ -126,21 +126,21 @@ impl GitDeploys for Agent {
             Ok(GitAccepted { request: number, stored })
         };
         let result = set.await;
-        self.audit_change(&asker.by(), changed, &result).await;
+        self.audit_change(&principal.by(), changed, &result).await;
         result
     }
 
     async fn remove_git(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         app: &AppName,
     ) -> Result<StoredChanged, ApiError> {
         let cluster = self.cluster()?;
         let remove = async {
             let known = cluster.core.query(|core| records::all(core.state())).await?;
-            settings::check_manager(&asker.me(self).await?, app, &known)?;
-            let asked = app.clone();
-            cluster.core.query(move |core| records::find(core.state(), &asked)).await??;
+            settings::check_manager(&principal.me(self).await?, app, &known)?;
+            let app_name = app.clone();
+            cluster.core.query(move |core| records::find(core.state(), &app_name)).await??;
             let mut stored = StoredChanged { changed: false, stored: 0, alive: 0 };
             for part in Part::ALL {
                 let removed = self.remove_part(&cluster, part.stored_name(app)).await?;
@@ -150,28 +150,32 @@ impl GitDeploys for Agent {
         };
         let result = remove.await;
         let what = format!("deploy rm {app}");
-        self.audited(asker, what, result).await
+        self.audited(principal, what, result).await
     }
 
     async fn approve_git(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         app: &AppName,
         request: ApproveCommit,
     ) -> Result<GitAccepted, ApiError> {
         let what = format!("deploy approve {app} {}", short_commit(&request.commit));
-        let by = asker.name();
+        let by = principal.name();
         let approve = |followed: &TrackedApp, number| {
             let commit = steps::approvable(followed, &request.commit)?;
             let approval = Some(Approval { number, commit, by });
             Ok(Requests { approval, ..followed.requests.clone() })
         };
-        self.request_git(asker, app, what, approve).await
+        self.request_git(principal, app, what, approve).await
     }
 
-    async fn sync_git(&self, asker: &Principal, app: &AppName) -> Result<GitAccepted, ApiError> {
+    async fn sync_git(
+        &self,
+        principal: &Principal,
+        app: &AppName,
+    ) -> Result<GitAccepted, ApiError> {
         let sync = |followed: &TrackedApp, sync| Ok(Requests { sync, ..followed.requests.clone() });
-        self.request_git(asker, app, format!("deploy sync {app}"), sync).await
+        self.request_git(principal, app, format!("deploy sync {app}"), sync).await
     }
 }
 
@@ -182,23 +186,24 @@ impl Agent {
         cluster: &Cluster,
         name: StoredName,
     ) -> Result<StoredChanged, ApiError> {
-        let asked = name.clone();
-        let exists = move |state: &State| state.stored_info(&asked).is_some();
+        let key = name.clone();
+        let exists = move |state: &State| state.stored_info(&key).is_some();
         self.write_stored::<()>(cluster, name, None, exists).await
     }
 
     /// Stores a request for the polling host, and records it in the audit log. `add` gets the number of the request.
     async fn request_git(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         app: &AppName,
         what: String,
         add: impl FnOnce(&TrackedApp, u64) -> Result<Requests, ApiError> + Send,
     ) -> Result<GitAccepted, ApiError> {
         let cluster = self.cluster()?;
         let store = async {
-            let asked = app.clone();
-            let old = cluster.core.query(move |core| records::find(core.state(), &asked)).await??;
+            let app_name = app.clone();
+            let old =
+                cluster.core.query(move |core| records::find(core.state(), &app_name)).await??;
             let number = old.next_number();
             let requests = add(&old, number)?;
             let is_unchanged = move |state: &State| {
@@ -215,7 +220,7 @@ impl Agent {
             self.git.wake();
             Ok(GitAccepted { request: number, stored })
         };
-        self.audited(asker, what, store.await).await
+        self.audited(principal, what, store.await).await
     }
 
     /// Returns the views of the selected apps. Asks the polling hosts for the time of their last check, because storing
@@ -226,17 +231,17 @@ impl Agent {
     ) -> Result<Vec<GitView>, ApiError> {
         let cluster = self.cluster()?;
         let wall = cluster.core.now().wall;
-        let look = move |core: &Core| {
-            let with_poller = |one: &TrackedApp| {
-                let poller = Some(one.poller()).filter(|host| steps::is_alive(core, host));
-                (poller.cloned(), view::view(core, one, wall))
+        let query = move |core: &Core| {
+            let with_poller = |app: &TrackedApp| {
+                let poller = Some(app.poller()).filter(|host| steps::is_alive(core, host));
+                (poller.cloned(), view::view(core, app, wall))
             };
             select(core.state()).map(|all| all.iter().map(with_poller).collect::<Vec<_>>())
         };
-        let views = cluster.core.query(look).await??;
+        let views = cluster.core.query(query).await??;
         let pollers: BTreeSet<HostId> = views.iter().filter_map(|(host, _)| host.clone()).collect();
         let cluster = &*cluster;
-        let ask = |host: HostId| async move {
+        let query_host = |host: HostId| async move {
             if host == cluster.host {
                 return (host, self.git.checks());
             }
@@ -244,7 +249,7 @@ impl Agent {
             (host, checks.unwrap_or_default())
         };
         let checks: BTreeMap<_, _> =
-            join_all(pollers.into_iter().map(ask)).await.into_iter().collect();
+            join_all(pollers.into_iter().map(query_host)).await.into_iter().collect();
         let with_check = |(host, view): (Option<HostId>, GitView)| {
             let checked = host.and_then(|host| checks.get(&host)?.get(&view.app).copied());
             GitView { checked: checked.map(|at| at.0), ..view }

@@ -38,13 +38,13 @@ pub(crate) struct Agent {
     /// The audit log.
     pub(super) audit: Audit,
     /// Number of recently denied requests.
-    pub(super) refusals: Arc<DenialLimiter>,
+    pub(super) denials: Arc<DenialLimiter>,
     /// Limits interactive sessions.
-    pub(super) seats: Arc<ExecLimiter>,
+    pub(super) exec_limiter: Arc<ExecLimiter>,
     /// Limits disk inspections.
-    pub(super) looks: Arc<Semaphore>,
+    pub(super) inspect_permits: Arc<Semaphore>,
     /// Cached responses of registries.
-    pub(super) lookups: Arc<RegistryCache>,
+    pub(super) registry_cache: Arc<RegistryCache>,
     /// Its state for apps that follow a Git branch.
     pub(super) git: Arc<PollerState>,
     /// Start time in seconds since 1970.
@@ -52,11 +52,11 @@ pub(crate) struct Agent {
     /// Its cluster, including one from which it was removed.
     pub(super) cluster: watch::Sender<Option<Arc<Cluster>>>,
     /// Set when the agent has to restart, with the reason.
-    pub(super) end: watch::Sender<Option<ExitReason>>,
+    pub(super) exit: watch::Sender<Option<ExitReason>>,
     /// Panics of the core since the process started.
     pub(super) panics: Panics,
     /// Allows one `init` or `join` at a time.
-    pub(super) setting_up: Arc<Semaphore>,
+    pub(super) setup_lock: Arc<Semaphore>,
 }
 
 impl Agent {
@@ -67,27 +67,27 @@ impl Agent {
         supervisor: Supervisor,
     ) -> Self {
         let (cluster, _) = watch::channel(None);
-        let (audit, setting_up) = (Audit::new(&config.data_dir), Arc::new(Semaphore::new(1)));
-        let (refusals, seats) = (Arc::default(), Arc::default());
+        let (audit, setup_lock) = (Audit::new(&config.data_dir), Arc::new(Semaphore::new(1)));
+        let (denials, exec_limiter) = (Arc::default(), Arc::default());
         let started = wall_millis() as f64 / 1000.0;
-        let looks = Arc::new(Semaphore::new(INSPECTIONS_MAX));
+        let inspect_permits = Arc::new(Semaphore::new(INSPECTIONS_MAX));
         Self {
             config,
             encryption: Arc::default(),
             engine,
             supervisor,
             audit,
-            refusals,
-            seats,
-            looks,
-            lookups: Arc::default(),
+            denials,
+            exec_limiter,
+            inspect_permits,
+            registry_cache: Arc::default(),
             // This path stays valid while an upgrade replaces the file.
             git: Arc::new(PollerState::new("/proc/self/exe".into())),
             started,
             cluster,
-            end: watch::channel(None).0,
+            exit: watch::channel(None).0,
             panics: Panics::default(),
-            setting_up,
+            setup_lock,
         }
     }
 

@@ -47,7 +47,7 @@ impl Agent {
         cluster: &Cluster,
         change: HostChange,
     ) -> Result<HostChanged, ApiError> {
-        let asked = change.clone();
+        let requested = change.clone();
         let written = cluster.changes.apply_with(move |core| {
             let next = next_desired(core, &change)?;
             let changed = next.is_some();
@@ -56,7 +56,7 @@ impl Agent {
         let (changed, delta) = written.await?;
         let name = cluster.core.query(move |core| {
             let view = core.view();
-            find(&view, &asked.host).map(|(_, host)| host.facts.name.clone())
+            find(&view, &requested.host).map(|(_, host)| host.facts.name.clone())
         });
         let host = name.await??;
         let (stored, alive) = if changed { self.replicate(cluster, delta).await? } else { (0, 0) };

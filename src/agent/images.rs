@@ -132,7 +132,7 @@ struct Worker {
 }
 
 enum Step {
-    Asked(ImageRequest, Reply),
+    Request(ImageRequest, Reply),
     Done(String, Result<(), Failure>),
 }
 
@@ -144,13 +144,13 @@ impl Worker {
             // Both branches are cancel-safe.
             let step = tokio::select! {
                 asked = inbox.recv() => match asked {
-                    Some((request, reply)) => Step::Asked(request, reply),
+                    Some((request, reply)) => Step::Request(request, reply),
                     None => return,
                 },
                 Some((reference, result)) = results.recv() => Step::Done(reference, result),
             };
             match step {
-                Step::Asked(request, reply) => {
+                Step::Request(request, reply) => {
                     let replies = waiting.entry(request.reference.clone()).or_default();
                     replies.push(reply);
                     if replies.len() == 1 {
@@ -232,8 +232,8 @@ async fn obtain(
     }
     let info = async || engine.info().await.map(|info| info.platform);
     let platform = platform.get_or_try_init(info).await?;
-    let here = engine.image(reference).await?;
-    if here.as_ref().is_some_and(|image| platform_fits(platform, &image.platform)) {
+    let local = engine.image(reference).await?;
+    if local.as_ref().is_some_and(|image| platform_fits(platform, &image.platform)) {
         return Ok(());
     }
     managed.record(&normal_reference(reference)).await;
@@ -259,7 +259,7 @@ async fn obtain(
             pulled.map_err(Failure::from)
         }
     };
-    match (pulled, here) {
+    match (pulled, local) {
         (Err(failure), Some(here)) => {
             // Docker also runs images for other platforms. This works if the kernel can emulate the processor.
             let (found, reason) = (here.platform, failure.reason);

@@ -37,11 +37,11 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 #[derive(Debug, Clone, Default)]
 pub(super) struct DesiredConfig {
     /// Increases with every change.
-    number: u64,
+    version: u64,
     /// Routes with their replicas. Until they are known, the process of a former agent goes on unchanged.
     sites: Option<Sites>,
     /// A port for HTTP or HTTPS that an app publishes. Its own proxy serves all sites.
-    taken: Option<u16>,
+    occupied_port: Option<u16>,
     /// Certificates with their keys.
     certificates: Vec<KeyPair>,
     /// Challenges of CAs to answer.
@@ -51,7 +51,7 @@ pub(super) struct DesiredConfig {
 /// The result of the last change.
 #[derive(Debug, Clone, Default)]
 struct ApplyResult {
-    number: u64,
+    version: u64,
     problems: Vec<String>,
 }
 
@@ -61,7 +61,7 @@ pub(super) struct Traffic {
     /// Requests per second.
     pub(super) per_second: f64,
     /// Whether requests wait for a replica.
-    pub(super) is_awaited: bool,
+    pub(super) has_waiters: bool,
 }
 
 type ServiceKey = (AppName, ServiceName);
@@ -76,25 +76,25 @@ struct TrafficSnapshot {
 /// Access to the ingress of this host.
 #[derive(Debug, Clone)]
 pub(super) struct Ingress {
-    wanted: Arc<watch::Sender<DesiredConfig>>,
+    desired: Arc<watch::Sender<DesiredConfig>>,
     applied: watch::Receiver<ApplyResult>,
-    woken: watch::Receiver<u64>,
+    wakeups: watch::Receiver<u64>,
     folder: PathBuf,
-    before: Arc<Mutex<Option<TrafficSnapshot>>>,
+    last_traffic: Arc<Mutex<Option<TrafficSnapshot>>>,
 }
 
 impl Ingress {
     /// Starts the task that passes changes on.
     pub(super) fn start(folder: &Path, supervisor: &Supervisor) -> Self {
-        let (wanted, changes) = watch::channel(DesiredConfig::default());
+        let (desired, changes) = watch::channel(DesiredConfig::default());
         let (done, applied) = watch::channel(ApplyResult::default());
-        let (wake, woken) = watch::channel(0);
+        let (wake, wakeups) = watch::channel(0);
         let process = Process::new(folder.to_owned());
         supervisor.spawn_essential("ingress", reconcile(process, changes, done));
         let awaiting = listen_for_requests(folder.to_owned(), applied.clone(), wake);
         supervisor.spawn_essential("awaited services", awaiting);
-        let (wanted, folder) = (Arc::new(wanted), folder.to_owned());
-        Self { wanted, applied, woken, folder, before: Arc::default() }
+        let (desired, folder) = (Arc::new(desired), folder.to_owned());
+        Self { desired, applied, wakeups, folder, last_traffic: Arc::default() }
     }
 
     /// Serves the routes of this network configuration from now on.
@@ -107,12 +107,13 @@ impl Ingress {
             |port: &&Published| port.protocol == Protocol::Tcp && WEB_PORTS.contains(&port.port);
         let taken = intent.published.iter().find(is_web).map(|port| port.port);
         let sites = intent.served_sites();
-        let is_same =
-            |wanted: &DesiredConfig| (wanted.sites.as_ref(), wanted.taken) == (Some(&sites), taken);
-        if is_same(&self.wanted.borrow()) {
+        let is_same = |wanted: &DesiredConfig| {
+            (wanted.sites.as_ref(), wanted.occupied_port) == (Some(&sites), taken)
+        };
+        if is_same(&self.desired.borrow()) {
             return Ok(());
         }
-        self.update(|wanted| (wanted.sites, wanted.taken) = (Some(sites), taken)).await
+        self.update(|wanted| (wanted.sites, wanted.occupied_port) = (Some(sites), taken)).await
     }
 
     /// Uses these certificates from now on, and no others.
@@ -136,14 +137,14 @@ impl Ingress {
     /// Changes what it serves, and waits until it does.
     async fn update(&self, change: impl FnOnce(&mut DesiredConfig)) -> Result<(), String> {
         let mut number = 0;
-        self.wanted.send_modify(|wanted| {
+        self.desired.send_modify(|wanted| {
             change(wanted);
-            wanted.number += 1;
-            number = wanted.number;
+            wanted.version += 1;
+            number = wanted.version;
         });
         let mut applied = self.applied.clone();
         let done =
-            timeout(APPLY_TIMEOUT, applied.wait_for(|applied| applied.number >= number)).await;
+            timeout(APPLY_TIMEOUT, applied.wait_for(|applied| applied.version >= number)).await;
         match done {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) | Err(_) => Err("the ingress does not respond".to_owned()),
@@ -172,26 +173,26 @@ impl Ingress {
     /// Returns the requests to each service since the last call.
     pub(super) async fn traffic(&self) -> BTreeMap<ServiceKey, Traffic> {
         let sites = self.report().await.map(|report| report.sites).unwrap_or_default();
-        let place = |site: &SiteReport| (site.app.clone(), site.service.clone());
-        let requests = sites.iter().map(|site| (place(site), site.requests())).collect();
-        let mut before = self.before.lock().unwrap_or_else(PoisonError::into_inner);
+        let key_of = |site: &SiteReport| (site.app.clone(), site.service.clone());
+        let requests = sites.iter().map(|site| (key_of(site), site.requests())).collect();
+        let mut before = self.last_traffic.lock().unwrap_or_else(PoisonError::into_inner);
         let before = before.replace(TrafficSnapshot { at: Instant::now(), requests });
         let traffic = |site: &SiteReport| {
             let TrafficSnapshot { at, requests } = before.as_ref()?;
             // The process may have been replaced.
-            let new = site.requests().checked_sub(*requests.get(&place(site))?)?;
+            let new = site.requests().checked_sub(*requests.get(&key_of(site))?)?;
             Some(new as f64 / at.elapsed().as_secs_f64().max(0.1))
         };
         let all = sites.iter().map(|site| {
             let per_second = traffic(site).unwrap_or_default();
-            (place(site), Traffic { per_second, is_awaited: site.waiting > 0 })
+            (key_of(site), Traffic { per_second, has_waiters: site.waiting > 0 })
         });
         all.collect()
     }
 
     /// Waits for a request to a service without replicas. Requests since the last call count.
     pub(super) async fn await_wakeup(&mut self) {
-        if self.woken.changed().await.is_err() {
+        if self.wakeups.changed().await.is_err() {
             // The agent is stopping.
             std::future::pending::<()>().await;
         }
@@ -233,7 +234,7 @@ async fn reconcile(
             _ = again.tick() => {}
         }
         let wanted = changes.borrow_and_update().clone();
-        let is_new = wanted.number != done.borrow().number;
+        let is_new = wanted.version != done.borrow().version;
         let work = move || {
             let has_ended = !process.is_alive();
             let result = if is_new || has_failed || has_ended {
@@ -241,9 +242,9 @@ async fn reconcile(
             } else {
                 process.rotate_log().map(|()| Vec::new())
             };
-            (process, result, wanted.number)
+            (process, result, wanted.version)
         };
-        let Ok((returned, result, number)) = tokio::task::spawn_blocking(work).await else {
+        let Ok((returned, result, version)) = tokio::task::spawn_blocking(work).await else {
             return;
         };
         process = returned;
@@ -252,7 +253,7 @@ async fn reconcile(
         if !problems.is_empty() && problems != done.borrow().problems {
             tracing::warn!(?problems, "sites are not served completely");
         }
-        done.send_replace(ApplyResult { number, problems });
+        done.send_replace(ApplyResult { version, problems });
     }
 }
 

@@ -137,22 +137,22 @@ pub async fn run(config: AgentConfig) -> Result<(), StartError> {
     let mut panics = Panics::default();
     loop {
         // Both branches are cancel-safe.
-        let mut asked = std::pin::pin!(async {
+        let mut shutdown = std::pin::pin!(async {
             tokio::select! {
                 _ = terminate.recv() => {}
                 _ = interrupt.recv() => {}
             }
         });
-        let end = run_once(config.clone(), manager.clone(), panics.clone(), &mut asked).await?;
+        let end = run_once(config.clone(), manager.clone(), panics.clone(), &mut shutdown).await?;
         match end {
-            ExitReason::Asked => return Ok(()),
-            ExitReason::Moved => {}
+            ExitReason::Requested => return Ok(()),
+            ExitReason::SubnetChanged => {}
             ExitReason::Panicked(quarantine) => {
                 let pause = panics.record(Instant::now(), quarantine);
                 tracing::error!(?pause, "restarting the agent after a panic");
                 // The core is dead, so the process handles the restart.
-                manager.iter().for_each(|manager| manager.notify(Notification::Well));
-                if tokio::time::timeout(pause, asked).await.is_ok() {
+                manager.iter().for_each(|manager| manager.notify(Notification::Alive));
+                if tokio::time::timeout(pause, shutdown).await.is_ok() {
                     return Ok(());
                 }
             }
@@ -164,7 +164,7 @@ async fn run_once(
     config: AgentConfig,
     manager: Option<Arc<ServiceManager>>,
     panics: Panics,
-    asked: impl Future<Output = ()>,
+    shutdown: impl Future<Output = ()>,
 ) -> Result<ExitReason, StartError> {
     let supervisor = Supervisor::new();
     let engine = Arc::new(DockerApi::connect(&config.docker)?);
@@ -194,12 +194,12 @@ async fn run_once(
     }
     tracing::info!(socket = %socket.display(), "agent ready");
     let end = tokio::select! {
-        () = asked => ExitReason::Asked,
-        end = await_restart(&agent.end) => end,
+        () = shutdown => ExitReason::Requested,
+        end = await_restart(&agent.exit) => end,
         () = supervisor.essential_task_failed() => ExitReason::Panicked(agent.panics.quarantine().clone()),
     };
     tracing::info!(?end, "the agent is stopping; containers keep running");
-    if let Some(manager) = manager.filter(|_| end == ExitReason::Asked) {
+    if let Some(manager) = manager.filter(|_| end == ExitReason::Requested) {
         manager.notify(Notification::Stopping);
         shutdown::drain_if_shutting_down(&agent, &manager).await;
     }
@@ -212,7 +212,7 @@ async fn run_once(
         tokio::time::sleep(SHUTDOWN_DELAY).await;
     }
     supervisor.stop().await;
-    if end != ExitReason::Asked {
+    if end != ExitReason::Requested {
         agent.release().await?;
     }
     Ok(end)

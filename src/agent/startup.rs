@@ -105,12 +105,12 @@ pub(super) fn start(agent: &Agent, member: Member) -> Result<Arc<Cluster>, ApiEr
     let (firewall, has_firewall) = watch::channel(false);
     let (names, tables) = watch::channel(Arc::<NameTable>::default());
     let (gone, removed) = watch::channel(false);
-    let (provide, asks) = mpsc::channel(provider::QUEUE_SIZE);
-    let managed = ManagedImages::load(&agent.config.data_dir);
+    let (provide, request_rx) = mpsc::channel(provider::QUEUE_SIZE);
+    let managed_images = ManagedImages::load(&agent.config.data_dir);
     let images = ImageFetcher::start(
         Arc::clone(&agent.engine),
         transport.clone(),
-        Arc::clone(&managed),
+        Arc::clone(&managed_images),
         RateLimit::new(agent.config.image_rate),
         supervisor,
     );
@@ -128,8 +128,8 @@ pub(super) fn start(agent: &Agent, member: Member) -> Result<Arc<Cluster>, ApiEr
         cluster: identity.cluster().to_owned(),
     };
     let events = Events::default();
-    let counts = Arc::new(GossipCounters::default());
-    let hands = EffectHandlers {
+    let counters = Arc::new(GossipCounters::default());
+    let handlers = EffectHandlers {
         executor: Arc::new(executor),
         prober: Arc::new(Prober::new(Arc::clone(&agent.engine))),
         observer: observer.clone(),
@@ -138,18 +138,18 @@ pub(super) fn start(agent: &Agent, member: Member) -> Result<Arc<Cluster>, ApiEr
         has_firewall,
         names,
         host: identity.host().clone(),
-        counts: Arc::clone(&counts),
+        counters: Arc::clone(&counters),
         provider: provide,
         removed: gone,
         supervisor: supervisor.clone(),
     };
-    let life = (agent.end.clone(), agent.panics.has_panicked());
-    let core = driver::start(core, clock, store.clone(), events.reporter(), hands, life);
+    let lifecycle = (agent.exit.clone(), agent.panics.has_panicked());
+    let core = driver::start(core, clock, store.clone(), events.reporter(), handlers, lifecycle);
     if let Some(frozen) = backups::swap::interrupted(&agent.config.data_dir) {
         core.first_event(frozen);
     }
-    let (told, _) = watch::channel(facts.clone());
-    let eyes = ObserverDeps {
+    let (facts_tx, _) = watch::channel(facts.clone());
+    let deps = ObserverDeps {
         engine: Arc::clone(&agent.engine),
         transport: transport.clone(),
         store: store.clone(),
@@ -157,13 +157,13 @@ pub(super) fn start(agent: &Agent, member: Member) -> Result<Arc<Cluster>, ApiEr
         adoptions: Arc::clone(&adoptions),
         pauses: Arc::clone(&pauses),
     };
-    observer::start(eyes, core.clone(), told, requests, supervisor);
+    observer::start(deps, core.clone(), facts_tx, requests, supervisor);
     let ingress = Ingress::start(&agent.config.data_dir, supervisor);
-    let measures = UsageMonitor::start(Arc::clone(&agent.engine), core.clone(), supervisor);
+    let usage = UsageMonitor::start(Arc::clone(&agent.engine), core.clone(), supervisor);
     autoscale::start(
         Arc::clone(&agent.engine),
         core.clone(),
-        measures.clone(),
+        usage.clone(),
         ingress.clone(),
         supervisor,
     );
@@ -200,27 +200,27 @@ pub(super) fn start(agent: &Agent, member: Member) -> Result<Arc<Cluster>, ApiEr
         observer,
         image_uploads: RateLimit::new(agent.config.image_rate),
         images,
-        managed,
+        managed_images,
         mover,
         pauses,
         adoptions,
         events,
         archive,
         failures: Failures::default(),
-        measures,
+        usage,
         trends,
-        counts,
+        counters,
         store,
         resolver,
         ingress,
         certificates: held,
-        backing_up: Semaphore::new(1),
-        together: BackupCoordinator::default(),
-        tries: Semaphore::new(paths::REQUESTS_MAX),
+        backup_lock: Semaphore::new(1),
+        backup_coordinator: BackupCoordinator::default(),
+        path_test_permits: Semaphore::new(paths::REQUESTS_MAX),
         transport,
         tokens,
         tunnels,
-        given: ReservedSubnets::default(),
+        reserved_subnets: ReservedSubnets::default(),
         removed,
         supervisor: supervisor.clone(),
         engine: Arc::clone(&agent.engine),
@@ -229,7 +229,7 @@ pub(super) fn start(agent: &Agent, member: Member) -> Result<Arc<Cluster>, ApiEr
     location::start(&cluster, &agent.config, intents, &facts);
     let inbox = Inbox { agent: agent.clone(), cluster: Arc::clone(&cluster), tunnel };
     supervisor.spawn_essential("incoming", inbox.run(incoming));
-    supervisor.spawn_essential("provider", provider::serve(Arc::clone(&cluster), asks));
+    supervisor.spawn_essential("provider", provider::serve(Arc::clone(&cluster), request_rx));
     start_background_tasks(agent, &cluster);
     Ok(cluster)
 }
@@ -250,7 +250,8 @@ fn start_background_tasks(agent: &Agent, cluster: &Arc<Cluster>) {
     });
     if let Some(keep) = agent.config.keep_images {
         agent.keep_running(cluster, "old images", move |_, cluster| {
-            let (engine, managed) = (Arc::clone(&cluster.engine), Arc::clone(&cluster.managed));
+            let (engine, managed) =
+                (Arc::clone(&cluster.engine), Arc::clone(&cluster.managed_images));
             cleanup::run(engine, cluster.core.clone(), managed, keep)
         });
     }

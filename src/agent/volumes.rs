@@ -155,7 +155,7 @@ impl Mover {
     async fn replace(&self, volume: &CreateVolume, now: WallSeconds) -> Result<(), Failure> {
         let name = &volume.spec.name;
         let all = self.engine.local_volumes(false).await?;
-        let Some(old) = all.into_iter().find(|one| one.name == *name) else { return Ok(()) };
+        let Some(old) = all.into_iter().find(|volume| volume.name == *name) else { return Ok(()) };
         if let Some(user) = old.containers.first() {
             return Err(format!("container `{user}` uses volume `{name}` on this host").into());
         }
@@ -256,8 +256,8 @@ impl Mover {
         }
         self.remove_incoming(volume).await?;
         let folder = self.create_incoming(volume).await?;
-        let place = folder.clone();
-        if let Err(error) = blocking(move || write(&place)).await {
+        let path = folder.clone();
+        if let Err(error) = blocking(move || write(&path)).await {
             self.remove_incoming(volume).await?;
             return Err(failed(&error));
         }
@@ -373,8 +373,8 @@ fn sync_parents(folders: [&Path; 2]) -> io::Result<()> {
 }
 
 /// Returns once the core has written the news to the disk.
-async fn commit(core: &CoreHandle, news: StandbyEvent) -> Result<(), String> {
-    core.commit(Event::Standby(Box::new(news))).await.map_err(|error| error.message)
+async fn commit(core: &CoreHandle, event: StandbyEvent) -> Result<(), String> {
+    core.commit(Event::Standby(Box::new(event))).await.map_err(|error| error.message)
 }
 
 /// Waits until all containers that use a volume have stopped.

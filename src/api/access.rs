@@ -115,7 +115,7 @@ impl Access {
     /// Returns an error if the client has insufficient access.
     pub fn judge(
         self,
-        asker: &Principal,
+        principal: &Principal,
         me: &Permissions,
         app: Option<&AppName>,
     ) -> Result<(), ApiError> {
@@ -124,10 +124,10 @@ impl Access {
             None => Err(ApiError::user("the path has no valid name of an app")),
         };
         match (self, me.role) {
-            (Self::Own, _) if *asker == Principal::Local => {
+            (Self::Own, _) if *principal == Principal::Local => {
                 Err(forbidden("a connection through a host's socket has no certificate to renew"))
             }
-            (Self::Here, _) => asker.require_local(),
+            (Self::Here, _) => principal.require_local(),
             (Self::Any | Self::Own, _)
             | (Self::Look, Role::Viewer | Role::Operator)
             | (Self::Change | Self::ManageNamed, Role::Operator)
@@ -167,25 +167,25 @@ impl Route {
     /// Returns path and handler, protected by the access check.
     pub(super) fn into_guarded(self, shared: &ApiState) -> (&'static str, MethodRouter<ApiState>) {
         let Self { path, access, handler } = self;
-        let guard = Guard { shared: shared.clone(), access, path };
+        let guard = Guard { state: shared.clone(), access, path };
         (path, handler.route_layer(middleware::from_fn_with_state(guard, check_access)))
     }
 }
 
 #[derive(Clone)]
 struct Guard {
-    shared: ApiState,
+    state: ApiState,
     access: Access,
     path: &'static str,
 }
 
 async fn check_access(State(guard): State<Guard>, mut request: Request, next: Next) -> Response {
-    let Guard { shared, access, path } = guard;
+    let Guard { state, access, path } = guard;
     // Without a client, nobody can be authorized. This is a bug in the listener.
-    let Some(asker) = request.extensions().get::<Principal>().cloned() else {
+    let Some(principal) = request.extensions().get::<Principal>().cloned() else {
         return ApiError::cluster("bug: the request has no client").into_response();
     };
-    let me = match asker.me(&*shared.backend).await {
+    let me = match principal.me(&*state.backend).await {
         Ok(me) => me,
         Err(error) => return error.into_response(),
     };
@@ -193,9 +193,9 @@ async fn check_access(State(guard): State<Guard>, mut request: Request, next: Ne
     let parameters = request.extract_parts::<RawPathParams>().await.ok();
     let mut parameters = parameters.iter().flatten();
     let app = parameters.find(|(key, _)| *key == "app").map(|(_, app)| AppName::new(app));
-    let what = path.trim_start_matches("/v1/");
-    if let Err(error) = access.judge(&asker, &me, app.as_ref()) {
-        shared.backend.note_refused(&asker, what, &error).await;
+    let endpoint = path.trim_start_matches("/v1/");
+    if let Err(error) = access.judge(&principal, &me, app.as_ref()) {
+        state.backend.note_refused(&principal, endpoint, &error).await;
         return error.into_response();
     }
     request.extensions_mut().insert(me.clone());
@@ -204,11 +204,11 @@ async fn check_access(State(guard): State<Guard>, mut request: Request, next: Ne
     match (error.kind, app) {
         // Only the handler can check an app that is named in the body.
         (ErrorKind::Forbidden, _) if me.is_member() => {
-            shared.backend.note_refused(&asker, what, &error).await;
+            state.backend.note_refused(&principal, endpoint, &error).await;
             response
         }
         (ErrorKind::NotFound, Some(app)) => {
-            with_similar_app(error, &app, &me, &*shared.backend).await.into_response()
+            with_similar_app(error, &app, &me, &*state.backend).await.into_response()
         }
         _ => response,
     }
@@ -226,9 +226,9 @@ pub(super) async fn with_similar_app(
         return error;
     }
     let apps = backend.apps().await.unwrap_or_default();
-    let known = apps.iter().filter(|one| one.intent == Intent::Run && me.sees(&one.app));
+    let known = apps.iter().filter(|app| app.intent == Intent::Run && me.sees(&app.app));
     let otherwise = error.hint.clone().unwrap_or_default();
-    error.hint(did_you_mean(app.as_str(), known.map(|one| one.app.as_str()), &otherwise))
+    error.hint(did_you_mean(app.as_str(), known.map(|app| app.app.as_str()), &otherwise))
 }
 
 #[cfg(test)]

@@ -112,7 +112,7 @@ pub trait Connect: fmt::Debug + Send + Sync {
 #[derive(Debug, Clone)]
 enum Way {
     Socket(PathBuf),
-    Elsewhere(Arc<dyn Connect>),
+    Remote(Arc<dyn Connect>),
 }
 
 /// Sends requests to one agent. They fail if there is no response, or if the agent returns an error.
@@ -130,14 +130,14 @@ impl Client {
 
     /// Creates a client for a remote agent. Does not connect yet.
     pub fn elsewhere(connect: Arc<dyn Connect>) -> Self {
-        Self { way: Way::Elsewhere(connect), connections: Supervisor::new() }
+        Self { way: Way::Remote(connect), connections: Supervisor::new() }
     }
 
     /// Returns the socket, or `None` for a remote agent.
     pub fn socket(&self) -> Option<&Path> {
         match &self.way {
             Way::Socket(socket) => Some(socket),
-            Way::Elsewhere(_) => None,
+            Way::Remote(_) => None,
         }
     }
 }
@@ -150,7 +150,7 @@ impl Client {
     ) -> Result<T, ClientError> {
         match (self.read(get_request(path), limit).await, &self.way) {
             // The member may be gone, but others may respond, and repeating a read-only request is safe.
-            (Err(ClientError::Broken { .. }), Way::Elsewhere(_)) => {
+            (Err(ClientError::Broken { .. }), Way::Remote(_)) => {
                 self.read(get_request(path), limit).await
             }
             (answer, _) => answer,
@@ -217,7 +217,7 @@ impl Client {
     async fn connect(&self) -> Result<Box<dyn Duplex>, ClientError> {
         let socket = match &self.way {
             Way::Socket(socket) => socket.clone(),
-            Way::Elsewhere(connect) => return connect.connect().await,
+            Way::Remote(connect) => return connect.connect().await,
         };
         match UnixStream::connect(&socket).await {
             Ok(stream) => Ok(Box::new(stream)),
@@ -235,14 +235,14 @@ impl Client {
     fn agent(&self) -> String {
         match &self.way {
             Way::Socket(socket) => format!("the agent on `{}`", socket.display()),
-            Way::Elsewhere(connect) => connect.agent(),
+            Way::Remote(connect) => connect.agent(),
         }
     }
 
     fn broken(&self, error: &dyn std::error::Error) -> ClientError {
         let end = match &self.way {
             Way::Socket(_) => None,
-            Way::Elsewhere(connect) => connect.end(),
+            Way::Remote(connect) => connect.end(),
         };
         end.unwrap_or_else(|| ClientError::Broken { agent: self.agent(), detail: chain(error) })
     }

@@ -127,9 +127,9 @@ impl Frame {
             Self::Failed(error) => {
                 let json = serde_json::to_vec(error).expect("errors contain only strings");
                 // A truncated JSON document would be invalid.
-                let words =
+                let message =
                     ApiError { message: "it failed".to_owned(), hint: None, ..error.clone() };
-                let short = || serde_json::to_vec(&words).expect("errors contain only strings");
+                let short = || serde_json::to_vec(&message).expect("errors contain only strings");
                 (FAILED, Bytes::from(if json.len() > FRAME_MAX { short() } else { json }))
             }
             Self::Alive => (KEEPALIVE, Bytes::new()),
@@ -182,11 +182,11 @@ fn protocol_error(detail: &str) -> ApiError {
 }
 
 /// Decodes frames from chunks of any size. Ends with the input, or after an error.
-pub fn decode_frames<S>(pieces: S) -> Frames
+pub fn decode_frames<S>(chunks: S) -> Frames
 where
     S: Stream<Item = Result<Bytes, String>> + Send + Unpin + 'static,
 {
-    let reader = Reader { pieces, held: BytesMut::new(), ended: false };
+    let reader = Reader { chunks, buffer: BytesMut::new(), ended: false };
     Box::pin(futures_util::stream::unfold(reader, |mut reader| async move {
         let item = reader.next().await?;
         reader.ended |= item.is_err();
@@ -195,8 +195,8 @@ where
 }
 
 struct Reader<S> {
-    pieces: S,
-    held: BytesMut,
+    chunks: S,
+    buffer: BytesMut,
     ended: bool,
 }
 
@@ -208,15 +208,15 @@ impl<S: Stream<Item = Result<Bytes, String>> + Unpin> Reader<S> {
                 None if self.has_full_frame() => continue,
                 None => {}
             }
-            match self.pieces.next().await {
-                Some(Ok(piece)) => self.held.extend_from_slice(&piece),
+            match self.chunks.next().await {
+                Some(Ok(piece)) => self.buffer.extend_from_slice(&piece),
                 Some(Err(detail)) => {
                     return Some(Err(ApiError::cluster(format!("the connection broke: {detail}"))));
                 }
                 None => {
                     self.ended = true;
                     // A connection that closes within a frame did not end properly.
-                    return (!self.held.is_empty()).then(|| Err(protocol_error("incomplete")));
+                    return (!self.buffer.is_empty()).then(|| Err(protocol_error("incomplete")));
                 }
             }
         }
@@ -224,12 +224,12 @@ impl<S: Stream<Item = Result<Bytes, String>> + Unpin> Reader<S> {
     }
 
     fn length(&self) -> Option<usize> {
-        let length = self.held.get(1..HEADER_LEN)?;
+        let length = self.buffer.get(1..HEADER_LEN)?;
         Some(u32::from_be_bytes(length.try_into().expect("the slice has four bytes")) as usize)
     }
 
     fn has_full_frame(&self) -> bool {
-        self.length().is_some_and(|length| self.held.len() >= HEADER_LEN + length)
+        self.length().is_some_and(|length| self.buffer.len() >= HEADER_LEN + length)
     }
 
     /// Returns a complete frame, or `None` if there is none yet or its type is unknown.
@@ -241,8 +241,8 @@ impl<S: Stream<Item = Result<Bytes, String>> + Unpin> Reader<S> {
         if !self.has_full_frame() {
             return Ok(None);
         }
-        let head = self.held.split_to(HEADER_LEN);
-        Frame::decode(head[0], self.held.split_to(length).freeze())
+        let head = self.buffer.split_to(HEADER_LEN);
+        Frame::decode(head[0], self.buffer.split_to(length).freeze())
     }
 }
 
@@ -251,9 +251,9 @@ impl<S: Stream<Item = Result<Bytes, String>> + Unpin> Reader<S> {
 /// # Errors
 ///
 /// If it exceeds [`REQUEST_SIZE_MAX`].
-pub fn to_header<T: Serialize>(question: &T) -> Result<String, ApiError> {
+pub fn to_header<T: Serialize>(request: &T) -> Result<String, ApiError> {
     let json =
-        serde_json::to_vec(question).expect("requests contain only strings, numbers and maps");
+        serde_json::to_vec(request).expect("requests contain only strings, numbers and maps");
     if json.len() > REQUEST_SIZE_MAX {
         let message = format!(
             "the command and its environment variables exceed {} KiB",

@@ -76,7 +76,7 @@ impl From<Limit> for ApiError {
 
 impl From<LimitExceeded> for ApiError {
     fn from(LimitExceeded { limit, service }: LimitExceeded) -> Self {
-        let place = service.map(|name| format!("service `{name}` exceeds a limit: "));
-        Self { message: format!("{}{limit}", place.unwrap_or_default()), ..limit.into() }
+        let prefix = service.map(|name| format!("service `{name}` exceeds a limit: "));
+        Self { message: format!("{}{limit}", prefix.unwrap_or_default()), ..limit.into() }
     }
 }

@@ -163,10 +163,10 @@ impl Backend for FakeBackend {
 
     async fn create_token(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: TokenRequest,
     ) -> Result<Token, ApiError> {
-        self.require_cluster()?.askers.push(asker.clone());
+        self.require_cluster()?.askers.push(principal.clone());
         let TokenRequest { ttl_seconds, uses } = request;
         Ok(Token { token: "good-token".to_owned(), ttl_seconds, uses })
     }
@@ -177,20 +177,20 @@ impl Backend for FakeBackend {
 
     async fn create_operator(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: OperatorRequest,
     ) -> Result<OperatorToken, ApiError> {
-        self.require_cluster()?.askers.push(asker.clone());
+        self.require_cluster()?.askers.push(principal.clone());
         let OperatorRequest { name, role, ttl_seconds } = request;
         Ok(OperatorToken { token: "good-invitation".to_owned(), name, role, ttl_seconds })
     }
 
     async fn remove_operator(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: RemoveOperatorRequest,
     ) -> Result<OperatorRemoved, ApiError> {
-        self.require_cluster()?.askers.push(asker.clone());
+        self.require_cluster()?.askers.push(principal.clone());
         self.remove_one(&request.operator)
     }
 
@@ -198,9 +198,9 @@ impl Backend for FakeBackend {
         self.authority_view()
     }
 
-    async fn rotate_authority(&self, asker: &Principal) -> Result<Authority, ApiError> {
+    async fn rotate_authority(&self, principal: &Principal) -> Result<Authority, ApiError> {
         let mut state = self.require_cluster()?;
-        state.askers.push(asker.clone());
+        state.askers.push(principal.clone());
         state.rotations += 1;
         drop(state);
         self.authority_view()
@@ -211,8 +211,8 @@ impl Backend for FakeBackend {
         Ok(Renewal { grant: None, members: Vec::new() })
     }
 
-    async fn note_refused(&self, asker: &Principal, what: &str, _: &ApiError) {
-        self.state().refused.push((asker.clone(), what.to_owned()));
+    async fn note_refused(&self, principal: &Principal, action: &str, _: &ApiError) {
+        self.state().refused.push((principal.clone(), action.to_owned()));
     }
 
     async fn nodes(&self) -> Result<Vec<Node>, ApiError> {
@@ -221,11 +221,11 @@ impl Backend for FakeBackend {
 
     async fn remove_node(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: RemoveRequest,
     ) -> Result<Removal, ApiError> {
         if !request.dry_run {
-            self.state().askers.push(asker.clone());
+            self.state().askers.push(principal.clone());
         }
         self.remove(&request)
     }
@@ -252,9 +252,9 @@ impl Backend for FakeBackend {
     async fn stats(&self, app: &AppName) -> Result<AppStats, ApiError> {
         let mut state = self.require_cluster()?;
         state.measured += 1;
-        let (revision, looks) = state.apps.get(app).ok_or_else(|| unknown(app))?;
+        let (revision, polls) = state.apps.get(app).ok_or_else(|| unknown(app))?;
         Ok(diagnostics::stats(
-            &detail(revision, *looks),
+            &detail(revision, *polls),
             state.measured,
             diagnostics::silent_hosts(&state),
         ))
@@ -262,8 +262,8 @@ impl Backend for FakeBackend {
 
     async fn autoscale(&self, app: &AppName) -> Result<Vec<AutoscaleView>, ApiError> {
         let state = self.require_cluster()?;
-        let (revision, looks) = state.apps.get(app).ok_or_else(|| unknown(app))?;
-        Ok(diagnostics::autoscale(revision, &detail(revision, *looks)))
+        let (revision, polls) = state.apps.get(app).ok_or_else(|| unknown(app))?;
+        Ok(diagnostics::autoscale(revision, &detail(revision, *polls)))
     }
 
     async fn metrics(&self) -> Result<String, ApiError> {
@@ -280,13 +280,13 @@ impl Backend for FakeBackend {
         let mut state = self.require_cluster()?;
         let index = index_of(host)?;
         let (leaving, stays) = drain_plan(&state, index);
-        let asked = state.host_changes.last().and_then(|change| change.availability);
-        let moves = asked.is_some_and(|asked| asked != node(index).availability);
-        let looks = if moves { state.host_looks } else { usize::MAX };
-        let leaving = leaving.into_iter().skip(looks).collect();
+        let requested = state.host_changes.last().and_then(|change| change.availability);
+        let moves = requested.is_some_and(|requested| requested != node(index).availability);
+        let polls = if moves { state.host_looks } else { usize::MAX };
+        let leaving = leaving.into_iter().skip(polls).collect();
         state.host_looks += 1;
         let node = node(index);
-        let availability = asked.unwrap_or(node.availability);
+        let availability = requested.unwrap_or(node.availability);
         let node = Node { availability, ..node };
         Ok(HostDetail { node, replicas: Vec::new(), leaving, stays })
     }
@@ -306,19 +306,21 @@ impl Backend for FakeBackend {
             host: HOSTS[to % HOSTS.len()].to_owned(),
             reason: reason.to_owned(),
         };
-        let moves = leaving.iter().map(|one| change(one, Action::Move, index + 1, "drained"));
-        let rest = stays.iter().map(|one| change(&one.replica, Action::Stay, index, &one.reason));
+        let moves = leaving.iter().map(|id| change(id, Action::Move, index + 1, "drained"));
+        let rest = stays
+            .iter()
+            .map(|replica| change(&replica.replica, Action::Stay, index, &replica.reason));
         let changes = moves.chain(rest).collect();
         Ok(HostPlan { host, changed: true, changes, leaving, stays, loses_data: Vec::new() })
     }
 
     async fn change_host(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         change: HostChange,
     ) -> Result<HostChanged, ApiError> {
         let mut state = self.require_cluster()?;
-        state.askers.push(asker.clone());
+        state.askers.push(principal.clone());
         let index = index_of(&change.host)?;
         let changed = change.availability != Some(node(index).availability);
         state.host_changes.push(change);
@@ -375,11 +377,11 @@ impl Backend for FakeBackend {
 
     async fn submit(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: SubmitRequest,
     ) -> Result<Submitted, ApiError> {
         let mut state = self.require_cluster()?;
-        state.askers.push(asker.clone());
+        state.askers.push(principal.clone());
         let mut revision = request.revision.open().expect("it was made by this version");
         let old = state.apps.get(&revision.app).map(|(old, _)| old.clone());
         if request.expected.is_some()
@@ -430,13 +432,13 @@ impl Backend for FakeBackend {
 
     async fn build(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         build: BuildImage,
         _: Option<HostId>,
         context: BoxStream<Bytes>,
     ) -> Result<BoxStream<Result<BuildEvent, ApiError>>, ApiError> {
         drop(self.require_cluster()?);
-        Ok(builds::build(Arc::clone(&self.state), asker.clone(), build, context))
+        Ok(builds::build(Arc::clone(&self.state), principal.clone(), build, context))
     }
 
     async fn image_known(&self, reference: &str) -> Result<ImageKnown, ApiError> {

@@ -37,40 +37,40 @@ struct Cursor {
     /// Timestamp of the last line, in nanoseconds since 1970.
     at: i128,
     /// Lines with that timestamp.
-    same: LineCounts,
+    lines: LineCounts,
     /// After a disconnect, the ones that have not been received again yet.
-    left: Option<LineCounts>,
+    to_skip: Option<LineCounts>,
     /// Timestamp of the previous line, new or not.
-    before: i128,
+    previous: i128,
 }
 
 impl Cursor {
     /// Returns true if a line was not read before the last disconnect. A line without a timestamp gets that of the
     /// previous line.
     fn is_new(&mut self, at: Option<i128>, line: u64) -> bool {
-        let at = at.unwrap_or(self.before);
-        self.before = at;
-        if let Some(left) = &mut self.left {
+        let at = at.unwrap_or(self.previous);
+        self.previous = at;
+        if let Some(left) = &mut self.to_skip {
             if at < self.at {
                 return false;
             }
             if at == self.at && advance(left, line) {
                 if left.is_empty() {
                     // The last known line. Everything after it is new, even if the clock was set back.
-                    self.left = None;
+                    self.to_skip = None;
                 }
                 return false;
             }
             if at > self.at {
-                self.left = None;
+                self.to_skip = None;
             }
         }
         if at != self.at {
             self.at = at;
-            self.same.clear();
+            self.lines.clear();
         }
-        if self.same.len() < LINES_MAX {
-            *self.same.entry(line).or_default() += 1;
+        if self.lines.len() < LINES_MAX {
+            *self.lines.entry(line).or_default() += 1;
         }
         true
     }
@@ -96,18 +96,18 @@ impl<K: Ord + Clone> Cursors<K> {
 
     /// The stream was reopened and may repeat lines.
     fn rewind(&mut self) {
-        for place in self.0.values_mut() {
-            place.left = Some(place.same.clone());
+        for cursor in self.0.values_mut() {
+            cursor.to_skip = Some(cursor.lines.clone());
         }
     }
 
-    fn is_new(&mut self, of: K, at: Option<i128>, line: u64) -> bool {
-        if self.0.len() >= CURSORS_MAX && !self.0.contains_key(&of) {
+    fn is_new(&mut self, key: K, at: Option<i128>, line: u64) -> bool {
+        if self.0.len() >= CURSORS_MAX && !self.0.contains_key(&key) {
             let oldest = self.0.iter().min_by_key(|(_, place)| place.at);
             let oldest = oldest.map(|(of, _)| of.clone());
             oldest.and_then(|oldest| self.0.remove(&oldest));
         }
-        self.0.entry(of).or_default().is_new(at, line)
+        self.0.entry(key).or_default().is_new(at, line)
     }
 }
 

@@ -28,9 +28,9 @@ pub(crate) struct RequestContext {
     pub(crate) backend: Arc<dyn Backend>,
     /// Cancelled when the agent stops.
     pub(crate) stop: CancellationToken,
-    pub(crate) asker: Principal,
+    pub(crate) principal: Principal,
     /// The client's roles when the request arrived.
-    pub(crate) me: Permissions,
+    pub(crate) permissions: Permissions,
 }
 
 impl FromRequestParts<ApiState> for RequestContext {
@@ -38,9 +38,9 @@ impl FromRequestParts<ApiState> for RequestContext {
 
     async fn from_request_parts(parts: &mut Parts, state: &ApiState) -> Result<Self, ApiError> {
         let client = parts.extensions.remove().zip(parts.extensions.remove());
-        let (asker, me) =
+        let (principal, permissions) =
             client.ok_or_else(|| ApiError::cluster("bug: the request has no client"))?;
         let ApiState { backend, stop } = state.clone();
-        Ok(Self { backend, stop, asker, me })
+        Ok(Self { backend, stop, principal, permissions })
     }
 }

@@ -8,7 +8,7 @@
 ///     /// Volumes on all hosts.
 ///     pub trait Volumes {
 ///         /// Changes the size of a volume.
-///         fn resize(asker: &Principal, app: &AppName, request: Resize) -> Resized, unsupported: "resize volumes" {
+///         fn resize(principal: &Principal, app: &AppName, request: Resize) -> Resized, unsupported: "resize volumes" {
 ///             POST "/v1/apps/{app}/resize", ChangeApp, timeout: CLUSTER_TIMEOUT;
 ///         }
 ///     }
@@ -21,7 +21,7 @@
 /// `unsupported`, it fails by default with "this agent cannot …". Every new method needs that: the fake then needs no
 /// stub, and backends of other programs still compile.
 ///
-/// A route has a method, a path and a variant of [`Access`](crate::Access). Its handler passes the client as `asker`,
+/// A route has a method, a path and a variant of [`Access`](crate::Access). Its handler passes the client as `principal`,
 /// the path parameters as the references with their names, and the JSON body as the last argument. A method that ends
 /// with `input: Frames` is an interactive session. The options of a route, in this order:
 ///
@@ -175,11 +175,11 @@ macro_rules! route {
         $crate::access::Route::new($crate::Access::$access, $path, axum::routing::post($handler))
     };
     (
-        [$name:ident (asker: &Principal, request: $type:ty, input: Frames)] POST $path:literal, $access:ident, [] []
+        [$name:ident (principal: &Principal, request: $type:ty, input: Frames)] POST $path:literal, $access:ident, [] []
     ) => {{
         let handler = $crate::handler::sessions::session::<$type>(
             |request| &request.app,
-            |backend, asker, request, input| backend.$name(asker, request, input),
+            |backend, principal, request, input| backend.$name(principal, request, input),
         );
         $crate::access::Route::new($crate::Access::$access, $path, handler)
     }};
@@ -197,8 +197,8 @@ macro_rules! call_backend {
     ([$cx:ident $path:ident $body:ident $name:ident] [] () $($done:tt)*) => {
         $cx.backend.$name($($done)*)
     };
-    ([$cx:ident $($names:ident)*] $wrapper:tt (asker: &Principal $(, $($rest:tt)*)?)) => {
-        call_backend!([$cx $($names)*] $wrapper ($($($rest)*)?) &$cx.asker,)
+    ([$cx:ident $($names:ident)*] $wrapper:tt (principal: &Principal $(, $($rest:tt)*)?)) => {
+        call_backend!([$cx $($names)*] $wrapper ($($($rest)*)?) &$cx.principal,)
     };
     ([$cx:ident $path:ident $body:ident $name:ident] [$wrapper:ident] ($field:ident: &$type:ty) $($done:tt)*) => {
         $cx.backend.$name($($done)* &$crate::handler::bodies::read::<$wrapper>($body).await?.$field)
@@ -217,7 +217,7 @@ macro_rules! call_backend {
 /// Defines the client's method for a backend method whose only route has a timeout.
 macro_rules! client_method {
     ($head:tt $args:tt $([[] $($route:tt)*])*) => {};
-    ($head:tt (asker: &Principal $(, $($args:tt)*)?) $route:tt) => {
+    ($head:tt (principal: &Principal $(, $($args:tt)*)?) $route:tt) => {
         client_method! { $head ($($($args)*)?) $route }
     };
     (
@@ -275,7 +275,7 @@ macro_rules! operations {
     (@response [$kind:ident $(($type:ty))?] $($method:tt)*) => {
         $crate::reference::operation::Response::$kind $((|schemas| schemas.subschema_for::<$type>()))?
     };
-    (@response [] (asker: &Principal, request: $type:ty, input: Frames) $output:tt) => {
+    (@response [] (principal: &Principal, request: $type:ty, input: Frames) $output:tt) => {
         operations!(@response [Frames])
     };
     (@response [] $args:tt [$output:ty]) => { operations!(@response [Json($output)]) };

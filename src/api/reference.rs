@@ -86,9 +86,13 @@ fn notation(schema: &Value) -> String {
 
 fn row(Operation { method, path, access, doc, request, response, .. }: &Operation) -> String {
     let name = |schema: &SchemaFn| notation(schema(&mut SchemaGenerator::default()).as_value());
-    let query = |one: &Value| {
-        let optional = if one["required"] == true { "" } else { "?" };
-        format!("query `{}: {}{optional}`", one["name"].as_str().unwrap(), notation(&one["schema"]))
+    let query = |value: &Value| {
+        let optional = if value["required"] == true { "" } else { "?" };
+        format!(
+            "query `{}: {}{optional}`",
+            value["name"].as_str().unwrap(),
+            notation(&value["schema"])
+        )
     };
     let request = request.iter().flat_map(|part| match part {
         Request::Json(schema) => vec![format!("`{}`", name(schema))],
@@ -142,7 +146,11 @@ fn reference_page_api_md_matches_the_declarations() {
         let access = ACCESS.iter().map(|(name, who)| format!("| {name} | {who} |\n"));
         let mut page = replace_rows(page, "Access", access);
         for section in operations().chunk_by(|a, b| a.0 == b.0) {
-            page = replace_rows(&page, section[0].0, section.iter().map(|(_, one)| row(one)));
+            page = replace_rows(
+                &page,
+                section[0].0,
+                section.iter().map(|(_, operation)| row(operation)),
+            );
         }
         page
     });

@@ -61,9 +61,9 @@ impl Listener {
     }
 
     async fn accept(self, router: Router, supervisor: Supervisor) {
-        let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+        let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
         loop {
-            let permit = Arc::clone(&room).acquire_owned().await;
+            let permit = Arc::clone(&permits).acquire_owned().await;
             match self.0.accept().await {
                 Ok((stream, _)) => {
                     let answer = respond(stream, router.clone());

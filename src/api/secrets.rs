@@ -47,17 +47,20 @@ fn redacted(revision: &Revision) -> Revision {
 fn redact_container(container: &mut ContainerSpec) {
     container.files.iter_mut().filter(|file| file.secret).for_each(|file| file.content.clear());
     credentials::redact_labels(&mut container.labels);
-    container.templates.iter_mut().for_each(|one| credentials::redact_labels(&mut one.labels));
+    container
+        .templates
+        .iter_mut()
+        .for_each(|templates| credentials::redact_labels(&mut templates.labels));
     container.hooks.pre_start.iter_mut().for_each(|step| redact_container(&mut step.container));
 }
 
 /// Returns the revision to plan for a viewer. Its secrets are discarded, and those of the current revision take their
 /// places, so the plan is the same for every guess.
 pub(super) fn without_guesses(
-    asked: &Revision,
+    requested: &Revision,
     current: Option<&SealedRevision>,
 ) -> SealedRevision {
-    let mut revision = redacted(asked);
+    let mut revision = redacted(requested);
     for (name, deployment) in deployments(&mut revision) {
         let Some(known) = current.and_then(|current| current.deployment(name)) else { continue };
         for (route, known) in deployment.routes.iter_mut().zip(&known.routes) {

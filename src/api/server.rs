@@ -112,10 +112,10 @@ impl Listener {
     async fn accept(self, backend: Arc<dyn Backend>, supervisor: Supervisor) {
         let stop = supervisor.stop_token();
         let router = router(backend, stop.clone());
-        let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+        let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
         loop {
             let next = async {
-                let permit = Arc::clone(&room).acquire_owned().await;
+                let permit = Arc::clone(&permits).acquire_owned().await;
                 let permit = permit.expect("the semaphore is never closed");
                 (permit, self.listener.accept().await)
             };
@@ -209,12 +209,12 @@ impl OperatorServer {
 
 async fn serve_stream(
     mut stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    (router, asker): (Router, Principal),
+    (router, principal): (Router, Principal),
     _permit: OwnedSemaphorePermit,
     stop: CancellationToken,
 ) {
     let service = service_fn(move |mut request: hyper::Request<Incoming>| {
-        request.extensions_mut().insert(asker.clone());
+        request.extensions_mut().insert(principal.clone());
         // A router is always ready.
         router.clone().call(request)
     });
@@ -224,11 +224,11 @@ async fn serve_stream(
             .header_read_timeout(HEADER_READ_TIMEOUT)
             .serve_connection(TokioIo::new(&mut stream), service),
     );
-    let ended = tokio::select! {
+    let result = tokio::select! {
         ended = connection.as_mut() => Some(ended),
         () = stop.cancelled() => None,
     };
-    let ended = match ended {
+    let result = match result {
         Some(ended) => ended,
         None => {
             connection.as_mut().graceful_shutdown();
@@ -239,7 +239,7 @@ async fn serve_stream(
         }
     };
     drop(connection);
-    match ended {
+    match result {
         Ok(()) => await_close(stream).await,
         Err(error) => tracing::debug!(%error, "a connection was closed early"),
     }

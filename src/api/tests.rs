@@ -151,9 +151,9 @@ async fn build_streams_context_and_output() {
     let running = TestServer::new().await;
     let build = BuildImage { reference: "shop-web:muster-1".to_owned(), ..BuildImage::default() };
     let context: Vec<_> = (0..64).map(|_| Ok(Bytes::from(vec![7; 64 * 1024]))).collect();
-    let words = running.client.build_plainly(build.clone(), Box::pin(stream::iter(context)));
-    let words: Vec<_> = words.await.unwrap().collect().await;
-    assert_eq!(words, [Ok("Step 1/1 : FROM scratch\n".to_owned())]);
+    let output = running.client.build_plainly(build.clone(), Box::pin(stream::iter(context)));
+    let output: Vec<_> = output.await.unwrap().collect().await;
+    assert_eq!(output, [Ok("Step 1/1 : FROM scratch\n".to_owned())]);
     assert_eq!(running.backend.state().builds, [(build, 64 * 64 * 1024)]);
 }
 
@@ -213,17 +213,17 @@ async fn final_output_reaches_a_client_that_is_still_sending() {
         terminal: None,
         detach: false,
     };
-    let (typed, inbox) = tokio::sync::mpsc::channel(1);
+    let (input_tx, inbox) = tokio::sync::mpsc::channel(1);
     let input = stream::unfold(inbox, async |mut inbox| Some((inbox.recv().await?, inbox)));
     let mut frames = running.client.exec(&request, Box::pin(input)).await.unwrap();
     assert_eq!(frames.next().await, Some(Ok(Frame::Begun)));
     // The program did not wait for the input, which is larger than all buffers in between.
     for _ in 0..64 {
-        typed.send(Frame::Input(Bytes::from(vec![7; 64 * 1024]))).await.unwrap();
+        input_tx.send(Frame::Input(Bytes::from(vec![7; 64 * 1024]))).await.unwrap();
     }
-    let said: Vec<_> = frames.collect().await;
+    let output: Vec<_> = frames.collect().await;
     let last = [Frame::Output("out\n".into()), Frame::Errors("err\n".into()), Frame::Ended(3)];
-    assert_eq!(said, last.map(Ok));
+    assert_eq!(output, last.map(Ok));
 }
 
 async fn raw_request(socket: &Path, request: &str) -> String {

@@ -80,18 +80,18 @@ pub fn is_disconnect(error: &ApiError) -> bool {
 }
 
 struct Reader<S> {
-    pieces: S,
+    chunks: S,
     line_max: usize,
-    held: BytesMut,
+    buffer: BytesMut,
     ended: bool,
 }
 
 impl<S: Stream<Item = Result<Bytes, String>> + Send + Unpin + 'static> Reader<S> {
     fn decode<T: DeserializeOwned + Send + 'static>(
-        pieces: S,
+        chunks: S,
         line_max: usize,
     ) -> BoxStream<Result<FollowItem<T>, ApiError>> {
-        let reader = Self { pieces, line_max, held: BytesMut::new(), ended: false };
+        let reader = Self { chunks, line_max, buffer: BytesMut::new(), ended: false };
         Box::pin(futures_util::stream::unfold(reader, |mut reader| async move {
             let item = reader.next().await?;
             reader.ended = item.is_err();
@@ -101,15 +101,15 @@ impl<S: Stream<Item = Result<Bytes, String>> + Send + Unpin + 'static> Reader<S>
 
     async fn next<T: DeserializeOwned>(&mut self) -> Option<Result<FollowItem<T>, ApiError>> {
         while !self.ended {
-            if let Some(end) = self.held.iter().position(|byte| *byte == b'\n') {
-                let line = self.held.split_to(end + 1);
+            if let Some(end) = self.buffer.iter().position(|byte| *byte == b'\n') {
+                let line = self.buffer.split_to(end + 1);
                 return Some(read_item(&line[..end]));
             }
-            if self.held.len() > self.line_max {
+            if self.buffer.len() > self.line_max {
                 return Some(Err(ApiError::cluster("the agent sent an incomplete line")));
             }
-            match self.pieces.next().await {
-                Some(Ok(piece)) => self.held.extend_from_slice(&piece),
+            match self.chunks.next().await {
+                Some(Ok(piece)) => self.buffer.extend_from_slice(&piece),
                 Some(Err(detail)) => {
                     let message = format!("{CONNECTION_LOST}: {detail}");
                     return Some(Err(ApiError::cluster(message)));
@@ -160,8 +160,8 @@ mod tests {
     #[tokio::test]
     async fn only_disconnects_are_resumable() {
         let broken = futures_util::stream::iter([Err("reset".to_owned())]);
-        let ended: Vec<_> = lines(decode_items::<String, _>(broken)).collect().await;
-        assert!(ended.iter().all(|item| item.as_ref().is_err_and(is_disconnect)), "{ended:?}");
+        let items: Vec<_> = lines(decode_items::<String, _>(broken)).collect().await;
+        assert!(items.iter().all(|item| item.as_ref().is_err_and(is_disconnect)), "{items:?}");
         assert!(is_disconnect(&ApiError::cluster(STOPPING)));
         assert!(!is_disconnect(&ApiError::cluster("another host sent a broken line")));
     }

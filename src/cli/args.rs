@@ -122,24 +122,24 @@ pub(super) fn duration(text: &str) -> Result<Duration, String> {
     if let Ok(seconds) = text.parse::<u64>() {
         return Ok(Duration::from_secs(seconds));
     }
-    let words = || format!("invalid duration `{text}`: use a number with a unit, such as `30s`");
-    let span: jiff::Span = text.parse().map_err(|_| words())?;
+    let invalid = || format!("invalid duration `{text}`: use a number with a unit, such as `30s`");
+    let span: jiff::Span = text.parse().map_err(|_| invalid())?;
     let signed =
-        span.to_duration(jiff::SpanRelativeTo::days_are_24_hours()).map_err(|_| words())?;
-    Duration::try_from(signed).map_err(|_| words())
+        span.to_duration(jiff::SpanRelativeTo::days_are_24_hours()).map_err(|_| invalid())?;
+    Duration::try_from(signed).map_err(|_| invalid())
 }
 
 /// A time limit that knows whether the user has given it, even if it equals the default.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Timeout {
-    pub(super) time: Duration,
-    pub(super) is_given: bool,
+    pub(super) duration: Duration,
+    pub(super) is_explicit: bool,
 }
 
 impl Timeout {
     /// Returns the time, unless it is the default.
     pub(super) fn explicit(self) -> Option<Duration> {
-        self.is_given.then_some(self.time)
+        self.is_explicit.then_some(self.duration)
     }
 }
 
@@ -167,7 +167,7 @@ impl TypedValueParser for TimeoutParser {
         source: ValueSource,
     ) -> Result<Timeout, clap::Error> {
         let time = duration.parse_ref(command, arg, value)?;
-        Ok(Timeout { time, is_given: source != ValueSource::DefaultValue })
+        Ok(Timeout { duration: time, is_explicit: source != ValueSource::DefaultValue })
     }
 }
 

@@ -59,7 +59,7 @@ pub(super) async fn build_images(
         let reference = prepared.image.reference.clone();
         let known = client.image_known(&reference).await?.hosts;
         let missing: Vec<&Builder> =
-            places.iter().copied().filter(|place| !place.has_platform(&known)).collect();
+            places.iter().copied().filter(|builder| !builder.has_platform(&known)).collect();
         match mode {
             Mode::Missing | Mode::Never if missing.is_empty() => {
                 let message =
@@ -73,8 +73,8 @@ pub(super) async fn build_images(
             }
             Mode::Missing | Mode::Always => {
                 let places = if mode == Mode::Always { places } else { missing };
-                for place in places {
-                    build_one(context, client, &build, &prepared, place).await?;
+                for builder in places {
+                    build_one(context, client, &build, &prepared, builder).await?;
                 }
             }
         }
@@ -98,7 +98,10 @@ pub(super) async fn name_images(
     for build in translation.builds.clone() {
         let reference = prepare(&build, &built, builders.platform(), false).await?.image.reference;
         let known = client.image_known(&reference).await?.hosts;
-        if builders.for_platforms(&build.platforms).iter().any(|place| !place.has_platform(&known))
+        if builders
+            .for_platforms(&build.platforms)
+            .iter()
+            .any(|builder| !builder.has_platform(&known))
         {
             missing.push(reference.clone());
         }
@@ -114,9 +117,9 @@ struct PreparedBuild {
     /// `None` if the builder reads the context itself.
     packed: Option<PackedContext>,
     /// The context as tar, if files were kept.
-    scratch: Option<File>,
+    context_tar: Option<File>,
     /// Additional contexts, by name.
-    scratches: BTreeMap<String, File>,
+    extra_contexts: BTreeMap<String, File>,
 }
 
 /// Packs the contexts, and derives the image's tag from their content. `built` has the images of the services built so
@@ -128,7 +131,7 @@ async fn prepare(
     keep: bool,
 ) -> Result<PreparedBuild, CliError> {
     let dockerfile = build.dockerfile.clone();
-    let (mut remote, mut packed, mut scratch) = (None, None, None);
+    let (mut remote, mut packed, mut context_tar) = (None, None, None);
     let hash = match &build.context {
         BuildContext::Folder(folder) => {
             let source = Source {
@@ -137,7 +140,7 @@ async fn prepare(
                 inline: build.dockerfile_inline.clone(),
             };
             let (result, file) = pack_to_file(&source, keep).await?;
-            scratch = file;
+            context_tar = file;
             packed.insert(result).hash.clone()
         }
         BuildContext::Address(address) => remote.insert(git::pin_to_commit(address).await?).clone(),
@@ -146,7 +149,7 @@ async fn prepare(
             return Err(CliError::user(message).hint("use `additional_contexts`"));
         }
     };
-    let (mut contexts, mut hashes, mut scratches) =
+    let (mut contexts, mut hashes, mut extra_contexts) =
         (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
     for (name, context) in &build.contexts {
         let address = match context {
@@ -155,7 +158,7 @@ async fn prepare(
                 let (packed, file) = pack_to_file(&source, keep).await?;
                 hashes.insert(name.clone(), packed.hash);
                 contexts.insert(name.clone(), None);
-                scratches.extend(file.map(|file| (name.clone(), file)));
+                extra_contexts.extend(file.map(|file| (name.clone(), file)));
                 continue;
             }
             BuildContext::Address(address) if address.starts_with("docker-image:") => {
@@ -200,7 +203,7 @@ async fn prepare(
         kit,
     };
     image.reference = format!("{}:{}", repository(&build.reference), tag(&image, &hash, &hashes));
-    Ok(PreparedBuild { image, packed, scratch, scratches })
+    Ok(PreparedBuild { image, packed, context_tar, extra_contexts })
 }
 
 /// Returns the platform to build for, or `None` if the host's own platform is allowed.
@@ -235,8 +238,8 @@ async fn build_one(
     context: &Context,
     client: &Client,
     build: &Build,
-    PreparedBuild { image, packed, scratch, scratches }: &PreparedBuild,
-    place: &Builder,
+    PreparedBuild { image, packed, context_tar, extra_contexts }: &PreparedBuild,
+    builder: &Builder,
 ) -> Result<(), CliError> {
     let source = match packed {
         Some(packed) => {
@@ -244,13 +247,15 @@ async fn build_one(
         }
         None => format!("`{}`", image.kit.remote.as_deref().unwrap_or_default()),
     };
-    let on = place.host.as_ref().map(|_| format!(" for {}", place.platform)).unwrap_or_default();
+    let on =
+        builder.host.as_ref().map(|_| format!(" for {}", builder.platform)).unwrap_or_default();
     let words = format!("building `{}`{on} from {source}: {}", build.service, image.reference);
     context.printer.say(&words);
     let mut progress = Progress::new(&context.printer);
-    let result = match client.build(image.clone(), place.host.clone()).await {
+    let result = match client.build(image.clone(), builder.host.clone()).await {
         Ok(mut events) => {
-            let supplies = BuildInputs::new(build, image, scratch.as_ref(), scratches).await?;
+            let supplies =
+                BuildInputs::new(build, image, context_tar.as_ref(), extra_contexts).await?;
             let mut answers = FuturesUnordered::new();
             loop {
                 // Send answers while reading events, because the builder may wait for an answer before its next event.
@@ -269,7 +274,7 @@ async fn build_one(
         }
         // An older agent.
         Err(error) if error.is_not_found() => {
-            build_legacy(client, image.clone(), scratch.as_ref(), error, &mut progress).await?
+            build_legacy(client, image.clone(), context_tar.as_ref(), error, &mut progress).await?
         }
         Err(error) => return Err(error.into()),
     };
@@ -277,7 +282,7 @@ async fn build_one(
     result.map_err(|error| {
         let error = CliError::from(error);
         let what = format!("cannot build service `{}`: {error}", build.service);
-        let hint = error.complaints.into_iter().find_map(|complaint| complaint.hint);
+        let hint = error.complaints.into_iter().find_map(|message| message.hint);
         let failed = CliError { excerpt, ..CliError::new(error.kind, what) };
         match hint {
             Some(hint) => failed.hint(hint),
@@ -351,8 +356,8 @@ mod tests {
 
     #[test]
     fn scratch_file_is_unlinked() {
-        let (one, two) = (scratch_file(), scratch_file());
-        assert!(one.is_ok() && two.is_ok());
+        let (result, two) = (scratch_file(), scratch_file());
+        assert!(result.is_ok() && two.is_ok());
         let name = format!("muster-context-{}", std::process::id());
         assert!(!std::env::temp_dir().join(name).exists());
     }

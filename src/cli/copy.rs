@@ -79,7 +79,7 @@ pub(crate) fn bar(context: &Context, message: &str) -> ProgressBar {
 /// Returns the error of a copy that was interrupted.
 fn incomplete(error: CliError) -> CliError {
     let message = format!("the copy was interrupted and may be incomplete: {error}");
-    let hint = error.complaints.into_iter().find_map(|complaint| complaint.hint);
+    let hint = error.complaints.into_iter().find_map(|message| message.hint);
     let error = CliError::new(error.kind, message);
     match hint {
         Some(hint) => error.hint(hint),

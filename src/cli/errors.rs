@@ -99,10 +99,10 @@ impl CliError {
 
     /// Adds where the error is, for one of several projects.
     #[must_use]
-    pub fn within(mut self, place: &str) -> Self {
-        self.excerpt = self.excerpt.map(|excerpt| format!("in `{place}`:\n{excerpt}"));
-        for complaint in &mut self.complaints {
-            complaint.message = format!("`{place}`: {}", complaint.message);
+    pub fn within(mut self, location: &str) -> Self {
+        self.excerpt = self.excerpt.map(|excerpt| format!("in `{location}`:\n{excerpt}"));
+        for message in &mut self.complaints {
+            message.message = format!("`{location}`: {}", message.message);
         }
         self
     }
@@ -120,8 +120,8 @@ impl CliError {
     /// Adds a hint to the last problem, unless it has one.
     #[must_use]
     pub fn hint(mut self, hint: impl Into<String>) -> Self {
-        if let Some(complaint) = self.complaints.last_mut() {
-            complaint.hint.get_or_insert(hint.into());
+        if let Some(message) = self.complaints.last_mut() {
+            message.hint.get_or_insert(hint.into());
         } else if let Some(excerpt) = &mut self.excerpt {
             excerpt.push_str(&format!("\n  hint: {}", hint.into()));
         }
@@ -134,9 +134,9 @@ impl fmt::Display for CliError {
         if self.complaints.is_empty() {
             f.write_str(self.excerpt.as_deref().unwrap_or_default())?;
         }
-        for (index, complaint) in self.complaints.iter().enumerate() {
+        for (index, message) in self.complaints.iter().enumerate() {
             let comma = if index == 0 { "" } else { "; " };
-            write!(f, "{comma}{}", complaint.message)?;
+            write!(f, "{comma}{}", message.message)?;
         }
         Ok(())
     }
@@ -154,8 +154,8 @@ impl From<ApiError> for CliError {
             | ErrorKind::NotInCluster => Kind::User,
             ErrorKind::Cluster => Kind::Cluster,
         };
-        let complaint = ErrorMessage { message: error.message, hint: error.hint };
-        Self { kind, complaints: vec![complaint], excerpt: None }
+        let message = ErrorMessage { message: error.message, hint: error.hint };
+        Self { kind, complaints: vec![message], excerpt: None }
     }
 }
 

@@ -120,13 +120,13 @@ async fn execute(
     if result.is_err() {
         context.printer.clear();
     }
-    if let Some(elsewhere) = &context.elsewhere {
+    if let Some(remote) = &context.elsewhere {
         if result.is_ok()
-            && let Err(error) = elsewhere.refresh().await
+            && let Err(error) = remote.refresh().await
         {
-            context.printer.detail(&format!("context `{}`: {error}", elsewhere.name()));
+            context.printer.detail(&format!("context `{}`: {error}", remote.name()));
         }
-        elsewhere.close().await;
+        remote.close().await;
     }
     (context.printer, result)
 }

@@ -100,8 +100,8 @@ impl Context {
     }
 
     pub(super) fn interrupted(&self) -> CliError {
-        let words = self.if_interrupted.lock().expect("nothing panics while it holds the words");
+        let message = self.if_interrupted.lock().expect("nothing panics while it holds the words");
         let error = CliError::new(Kind::Interrupted, "interrupted");
-        if words.is_empty() { error } else { error.hint(words.as_str()) }
+        if message.is_empty() { error } else { error.hint(message.as_str()) }
     }
 }

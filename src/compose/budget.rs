@@ -25,22 +25,22 @@ pub(crate) const PATH_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// An amount that can be used up.
 #[derive(Debug)]
 pub(crate) struct Budget {
-    left: Option<usize>,
+    remaining: Option<usize>,
 }
 
 impl Budget {
     pub(crate) fn new(most: usize) -> Self {
-        Self { left: Some(most) }
+        Self { remaining: Some(most) }
     }
 
     /// Uses `n` units. Returns false once the budget was exceeded, and from then on.
     pub(crate) fn take(&mut self, n: usize) -> bool {
-        self.left = self.left.and_then(|left| left.checked_sub(n));
-        self.left.is_some()
+        self.remaining = self.remaining.and_then(|left| left.checked_sub(n));
+        self.remaining.is_some()
     }
 
     pub(crate) fn is_exhausted(&self) -> bool {
-        self.left.is_none()
+        self.remaining.is_none()
     }
 }
 
@@ -48,7 +48,7 @@ impl Budget {
 #[derive(Debug)]
 pub(crate) struct Budgets {
     pub(crate) read: Budget,
-    pub(crate) filled: Budget,
+    pub(crate) interpolated: Budget,
     pub(crate) variables: Budget,
     pub(crate) copied: Budget,
     pub(crate) copied_bytes: Budget,
@@ -59,7 +59,7 @@ impl Default for Budgets {
     fn default() -> Self {
         Self {
             read: Budget::new(READ_BYTES_MAX),
-            filled: Budget::new(INTERPOLATED_BYTES_MAX),
+            interpolated: Budget::new(INTERPOLATED_BYTES_MAX),
             variables: Budget::new(VARIABLE_BYTES_MAX),
             copied: Budget::new(COPIED_NODES_MAX),
             copied_bytes: Budget::new(COPIED_BYTES_MAX),
@@ -79,7 +79,7 @@ pub(crate) fn take_ports(document: &Node, report: &mut Report) -> bool {
         let n_ports = item.as_text().map_or(1, ports::count);
         if !report.budgets.ports.take(n_ports) {
             let message = format!("the services have more than {PORTS_MAX} ports together");
-            drop(report.error(item.at, message).hint("list only the ports that are needed"));
+            drop(report.error(item.span, message).hint("list only the ports that are needed"));
             return false;
         }
     }

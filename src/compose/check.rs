@@ -14,9 +14,9 @@ use super::read::SpanIndex;
 use super::source::Report;
 
 /// Reports every inconsistency of the enabled services and the top level.
-pub(crate) fn check(project: &Project, places: &SpanIndex, report: &mut Report) {
+pub(crate) fn check(project: &Project, spans: &SpanIndex, report: &mut Report) {
     for (name, service) in &project.services {
-        let mut checker = Checker { project, name, service, places, report };
+        let mut checker = Checker { project, name, service, spans, report };
         checker.image();
         checker.networks();
         checker.dependencies();
@@ -26,8 +26,8 @@ pub(crate) fn check(project: &Project, places: &SpanIndex, report: &mut Report) 
         checker.limits();
         checker.other_keys();
     }
-    jobs::check(project, places, report);
-    cycles::check(project, places, report);
+    jobs::check(project, spans, report);
+    cycles::check(project, spans, report);
 }
 
 /// Valid pull policies, besides `every_` with a duration such as `12h`.
@@ -63,7 +63,7 @@ struct Checker<'a> {
     project: &'a Project,
     name: &'a str,
     service: &'a Service,
-    places: &'a SpanIndex,
+    spans: &'a SpanIndex,
     report: &'a mut Report,
 }
 
@@ -74,7 +74,7 @@ impl Checker<'_> {
             "" => format!("services.{}", self.name),
             key => format!("services.{}.{key}", self.name),
         };
-        let error = self.report.error(self.places.span(&path), message);
+        let error = self.report.error(self.spans.span(&path), message);
         if let Some(hint) = hint {
             drop(error.hint(hint));
         }

@@ -154,7 +154,7 @@ pub fn render_all(diagnostics: &[Diagnostic], colour: bool) -> String {
 
 /// Renders all messages for a terminal of this width.
 pub fn render_all_within(diagnostics: &[Diagnostic], colour: bool, columns: Option<u16>) -> String {
-    let rendered = diagnostics.iter().map(|one| one.render_within(colour, columns));
+    let rendered = diagnostics.iter().map(|diagnostic| diagnostic.render_within(colour, columns));
     rendered.collect::<Vec<_>>().join("\n\n")
 }
 

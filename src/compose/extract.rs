@@ -124,7 +124,14 @@ mod tests {
         let found = variables(&Json::from(vec![text]));
         let found: Vec<_> = found
             .values()
-            .map(|it| (&*it.name, &*it.default_value, &*it.presence_value, it.required))
+            .map(|variable| {
+                (
+                    &*variable.name,
+                    &*variable.default_value,
+                    &*variable.presence_value,
+                    variable.required,
+                )
+            })
             .collect();
         assert_eq!(found, expected, "{text}");
     }

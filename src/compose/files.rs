@@ -232,7 +232,7 @@ fn normalise_name(name: &str) -> String {
 /// Returns the `name:` of a document before interpolation.
 pub(crate) fn declared_name(document: &Node) -> Option<(String, Span)> {
     let node = document.get("name")?;
-    node.as_text().filter(|name| !name.is_empty()).map(|name| (name.to_owned(), node.at))
+    node.as_text().filter(|name| !name.is_empty()).map(|name| (name.to_owned(), node.span))
 }
 
 #[cfg(test)]

@@ -73,7 +73,7 @@ fn has_significant_zero(value: &serde_json::Value) -> bool {
     match value {
         Value::Object(entries) => entries.iter().any(|(key, value)| match (key.as_str(), value) {
             ("gpus" | "devices", Value::Array(requests)) => {
-                requests.iter().any(|one| lacks(one, &["count", "device_ids", "source"]))
+                requests.iter().any(|value| lacks(value, &["count", "device_ids", "source"]))
             }
             ("build", Value::Object(_)) => lacks(value, &["dockerfile", "dockerfile_inline"]),
             _ => has_significant_zero(value),
@@ -132,7 +132,7 @@ fn long_documents(bytes: &[u8]) -> Vec<Node> {
         interpolator.apply(document, &mut report);
         canonical(document, &PROJECT, &mut KeyPath::default(), &mut report);
     }
-    let mappings = documents.iter().all(|one| one.as_map().is_some());
+    let mappings = documents.iter().all(|node| node.as_map().is_some());
     if mappings && !report.has_errors() { documents } else { Vec::new() }
 }
 

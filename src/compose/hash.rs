@@ -295,7 +295,7 @@ fn write<'v>(value: &'v Json, path: &mut Vec<&'v str>, out: &mut String) {
     match value {
         Json::Null => out.push_str("null"),
         Json::Bool(value) => out.push_str(if *value { "true" } else { "false" }),
-        Json::Number(number) => match number.as_f64().filter(|it| it.fract() == 0.0) {
+        Json::Number(number) => match number.as_f64().filter(|float| float.fract() == 0.0) {
             // Whole numbers are written without a decimal point.
             Some(whole) if number.is_f64() => out.push_str(&format!("{whole}")),
             Some(_) | None => out.push_str(&number.to_string()),
@@ -364,7 +364,8 @@ fn matches_path(pattern: &str, path: &[&str]) -> bool {
         path => path,
     };
     let mut keys = pattern.split('.');
-    let all = path.iter().all(|key| keys.next().is_some_and(|it| it == "*" || it == *key));
+    let all =
+        path.iter().all(|key| keys.next().is_some_and(|segment| segment == "*" || segment == *key));
     all && keys.next().is_none()
 }
 

@@ -232,7 +232,7 @@ pub fn load_uninterpolated(
 
 /// All files merged into one tree, and what `files` found.
 struct MergedTree {
-    found: files::ProjectSources,
+    sources: files::ProjectSources,
     name: String,
     tree: tree::Node,
 }
@@ -240,43 +240,44 @@ struct MergedTree {
 /// Runs the steps up to the merged tree. Returns `None` or leaves errors in the report if one
 /// fails.
 fn merge_files(options: &LoadOptions, loader: &mut Loader<'_>) -> Option<MergedTree> {
-    let mut found = files::find(options, &mut loader.report)?;
-    let mut parsed = Vec::with_capacity(found.inputs.len());
-    for input in &found.inputs {
+    let mut sources = files::find(options, &mut loader.report)?;
+    let mut parsed = Vec::with_capacity(sources.inputs.len());
+    for input in &sources.inputs {
         parsed.extend(loader.parse(input));
     }
     let named =
-        parsed.iter().flat_map(|one| &one.documents).filter_map(files::declared_name).next_back();
+        parsed.iter().flat_map(|file| &file.documents).filter_map(files::declared_name).next_back();
     let named = named.and_then(|(template, at)| {
         if loader.raw {
             return Some((template, at));
         }
-        let mut interpolator = interpolate::Interpolator::new(&found.environment);
+        let mut interpolator = interpolate::Interpolator::new(&sources.environment);
         Some((interpolator.text(&template, at, &mut loader.report)?, at))
     });
     // Listing variables needs no valid name.
     let mut unheard = source::Report::default();
     let report = if loader.check_raw { &mut loader.report } else { &mut unheard };
-    let name = files::project_name(options, &found, named, report);
+    let name = files::project_name(options, &sources, named, report);
     if loader.report.has_errors() {
         return None;
     }
-    found.environment.insert("COMPOSE_PROJECT_NAME".to_owned(), name.clone());
+    sources.environment.insert("COMPOSE_PROJECT_NAME".to_owned(), name.clone());
 
-    let chain = found.inputs.first().map(|input| input.path.clone()).into_iter().collect();
-    let mut environment = found.environment.clone();
+    let chain = sources.inputs.first().map(|input| input.path.clone()).into_iter().collect();
+    let mut environment = sources.environment.clone();
     if loader.raw {
         // `~` is still expanded.
         environment.retain(|name, _| name == "HOME");
     }
-    let scope = loader.scope(found.directory.clone(), found.directory.clone(), environment, chain);
+    let scope =
+        loader.scope(sources.directory.clone(), sources.directory.clone(), environment, chain);
     let tree = loader.model(parsed, &scope)?;
-    (!loader.report.has_errors()).then_some(MergedTree { found, name, tree })
+    (!loader.report.has_errors()).then_some(MergedTree { sources, name, tree })
 }
 
 /// Runs all steps. Returns `None` or leaves errors in the report if one fails.
 fn run(options: &LoadOptions, loader: &mut Loader<'_>) -> Option<(Project, read::SpanIndex)> {
-    let MergedTree { found, name, mut tree } = merge_files(options, loader)?;
+    let MergedTree { sources, name, mut tree } = merge_files(options, loader)?;
     merge::strip(&mut tree);
     if !options.skip.normalisation {
         steps::inherit(&mut tree, false, &mut loader.report);
@@ -294,12 +295,13 @@ fn run(options: &LoadOptions, loader: &mut Loader<'_>) -> Option<(Project, read:
         read::check_values(&tree, &mut loader.report);
         return None;
     }
-    if !loader.report.may_copy(normalise::n_inherited_bytes(&tree, &found.environment), tree.at) {
+    if !loader.report.may_copy(normalise::n_inherited_bytes(&tree, &sources.environment), tree.span)
+    {
         return None;
     }
-    normalise::fill_defaults(&mut tree, &found.environment, false);
+    normalise::fill_defaults(&mut tree, &sources.environment, false);
     if !options.skip.normalisation {
-        normalise::normalise(&mut tree, &name, &found.environment);
+        normalise::normalise(&mut tree, &name, &sources.environment);
     }
     let errors_before = loader.report.n_errors();
     let mut project = read::read(tree, &places, &mut loader.report);
@@ -308,8 +310,8 @@ fn run(options: &LoadOptions, loader: &mut Loader<'_>) -> Option<(Project, read:
     }
     project.name = name;
     project.is_sealed = loader.report.is_sealed();
-    project.environment = found.environment;
-    project.working_dir = found.directory;
+    project.environment = sources.environment;
+    project.working_dir = sources.directory;
     project.compose_files = std::mem::take(&mut loader.compose_files);
     profiles::apply(&mut project, options);
     if !options.skip.consistency {

@@ -76,7 +76,7 @@ pub(crate) struct Loader<'o> {
     /// All files, in the order in which they were read.
     pub(crate) compose_files: Vec<PathBuf>,
     /// Services in a reported cycle of `extends`.
-    pub(crate) circles: HashSet<(PathBuf, String)>,
+    pub(crate) cycles: HashSet<(PathBuf, String)>,
     /// Keys that were processed and removed from the tree, with their location.
     pub(crate) consumed: Vec<(String, Span)>,
 }
@@ -94,7 +94,7 @@ impl<'o> Loader<'o> {
             n_scopes: 0,
             n_included: 0,
             compose_files: Vec::new(),
-            circles: HashSet::new(),
+            cycles: HashSet::new(),
             consumed: Vec::new(),
         }
     }
@@ -159,7 +159,7 @@ impl<'o> Loader<'o> {
         // Without interpolation, only included files have variables.
         if !self.raw || scope.chain.len() > 1 {
             let n_bytes = normalise::n_inherited_bytes(&tree, &scope.environment);
-            if self.report.may_copy(n_bytes, tree.at) {
+            if self.report.may_copy(n_bytes, tree.span) {
                 inherit(&mut tree, &scope.environment);
             }
         }
@@ -244,7 +244,7 @@ fn default_contexts(tree: &mut Node) {
         for entry in services.into_iter().flat_map(|map| map.values_mut()) {
             let build = entry.value.as_map_mut().and_then(|map| map.get_mut("build"));
             let Some(build) = build.map(|entry| &mut entry.value) else { continue };
-            let at = build.at;
+            let at = build.span;
             if let Some(map) = build.as_map_mut().filter(|map| !map.contains_key("context")) {
                 let value = Node::text(".", at);
                 map.insert("context".to_owned(), crate::syntax::tree::Entry { key: at, value });

@@ -13,8 +13,8 @@ pub(crate) fn clean_path(path: &str) -> String {
 pub(crate) fn relative(from: &Path, to: &Path) -> PathBuf {
     let common = from.components().zip(to.components()).take_while(|(a, b)| a == b).count();
     let up = from.components().skip(common).map(|_| Component::ParentDir);
-    let way: PathBuf = up.chain(to.components().skip(common)).collect();
-    if way.as_os_str().is_empty() { PathBuf::from(".") } else { way }
+    let relative: PathBuf = up.chain(to.components().skip(common)).collect();
+    if relative.as_os_str().is_empty() { PathBuf::from(".") } else { relative }
 }
 
 /// Returns a path as messages show it: relative to the working directory if it is below.
@@ -93,7 +93,7 @@ impl Base<'_> {
         each(keys.get_mut("additional_contexts"), &mut |context| self.context(context));
         each_item(keys.get_mut("ssh"), &mut |key| {
             if let Some((id, path)) = key.as_text().and_then(|text| text.split_once('=')) {
-                *key = Node::text(format!("{id}={}", self.join(path)), key.at);
+                *key = Node::text(format!("{id}={}", self.join(path)), key.span);
             }
         });
     }
@@ -130,7 +130,7 @@ impl Base<'_> {
     fn text(&self, node: &mut Node) {
         if let Some(text) = node.as_text().filter(|text| !text.is_empty()) {
             let joined = self.join(text);
-            *node = Node { tag: node.tag, ..Node::text(joined, node.at) };
+            *node = Node { tag: node.tag, ..Node::text(joined, node.span) };
         }
     }
 }

@@ -19,7 +19,7 @@ pub(crate) fn is_expanded(expand: Expand, path: &KeyPath) -> bool {
         Expand::Hosts
         | Expand::AllToMinusOne
         | Expand::HealthTest
-        | Expand::PlainToList
+        | Expand::ScalarToList
         | Expand::OnlyText
         | Expand::NotText
         | Expand::NoFraction
@@ -71,8 +71,8 @@ pub(crate) fn join_pairs(base: &mut Node, over: &mut Node, shape: &'static Shape
     if let Shape::Short(Expand::TextToList, _) = shape {
         for side in [base, over] {
             if side.as_text().is_some() {
-                let item = std::mem::replace(side, Node::null(side.at));
-                *side = Node::new(Value::List(vec![item]), side.at);
+                let item = std::mem::replace(side, Node::null(side.span));
+                *side = Node::new(Value::List(vec![item]), side.span);
             }
         }
     } else if let Shape::Short(Expand::PairsToMap | Expand::Hosts, _) = shape {
@@ -82,7 +82,7 @@ pub(crate) fn join_pairs(base: &mut Node, over: &mut Node, shape: &'static Shape
         all.extend(more);
         dedupe(&mut all, UniqueBy::Key);
         base.value = Value::List(all);
-        *over = Node::null(over.at);
+        *over = Node::null(over.span);
     } else if let (Value::Map(base), Value::Map(over)) = (&mut base.value, &mut over.value) {
         for (key, entry) in over {
             if let Some(old) = base.get_mut(key) {
@@ -103,14 +103,16 @@ fn pairs(node: &Node) -> Option<Vec<Node>> {
         Value::List(items) => Some(items.clone()),
         Value::Scalar(_) => None,
         Value::Map(map) => {
-            let said = |(_, entry): &(&String, &Entry)| entry.value.tag != Tag::Reset;
-            let mut entries: Vec<_> = map.iter().filter(said).collect();
+            let is_set = |(_, entry): &(&String, &Entry)| entry.value.tag != Tag::Reset;
+            let mut entries: Vec<_> = map.iter().filter(is_set).collect();
             entries.sort_by_key(|(key, _)| *key);
             let text = |(key, entry): (&String, &Entry)| match entry.value.as_scalar() {
                 Some(scalar) if scalar.kind != Kind::Null => format!("{key}={}", scalar.display()),
                 Some(_) | None => key.clone(),
             };
-            Some(entries.into_iter().map(|it| Node::text(text(it), it.1.value.at)).collect())
+            Some(
+                entries.into_iter().map(|item| Node::text(text(item), item.1.value.span)).collect(),
+            )
         }
     }
 }
@@ -122,10 +124,10 @@ pub(crate) fn value(tree: &Node) -> Json {
         for container in objects(value.get_mut(section)) {
             let mut build = container.get_mut("build").and_then(Json::as_object_mut);
             for key in ["provenance", "sbom"] {
-                let said = build.as_deref_mut().and_then(|build| build.get_mut(key));
+                let setting = build.as_deref_mut().and_then(|build| build.get_mut(key));
                 // Docker Compose converts them to text first.
-                if let Some(said) = said.filter(|said| !said.is_string()) {
-                    *said = Json::from(said.to_string());
+                if let Some(setting) = setting.filter(|value| !value.is_string()) {
+                    *setting = Json::from(setting.to_string());
                 }
             }
         }
@@ -157,8 +159,8 @@ mod tests {
             ..LoadOptions::default()
         };
         let loaded = load_uninterpolated(&options, any_value);
-        loaded.map(|it| it.value).map_err(|failed| {
-            let is_error = |one: &&Diagnostic| one.severity == Severity::Error;
+        loaded.map(|result| result.value).map_err(|failed| {
+            let is_error = |diagnostic: &&Diagnostic| diagnostic.severity == Severity::Error;
             failed.diagnostics.iter().find(is_error).unwrap().message.clone()
         })
     }

@@ -19,7 +19,7 @@ pub(crate) use places::SpanIndex;
 const SERVICES_MAX: usize = 10_000;
 
 /// Reads the model. Invalid parts have default values, and the report has the errors.
-pub(crate) fn read(tree: Node, places: &SpanIndex, report: &mut Report) -> Project {
+pub(crate) fn read(tree: Node, spans: &SpanIndex, report: &mut Report) -> Project {
     let mut project = Project::default();
     if !check_service_count(&tree, report) {
         return project;
@@ -33,7 +33,7 @@ pub(crate) fn read(tree: Node, places: &SpanIndex, report: &mut Report) -> Proje
         return project;
     }
     let Json::Object(mut sections) = value else { return project };
-    let mut reader = Reader { places, report };
+    let mut reader = Reader { spans, report };
     let services = take(&mut sections, "services");
     project.services = reader.section::<Service>("services", services).collect();
     let networks = take(&mut sections, "networks");
@@ -77,7 +77,7 @@ fn take(sections: &mut JsonMap<String, Json>, key: &str) -> JsonMap<String, Json
 }
 
 struct Reader<'a> {
-    places: &'a SpanIndex,
+    spans: &'a SpanIndex,
     report: &'a mut Report,
 }
 
@@ -91,7 +91,7 @@ impl Reader<'_> {
         entries.into_iter().map(move |(key, value)| {
             let value = if value.is_null() { Json::Object(JsonMap::new()) } else { value };
             let read = serde_json::from_value(value).unwrap_or_else(|error| {
-                let at: Span = self.places.span(&format!("{name}.{key}"));
+                let at: Span = self.spans.span(&format!("{name}.{key}"));
                 // Tests keep schema and types consistent, but there may be a gap.
                 drop(self.report.error(at, format!("`{name}.{key}` cannot be read: {error}")));
                 T::default()

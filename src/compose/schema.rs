@@ -35,9 +35,9 @@ pub fn key_paths() -> std::collections::BTreeSet<String> {
             Shape::Any
             | Shape::Text
             | Shape::TextOrNumber
-            | Shape::Plain
+            | Shape::Scalar
             | Shape::Inheritable
-            | Shape::Flag
+            | Shape::Bool
             | Shape::Int { .. }
             | Shape::Number
             | Shape::Bytes { .. }
@@ -91,10 +91,10 @@ mod tests {
     fn tables_are_sorted_and_required_keys_exist() {
         walk(&PROJECT, 0, &mut |object| {
             for part in object.parts {
-                assert!(part.is_sorted_by(|a, b| a.name < b.name), "{} is not sorted", object.what);
+                assert!(part.is_sorted_by(|a, b| a.name < b.name), "{} is not sorted", object.name);
             }
             for name in object.required {
-                assert!(object.key(name).is_some(), "{} has no {name}", object.what);
+                assert!(object.key(name).is_some(), "{} has no {name}", object.name);
             }
         });
     }

@@ -50,13 +50,13 @@ pub(crate) struct Report {
     sources: Vec<Source>,
     diagnostics: Vec<Diagnostic>,
     /// Locations with an error.
-    places: HashSet<(u32, u32, u32)>,
+    error_locations: HashSet<(u32, u32, u32)>,
     /// Variables reported by [`Report::unset_variable`].
     unset: BTreeSet<(Location, String)>,
     n_errors: usize,
     n_dropped: usize,
     /// Whether reading files is disabled.
-    sealed: bool,
+    no_file_access: bool,
     /// Remaining budgets of the load.
     pub(crate) budgets: Budgets,
 }
@@ -113,17 +113,17 @@ impl Report {
 
     /// Makes every attempt to read a file fail.
     pub(crate) fn seal(&mut self) {
-        self.sealed = true;
+        self.no_file_access = true;
     }
 
     /// Returns true if files cannot be read. Callers must not reveal whether one exists.
     pub(crate) fn is_sealed(&self) -> bool {
-        self.sealed
+        self.no_file_access
     }
 
     /// Reads a file and adds it as a source.
     pub(crate) fn read_source(&mut self, path: &Path, name: &str) -> Option<(u32, Arc<str>)> {
-        let read = if self.sealed { Err(super::SEALED.into()) } else { read_limited(path) };
+        let read = if self.no_file_access { Err(super::SEALED.into()) } else { read_limited(path) };
         match read {
             Ok(bytes) => self.add_source(name, bytes),
             Err(reason) => {
@@ -184,7 +184,7 @@ impl Report {
             }
             let is_error = diagnostic.severity == Severity::Error;
             let is_elsewhere =
-                diagnostic.location.as_ref().is_some_and(|there| there.file != location.file);
+                diagnostic.location.as_ref().is_some_and(|other| other.file != location.file);
             if is_error && is_elsewhere {
                 let (location, excerpt) = (location.clone(), excerpt.clone());
                 diagnostic.related.push(Related { location, excerpt, label: label.to_owned() });
@@ -194,7 +194,7 @@ impl Report {
 
     /// Counts an error that was already reported at another location.
     pub(crate) fn count_duplicate(&mut self, at: Span) {
-        self.places.insert((at.file, at.line, at.column));
+        self.error_locations.insert((at.file, at.line, at.column));
         self.n_errors += 1;
     }
 
@@ -223,7 +223,10 @@ impl Report {
 
     fn pending(&mut self, at: Span, mut diagnostic: Diagnostic) -> DiagnosticBuilder<'_> {
         let value = (at.file, at.line, at.column);
-        if diagnostic.severity == Severity::Error && at.line > 0 && !self.places.insert(value) {
+        if diagnostic.severity == Severity::Error
+            && at.line > 0
+            && !self.error_locations.insert(value)
+        {
             // Later errors at the same location are usually consequences of the first.
             self.n_errors += 1;
             return DiagnosticBuilder { report: self, diagnostic: None };
@@ -303,8 +306,8 @@ impl DiagnosticBuilder<'_> {
 
     /// Adds a related location.
     pub(crate) fn related(mut self, at: Span, label: impl Into<String>) -> Self {
-        let place = self.report.location(at).zip(self.report.excerpt(at));
-        if let (Some(diagnostic), Some((location, excerpt))) = (&mut self.diagnostic, place) {
+        let located = self.report.location(at).zip(self.report.excerpt(at));
+        if let (Some(diagnostic), Some((location, excerpt))) = (&mut self.diagnostic, located) {
             diagnostic.related.push(Related { location, excerpt, label: label.into() });
         }
         self

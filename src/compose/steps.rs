@@ -32,17 +32,17 @@ pub(crate) fn inherit(tree: &mut Node, raw: bool, report: &mut Report) {
         let n_nodes: usize = base.values().map(|entry| entry.value.n_nodes()).sum();
         let n_bytes = base.values().map(|entry| entry.value.n_bytes()).sum();
         for step in steps {
-            if !report.may_copy(n_bytes, step.at) {
+            if !report.may_copy(n_bytes, step.span) {
                 return;
             }
             if !report.budgets.copied.take(n_nodes) {
                 let message = format!("steps inherit more than {COPIED_NODES_MAX} values");
                 let hint = "use fewer steps, or simplify the services with `pre_start`";
-                drop(report.error(step.at, message).hint(hint));
+                drop(report.error(step.span, message).hint(hint));
                 return;
             }
-            let mut whole = Node::new(Value::Map(base.clone()), step.at);
-            let mut over = std::mem::replace(step, Node::null(step.at));
+            let mut whole = Node::new(Value::Map(base.clone()), step.span);
+            let mut over = std::mem::replace(step, Node::null(step.span));
             if raw {
                 join_pairs(&mut whole, &mut over, &SHAPE);
             }

@@ -18,12 +18,12 @@ use crate::syntax::pasted::fence;
 /// Reads the files of all enabled services. Skips `env_file` unless `env_files` is set.
 pub(crate) fn resolve(
     project: &mut Project,
-    working: &Path,
-    places: &SpanIndex,
+    working_directory: &Path,
+    spans: &SpanIndex,
     env_files: bool,
     report: &mut Report,
 ) {
-    let mut reader = Reader { texts: HashMap::new(), working, places, report };
+    let mut reader = Reader { cache: HashMap::new(), working_directory, spans, report };
     let environment = &project.environment;
     for (name, service) in &mut project.services {
         if env_files {
@@ -35,9 +35,9 @@ pub(crate) fn resolve(
 
 struct Reader<'a> {
     /// Files read so far. Services often share them.
-    texts: HashMap<String, Option<(u32, Arc<str>)>>,
-    working: &'a Path,
-    places: &'a SpanIndex,
+    cache: HashMap<String, Option<(u32, Arc<str>)>>,
+    working_directory: &'a Path,
+    spans: &'a SpanIndex,
     report: &'a mut Report,
 }
 
@@ -58,7 +58,7 @@ impl Reader<'_> {
         let mut variables: BTreeMap<String, String> =
             own.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))).collect();
         for (index, file) in files.iter().enumerate() {
-            let at = self.places.span(&format!("services.{name}.env_file[{index}]"));
+            let at = self.spans.span(&format!("services.{name}.env_file[{index}]"));
             self.read(file, at, &mut variables, &lookup);
         }
         let files = variables.into_iter().map(|(key, value)| (key, Some(value)));
@@ -69,7 +69,7 @@ impl Reader<'_> {
         let Some(Json::Array(files)) = service.other.get("label_file").cloned() else { return };
         let mut labels = BTreeMap::new();
         for (index, file) in files.iter().filter_map(Json::as_str).enumerate() {
-            let at = self.places.span(&format!("services.{name}.label_file[{index}]"));
+            let at = self.spans.span(&format!("services.{name}.label_file[{index}]"));
             let file = EnvFile { path: file.to_owned(), required: true, format: None };
             self.read(&file, at, &mut labels, &|_| None);
         }
@@ -85,8 +85,8 @@ impl Reader<'_> {
         lookup: &dyn Fn(&str) -> Option<String>,
     ) {
         // The path is relative if paths were not resolved.
-        let path = &self.working.join(&file.path);
-        let shown = display_name(path, self.working);
+        let path = &self.working_directory.join(&file.path);
+        let shown = display_name(path, self.working_directory);
         let is_sealed = self.report.is_sealed();
         if is_sealed && !file.required {
             return;
@@ -98,13 +98,13 @@ impl Reader<'_> {
             }
             return;
         }
-        let text = match self.texts.get(&file.path) {
+        let text = match self.cache.get(&file.path) {
             Some(text) => text.clone(),
             None => {
                 let mark = self.report.mark();
                 let text = self.report.read_source(path, &shown);
                 self.report.add_origin(mark, at, "named here");
-                self.texts.insert(file.path.clone(), text.clone());
+                self.cache.insert(file.path.clone(), text.clone());
                 text
             }
         };

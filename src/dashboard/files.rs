@@ -13,7 +13,7 @@ use sha2::{Digest, Sha256};
 use super::assets::FILES;
 
 struct Asset {
-    tag: String,
+    etag: String,
     compressed: Vec<u8>,
 }
 
@@ -25,19 +25,19 @@ pub(super) fn respond(name: &str, request: &HeaderMap) -> Response {
         return StatusCode::NOT_FOUND.into_response();
     };
     let content = FILES[index].1;
-    let Asset { tag, compressed } = ASSETS[index].get_or_init(|| prepare(content));
+    let Asset { etag, compressed } = ASSETS[index].get_or_init(|| prepare(content));
     let has = |name, part: &str| {
         let value = request.get(name).and_then(|value: &HeaderValue| value.to_str().ok());
         value.is_some_and(|value| value.contains(part))
     };
     let headers = [
         (header::CONTENT_TYPE, media_type(name)),
-        (header::ETAG, tag.as_str()),
+        (header::ETAG, etag.as_str()),
         // Browsers must ask every time, since the agent may have been upgraded.
         (header::CACHE_CONTROL, "no-cache"),
         (header::VARY, "accept-encoding"),
     ];
-    if has(header::IF_NONE_MATCH, tag) {
+    if has(header::IF_NONE_MATCH, etag) {
         (StatusCode::NOT_MODIFIED, headers).into_response()
     } else if has(header::ACCEPT_ENCODING, "gzip") {
         (headers, [(header::CONTENT_ENCODING, "gzip")], compressed.as_slice()).into_response()
@@ -51,7 +51,7 @@ fn prepare(content: &[u8]) -> Asset {
     let mut encoder = GzEncoder::new(content, Compression::default());
     encoder.read_to_end(&mut compressed).expect("reading from memory does not fail");
     let hash = data_encoding::HEXLOWER.encode(&Sha256::digest(content)[..8]);
-    Asset { tag: format!("W/\"{hash}\""), compressed }
+    Asset { etag: format!("W/\"{hash}\""), compressed }
 }
 
 fn media_type(name: &str) -> &'static str {

@@ -30,28 +30,28 @@ struct State {
     is_signed_in: bool,
     /// Hash of the code, and later of the token.
     hash: String,
-    ends: Instant,
+    expires: Instant,
 }
 
 impl LocalSession {
     /// Returns a session that acts through `client`, and the code of its link.
     pub fn new(client: Client) -> (Self, String) {
         let code = secret::create();
-        let ends = Instant::now() + LINK_TTL;
-        let state = State { is_signed_in: false, hash: secret::hash(&code), ends };
+        let expires = Instant::now() + LINK_TTL;
+        let state = State { is_signed_in: false, hash: secret::hash(&code), expires };
         (Self { client, state: Mutex::new(state) }, code)
     }
 
     /// Returns true if the link has expired or the session has ended.
     pub fn has_ended(&self) -> bool {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner).ends <= Instant::now()
+        self.state.lock().unwrap_or_else(PoisonError::into_inner).expires <= Instant::now()
     }
 
     /// Returns the state if `secret` is the valid code, or with `is_token` the valid token.
     fn unlock(&self, secret: &str, is_token: bool) -> Option<MutexGuard<'_, State>> {
         let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let is_right = state.is_signed_in == is_token && state.hash == secret::hash(secret);
-        (is_right && Instant::now() < state.ends).then_some(state)
+        (is_right && Instant::now() < state.expires).then_some(state)
     }
 }
 
@@ -61,7 +61,7 @@ impl Sessions for LocalSession {
         let mut state = self.unlock(code, false).ok_or_else(invalid_link)?;
         let token = secret::create();
         let ends = Instant::now() + SESSION_TTL;
-        *state = State { is_signed_in: true, hash: secret::hash(&token), ends };
+        *state = State { is_signed_in: true, hash: secret::hash(&token), expires: ends };
         let expires = jiff::Timestamp::now().as_second().unsigned_abs() + SESSION_TTL.as_secs();
         Ok(SignedIn { token, expires })
     }
@@ -72,7 +72,7 @@ impl Sessions for LocalSession {
 
     async fn sign_out(&self, token: &str, _: SocketAddr) -> Result<(), ApiError> {
         if let Some(mut state) = self.unlock(token, true) {
-            state.ends = Instant::now();
+            state.expires = Instant::now();
         }
         Ok(())
     }

@@ -153,6 +153,6 @@ async fn forward(
         }
     }
     let response = client.relay(request).await.map_err(api_error)?;
-    let ended = session::ended(shared.sessions, token.to_owned(), browser.address);
-    Ok(response.map(|body| Body::from_stream(body.into_data_stream().take_until(ended))))
+    let session_end = session::ended(shared.sessions, token.to_owned(), browser.address);
+    Ok(response.map(|body| Body::from_stream(body.into_data_stream().take_until(session_end))))
 }

@@ -116,7 +116,7 @@ impl ConnectionLimiter {
         self.by_address.retain(|_, own| own.available_permits() < CONNECTIONS_PER_ADDRESS_MAX);
         let own = self.by_address.entry(address.ip());
         let own = own.or_insert_with(|| Arc::new(Semaphore::new(CONNECTIONS_PER_ADDRESS_MAX)));
-        let take = |room: &Arc<Semaphore>| Arc::clone(room).try_acquire_owned().ok();
+        let take = |permits: &Arc<Semaphore>| Arc::clone(permits).try_acquire_owned().ok();
         Some(Browser { address, _permits: Arc::new([take(own)?, take(&self.all)?]) })
     }
 }
@@ -155,7 +155,7 @@ async fn serve_connection(
         router.clone().call(request)
     });
     let (stream, timer) = (TokioIo::new(stream), TokioTimer::new());
-    let ended = if is_http_2 {
+    let result = if is_http_2 {
         let mut builder = http2::Builder::new(tasks);
         builder.timer(timer).max_concurrent_streams(STREAMS_MAX).keep_alive_interval(READ_TIMEOUT);
         builder.serve_connection(stream, service).await
@@ -164,7 +164,7 @@ async fn serve_connection(
         builder.timer(timer).header_read_timeout(READ_TIMEOUT);
         builder.serve_connection(stream, service).with_upgrades().await
     };
-    if let Err(error) = ended {
+    if let Err(error) = result {
         tracing::debug!(%error, "a browser disconnected early");
     }
 }

@@ -61,9 +61,9 @@ async fn start(
         })
     });
     // The end of the input tells the agent that the user is gone. It does not depend on the browser reading the output.
-    let ended = || session::ended(Arc::clone(&sessions), token.clone(), from);
+    let session_end = || session::ended(Arc::clone(&sessions), token.clone(), from);
     let input = decode_frames(bytes).filter_map(|frame| future::ready(frame.ok()));
-    let output = client.exec(&request, input.take_until(ended()).boxed()).await;
-    let output = output.map_err(api_error)?.take_until(ended());
+    let output = client.exec(&request, input.take_until(session_end()).boxed()).await;
+    let output = output.map_err(api_error)?.take_until(session_end());
     Ok(output.chain(stream::iter([Err(no_session())])).boxed())
 }

@@ -318,14 +318,14 @@ impl Engine for DockerApi {
 
     async fn resize_terminal(
         &self,
-        of: &ConsoleTarget,
+        target: &ConsoleTarget,
         size: TerminalSize,
     ) -> Result<(), EngineError> {
-        consoles::resize(&self.link, of, size).await
+        consoles::resize(&self.link, target, size).await
     }
 
-    async fn hang_up(&self, of: &ConsoleTarget) -> Result<(), EngineError> {
-        consoles::hang_up(&self.link, of).await
+    async fn hang_up(&self, target: &ConsoleTarget) -> Result<(), EngineError> {
+        consoles::hang_up(&self.link, target).await
     }
 
     async fn path_stat(&self, id: &str, path: &str) -> Result<Option<PathStat>, EngineError> {

@@ -119,9 +119,9 @@ fn run_check<'c>(
     check: impl Future<Output = Result<(), CheckFailure>> + 'c,
 ) -> Pin<Box<dyn Future<Output = Outcome> + 'c>> {
     Box::pin(async move {
-        let began = Instant::now();
+        let start = Instant::now();
         let result = check.await;
-        Outcome { name, result, took: began.elapsed() }
+        Outcome { name, result, took: start.elapsed() }
     })
 }
 
@@ -147,16 +147,16 @@ const MISSING_PROGRAM: [&str; 1] = ["nosuch"];
 /// Returns an image for a fake engine whose commands behave like the real ones.
 pub fn scripted_image() -> FakeImage {
     let forever = Behaviour { stop_delay: Duration::MAX, ..Behaviour::default() };
-    let ended = FakeExit { after: Duration::from_millis(10), code: 3, oom_killed: false };
+    let exit = FakeExit { after: Duration::from_millis(10), code: 3, oom_killed: false };
     let failing = Behaviour {
-        exit: Some(ended),
+        exit: Some(exit),
         output: ("out\n".to_owned(), "err\n".to_owned()),
         ..Behaviour::default()
     };
     let polite =
         Behaviour { output: ("ready\n".to_owned(), String::new()), ..Behaviour::default() };
-    let ended = FakeExit { after: Duration::from_millis(500), code: 0, oom_killed: false };
-    let brief = Behaviour { exit: Some(ended), ..Behaviour::default() };
+    let exit = FakeExit { after: Duration::from_millis(500), code: 0, oom_killed: false };
+    let brief = Behaviour { exit: Some(exit), ..Behaviour::default() };
     let says = |text: &str, stop_code| Behaviour {
         output: (text.to_owned(), String::new()),
         stop_code,

@@ -118,10 +118,11 @@ impl Engine for FakeEngine {
         let engine = self.clone();
         generate(|sender| async move {
             let mut touched = engine.touched.subscribe();
-            let mut told = None;
+            let mut last_version = None;
             loop {
                 let (version, next) = engine.with(|host| (host.version(), host.next_change()));
-                if told.replace(version) != Some(version) && sender.send(()).await.is_err() {
+                if last_version.replace(version) != Some(version) && sender.send(()).await.is_err()
+                {
                     return;
                 }
                 // Both branches are cancel-safe: `changed` only marks a value as seen when it completes.
@@ -357,15 +358,15 @@ impl Engine for FakeEngine {
 
     async fn resize_terminal(
         &self,
-        of: &ConsoleTarget,
+        target: &ConsoleTarget,
         size: TerminalSize,
     ) -> Result<(), EngineError> {
-        self.record_size(of, size);
+        self.record_size(target, size);
         Ok(())
     }
 
-    async fn hang_up(&self, of: &ConsoleTarget) -> Result<(), EngineError> {
-        self.record_hang_up(of).await;
+    async fn hang_up(&self, target: &ConsoleTarget) -> Result<(), EngineError> {
+        self.record_hang_up(target).await;
         Ok(())
     }
 
@@ -396,10 +397,10 @@ impl Engine for FakeEngine {
             let mut changes = engine.changes();
             let mut n_read = None;
             loop {
-                let look = |host: &mut FakeHost| {
+                let read_log = |host: &mut FakeHost| {
                     Ok::<_, EngineError>((host.log(&id)?, is_running(host, &id)))
                 };
-                let (lines, runs) = match engine.with(look) {
+                let (lines, runs) = match engine.with(read_log) {
                     Ok(seen) => seen,
                     Err(error) => return drop(sender.send(Err(error)).await),
                 };

@@ -189,11 +189,11 @@ engine_trait! {
         async fn attach(&self, id: &str) -> Result<Option<Console>, EngineError>;
 
         /// Sets the size of a terminal.
-        async fn resize_terminal(&self, of: &ConsoleTarget, size: TerminalSize) -> Result<(), EngineError>;
+        async fn resize_terminal(&self, target: &ConsoleTarget, size: TerminalSize) -> Result<(), EngineError>;
 
         /// Sends SIGHUP to a program whose terminal was closed, if its process can be reached. Succeeds if it has
         /// exited.
-        async fn hang_up(&self, of: &ConsoleTarget) -> Result<(), EngineError>;
+        async fn hang_up(&self, target: &ConsoleTarget) -> Result<(), EngineError>;
 
         /// Returns information about a path in a container, running or not, or `None` if it does not exist. Follows
         /// symbolic links in parent folders, and a final one if the path ends in `/`.

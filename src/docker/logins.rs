@@ -66,9 +66,9 @@ pub struct StoredLogin {
 pub async fn find(registry: &str) -> Result<Option<StoredLogin>, String> {
     let Some(text) = config().await else { return Ok(None) };
     match lookup(&text, registry)? {
-        LoginSource::Here(login) => Ok(Some(StoredLogin { login, expires: false })),
+        LoginSource::Inline(login) => Ok(Some(StoredLogin { login, expires: false })),
         LoginSource::Helper(helper) => run_helper(&helper, registry).await,
-        LoginSource::Nowhere => Ok(None),
+        LoginSource::Missing => Ok(None),
     }
 }
 
@@ -90,10 +90,10 @@ async fn config() -> Option<String> {
 /// Where a login is.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum LoginSource {
-    Here(RegistryLogin),
+    Inline(RegistryLogin),
     /// The credential helper with this name has it.
     Helper(String),
-    Nowhere,
+    Missing,
 }
 
 /// Finds the login for a registry in the content of a `config.json`.
@@ -107,10 +107,10 @@ pub(crate) fn lookup(text: &str, registry: &str) -> Result<LoginSource, String> 
     let entries = config.auths.iter().filter(|(address, _)| is_it(address));
     for (address, entry) in entries {
         if let Some(login) = decode(address, entry)? {
-            return Ok(LoginSource::Here(login));
+            return Ok(LoginSource::Inline(login));
         }
     }
-    Ok(config.store.map_or(LoginSource::Nowhere, LoginSource::Helper))
+    Ok(config.store.map_or(LoginSource::Missing, LoginSource::Helper))
 }
 
 /// Returns `None` for an empty entry, which means that a credential helper has the login.
@@ -155,14 +155,14 @@ async fn run_helper(helper: &str, registry: &str) -> Result<Option<StoredLogin>,
         format!("`{program}` did not respond within {} s", HELPER_TIMEOUT.as_secs())
     })?;
     let output = answer.map_err(failed)?;
-    let said = String::from_utf8_lossy(&output.stdout);
+    let stdout = String::from_utf8_lossy(&output.stdout);
     if !output.status.success() {
         // The helper's usual way to say that it has no login.
-        let is_unknown = said.contains("credentials not found");
-        let error = format!("`{program}` failed: {}", said.trim());
+        let is_unknown = stdout.contains("credentials not found");
+        let error = format!("`{program}` failed: {}", stdout.trim());
         return if is_unknown { Ok(None) } else { Err(error) };
     }
-    let helped: HelperOutput = serde_json::from_str(&said)
+    let helped: HelperOutput = serde_json::from_str(&stdout)
         .map_err(|error| format!("cannot parse the output of `{program}`: {error}"))?;
     let is_token = helped.username == TOKEN_USER;
     let login = RegistryLogin {

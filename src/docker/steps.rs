@@ -182,9 +182,9 @@ impl Steps {
         let Report { vertexes, statuses, logs, warnings } =
             Report::decode(message).unwrap_or_default();
         let mut changes = Vec::new();
-        let (ended, running): (Vec<_>, Vec<_>) =
+        let (exited, running): (Vec<_>, Vec<_>) =
             vertexes.into_iter().partition(|vertex| vertex.completed.is_some());
-        for vertex in running.iter().chain(&ended) {
+        for vertex in running.iter().chain(&exited) {
             self.begin(vertex, &mut changes);
         }
         for Transfer { id, vertex, current, total } in statuses {
@@ -200,7 +200,7 @@ impl Steps {
             }
         }
         // A step's last output arrives in the same message as its end.
-        for vertex in &ended {
+        for vertex in &exited {
             self.end(vertex, &mut changes);
         }
         let warnings = warnings.into_iter();

@@ -62,8 +62,12 @@ pub fn judge_backups(all: &ClusterBackups) -> Vec<Finding> {
     let mut findings = Vec::new();
     for report in &all.hosts {
         let host = &report.host;
-        let failed = report.volumes.iter().filter_map(|one| {
-            Some(format!("the backup of volume `{}` failed: {}", one.volume, one.failure.as_ref()?))
+        let failed = report.volumes.iter().filter_map(|backup| {
+            Some(format!(
+                "the backup of volume `{}` failed: {}",
+                backup.volume,
+                backup.failure.as_ref()?
+            ))
         });
         let remedy = "remove the cause, then run `muster backup run`";
         findings.extend(failed.map(|found| Finding::problem("backups", found, remedy).on(host)));

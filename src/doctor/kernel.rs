@@ -21,7 +21,7 @@ pub(super) struct Limit {
     /// Name of the setting.
     pub(super) setting: &'static str,
     /// What it limits.
-    pub(super) what: &'static str,
+    pub(super) resource: &'static str,
     pub(super) used: u64,
     pub(super) max: u64,
 }
@@ -34,14 +34,14 @@ impl Limit {
     }
 
     pub(super) fn check(&self) -> Finding {
-        let Self { check, setting, what, used, max } = *self;
+        let Self { check, setting, resource, used, max } = *self;
         let Some(raised) = self.raised() else {
             return Finding::ok(
                 check,
-                format!("less than {WARN_PERCENT} % of the {what} are in use"),
+                format!("less than {WARN_PERCENT} % of the {resource} are in use"),
             );
         };
-        let found = format!("{used} of {max} {what} are in use");
+        let found = format!("{used} of {max} {resource} are in use");
         let remedy = format!("run `muster doctor --fix`, or `sysctl -w {setting}={raised}`");
         let finding = match used >= max {
             true => Finding::problem(check, found, remedy),
@@ -70,8 +70,8 @@ pub(super) fn limits() -> Vec<Limit> {
         ("inotify", "fs.inotify.max_user_watches", "inotify watches", watches),
         ("conntrack", "net.netfilter.nf_conntrack_max", "tracked connections", connections),
     ];
-    let limits = all.into_iter().filter_map(|(check, setting, what, used)| {
-        Some(Limit { check, setting, what, used, max: number(setting).filter(|max| *max > 0)? })
+    let limits = all.into_iter().filter_map(|(check, setting, resource, used)| {
+        Some(Limit { check, setting, resource, used, max: number(setting).filter(|max| *max > 0)? })
     });
     limits.collect()
 }
@@ -102,8 +102,9 @@ fn inotify_usage() -> (u64, u64) {
 /// Raises the limits that are nearly exhausted, and enables forwarding if `needs_forwarding`. Returns the result of
 /// each change.
 pub(super) fn fix(needs_forwarding: bool) -> Vec<Finding> {
-    let raised =
-        limits().into_iter().filter_map(|one| Some((one.check, one.setting, one.raised()?)));
+    let raised = limits()
+        .into_iter()
+        .filter_map(|limit| Some((limit.check, limit.setting, limit.raised()?)));
     let forwarding = ("forwarding", "net.ipv4.ip_forward", 1);
     let is_off = needs_forwarding && setting(forwarding.1).is_some_and(|value| value == "0");
     let change = |(check, name, value): (&str, &str, u64)| match set(name, value) {

@@ -135,9 +135,9 @@ fn check_firewalls(subject: &Subject) -> Vec<Finding> {
     if enabled.is_empty() {
         return vec![Finding::ok("firewall", "neither `ufw` nor `firewalld` is enabled here")];
     }
-    let examine = |one: &Firewall| match one.check_loaded() {
+    let examine = |firewall: &Firewall| match firewall.check_loaded() {
         Some(problem) => vec![problem],
-        None => one.check("firewall", &ports),
+        None => firewall.check("firewall", &ports),
     };
     let mut findings: Vec<_> = enabled.iter().flat_map(examine).collect();
     if enabled.contains(&Firewall::Firewalld) && subject.overlay == Overlay::Direct {

@@ -180,14 +180,14 @@ fn check_mtu(overlay: Overlay, (from, to): (&str, &str), mtu: u16) -> Option<Fin
 /// Evaluates how a resolver answers. `host` is the host's name, or `None` for this one.
 pub fn judge_resolver(host: Option<&str>, report: &ResolverReport) -> Vec<Finding> {
     let ResolverReport { address, cluster, outside } = report;
-    let whose = host.map(|host| format!(" of `{host}`")).unwrap_or_default();
+    let suffix = host.map(|host| format!(" of `{host}`")).unwrap_or_default();
     let inside = match &cluster.error {
         None => {
-            Finding::ok("dns", format!("the resolver{whose} at {address} resolves cluster names"))
+            Finding::ok("dns", format!("the resolver{suffix} at {address} resolves cluster names"))
         }
         Some(error) => Finding::problem(
             "dns",
-            format!("the resolver{whose} at {address} does not resolve a cluster name: {error}"),
+            format!("the resolver{suffix} at {address} does not resolve a cluster name: {error}"),
             format!(
                 "check in the agent log whether the resolver is listening, and whether another \
                  program uses port 53 of {address}"
@@ -195,7 +195,7 @@ pub fn judge_resolver(host: Option<&str>, report: &ResolverReport) -> Vec<Findin
         ),
     };
     // Without the address, `muster doctor` shows this in one row for all hosts.
-    let which = host.map(|_| format!("{whose} at {address}")).unwrap_or_default();
+    let which = host.map(|_| format!("{suffix} at {address}")).unwrap_or_default();
     let outside = match &outside.error {
         None => Finding::ok("dns", format!("other names are forwarded to `{}`", outside.name)),
         Some(error) => Finding::warning(
@@ -263,7 +263,8 @@ mod tests {
         let mut report = report(overlay);
         change(&mut report);
         let findings = judge_network(&report);
-        let bad: Vec<_> = findings.iter().filter(|one| one.verdict != Verdict::Ok).collect();
+        let bad: Vec<_> =
+            findings.iter().filter(|finding| finding.verdict != Verdict::Ok).collect();
         assert_eq!(bad.len(), expected.len(), "{bad:#?}");
         for (finding, (verdict, words)) in bad.iter().zip(expected) {
             assert_eq!(finding.verdict, *verdict, "{finding:?}");

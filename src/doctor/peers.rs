@@ -50,10 +50,10 @@ pub fn judge_stores(nodes: &[Node]) -> Vec<Finding> {
 
 /// Returns a problem for each reason why a host does not serve sites.
 pub fn judge_ingress(nodes: &[Node]) -> Vec<Finding> {
-    let of = |node: &Node| {
+    let findings_of = |node: &Node| {
         let name = node.name.clone();
-        let finding = move |what: &String| {
-            let message = format!("`{name}` does not serve all sites: {what}");
+        let finding = move |problem: &String| {
+            let message = format!("`{name}` does not serve all sites: {problem}");
             Finding::problem(
                 "web addresses",
                 message,
@@ -62,7 +62,7 @@ pub fn judge_ingress(nodes: &[Node]) -> Vec<Finding> {
         };
         node.ingress_problems.iter().map(finding).collect::<Vec<_>>()
     };
-    nodes.iter().flat_map(of).collect()
+    nodes.iter().flat_map(findings_of).collect()
 }
 
 fn check_peer(report: &PeerReport) -> Vec<Finding> {

@@ -40,7 +40,8 @@ fn remedy(a: &HostPaths, b: &HostPaths) -> String {
     let routers = [a, b].map(|host| Some((&host.host, host.found.as_ref()?.router.as_ref()?)));
     let routers: Vec<(&String, &RouterReport)> = routers.into_iter().flatten().collect();
     // One open side is enough, so prefer a router that does not forward a port yet.
-    let Some((host, router)) = routers.iter().min_by_key(|(_, one)| one.mapped.is_some()) else {
+    let Some((host, router)) = routers.iter().min_by_key(|(_, report)| report.mapped.is_some())
+    else {
         let (port_a, port_b) = (a.address.port(), b.address.port());
         return format!("allow UDP to port {port_a} on `{}` and {port_b} on `{}`", a.host, b.host);
     };
@@ -58,7 +59,7 @@ fn remedy(a: &HostPaths, b: &HostPaths) -> String {
              of it; open that one too, or use IPv6"
         );
     }
-    let symmetric = routers.iter().find(|(_, one)| one.varying_ports);
+    let symmetric = routers.iter().find(|(_, report)| report.varying_ports);
     let cause = symmetric.map_or_else(String::new, |(host, _)| {
         format!("; the router of `{host}` uses another port for each destination (symmetric NAT)")
     });

@@ -82,7 +82,9 @@ fn docker_defaults_are_ok_and_missing_limits_are_a_warning() {
     let findings = machine::check_docker(&poor);
     assert_eq!((findings[1].verdict, findings[2].verdict), (Verdict::Ok, Verdict::Warning));
     assert_eq!(findings[2].found, "WARNING: No memory limit support");
-    assert!(findings.iter().all(|one| (one.verdict == Verdict::Ok) == one.remedy.is_none()));
+    assert!(
+        findings.iter().all(|finding| (finding.verdict == Verdict::Ok) == finding.remedy.is_none())
+    );
 }
 
 #[test]
@@ -109,14 +111,16 @@ fn disabled_forwarding_is_a_problem_only_for_members() {
 
 #[test]
 fn nearly_exhausted_limit_is_fixable() {
-    let of = |used| {
-        let (check, setting, what) = ("inotify", "fs.inotify.max_user_instances", "instances");
-        kernel::Limit { check, setting, what, used, max: 128 }.check()
+    let finding_for = |used| {
+        let (check, setting, resource) = ("inotify", "fs.inotify.max_user_instances", "instances");
+        kernel::Limit { check, setting, resource, used, max: 128 }.check()
     };
-    assert_eq!((of(95).verdict, of(95).fixable), (Verdict::Ok, false));
-    assert_eq!((of(96).verdict, of(96).fixable), (Verdict::Warning, true));
-    assert_eq!(of(128).verdict, Verdict::Problem);
-    assert!(of(96).remedy.unwrap().ends_with("`sysctl -w fs.inotify.max_user_instances=256`"));
+    assert_eq!((finding_for(95).verdict, finding_for(95).fixable), (Verdict::Ok, false));
+    assert_eq!((finding_for(96).verdict, finding_for(96).fixable), (Verdict::Warning, true));
+    assert_eq!(finding_for(128).verdict, Verdict::Problem);
+    assert!(
+        finding_for(96).remedy.unwrap().ends_with("`sysctl -w fs.inotify.max_user_instances=256`")
+    );
 }
 
 #[test]
@@ -127,10 +131,10 @@ fn stored_setting_replaces_only_its_old_value() {
 
 #[test]
 fn low_disk_space_warns_before_it_runs_out() {
-    let of = |free| machine::disk_space_finding("state", Path::new("/x"), free).verdict;
-    assert_eq!(of(100 << 20), Verdict::Problem);
-    assert_eq!(of(1 << 30), Verdict::Warning);
-    assert_eq!(of(3 << 30), Verdict::Ok);
+    let verdict_for = |free| machine::disk_space_finding("state", Path::new("/x"), free).verdict;
+    assert_eq!(verdict_for(100 << 20), Verdict::Problem);
+    assert_eq!(verdict_for(1 << 30), Verdict::Warning);
+    assert_eq!(verdict_for(3 << 30), Verdict::Ok);
 }
 
 #[test]

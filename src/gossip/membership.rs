@@ -133,15 +133,15 @@ pub enum Outgoing {
 struct Round {
     target: HostId,
     sequence: u64,
-    began: Moment,
+    started: Moment,
     /// How often others were asked to probe it.
     stage: usize,
 }
 
 #[derive(Debug, Clone)]
 struct Relay {
-    asker: HostId,
-    asker_sequence: u64,
+    requester: HostId,
+    requester_sequence: u64,
 }
 
 /// The membership as known to one host.
@@ -317,11 +317,11 @@ impl Membership {
 
     /// Returns when more than half of some members, including this host, were last known to receive its packets. Returns
     /// `None` if they never were.
-    pub fn last_majority(&self, of: &BTreeSet<HostId>) -> Option<Moment> {
-        let others = of.iter().filter_map(|host| self.members.get(host)?.answered);
+    pub fn last_majority(&self, hosts: &BTreeSet<HostId>) -> Option<Moment> {
+        let others = hosts.iter().filter_map(|host| self.members.get(host)?.answered);
         let mut others: Vec<Moment> = others.collect();
         others.sort_unstable_by(|a, b| b.cmp(a));
-        others.get((of.len() / 2).checked_sub(1)?).copied()
+        others.get((hosts.len() / 2).checked_sub(1)?).copied()
     }
 
     /// Returns the time of the next [`Membership::handle_timer`].
@@ -332,7 +332,7 @@ impl Membership {
             Liveness::Suspect => member.next_try.min(member.since + suspicion),
             Liveness::Dead if !member.gone => {
                 let due = member.next_try.min(member.silence.gone_at(&self.timing));
-                member.silence.next_tcp_probe().map_or(due, |knock| knock.min(due))
+                member.silence.next_tcp_probe().map_or(due, |probe_at| probe_at.min(due))
             }
             Liveness::Dead | Liveness::Alive => member.next_try,
         };
@@ -391,8 +391,8 @@ impl Membership {
         if self.removed.contains(from) {
             return;
         }
-        for news in &probe.news {
-            self.apply_update(now, news);
+        for update in &probe.news {
+            self.apply_update(now, update);
         }
         // The response to a ping contains it anyway.
         if !matches!(probe.kind, ProbeKind::Ping) {
@@ -405,7 +405,7 @@ impl Membership {
             }
             ProbeKind::PingFor { target, address: target_address } => {
                 self.sequence += 1;
-                let relay = Relay { asker: from.clone(), asker_sequence: probe.sequence };
+                let relay = Relay { requester: from.clone(), requester_sequence: probe.sequence };
                 self.relays.insert(self.sequence, relay);
                 if self.relays.len() > RELAYS_MAX {
                     self.relays.pop_first();
@@ -435,23 +435,23 @@ impl Membership {
         now: Moment,
         from: &HostId,
         address: SocketAddr,
-        news: &[MemberUpdate],
+        updates: &[MemberUpdate],
         out: &mut Vec<Outgoing>,
     ) {
         if self.removed.contains(from) {
             return;
         }
-        for item in news {
+        for item in updates {
             let is_spread = self.spreading.contains(&item.host) || item.host == self.me;
             self.apply_update(now, item);
             // In a large cluster, most of it is already known, and the rest is forwarded by those that received it with
             // probes.
-            let is_old = news.len() > BULK_MIN && item.liveness == Liveness::Alive;
+            let is_old = updates.len() > BULK_MIN && item.liveness == Liveness::Alive;
             if is_old && !is_spread {
                 self.spreading.remove(&item.host);
             }
         }
-        self.refute_death(news, from, address, out);
+        self.refute_death(updates, from, address, out);
     }
 
     /// Records that another member has the same [`Membership::summary`]. After several consecutive ones, updates about
@@ -472,13 +472,13 @@ impl Membership {
     /// A host that considers us dead plans without us, so notify it immediately instead of with the next probe.
     fn refute_death(
         &mut self,
-        news: &[MemberUpdate],
+        updates: &[MemberUpdate],
         to: &HostId,
         address: SocketAddr,
         out: &mut Vec<Outgoing>,
     ) {
-        let of_me = |news: &&MemberUpdate| news.host == self.me;
-        if news.iter().find(of_me).is_some_and(|news| news.liveness != Liveness::Alive) {
+        let of_me = |update: &&MemberUpdate| update.host == self.me;
+        if updates.iter().find(of_me).is_some_and(|update| update.liveness != Liveness::Alive) {
             let me = self.me.clone();
             self.queue_update(&me);
             self.sequence += 1;
@@ -495,9 +495,9 @@ impl Membership {
         out: &mut Vec<Outgoing>,
     ) {
         if let Some(relay) = self.relays.remove(&sequence) {
-            if let Some(address) = self.address(&relay.asker) {
+            if let Some(address) = self.address(&relay.requester) {
                 let kind = ProbeKind::Ack { subject: from.clone() };
-                self.send(&relay.asker, address, kind, relay.asker_sequence, out);
+                self.send(&relay.requester, address, kind, relay.requester_sequence, out);
             }
             return;
         }
@@ -560,46 +560,46 @@ impl Membership {
         }
     }
 
-    fn apply_update(&mut self, now: Moment, news: &MemberUpdate) {
-        if news.host == self.me {
-            self.refute(news);
+    fn apply_update(&mut self, now: Moment, update: &MemberUpdate) {
+        if update.host == self.me {
+            self.refute(update);
             return;
         }
-        if self.removed.contains(&news.host) {
+        if self.removed.contains(&update.host) {
             return;
         }
         let limit = self.suspicion_timeout();
-        let Some(member) = self.members.get_mut(&news.host) else {
-            let known_dead = news.liveness == Liveness::Dead;
-            self.introduce(now, news.host.clone(), news.address);
+        let Some(member) = self.members.get_mut(&update.host) else {
+            let known_dead = update.liveness == Liveness::Dead;
+            self.introduce(now, update.host.clone(), update.address);
             if !known_dead {
-                self.set_liveness(now, &news.host, news.incarnation, news.liveness);
+                self.set_liveness(now, &update.host, update.incarnation, update.liveness);
             }
             return;
         };
-        let newer = news.incarnation > member.incarnation
-            || (news.incarnation == member.incarnation && news.liveness > member.liveness);
+        let newer = update.incarnation > member.incarnation
+            || (update.incarnation == member.incarnation && update.liveness > member.liveness);
         if !newer {
             return;
         }
-        member.address = news.address;
+        member.address = update.address;
         // Another member declared it dead. Treat this as a suspicion until we have probed it ourselves.
-        let asked = member.liveness == Liveness::Dead
+        let was_probed = member.liveness == Liveness::Dead
             || (member.liveness == Liveness::Suspect && now.since(member.since) * 2 >= limit);
-        let liveness = match news.liveness {
-            Liveness::Dead if !asked => Liveness::Suspect,
+        let liveness = match update.liveness {
+            Liveness::Dead if !was_probed => Liveness::Suspect,
             liveness @ (Liveness::Alive | Liveness::Suspect | Liveness::Dead) => liveness,
         };
-        self.set_liveness(now, &news.host, news.incarnation, liveness);
+        self.set_liveness(now, &update.host, update.incarnation, liveness);
     }
 
     /// Another member suspects this host or has another address for it: refute this with a higher incarnation.
-    fn refute(&mut self, news: &MemberUpdate) {
-        let is_wrong = news.liveness != Liveness::Alive || news.address != self.my_address;
-        if news.incarnation > self.my_incarnation
-            || (news.incarnation == self.my_incarnation && is_wrong)
+    fn refute(&mut self, update: &MemberUpdate) {
+        let is_wrong = update.liveness != Liveness::Alive || update.address != self.my_address;
+        if update.incarnation > self.my_incarnation
+            || (update.incarnation == self.my_incarnation && is_wrong)
         {
-            self.my_incarnation = news.incarnation.saturating_add(1);
+            self.my_incarnation = update.incarnation.saturating_add(1);
             let me = self.me.clone();
             self.queue_update(&me);
         }
@@ -664,10 +664,10 @@ impl Membership {
 
     /// Returns when others are asked to probe the target of a round.
     fn indirect_probe_at(&self, round: &Round) -> Option<Moment> {
-        let patience = self.timing.direct_timeout;
+        let timeout = self.timing.direct_timeout;
         let stage =
             u32::try_from(round.stage).ok().filter(|_| round.stage < INDIRECT_PROBES.len())?;
-        Some(round.began + patience + patience / 2 * stage)
+        Some(round.started + timeout + timeout / 2 * stage)
     }
 
     fn end_rounds(&mut self, now: Moment) {
@@ -685,7 +685,7 @@ impl Membership {
             let Some(address) = self.address(&target) else { return };
             self.sequence += 1;
             let sequence = self.sequence;
-            let round = Round { target: target.clone(), sequence, began: now, stage: 0 };
+            let round = Round { target: target.clone(), sequence, started: now, stage: 0 };
             self.rounds.push(round);
             self.send(&target, address, ProbeKind::Ping, sequence, out);
             self.tcp_probe(now, &target, out);
@@ -705,8 +705,8 @@ impl Membership {
     fn next_target(&mut self) -> Option<HostId> {
         for _ in 0..2 {
             while let Some(host) = self.order.pop() {
-                let asked = self.rounds.iter().any(|round| round.target == host);
-                if !asked && self.liveness(&host) == Liveness::Alive {
+                let was_probed = self.rounds.iter().any(|round| round.target == host);
+                if !was_probed && self.liveness(&host) == Liveness::Alive {
                     return Some(host);
                 }
             }
@@ -831,18 +831,18 @@ impl Membership {
 
     fn pick_updates(&mut self, to: &HostId) -> Vec<MemberUpdate> {
         let hosts = self.spreading.take(to, UPDATES_MAX);
-        let news = hosts.iter().filter_map(|host| {
+        let updates = hosts.iter().filter_map(|host| {
             if *host == self.me {
                 return Some(self.local_update());
             }
             self.members.get(host).map(|member| member_update(host, member))
         });
-        news.collect()
+        updates.collect()
     }
 }
 
-fn hash(news: MemberUpdate) -> u64 {
-    let MemberUpdate { host, address, incarnation, liveness } = news;
+fn hash(update: MemberUpdate) -> u64 {
+    let MemberUpdate { host, address, incarnation, liveness } = update;
     let ip = match address.ip() {
         IpAddr::V4(ip) => ip.to_ipv6_mapped().octets(),
         IpAddr::V6(ip) => ip.octets(),

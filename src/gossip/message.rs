@@ -129,7 +129,7 @@ impl Digest {
     pub fn restricted_to(mut self, parts: &Parts) -> Self {
         self.owners.retain(|owner, _| parts.contain(owner.as_str()));
         self.apps.retain(|app, _| parts.contain(app.as_str()));
-        self.news.retain(|news| parts.contain(news.host.as_str()));
+        self.news.retain(|update| parts.contain(update.host.as_str()));
         Self { parts: parts.clone(), ..self }
     }
 }

@@ -65,7 +65,7 @@ pub struct State {
 struct OwnerRecords {
     records: BTreeMap<RecordKey, Record>,
     /// XOR of the hashes of all keys and versions: independent of their order, and cheap to update.
-    sum: u64,
+    checksum: u64,
     /// Value of [`State::writes`] at its last change.
     written: u64,
 }
@@ -75,15 +75,15 @@ struct OwnerRecords {
 struct AppRevisions {
     revisions: BTreeMap<RevisionId, SealedRevision>,
     /// XOR of the hashes of all ids.
-    sum: u64,
+    checksum: u64,
 }
 
 /// Returns the contribution of a record to the hashes of its owner and of the whole state. `key` is its key in debug
 /// format.
 fn record_hash(key: &str, record: &Record) -> u64 {
     let version = record.version;
-    let what = format!("{key} {} {}", version.epoch, version.counter);
-    stable_hash(&[record.owner.as_str(), &what])
+    let input = format!("{key} {} {}", version.epoch, version.counter);
+    stable_hash(&[record.owner.as_str(), &input])
 }
 
 impl State {
@@ -148,9 +148,9 @@ impl State {
     }
 
     fn records_to_republish(&self) -> Vec<(RecordKey, RecordBody)> {
-        let mine = self.records.get(&self.me).into_iter().flat_map(|owned| owned.records.values());
-        let mine = mine.filter(|record| merge::is_republished(&record.key));
-        mine.map(|record| (record.key.clone(), record.body.clone())).collect()
+        let own = self.records.get(&self.me).into_iter().flat_map(|owned| owned.records.values());
+        let own = own.filter(|record| merge::is_republished(&record.key));
+        own.map(|record| (record.key.clone(), record.body.clone())).collect()
     }
 
     fn record(&self, owner: &HostId, key: &RecordKey) -> Option<&Record> {
@@ -181,7 +181,7 @@ impl State {
         if let Some(before) = owned.records.insert(key.clone(), record) {
             change ^= record_hash(&name, &before);
         }
-        owned.sum ^= change;
+        owned.checksum ^= change;
         self.sum ^= change;
         self.changes += u64::from(is_news);
         match key {
@@ -247,7 +247,7 @@ impl State {
         let Some(owned) = self.records.get_mut(owner) else { return };
         if let Some(record) = owned.records.remove(key) {
             let change = record_hash(&format!("{key:?}"), &record);
-            owned.sum ^= change;
+            owned.checksum ^= change;
             self.sum ^= change;
             self.writes += 1;
             owned.written = self.writes;

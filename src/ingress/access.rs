@@ -107,7 +107,7 @@ impl Log {
 #[derive(Debug)]
 pub(crate) struct Entry {
     site: Arc<Site>,
-    began: Instant,
+    started: Instant,
     /// Status of the response.
     pub(crate) status: u16,
     /// Size of the response's body so far.
@@ -129,7 +129,7 @@ struct RequestInfo {
     uri: Uri,
     version: hyper::Version,
     referer: Option<HeaderValue>,
-    agent: Option<HeaderValue>,
+    user_agent: Option<HeaderValue>,
 }
 
 /// Status of a request whose client has disconnected before the response, as in nginx.
@@ -144,41 +144,41 @@ impl Entry {
         host: &str,
         (method, uri, version, headers): (&Method, &Uri, hyper::Version, &HeaderMap),
     ) -> Self {
-        let asked = log.is_enabled().then(|| RequestInfo {
+        let info = log.is_enabled().then(|| RequestInfo {
             client,
             host: host.to_owned(),
             method: method.clone(),
             uri: uri.clone(),
             version,
             referer: headers.get(REFERER).cloned(),
-            agent: headers.get(USER_AGENT).cloned(),
+            user_agent: headers.get(USER_AGENT).cloned(),
         });
         Self {
             site: Arc::clone(site),
-            began: Instant::now(),
+            started: Instant::now(),
             status: CLIENT_CLOSED_REQUEST,
             bytes: 0,
             replica: None,
             user: None,
-            log: asked.map(|asked| (Rc::clone(log), asked)),
+            log: info.map(|info| (Rc::clone(log), info)),
             _open: site.counters.open(),
         }
     }
 
-    fn line<'a>(&'a self, asked: &'a RequestInfo, took: Duration) -> Access<Cow<'a, str>> {
+    fn line<'a>(&'a self, info: &'a RequestInfo, took: Duration) -> Access<Cow<'a, str>> {
         let text = |value: &'a Option<HeaderValue>| {
             value.as_ref().map(|value| String::from_utf8_lossy(value.as_bytes()))
         };
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let path = asked.uri.path_and_query().map_or("/", |path| path.as_str());
+        let path = info.uri.path_and_query().map_or("/", |path| path.as_str());
         Access {
             time: u64::try_from(now.as_millis()).unwrap_or_default(),
-            client: asked.client,
+            client: info.client,
             user: self.user.as_deref().map(Cow::from),
-            host: asked.host.as_str().into(),
-            method: asked.method.as_str().into(),
+            host: info.host.as_str().into(),
+            method: info.method.as_str().into(),
             path: path.into(),
-            protocol: match asked.version {
+            protocol: match info.version {
                 hyper::Version::HTTP_2 => "2",
                 hyper::Version::HTTP_10 => "1.0",
                 _ => "1.1",
@@ -190,15 +190,15 @@ impl Entry {
             app: self.site.app.clone(),
             service: self.site.service.clone(),
             replica: self.replica,
-            referer: text(&asked.referer),
-            agent: text(&asked.agent),
+            referer: text(&info.referer),
+            agent: text(&info.user_agent),
         }
     }
 }
 
 impl Drop for Entry {
     fn drop(&mut self) {
-        let took = self.began.elapsed();
+        let took = self.started.elapsed();
         self.site.counters.count(self.status, took);
         if let Some((log, asked)) = self.log.take() {
             log.add(&self.line(&asked, took));

@@ -13,7 +13,7 @@ use crate::upload::BoxError;
 
 /// Body of a response. The request is over when it is dropped.
 pub(crate) struct ResponseBody {
-    from: Source,
+    source: Source,
     /// Keeps the replica busy.
     _busy: Option<ActiveRequest>,
     /// The entry in the access log, which counts the bytes.
@@ -30,17 +30,17 @@ impl ResponseBody {
     /// Returns a body of the ingress itself.
     pub(crate) fn text(text: impl Into<Bytes>) -> Self {
         let text = text.into();
-        Self { from: Source::Text((!text.is_empty()).then_some(text)), _busy: None, entry: None }
+        Self { source: Source::Text((!text.is_empty()).then_some(text)), _busy: None, entry: None }
     }
 
     /// Returns the body of a replica's response.
     pub(crate) fn replica(body: Incoming, busy: ActiveRequest) -> Self {
-        Self { from: Source::Replica(body), _busy: Some(busy), entry: None }
+        Self { source: Source::Replica(body), _busy: Some(busy), entry: None }
     }
 
     /// Returns the compressed form of another body.
     pub(crate) fn compressed(body: CompressionBody<Self>) -> Self {
-        Self { from: Source::Compressed(Box::pin(body)), _busy: None, entry: None }
+        Self { source: Source::Compressed(Box::pin(body)), _busy: None, entry: None }
     }
 }
 
@@ -53,7 +53,7 @@ impl Body for ResponseBody {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
         let this = self.get_mut();
-        let frame = match &mut this.from {
+        let frame = match &mut this.source {
             Source::Text(text) => Poll::Ready(text.take().map(|text| Ok(Frame::data(text)))),
             Source::Replica(body) => Pin::new(body).poll_frame(context).map_err(BoxError::from),
             Source::Compressed(body) => body.as_mut().poll_frame(context),
@@ -65,7 +65,7 @@ impl Body for ResponseBody {
     }
 
     fn is_end_stream(&self) -> bool {
-        match &self.from {
+        match &self.source {
             Source::Text(text) => text.is_none(),
             Source::Replica(body) => body.is_end_stream(),
             Source::Compressed(body) => body.is_end_stream(),
@@ -73,7 +73,7 @@ impl Body for ResponseBody {
     }
 
     fn size_hint(&self) -> SizeHint {
-        match &self.from {
+        match &self.source {
             Source::Text(text) => SizeHint::with_exact(text.as_ref().map_or(0, Bytes::len) as u64),
             Source::Replica(body) => body.size_hint(),
             Source::Compressed(body) => body.size_hint(),

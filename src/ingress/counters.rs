@@ -51,26 +51,26 @@ impl Counters {
 #[derive(Debug)]
 pub(crate) struct GaugeGuard {
     counters: Arc<Counters>,
-    which: fn(&Counters) -> &AtomicU64,
+    gauge: fn(&Counters) -> &AtomicU64,
 }
 
 impl GaugeGuard {
-    fn new(counters: Arc<Counters>, which: fn(&Counters) -> &AtomicU64) -> Self {
-        which(&counters).fetch_add(1, Relaxed);
-        Self { counters, which }
+    fn new(counters: Arc<Counters>, gauge: fn(&Counters) -> &AtomicU64) -> Self {
+        gauge(&counters).fetch_add(1, Relaxed);
+        Self { counters, gauge }
     }
 }
 
 impl Drop for GaugeGuard {
     fn drop(&mut self) {
-        (self.which)(&self.counters).fetch_sub(1, Relaxed);
+        (self.gauge)(&self.counters).fetch_sub(1, Relaxed);
     }
 }
 
 /// The counters of all services.
 #[derive(Debug, Default)]
 pub(crate) struct CounterRegistry {
-    of: Mutex<BTreeMap<(AppName, ServiceName), Arc<Counters>>>,
+    by_service: Mutex<BTreeMap<(AppName, ServiceName), Arc<Counters>>>,
     /// Number of open connections of clients.
     pub(crate) connections: Arc<Counters>,
 }
@@ -78,14 +78,14 @@ pub(crate) struct CounterRegistry {
 impl CounterRegistry {
     /// Returns the counters of a service.
     pub(crate) fn for_service(&self, app: &AppName, service: &ServiceName) -> Arc<Counters> {
-        let mut all = self.of.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.by_service.lock().unwrap_or_else(PoisonError::into_inner);
         Arc::clone(all.entry((app.clone(), service.clone())).or_default())
     }
 
     /// Returns the counters of all services, and forgets those without routes.
     pub(crate) fn report(&self) -> Vec<SiteReport> {
-        let mut all = self.of.lock().unwrap_or_else(PoisonError::into_inner);
-        let of = |((app, service), counters): (&(AppName, ServiceName), &Arc<Counters>)| {
+        let mut all = self.by_service.lock().unwrap_or_else(PoisonError::into_inner);
+        let to_report = |((app, service), counters): (&(AppName, ServiceName), &Arc<Counters>)| {
             let load = |counter: &AtomicU64| counter.load(Relaxed);
             SiteReport {
                 app: app.clone(),
@@ -97,7 +97,7 @@ impl CounterRegistry {
                 open: load(&counters.open),
             }
         };
-        let report = all.iter().map(of).collect();
+        let report = all.iter().map(to_report).collect();
         all.retain(|_, counters| Arc::strong_count(counters) > 1);
         report
     }

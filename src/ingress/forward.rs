@@ -44,9 +44,9 @@ pub(crate) struct UpstreamResponse {
     /// Number of the replica.
     pub(crate) replica: u32,
     /// Keeps the replica busy until the response is complete.
-    pub(crate) busy: ActiveRequest,
+    pub(crate) active: ActiveRequest,
     /// Whether the client has to be told to stay with this replica.
-    pub(crate) is_new: bool,
+    pub(crate) needs_cookie: bool,
 }
 
 /// Why there is no response.
@@ -68,46 +68,46 @@ pub(crate) async fn forward(
     // A request that changes nothing can be repeated.
     let purpose = match parts.method.is_safe() && body.is_end_stream() {
         _ if parts.headers.contains_key(UPGRADE) => Purpose::Upgrade,
-        true => Purpose::Repeatable,
-        false => Purpose::Once,
+        true => Purpose::Idempotent,
+        false => Purpose::NonIdempotent,
     };
     let upstream = protocol(site, &parts);
-    let stays = site.route.filters.sticky.as_deref();
-    let chosen = stays.and_then(|name| cookie(&parts.headers, name)?.parse::<u32>().ok());
+    let sticky_cookie = site.route.filters.sticky.as_deref();
+    let chosen = sticky_cookie.and_then(|name| cookie(&parts.headers, name)?.parse::<u32>().ok());
     match upstream {
         Upstream::H2c => for_http2(&mut parts),
         Upstream::Http | Upstream::Https => parts.version = Version::HTTP_11,
     }
-    let spare = (purpose == Purpose::Repeatable).then(|| parts.clone());
+    let spare = (purpose == Purpose::Idempotent).then(|| parts.clone());
     let mut request = Request::from_parts(parts, body);
-    let began = Instant::now();
+    let start = Instant::now();
     let (mut site, mut tried) = (Arc::clone(site), Vec::new());
     loop {
         let own = site.replicas.iter().find(|(n, at)| Some(*n) == chosen && !tried.contains(at));
         let next = own.copied().or_else(|| worker.pool.choose(&site.replicas, &tried));
         let Some((replica, address)) = next else {
             if !tried.is_empty() {
-                if began.elapsed() > REPLICA_TIMEOUT {
+                if start.elapsed() > REPLICA_TIMEOUT {
                     return Err(Failure::Status(StatusCode::BAD_GATEWAY));
                 }
                 tried.clear();
                 sleep(RETRY_DELAY).await;
             }
-            site = await_replica(worker, &site, &request, began).await?;
+            site = await_replica(worker, &site, &request, start).await?;
             continue;
         };
         tried.push(address);
-        let Ok((mut sender, busy)) = worker.pool.connect(address, upstream, purpose).await else {
+        let Ok((mut sender, active)) = worker.pool.connect(address, upstream, purpose).await else {
             continue;
         };
-        let lost = wait_until_lost(address, &busy, purpose);
+        let lost = wait_until_lost(address, &active, purpose);
         match send(&mut sender, request, lost, site.route.filters.timeout_ms).await {
             Ok(response) => {
                 if response.status() != StatusCode::SWITCHING_PROTOCOLS {
                     worker.pool.release(address, sender);
                 }
-                let is_new = stays.is_some() && chosen != Some(replica);
-                return Ok(UpstreamResponse { response, replica, busy, is_new });
+                let needs_cookie = sticky_cookie.is_some() && chosen != Some(replica);
+                return Ok(UpstreamResponse { response, replica, active, needs_cookie });
             }
             // It was not sent.
             Err((_, Some(unsent))) => request = unsent,
@@ -152,7 +152,7 @@ async fn wait_until_lost(address: SocketAddr, busy: &ActiveRequest, purpose: Pur
     while is_reachable(address).await {
         sleep(PROBE_INTERVAL).await;
     }
-    if purpose != Purpose::Repeatable {
+    if purpose != Purpose::Idempotent {
         sleep(UNREACHABLE_GRACE_PERIOD).await;
     }
 }
@@ -175,8 +175,8 @@ async fn send(
 ) -> Result<Response<Incoming>, SendError> {
     let answer = async {
         let answer = match sender {
-            Sender::One(sender) => sender.try_send_request(request).await,
-            Sender::Many(sender) => sender.try_send_request(request).await,
+            Sender::Http1(sender) => sender.try_send_request(request).await,
+            Sender::Http2(sender) => sender.try_send_request(request).await,
         };
         answer.map_err(|mut error| {
             let unsent = error.take_message();
@@ -215,7 +215,7 @@ async fn await_replica(
     worker: &Rc<Worker>,
     site: &Arc<Site>,
     request: &Request<RequestBody>,
-    began: Instant,
+    start: Instant,
 ) -> Result<Arc<Site>, Failure> {
     let _waiting = site.counters.waiting();
     let mut changes = worker.shared.table.subscribe();
@@ -231,7 +231,7 @@ async fn await_replica(
         let longest = if site.sleeps { COLD_START_TIMEOUT } else { REPLICA_TIMEOUT };
         let is_page = request.method() == Method::GET && accepts_html(request.headers());
         let longest = if is_page { longest.min(WAIT_PAGE_DELAY) } else { longest };
-        let left = longest.saturating_sub(began.elapsed());
+        let left = longest.saturating_sub(start.elapsed());
         if left.is_zero() || !matches!(timeout(left, changes.changed()).await, Ok(Ok(()))) {
             return Err(Failure::NotReady(site.sleeps));
         }

@@ -58,7 +58,7 @@ pub(crate) async fn accept(
     mut closing: watch::Receiver<bool>,
 ) -> io::Result<()> {
     let listener = tokio::net::TcpListener::from_std(listener)?;
-    let mut turn = workers.iter().cycle();
+    let mut rotation = workers.iter().cycle();
     loop {
         let accepted = tokio::select! {
             biased;
@@ -69,7 +69,7 @@ pub(crate) async fn accept(
             Ok((stream, from)) => {
                 let accepted = Accepted { stream, from: from.ip().to_canonical(), is_secure };
                 // A worker only ends with the process.
-                _ = turn.next().map(|worker| worker.send(accepted));
+                _ = rotation.next().map(|worker| worker.send(accepted));
             }
             Err(error) => {
                 tracing::warn!(%error, "cannot accept a connection");
@@ -108,11 +108,11 @@ async fn serve_client(worker: Rc<Worker>, accepted: Accepted) -> io::Result<()> 
     if !worker.table().has_passthrough {
         return serve_tls(worker, client, stream).await;
     }
-    let ends = (stream.peer_addr()?, stream.local_addr()?);
+    let addresses = (stream.peer_addr()?, stream.local_addr()?);
     let (name, stream) =
         timeout(HANDSHAKE_TIMEOUT, ReplayStream::read_server_name(stream)).await??;
     match name.and_then(|name| worker.table().passthrough(&name)) {
-        Some(site) => serve_passthrough(&worker, &site, ends, stream).await,
+        Some(site) => serve_passthrough(&worker, &site, addresses, stream).await,
         None => serve_tls(worker, client, stream).await,
     }
 }
@@ -175,7 +175,7 @@ where
 {
     let mut connection = pin!(connection);
     let mut closing = shared.closing.subscribe();
-    let ended = tokio::select! {
+    let result = tokio::select! {
         ended = connection.as_mut() => ended,
         // The sender lives as long as the process.
         _ = closing.wait_for(|closing| *closing) => {
@@ -183,14 +183,14 @@ where
             connection.await
         }
     };
-    ended.map_err(io::Error::other)
+    result.map_err(io::Error::other)
 }
 
-/// Connects a client with a container that terminates TLS. `ends` are the addresses of the client and of this host.
+/// Connects a client with a container that terminates TLS. `addresses` are the addresses of the client and of this host.
 async fn serve_passthrough<T>(
     worker: &Worker,
     site: &Site,
-    ends: (SocketAddr, SocketAddr),
+    addresses: (SocketAddr, SocketAddr),
     stream: T,
 ) -> io::Result<()>
 where
@@ -205,7 +205,7 @@ where
         if let Ok(Ok(mut there)) = timeout(HANDSHAKE_TIMEOUT, TcpStream::connect(address)).await {
             there.set_nodelay(true)?;
             if site.route.filters.proxy_protocol {
-                there.write_all(&proxy_protocol::header(ends.0, ends.1)).await?;
+                there.write_all(&proxy_protocol::header(addresses.0, addresses.1)).await?;
             }
             return copy_bidirectional(stream, there).await;
         }

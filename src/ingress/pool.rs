@@ -41,9 +41,9 @@ const UPGRADE_KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 /// The connections.
 #[derive(Debug)]
 pub(crate) struct Pool {
-    of: RefCell<HashMap<SocketAddr, Rc<Replica>>>,
+    replicas: RefCell<HashMap<SocketAddr, Rc<Replica>>>,
     /// Distributes requests among equally busy replicas.
-    turn: Cell<usize>,
+    round_robin: Cell<usize>,
     tls: Arc<rustls::ClientConfig>,
 }
 
@@ -54,19 +54,19 @@ struct Replica {
     /// HTTP/2 needs only one connection.
     shared: RefCell<Option<http2::SendRequest<RequestBody>>>,
     /// Number of requests in progress.
-    busy: Cell<usize>,
+    in_flight: Cell<usize>,
     avoid_until: Cell<Option<Instant>>,
     /// Notifies requests when the replica has been removed.
-    gone: Notify,
+    removed: Notify,
 }
 
 /// What a connection is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
     /// A request that can be repeated.
-    Repeatable,
+    Idempotent,
     /// A request that may have taken effect if there is no response.
-    Once,
+    NonIdempotent,
     /// A request for another protocol, which then uses the connection.
     Upgrade,
 }
@@ -75,9 +75,9 @@ pub(crate) enum Purpose {
 #[derive(Debug)]
 pub(crate) enum Sender {
     /// HTTP/1.1.
-    One(http1::SendRequest<RequestBody>),
+    Http1(http1::SendRequest<RequestBody>),
     /// HTTP/2.
-    Many(http2::SendRequest<RequestBody>),
+    Http2(http2::SendRequest<RequestBody>),
 }
 
 /// A request in progress at a replica.
@@ -86,26 +86,26 @@ pub(crate) struct ActiveRequest(Rc<Replica>);
 
 impl ActiveRequest {
     fn new(replica: &Rc<Replica>) -> Self {
-        replica.busy.set(replica.busy.get() + 1);
+        replica.in_flight.set(replica.in_flight.get() + 1);
         Self(Rc::clone(replica))
     }
 
     /// Completes when the replica is no longer ready, or its host has died.
     pub(crate) async fn wait_until_gone(&self) {
-        self.0.gone.notified().await;
+        self.0.removed.notified().await;
     }
 }
 
 impl Drop for ActiveRequest {
     fn drop(&mut self) {
-        self.0.busy.set(self.0.busy.get() - 1);
+        self.0.in_flight.set(self.0.in_flight.get() - 1);
     }
 }
 
 impl Pool {
     /// Creates a pool that uses these settings for replicas with TLS.
     pub(crate) fn new(tls: Arc<rustls::ClientConfig>) -> Self {
-        Self { of: RefCell::default(), turn: Cell::new(0), tls }
+        Self { replicas: RefCell::default(), round_robin: Cell::new(0), tls }
     }
 
     /// Chooses the least busy replica that was not tried yet.
@@ -114,21 +114,21 @@ impl Pool {
         replicas: &[(u32, SocketAddr)],
         tried: &[SocketAddr],
     ) -> Option<(u32, SocketAddr)> {
-        let turn = self.turn.get().wrapping_add(1);
-        self.turn.set(turn);
-        let of = self.of.borrow();
+        let rotation = self.round_robin.get().wrapping_add(1);
+        self.round_robin.set(rotation);
+        let by_address = self.replicas.borrow();
         let n = replicas.len();
-        let in_turn = (0..n).map(|at| replicas[(at + turn) % n]);
+        let in_turn = (0..n).map(|at| replicas[(at + rotation) % n]);
         let open = in_turn.filter(|(_, address)| !tried.contains(address));
         open.min_by_key(|(_, address)| {
-            let Some(replica) = of.get(address) else { return (false, 0) };
+            let Some(replica) = by_address.get(address) else { return (false, 0) };
             let is_bad = replica.avoid_until.get().is_some_and(|until| Instant::now() < until);
-            (is_bad, replica.busy.get())
+            (is_bad, replica.in_flight.get())
         })
     }
 
     fn replica(&self, address: SocketAddr) -> Rc<Replica> {
-        Rc::clone(self.of.borrow_mut().entry(address).or_default())
+        Rc::clone(self.replicas.borrow_mut().entry(address).or_default())
     }
 
     /// Returns a connection to a replica.
@@ -143,20 +143,24 @@ impl Pool {
         if upstream == Upstream::H2c {
             let known = replica.shared.borrow().clone().filter(|shared| !shared.is_closed());
             if let Some(shared) = known {
-                return Ok((Sender::Many(shared), busy));
+                return Ok((Sender::Http2(shared), busy));
             }
         } else if purpose != Purpose::Upgrade {
-            let max = if purpose == Purpose::Once { NO_RETRY_IDLE_TIMEOUT } else { IDLE_TIMEOUT };
+            let max = if purpose == Purpose::NonIdempotent {
+                NO_RETRY_IDLE_TIMEOUT
+            } else {
+                IDLE_TIMEOUT
+            };
             let mut idle = replica.idle.borrow_mut();
             while let Some((since, sender)) = idle.pop() {
                 if sender.is_ready() && since.elapsed() < max {
-                    return Ok((Sender::One(sender), busy));
+                    return Ok((Sender::Http1(sender), busy));
                 }
             }
         }
         let opened = self.open(address, upstream, purpose).await;
         replica.avoid_until.set(opened.is_err().then(|| Instant::now() + FAILURE_BACKOFF));
-        if let Ok(Sender::Many(shared)) = &opened {
+        if let Ok(Sender::Http2(shared)) = &opened {
             *replica.shared.borrow_mut() = Some(shared.clone());
         }
         opened.map(|sender| (sender, busy))
@@ -173,7 +177,7 @@ impl Pool {
         sockopt::set_socket_keepalive(&stream, true)?;
         let (after, every) = match purpose {
             Purpose::Upgrade => (UPGRADE_KEEP_ALIVE_DELAY, UPGRADE_KEEP_ALIVE_INTERVAL),
-            Purpose::Once | Purpose::Repeatable => (KEEP_ALIVE_DELAY, KEEP_ALIVE_INTERVAL),
+            Purpose::NonIdempotent | Purpose::Idempotent => (KEEP_ALIVE_DELAY, KEEP_ALIVE_INTERVAL),
         };
         sockopt::set_tcp_keepidle(&stream, after)?;
         sockopt::set_tcp_keepintvl(&stream, every)?;
@@ -191,14 +195,14 @@ impl Pool {
                 let (sender, connection) =
                     builder.handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
                 LocalExecutor.spawn(async move { _ = connection.await });
-                Ok(Sender::Many(sender))
+                Ok(Sender::Http2(sender))
             }
         }
     }
 
     /// Keeps a connection for the next request, as soon as the response was received.
     pub(crate) fn release(self: &Rc<Self>, address: SocketAddr, sender: Sender) {
-        let Sender::One(mut sender) = sender else { return };
+        let Sender::Http1(mut sender) = sender else { return };
         let pool = Rc::clone(self);
         LocalExecutor.spawn(async move {
             if sender.ready().await.is_ok() {
@@ -216,11 +220,11 @@ impl Pool {
             if serving.contains(address) {
                 return true;
             }
-            replica.gone.notify_waiters();
+            replica.removed.notify_waiters();
             idle.clear();
-            replica.busy.get() > 0
+            replica.in_flight.get() > 0
         };
-        self.of.borrow_mut().retain(is_used);
+        self.replicas.borrow_mut().retain(is_used);
     }
 }
 
@@ -231,7 +235,7 @@ where
     let (sender, connection) =
         http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
     LocalExecutor.spawn(async move { _ = connection.with_upgrades().await });
-    Ok(Sender::One(sender))
+    Ok(Sender::Http1(sender))
 }
 
 #[cfg(test)]
@@ -254,10 +258,10 @@ mod tests {
                 let other = (Ipv4Addr::LOCALHOST, 1).into();
                 let chosen = || pool.choose(&[(0, address), (1, other)], &[]).unwrap().0;
                 drop(socket);
-                assert!(pool.connect(address, upstream, Purpose::Once).await.is_err());
+                assert!(pool.connect(address, upstream, Purpose::NonIdempotent).await.is_err());
                 assert_eq!([chosen(), chosen()], [1, 1]);
                 let _socket = TcpListener::bind(address).unwrap();
-                drop(pool.connect(address, upstream, Purpose::Once).await.unwrap());
+                drop(pool.connect(address, upstream, Purpose::NonIdempotent).await.unwrap());
                 assert_ne!(chosen(), chosen());
             }
         });

@@ -56,8 +56,8 @@ pub(crate) async fn serve(
     };
     let is_trusted = site.trusts(client.address);
     let origin = client.origin(&parts.headers, is_trusted);
-    let asked = (&parts.method, &parts.uri, parts.version, &parts.headers);
-    let mut entry = Box::new(Entry::new(&worker.log, &site, origin, &target.host, asked));
+    let head = (&parts.method, &parts.uri, parts.version, &parts.headers);
+    let mut entry = Box::new(Entry::new(&worker.log, &site, origin, &target.host, head));
     let accepted =
         site.route.filters.compress.then(|| AcceptedEncodings::from_headers(&parts.headers));
     let protocol = strip_hop_by_hop(&mut parts.headers);
@@ -67,8 +67,9 @@ pub(crate) async fn serve(
         Err(refusal) => (*refusal, None),
         Ok(user) => {
             entry.user = user;
-            let ways = protocol.map(|protocol| (protocol, upgrade));
-            let (response, replica, tunnel) = respond(&worker, &site, (parts, body), ways).await;
+            let upgrade_request = protocol.map(|protocol| (protocol, upgrade));
+            let (response, replica, tunnel) =
+                respond(&worker, &site, (parts, body), upgrade_request).await;
             entry.replica = replica;
             (response, tunnel)
         }
@@ -97,7 +98,7 @@ fn route(
         let text = "The path is ambiguous: the service could read it as a protected one.";
         Err(plain(StatusCode::BAD_REQUEST, text).into())
     };
-    if is_divided && target.is_guess {
+    if is_divided && target.is_ambiguous {
         return ambiguous();
     }
     let lookup = Lookup { host, path: request.uri.path(), request, client };
@@ -107,12 +108,12 @@ fn route(
     }
     let site = match table.find(lookup, PathComparison::Exact) {
         RouteMatch::Site(site) => site,
-        RouteMatch::OnlyHttps => {
+        RouteMatch::HttpsRequired => {
             let path = request.uri.path_and_query().map_or("/", |path| path.as_str());
             let to = format!("https://{host}{path}");
             return Err(redirect(StatusCode::PERMANENT_REDIRECT, &to).into());
         }
-        RouteMatch::Nothing => return Err(error_response(StatusCode::NOT_FOUND).into()),
+        RouteMatch::NotFound => return Err(error_response(StatusCode::NOT_FOUND).into()),
     };
     if is_ambiguous(table, lookup, &site.route, is_divided) {
         return ambiguous();
@@ -156,15 +157,15 @@ async fn respond(
             let has_switched = served.response.status() == StatusCode::SWITCHING_PROTOCOLS;
             match upgrade.filter(|_| has_switched) {
                 Some(client) => {
-                    let there = on(&mut served.response);
+                    let upstream = on(&mut served.response);
                     let response = served.response.map(|_| ResponseBody::text(""));
                     (
                         response,
                         replica,
                         Some(Tunnel {
                             client,
-                            there,
-                            _busy: served.busy,
+                            upstream,
+                            _busy: served.active,
                             _connection: worker.shared.counters.connections.open(),
                         }),
                     )
@@ -188,24 +189,24 @@ fn error_response(status: StatusCode) -> Response<ResponseBody> {
 }
 
 fn client_response(site: &Site, served: UpstreamResponse) -> Response<ResponseBody> {
-    let UpstreamResponse { mut response, replica, busy, is_new } = served;
+    let UpstreamResponse { mut response, replica, active, needs_cookie } = served;
     strip_hop_by_hop(response.headers_mut());
     // The client's connection has a version of its own.
     *response.version_mut() = Version::default();
-    if is_new
+    if needs_cookie
         && let Some(name) = &site.route.filters.sticky
         && let Ok(cookie) =
             HeaderValue::from_str(&format!("{name}={replica}; Path=/; HttpOnly; SameSite=Lax"))
     {
         response.headers_mut().append(SET_COOKIE, cookie);
     }
-    response.map(|body| ResponseBody::replica(body, busy))
+    response.map(|body| ResponseBody::replica(body, active))
 }
 
 /// A client and a replica that have agreed to another protocol.
 struct Tunnel {
     client: OnUpgrade,
-    there: OnUpgrade,
+    upstream: OnUpgrade,
     _busy: ActiveRequest,
     /// The connection is in use until the tunnel ends.
     _connection: GaugeGuard,
@@ -214,7 +215,7 @@ struct Tunnel {
 impl Tunnel {
     /// Passes data until one of them leaves. Then the request is over.
     async fn run(self, _entry: Box<Entry>) {
-        if let (Ok(client), Ok(there)) = tokio::join!(self.client, self.there) {
+        if let (Ok(client), Ok(there)) = tokio::join!(self.client, self.upstream) {
             // A broken connection is the usual end of a WebSocket.
             _ = copy_bidirectional(TokioIo::new(client), TokioIo::new(there)).await;
         }

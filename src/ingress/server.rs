@@ -30,16 +30,16 @@ const DRAIN_POLL_INTERVAL: Duration = Duration::from_secs(1);
 ///
 /// The reason for which it cannot start.
 pub fn run() -> Result<(), String> {
-    let say = |error: io::Error| error.to_string();
-    let orders = UnixListener::from(io::stdin().as_fd().try_clone_to_owned().map_err(say)?);
+    let to_message = |error: io::Error| error.to_string();
+    let orders = UnixListener::from(io::stdin().as_fd().try_clone_to_owned().map_err(to_message)?);
     raise_file_limit();
     let ingress = Arc::new(Ingress::start()?);
     for agent in orders.incoming() {
-        let (agent, ingress) = (agent.map_err(say)?, Arc::clone(&ingress));
+        let (agent, ingress) = (agent.map_err(to_message)?, Arc::clone(&ingress));
         thread::Builder::new()
             .name("orders".to_owned())
             .spawn(move || ingress.serve_control(&agent))
-            .map_err(say)?;
+            .map_err(to_message)?;
     }
     Ok(())
 }
@@ -98,7 +98,7 @@ impl Ingress {
 
     /// Carries out the orders of an agent until it disconnects.
     fn serve_control(&self, agent: &UnixStream) {
-        let mut woken = self.shared.woken.subscribe();
+        let mut woken = self.shared.wakeups.subscribe();
         while let Ok((order, files)) = receive::<ControlCommand>(agent) {
             let (answer, files) = match order {
                 ControlCommand::Await => {

@@ -37,8 +37,9 @@ impl TestIngress {
         let [http, https] = sockets.each_ref().map(|socket| socket.local_addr().unwrap());
         let files = sockets.into_iter().map(OwnedFd::from).collect();
         assert_eq!(ingress.execute(ControlCommand::Listen, files).0, ControlResponse::Done);
-        let made = rcgen::generate_simple_self_signed([HOST.to_owned()]).unwrap();
-        let pair = KeyPair { chain: made.cert.pem(), key: made.signing_key.serialize_pem() };
+        let certified = rcgen::generate_simple_self_signed([HOST.to_owned()]).unwrap();
+        let pair =
+            KeyPair { chain: certified.cert.pem(), key: certified.signing_key.serialize_pem() };
         let authority = CertificateDer::from_pem_slice(pair.chain.as_bytes()).unwrap();
         let bench = Self { ingress, http, https, authority };
         bench.command(ControlCommand::Certify(vec![pair]));
@@ -233,14 +234,14 @@ fn stopping_replica_finishes_its_requests() {
     let (other, count) = replica();
     bench.serve(vec![(http(), &[leaving])]);
     thread::scope(|scope| {
-        let asking = scope.spawn(|| bench.send_http(&get("/")));
+        let request = scope.spawn(|| bench.send_http(&get("/")));
         let (mut stream, _) = listener.accept().unwrap();
         let head = head_of(&mut stream);
         bench.serve(vec![(http(), &[other])]);
         // The ingress checks whether the host is alive.
         let check = listener.accept().unwrap();
         stream.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").unwrap();
-        assert!(head.starts_with("GET / ") && asking.join().unwrap().starts_with("HTTP/1.1 204 "));
+        assert!(head.starts_with("GET / ") && request.join().unwrap().starts_with("HTTP/1.1 204 "));
         drop(check);
     });
     assert_eq!(count.load(SeqCst), 0);
@@ -270,8 +271,8 @@ fn websockets_are_proxied() {
     let bench = TestIngress::new();
     let (replica, _) = replica();
     bench.serve(vec![(http(), &[replica])]);
-    let ask = get("/").replace("close", "Upgrade\r\nUpgrade: websocket");
-    let answer = bench.send_http(&format!("{ask}hello"));
+    let request = get("/").replace("close", "Upgrade\r\nUpgrade: websocket");
+    let answer = bench.send_http(&format!("{request}hello"));
     assert!(answer.starts_with("HTTP/1.1 101 ") && answer.ends_with("\r\n\r\nolleh"), "{answer}");
 }
 
@@ -334,14 +335,14 @@ fn sticky_session_keeps_its_replica() {
     let filters = Filters { sticky: Some("at".to_owned()), ..Filters::default() };
     let route = Route { filters, ..http() };
     bench.serve(vec![(route.clone(), &[first, second])]);
-    let ask = get("/").replace("Connection", "Cookie: at=2\r\nConnection");
+    let request = get("/").replace("Connection", "Cookie: at=2\r\nConnection");
     for _ in 0..5 {
-        let answer = bench.send_http(&ask);
+        let answer = bench.send_http(&request);
         assert!(answer.starts_with("HTTP/1.1 200 ") && !answer.contains("set-cookie"), "{answer}");
     }
     assert_eq!(count.load(SeqCst), 5);
     bench.serve(vec![(route, &[first])]);
-    let answer = bench.send_http(&ask);
+    let answer = bench.send_http(&request);
     assert!(answer.contains("set-cookie: at=1;"), "{answer}");
 }
 
@@ -401,13 +402,13 @@ fn text_is_compressed_for_clients_that_accept_it() {
     let (replica, _) = replica();
     let filters = Filters { compress: true, ..Filters::default() };
     bench.serve(vec![(Route { filters, ..http() }, &[replica])]);
-    let ask = |headers: String| bench.send_http(&get("/").replace("Connection", &headers));
+    let send = |headers: String| bench.send_http(&get("/").replace("Connection", &headers));
     let long = format!("X: {}\r\nConnection", "x".repeat(8 << 10));
-    let answer = ask(format!("Accept-Encoding: br, gzip\r\n{long}"));
+    let answer = send(format!("Accept-Encoding: br, gzip\r\n{long}"));
     assert!(answer.contains("\r\ncontent-encoding: gzip\r\n"), "{answer}");
     assert!(answer.len() < 2 << 10, "{answer}");
     for plain in [long, "Accept-Encoding: gzip\r\nConnection".to_owned()] {
-        let answer = ask(plain);
+        let answer = send(plain);
         assert!(answer.ends_with("\r\n\r\n") && !answer.contains("content-encoding"), "{answer}");
     }
 }
@@ -422,11 +423,11 @@ fn acme_challenges_take_precedence_over_routes() {
         token,
         answer: "t0.key".to_owned(),
     }]));
-    let ask = |token: &str| bench.send_http(&get(&format!("/.well-known/acme-challenge/{token}")));
-    let answer = ask("t0");
+    let send = |token: &str| bench.send_http(&get(&format!("/.well-known/acme-challenge/{token}")));
+    let answer = send("t0");
     assert!(
         answer.starts_with("HTTP/1.1 200 ") && answer.ends_with("\r\n\r\nt0.key\n"),
         "{answer}"
     );
-    assert!(ask("t1").starts_with("HTTP/1.1 308 "));
+    assert!(send("t1").starts_with("HTTP/1.1 308 "));
 }

@@ -23,17 +23,17 @@ const PROTOCOLS: [&[u8]; 3] = [b"h2", b"http/1.1", ALPN_ACME];
 /// The certificates of all sites.
 #[derive(Debug, Default)]
 pub(crate) struct Certificates {
-    kept: RwLock<CertificateSet>,
+    current: RwLock<CertificateSet>,
 }
 
 #[derive(Debug, Default)]
 struct CertificateSet {
     /// By name. Those of `*.example.org` are under that name.
-    of: HashMap<String, Arc<CertifiedKey>>,
+    by_name: HashMap<String, Arc<CertifiedKey>>,
     /// For clients that do not name a host.
-    first: Option<Arc<CertifiedKey>>,
+    fallback: Option<Arc<CertifiedKey>>,
     /// Certificates that answer challenges, by name.
-    proofs: HashMap<String, Arc<CertifiedKey>>,
+    challenges: HashMap<String, Arc<CertifiedKey>>,
 }
 
 impl Certificates {
@@ -70,8 +70,8 @@ impl Certificates {
                 Err(reason) => problems.push(format!("a certificate is invalid: {reason}")),
             }
         }
-        let mut kept = self.kept.write().unwrap_or_else(PoisonError::into_inner);
-        (kept.of, kept.first) = (of, first);
+        let mut kept = self.current.write().unwrap_or_else(PoisonError::into_inner);
+        (kept.by_name, kept.fallback) = (of, first);
         problems
     }
 
@@ -85,22 +85,22 @@ impl Certificates {
                 Err(reason) => problems.push(format!("a challenge cannot be answered: {reason}")),
             }
         }
-        self.kept.write().unwrap_or_else(PoisonError::into_inner).proofs = proofs;
+        self.current.write().unwrap_or_else(PoisonError::into_inner).challenges = proofs;
         problems
     }
 }
 
 impl ResolvesServerCert for Certificates {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        let kept = self.kept.read().unwrap_or_else(PoisonError::into_inner);
+        let kept = self.current.read().unwrap_or_else(PoisonError::into_inner);
         let Some(name) = hello.server_name().map(str::to_ascii_lowercase) else {
-            return kept.first.clone();
+            return kept.fallback.clone();
         };
         if hello.alpn().is_some_and(|mut names| names.any(|name| name == ALPN_ACME)) {
-            return kept.proofs.get(&name).cloned();
+            return kept.challenges.get(&name).cloned();
         }
         let wildcard = || Some(format!("*.{}", name.split_once('.')?.1));
-        let found = kept.of.get(&name).or_else(|| kept.of.get(&wildcard()?));
+        let found = kept.by_name.get(&name).or_else(|| kept.by_name.get(&wildcard()?));
         found.cloned()
     }
 }

@@ -22,7 +22,7 @@ thread_local! {
 #[derive(Debug, Default)]
 struct Direction {
     /// Data that was read but not written yet.
-    rest: Vec<u8>,
+    pending: Vec<u8>,
     written: usize,
     needs_flush: bool,
     has_ended: bool,
@@ -63,15 +63,16 @@ impl Direction {
         W: AsyncWrite + Unpin,
     {
         loop {
-            while self.written < self.rest.len() {
-                let n = ready!(Pin::new(&mut *to).poll_write(context, &self.rest[self.written..]))?;
+            while self.written < self.pending.len() {
+                let n =
+                    ready!(Pin::new(&mut *to).poll_write(context, &self.pending[self.written..]))?;
                 if n == 0 {
                     return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
                 }
                 self.written += n;
             }
-            if !self.rest.is_empty() {
-                (self.rest, self.written) = (Vec::new(), 0);
+            if !self.pending.is_empty() {
+                (self.pending, self.written) = (Vec::new(), 0);
             }
             if self.has_ended {
                 if !self.is_closed {
@@ -93,7 +94,7 @@ impl Direction {
                     Poll::Ready(written) => written,
                     Poll::Pending => 0,
                 };
-                self.rest = data[written..].to_vec();
+                self.pending = data[written..].to_vec();
                 Poll::Ready(Ok(()))
             });
             if read.is_pending() && self.needs_flush {

@@ -34,7 +34,7 @@ pub(crate) struct Shared {
     /// Set when another process takes over. Connections end after their last request.
     pub(crate) closing: watch::Sender<bool>,
     /// Increases when a request needs a service that sleeps.
-    pub(crate) woken: watch::Sender<u64>,
+    pub(crate) wakeups: watch::Sender<u64>,
     challenges: RwLock<HashMap<(String, String), String>>,
 }
 
@@ -53,14 +53,16 @@ impl Shared {
             counters: CounterRegistry::default(),
             log: Arc::default(),
             closing: watch::Sender::default(),
-            woken: watch::Sender::default(),
+            wakeups: watch::Sender::default(),
             challenges: RwLock::default(),
         })
     }
 
     /// Answers these challenges from now on.
     pub(crate) fn set_challenges(&self, all: &[Challenge]) {
-        let pair = |one: &Challenge| ((one.host.clone(), one.token.clone()), one.answer.clone());
+        let pair = |challenge: &Challenge| {
+            ((challenge.host.clone(), challenge.token.clone()), challenge.answer.clone())
+        };
         let all = all.iter().map(pair).collect();
         *self.challenges.write().unwrap_or_else(PoisonError::into_inner) = all;
     }
@@ -73,7 +75,7 @@ impl Shared {
 
     /// Reports that a request needs a service that sleeps.
     pub(crate) fn wake(&self) {
-        self.woken.send_modify(|number| *number += 1);
+        self.wakeups.send_modify(|number| *number += 1);
     }
 }
 

@@ -7,10 +7,10 @@ use super::unit::Unit;
 pub(super) fn add_step(draft: &mut Draft<'_>, unit: &Unit, image: &str) {
     let Some(build) = &unit.service.build else { return };
     let context = draft.display_path(build.context.as_deref().unwrap_or("."));
-    let mut words: Vec<String> = ["docker", "build", "-t", image].map(str::to_owned).into();
+    let mut args: Vec<String> = ["docker", "build", "-t", image].map(str::to_owned).into();
     let mut option = |name: &str, value: &str| {
-        words.push(name.to_owned());
-        words.push(value.to_owned());
+        args.push(name.to_owned());
+        args.push(value.to_owned());
     };
     if let Some(target) = &build.target {
         option("--target", target);
@@ -34,14 +34,14 @@ pub(super) fn add_step(draft: &mut Draft<'_>, unit: &Unit, image: &str) {
             option("-f", &path);
         }
     }
-    words.push(context.clone());
+    args.push(context.clone());
     let command = match &build.dockerfile_inline {
         Some(_) => format!("docker compose build {}", unit.key),
-        None => shell_words::join(&words),
+        None => shell_words::join(&args),
     };
     let step = ManualStep {
         title: "Images to build",
-        words: format!("`{image}` of `{}`", unit.key),
+        description: format!("`{image}` of `{}`", unit.key),
         command: Some(format!("{command} && docker push {image}")),
     };
     draft.steps.insert(step);

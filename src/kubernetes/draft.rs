@@ -23,20 +23,20 @@ pub(super) struct Entry {
     /// Keys of the services and jobs that need it; empty if all do.
     pub(super) owners: Vec<String>,
     /// Keys of services that replace it while their profile is active.
-    pub(super) unless: Vec<String>,
+    pub(super) replaced_by: Vec<String>,
     /// The path in the Compose file.
     pub(super) path: String,
     /// Comments at its head, a line each.
     pub(super) comments: Vec<String>,
     /// Keys of the units that need a container of its pods, by the container's name.
-    pub(super) parts: BTreeMap<String, Vec<String>>,
+    pub(super) container_owners: BTreeMap<String, Vec<String>>,
 }
 
 /// A manual step, with a command if there is one.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct ManualStep {
     pub(super) title: &'static str,
-    pub(super) words: String,
+    pub(super) description: String,
     pub(super) command: Option<String>,
 }
 
@@ -50,14 +50,14 @@ pub(super) struct SecurityLevel {
 /// The state.
 pub(super) struct Draft<'a> {
     pub(super) project: &'a Project,
-    pub(super) places: &'a LocationIndex<'a>,
+    pub(super) locations: &'a LocationIndex<'a>,
     pub(super) disk: &'a dyn Disk,
     pub(super) options: &'a Options,
     pub(super) names: Names,
     pub(super) notes: Notes,
     pub(super) entries: Vec<Entry>,
     /// Indexes into `entries`, by kind and name.
-    pub(super) places_of: BTreeMap<(&'static str, String), usize>,
+    pub(super) entry_index: BTreeMap<(&'static str, String), usize>,
     pub(super) steps: IndexSet<ManualStep>,
     /// Objects that must exist in the cluster, as `kind/name`.
     pub(super) expected: IndexSet<String>,
@@ -66,7 +66,7 @@ pub(super) struct Draft<'a> {
     /// Pod Security levels, by workload.
     pub(super) levels: BTreeMap<String, SecurityLevel>,
     pub(super) storage: Storage,
-    pub(super) calls: ServiceRefs,
+    pub(super) references: ServiceRefs,
     /// Volumes with claim templates, by the key of the unit. All units here become StatefulSets.
     pub(super) templates: BTreeMap<String, Vec<String>>,
     /// Units whose replicas have an identity.
@@ -125,16 +125,16 @@ impl Draft<'_> {
             annotations: Map::new(),
         };
         let object = Object { metadata, body };
-        let place = (object.body.kind().1, name.to_owned());
+        let key = (object.body.kind().1, name.to_owned());
         // A unit that is folded into several pods is converted for each of them.
-        if let Some(entry) = self.places_of.get(&place).and_then(|at| self.entries.get_mut(*at)) {
+        if let Some(entry) = self.entry_index.get(&key).and_then(|at| self.entries.get_mut(*at)) {
             let new = owners.into_iter().filter(|owner| !entry.owners.contains(owner));
             entry.owners.extend(new.collect::<Vec<_>>());
             return;
         }
-        self.places_of.insert(place, self.entries.len());
-        let (unless, comments, parts) = (Vec::new(), Vec::new(), BTreeMap::new());
-        self.entries.push(Entry { object, owners, unless, path, comments, parts });
+        self.entry_index.insert(key, self.entries.len());
+        let (replaced_by, comments, container_owners) = (Vec::new(), Vec::new(), BTreeMap::new());
+        self.entries.push(Entry { object, owners, replaced_by, path, comments, container_owners });
     }
 
     /// Adds a comment to the last object.
@@ -201,7 +201,7 @@ impl Draft<'_> {
         let namespace = namespace.map_or_else(String::new, |name| format!(" -n {name}"));
         self.steps.insert(ManualStep {
             title: "Secrets to create",
-            words: format!("`{name}` with {}", list(keys)),
+            description: format!("`{name}` with {}", list(keys)),
             command: Some(format!(
                 "kubectl create secret generic {name}{namespace} {}",
                 literals.join(" ")
@@ -221,12 +221,12 @@ impl Draft<'_> {
 
     /// Returns true if the object was added.
     pub(super) fn contains(&self, kind: &'static str, name: &str) -> bool {
-        self.places_of.contains_key(&(kind, name.to_owned()))
+        self.entry_index.contains_key(&(kind, name.to_owned()))
     }
 
     /// An object that was added, with its origin.
     pub(super) fn entry(&self, kind: &'static str, name: &str) -> Option<&Entry> {
-        self.entries.get(*self.places_of.get(&(kind, name.to_owned()))?)
+        self.entries.get(*self.entry_index.get(&(kind, name.to_owned()))?)
     }
 
     /// Adds an owner to the last object.
@@ -245,10 +245,11 @@ impl Draft<'_> {
 
     /// The objects in the order of their files.
     pub(super) fn finish(mut self) -> Objects {
-        let name = |what: &str| what.split_once('/').map_or("", |(_, name)| name).to_owned();
+        let name =
+            |resource: &str| resource.split_once('/').map_or("", |(_, name)| name).to_owned();
         let mut expected: BTreeMap<String, Vec<usize>> = BTreeMap::new();
-        for (index, what) in self.expected.iter().enumerate() {
-            expected.entry(name(what)).or_default().push(index);
+        for (index, resource) in self.expected.iter().enumerate() {
+            expected.entry(name(resource)).or_default().push(index);
         }
         expected.remove("");
         for entry in &mut self.entries {
@@ -319,7 +320,7 @@ fn annotate_external(
 }
 
 /// `a`, `b`, `c`.
-pub(super) fn list(words: &[String]) -> String {
-    let words: Vec<String> = words.iter().map(|word| format!("`{word}`")).collect();
-    words.join(", ")
+pub(super) fn list(items: &[String]) -> String {
+    let items: Vec<String> = items.iter().map(|word| format!("`{word}`")).collect();
+    items.join(", ")
 }

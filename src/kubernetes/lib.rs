@@ -202,18 +202,18 @@ pub fn kustomize(
     disk: &dyn Disk,
     options: &Options,
 ) -> Export {
-    let places = LocationIndex::of(loaded);
-    let objects = Objects::from_project(&loaded.project, &places, disk, options);
+    let locations = LocationIndex::of(loaded);
+    let objects = Objects::from_project(&loaded.project, &locations, disk, options);
     let report = report::from_objects(loaded, &objects, options);
     let variants: Vec<kustomize::Variant<'_>> = variants
         .iter()
         .map(|(name, loaded)| {
-            let places = LocationIndex::of(loaded);
-            let objects = Objects::from_project(&loaded.project, &places, disk, options);
-            kustomize::Variant { name: names::label(name), objects, places }
+            let locations = LocationIndex::of(loaded);
+            let objects = Objects::from_project(&loaded.project, &locations, disk, options);
+            kustomize::Variant { name: names::label(name), objects, locations }
         })
         .collect();
-    let files = kustomize::files(&objects, &places, &variants, (options, &report));
+    let files = kustomize::files(&objects, &locations, &variants, (options, &report));
     Export { files, report }
 }
 
@@ -228,13 +228,13 @@ pub fn helm(
     let places = LocationIndex::of(loaded);
     // Helm sets the namespace.
     let options = Options { namespace: None, ..options.clone() };
-    let choices = (&options, Profiles::Switched);
+    let choices = (&options, Profiles::Switchable);
     let objects = Objects::with(&loaded.project, &places, disk, choices);
     let report = report::from_objects(loaded, &objects, &options);
     let source = helm::ChartSource {
         project: &loaded.project,
         objects: &objects,
-        places: &places,
+        locations: &places,
         raw,
         active,
     };
@@ -273,7 +273,7 @@ impl Objects {
 
     fn with(
         project: &Project,
-        places: &LocationIndex<'_>,
+        locations: &LocationIndex<'_>,
         disk: &dyn Disk,
         (options, profiles): (&Options, Profiles),
     ) -> Self {
@@ -283,19 +283,19 @@ impl Objects {
         let renamed = renamed.map(|unit| (unit.key.clone(), unit.name.clone())).collect();
         let mut draft = Draft {
             project,
-            places,
+            locations,
             disk,
             options,
             names,
             notes: Notes::default(),
             entries: Vec::new(),
-            places_of: BTreeMap::new(),
+            entry_index: BTreeMap::new(),
             steps: IndexSet::new(),
             expected: IndexSet::new(),
             omitted: BTreeSet::new(),
             levels: BTreeMap::new(),
             storage: Storage::collect(&units),
-            calls: calls::find(project, &units, disk),
+            references: calls::find(project, &units, disk),
             templates: BTreeMap::new(),
             numbered: BTreeSet::new(),
             awaited: BTreeMap::new(),

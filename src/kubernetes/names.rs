@@ -13,7 +13,7 @@ const LABEL_MAX: usize = 63;
 /// Names in use.
 #[derive(Debug, Default)]
 pub(super) struct Names {
-    given: BTreeMap<(&'static str, String), String>,
+    assigned: BTreeMap<(&'static str, String), String>,
     taken: BTreeSet<(&'static str, String)>,
 }
 
@@ -21,7 +21,7 @@ impl Names {
     /// Returns a name for `text` that is unique for the kind, and always the same.
     pub(super) fn unique(&mut self, kind: &'static str, text: &str) -> String {
         let key = (kind, text.to_owned());
-        if let Some(name) = self.given.get(&key) {
+        if let Some(name) = self.assigned.get(&key) {
             return name.clone();
         }
         let mut name = label(text);
@@ -29,7 +29,7 @@ impl Names {
             name = with_hash(&name, text);
             self.taken.insert((kind, name.clone()));
         }
-        self.given.insert(key, name.clone());
+        self.assigned.insert(key, name.clone());
         name
     }
 
@@ -76,8 +76,8 @@ pub(super) fn label(text: &str) -> String {
 
 fn with_hash(name: &str, text: &str) -> String {
     let hash = hash(text.as_bytes(), 6);
-    let room = NAME_MAX - hash.len() - 1;
-    let kept = name.get(..name.len().min(room)).unwrap_or(name);
+    let length_max = NAME_MAX - hash.len() - 1;
+    let kept = name.get(..name.len().min(length_max)).unwrap_or(name);
     format!("{}-{hash}", kept.trim_end_matches('-'))
 }
 

@@ -29,8 +29,8 @@ pub(super) fn from_objects(loaded: &Loaded, objects: &Objects, options: &Options
     }
     let mut notes = Notes::default();
     add_kubernetes_notes(&loaded.project, &but_for, &mut notes);
-    let said = objects.notes.all().iter().chain(notes.all()).cloned();
-    let rows = rows(loaded, said, |row| table::kubernetes(row.key));
+    let all_notes = objects.notes.all().iter().chain(notes.all()).cloned();
+    let rows = rows(loaded, all_notes, |row| table::kubernetes(row.key));
     let summary = Summary::of(&rows);
     Report { rows, summary }
 }
@@ -49,8 +49,8 @@ pub(super) fn page(objects: &Objects, report: &Report, apply: &str) -> String {
     steps(objects, &before, &mut page);
     if !objects.expected.is_empty() {
         page.push_str("\n## Needed in the cluster\n\n");
-        for what in &objects.expected {
-            let (kind, name) = what.split_once('/').unwrap_or(("", what));
+        for resource in &objects.expected {
+            let (kind, name) = resource.split_once('/').unwrap_or(("", resource));
             let _ = writeln!(page, "- {kind} `{name}`");
         }
     }
@@ -69,10 +69,10 @@ const PRE_APPLY_STEPS: [&str; 3] = ["Images to build", "Secrets to create", "Sec
 fn steps(objects: &Objects, titles: &[&str], page: &mut String) {
     for title in titles {
         let _ = write!(page, "\n## {title}\n\n");
-        for ManualStep { words, command, .. } in
-            objects.steps.iter().filter(|it| it.title == *title)
+        for ManualStep { description, command, .. } in
+            objects.steps.iter().filter(|step| step.title == *title)
         {
-            let _ = writeln!(page, "- {words}");
+            let _ = writeln!(page, "- {description}");
             if let Some(command) = command {
                 let _ = write!(page, "\n  ```\n  {}\n  ```\n", command.replace('\n', "\n  "));
             }
@@ -126,13 +126,13 @@ fn differences(report: &Report, page: &mut String) {
     }
     page.push_str("| line | key | | why | what to do |\n|---|---|---|---|---|\n");
     for row in report.rows.iter().filter(|row| row.note.verdict != Verdict::Done) {
-        let place = row.location.as_ref();
-        let place =
-            place.map_or_else(String::new, |at| format!("{}:{}", base_name(&at.file), at.line));
+        let location = row.location.as_ref();
+        let location =
+            location.map_or_else(String::new, |at| format!("{}:{}", base_name(&at.file), at.line));
         let remedy = row.note.remedy.as_deref().unwrap_or_default();
         let _ = writeln!(
             page,
-            "| {place} | `{}` | {} | {} | {} |",
+            "| {location} | `{}` | {} | {} | {} |",
             cell(&row.note.path),
             row.note.verdict,
             cell(&row.note.reason),

@@ -159,8 +159,8 @@ fn is_secret_name(name: &str) -> bool {
     }
     let is_word = |word: &String| {
         let one = word.as_str();
-        let ends = ["PASSWORD", "PASSWD", "PASSPHRASE", "SECRET", "TOKEN", "APIKEY"];
-        SECRET_WORDS.contains(&one) || ends.iter().any(|end| one.ends_with(end))
+        let suffixes = ["PASSWORD", "PASSWD", "PASSPHRASE", "SECRET", "TOKEN", "APIKEY"];
+        SECRET_WORDS.contains(&one) || suffixes.iter().any(|end| one.ends_with(end))
     };
     let is_key = |pair: &[String]| {
         let key = pair.get(1).is_some_and(|key| matches!(key.as_str(), "KEY" | "KEYS"));

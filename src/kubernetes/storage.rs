@@ -17,9 +17,9 @@ use muster_compose::project::MountType;
 pub(super) struct Storage {
     pub(super) users: BTreeMap<String, BTreeSet<String>>,
     /// Who uses them while a profile disables the others.
-    beside: BTreeMap<String, BTreeSet<String>>,
+    fallback_users: BTreeMap<String, BTreeSet<String>>,
     /// Volumes of services with several replicas.
-    several: BTreeSet<String>,
+    multi_replica: BTreeSet<String>,
     /// Claims of folders by their path.
     pub(super) binds: BTreeMap<String, String>,
     /// Volumes with claim templates.
@@ -37,7 +37,7 @@ impl Storage {
                 units
                     .completion_dependents(&unit.key)
                     .iter()
-                    .map(|it| units.leader(&it.key))
+                    .map(|unit| units.leader(&unit.key))
                     .collect()
             } else {
                 vec![units.leader(&unit.key)]
@@ -50,12 +50,12 @@ impl Storage {
                 let users = storage.users.entry(source.clone()).or_default();
                 users.extend(pods.iter().map(|pod| (*pod).to_owned()));
                 if units.also_has_workload(&unit.key) {
-                    let beside = storage.beside.entry(source.clone()).or_default();
-                    beside.insert(unit.key.clone());
+                    let colocated = storage.fallback_users.entry(source.clone()).or_default();
+                    colocated.insert(unit.key.clone());
                 }
                 let leader = units.get(units.leader(&unit.key)).unwrap_or(unit);
                 if has_multiple_pods(&leader.service) {
-                    storage.several.insert(source.clone());
+                    storage.multi_replica.insert(source.clone());
                 }
             }
         }
@@ -69,12 +69,12 @@ impl Storage {
 
     /// The owners of a claim.
     pub(super) fn owners(&self, source: &str) -> Vec<String> {
-        let of = |map: &BTreeMap<String, BTreeSet<String>>| map.get(source).cloned();
-        of(&self.users).into_iter().chain(of(&self.beside)).flatten().collect()
+        let lookup = |map: &BTreeMap<String, BTreeSet<String>>| map.get(source).cloned();
+        lookup(&self.users).into_iter().chain(lookup(&self.fallback_users)).flatten().collect()
     }
 
     pub(super) fn is_shared(&self, source: &str) -> bool {
         let is_used_twice = self.users.get(source).is_some_and(|users| users.len() > 1);
-        is_used_twice || self.several.contains(source)
+        is_used_twice || self.multi_replica.contains(source)
     }
 }

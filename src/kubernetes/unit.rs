@@ -44,8 +44,8 @@ fn is_resource_rule(rule: &ScaleRule) -> bool {
 pub(super) struct Units {
     all: IndexMap<String, Unit>,
     leaders: BTreeMap<String, String>,
-    folded: BTreeSet<String>,
-    beside: BTreeSet<String>,
+    inlined: BTreeSet<String>,
+    also_standalone: BTreeSet<String>,
     /// Units that wait for the completion of another, by its key.
     waiting: BTreeMap<String, Vec<String>>,
     /// Aliases that `links` give a unit, by its key.
@@ -59,7 +59,7 @@ pub(super) enum Profiles {
     /// Everything in the project runs.
     Fixed,
     /// A unit with a profile may be disabled.
-    Switched,
+    Switchable,
 }
 
 impl Units {
@@ -96,14 +96,14 @@ impl Units {
                 }
             }
         }
-        let (mut folded, mut beside) = (BTreeSet::new(), BTreeSet::new());
+        let (mut inlined, mut also_standalone) = (BTreeSet::new(), BTreeSet::new());
         for unit in all.values().filter(|unit| unit.task == Task::Once) {
             let is_alone = leaders.get(&unit.key).is_none_or(|leader| *leader == unit.key);
             if let Some(waiting) = waiting.get(&unit.key).filter(|_| is_alone) {
-                folded.insert(unit.key.clone());
+                inlined.insert(unit.key.clone());
                 let waiting: Vec<&Unit> = waiting.iter().filter_map(|key| all.get(key)).collect();
-                if profiles == Profiles::Switched && can_run_alone(&waiting, unit) {
-                    beside.insert(unit.key.clone());
+                if profiles == Profiles::Switchable && can_run_alone(&waiting, unit) {
+                    also_standalone.insert(unit.key.clone());
                 }
             }
         }
@@ -113,7 +113,7 @@ impl Units {
             links.entry(key.to_owned()).or_default().push(alias.to_owned());
         }
         let names = all.values().map(|unit| unit.name.clone()).collect();
-        Self { all, leaders, folded, beside, waiting, links, names }
+        Self { all, leaders, inlined, also_standalone, waiting, links, names }
     }
 
     /// In the order of the file.
@@ -156,12 +156,12 @@ impl Units {
 
     /// Returns true if it runs as an init container of the units that wait for it.
     pub(super) fn is_init_container(&self, key: &str) -> bool {
-        self.folded.contains(key)
+        self.inlined.contains(key)
     }
 
     /// Returns true if a folded unit also has a workload, for profiles without any unit that waits for it.
     pub(super) fn also_has_workload(&self, key: &str) -> bool {
-        self.beside.contains(key)
+        self.also_standalone.contains(key)
     }
 
     /// The units that wait for the completion of another.

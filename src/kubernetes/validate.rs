@@ -145,7 +145,7 @@ fn check_metadata(manifest: &Manifest, findings: &mut Findings) {
 }
 
 fn check_labels(manifest: &Manifest, metadata: Option<&Value>, findings: &mut Findings) {
-    let pairs = |key: &str| object(metadata.and_then(|it| it.get(key)));
+    let pairs = |key: &str| object(metadata.and_then(|metadata| metadata.get(key)));
     for (key, value) in pairs("labels") {
         if !names::is_label_key(key) {
             findings.add(manifest, format!("`{key}` is not a valid label key"));
@@ -205,7 +205,7 @@ fn check_quantities(manifest: &Manifest, value: &Value, path: &str, findings: &m
             }
         }
         Value::Array(all) => {
-            all.iter().for_each(|it| check_quantities(manifest, it, path, findings))
+            all.iter().for_each(|item| check_quantities(manifest, item, path, findings))
         }
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
     }
@@ -288,7 +288,7 @@ fn check_kind(manifest: &Manifest, findings: &mut Findings) {
             };
             let rolling = manifest.at("/spec/strategy/rollingUpdate");
             let both = ["maxSurge", "maxUnavailable"];
-            if rolling.is_some_and(|it| both.iter().all(|key| is_none(it.get(key)))) {
+            if rolling.is_some_and(|rolling| both.iter().all(|key| is_none(rolling.get(key)))) {
                 findings.add(
                     manifest,
                     "with `maxSurge` and `maxUnavailable` at 0, no pod can be replaced",

@@ -24,8 +24,8 @@ pub type OpenAlerts = BTreeMap<String, OpenAlert>;
 pub fn sender<'h>(
     hosts: impl Iterator<Item = (&'h HostId, &'h HostFacts, Liveness)>,
 ) -> Option<&'h HostId> {
-    let able = hosts.filter(|(_, facts, liveness)| facts.alerts && *liveness != Liveness::Dead);
-    let best = able.max_by_key(|(host, facts, _)| {
+    let eligible = hosts.filter(|(_, facts, liveness)| facts.alerts && *liveness != Liveness::Dead);
+    let best = eligible.max_by_key(|(host, facts, _)| {
         (!facts.store_failing && !facts.steps_aside, weight("alerts", host), *host)
     });
     best.map(|(host, _, _)| host)
@@ -51,29 +51,30 @@ pub struct Tracker {
 #[derive(Debug)]
 struct TrackedAlert {
     alert: Alert,
-    first: Now,
+    first_seen: Now,
     /// When it disappeared; `None` while it persists.
-    absent: Option<Moment>,
+    absent_since: Option<Moment>,
 }
 
 impl Tracker {
     /// Processes the problems that exist now.
     pub fn observe(&mut self, now: Now, problems: Vec<Alert>, open: &OpenAlerts) {
-        let is_recent =
-            |seen: &TrackedAlert| seen.absent.is_none_or(|at| now.moment.since(at) < DEDUP_WINDOW);
+        let is_recent = |seen: &TrackedAlert| {
+            seen.absent_since.is_none_or(|at| now.moment.since(at) < DEDUP_WINDOW)
+        };
         self.seen.retain(|id, seen| is_recent(seen) || open.contains_key(id));
         // Sent by another host. This one may not know about the problem yet.
         for (id, OpenAlert { alert, .. }) in open {
-            let new = || TrackedAlert { alert: alert.clone(), first: now, absent: None };
+            let new = || TrackedAlert { alert: alert.clone(), first_seen: now, absent_since: None };
             self.seen.entry(id.clone()).or_insert_with(new);
         }
         for seen in self.seen.values_mut() {
-            seen.absent.get_or_insert(now.moment);
+            seen.absent_since.get_or_insert(now.moment);
         }
         for alert in problems {
             let id = alert.id();
-            let first = self.seen.get(&id).map_or(now, |seen| seen.first);
-            self.seen.insert(id, TrackedAlert { alert, first, absent: None });
+            let first_seen = self.seen.get(&id).map_or(now, |seen| seen.first_seen);
+            self.seen.insert(id, TrackedAlert { alert, first_seen, absent_since: None });
         }
     }
 
@@ -88,9 +89,9 @@ impl Tracker {
         let after = Duration::from_secs(channel.after_seconds);
         let notice = |(id, seen): (&String, &TrackedAlert)| {
             let known = open.get(id);
-            let since = known.map_or(seen.first.wall, |known| known.since);
-            match (known.filter(|known| known.channels.contains(name)), seen.absent) {
-                (None, None) if now.since(seen.first.moment) >= after => {
+            let since = known.map_or(seen.first_seen.wall, |known| known.since);
+            match (known.filter(|known| known.channels.contains(name)), seen.absent_since) {
+                (None, None) if now.since(seen.first_seen.moment) >= after => {
                     Some(Notice { alert: seen.alert.clone(), since, is_resolved: false })
                 }
                 (Some(sent), Some(at)) if now.since(at) >= after.min(DEDUP_WINDOW) => {

@@ -53,7 +53,7 @@ impl Scaler {
         let target = rules.clamp(replicas);
         let mut scaler = Self {
             target,
-            asked: rules.asked.map_or(0, |asked| asked.number),
+            asked: rules.asked.map_or(0, |manual| manual.number),
             highest: Window::highest(),
             lowest: Window::lowest(),
             changes: Vec::new(),
@@ -75,7 +75,7 @@ impl Scaler {
             asked: *asked,
             highest: Window::highest().restore(highest, now),
             lowest: Window::lowest().restore(lowest, now),
-            changes: changes.iter().map(|one| (since(one.age_ms), one.by)).collect(),
+            changes: changes.iter().map(|change| (since(change.age_ms), change.by)).collect(),
             hold: hold.clone(),
             decisions: decisions.clone(),
             next: now + rules.interval(),
@@ -114,9 +114,9 @@ impl Scaler {
 
     /// Applies changes by users immediately: a manual number of replicas, and new bounds.
     pub fn heed(&mut self, rules: &Autoscale, now: Now) {
-        if let Some(asked) = rules.asked.filter(|asked| asked.number > self.asked) {
-            self.asked = asked.number;
-            let to = rules.clamp(asked.replicas);
+        if let Some(manual) = rules.asked.filter(|manual| manual.number > self.asked) {
+            self.asked = manual.number;
+            let to = rules.clamp(manual.replicas);
             self.set_target(to, "set with `muster scale`".to_owned(), now);
             self.highest.restart(now.0, to);
             self.lowest.restart(now.0, to);

@@ -82,7 +82,7 @@ pub fn decide(
 ) -> Decision {
     let previous = view.plans.get(app).copied();
     let rivals: Vec<&Plan> = previous.map(|plan| view.rivals(plan).collect()).unwrap_or_default();
-    let Evaluation { rollouts, again } = evaluate(view, revision, previous, &rivals);
+    let Evaluation { rollouts, requeue_after: again } = evaluate(view, revision, previous, &rivals);
     let scalings = scalings(view, revision, previous);
     let sizes = sizes(view, revision, previous);
     let (mut wanted, mut formers) = (
@@ -95,7 +95,7 @@ pub fn decide(
         reserve_sizes(targets, &sizes);
     }
     let mut planner = Planner::new(view, app, revision, (&wanted, &formers), load_of_others);
-    (planner.rollouts, planner.again, planner.previous) = (rollouts, again, previous);
+    (planner.rollouts, planner.requeue_after, planner.previous) = (rollouts, again, previous);
     planner.load_previous(rivals);
     match revision.intent {
         Intent::Run => {
@@ -125,7 +125,7 @@ pub fn decide(
             planner.takeovers.values_mut().for_each(|takeover| takeover.moved = true);
         }
     }
-    let (again, overruled) = (planner.again, !planner.rivals.is_empty());
+    let (again, overruled) = (planner.requeue_after, !planner.concurrent_plans.is_empty());
     let next = planner.finish(scalings, sizes);
     let stands = !overruled && previous.is_some_and(|previous| same_content(previous, &next));
     Decision { plan: (!stands).then_some(next), again }
@@ -272,14 +272,14 @@ struct Planner<'a> {
     /// The desired state of each deployment.
     targets: &'a Targets<'a>,
     /// The previous state that some of their replicas still have.
-    formers: &'a Targets<'a>,
+    old_targets: &'a Targets<'a>,
     rollouts: BTreeMap<ServiceName, Rollout>,
     previous: Option<&'a Plan>,
     /// Plans of other coordinators that the previous one did not know: made during a partition.
-    rivals: Vec<&'a Plan>,
+    concurrent_plans: Vec<&'a Plan>,
     load: Load,
     /// Usage of the project's limits; `None` if it has none.
-    ledger: Option<QuotaUsage>,
+    quota: Option<QuotaUsage>,
     /// The highest generation of each replica in any plan or on any host.
     highest: BTreeMap<&'a ReplicaId, Generation>,
     assignments: BTreeMap<ReplicaId, Assignment>,
@@ -292,21 +292,21 @@ struct Planner<'a> {
     /// See [`Plan::takeovers`].
     takeovers: BTreeMap<String, Takeover>,
     /// Number of replicas of dead hosts that may still be started; `None` without a mass failure.
-    brake: Option<usize>,
+    failover_budget: Option<usize>,
     /// Number of replicas placed by this plan.
     n_placed: usize,
     /// The ranked hosts for the last placed deployment, which is usually also the next one.
     ranking: Option<((ServiceName, RevisionId), Ranking<'a>)>,
-    again: Option<Duration>,
+    requeue_after: Option<Duration>,
     runs: BTreeMap<ServiceName, Runs>,
     gangs: BTreeMap<ServiceName, GangState>,
-    setbacks: BTreeMap<ServiceName, BTreeMap<HostId, MoveBackoff>>,
+    move_backoffs: BTreeMap<ServiceName, BTreeMap<HostId, MoveBackoff>>,
     /// Generations of failed moves that are higher than the current ones, by service and index.
-    given_up: BTreeMap<ServiceName, BTreeMap<u32, Generation>>,
+    abandoned: BTreeMap<ServiceName, BTreeMap<u32, Generation>>,
     /// The last processed request of each host.
-    asked: BTreeMap<HostId, u64>,
+    handled_requests: BTreeMap<HostId, u64>,
     /// Former replicas on dead hosts.
-    away: Vec<Assignment>,
+    stranded: Vec<Assignment>,
     /// See [`Plan::held`].
     held: BTreeMap<ServiceName, Hold>,
     /// See [`Plan::requests`].
@@ -321,22 +321,22 @@ impl<'a> Planner<'a> {
         view: &'a ClusterView<'a>,
         app: &'a AppName,
         revision: &'a SealedRevision,
-        (targets, formers): (&'a Targets<'a>, &'a Targets<'a>),
+        (targets, old_targets): (&'a Targets<'a>, &'a Targets<'a>),
         mut load: Load,
     ) -> Self {
-        let brake = starts_left(view);
-        load.brake = brake.is_some();
+        let failover_budget = starts_left(view);
+        load.brake = failover_budget.is_some();
         Self {
             view,
             app,
             revision,
             targets,
-            formers,
+            old_targets,
             rollouts: BTreeMap::new(),
             previous: None,
-            rivals: Vec::new(),
+            concurrent_plans: Vec::new(),
             load,
-            ledger: None,
+            quota: None,
             highest: BTreeMap::new(),
             assignments: BTreeMap::new(),
             stale: BTreeSet::new(),
@@ -344,16 +344,16 @@ impl<'a> Planner<'a> {
             waiting: BTreeMap::new(),
             pins: BTreeMap::new(),
             takeovers: BTreeMap::new(),
-            brake,
+            failover_budget,
             n_placed: 0,
             ranking: None,
-            again: None,
+            requeue_after: None,
             runs: BTreeMap::new(),
             gangs: BTreeMap::new(),
-            setbacks: BTreeMap::new(),
-            given_up: BTreeMap::new(),
-            asked: BTreeMap::new(),
-            away: Vec::new(),
+            move_backoffs: BTreeMap::new(),
+            abandoned: BTreeMap::new(),
+            handled_requests: BTreeMap::new(),
+            stranded: Vec::new(),
             held: BTreeMap::new(),
             requests: BTreeMap::new(),
             reloadable: BTreeMap::new(),
@@ -379,7 +379,7 @@ impl<'a> Planner<'a> {
         for (_, status) in statuses {
             Generation::raise(&mut self.highest, &status.replica, status.generation);
         }
-        self.rivals = rivals;
+        self.concurrent_plans = rivals;
         self.load_takeovers();
         self.load_runs();
     }
@@ -418,7 +418,7 @@ impl<'a> Planner<'a> {
         let addresses = self.addresses();
         let companions = self.companions();
         let away = self.away_with_companions();
-        let plans = || self.previous.into_iter().chain(self.rivals.iter().copied());
+        let plans = || self.previous.into_iter().chain(self.concurrent_plans.iter().copied());
         let mut seen = self.previous.map(|plan| plan.seen.clone()).unwrap_or_default();
         for (coordinator, plan) in self.view.plans_of(self.app) {
             let number = seen.entry(coordinator.clone()).or_default();
@@ -426,10 +426,10 @@ impl<'a> Planner<'a> {
         }
         let highest = seen.values().copied().max().unwrap_or_default();
         let before = plans().flat_map(|plan| &plan.assignments);
-        let beside: BTreeSet<&ReplicaId> =
+        let companion_ids: BTreeSet<&ReplicaId> =
             companions.iter().map(|companion| &companion.replica).collect();
         let is_there = |a: &Assignment| {
-            self.assignments.contains_key(&a.replica) || beside.contains(&a.replica)
+            self.assignments.contains_key(&a.replica) || companion_ids.contains(&a.replica)
         };
         let left = before.filter(|a| !is_there(a));
         let left = left.map(|a| a.generation.max(self.cancelled_generation(&a.replica)));
@@ -439,7 +439,7 @@ impl<'a> Planner<'a> {
         assignments.extend(self.outgoing);
         assignments.extend(companions);
         assignments.sort_by(|a, b| (&a.replica, a.generation).cmp(&(&b.replica, b.generation)));
-        prune_cancelled(&mut self.given_up, &assignments);
+        prune_cancelled(&mut self.abandoned, &assignments);
         Plan {
             app: self.app.clone(),
             number: highest.saturating_add(1),
@@ -459,13 +459,18 @@ impl<'a> Planner<'a> {
             sizes,
             runs: self.runs,
             gangs: self.gangs,
-            setbacks: self.setbacks,
-            given_up: self.given_up,
-            asked: self.asked,
+            setbacks: self.move_backoffs,
+            given_up: self.abandoned,
+            asked: self.handled_requests,
             away,
             held: self.held,
             requests: self.requests,
-            behind_proxy: behind_proxy(self.view, self.revision, self.previous, &self.rivals),
+            behind_proxy: behind_proxy(
+                self.view,
+                self.revision,
+                self.previous,
+                &self.concurrent_plans,
+            ),
             closed: false,
         }
     }
@@ -485,13 +490,13 @@ fn rollbacks(
         .map(|(id, words)| (id.clone(), words.clone()))
         .collect();
     let back = rollouts.iter().filter(|(_, rollout)| rollout.stage.is_back());
-    let words: Vec<String> = back
+    let messages: Vec<String> = back
         .map(|(service, rollout)| {
             format!("`{service}`: {}", rollout.reason.as_deref().unwrap_or("it failed"))
         })
         .collect();
-    if !words.is_empty() {
-        undone.insert(revision.id().clone(), words.join("; "));
+    if !messages.is_empty() {
+        undone.insert(revision.id().clone(), messages.join("; "));
     }
     undone
 }

@@ -68,9 +68,9 @@ impl Cluster {
         self.change(index, change);
     }
 
-    /// Sets the desired state of host `of` through host `by`.
-    pub fn want(&mut self, by: usize, of: usize, wanted: HostWanted) {
-        self.put_record(&host(by), RecordKey::Wanted(host(of)), RecordBody::of(&wanted));
+    /// Sets the desired state of host `target` through host `by`.
+    pub fn want(&mut self, by: usize, target: usize, wanted: HostWanted) {
+        self.put_record(&host(by), RecordKey::Wanted(host(target)), RecordBody::of(&wanted));
     }
 
     /// Sets the measurements reported by a host.
@@ -135,28 +135,28 @@ impl Cluster {
             membership.introduce(now, id.clone(), facts.address);
             let liveness = self.liveness[id];
             if liveness != Liveness::Dead {
-                let news = MemberUpdate {
+                let update = MemberUpdate {
                     host: id.clone(),
                     address: facts.address,
                     incarnation: 1,
                     liveness,
                 };
                 let out = &mut Vec::new();
-                membership.handle_members(now, &self.me, facts.address, &[news], out);
+                membership.handle_members(now, &self.me, facts.address, &[update], out);
             }
         }
         membership
     }
 
     /// Calls a function with the current view.
-    pub fn look<T>(&self, look: impl FnOnce(&ClusterView<'_>) -> T) -> T {
+    pub fn look<T>(&self, f: impl FnOnce(&ClusterView<'_>) -> T) -> T {
         let membership = self.membership();
         let pool = "10.208.0.0/12".parse().unwrap();
         let (view, announced) =
             (ClusterView::new(pool, &self.me, &self.state, &membership), Default::default());
         match self.wall {
-            Some(wall) => look(&view.with_clock(wall, &announced)),
-            None => look(&view),
+            Some(wall) => f(&view.with_clock(wall, &announced)),
+            None => f(&view),
         }
     }
 
@@ -207,8 +207,8 @@ impl Cluster {
         self.state.plan(&app()).expect("something was planned").clone()
     }
 
-    /// Reports the status of each planned replica on live hosts: ready, modified by `say`.
-    pub fn report(&mut self, say: impl Fn(&mut ReplicaStatus)) {
+    /// Reports the status of each planned replica on live hosts: ready, modified by `update`.
+    pub fn report(&mut self, update: impl Fn(&mut ReplicaStatus)) {
         let mut statuses: BTreeMap<HostId, Vec<ReplicaStatus>> = BTreeMap::new();
         for (n, assignment) in self.current().assignments.into_iter().enumerate() {
             let subnet = self.facts[&assignment.host].subnet;
@@ -217,14 +217,14 @@ impl Cluster {
             address[3] = octet;
             let mut status = ready(assignment.replica, assignment.generation, assignment.spec_hash);
             status.addresses.insert(NetworkName::from("default"), address.into());
-            say(&mut status);
+            update(&mut status);
             statuses.entry(assignment.host).or_default().push(status);
         }
         let live = self.liveness.iter().filter(|(_, liveness)| **liveness != Liveness::Dead);
         let live: Vec<HostId> = live.map(|(id, _)| id.clone()).collect();
         for id in live {
-            let mine = statuses.remove(&id).unwrap_or_default();
-            self.put_record(&id, RecordKey::Replicas(app()), RecordBody::of(&mine));
+            let own = statuses.remove(&id).unwrap_or_default();
+            self.put_record(&id, RecordKey::Replicas(app()), RecordBody::of(&own));
         }
     }
 

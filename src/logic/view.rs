@@ -176,9 +176,9 @@ impl<'a> ClusterView<'a> {
         for statuses in view.statuses.values_mut().chain(view.last_words.values_mut()) {
             statuses.sort_by_key(|status| (&status.replica, status.generation));
         }
-        for (host, asked) in wanted {
+        for (host, host_wanted) in wanted {
             if let Some(host) = view.hosts.get_mut(host) {
-                host.wanted = Some(asked);
+                host.wanted = Some(host_wanted);
             }
         }
         for (host, zone) in zones(&view.hosts) {
@@ -341,15 +341,15 @@ impl<'a> ClusterView<'a> {
     /// Returns how long a replica has been continuously ready.
     pub fn ready_for(&self, assignment: &Assignment) -> Duration {
         let Some((now, watched)) = self.times else { return Duration::MAX };
-        let place = (assignment.replica.clone(), assignment.generation);
-        let since = watched.ready.get(&assignment.host).and_then(|on| on.since.get(&place));
+        let key = (assignment.replica.clone(), assignment.generation);
+        let since = watched.ready.get(&assignment.host).and_then(|on| on.since.get(&key));
         since.map_or(Duration::ZERO, |(since, _)| now.since(*since))
     }
 
     /// Returns how long a moved replica has been starting, or zero if unknown.
     pub fn moving_for(&self, assignment: &Assignment) -> Duration {
-        let place = (assignment.replica.clone(), assignment.generation);
-        let since = self.times.and_then(|(now, watched)| Some((now, watched.moving.get(&place)?)));
+        let key = (assignment.replica.clone(), assignment.generation);
+        let since = self.times.and_then(|(now, watched)| Some((now, watched.moving.get(&key)?)));
         since.map_or(Duration::ZERO, |(now, since)| now.since(*since))
     }
 
@@ -368,9 +368,8 @@ impl<'a> ClusterView<'a> {
         host: &HostId,
         times: u32,
     ) -> Duration {
-        let place = (app.clone(), service.clone(), host.clone(), times);
-        let since =
-            self.times.and_then(|(now, watched)| Some((now, watched.set_back.get(&place)?)));
+        let key = (app.clone(), service.clone(), host.clone(), times);
+        let since = self.times.and_then(|(now, watched)| Some((now, watched.set_back.get(&key)?)));
         since.map_or(Duration::ZERO, |(now, since)| now.since(*since))
     }
 
@@ -407,9 +406,9 @@ pub(super) fn has_started(status: &ReplicaStatus) -> bool {
 
 /// Returns the status of an assignment.
 fn find<'a>(statuses: &Statuses<'a>, assignment: &Assignment) -> Option<&'a ReplicaStatus> {
-    let place = |status: &'a ReplicaStatus| (&status.replica, status.generation);
+    let key_of = |status: &'a ReplicaStatus| (&status.replica, status.generation);
     let sought = (&assignment.replica, assignment.generation);
     let of_host = statuses.get(&assignment.host)?;
-    let up_to = of_host.partition_point(|status| place(status) <= sought);
-    of_host[..up_to].last().copied().filter(|status| place(status) == sought)
+    let up_to = of_host.partition_point(|status| key_of(status) <= sought);
+    of_host[..up_to].last().copied().filter(|status| key_of(status) == sought)
 }

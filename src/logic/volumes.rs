@@ -26,16 +26,19 @@ pub fn last_run<'a>(view: &ClusterView<'a>, app: &AppName) -> Option<&'a SealedR
     let winner = view.state.winner(app)?;
     match winner.intent {
         Intent::Run => Some(winner),
-        Intent::Remove => running_revisions(view, app).max_by_key(|one| (one.sequence, one.id())),
+        Intent::Remove => {
+            running_revisions(view, app).max_by_key(|revision| (revision.sequence, revision.id()))
+        }
         Intent::RemoveWithVolumes => None,
     }
 }
 
 /// Returns true if a revision runs a container of any of these services.
 pub fn has_container(revision: &Revision, services: &BTreeSet<ServiceName>) -> bool {
-    let mut all = services.iter().filter_map(|one| revision.deployments.get(one));
-    all.any(|one| {
-        one.replicas != Replicas::Count(0) && one.held.is_none_or(|hold| !hold.state.is_stopped())
+    let mut all = services.iter().filter_map(|name| revision.deployments.get(name));
+    all.any(|deployment| {
+        deployment.replicas != Replicas::Count(0)
+            && deployment.held.is_none_or(|hold| !hold.state.is_stopped())
     })
 }
 
@@ -54,13 +57,16 @@ fn running_revisions<'a>(
     view: &ClusterView<'a>,
     app: &AppName,
 ) -> impl Iterator<Item = &'a SealedRevision> {
-    view.state.revisions(app).map(|(_, one)| one).filter(|one| one.intent == Intent::Run)
+    view.state
+        .revisions(app)
+        .map(|(_, revision)| revision)
+        .filter(|revision| revision.intent == Intent::Run)
 }
 
 /// Returns the Docker names of the volumes that a revision mounts. Names that depend on the host are those of this one.
 pub fn mounted(view: &ClusterView<'_>, revision: &Revision) -> BTreeSet<String> {
-    let here = view.hosts.get(view.me).map(|host| (view.me, host.facts));
-    revision.volumes.keys().flat_map(|key| revision.volume_names(key, 0, here)).collect()
+    let local_host = view.hosts.get(view.me).map(|host| (view.me, host.facts));
+    revision.volumes.keys().flat_map(|key| revision.volume_names(key, 0, local_host)).collect()
 }
 
 /// Returns the other apps that mount volumes, with these volumes. An app that is down still counts.

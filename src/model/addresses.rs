@@ -98,13 +98,13 @@ pub fn resolver_address(subnet: Ipv4Net) -> Ipv4Addr {
 /// Returns `None` if all are used.
 pub fn service_address(
     pool: Ipv4Net,
-    words: &[&str],
+    parts: &[&str],
     used: &BTreeSet<Ipv4Addr>,
 ) -> Option<Ipv4Addr> {
     let range = service_range(pool);
     let first = u32::from(range.network()).checked_add(1)?;
     let count = u32::from(range.broadcast()).checked_sub(first)?;
-    let start = u32::try_from(stable_hash(words) % u64::from(count)).ok()?;
+    let start = u32::try_from(stable_hash(parts) % u64::from(count)).ok()?;
     (0..count)
         .map(|step| Ipv4Addr::from(first + (start + step) % count))
         .find(|address| !used.contains(address))
@@ -156,13 +156,13 @@ mod tests {
         let mut used = BTreeSet::new();
         for round in 0..20 {
             // All five admit a host before they learn about the others' assignments.
-            let given = members.iter().enumerate().map(|(n, giver)| {
+            let allocated = members.iter().enumerate().map(|(n, giver)| {
                 let host = HostId::new(format!("h{round}.{n}"));
                 subnet_from(giver, &known, pool, &host, &used).unwrap()
             });
-            let given: BTreeSet<Ipv4Net> = given.collect();
-            assert_eq!(given.len(), 5, "round {round}");
-            used.extend(given);
+            let allocated: BTreeSet<Ipv4Net> = allocated.collect();
+            assert_eq!(allocated.len(), 5, "round {round}");
+            used.extend(allocated);
         }
         // A member without a free subnet uses one reserved for another member.
         let last = nth_subnet(pool, 7).unwrap();
@@ -177,24 +177,24 @@ mod tests {
     fn fill(containers: u32) -> Vec<Ipv4Net> {
         let subnet = net("10.208.0.0/20");
         let mut used = BTreeSet::new();
-        let mut given = Vec::new();
+        let mut allocated = Vec::new();
         while let Some(block) = free_block(subnet, &used, containers) {
             let overlaps = |other: &Ipv4Net| other.contains(&block) || block.contains(other);
             assert!(subnet.contains(&block) && !used.iter().any(overlaps), "{block}");
             assert!(!block.contains(&resolver_address(subnet)), "{block}");
             used.insert(block);
-            given.push(block);
+            allocated.push(block);
         }
-        given
+        allocated
     }
 
     #[test]
     fn blocks_shrink_to_fit_many_networks() {
-        let given = fill(2);
-        let lengths = |n: usize| given[..n].iter().map(Ipv4Net::prefix_len).max();
-        assert_eq!((lengths(31), lengths(63), given.len()), (Some(26), Some(27), 191));
+        let allocated = fill(2);
+        let lengths = |n: usize| allocated[..n].iter().map(Ipv4Net::prefix_len).max();
+        assert_eq!((lengths(31), lengths(63), allocated.len()), (Some(26), Some(27), 191));
         assert_eq!(
-            given.iter().map(|block| 1 << (32 - block.prefix_len())).sum::<u32>(),
+            allocated.iter().map(|block| 1 << (32 - block.prefix_len())).sum::<u32>(),
             4096 - 64
         );
     }
@@ -205,11 +205,11 @@ mod tests {
         {
             assert_eq!(fill(containers)[0].prefix_len(), prefix, "{containers}");
         }
-        let given = fill(20);
-        assert_eq!(given[40].prefix_len(), 26, "also when the slice is rather full");
+        let allocated = fill(20);
+        assert_eq!(allocated[40].prefix_len(), 26, "also when the slice is rather full");
         // The rest of the subnet is used too.
         assert_eq!(
-            given.iter().map(|block| 1 << (32 - block.prefix_len())).sum::<u32>(),
+            allocated.iter().map(|block| 1 << (32 - block.prefix_len())).sum::<u32>(),
             4096 - 64
         );
     }

@@ -177,8 +177,8 @@ impl ReplicaId {
     /// Returns the default hostname of its container: `service-1`.
     pub fn hostname(&self) -> String {
         let index = format!("-{}", self.index);
-        let room = HOSTNAME_MAX.saturating_sub(index.len());
-        let service: String = self.service.as_str().chars().take(room).collect();
+        let length_max = HOSTNAME_MAX.saturating_sub(index.len());
+        let service: String = self.service.as_str().chars().take(length_max).collect();
         service + &index
     }
 
@@ -241,9 +241,9 @@ pub fn sha256_hex(bytes: &[u8]) -> String {
 
 /// Returns a hash of some words that is the same on every host. Used for rendezvous hashing and stable address
 /// selection. The words are length-prefixed, so that `["ab","c"]` and `["a","bc"]` differ.
-pub fn stable_hash<W: AsRef<[u8]>>(words: &[W]) -> u64 {
+pub fn stable_hash<W: AsRef<[u8]>>(parts: &[W]) -> u64 {
     let mut digest = Sha256::new();
-    for word in words.iter().map(AsRef::as_ref) {
+    for word in parts.iter().map(AsRef::as_ref) {
         digest.update((word.len() as u64).to_be_bytes());
         digest.update(word);
     }

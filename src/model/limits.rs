@@ -161,8 +161,10 @@ pub fn check(revision: &Revision, n_hosts: usize) -> Result<(), LimitExceeded> {
     for (name, deployment) in revision.all_deployments() {
         // The members of a pod have as many replicas as its leader.
         let leader = deployment.joins.as_ref().and_then(|name| revision.deployments.get(name));
-        let counts =
-            [Some(deployment), leader].into_iter().flatten().map(|one| peak_replicas(one, n_hosts));
+        let counts = [Some(deployment), leader]
+            .into_iter()
+            .flatten()
+            .map(|deployment| peak_replicas(deployment, n_hosts));
         let added = totals.add(deployment, counts.max().unwrap_or(1));
         added.map_err(|limit| LimitExceeded { limit, service: Some(name.clone()) })?;
     }

@@ -70,10 +70,10 @@ impl PublishedPort {
 
 /// Returns true if both include the same address.
 fn addresses_overlap(one: Option<IpAddr>, other: Option<IpAddr>) -> bool {
-    let (Some(one), Some(other)) = (one, other) else { return true };
-    let (one, other) = (one.to_canonical(), other.to_canonical());
-    let is_all = one.is_unspecified() || other.is_unspecified();
-    one == other || is_all && one.is_ipv4() == other.is_ipv4()
+    let (Some(addr), Some(other)) = (one, other) else { return true };
+    let (addr, other) = (addr.to_canonical(), other.to_canonical());
+    let is_all = addr.is_unspecified() || other.is_unspecified();
+    addr == other || is_all && addr.is_ipv4() == other.is_ipv4()
 }
 
 /// Transport protocol of a port. An agent that does not know the value cannot parse the revision, and therefore rejects

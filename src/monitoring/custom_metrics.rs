@@ -22,11 +22,11 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(3);
 pub enum Source {
     /// HTTP pages at these addresses, whose values are added up. Without addresses, the host name is resolved with the
     /// host's resolver.
-    Pages {
+    Http {
         /// URL of the page.
         url: HttpUrl,
         /// Addresses of the service's replicas, if the URL contains a service name.
-        of: Vec<IpAddr>,
+        addresses: Vec<IpAddr>,
     },
     /// A command in this container.
     Command {
@@ -36,26 +36,33 @@ pub enum Source {
         command: Vec<String>,
     },
     /// Not available, with the reason.
-    Nowhere(String),
+    Unavailable(String),
 }
 
 /// Fetches the value of a metric.
 pub async fn fetch(engine: &dyn Engine, metric: &ScaleMetric, source: &Source) -> Fetched {
     let number = match source {
-        Source::Nowhere(reason) => Err(reason.clone()),
+        Source::Unavailable(reason) => Err(reason.clone()),
         Source::Command { container, command } => run(engine, container, command).await,
-        Source::Pages { url, of } => match timeout(FETCH_TIMEOUT, fetch_pages(metric, url, of))
-            .await
-        {
-            Ok(number) => number,
-            Err(_) => Err(format!("`{}` timed out after {} s", url.host, FETCH_TIMEOUT.as_secs())),
-        },
+        Source::Http { url, addresses } => {
+            match timeout(FETCH_TIMEOUT, fetch_pages(metric, url, addresses)).await {
+                Ok(number) => number,
+                Err(_) => {
+                    Err(format!("`{}` timed out after {} s", url.host, FETCH_TIMEOUT.as_secs()))
+                }
+            }
+        }
     };
     number.map_or_else(Fetched::Failed, Fetched::of)
 }
 
-async fn fetch_pages(metric: &ScaleMetric, url: &HttpUrl, of: &[IpAddr]) -> Result<f64, String> {
-    let mut all: Vec<SocketAddr> = of.iter().map(|ip| SocketAddr::new(*ip, url.port)).collect();
+async fn fetch_pages(
+    metric: &ScaleMetric,
+    url: &HttpUrl,
+    addresses: &[IpAddr],
+) -> Result<f64, String> {
+    let mut all: Vec<SocketAddr> =
+        addresses.iter().map(|ip| SocketAddr::new(*ip, url.port)).collect();
     if all.is_empty() {
         let found = tokio::net::lookup_host((url.host.as_str(), url.port)).await;
         let found = found.map_err(|error| format!("cannot resolve `{}`: {error}", url.host))?;

@@ -28,14 +28,14 @@ const HISTORY_TIMEOUT: Duration = Duration::from_secs(3);
 /// Events of this host. Clones share the same list.
 #[derive(Debug, Clone)]
 pub struct Events {
-    kept: Arc<Mutex<EventBuffer>>,
+    buffer: Arc<Mutex<EventBuffer>>,
     live: broadcast::Sender<(u64, ClusterEvent)>,
 }
 
 /// The latest events, oldest first, numbered from 0.
 #[derive(Debug, Default)]
 struct EventBuffer {
-    happenings: VecDeque<ClusterEvent>,
+    events: VecDeque<ClusterEvent>,
     /// Number of the next event.
     next: u64,
 }
@@ -50,7 +50,7 @@ struct Subscription {
 /// An item from one of several hosts.
 pub enum Item {
     /// An event.
-    Happened(ClusterEvent),
+    Event(ClusterEvent),
     /// All past events were sent.
     CaughtUp,
     /// A host is missing or back.
@@ -73,7 +73,7 @@ pub struct Reporter {
 impl Default for Events {
     fn default() -> Self {
         let (live, _) = broadcast::channel(LAG_MAX);
-        Self { kept: Arc::default(), live }
+        Self { buffer: Arc::default(), live }
     }
 }
 
@@ -92,12 +92,12 @@ impl Events {
         if happenings.is_empty() {
             return;
         }
-        let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kept = self.buffer.lock().unwrap_or_else(PoisonError::into_inner);
         for happening in happenings {
-            if kept.happenings.len() == HISTORY_SIZE {
-                kept.happenings.pop_front();
+            if kept.events.len() == HISTORY_SIZE {
+                kept.events.pop_front();
             }
-            kept.happenings.push_back(happening.clone());
+            kept.events.push_back(happening.clone());
             // There may be no followers. Sent under the lock, so that each follower receives it exactly once.
             let _ = self.live.send((kept.next, happening));
             kept.next += 1;
@@ -106,9 +106,9 @@ impl Events {
 
     /// Returns the kept events from `number` on, and a receiver for new ones.
     fn since(&self, number: u64) -> Subscription {
-        let kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
-        let first = kept.next - kept.happenings.len() as u64;
-        let history = (first..).zip(kept.happenings.iter().cloned());
+        let kept = self.buffer.lock().unwrap_or_else(PoisonError::into_inner);
+        let first = kept.next - kept.events.len() as u64;
+        let history = (first..).zip(kept.events.iter().cloned());
         let history = history.filter(|(one, _)| *one >= number).collect();
         Subscription { history, live: self.live.subscribe() }
     }
@@ -165,7 +165,7 @@ pub async fn send_to(events: Events, query: EventsQuery, to: mpsc::Sender<Result
         for (number, happening) in history {
             next = number + 1;
             let is_wanted = matches_query(&query, &happening);
-            if is_wanted && to.send(Ok(Item::Happened(happening))).await.is_err() {
+            if is_wanted && to.send(Ok(Item::Event(happening))).await.is_err() {
                 return;
             }
         }
@@ -190,7 +190,7 @@ pub async fn send_to(events: Events, query: EventsQuery, to: mpsc::Sender<Result
                 Err(broadcast::error::RecvError::Closed) => return,
             };
             let is_wanted = matches_query(&query, &happening);
-            if is_wanted && to.send(Ok(Item::Happened(happening))).await.is_err() {
+            if is_wanted && to.send(Ok(Item::Event(happening))).await.is_err() {
                 return;
             }
         }
@@ -205,8 +205,8 @@ pub async fn serve(
 ) {
     while let Some(item) = items.recv().await {
         let line = match item {
-            Ok(Item::Happened(happening)) if happening.kind.is_seen_by_all() => continue,
-            Ok(Item::Happened(happening)) => Some(happening),
+            Ok(Item::Event(happening)) if happening.kind.is_seen_by_all() => continue,
+            Ok(Item::Event(happening)) => Some(happening),
             Ok(Item::CaughtUp) => None,
             // The asking host detects missing hosts itself.
             Ok(Item::Host(_)) => continue,
@@ -225,7 +225,7 @@ pub async fn serve(
 /// Parses a line from another host. Returns `None` for an event type that this version does not know.
 pub fn parse_line(line: &str) -> Option<Item> {
     match serde_json::from_str::<Option<ClusterEvent>>(line) {
-        Ok(Some(happening)) => Some(Item::Happened(happening)),
+        Ok(Some(happening)) => Some(Item::Event(happening)),
         Ok(None) => Some(Item::CaughtUp),
         Err(error) => {
             tracing::debug!(%error, "cannot parse an event of another host");
@@ -244,14 +244,14 @@ pub async fn merge(
 ) {
     let deadline = Instant::now() + HISTORY_TIMEOUT;
     let (mut history, mut notes) = (Vec::new(), Vec::new());
-    let mut heard = 0;
+    let mut n_ready = 0;
     let mut error = None;
-    while heard < n && error.is_none() {
+    while n_ready < n && error.is_none() {
         match tokio::time::timeout_at(deadline, from.recv()).await {
-            Ok(Some(Ok(Item::Happened(happening)))) => history.push(happening),
-            Ok(Some(Ok(Item::CaughtUp))) => heard += 1,
+            Ok(Some(Ok(Item::Event(happening)))) => history.push(happening),
+            Ok(Some(Ok(Item::CaughtUp))) => n_ready += 1,
             Ok(Some(Ok(Item::Host(note)))) => {
-                heard += usize::from(note.missing.is_some());
+                n_ready += usize::from(note.missing.is_some());
                 notes.push(note);
             }
             Ok(Some(Err(seen))) => error = Some(seen),
@@ -261,8 +261,8 @@ pub async fn merge(
     // A stable sort keeps the order of events from the same host.
     history.sort_by_key(|happening| happening.at);
     let notes = notes.into_iter().filter(|_| query.notes).map(FollowItem::Host);
-    for told in notes.chain(history.into_iter().map(FollowItem::Line)) {
-        if to.send(Ok(told)).await.is_err() {
+    for follow_item in notes.chain(history.into_iter().map(FollowItem::Line)) {
+        if to.send(Ok(follow_item)).await.is_err() {
             return;
         }
     }
@@ -280,14 +280,14 @@ pub async fn merge(
             () = to.closed() => return,
             item = from.recv() => item,
         };
-        let told = match item {
-            Some(Ok(Item::Happened(happening))) => Ok(FollowItem::Line(happening)),
+        let follow_item = match item {
+            Some(Ok(Item::Event(happening))) => Ok(FollowItem::Line(happening)),
             Some(Ok(Item::Host(note))) if query.notes => Ok(FollowItem::Host(note)),
             Some(Ok(Item::CaughtUp | Item::Host(_))) => continue,
             Some(Err(error)) => Err(error),
             None => return,
         };
-        if to.send(told).await.is_err() {
+        if to.send(follow_item).await.is_err() {
             return;
         }
     }

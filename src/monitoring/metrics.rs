@@ -32,7 +32,7 @@ pub struct Snapshot {
     /// Memory usage of the agent in bytes.
     pub memory: Option<u64>,
     /// Number of open file descriptors.
-    pub files: Option<usize>,
+    pub open_fds: Option<usize>,
     /// Data that is available once the host belongs to a cluster.
     pub member: Option<MemberSnapshot>,
 }
@@ -47,11 +47,11 @@ pub struct MemberSnapshot {
     /// Id of this host.
     pub id: String,
     /// The core's view.
-    pub seen: CoreSnapshot,
+    pub core: CoreSnapshot,
     /// Usage and connections of the containers on this host.
     pub stats: HostStats,
     /// Interactive sessions with programs on this host, and from here with those on other hosts.
-    pub consoles: [usize; 2],
+    pub exec_sessions: [usize; 2],
     /// Messages and bytes: probes sent, other messages sent, received.
     pub gossip: [(u64, u64); 3],
     /// Number of writes, number of syncs, and whether the last write failed.
@@ -92,7 +92,7 @@ pub fn process_usage() -> (Option<u64>, Option<usize>) {
 
 /// Returns the metrics in the Prometheus text format.
 pub fn render(facts: &Snapshot) -> String {
-    let Snapshot { started, memory, files, member } = facts;
+    let Snapshot { started, memory, open_fds, member } = facts;
     let mut text = TextEncoder::default();
     let version = env!("CARGO_PKG_VERSION");
     text.metric("muster_build_info", Kind::Gauge, "Version of the agent; always 1.")
@@ -103,9 +103,9 @@ pub fn render(facts: &Snapshot) -> String {
         let help = "Memory usage of the agent in bytes.";
         text.metric("process_resident_memory_bytes", Kind::Gauge, help).sample(&[], *memory);
     }
-    if let Some(files) = files {
+    if let Some(open_fds) = open_fds {
         let help = "Number of open file descriptors of the agent.";
-        text.metric("process_open_fds", Kind::Gauge, help).sample(&[], *files);
+        text.metric("process_open_fds", Kind::Gauge, help).sample(&[], *open_fds);
     }
     if let Some(member) = member {
         member.write(&mut text);
@@ -119,9 +119,9 @@ impl MemberSnapshot {
             cluster,
             host,
             id,
-            seen,
+            core,
             stats,
-            consoles,
+            exec_sessions,
             gossip,
             store,
             resolver,
@@ -132,12 +132,12 @@ impl MemberSnapshot {
         let help = "The cluster and this host; always 1.";
         text.metric("muster_host_info", Kind::Gauge, help)
             .sample(&[("cluster", cluster), ("host", host), ("id", id)], true);
-        write_hosts(text, &seen.hosts);
+        write_hosts(text, &core.hosts);
         let help = "Interactive sessions with programs on this host, and from this host with \
                     programs on others.";
         let mut metric = text.metric("muster_consoles", Kind::Gauge, help);
-        for (place, n) in ["here", "away"].into_iter().zip(consoles) {
-            metric.sample(&[("programs", place)], *n);
+        for (location, n) in ["here", "away"].into_iter().zip(exec_sessions) {
+            metric.sample(&[("programs", location)], *n);
         }
         write_gossip(text, gossip);
         let (writes, syncs, is_failing) = *store;
@@ -148,12 +148,12 @@ impl MemberSnapshot {
         let help = "1 while the agent cannot write to its disk.";
         text.metric("muster_store_failing", Kind::Gauge, help).sample(&[], is_failing);
         let help = "Number of parts of the cluster's state that the agent cannot read or process.";
-        text.metric("muster_state_problems", Kind::Gauge, help).sample(&[], seen.n_state_problems);
-        write_services(text, &seen.services);
-        write_scalings(text, &seen.services);
-        write_backups(text, &seen.backups);
+        text.metric("muster_state_problems", Kind::Gauge, help).sample(&[], core.n_state_problems);
+        write_services(text, &core.services);
+        write_scalings(text, &core.services);
+        write_backups(text, &core.backups);
         write_connections(text, stats);
-        write_replicas(text, &seen.replicas);
+        write_replicas(text, &core.replicas);
         write_usage(text, &stats.replicas);
         if let Some(counts) = resolver {
             write_resolver(text, counts);
@@ -209,16 +209,21 @@ fn write_gossip(text: &mut TextEncoder, gossip: &[(u64, u64); 3]) {
 }
 
 fn write_services(text: &mut TextEncoder, services: &[(AppName, Vec<ServiceView>)]) {
-    let all = || services.iter().flat_map(|(app, all)| all.iter().map(move |one| (app, one)));
+    let all =
+        || services.iter().flat_map(|(app, all)| all.iter().map(move |service| (app, service)));
     let help = "Desired number of replicas of a service.";
     let mut metric = text.metric("muster_service_replicas_wanted", Kind::Gauge, help);
-    for (app, one) in all() {
-        metric.sample(&[("app", app.as_str()), ("service", one.service.as_str())], one.wanted);
+    for (app, service) in all() {
+        metric.sample(
+            &[("app", app.as_str()), ("service", service.service.as_str())],
+            service.wanted,
+        );
     }
     let help = "Number of replicas of a service that receive traffic.";
     let mut metric = text.metric("muster_service_replicas_ready", Kind::Gauge, help);
-    for (app, one) in all() {
-        metric.sample(&[("app", app.as_str()), ("service", one.service.as_str())], one.ready);
+    for (app, service) in all() {
+        metric
+            .sample(&[("app", app.as_str()), ("service", service.service.as_str())], service.ready);
     }
 }
 
@@ -226,8 +231,8 @@ fn write_connections(text: &mut TextEncoder, stats: &HostStats) {
     let help = "Connections from this host to a service, through its address or a published port.";
     let mut metric = text.metric("muster_service_connections_total", Kind::Counter, help);
     for one in &stats.services {
-        let way = if one.by_port { "port" } else { "address" };
-        let labels = [("app", one.app.as_str()), ("service", one.service.as_str()), ("way", way)];
+        let kind = if one.by_port { "port" } else { "address" };
+        let labels = [("app", one.app.as_str()), ("service", one.service.as_str()), ("way", kind)];
         metric.sample(&labels, one.connections);
     }
     let help = "Connections from this host to a replica on any host.";
@@ -247,7 +252,7 @@ fn with_labels(replica: &ReplicaId, use_them: impl FnOnce(&Labels<'_>)) {
 fn write_replicas(text: &mut TextEncoder, replicas: &[ReplicaView]) {
     // During a replacement there are two; report the current one first.
     let mut newest: BTreeMap<&ReplicaId, &ReplicaView> = BTreeMap::new();
-    for one in replicas.iter().filter(|one| one.phase.is_some()) {
+    for one in replicas.iter().filter(|replica| replica.phase.is_some()) {
         let known = newest.entry(&one.replica).or_insert(one);
         if one.current {
             *known = one;
@@ -272,45 +277,45 @@ fn write_usage(text: &mut TextEncoder, replicas: &[ReplicaStats]) {
             "muster_replica_cpu_seconds_total",
             Kind::Counter,
             "CPU time used by a container on this host.",
-            |one| (one.usage.cpu_nanos as f64 / 1e9).into(),
+            |replica| (replica.usage.cpu_nanos as f64 / 1e9).into(),
         ),
         (
             "muster_replica_memory_bytes",
             Kind::Gauge,
             "Memory usage of a container on this host, without inactive file cache.",
-            |one| one.usage.memory.into(),
+            |replica| replica.usage.memory.into(),
         ),
         (
             "muster_replica_memory_limit_bytes",
             Kind::Gauge,
             "Memory limit of a container on this host.",
-            |one| one.usage.memory_limit.into(),
+            |replica| replica.usage.memory_limit.into(),
         ),
         (
             "muster_replica_received_bytes_total",
             Kind::Counter,
             "Bytes received by a container on this host.",
-            |one| one.usage.received.into(),
+            |replica| replica.usage.received.into(),
         ),
         (
             "muster_replica_sent_bytes_total",
             Kind::Counter,
             "Bytes sent by a container on this host.",
-            |one| one.usage.sent.into(),
+            |replica| replica.usage.sent.into(),
         ),
         (
             "muster_replica_processes",
             Kind::Gauge,
             "Number of processes and threads in a container on this host.",
-            |one| one.usage.pids.into(),
+            |replica| replica.usage.pids.into(),
         ),
     ];
     for (name, kind, help, value) in columns {
         let mut metric = text.metric(name, kind, help);
-        for one in replicas {
-            with_labels(&one.replica, |labels| {
-                let container = ("container", one.container.as_str());
-                metric.sample(&[labels, &[container]].concat(), value(one));
+        for replica in replicas {
+            with_labels(&replica.replica, |labels| {
+                let container = ("container", replica.container.as_str());
+                metric.sample(&[labels, &[container]].concat(), value(replica));
             });
         }
     }

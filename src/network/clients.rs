@@ -40,13 +40,13 @@ const POSTROUTING: &str = "type nat hook postrouting priority 85";
 /// cannot route the replies, removes these rules when it starts.
 pub(super) fn preserve_sources(table: &mut Table, intent: &NetworkIntent) {
     let pool = intent.pool;
-    let able = || {
+    let capable = || {
         let hops = intent.routes.iter();
         hops.filter_map(|(subnet, hop)| Some((subnet, hop.own_addresses.as_ref()?)))
     };
-    let subnets = able().map(|(subnet, _)| subnet.to_string());
+    let subnets = capable().map(|(subnet, _)| subnet.to_string());
     table.set("set able_hosts", "type ipv4_addr\n  flags interval", subnets);
-    let own = able()
+    let own = capable()
         .flat_map(|(subnet, own)| own.iter().map(move |address| format!("{address} . {subnet}")));
     table.set("set own_addresses", "type ipv4_addr . ipv4_addr\n  flags interval", own);
     table.chain("keep_source", None, &identity_snat());

@@ -62,11 +62,11 @@ struct Flow {
     /// Source address.
     client: Option<Ipv4Addr>,
     /// Original destination.
-    asked: Option<(Ipv4Addr, u16)>,
+    destination: Option<(Ipv4Addr, u16)>,
     /// Endpoint after translation.
-    answers: Option<(Ipv4Addr, u16)>,
+    endpoint: Option<(Ipv4Addr, u16)>,
     /// Attributes that identify the entry, as received from the kernel.
-    name: Vec<u8>,
+    key: Vec<u8>,
 }
 
 /// Deletes every entry that contradicts the intent. Returns the number of deleted entries.
@@ -90,7 +90,7 @@ fn purge_family(
     socket.request(GET, DUMP, &header, take).map_err(failed)?;
     let mut n_deleted = 0;
     for old in &stale {
-        let body = [header.as_slice(), &old.name].concat();
+        let body = [header.as_slice(), &old.key].concat();
         // Listing a large table takes long enough for a handshake to complete, and deleting its entry would reset the
         // connection. The kernel has no conditional delete, so check again right before.
         let mut is_still_stale = false;
@@ -113,7 +113,7 @@ fn purge_family(
 }
 
 fn is_stale(intent: &NetworkIntent, flow: &Flow) -> bool {
-    let (Some(asked), Some(answers)) = (flow.asked, flow.answers) else { return false };
+    let (Some(asked), Some(answers)) = (flow.destination, flow.endpoint) else { return false };
     let stands = flow.protocol != UDP && flow.status & SEEN_REPLY != 0 && !flow.is_closed;
     if stands || flow.status & DESTINATION_TRANSLATED == 0 {
         return false;
@@ -153,15 +153,15 @@ fn parse_flow(body: &[u8], twins: &Ipv6ToIpv4) -> Option<Flow> {
                 let tuple = parse_tuple(value, twins)?;
                 flow.protocol = tuple.protocol;
                 flow.client = Some(tuple.source.0);
-                flow.asked = Some(tuple.destination);
-                flow.name.extend(whole);
+                flow.destination = Some(tuple.destination);
+                flow.key.extend(whole);
             }
-            REPLY => flow.answers = Some(parse_tuple(value, twins)?.source),
+            REPLY => flow.endpoint = Some(parse_tuple(value, twins)?.source),
             STATUS => flow.status = u32::from_be_bytes(value.try_into().ok()?),
             PROTOCOL_STATE => {
                 flow.is_closed = matches!(tcp_state(value), Some(TCP_SYN_SENT | TCP_CLOSE));
             }
-            ID => flow.name.extend(whole),
+            ID => flow.key.extend(whole),
             _ => {}
         }
     }
@@ -244,19 +244,19 @@ mod tests {
     }
 
     #[track_caller]
-    fn check(asked: &str, answers: &str, protocol: u8, status: u32, expected: bool) {
-        check_flow(asked, answers, Flow { protocol, status, ..Flow::default() }, expected);
+    fn check(destination: &str, answers: &str, protocol: u8, status: u32, expected: bool) {
+        check_flow(destination, answers, Flow { protocol, status, ..Flow::default() }, expected);
     }
 
     #[track_caller]
-    fn check_flow(asked: &str, answers: &str, flow: Flow, expected: bool) {
+    fn check_flow(destination: &str, endpoint: &str, flow: Flow, expected: bool) {
         let part = |text: &str| {
             let parsed: std::net::SocketAddrV4 = text.parse().unwrap();
             Some((*parsed.ip(), parsed.port()))
         };
-        let (asked, answers) = (part(asked), part(answers));
+        let (destination, endpoint) = (part(destination), part(endpoint));
         let client = Some(Ipv4Addr::new(10, 208, 0, 70));
-        let flow = Flow { client, asked, answers, ..flow };
+        let flow = Flow { client, destination, endpoint, ..flow };
         assert_eq!(is_stale(&intent(), &flow), expected, "{flow:?}");
     }
 

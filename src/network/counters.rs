@@ -170,7 +170,7 @@ mod tests {
         // Truncated data must never yield wrong values.
         for end in 0..message.len() {
             let read = elements(&message[..end]);
-            assert!(read.iter().all(|one| expected.contains(one)), "{end}: {read:?}");
+            assert!(read.iter().all(|count| expected.contains(count)), "{end}: {read:?}");
         }
     }
 

@@ -135,8 +135,8 @@ async fn create(handle: &Handle, links: &[Link]) -> Result<Link, NetworkError> {
     {
         return Ok(loopback.clone());
     }
-    let made = handle.link().add(LinkDummy::new(DEVICE).up().build()).execute().await;
-    let name = match made.map_err(failed(format!("create the device `{DEVICE}`"))) {
+    let result = handle.link().add(LinkDummy::new(DEVICE).up().build()).execute().await;
+    let name = match result.map_err(failed(format!("create the device `{DEVICE}`"))) {
         Ok(()) => DEVICE,
         Err(NetworkError::Kernel { cause, .. }) if is_not_supported(&cause) => LOOPBACK,
         Err(error) => return Err(error),

@@ -65,9 +65,9 @@ fn desired_routes(intent: &NetworkIntent, tun: u32) -> BTreeSet<Route> {
     let halves = Ipv6Net::default().subnets(1).into_iter().flatten();
     let replies = halves.map(|half| (REPLY_TABLE, half, Kind::Device(tun)));
     let others = [
-        (main, pool, Kind::Stopped),
-        (REPLY_TABLE, pool, Kind::Passed),
-        (REPLY_TABLE, Ipv6Net::default(), Kind::Stopped),
+        (main, pool, Kind::Unreachable),
+        (REPLY_TABLE, pool, Kind::Throw),
+        (REPLY_TABLE, Ipv6Net::default(), Kind::Unreachable),
     ];
     hosts.chain(replies).chain(others).collect()
 }
@@ -86,8 +86,8 @@ async fn set_routes(handle: &Handle, mut missing: BTreeSet<Route>) -> Result<(),
             .protocol(PROTOCOL);
         let message = match kind {
             Kind::Device(index) => message.output_interface(index),
-            Kind::Passed => message.kind(RouteType::Throw),
-            Kind::Stopped | Kind::Through(_) => message.kind(RouteType::Unreachable),
+            Kind::Throw => message.kind(RouteType::Throw),
+            Kind::Unreachable | Kind::Via(_) => message.kind(RouteType::Unreachable),
         };
         let added = handle.route().add(message.build()).replace().execute().await;
         added.map_err(failed(format!("add the route to `{network}`")))?;

@@ -99,11 +99,11 @@ pub fn start(
     tunnels: Option<u16>,
     supervisor: &Supervisor,
 ) -> watch::Receiver<Option<Applied>> {
-    let (applied, told) = watch::channel(None);
+    let (applied, applied_rx) = watch::channel(None);
     let run = reconcile::run(intent, lent, applied, tunnels, supervisor.clone());
     supervisor.spawn_essential("network", run);
     supervisor.keep_running("bridges", reconcile::watch_bridges);
-    told
+    applied_rx
 }
 
 /// Checks whether this host can join a cluster with that pool. Changes nothing.
@@ -170,10 +170,10 @@ pub fn ports_taken(ports: &[PublishedPort]) -> Vec<(PublishedPort, String)> {
 }
 
 /// Only notifies watchers if the value has changed.
-fn send_if_changed<T: PartialEq>(sender: &watch::Sender<T>, news: T) {
-    sender.send_if_modified(|told| {
-        let is_news = *told != news;
-        *told = news;
+fn send_if_changed<T: PartialEq>(sender: &watch::Sender<T>, value: T) {
+    sender.send_if_modified(|current| {
+        let is_news = *current != value;
+        *current = value;
         is_news
     });
 }

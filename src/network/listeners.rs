@@ -200,7 +200,7 @@ mod tests {
         let resolver = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = resolver.local_addr().unwrap().port();
         let relay = (Protocol::Tcp, SocketAddr::from((Ipv6Addr::UNSPECIFIED, port)));
-        let relay = bind(relay, ReuseMode::Never).unwrap();
+        let relay = bind(relay, ReuseMode::Exclusive).unwrap();
         rustix::net::listen(&relay, 1).unwrap();
         let everywhere = SocketAddr::from((Ipv4Addr::UNSPECIFIED, port));
         assert_eq!(find_conflict(Protocol::Tcp, everywhere), None);

@@ -72,12 +72,14 @@ pub fn probe(from: Ipv4Addr, to: Ipv4Addr) -> io::Result<PathMeasurement> {
         // Replies wait in the socket's queue, which must not count towards the round-trip time.
         probed
             .times
-            .extend(echo.receive(&mut waiting, SEND_INTERVAL).into_iter().map(|one| one.took));
+            .extend(echo.receive(&mut waiting, SEND_INTERVAL).into_iter().map(|reply| reply.rtt));
         if waiting.is_empty() {
             sleep(SEND_INTERVAL);
         }
     }
-    probed.times.extend(echo.receive(&mut waiting, REPLY_TIMEOUT).into_iter().map(|one| one.took));
+    probed
+        .times
+        .extend(echo.receive(&mut waiting, REPLY_TIMEOUT).into_iter().map(|reply| reply.rtt));
     if !probed.times.is_empty() {
         probed.mtu = echo.mtu();
     }
@@ -96,13 +98,13 @@ struct SentPacket {
 #[derive(Debug, Clone, Copy)]
 struct EchoReply {
     size: u16,
-    took: Duration,
+    rtt: Duration,
 }
 
 struct Pinger {
     socket: OwnedFd,
     /// Distinguishes our replies from those of others.
-    identity: u16,
+    identifier: u16,
     sequence: u16,
 }
 
@@ -117,15 +119,15 @@ impl Pinger {
         bind(&socket, &SocketAddrV4::new(from, 0))?;
         connect(&socket, &SocketAddrV4::new(to, 0))?;
         let number = PROBES.fetch_add(1, Ordering::Relaxed);
-        let identity = (std::process::id() as u16).wrapping_mul(31).wrapping_add(number);
-        Ok(Self { socket, identity, sequence: 0 })
+        let identifier = (std::process::id() as u16).wrapping_mul(31).wrapping_add(number);
+        Ok(Self { socket, identifier, sequence: 0 })
     }
 
     /// Sends a packet of this size, including the IP header.
     fn send(&mut self, size: u16) -> io::Result<SentPacket> {
         self.sequence = self.sequence.wrapping_add(1);
         let sent = SentPacket { sequence: self.sequence, size, at: Instant::now() };
-        let packet = request(self.identity, self.sequence, usize::from(size));
+        let packet = request(self.identifier, self.sequence, usize::from(size));
         send(&self.socket, &packet, SendFlags::empty())?;
         Ok(sent)
     }
@@ -147,10 +149,10 @@ impl Pinger {
             let Ok((length, _)) = recv(&self.socket, &mut buffer[..], RecvFlags::empty()) else {
                 continue;
             };
-            let Some(sequence) = reply(&buffer[..length], self.identity) else { continue };
+            let Some(sequence) = reply(&buffer[..length], self.identifier) else { continue };
             let found = waiting.iter().position(|sent| sent.sequence == sequence);
             if let Some(sent) = found.map(|index| waiting.swap_remove(index)) {
-                answered.push(EchoReply { size: sent.size, took: sent.at.elapsed() });
+                answered.push(EchoReply { size: sent.size, rtt: sent.at.elapsed() });
             }
         }
         answered
@@ -164,7 +166,7 @@ impl Pinger {
             waiting.extend((0..PACKETS_PER_SIZE).filter_map(|_| self.send(*size).ok()));
         }
         let answered = self.receive(&mut waiting, MTU_REPLY_TIMEOUT);
-        answered.into_iter().map(|one| one.size).max()
+        answered.into_iter().map(|reply| reply.size).max()
     }
 
     fn mtu(&mut self) -> Option<u16> {

@@ -68,7 +68,7 @@ pub(super) async fn run(
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
-    let said = String::from_utf8_lossy(&output.stderr);
-    let detail: String = said.trim().replace('\n', " ").chars().take(DETAIL_MAX).collect();
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    let detail: String = stderr.trim().replace('\n', " ").chars().take(DETAIL_MAX).collect();
     Err(failed(if detail.is_empty() { output.status.to_string() } else { detail }))
 }

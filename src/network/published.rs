@@ -14,13 +14,13 @@ use muster_model::{Protocol, Published};
 #[derive(Debug)]
 struct Reservation {
     _socket: OwnedFd,
-    shares: ReuseMode,
+    reuse: ReuseMode,
 }
 
 impl Reservation {
     /// Returns true if it does not need another attempt.
     fn is_settled(&self) -> bool {
-        self.shares == ReuseMode::Never
+        self.reuse == ReuseMode::Exclusive
     }
 }
 
@@ -38,22 +38,22 @@ impl PortReservations {
         published: &BTreeSet<Published>,
     ) -> (BTreeSet<BindAddress>, Vec<NetworkError>) {
         let wanted = desired_ports(published);
-        self.held.retain(|place, held| wanted.contains(place) && held.is_settled());
+        self.held.retain(|bind_address, held| wanted.contains(bind_address) && held.is_settled());
         let (mut taken, mut problems) = (BTreeSet::new(), Vec::new());
-        for place in wanted {
-            if self.held.contains_key(&place) {
+        for bind_address in wanted {
+            if self.held.contains_key(&bind_address) {
                 continue;
             }
-            let (protocol, address) = place;
+            let (protocol, address) = bind_address;
             // Binding 0.0.0.0:53 would prevent our resolver and systemd-resolved from listening.
             if listeners::is_wildcard_dns(address)
                 && !listeners::has_foreign_listener(protocol, address)
             {
                 continue;
             }
-            match reserve(place) {
+            match reserve(bind_address) {
                 Ok(held) => {
-                    self.held.insert(place, held);
+                    self.held.insert(bind_address, held);
                 }
                 // A port with `host_ip` is only meant for the host that has the address.
                 Err(cause) if cause.kind() == io::ErrorKind::AddrNotAvailable => {
@@ -69,7 +69,7 @@ impl PortReservations {
                     };
                     let protocol = protocol.as_str();
                     problems.push(NetworkError::Taken { protocol, address, holder });
-                    taken.insert(place);
+                    taken.insert(bind_address);
                 }
             }
         }
@@ -82,8 +82,9 @@ pub(super) fn is_taken(taken: &BTreeSet<BindAddress>, item: &Published) -> bool 
     let everywhere = SocketAddr::from((Ipv4Addr::UNSPECIFIED, item.port));
     let mut places = bind_addresses(item.host_ip, item.protocol, item.port).into_iter();
     let is_v4 = |(_, at): &BindAddress| at.is_ipv4();
-    places.any(|place| {
-        is_v4(&place) && (taken.contains(&place) || taken.contains(&(item.protocol, everywhere)))
+    places.any(|bind_address| {
+        is_v4(&bind_address)
+            && (taken.contains(&bind_address) || taken.contains(&(item.protocol, everywhere)))
     })
 }
 
@@ -100,13 +101,13 @@ fn desired_ports(published: &BTreeSet<Published>) -> BTreeSet<BindAddress> {
     wanted
 }
 
-fn reserve(place: BindAddress) -> io::Result<Reservation> {
-    let bound = |shares| Ok(Reservation { _socket: bind(place, shares)?, shares });
-    match place.0 {
+fn reserve(bind_address: BindAddress) -> io::Result<Reservation> {
+    let bound = |reuse| Ok(Reservation { _socket: bind(bind_address, reuse)?, reuse });
+    match bind_address.0 {
         Protocol::Tcp | Protocol::Sctp => {
-            bound(ReuseMode::Never).or_else(|_: io::Error| bound(ReuseMode::WithLikeMinded))
+            bound(ReuseMode::Exclusive).or_else(|_: io::Error| bound(ReuseMode::ReuseAddr))
         }
-        Protocol::Udp => bound(ReuseMode::Never),
+        Protocol::Udp => bound(ReuseMode::Exclusive),
     }
 }
 

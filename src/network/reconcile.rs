@@ -43,21 +43,22 @@ pub(super) async fn run(
     mut intent: watch::Receiver<Option<NetworkIntent>>,
     lent: watch::Receiver<BTreeSet<(u16, Protocol)>>,
     applied: watch::Sender<Option<Applied>>,
-    tunnels: Option<u16>,
+    tunnel_port: Option<u16>,
     supervisor: Supervisor,
 ) {
     let announced = supervisor.announced_stop();
     let relays = Relays::new(supervisor);
-    let mut network = Reconciler { tunnels, relays, ..Reconciler::default() };
+    let mut network = Reconciler { tunnel_port, relays, ..Reconciler::default() };
     loop {
         let wanted = intent.borrow_and_update().clone();
-        let ends = announced.is_cancelled();
+        let is_stopping = announced.is_cancelled();
         if let Some(wanted) = wanted {
-            let mut now = if ends { clients::masqueraded(wanted.clone()) } else { wanted.clone() };
+            let mut now =
+                if is_stopping { clients::masqueraded(wanted.clone()) } else { wanted.clone() };
             let lent = lent.borrow().clone();
             now.published.retain(|item| !lent.contains(&(item.port, item.protocol)));
             if network.reconcile(&now).await {
-                let own_addresses = network.own_addresses.clone().filter(|_| !ends);
+                let own_addresses = network.own_addresses.clone().filter(|_| !is_stopping);
                 send_if_changed(&applied, Some(Applied { intent: wanted, own_addresses }));
             }
         }
@@ -65,7 +66,7 @@ pub(super) async fn run(
         tokio::select! {
             // All branches are cancel-safe; see `changed`.
             changed = intent.changed() => if changed.is_err() { return },
-            () = announced.cancelled(), if !ends => {}
+            () = announced.cancelled(), if !is_stopping => {}
             () = sleep_until(next) => {}
         }
     }
@@ -85,13 +86,13 @@ pub(super) async fn watch_bridges() {
 #[derive(Default)]
 struct Reconciler {
     /// UDP source port of the tunnels.
-    tunnels: Option<u16>,
+    tunnel_port: Option<u16>,
     /// The last applied intent.
     last: Option<NetworkIntent>,
     writer: Writer,
     table: Option<AppliedTable>,
-    counting: Option<AppliedTable>,
-    for_clients: Option<AppliedTable>,
+    counters_table: Option<AppliedTable>,
+    clients_table: Option<AppliedTable>,
     /// Addresses of this host outside the pool, while it accepts packets of other hosts' clients.
     own_addresses: Option<BTreeSet<Ipv4Addr>>,
     /// Bridges for containers that muster does not manage.
@@ -99,9 +100,9 @@ struct Reconciler {
     chains: Chains,
     zone: Zone,
     dual_stack: DualStack,
-    holder: PortReservations,
+    reservations: PortReservations,
     relays: Relays,
-    module_was_asked_for: bool,
+    modprobe_attempted: bool,
     /// Whether conntrack may still have entries for removed endpoints.
     flows_are_stale: bool,
     links: Step,
@@ -113,7 +114,7 @@ struct Reconciler {
     flows: Step,
     /// Problems of the current and of the previous round.
     problems: BTreeSet<String>,
-    told: BTreeSet<String>,
+    reported: BTreeSet<String>,
 }
 
 impl Reconciler {
@@ -129,7 +130,7 @@ impl Reconciler {
                 self.last.as_ref().is_none_or(|last| removes_endpoint(last, intent));
             self.last = Some(intent.clone());
         }
-        let links = self.links.attempt(ensure_base(intent, self.tunnels.is_some())).await;
+        let links = self.links.attempt(ensure_base(intent, self.tunnel_port.is_some())).await;
         let own_addresses = match &links {
             Attempt::Done(ground) => {
                 self.docker_bridges.clone_from(&ground.docker_bridges);
@@ -139,7 +140,7 @@ impl Reconciler {
         };
         self.record_problems(links);
 
-        let (taken, problems) = self.holder.ensure(&intent.published);
+        let (taken, problems) = self.reservations.ensure(&intent.published);
         self.problems.extend(problems.iter().map(NetworkError::describe));
         let problems = self.relays.ensure(&intent.published);
         self.problems.extend(problems.iter().map(NetworkError::describe));
@@ -148,28 +149,35 @@ impl Reconciler {
 
         let bridged = self.bridged().await;
         let rules = Rules { writer: &mut self.writer, table: &mut self.table };
-        let rules = self.rules.attempt(rules.ensure(ruleset(&intent, self.tunnels, bridged))).await;
+        let rules =
+            self.rules.attempt(rules.ensure(ruleset(&intent, self.tunnel_port, bridged))).await;
         let rules_are_there = matches!(rules, Attempt::Done(_));
         self.record_problems(rules);
 
-        let counting =
-            ensure_counters(&mut self.writer, &mut self.counting, counters::table(intent.pool));
+        let counting = ensure_counters(
+            &mut self.writer,
+            &mut self.counters_table,
+            counters::table(intent.pool),
+        );
         let counting = self.counters.attempt(counting).await;
         self.record_problems(counting);
 
         let firewall = async {
-            let zone =
-                if self.tunnels.is_some() { self.zone.ensure(&self.writer).await } else { Ok(()) };
+            let zone = if self.tunnel_port.is_some() {
+                self.zone.ensure(&self.writer).await
+            } else {
+                Ok(())
+            };
             self.chains.ensure(&self.writer, &intent, Family::Ipv4).await.and(zone)
         };
         let firewall = self.firewall.attempt(firewall).await;
         self.record_problems(firewall);
 
-        if self.tunnels.is_some() {
-            let rules = Rules { writer: &mut self.writer, table: &mut self.for_clients };
+        if self.tunnel_port.is_some() {
+            let rules = Rules { writer: &mut self.writer, table: &mut self.clients_table };
             let wanted = clients::accept(&intent, &self.docker_bridges);
             let rules = self.clients.attempt(rules.ensure(wanted)).await;
-            let are_there = matches!(rules, Attempt::Done(_)) && self.for_clients.is_some();
+            let are_there = matches!(rules, Attempt::Done(_)) && self.clients_table.is_some();
             self.own_addresses = own_addresses.filter(|_| are_there);
             self.record_problems(rules);
         }
@@ -190,9 +198,8 @@ impl Reconciler {
 
     /// Returns whether frames on bridges pass the rules. Loads the required kernel module once.
     async fn bridged(&mut self) -> BridgeFiltering {
-        if !self.module_was_asked_for && sysctl::has_bridge_filter() == BridgeFiltering::Unfiltered
-        {
-            self.module_was_asked_for = true;
+        if !self.modprobe_attempted && sysctl::has_bridge_filter() == BridgeFiltering::Unfiltered {
+            self.modprobe_attempted = true;
             sysctl::load_bridge_filter().await;
         }
         sysctl::has_bridge_filter()
@@ -211,13 +218,13 @@ impl Reconciler {
     /// Logs each problem when it first occurs, and not again while it persists.
     fn log_new_problems(&mut self) {
         let problems = std::mem::take(&mut self.problems);
-        for problem in problems.difference(&self.told) {
+        for problem in problems.difference(&self.reported) {
             tracing::warn!(problem, "network problem");
         }
-        for problem in self.told.difference(&problems) {
+        for problem in self.reported.difference(&problems) {
             tracing::info!(problem, "solved");
         }
-        self.told = problems;
+        self.reported = problems;
     }
 }
 
@@ -281,7 +288,7 @@ async fn ensure_base(intent: &NetworkIntent, tunnels: bool) -> Result<BaseSetup,
         let links = device::links(&handle).await?;
         let index = device::ensure(&handle, &links, resolver_address(intent.subnet)).await?;
         let tun = links.iter().find(|link| link.name == TUN).map(|link| link.index);
-        let way = match (tunnels, tun) {
+        let mode = match (tunnels, tun) {
             (false, _) => RoutingMode::Routes,
             (true, Some(tun)) => RoutingMode::Tun(tun),
             (true, None) => RoutingMode::None,
@@ -292,10 +299,10 @@ async fn ensure_base(intent: &NetworkIntent, tunnels: bool) -> Result<BaseSetup,
         let rule = if tunnels { Some(clients::ensure(&handle, IpVersion::V4).await) } else { None };
         let replies = matches!(rule, Some(Ok(())));
         problems.extend(rule.and_then(Result::err));
-        problems.extend(routes::ensure(&handle, intent, index, way, replies).await?);
+        problems.extend(routes::ensure(&handle, intent, index, mode, replies).await?);
         problems.extend(device::ensure_bridges(&handle, &links).await.err());
         problems.extend(ensure_loopback(&handle, intent, &links).await.err());
-        let own_addresses = match way {
+        let own_addresses = match mode {
             RoutingMode::Tun(_) if replies => {
                 let admitted = clients::admit(&handle, intent.pool).await;
                 admitted.map_err(|problem| problems.push(problem)).ok()
@@ -377,12 +384,12 @@ mod tests {
     fn problem_is_logged_once_per_occurrence() {
         let mut network = Reconciler::default();
         let mut round = |problem: Option<&str>| {
-            let before = network.told.clone();
+            let before = network.reported.clone();
             network.problems.extend(problem.map(str::to_owned));
             network.log_new_problems();
-            network.told.difference(&before).count()
+            network.reported.difference(&before).count()
         };
-        let told = [Some("a"), Some("a"), None, Some("a")].map(&mut round);
-        assert_eq!(told, [1, 0, 0, 1]);
+        let reported = [Some("a"), Some("a"), None, Some("a")].map(&mut round);
+        assert_eq!(reported, [1, 0, 0, 1]);
     }
 }

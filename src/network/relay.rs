@@ -32,8 +32,8 @@ const CONNECTIONS_PER_PORT_MAX: usize = 2048;
 #[derive(Debug)]
 pub(super) struct Relays {
     supervisor: Supervisor,
-    room: Arc<Semaphore>,
-    at: BTreeMap<BindAddress, Relay>,
+    permits: Arc<Semaphore>,
+    by_address: BTreeMap<BindAddress, Relay>,
 }
 
 impl Default for Relays {
@@ -53,30 +53,34 @@ enum Relay {
 #[derive(Debug, Clone)]
 struct PortContext {
     supervisor: Supervisor,
-    all: Arc<Semaphore>,
-    own: Arc<Semaphore>,
+    global_permits: Arc<Semaphore>,
+    port_permits: Arc<Semaphore>,
 }
 
 impl Relays {
     pub(super) fn new(supervisor: Supervisor) -> Self {
-        Self { supervisor, room: Arc::new(Semaphore::new(CONNECTIONS_MAX)), at: BTreeMap::new() }
+        Self {
+            supervisor,
+            permits: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
+            by_address: BTreeMap::new(),
+        }
     }
 
     /// Relays the IPv6 ports in `published` and stops all others. Returns the ports that could not be opened.
     pub(super) fn ensure(&mut self, published: &BTreeSet<Published>) -> Vec<NetworkError> {
         let (wanted, explicit) = desired_ports(published, host_addresses);
-        self.at.retain(|place, _| wanted.contains_key(place));
+        self.by_address.retain(|bind_address, _| wanted.contains_key(bind_address));
         let mut problems = Vec::new();
-        for (place, targets) in wanted {
-            let made = match self.at.get_mut(&place) {
+        for (bind_address, targets) in wanted {
+            let result = match self.by_address.get_mut(&bind_address) {
                 Some(relay) => relay.set(targets),
-                None => self.open(place, targets),
+                None => self.open(bind_address, targets),
             };
-            let Err(cause) = made else { continue };
-            let (protocol, address) = place;
+            let Err(cause) = result else { continue };
+            let (protocol, address) = bind_address;
             if is_unsupported(&cause) {
                 // On a host without IPv6, only report ports with an explicit IPv6 address.
-                if explicit.contains(&place) {
+                if explicit.contains(&bind_address) {
                     problems.push(NetworkError::NoIpv6 { address });
                 }
             } else if cause.kind() == io::ErrorKind::AddrNotAvailable {
@@ -88,17 +92,20 @@ impl Relays {
         problems
     }
 
-    fn open(&mut self, place: BindAddress, targets: Targets) -> io::Result<()> {
-        let own = Arc::new(Semaphore::new(CONNECTIONS_PER_PORT_MAX));
-        let room =
-            PortContext { supervisor: self.supervisor.clone(), all: Arc::clone(&self.room), own };
-        let mut relay = match place.0 {
-            Protocol::Udp => Relay::Udp(udp::Port::open(place, room)?),
+    fn open(&mut self, bind_address: BindAddress, targets: Targets) -> io::Result<()> {
+        let port_permits = Arc::new(Semaphore::new(CONNECTIONS_PER_PORT_MAX));
+        let context = PortContext {
+            supervisor: self.supervisor.clone(),
+            global_permits: Arc::clone(&self.permits),
+            port_permits,
+        };
+        let mut relay = match bind_address.0 {
+            Protocol::Udp => Relay::Udp(udp::Port::open(bind_address, context)?),
             // SCTP is not relayed.
-            Protocol::Tcp | Protocol::Sctp => Relay::Tcp(tcp::Port::open(place, room)?),
+            Protocol::Tcp | Protocol::Sctp => Relay::Tcp(tcp::Port::open(bind_address, context)?),
         };
         relay.set(targets)?;
-        self.at.insert(place, relay);
+        self.by_address.insert(bind_address, relay);
         Ok(())
     }
 }
@@ -134,12 +141,12 @@ fn desired_ports(
             let all = protocol == Protocol::Udp && address.is_unspecified();
             let addresses = if all { own() } else { vec![address] };
             for address in addresses {
-                let place = (protocol, SocketAddr::from((address, at.port())));
+                let bind_address = (protocol, SocketAddr::from((address, at.port())));
                 if item.host_ip.is_some() && !all {
-                    explicit.insert(place);
+                    explicit.insert(bind_address);
                 }
                 // Ports with an explicit address come after those for all addresses.
-                wanted.entry(place).or_insert_with(|| Targets::new(item));
+                wanted.entry(bind_address).or_insert_with(|| Targets::new(item));
             }
         }
     }
@@ -148,7 +155,9 @@ fn desired_ports(
         (*protocol, SocketAddr::from((Ipv6Addr::UNSPECIFIED, at.port())))
     };
     let all: BTreeSet<BindAddress> = wanted.keys().copied().collect();
-    wanted.retain(|place, _| everywhere(place) == *place || !all.contains(&everywhere(place)));
+    wanted.retain(|bind_address, _| {
+        everywhere(bind_address) == *bind_address || !all.contains(&everywhere(bind_address))
+    });
     (wanted, explicit)
 }
 

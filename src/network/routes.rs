@@ -40,11 +40,11 @@ struct Route {
 /// Where a route leads.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
-    Through(Ipv4Addr),
+    Via(Ipv4Addr),
     Device(u32),
-    Stopped,
+    Unreachable,
     /// Continue with the next table.
-    Passed,
+    Throw,
 }
 
 /// How packets for other hosts are sent.
@@ -64,28 +64,28 @@ pub(super) async fn ensure(
     handle: &Handle,
     intent: &NetworkIntent,
     device: u32,
-    way: RoutingMode,
+    mode: RoutingMode,
     replies: bool,
 ) -> Result<Vec<NetworkError>, NetworkError> {
     let (main, others) = managed_routes(handle).await?.into_iter().partition(is_main);
-    let (wanted, mut problems) = desired_routes(intent, device, way);
+    let (wanted, mut problems) = desired_routes(intent, device, mode);
     problems
         .extend(ensure_table(handle, (RouteHeader::RT_TABLE_MAIN, main), wanted, intent).await?);
-    let wanted = if replies { desired_reply_routes(intent.pool, way) } else { BTreeMap::new() };
+    let wanted = if replies { desired_reply_routes(intent.pool, mode) } else { BTreeMap::new() };
     problems.extend(ensure_table(handle, (REPLY_TABLE, others), wanted, intent).await?);
     Ok(problems)
 }
 
 /// Returns the routes of the table [`REPLY_TABLE`].
-fn desired_reply_routes(pool: Ipv4Net, way: RoutingMode) -> BTreeMap<Ipv4Net, Route> {
+fn desired_reply_routes(pool: Ipv4Net, mode: RoutingMode) -> BTreeMap<Ipv4Net, Route> {
     let everything = Ipv4Net::default();
     let mut wanted = BTreeMap::from([
         // Packets from such a client to a container have the same mark and use the main table.
-        (pool, Route { kind: Kind::Passed, source: None }),
+        (pool, Route { kind: Kind::Throw, source: None }),
         // This route remains if the device is deleted, so that replies do not leave through another one.
-        (everything, Route { kind: Kind::Stopped, source: None }),
+        (everything, Route { kind: Kind::Unreachable, source: None }),
     ]);
-    if let RoutingMode::Tun(tun) = way {
+    if let RoutingMode::Tun(tun) = mode {
         for half in everything.subnets(1).into_iter().flatten() {
             wanted.insert(half, Route { kind: Kind::Device(tun), source: None });
         }
@@ -126,19 +126,19 @@ async fn ensure_table(
 fn desired_routes(
     intent: &NetworkIntent,
     device: u32,
-    way: RoutingMode,
+    mode: RoutingMode,
 ) -> (BTreeMap<Ipv4Net, Route>, Vec<NetworkError>) {
     // Other hosts only accept packets from this host with its pool address as source.
     let source = Some(resolver_address(intent.subnet));
     let mut wanted = BTreeMap::from([
-        (intent.pool, Route { kind: Kind::Stopped, source: None }),
+        (intent.pool, Route { kind: Kind::Unreachable, source: None }),
         (service_range(intent.pool), Route { kind: Kind::Device(device), source }),
     ]);
     let mut problems = Vec::new();
     for (subnet, hop) in &intent.routes {
-        let kind = match (way, hop.address.ip()) {
+        let kind = match (mode, hop.address.ip()) {
             (RoutingMode::Tun(tun), _) => Kind::Device(tun),
-            (RoutingMode::Routes, IpAddr::V4(host)) => Kind::Through(host),
+            (RoutingMode::Routes, IpAddr::V4(host)) => Kind::Via(host),
             (RoutingMode::Routes, host @ IpAddr::V6(_)) => {
                 let reason = "it has an IPv6 address, but containers use IPv4".to_owned();
                 problems.push(NetworkError::NextHop { host, reason });
@@ -148,7 +148,7 @@ fn desired_routes(
         };
         wanted.insert(*subnet, Route { kind, source });
     }
-    if way == RoutingMode::None && !intent.routes.is_empty() {
+    if mode == RoutingMode::None && !intent.routes.is_empty() {
         problems.push(NetworkError::NoDevice);
     }
     (wanted, problems)
@@ -165,13 +165,13 @@ async fn add(
         .table_id(table.into())
         .protocol(PROTOCOL);
     match route.kind {
-        Kind::Through(next_hop) => {
+        Kind::Via(next_hop) => {
             check_next_hop(handle, next_hop).await?;
             message = message.gateway(next_hop);
         }
         Kind::Device(index) => message = message.output_interface(index).scope(RouteScope::Link),
-        Kind::Stopped => message = message.kind(RouteType::Unreachable).priority(REJECT_METRIC),
-        Kind::Passed => message = message.kind(RouteType::Throw),
+        Kind::Unreachable => message = message.kind(RouteType::Unreachable).priority(REJECT_METRIC),
+        Kind::Throw => message = message.kind(RouteType::Throw),
     }
     if let Some(source) = route.source {
         message = message.pref_source(source);
@@ -186,8 +186,8 @@ async fn add(
 /// The kernel would only report "Network is unreachable"; this explains the cause.
 async fn check_next_hop(handle: &Handle, host: Ipv4Addr) -> Result<(), NetworkError> {
     let refused = |reason: String| NetworkError::NextHop { host: IpAddr::V4(host), reason };
-    let question = RouteMessageBuilder::<Ipv4Addr>::new().destination_prefix(host, 32).build();
-    let answers: Result<Vec<_>, _> = handle.route().get(question).execute().try_collect().await;
+    let request = RouteMessageBuilder::<Ipv4Addr>::new().destination_prefix(host, 32).build();
+    let answers: Result<Vec<_>, _> = handle.route().get(request).execute().try_collect().await;
     let Ok(answers) = answers else {
         return Err(refused("this machine has no route to it".to_owned()));
     };
@@ -233,9 +233,9 @@ fn parse(message: &RouteMessage) -> Option<(Ipv4Net, Route)> {
 
 pub(super) fn kind(message: &RouteMessage) -> Option<Kind> {
     Some(match (message.header.kind, message.attributes.iter().find_map(gateway)) {
-        (RouteType::Unreachable, _) => Kind::Stopped,
-        (RouteType::Throw, _) => Kind::Passed,
-        (_, Some(gateway)) => Kind::Through(gateway),
+        (RouteType::Unreachable, _) => Kind::Unreachable,
+        (RouteType::Throw, _) => Kind::Throw,
+        (_, Some(gateway)) => Kind::Via(gateway),
         (_, None) => Kind::Device(device(message)?),
     })
 }
@@ -287,10 +287,10 @@ pub(super) fn overlap(pool: Ipv4Net) -> Result<Option<(Ipv4Net, Option<String>)>
     let failed = |cause| NetworkError::Kernel { action: "list the routes".to_owned(), cause };
     let mut found = Vec::new();
     // The header of a route message, with only the family set.
-    let question = [2, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
+    let request = [2, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
     let socket = BlockingSocket::new(NETLINK_ROUTE).map_err(failed)?;
     let take = |body: &[u8]| found.extend(RouteMessage::parse(body).ok());
-    socket.request(GET_ROUTE, DUMP, &question, take).map_err(failed)?;
+    socket.request(GET_ROUTE, DUMP, &request, take).map_err(failed)?;
     let overlapping = found.iter().filter(|message| is_main(message) && !is_managed(message));
     for message in overlapping {
         let Some(network) = destination(message).filter(|network| network.prefix_len() > 0) else {
@@ -315,12 +315,12 @@ fn device_name(index: u32) -> Option<String> {
     const NAME: u16 = 3;
     /// Length of the header of a link message; the index is at offset 4.
     const HEADER_LEN: usize = 16;
-    let mut question = [0; HEADER_LEN];
-    question[4..8].copy_from_slice(&index.to_ne_bytes());
+    let mut request = [0; HEADER_LEN];
+    request[4..8].copy_from_slice(&index.to_ne_bytes());
     let mut name = None;
     let socket = BlockingSocket::new(NETLINK_ROUTE).ok()?;
     let answered: io::Result<()> =
-        socket.request(GET_LINK, super::netlink::ACKNOWLEDGE, &question, |body| {
+        socket.request(GET_LINK, super::netlink::ACKNOWLEDGE, &request, |body| {
             let mut attributes =
                 super::netlink::attributes(body.get(HEADER_LEN..).unwrap_or_default());
             let bytes = attributes.find(|(kind, ..)| *kind == NAME).map(|(_, value, _)| value);

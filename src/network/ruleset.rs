@@ -92,7 +92,7 @@ pub(super) fn ruleset(
     sender_sets(&mut table, intent, &joined);
     refusals::prepare(&mut table, intent, &ports);
     guards(&mut table, intent, tunnels.is_some());
-    let here = tunnels.map(|_| intent.subnet);
+    let local_subnet = tunnels.map(|_| intent.subnet);
     if tunnels.is_some() {
         // The agent is running while it applies this table.
         let kind =
@@ -108,12 +108,16 @@ pub(super) fn ruleset(
     for (address, endpoints) in &intent.services {
         let affinity = intent.affinity(*address);
         if !endpoints.is_empty() {
-            table.chain(&service_chain(*address), None, &service_rules(endpoints, affinity, here));
+            table.chain(
+                &service_chain(*address),
+                None,
+                &service_rules(endpoints, affinity, local_subnet),
+            );
         }
     }
     for (port, item) in &ports {
         if !item.endpoints.is_empty() {
-            table.chain(&port_chain(port), None, &port_rules(item, here));
+            table.chain(&port_chain(port), None, &port_rules(item, local_subnet));
         }
     }
     for network in &joined {
@@ -127,23 +131,23 @@ pub(super) fn ruleset(
 
 fn sets(table: &mut Table, intent: &NetworkIntent, ports: &BTreeMap<Port, &Published>) {
     let ready = intent.services.iter().filter(|(_, endpoints)| !endpoints.is_empty());
-    let (served, goes): (Vec<_>, Vec<_>) = ready
+    let (served, jumps): (Vec<_>, Vec<_>) = ready
         .map(|(at, _)| (at.to_string(), format!("{at} : goto {}", service_chain(*at))))
         .unzip();
-    table.set("map service_chains", "type ipv4_addr : verdict", goes.into_iter());
+    table.set("map service_chains", "type ipv4_addr : verdict", jumps.into_iter());
     table.set("set services_served", "type ipv4_addr", served.into_iter());
     static_address_sets(table, intent);
 
     let (at, any): (Vec<_>, Vec<_>) =
         ports.iter().partition(|((address, ..), _)| address.is_some());
-    let goes = |(port, item): &(&Port, &&Published)| {
+    let jump = |(port, item): &(&Port, &&Published)| {
         (!item.endpoints.is_empty())
             .then(|| format!("{} : goto {}", port_key(port), port_chain(port)))
     };
     let one = "type inet_proto . inet_service";
     let two = "type ipv4_addr . inet_proto . inet_service";
-    table.set("map port_chains_at", &format!("{two} : verdict"), at.iter().filter_map(goes));
-    table.set("map port_chains_any", &format!("{one} : verdict"), any.iter().filter_map(goes));
+    table.set("map port_chains_at", &format!("{two} : verdict"), at.iter().filter_map(jump));
+    table.set("map port_chains_any", &format!("{one} : verdict"), any.iter().filter_map(jump));
     let keys = |served: bool| {
         move |(port, item): &(&Port, &&Published)| {
             (item.endpoints.is_empty() != served).then(|| port_key(port))
@@ -172,9 +176,9 @@ fn static_address_sets(table: &mut Table, intent: &NetworkIntent) {
         intent.fixed.iter().map(|((block, at), service)| (format!("{block} . {at}"), service));
     let all: Vec<(String, &Ipv4Addr)> = all.collect();
     let ready = || all.iter().filter(|(_, service)| is_ready(service));
-    let goes = ready().map(|(key, service)| format!("{key} : goto {}", service_chain(**service)));
+    let jumps = ready().map(|(key, service)| format!("{key} : goto {}", service_chain(**service)));
     let kind = "type ipv4_addr . ipv4_addr";
-    table.set("map fixed_chains", &format!("{kind} : verdict\n  flags interval"), goes);
+    table.set("map fixed_chains", &format!("{kind} : verdict\n  flags interval"), jumps);
     let kind = format!("{kind}\n  flags interval");
     table.set("set fixed_all", &kind, all.iter().map(|(key, _)| key.clone()));
     table.set("set fixed_served", &kind, ready().map(|(key, _)| key.clone()));
@@ -732,8 +736,8 @@ mod tests {
         }
         intent.by_client.insert(address("10.223.0.1"));
         let endpoints = [("10.208.0.66", 80)];
-        let stays = Published { affinity: Affinity::Client, ..published(None, 81, &endpoints) };
-        intent.published = BTreeSet::from([stays, published(None, 80, &endpoints)]);
+        let sticky = Published { affinity: Affinity::Client, ..published(None, 81, &endpoints) };
+        intent.published = BTreeSet::from([sticky, published(None, 80, &endpoints)]);
         let lines = lines(&intent, BridgeFiltering::Filtered);
         let rule_of = |chain: &str| {
             let at = lines.iter().position(|line| *line == format!("chain {chain} {{")).unwrap();

@@ -16,10 +16,10 @@ pub(super) type BindAddress = (Protocol, SocketAddr);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ReuseMode {
     /// No other socket may bind.
-    Never,
+    Exclusive,
     /// Sockets with the same option may bind while neither listens (`SO_REUSEADDR`). Needed after another program has
     /// used the port, because its last connections would otherwise prevent binding for a minute.
-    WithLikeMinded,
+    ReuseAddr,
 }
 
 /// Returns the addresses on which a published port listens: all addresses of both families if it has none. IPv6 is
@@ -54,16 +54,16 @@ pub(super) fn bind((protocol, address): BindAddress, shares: ReuseMode) -> io::R
     }
     // For UDP, the option would allow two programs to use the port at the same time.
     if protocol != Protocol::Udp {
-        sockopt::set_socket_reuseaddr(&socket, shares == ReuseMode::WithLikeMinded)?;
+        sockopt::set_socket_reuseaddr(&socket, shares == ReuseMode::ReuseAddr)?;
     }
     rustix::net::bind(&socket, &address)?;
     Ok(socket)
 }
 
 /// Returns true if another program could listen there now.
-pub(super) fn is_free(place: BindAddress) -> io::Result<()> {
-    let socket = bind(place, ReuseMode::WithLikeMinded)?;
-    match place.0 {
+pub(super) fn is_free(bind_address: BindAddress) -> io::Result<()> {
+    let socket = bind(bind_address, ReuseMode::ReuseAddr)?;
+    match bind_address.0 {
         Protocol::Tcp | Protocol::Sctp => Ok(rustix::net::listen(&socket, 1)?),
         Protocol::Udp => Ok(()),
     }

@@ -83,8 +83,8 @@ pub(super) async fn load_bridge_filter() {
 pub(super) fn loosen_rp_filter(device: &str) -> Result<(), NetworkError> {
     const STRICT: u8 = 1;
     const LOOSE: &str = "2";
-    let read = |of: &str| {
-        let text = fs::read_to_string(file(&format!("net.ipv4.conf.{of}.rp_filter")));
+    let read = |interface: &str| {
+        let text = fs::read_to_string(file(&format!("net.ipv4.conf.{interface}.rp_filter")));
         text.ok().and_then(|text| text.trim().parse::<u8>().ok())
     };
     let device = device.replace('.', "/");

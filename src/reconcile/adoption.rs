@@ -29,14 +29,14 @@ pub enum Next {
 /// Begins to take over the containers of a project.
 pub fn begin(app: &AppName, containers: Vec<ComposeContainer>, until: WallSeconds) -> Adoption {
     let mut services: BTreeMap<String, Vec<ComposeContainer>> = BTreeMap::new();
-    let order: Vec<String> = containers.iter().map(|one| one.id.clone()).collect();
+    let order: Vec<String> = containers.iter().map(|container| container.id.clone()).collect();
     for container in containers {
         services.entry(container.service.clone()).or_default().push(container);
     }
     let mut all = Vec::new();
     for (service, mut containers) in services {
-        containers.sort_by_key(|one| (!one.running, one.number));
-        let n_running = containers.iter().filter(|one| one.running).count().max(1);
+        containers.sort_by_key(|container| (!container.running, container.number));
+        let n_running = containers.iter().filter(|container| container.running).count().max(1);
         all.extend(containers.into_iter().enumerate().map(|(position, container)| {
             // Containers that do not run leave with the first one.
             let index = if position < n_running { position + 1 } else { 1 };
@@ -47,7 +47,7 @@ pub fn begin(app: &AppName, containers: Vec<ComposeContainer>, until: WallSecond
         }));
     }
     // The old order is that of their dependencies.
-    all.sort_by_key(|one| order.iter().position(|id| *id == one.container.id));
+    all.sort_by_key(|predecessor| order.iter().position(|id| *id == predecessor.container.id));
     Adoption { stage: AdoptionStage::Trying, until, containers: all }
 }
 
@@ -58,9 +58,11 @@ pub fn inherited(
     replica: &ReplicaId,
     own: &[(String, String)],
 ) -> BTreeMap<String, String> {
-    let mine = adoption.containers.iter().filter(|one| one.replica == *replica);
+    let matching = adoption.containers.iter().filter(|predecessor| predecessor.replica == *replica);
     // Only one container can pass on its data: the one that runs.
-    let Some(old) = mine.max_by_key(|one| one.container.running) else { return BTreeMap::new() };
+    let Some(old) = matching.max_by_key(|predecessor| predecessor.container.running) else {
+        return BTreeMap::new();
+    };
     let volumes = old.container.volumes.iter().filter(|volume| volume.is_anonymous());
     let pairs = volumes.filter_map(|volume| {
         let target = clean_path(&volume.target);
@@ -80,7 +82,7 @@ pub fn next(adoption: &Adoption, runs: bool, statuses: &[ReplicaStatus], now: Wa
     }
     let is_late = now >= adoption.until;
     if !runs {
-        let is_taken = adoption.containers.iter().any(|one| one.taken);
+        let is_taken = adoption.containers.iter().any(|predecessor| predecessor.taken);
         return match (is_taken, is_late) {
             (true, _) => Next::Return("the app was removed from the cluster".to_owned()),
             (false, true) => Next::Forget,
@@ -88,11 +90,11 @@ pub fn next(adoption: &Adoption, runs: bool, statuses: &[ReplicaStatus], now: Wa
         };
     }
     let replicas: BTreeSet<&ReplicaId> =
-        adoption.containers.iter().map(|one| &one.replica).collect();
+        adoption.containers.iter().map(|predecessor| &predecessor.replica).collect();
     let mut unready = None;
     for replica in replicas {
-        let mine = statuses.iter().filter(|status| status.replica == *replica);
-        let status = mine.max_by_key(|status| status.generation);
+        let own = statuses.iter().filter(|status| status.replica == *replica);
+        let status = own.max_by_key(|status| status.generation);
         if let Some(reason) = status.and_then(failure) {
             return Next::Return(format!("`{}` {reason}", replica.service));
         }
@@ -142,9 +144,9 @@ mod tests {
 
     fn adoption(taken: bool) -> Adoption {
         let containers = ["db", "web"].map(|service| container(service, 1, true)).to_vec();
-        let mut begun = begin(&"shop".into(), containers, WallSeconds(100));
-        begun.containers.iter_mut().for_each(|one| one.taken = taken);
-        begun
+        let mut start = begin(&"shop".into(), containers, WallSeconds(100));
+        start.containers.iter_mut().for_each(|predecessor| predecessor.taken = taken);
+        start
     }
 
     fn status(service: &str, phase: Phase, since: u64) -> ReplicaStatus {
@@ -182,8 +184,11 @@ mod tests {
             container("web", 3, true),
             container("migrate", 1, false),
         ];
-        let begun = begin(&"shop".into(), containers, WallSeconds(0));
-        let pairs = begun.containers.iter().map(|one| (one.container.id.as_str(), &one.replica));
+        let start = begin(&"shop".into(), containers, WallSeconds(0));
+        let pairs = start
+            .containers
+            .iter()
+            .map(|predecessor| (predecessor.container.id.as_str(), &predecessor.replica));
         let pairs: Vec<(&str, u32)> = pairs.map(|(id, replica)| (id, replica.index)).collect();
         assert_eq!(pairs, [("web1", 1), ("db1", 1), ("web4", 2), ("web3", 1), ("migrate1", 1)]);
     }

@@ -127,11 +127,11 @@ pub fn split(name: &str) -> Option<(&str, WallSeconds)> {
 
 /// Returns the volumes to delete now: those that have expired, or else the oldest one if the disk is full.
 pub fn due(all: &[SetAsideVolume], now: WallSeconds, is_disk_full: bool) -> Vec<&SetAsideVolume> {
-    let expired = all.iter().filter(|one| one.expires().is_some_and(|at| at <= now));
+    let expired = all.iter().filter(|volume| volume.expires().is_some_and(|at| at <= now));
     let expired: Vec<&SetAsideVolume> = expired.collect();
     if !expired.is_empty() || !is_disk_full {
         return expired;
     }
-    let dispensable = all.iter().filter(|one| !one.reason.may_be_newest());
-    dispensable.min_by_key(|one| one.at).into_iter().collect()
+    let dispensable = all.iter().filter(|volume| !volume.reason.may_be_newest());
+    dispensable.min_by_key(|volume| volume.at).into_iter().collect()
 }

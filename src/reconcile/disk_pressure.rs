@@ -59,28 +59,28 @@ mod tests {
 
     #[test]
     fn row_21_disk_is_full_below_1_gib_and_recovers_at_2_gib() {
-        let mut room = DiskPressure::default();
-        assert!(!room.measured(of_100_gib(GIB)));
-        assert!(room.measured(of_100_gib(GIB - 1)));
-        assert!(room.measured(of_100_gib(2 * GIB - 1)));
-        assert!(!room.measured(of_100_gib(2 * GIB)));
-        assert!(!room.measured(of_100_gib(GIB)));
+        let mut pressure = DiskPressure::default();
+        assert!(!pressure.measured(of_100_gib(GIB)));
+        assert!(pressure.measured(of_100_gib(GIB - 1)));
+        assert!(pressure.measured(of_100_gib(2 * GIB - 1)));
+        assert!(!pressure.measured(of_100_gib(2 * GIB)));
+        assert!(!pressure.measured(of_100_gib(GIB)));
     }
 
     #[test]
     fn row_21_small_disk_is_full_below_5_percent() {
         let of_2_gib = |free| Space { free, size: 2 * GIB };
-        let mut room = DiskPressure::default();
-        assert!(!room.measured(of_2_gib(GIB / 10)));
-        assert!(room.measured(of_2_gib(GIB / 10 - 10)));
+        let mut pressure = DiskPressure::default();
+        assert!(!pressure.measured(of_2_gib(GIB / 10)));
+        assert!(pressure.measured(of_2_gib(GIB / 10 - 10)));
     }
 
     #[test]
     fn row_21_failed_write_marks_the_disk_full_until_space_grows() {
-        let mut room = DiskPressure::default();
-        assert!(room.refused(of_100_gib(30 * GIB)), "an image of 40 GiB");
-        assert!(room.measured(of_100_gib(30 * GIB)));
-        assert!(room.measured(of_100_gib(31 * GIB - 1)));
-        assert!(!room.measured(of_100_gib(31 * GIB)));
+        let mut pressure = DiskPressure::default();
+        assert!(pressure.refused(of_100_gib(30 * GIB)), "an image of 40 GiB");
+        assert!(pressure.measured(of_100_gib(30 * GIB)));
+        assert!(pressure.measured(of_100_gib(31 * GIB - 1)));
+        assert!(!pressure.measured(of_100_gib(31 * GIB)));
     }
 }

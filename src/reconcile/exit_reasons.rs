@@ -17,15 +17,15 @@ pub(super) struct ExitStreak {
     last: Moment,
     count: u32,
     /// Reason of the last exit.
-    why: String,
+    reason: String,
 }
 
 impl Instance {
     /// Records an exit.
     pub(super) fn record_exit(&mut self, now: Moment, why: String) {
-        let begun = || ExitStreak { first: now, last: now, count: 0, why: String::new() };
-        let streak = self.streak.get_or_insert_with(begun);
-        (streak.last, streak.why) = (now, why);
+        let start = || ExitStreak { first: now, last: now, count: 0, reason: String::new() };
+        let streak = self.streak.get_or_insert_with(start);
+        (streak.last, streak.reason) = (now, why);
         streak.count += 1;
     }
 
@@ -38,8 +38,11 @@ impl Instance {
     /// Describes how often it exited, and why the last time, if it is in a crash loop.
     pub(super) fn crash_loop(&self) -> Option<String> {
         let streak = self.streak.as_ref().filter(|streak| streak.count >= CRASH_LOOP_THRESHOLD)?;
-        let ExitStreak { first, last, count, why } = streak;
-        Some(format!("crash loop: {count} exits in {}, {why}", format_duration(last.since(*first))))
+        let ExitStreak { first, last, count, reason } = streak;
+        Some(format!(
+            "crash loop: {count} exits in {}, {reason}",
+            format_duration(last.since(*first))
+        ))
     }
 
     /// Returns the wall-clock time of the next attempt, which does not change while that attempt is pending.

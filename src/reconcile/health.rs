@@ -84,8 +84,8 @@ pub enum Verdict {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Kind {
-    Ready,
-    Live,
+    Readiness,
+    Liveness,
     /// Waits until a port is open, and then stops.
     Port(u16),
 }
@@ -99,7 +99,7 @@ struct CheckState {
     /// Earliest time of the next probe.
     next: Moment,
     /// The probe in flight.
-    asked: Option<ProbeId>,
+    in_flight: Option<ProbeId>,
     /// Number of consecutive failures that count.
     failures: u32,
     verdict: Verdict,
@@ -113,7 +113,7 @@ impl CheckState {
     /// Returns true if further probes are necessary.
     fn needs_probe(&self, kind: Kind) -> bool {
         match kind {
-            Kind::Ready | Kind::Live => true,
+            Kind::Readiness | Kind::Liveness => true,
             Kind::Port(_) => self.verdict != Verdict::Passing,
         }
     }
@@ -136,30 +136,30 @@ impl HealthMachine {
     /// Replaces the containers to check.
     pub fn follow(&mut self, now: Moment, all: &[ProbeTarget<'_>]) {
         let mut before = std::mem::take(&mut self.watches);
-        for one in all {
-            let Checks { ready, live } = one.checks;
-            let asked = [(Kind::Ready, ready), (Kind::Live, live)].into_iter();
-            let asked = asked.filter_map(|(kind, check)| Some((kind, check.as_ref()?)));
+        for target in all {
+            let Checks { ready, live } = target.checks;
+            let probes = [(Kind::Readiness, ready), (Kind::Liveness, live)].into_iter();
+            let probes = probes.filter_map(|(kind, check)| Some((kind, check.as_ref()?)));
             let ports: Vec<(Kind, Check)> =
-                one.ports.iter().map(|port| (Kind::Port(*port), port_check(*port))).collect();
-            for (kind, check) in asked.chain(ports.iter().map(|(kind, check)| (*kind, check))) {
-                let key = (one.container.clone(), kind);
+                target.ports.iter().map(|port| (Kind::Port(*port), port_check(*port))).collect();
+            for (kind, check) in probes.chain(ports.iter().map(|(kind, check)| (*kind, check))) {
+                let key = (target.container.clone(), kind);
                 let same = before.remove(&key);
-                let same = same.filter(|w| w.start == one.start && w.check == *check);
-                let was_ready = kind != Kind::Live && one.was_ready;
+                let same = same.filter(|w| w.start == target.start && w.check == *check);
+                let was_ready = kind != Kind::Liveness && target.was_ready;
                 let mut watch = same.unwrap_or_else(|| CheckState {
                     check: check.clone(),
-                    start: one.start,
-                    address: one.address,
+                    start: target.start,
+                    address: target.address,
                     since: now,
                     next: now,
-                    asked: None,
+                    in_flight: None,
                     failures: 0,
                     verdict: if was_ready { Verdict::Passing } else { Verdict::Open },
                     reason: None,
                     passing_since: was_ready.then_some(now),
                 });
-                watch.address = one.address;
+                watch.address = target.address;
                 self.watches.insert(key, watch);
             }
         }
@@ -169,12 +169,12 @@ impl HealthMachine {
     pub fn due(&mut self, now: Moment) -> Vec<Probe> {
         let mut probes = Vec::new();
         for ((container, kind), watch) in &mut self.watches {
-            if watch.asked.is_some() || watch.next > now || !watch.needs_probe(*kind) {
+            if watch.in_flight.is_some() || watch.next > now || !watch.needs_probe(*kind) {
                 continue;
             }
             self.last += 1;
             let id = ProbeId(self.last);
-            watch.asked = Some(id);
+            watch.in_flight = Some(id);
             probes.push(Probe {
                 id,
                 container: container.clone(),
@@ -191,17 +191,17 @@ impl HealthMachine {
         let waiting = self
             .watches
             .iter()
-            .filter(|((_, kind), watch)| watch.asked.is_none() && watch.needs_probe(*kind));
+            .filter(|((_, kind), watch)| watch.in_flight.is_none() && watch.needs_probe(*kind));
         waiting.map(|(_, watch)| watch.next).min()
     }
 
     /// Processes a result. Returns whether it has any effect.
     pub fn handle_answer(&mut self, now: Moment, id: ProbeId, answer: ProbeResult) -> bool {
-        let found = self.watches.iter().find(|(_, watch)| watch.asked == Some(id));
+        let found = self.watches.iter().find(|(_, watch)| watch.in_flight == Some(id));
         let Some(key) = found.map(|(key, _)| key.clone()) else { return false };
         let is_not_awaited = self.is_port_waived(now, &key);
         let Some(watch) = self.watches.get_mut(&key) else { return false };
-        watch.asked = None;
+        watch.in_flight = None;
         let (before, said_before) = (watch.verdict, watch.reason.clone());
         match answer {
             ProbeResult::Unknown => {}
@@ -269,12 +269,12 @@ impl HealthMachine {
 
     /// Returns true if a container may receive traffic, or `None` if it has no such check.
     pub fn ready(&self, container: &str) -> Option<Verdict> {
-        self.verdict(container, Kind::Ready)
+        self.verdict(container, Kind::Readiness)
     }
 
     /// Returns false if a container should be restarted, or `None` if it has no such check.
     pub fn live(&self, container: &str) -> Option<Verdict> {
-        self.verdict(container, Kind::Live)
+        self.verdict(container, Kind::Liveness)
     }
 
     fn verdict(&self, container: &str, kind: Kind) -> Option<Verdict> {
@@ -286,15 +286,15 @@ impl HealthMachine {
         let message = |kind, message: &str| {
             let watch = self.watches.get(&(container.to_owned(), kind))?;
             let reason = watch.reason.as_ref().filter(|_| watch.verdict != Verdict::Passing)?;
-            (kind == Kind::Ready || watch.verdict == Verdict::Failing)
+            (kind == Kind::Readiness || watch.verdict == Verdict::Failing)
                 .then(|| format!("{message}: {reason}"))
         };
         let closed = || {
             let mut closed = self.ports(container).filter(|w| w.verdict != Verdict::Passing);
             closed.find_map(|watch| Some(format!("not ready: {}", watch.reason.as_ref()?)))
         };
-        message(Kind::Live, "not alive")
-            .or_else(|| message(Kind::Ready, "not ready"))
+        message(Kind::Liveness, "not alive")
+            .or_else(|| message(Kind::Readiness, "not ready"))
             .or_else(closed)
     }
 }
@@ -396,8 +396,8 @@ mod tests {
         assert_eq!(bench.machine.ready("c"), Some(Verdict::Passing));
         assert!(!bench.answer(Ok(())), "no news");
         assert!(bench.now >= Moment(1_000));
-        for (n, news) in [(1, false), (2, false), (3, true)] {
-            assert_eq!(bench.answer(Err("503")), news, "failure {n}");
+        for (n, changed) in [(1, false), (2, false), (3, true)] {
+            assert_eq!(bench.answer(Err("503")), changed, "failure {n}");
         }
         assert_eq!(bench.machine.ready("c"), Some(Verdict::Failing));
         assert!(bench.answer(Ok(())), "one good answer is enough");

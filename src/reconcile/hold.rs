@@ -211,7 +211,8 @@ impl HostMachine {
 
     /// Returns true if a replica must be recreated on request, even if it only runs once.
     pub(super) fn must_recreate(&self, desired: &Desired<'_>) -> bool {
-        let number = self.instances.get(&key(desired.assignment)).map_or(0, |one| one.request);
+        let number =
+            self.instances.get(&key(desired.assignment)).map_or(0, |instance| instance.request);
         desired.request.is_some_and(|due| {
             let recreates = due.request.action == ContainerAction::Recreate;
             recreates && due.is_due && due.request.number > number
@@ -227,13 +228,13 @@ impl HostMachine {
         releases: bool,
         out: &mut Vec<(OperationId, Operation)>,
     ) {
-        let place = key(desired.assignment);
-        let next_try = self.instances.get(&place).map(|instance| instance.next_try);
+        let instance_key = key(desired.assignment);
+        let next_try = self.instances.get(&instance_key).map(|instance| instance.next_try);
         if let Some(next_try) = next_try.filter(|next_try| *next_try > now) {
             self.wake_at(next_try);
             return;
         }
-        self.begin(Target::Replica(place.0, place.1), false, operation, out);
+        self.begin(Target::Replica(instance_key.0, instance_key.1), false, operation, out);
         if releases {
             self.mark_release();
         }
@@ -254,7 +255,7 @@ impl HostMachine {
         container: Option<&Container>,
     ) -> Option<Held> {
         let hold = desired.hold.filter(|_| !desired.assignment.is_over())?;
-        let place = key(desired.assignment);
+        let instance_key = key(desired.assignment);
         let state = container.map(|container| &container.state);
         let is_reached = match (hold.state, state) {
             (Held::Paused, state) => state == Some(&ContainerState::Paused),
@@ -272,7 +273,7 @@ impl HostMachine {
                 ) => false,
             },
         };
-        let is_busy = self.is_busy(&Target::Replica(place.0, place.1));
+        let is_busy = self.is_busy(&Target::Replica(instance_key.0, instance_key.1));
         (is_reached && !is_busy).then_some(hold.state)
     }
 }

@@ -31,7 +31,7 @@ pub(super) enum InitAction<'a> {
 /// State of the init containers of a replica that has no main container yet.
 pub(super) enum InitState {
     /// One is running, with a description.
-    Runs(String),
+    Running(String),
     /// One has failed and is not retried.
     Failed {
         /// Name of its container.
@@ -57,23 +57,23 @@ impl HostMachine {
             let Some(container) = self.container(item.assignment) else { continue };
             let (place, id, started) =
                 (key(item.assignment), container.id.clone(), container.started);
-            let Some(said) = self.recalled.remove(&place) else { continue };
+            let Some(recalled) = self.recalled.remove(&place) else { continue };
             // Its name may have changed in the meantime.
-            let ran = said.container.is_some() && said.phase == Phase::Running;
-            let by_hand = said.past.stopped_by_hand;
+            let ran = recalled.container.is_some() && recalled.phase == Phase::Running;
+            let by_hand = recalled.past.stopped_by_hand;
             if !ran && !by_hand {
                 self.stopped_by_us.insert(id, started);
             }
             let instance = self.instances.entry(place).or_default();
-            instance.last_exit = said.past.last_exit;
+            instance.last_exit = recalled.past.last_exit;
             instance.stopped_by_hand = by_hand.then_some(started);
             instance.greeted |= ran;
             // The agent may have died while it stopped the container for a moment.
-            let was_stopping = said.phase == Phase::Stopping;
-            let held = said.held.or(was_stopping.then_some(Held::Stopped));
+            let was_stopping = recalled.phase == Phase::Stopping;
+            let held = recalled.held.or(was_stopping.then_some(Held::Stopped));
             instance.held = held.filter(|_| !by_hand);
-            instance.request = said.request;
-            instance.was_ready |= ran && said.ready;
+            instance.request = recalled.request;
+            instance.was_ready |= ran && recalled.ready;
         }
     }
 
@@ -84,8 +84,8 @@ impl HostMachine {
         container: &Container,
         out: &mut Vec<(OperationId, Operation)>,
     ) {
-        let place = key(desired.assignment);
-        let next_try = self.instances.get(&place).map(|instance| instance.next_try);
+        let instance_key = key(desired.assignment);
+        let next_try = self.instances.get(&instance_key).map(|instance| instance.next_try);
         // The hook failed, and so did stopping the container.
         if let Some(next_try) = next_try.filter(|next_try| *next_try > now) {
             self.wake_at(next_try);
@@ -93,7 +93,7 @@ impl HostMachine {
         }
         let hooks = desired.deployment.container.hooks.post_start.clone();
         let operation = Operation::Greet { container: container.id.clone(), hooks };
-        self.begin(Target::Replica(place.0, place.1), false, operation, out);
+        self.begin(Target::Replica(instance_key.0, instance_key.1), false, operation, out);
     }
 
     /// Returns the next init container of a replica.
@@ -133,8 +133,8 @@ impl HostMachine {
         container: &Container,
         out: &mut Vec<(OperationId, Operation)>,
     ) {
-        let place = key(desired.assignment);
-        let instance = self.instances.entry(place.clone()).or_default();
+        let instance_key = key(desired.assignment);
+        let instance = self.instances.entry(instance_key.clone()).or_default();
         if instance.step_counted.as_ref() != Some(&container.id) {
             instance.step_counted = Some(container.id.clone());
             instance.failures += 1;
@@ -149,7 +149,7 @@ impl HostMachine {
             self.wake_at(next_try);
             return;
         }
-        self.begin(Target::Replica(place.0, place.1), false, remove(container), out);
+        self.begin(Target::Replica(instance_key.0, instance_key.1), false, remove(container), out);
     }
 
     /// Removes init containers that are no longer needed, because their replica has its main container or should not
@@ -203,7 +203,7 @@ impl HostMachine {
             | ContainerState::Changing
             | ContainerState::Lost => {
                 let which = if total > 1 { format!(" {index} of {total}") } else { String::new() };
-                Some(InitState::Runs(format!("is running its pre_start step{which}")))
+                Some(InitState::Running(format!("is running its pre_start step{which}")))
             }
             ContainerState::Exited { .. } | ContainerState::Dead => {
                 let is_over = desired.deployment.restart == RestartPolicy::Never;

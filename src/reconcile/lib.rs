@@ -278,10 +278,11 @@ impl HostMachine {
     }
 
     /// Restores the status reported before this agent started.
-    pub fn restore_status<'s>(&mut self, said: impl Iterator<Item = &'s [ReplicaStatus]>) {
-        let said = said.flatten();
-        self.recalled =
-            said.map(|one| ((one.replica.clone(), one.generation), one.clone())).collect();
+    pub fn restore_status<'s>(&mut self, reported: impl Iterator<Item = &'s [ReplicaStatus]>) {
+        let reported = reported.flatten();
+        self.recalled = reported
+            .map(|status| ((status.replica.clone(), status.generation), status.clone()))
+            .collect();
     }
 
     /// Returns the health probes that are due.
@@ -434,8 +435,8 @@ impl HostMachine {
         let mut operations = Vec::new();
         let wanted: DesiredSet<'_> =
             desired.iter().map(|d| (key(d.assignment), d.assignment)).collect();
-        self.instances.retain(|place, _| wanted.contains_key(place));
-        self.recalled.retain(|place, _| wanted.contains_key(place));
+        self.instances.retain(|key, _| wanted.contains_key(key));
+        self.recalled.retain(|key, _| wanted.contains_key(key));
         // A plan that removes an app prevents its old generations from returning.
         let runs = |app: &AppName| known.get(app).is_none_or(|known| known.intent == Intent::Run);
         self.newest.retain(|replica, _| runs(&replica.app));
@@ -462,8 +463,8 @@ impl HostMachine {
         prepare: &mut Prepare<'_>,
         out: &mut Vec<(OperationId, Operation)>,
     ) {
-        let place = key(desired.assignment);
-        if self.is_busy(&Target::Replica(place.0.clone(), place.1)) {
+        let instance_key = key(desired.assignment);
+        if self.is_busy(&Target::Replica(instance_key.0.clone(), instance_key.1)) {
             self.escalate_to_kill(desired, out);
             return;
         }
@@ -477,7 +478,7 @@ impl HostMachine {
         let has_network = self.network_exists(desired);
         let is_cut_off = container.as_ref().is_some_and(|own| self.has_lost_network(desired, own));
         let is_recreated = self.must_recreate(desired);
-        let instance = self.instances.entry(place.clone()).or_default();
+        let instance = self.instances.entry(instance_key.clone()).or_default();
         instance.ran |= container.is_some();
         let Some(container) = container else {
             // The container was removed on request, not because it had exited.
@@ -502,14 +503,19 @@ impl HostMachine {
             return;
         }
         if has_network && self.has_stale_network(desired, &container) {
-            self.begin(Target::Replica(place.0, place.1), false, remove(&container), out);
+            self.begin(
+                Target::Replica(instance_key.0, instance_key.1),
+                false,
+                remove(&container),
+                out,
+            );
             return;
         }
-        let instance = self.instances.entry(place.clone()).or_default();
+        let instance = self.instances.entry(instance_key.clone()).or_default();
         match &container.state {
             ContainerState::Running if is_cut_off => {
                 let operation = restart(&container);
-                self.begin(Target::Replica(place.0, place.1), true, operation, out);
+                self.begin(Target::Replica(instance_key.0, instance_key.1), true, operation, out);
             }
             ContainerState::Running if needs_post_start(desired, instance) => {
                 self.run_post_start(now, desired, &container, out);
@@ -560,7 +566,12 @@ impl HostMachine {
                     self.wake_at(next_try);
                     return;
                 }
-                self.begin(Target::Replica(place.0, place.1), false, remove(&container), out);
+                self.begin(
+                    Target::Replica(instance_key.0, instance_key.1),
+                    false,
+                    remove(&container),
+                    out,
+                );
             }
             ContainerState::Created
             | ContainerState::Paused
@@ -577,17 +588,19 @@ impl HostMachine {
         prepare: &mut Prepare<'_>,
         out: &mut Vec<(OperationId, Operation)>,
     ) {
-        let place = key(desired.assignment);
+        let instance_key = key(desired.assignment);
         // First remove an obsolete generation, as there may only be one writer at a time. A later generation is kept,
         // so that it is never followed by an older one. If it no longer exists, the coordinator learns about it and
         // assigns a higher one.
         let mut containers = self.seen.containers.iter().chain(&self.seen.steps);
         // One that is still being created has no container yet.
         let is_coming = desired.deployment.mounts().next().is_some()
-            && self.starting(&place.0).any(|old| !wanted.contains_key(&(place.0.clone(), old)));
+            && self
+                .starting(&instance_key.0)
+                .any(|old| !wanted.contains_key(&(instance_key.0.clone(), old)));
         let predecessor =
-            is_coming || containers.any(|c| c.replica == place.0 && !is_desired(wanted, c));
-        if predecessor || self.newer_than(&place).is_some() || self.lacks_devices(desired) {
+            is_coming || containers.any(|c| c.replica == instance_key.0 && !is_desired(wanted, c));
+        if predecessor || self.newer_than(&instance_key).is_some() || self.lacks_devices(desired) {
             return;
         }
         let step = match self.next_step(now, desired, out) {
@@ -595,7 +608,7 @@ impl HostMachine {
             InitAction::Step(number, step) => Some((number, step)),
             InitAction::Container => None,
         };
-        let next_try = self.instances.get(&place).map(|instance| instance.next_try);
+        let next_try = self.instances.get(&instance_key).map(|instance| instance.next_try);
         if let Some(next_try) = next_try.filter(|next_try| *next_try > now) {
             self.wake_at(next_try);
             return;
@@ -610,15 +623,15 @@ impl HostMachine {
         match prepare(desired, step) {
             Ok(run) => {
                 let run = RunReplica { usual_name: free_name, joins, ..run };
-                let instance = self.instances.entry(place.clone()).or_default();
+                let instance = self.instances.entry(instance_key.clone()).or_default();
                 // Earlier requests do not apply to a new container.
                 instance.held = None;
                 instance.request = desired.request.map_or(0, |due| due.request.number);
-                let target = Target::Replica(place.0, place.1);
+                let target = Target::Replica(instance_key.0, instance_key.1);
                 self.begin(target, true, Operation::Run(Box::new(run)), out);
             }
             Err(failure) => {
-                let instance = self.instances.entry(place).or_default();
+                let instance = self.instances.entry(instance_key).or_default();
                 instance.failures += 1;
                 instance.reason = Some(failure.reason);
                 instance.next_try = now + backoff(instance.failures, &mut self.rng);
@@ -634,14 +647,14 @@ impl HostMachine {
         let wanted = desired.devices.iter().copied().flatten().flatten();
         let wanted: BTreeSet<&String> = wanted.collect();
         self.seen.containers.iter().any(|container| {
-            let ended = matches!(container.state, ContainerState::Exited { .. });
-            !ended && container.devices.iter().any(|id| wanted.contains(id))
+            let has_exited = matches!(container.state, ContainerState::Exited { .. });
+            !has_exited && container.devices.iter().any(|id| wanted.contains(id))
         })
     }
 
     /// Returns a higher generation that ran here before.
-    fn newer_than(&self, place: &(ReplicaId, Generation)) -> Option<Generation> {
-        self.newest.get(&place.0).copied().filter(|newest| *newest > place.1)
+    fn newer_than(&self, key: &(ReplicaId, Generation)) -> Option<Generation> {
+        self.newest.get(&key.0).copied().filter(|newest| *newest > key.1)
     }
 
     /// Starts an existing container. `restarts` is 1 if it ran before. Returns false if it has to wait.
@@ -653,8 +666,8 @@ impl HostMachine {
         restarts: u32,
         out: &mut Vec<(OperationId, Operation)>,
     ) -> bool {
-        let place = key(desired.assignment);
-        let instance = self.instances.entry(place.clone()).or_default();
+        let instance_key = key(desired.assignment);
+        let instance = self.instances.entry(instance_key.clone()).or_default();
         if instance.next_try > now {
             let next_try = instance.next_try;
             self.wake_at(next_try);
@@ -663,11 +676,11 @@ impl HostMachine {
         if self.starts_in_flight() >= STARTS_MAX {
             return false;
         }
-        let instance = self.instances.entry(place.clone()).or_default();
+        let instance = self.instances.entry(instance_key.clone()).or_default();
         instance.restarts += restarts;
         let secrets = desired.deployment.container.files.iter().filter(|file| file.secret);
         let (container, secrets) = (container.id.clone(), secrets.cloned().collect());
-        let target = Target::Replica(place.0, place.1);
+        let target = Target::Replica(instance_key.0, instance_key.1);
         self.begin(target, true, Operation::Start { container, secrets }, out);
         true
     }
@@ -685,8 +698,8 @@ impl HostMachine {
         {
             return;
         }
-        let place = key(desired.assignment);
-        let instance = self.instances.entry(place.clone()).or_default();
+        let instance_key = key(desired.assignment);
+        let instance = self.instances.entry(instance_key.clone()).or_default();
         if instance.next_try > now {
             let next_try = instance.next_try;
             self.wake_at(next_try);
@@ -697,7 +710,7 @@ impl HostMachine {
         instance.running_since = None;
         instance.next_try = now + backoff(instance.failures, &mut self.rng);
         let operation = restart(container);
-        self.begin(Target::Replica(place.0, place.1), true, operation, out);
+        self.begin(Target::Replica(instance_key.0, instance_key.1), true, operation, out);
     }
 
     /// Removes containers of known apps that no plan assigns to this host.
@@ -710,7 +723,7 @@ impl HostMachine {
     ) {
         self.ahead.clear();
         for container in self.seen.containers.clone() {
-            let place = (container.replica.clone(), container.generation);
+            let key = (container.replica.clone(), container.generation);
             if is_desired(wanted, &container) {
                 self.leaving.remove(&container.id);
                 continue;
@@ -724,7 +737,7 @@ impl HostMachine {
                 continue;
             }
             let target = Target::Container(container.id.clone());
-            let own = Target::Replica(place.0.clone(), place.1);
+            let own = Target::Replica(key.0.clone(), key.1);
             if self.is_busy(&target) || self.is_busy(&own) || self.in_removal_backoff(now, &target)
             {
                 continue;
@@ -771,13 +784,13 @@ impl HostMachine {
             |item: &&Desired<'_>| !item.deployment.checks.is_empty() || !item.ports.is_empty();
         let none = BTreeSet::new();
         for item in desired.iter().filter(is_asked) {
-            let place = key(item.assignment);
+            let instance_key = key(item.assignment);
             let Some(container) = self.container(item.assignment) else { continue };
             let ports = if container.health == Health::None { &item.ports } else { &none };
-            let instance = self.instances.get(&place).cloned().unwrap_or_default();
+            let instance = self.instances.get(&instance_key).cloned().unwrap_or_default();
             let runs =
                 container.state == ContainerState::Running && !needs_post_start(item, &instance);
-            if runs && !self.is_busy(&Target::Replica(place.0, place.1)) {
+            if runs && !self.is_busy(&Target::Replica(instance_key.0, instance_key.1)) {
                 all.push(ProbeTarget {
                     container: container.id.clone(),
                     start: instance.restarts,
@@ -792,7 +805,11 @@ impl HostMachine {
     }
 
     fn has_containers(&self, app: &AppName) -> bool {
-        self.seen.containers.iter().chain(&self.seen.steps).any(|one| one.replica.app == *app)
+        self.seen
+            .containers
+            .iter()
+            .chain(&self.seen.steps)
+            .any(|container| container.replica.app == *app)
     }
 
     /// Starts to remove an object, unless this is already in progress or has just failed.
@@ -863,11 +880,14 @@ impl HostMachine {
         }
         self.record_agent_stop(&target, &operation);
         let greets = matches!(operation, Operation::Greet { .. });
-        let ended = |id: &String| {
+        let has_ended = |id: &String| {
             let mut all = self.seen.containers.iter();
-            all.any(|one| one.id == *id && matches!(one.state, ContainerState::Exited { .. }))
+            all.any(|container| {
+                container.id == *id && matches!(container.state, ContainerState::Exited { .. })
+            })
         };
-        let restarts = matches!(&operation, Operation::Start { container, .. } if ended(container));
+        let restarts =
+            matches!(&operation, Operation::Start { container, .. } if has_ended(container));
         self.busy
             .insert(id, PendingOperation { target, starts, greets, restarts, releases: false });
         out.push((id, operation));
@@ -894,8 +914,8 @@ fn remove(container: &Container) -> Operation {
 }
 
 fn is_desired(wanted: &DesiredSet<'_>, container: &Container) -> bool {
-    let place = (container.replica.clone(), container.generation);
-    wanted.get(&place).is_some_and(|assignment| matches_spec(assignment, container))
+    let key = (container.replica.clone(), container.generation);
+    wanted.get(&key).is_some_and(|assignment| matches_spec(assignment, container))
 }
 
 /// Returns true if a container has the spec of an assignment, except for its files.

@@ -48,8 +48,9 @@ impl HostMachine {
         own: &Container,
         wanted: &DesiredSet<'_>,
     ) -> Option<(String, String)> {
-        let siblings = self.seen.containers.iter().filter(|one| one.replica == own.replica);
-        let mut siblings = siblings.filter(|one| is_desired(wanted, one));
+        let siblings =
+            self.seen.containers.iter().filter(|container| container.replica == own.replica);
+        let mut siblings = siblings.filter(|container| is_desired(wanted, container));
         let has_precedence = |other: &Container| match other.generation.cmp(&own.generation) {
             Ordering::Less => !(self.is_on_first_run(own) && self.is_healthy(desired, own)),
             Ordering::Equal => false,
@@ -60,7 +61,7 @@ impl HostMachine {
         }
         let unique = |one: &Container| one.replica.unique_name(one.generation);
         let mut all = self.seen.containers.iter().chain(&self.seen.steps);
-        let (container, name) = match all.find(|one| one.name == desired.name) {
+        let (container, name) = match all.find(|container| container.name == desired.name) {
             None => (own, desired.name.clone()),
             Some(holder) if holder.replica == own.replica => (holder, unique(holder)),
             // Another replica has the name. It may be waiting for the current name of this one.
@@ -75,7 +76,8 @@ impl HostMachine {
     /// it again on every attempt.
     fn is_on_first_run(&self, container: &Container) -> bool {
         let instance = self.instances.get(&(container.replica.clone(), container.generation));
-        container.state == ContainerState::Running && instance.is_none_or(|one| one.restarts == 0)
+        container.state == ContainerState::Running
+            && instance.is_none_or(|instance| instance.restarts == 0)
     }
 
     fn is_healthy(&self, desired: &Desired<'_>, own: &Container) -> bool {
@@ -89,7 +91,8 @@ impl HostMachine {
     pub(super) fn free_name(&self, desired: &Desired<'_>) -> Option<String> {
         let replica = &desired.assignment.replica;
         let mut all = self.seen.containers.iter().chain(&self.seen.steps);
-        let is_taken = all.any(|one| one.name == desired.name || one.replica == *replica);
+        let is_taken =
+            all.any(|container| container.name == desired.name || container.replica == *replica);
         (!is_taken).then(|| desired.name.clone())
     }
 

@@ -186,7 +186,8 @@ pub struct Observation {
 impl Observation {
     /// Replaces all containers.
     pub fn set_containers(&mut self, all: Vec<Container>) {
-        (self.steps, self.containers) = all.into_iter().partition(|one| one.step.is_some());
+        (self.steps, self.containers) =
+            all.into_iter().partition(|container| container.step.is_some());
     }
 
     /// Marks containers without a process as exited, while the engine does not respond. `alive` contains the ids of

@@ -10,7 +10,7 @@ use muster_model::{Container, ContainerState, Moment, NewFiles};
 pub(super) struct ReloadFailure {
     failures: u32,
     /// Earliest time of the next attempt.
-    next_try: Moment,
+    retry_at: Moment,
     /// Error message; `None` during the first attempt.
     reason: Option<String>,
 }
@@ -58,14 +58,14 @@ impl HostMachine {
             return !runs;
         };
         let before = self.not_reloaded.get(&container.id).cloned().unwrap_or_default();
-        if before.next_try > now {
-            self.wake_at(before.next_try);
+        if before.retry_at > now {
+            self.wake_at(before.retry_at);
             return !runs;
         }
         // The operation only counts as complete once this is observed, so that the program does not receive repeated
         // signals.
         let pauses = before.failures.saturating_add(1 + BACKOFF_STEPS_SKIPPED);
-        let known = ReloadFailure { next_try: now + backoff(pauses, &mut self.rng), ..before };
+        let known = ReloadFailure { retry_at: now + backoff(pauses, &mut self.rng), ..before };
         self.not_reloaded.insert(container.id.clone(), known);
         let files = NewFiles {
             spec: desired.deployment.container.clone(),

@@ -11,10 +11,10 @@ use muster_model::{Container, ContainerState, Moment, Resize};
 #[derive(Debug, Clone)]
 pub(super) struct ResizeFailure {
     /// The desired limits.
-    to: Resize,
+    desired: Resize,
     failures: u32,
     /// Earliest time of the next attempt.
-    next_try: Moment,
+    retry_at: Moment,
     /// Error message; `None` during the first attempt.
     reason: Option<String>,
 }
@@ -46,19 +46,19 @@ impl HostMachine {
             self.not_resized.remove(&container.id);
             return;
         };
-        if let Some(known) = self.not_resized.get(&container.id).filter(|known| known.to == to)
-            && known.next_try > now
+        if let Some(known) = self.not_resized.get(&container.id).filter(|known| known.desired == to)
+            && known.retry_at > now
         {
-            let next_try = known.next_try;
-            self.wake_at(next_try);
+            let retry_at = known.retry_at;
+            self.wake_at(retry_at);
             return;
         }
         // The operation only counts as complete once this is observed. An engine that reports success without an effect
         // is not called again immediately.
-        let before = self.not_resized.remove(&container.id).filter(|known| known.to == to);
+        let before = self.not_resized.remove(&container.id).filter(|known| known.desired == to);
         let (failures, reason) = before.map_or((1, None), |b| (b.failures + 1, b.reason));
-        let next_try = now + backoff(failures.saturating_add(BACKOFF_STEPS_SKIPPED), &mut self.rng);
-        let known = ResizeFailure { to, failures, next_try, reason };
+        let retry_at = now + backoff(failures.saturating_add(BACKOFF_STEPS_SKIPPED), &mut self.rng);
+        let known = ResizeFailure { desired: to, failures, retry_at, reason };
         self.not_resized.insert(container.id.clone(), known);
         self.begin(target, false, Operation::Resize { container: container.id.clone(), to }, out);
     }

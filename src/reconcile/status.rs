@@ -27,13 +27,13 @@ impl HostMachine {
         let mut all: BTreeMap<AppName, Vec<ReplicaStatus>> = BTreeMap::new();
         let mut present = BTreeSet::new();
         for item in &desired {
-            let place = key(item.assignment);
-            present.insert(place.clone());
-            let status = self.status(item, &place, wall);
-            all.entry(place.0.app.clone()).or_default().push(status);
+            let instance_key = key(item.assignment);
+            present.insert(instance_key.clone());
+            let status = self.status(item, &instance_key, wall);
+            all.entry(instance_key.0.app.clone()).or_default().push(status);
         }
         for container in &self.seen.containers {
-            let place = (container.replica.clone(), container.generation);
+            let id = (container.replica.clone(), container.generation);
             let (phase, reason) = if self.leaving.contains_key(&container.id) {
                 if container.state == ContainerState::Lost {
                     // It cannot be removed while the engine is down, and its successor need not wait for that.
@@ -42,46 +42,53 @@ impl HostMachine {
                 (Phase::Stopping, None)
             } else if self.ahead.contains(&container.id) {
                 (Phase::Running, Some("created for a newer plan than the current one".to_owned()))
-            } else if self.recalled.contains_key(&place) {
+            } else if self.recalled.contains_key(&id) {
                 // The status from before this agent started still applies until the first observation.
                 (Phase::Stopping, None)
             } else {
                 continue;
             };
-            if present.insert(place.clone()) {
-                let since = phase_since(&mut self.phases, &place, phase, wall);
+            if present.insert(id.clone()) {
+                let since = phase_since(&mut self.phases, &id, phase, wall);
                 let status = unplanned_status(container, phase, reason, since);
                 // It may still finish pending work, and uses DNS with its addresses.
-                let of_app = desired.iter().find(|d| d.assignment.replica.app == place.0.app);
+                let of_app = desired.iter().find(|d| d.assignment.replica.app == id.0.app);
                 let known = of_app.map(|of_app| addresses(container, &of_app.networks));
                 let (addresses, ipv6) = (known.unwrap_or_default(), container.ipv6.clone());
                 let status = ReplicaStatus { addresses, ipv6, ..status };
-                all.entry(place.0.app.clone()).or_default().push(status);
+                all.entry(id.0.app.clone()).or_default().push(status);
             }
         }
         // The coordinator may not know that a later generation ran here. It learns this from the status, and assigns a
         // higher one.
         for item in &desired {
-            let place = key(item.assignment);
+            let instance_key = key(item.assignment);
             let Some(newer) = self.blocked_by(item) else { continue };
-            let told = all.entry(place.0.app.clone()).or_default();
-            let Some(refused) = told.iter_mut().find(|told| key_of(told) == place) else {
+            let statuses = all.entry(instance_key.0.app.clone()).or_default();
+            let Some(refused) = statuses.iter_mut().find(|status| key_of(status) == instance_key)
+            else {
                 continue;
             };
             let reason = format!("generation {newer} ran here before: waiting for a newer plan");
             refused.reason = Some(reason);
-            if present.insert((place.0, newer)) {
+            if present.insert((instance_key.0, newer)) {
                 let refused = refused.clone();
-                told.push(ReplicaStatus { generation: newer, phase: Phase::Stopping, ..refused });
+                statuses.push(ReplicaStatus {
+                    generation: newer,
+                    phase: Phase::Stopping,
+                    ..refused
+                });
             }
         }
-        self.phases.retain(|place, _| present.contains(place));
+        self.phases.retain(|key, _| present.contains(key));
         all
     }
 
     /// Returns the generations of a replica for which an operation is about to start a container.
     pub fn starting(&self, replica: &ReplicaId) -> impl Iterator<Item = Generation> {
-        self.all_starting().filter(move |(own, _)| *own == replica).map(|(_, one)| one)
+        self.all_starting()
+            .filter(move |(own, _)| *own == replica)
+            .map(|(_, generation)| generation)
     }
 
     /// Returns all replicas that are being started, with their generations.
@@ -101,11 +108,11 @@ impl HostMachine {
     fn status(
         &mut self,
         desired: &Desired<'_>,
-        place: &(ReplicaId, Generation),
+        key: &(ReplicaId, Generation),
         wall: WallSeconds,
     ) -> ReplicaStatus {
         let container = self.container(desired.assignment).cloned();
-        let instance = self.instances.get(place).cloned().unwrap_or_default();
+        let instance = self.instances.get(key).cloned().unwrap_or_default();
         let step = self.init_state(desired).filter(|_| container.is_none());
         let by_hand = container.as_ref().is_some_and(|own| is_stopped_manually(own, &instance));
         let held = self.current_hold(desired, container.as_ref());
@@ -138,14 +145,14 @@ impl HostMachine {
             | Phase::Completed => false,
         };
         let limit = desired.deployment.container.resources.memory_limit;
-        let former = container.as_ref().and_then(|own| self.stale_files(desired, own));
-        let not_reloaded = former.as_ref().and_then(|former| former.reason.clone());
-        let again = self.instances.get_mut(place).filter(|_| waits);
+        let stale = container.as_ref().and_then(|own| self.stale_files(desired, own));
+        let not_reloaded = stale.as_ref().and_then(|stale| stale.reason.clone());
+        let again = self.instances.get_mut(key).filter(|_| waits);
         let again = again.and_then(|instance| instance.retry_time(self.now, wall));
         ReplicaStatus {
-            replica: place.0.clone(),
-            generation: place.1,
-            spec_hash: match &former {
+            replica: key.0.clone(),
+            generation: key.1,
+            spec_hash: match &stale {
                 Some(former) => former.spec_hash.clone(),
                 None => desired.assignment.spec_hash.clone(),
             },
@@ -155,11 +162,11 @@ impl HostMachine {
             addresses: addresses.unwrap_or_default(),
             ipv6: container.as_ref().map(|container| container.ipv6.clone()).unwrap_or_default(),
             restarts: instance.restarts,
-            failures: former.map_or(0, |former| former.failures).max(instance.failures),
+            failures: stale.map_or(0, |stale| stale.failures).max(instance.failures),
             reason: match &step {
                 _ if desired.kept_out.is_some() => desired.kept_out.map(str::to_owned),
                 _ if held.is_some() => None,
-                Some(InitState::Runs(message)) => Some(message.clone()),
+                Some(InitState::Running(message)) => Some(message.clone()),
                 Some(InitState::Failed { .. }) | None => not_reloaded
                     .or(answers)
                     .or_else(|| reason(phase, container.as_ref(), &instance, limit))
@@ -171,10 +178,10 @@ impl HostMachine {
             },
             container: match &step {
                 Some(InitState::Failed { container, .. }) => Some(container.clone()),
-                Some(InitState::Runs(_)) | None => container.as_ref().map(|c| c.name.clone()),
+                Some(InitState::Running(_)) | None => container.as_ref().map(|c| c.name.clone()),
             },
             since: {
-                let since = phase_since(&mut self.phases, place, phase, wall);
+                let since = phase_since(&mut self.phases, key, phase, wall);
                 let started = container.as_ref().and_then(started).filter(|_| runs);
                 // It may have been started before this agent.
                 started.map_or(since, |started| started.min(since))
@@ -183,14 +190,14 @@ impl HostMachine {
             not_resized: container.as_ref().and_then(|container| self.resize_error(container)),
             exit_code: match &step {
                 Some(InitState::Failed { exit_code, .. }) => *exit_code,
-                Some(InitState::Runs(_)) | None => {
+                Some(InitState::Running(_)) | None => {
                     container.as_ref().and_then(|c| c.state.exit_code())
                 }
             },
             began: container.as_ref().and_then(last_start_time),
             held,
             request: instance.request,
-            own_data: container.is_some() && self.has_anonymous_volumes(&place.0),
+            own_data: container.is_some() && self.has_anonymous_volumes(&key.0),
             past: {
                 let past = container.as_ref().map(|own| container_history(own, &instance, by_hand));
                 let has_check = desired.deployment.checks.ready.is_some()
@@ -258,11 +265,11 @@ fn key_of(status: &ReplicaStatus) -> (ReplicaId, Generation) {
 
 fn phase_since(
     phases: &mut BTreeMap<(ReplicaId, Generation), (Phase, WallSeconds)>,
-    place: &(ReplicaId, Generation),
+    key: &(ReplicaId, Generation),
     phase: Phase,
     wall: WallSeconds,
 ) -> WallSeconds {
-    let entry = phases.entry(place.clone()).or_insert((phase, wall));
+    let entry = phases.entry(key.clone()).or_insert((phase, wall));
     if entry.0 != phase {
         *entry = (phase, wall);
     }
@@ -279,7 +286,7 @@ fn phase(
         return progress;
     }
     match step {
-        Some(InitState::Runs(_)) => return Phase::Starting,
+        Some(InitState::Running(_)) => return Phase::Starting,
         Some(InitState::Failed { .. }) => return Phase::Failed,
         None => {}
     }
@@ -322,18 +329,19 @@ fn reason(
     instance: &Instance,
     limit: Option<u64>,
 ) -> Option<String> {
-    let ended = container.and_then(|container| exit_reasons::exit_reason(&container.state, limit));
+    let exit_reason =
+        container.and_then(|container| exit_reasons::exit_reason(&container.state, limit));
     let unhealthy = container.is_some_and(|container| container.health == Health::Unhealthy);
     let failed = instance.reason.as_ref();
     // Events after the last exit are more informative.
-    let is_latest = |told: &String| failed.is_none_or(|failed| told.ends_with(failed));
+    let is_latest = |reason: &String| failed.is_none_or(|failed| reason.ends_with(failed));
     let crash_loop = instance.crash_loop().filter(is_latest);
     match phase {
         Phase::Running if unhealthy => Some("its health check fails".to_owned()),
         // It is running now, but users should know about the crash loop.
-        Phase::Running => ended.or(crash_loop),
+        Phase::Running => exit_reason.or(crash_loop),
         Phase::Completed => None,
-        Phase::Failed | Phase::Backoff => crash_loop.or_else(|| failed.cloned()).or(ended),
+        Phase::Failed | Phase::Backoff => crash_loop.or_else(|| failed.cloned()).or(exit_reason),
         Phase::Pulling if instance.detail.is_some() => instance.detail.clone(),
         Phase::Pending | Phase::Pulling | Phase::Starting | Phase::Stopping => {
             crash_loop.or_else(|| failed.cloned())

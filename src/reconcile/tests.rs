@@ -52,7 +52,7 @@ struct Harness {
     deployment: Deployment,
     /// Deployment of the service `app`.
     companion: Option<Deployment>,
-    wanted: Vec<Assignment>,
+    desired: Vec<Assignment>,
     known: BTreeMap<AppName, KnownApp>,
     /// Limits of the replicas.
     size: Size,
@@ -72,7 +72,7 @@ impl Harness {
             now: Moment(1_000),
             deployment: deployment("web", 1),
             companion: None,
-            wanted: Vec::new(),
+            desired: Vec::new(),
             known: BTreeMap::new(),
             size: Size::default(),
             ports: BTreeSet::new(),
@@ -85,22 +85,22 @@ impl Harness {
     }
 
     fn want(&mut self, wanted: &[Assignment]) {
-        self.wanted = wanted.to_vec();
+        self.desired = wanted.to_vec();
         let generations = wanted.iter().map(|a| (a.replica.clone(), a.generation)).collect();
         self.known
             .insert(app(), KnownApp { intent: Intent::Run, generations, ..KnownApp::default() });
     }
 
     fn desired(&self) -> Vec<Desired<'_>> {
-        let of = |assignment: &Assignment| {
+        let deployment_of = |assignment: &Assignment| {
             let companion = self.companion.as_ref();
             let companion = companion.filter(|_| assignment.replica.service.as_str() == "app");
             companion.unwrap_or(&self.deployment)
         };
-        let desired = self.wanted.iter().map(|assignment| Desired {
+        let desired = self.desired.iter().map(|assignment| Desired {
             assignment,
-            name: usual_name(of(assignment), &assignment.replica, false),
-            deployment: Cow::Borrowed(of(assignment)),
+            name: usual_name(deployment_of(assignment), &assignment.replica, false),
+            deployment: Cow::Borrowed(deployment_of(assignment)),
             networks: BTreeMap::new(),
             devices: Some(assignment.devices.as_slice()),
             size: self.size,
@@ -206,8 +206,8 @@ fn describe(operations: &[(OperationId, Operation)]) -> Vec<String> {
     operations.iter().map(one).collect()
 }
 
-fn describe_pre_stop(farewell: Option<&PreStopHooks>) -> String {
-    farewell.map(|farewell| format!(" after {}", farewell.hooks.len())).unwrap_or_default()
+fn describe_pre_stop(pre_stop: Option<&PreStopHooks>) -> String {
+    pre_stop.map(|pre_stop| format!(" after {}", pre_stop.hooks.len())).unwrap_or_default()
 }
 
 const EXITED: ContainerState = ContainerState::Exited { code: 1, oom_killed: false };
@@ -251,8 +251,8 @@ fn waiting_start_does_not_fail_or_back_off() {
 fn running_containers_are_adopted_without_restart() {
     let mut bench = Harness::new(&[assignment(1, 1), assignment(2, 3)]);
     let running = ContainerState::Running;
-    let there = [container(1, 1, running.clone()), container(2, 3, running)];
-    assert_eq!(describe(&bench.observe(&there)), [""; 0]);
+    let containers = [container(1, 1, running.clone()), container(2, 3, running)];
+    assert_eq!(describe(&bench.observe(&containers)), [""; 0]);
     assert!(bench.status().ready);
 }
 
@@ -263,8 +263,8 @@ fn older_generation_is_refused_while_a_newer_one_exists() {
     assert_eq!(describe(&bench.observe(std::slice::from_ref(&newer))), [""; 0]);
     let mut statuses = bench.machine.clone();
     let statuses = statuses.statuses(WallSeconds(0), &bench.desired());
-    let told = statuses[&app()].iter().find(|status| status.generation == Generation(2));
-    assert!(told.is_some_and(|status| !status.ready), "the coordinator hears of it");
+    let reported = statuses[&app()].iter().find(|status| status.generation == Generation(2));
+    assert!(reported.is_some_and(|status| !status.ready), "the coordinator hears of it");
 }
 
 #[test]
@@ -278,13 +278,13 @@ fn older_generation_is_refused_after_a_newer_one_is_gone() {
     bench.want(&[assignment(1, 1)]);
     assert_eq!(describe(&bench.step()), [""; 0], "an older one never follows it");
     let mut machine = bench.machine.clone();
-    let told =
+    let reported =
         machine.statuses(WallSeconds(0), &bench.desired()).remove(&app()).unwrap_or_default();
     assert!(
-        told.iter().any(|told| told.generation == Generation(2)),
+        reported.iter().any(|status| status.generation == Generation(2)),
         "the coordinator hears of it"
     );
-    assert!(told.iter().all(|told| !told.ready && told.reason.is_some()));
+    assert!(reported.iter().all(|status| !status.ready && status.reason.is_some()));
     bench.want(&[assignment(1, 3)]);
     assert_eq!(describe(&bench.step()), ["run 1.3"]);
 }
@@ -309,8 +309,8 @@ fn newer_generation_waits_for_removal_of_the_older_one() {
 fn outgoing_replica_runs_alongside_its_successor() {
     let old = Assignment { outgoing: true, ..assignment(1, 1) };
     let mut bench = Harness::new(&[old, assignment(1, 2)]);
-    let there = container(1, 1, ContainerState::Running);
-    assert_eq!(describe(&bench.observe(&[there])), ["run 1.2"]);
+    let existing = container(1, 1, ContainerState::Running);
+    assert_eq!(describe(&bench.observe(&[existing])), ["run 1.2"]);
 }
 
 #[test]
@@ -326,8 +326,8 @@ fn orphans_are_removed_only_for_known_apps() {
     let mut strange = container(1, 1, EXITED);
     strange.replica.app = AppName::from("unknown");
     strange.id = "strange".to_owned();
-    let there = [container(1, 1, EXITED), strange];
-    assert_eq!(describe(&bench.observe(&there)), ["remove c1.1"]);
+    let containers = [container(1, 1, EXITED), strange];
+    assert_eq!(describe(&bench.observe(&containers)), ["remove c1.1"]);
 }
 
 #[test]
@@ -380,9 +380,9 @@ fn restart_policies_are_honored() {
 fn exited_replica_reports_its_start_time() {
     let mut bench = Harness::new(&[assignment(1, 1)]);
     bench.deployment.restart = RestartPolicy::Never;
-    for (state, began) in [(ContainerState::Running, None), (DONE, Some(WallSeconds(5)))] {
+    for (state, start) in [(ContainerState::Running, None), (DONE, Some(WallSeconds(5)))] {
         bench.observe(&[Container { started: 5_900_000_000, ..container(1, 1, state) }]);
-        assert_eq!(bench.status().began, began);
+        assert_eq!(bench.status().began, start);
     }
     bench.observe(&[container(1, 1, DONE)]);
     assert_eq!(bench.status().began, None, "the engine does not know");
@@ -448,12 +448,12 @@ fn only_running_healthy_replicas_are_ready() {
 #[test]
 fn engine_errors_are_retried_with_backoff() {
     let mut bench = Harness::new(&[]);
-    let there = [container(1, 1, EXITED)];
+    let containers = [container(1, 1, EXITED)];
     for least in [100, 200, 400] {
-        let remove = bench.observe(&there);
+        let remove = bench.observe(&containers);
         assert_eq!(describe(&remove), ["remove c1.1"]);
         bench.finish(remove[0].0, Err("busy"));
-        assert_eq!(describe(&bench.observe(&there)), [""; 0]);
+        assert_eq!(describe(&bench.observe(&containers)), [""; 0]);
         let next = bench.machine.next_deadline().expect("it waits");
         assert!(next.since(bench.now).as_millis() >= least);
         bench.now = next;
@@ -632,14 +632,14 @@ fn row_28_oom_kill_is_reported_and_restarts_the_container() {
         assert_eq!(status.phase, Phase::Backoff);
         let why = status.reason.unwrap_or_default();
         assert!(why.ends_with("killed: out of memory (limit 64M)"), "{why}");
-        let ended = bench.now;
+        let ended_at = bench.now;
         let started = loop {
             bench.wait(10);
             if let [(id, _)] = bench.step().as_slice() {
                 break *id;
             }
         };
-        pauses.push(bench.now.since(ended));
+        pauses.push(bench.now.since(ended_at));
         bench.observe(&[container(1, 1, ContainerState::Running)]);
         bench.finish(started, Ok(()));
     }
@@ -666,13 +666,13 @@ fn device_is_reassigned_after_its_holder_exits() {
 fn row_29_crash_loop_reports_reason_and_retry_time() {
     let mut bench = Harness::new(&[assignment(1, 1)]);
     bench.observe(&[container(1, 1, ContainerState::Running)]);
-    let mut said = Vec::new();
+    let mut lines = Vec::new();
     for _ in 0..5 {
         bench.observe(&[container(1, 1, EXITED)]);
         let status = bench.status();
         assert_eq!(status.phase, Phase::Backoff);
         assert!(status.again.is_some(), "it says when: {status:?}");
-        said.extend(status.reason);
+        lines.extend(status.reason);
         bench.now = bench.machine.next_deadline().expect("it waits");
         let started = bench.step();
         assert_eq!(describe(&started), ["start c1.1"]);
@@ -683,8 +683,8 @@ fn row_29_crash_loop_reports_reason_and_retry_time() {
         let status = bench.status();
         assert_eq!(status.again, None, "nothing waits while it runs");
         // A running container does not hide the crash loop.
-        let told = said.last().filter(|told| told.starts_with("crash loop"));
-        assert_eq!(status.reason.as_ref(), told);
+        let reason = lines.last().filter(|reason| reason.starts_with("crash loop"));
+        assert_eq!(status.reason.as_ref(), reason);
     }
     let expected = [
         "exited with code 1",
@@ -693,7 +693,7 @@ fn row_29_crash_loop_reports_reason_and_retry_time() {
         "crash loop: 4 exits in 12 s, exited with code 1",
         "crash loop: 5 exits in 17 s, exited with code 1",
     ];
-    assert_eq!(said, expected);
+    assert_eq!(lines, expected);
     // After a stable run, it is no longer in a crash loop.
     bench.wait(10_000);
     bench.step();
@@ -756,9 +756,12 @@ fn rejected_start_does_not_consume_an_attempt() {
         assert_eq!(describe(&start), ["start c1.1"], "after {n_refused} tries");
         bench.finish(start[0].0, Err("Docker does not respond"));
         assert_eq!(describe(&bench.step()), [""; 0]);
-        let told = bench.status();
-        assert_eq!((told.phase, told.restarts, told.again.is_some()), (Phase::Backoff, 0, true));
-        assert_eq!(told.failures, 1 + n_refused, "each counts once");
+        let status = bench.status();
+        assert_eq!(
+            (status.phase, status.restarts, status.again.is_some()),
+            (Phase::Backoff, 0, true)
+        );
+        assert_eq!(status.failures, 1 + n_refused, "each counts once");
     }
 }
 
@@ -768,9 +771,12 @@ fn row_03_containers_restart_when_the_engine_recovers() {
     bench.observe(&[container(1, 1, ContainerState::Running)]);
     assert!(bench.status().ready);
     assert_eq!(describe(&bench.observe(&[container(1, 1, ContainerState::Lost)])), [""; 0]);
-    let told = bench.status();
-    assert_eq!((told.phase, told.ready), (Phase::Backoff, false));
-    assert_eq!(told.reason.as_deref(), Some("exited together with Docker, which does not respond"));
+    let status = bench.status();
+    assert_eq!((status.phase, status.ready), (Phase::Backoff, false));
+    assert_eq!(
+        status.reason.as_deref(),
+        Some("exited together with Docker, which does not respond")
+    );
     bench.observe(&[container(1, 1, EXITED)]);
     bench.wait(200);
     assert_eq!(describe(&bench.step()), ["start c1.1"]);

@@ -21,7 +21,7 @@ pub struct RemovalOrder {
 #[derive(Debug, Clone, Default)]
 pub(super) struct VolumeRemovals {
     /// Apps of whose removal this host has learned in time. Their containers may take long to stop.
-    timely: BTreeSet<AppName>,
+    seen_in_time: BTreeSet<AppName>,
     /// Volumes that the engine has refused to remove.
     pub(super) failed: BTreeSet<String>,
 }
@@ -43,20 +43,20 @@ impl HostMachine {
             let known = known.get(app).filter(|known| known.intent == Intent::RemoveWithVolumes)?;
             known.removal.as_ref()
         };
-        self.volume_removals.timely.retain(|app| order(app).is_some());
+        self.volume_removals.seen_in_time.retain(|app| order(app).is_some());
         let doomed = self.seen.volumes.iter().filter_map(|(name, app)| {
             let order = order(app).filter(|order| !order.spared.contains(name))?;
             Some((name.clone(), app.clone(), order.is_late))
         });
         for (name, app, is_late) in doomed.collect::<Vec<_>>() {
             if !is_late {
-                self.volume_removals.timely.insert(app.clone());
+                self.volume_removals.seen_in_time.insert(app.clone());
             }
             let target = Target::Volume(name.clone());
             if self.has_containers(&app) || self.is_busy(&target) {
                 continue;
             }
-            let operation = match self.volume_removals.timely.contains(&app) {
+            let operation = match self.volume_removals.seen_in_time.contains(&app) {
                 true => Operation::RemoveVolume { name },
                 false => Operation::SetVolumeAside { name, reason: Reason::Removed },
             };
@@ -80,16 +80,18 @@ impl HostMachine {
         if self.seen.own_volumes.is_empty() {
             return;
         }
-        let is_removed = |one: &&Desired<'_>| one.hold.is_some_and(|it| it.state == Held::Removed);
+        let is_removed =
+            |one: &&Desired<'_>| one.hold.is_some_and(|hold| hold.state == Held::Removed);
         let wanted = desired.iter().filter(|one| !is_removed(one));
         let wanted: BTreeSet<&ReplicaId> = wanted.map(|one| &one.assignment.replica).collect();
-        let there = self.seen.containers.iter().chain(&self.seen.steps);
-        let there: BTreeSet<&ReplicaId> = there.map(|container| &container.replica).collect();
+        let containers = self.seen.containers.iter().chain(&self.seen.steps);
+        let existing: BTreeSet<&ReplicaId> =
+            containers.map(|container| &container.replica).collect();
         let left = self.seen.own_volumes.iter().filter_map(|(name, replica)| {
             let known = known.get(&replica.app)?;
             let is_asked = known.intent != Intent::Run
                 || desired.iter().any(|one| one.assignment.replica == *replica);
-            let has_left = !wanted.contains(replica) && !there.contains(replica);
+            let has_left = !wanted.contains(replica) && !existing.contains(replica);
             has_left.then(|| (name.clone(), is_asked))
         });
         for (name, is_asked) in left.collect::<Vec<_>>() {

@@ -204,13 +204,16 @@ mod tests {
 
     #[test]
     fn credentials_are_decoded() {
-        let of = |text| credentials(&Url::parse(text).unwrap());
+        let credentials_of = |text| credentials(&Url::parse(text).unwrap());
         assert_eq!(
-            of("smtp://me%40example.org:a%2Fb@mail"),
+            credentials_of("smtp://me%40example.org:a%2Fb@mail"),
             Some(("me@example.org".into(), "a/b".into()))
         );
-        assert_eq!(of("https://:token@ntfy.example/topic"), Some((String::new(), "token".into())));
-        assert_eq!(of("https://ntfy.example/topic"), None);
+        assert_eq!(
+            credentials_of("https://:token@ntfy.example/topic"),
+            Some((String::new(), "token".into()))
+        );
+        assert_eq!(credentials_of("https://ntfy.example/topic"), None);
     }
 
     #[test]

@@ -168,10 +168,11 @@ mod tests {
 
     #[tokio::test]
     async fn program_receives_arguments_and_stdin() {
-        let ended = run("cat; echo $#$1 >&2; exit 3", "what is asked", LONG_TIMEOUT).await.unwrap();
-        assert_eq!(ended.code, Some(3));
-        assert_eq!(ended.stdout, b"what is asked");
-        assert_eq!(ended.stderr, b"2a b\n");
+        let output =
+            run("cat; echo $#$1 >&2; exit 3", "what is asked", LONG_TIMEOUT).await.unwrap();
+        assert_eq!(output.code, Some(3));
+        assert_eq!(output.stdout, b"what is asked");
+        assert_eq!(output.stderr, b"2a b\n");
     }
 
     #[tokio::test]
@@ -183,10 +184,10 @@ mod tests {
         assert!(error.ends_with("provider` within 2 s"), "{error}");
         let child = fs::read_to_string(&pid).unwrap();
         let stat = format!("/proc/{}/stat", child.trim());
-        let began = Instant::now();
+        let start = Instant::now();
         let is_over = || fs::read_to_string(&stat).is_ok_and(|stat| stat.contains(") Z"));
         while Path::new(&stat).exists() && !is_over() {
-            assert!(began.elapsed() < LONG_TIMEOUT, "`sleep` goes on");
+            assert!(start.elapsed() < LONG_TIMEOUT, "`sleep` goes on");
             tokio::task::yield_now().await;
         }
     }
@@ -219,9 +220,9 @@ mod tests {
     fn token_is_redacted() {
         let secret = Secret("hidden".to_owned());
         let stderr = b"+ join hidden --name x".to_vec();
-        let ended = ProgramOutput { code: Some(1), stdout: b"\"hidden\"".to_vec(), stderr };
-        let ended = secret.redact(ended);
-        assert_eq!(ended.stdout, b"\"***\"");
-        assert_eq!(ended.stderr, b"+ join *** --name x");
+        let output = ProgramOutput { code: Some(1), stdout: b"\"hidden\"".to_vec(), stderr };
+        let output = secret.redact(output);
+        assert_eq!(output.stdout, b"\"***\"");
+        assert_eq!(output.stderr, b"+ join *** --name x");
     }
 }

@@ -185,8 +185,8 @@ impl Identity {
     /// Returns the certificate chain of this host: its certificate, the CA's, and the cross-signed certificates
     /// that link former CAs to the current one.
     pub(super) fn chain(&self) -> Vec<CertificateDer<'static>> {
-        let Authority { certificate, crosses, .. } = &self.inner.authority;
-        let shown = [&self.inner.certificate, certificate].into_iter().chain(crosses);
+        let Authority { certificate, cross_signed, .. } = &self.inner.authority;
+        let shown = [&self.inner.certificate, certificate].into_iter().chain(cross_signed);
         shown.cloned().collect()
     }
 
@@ -213,9 +213,9 @@ impl Identity {
         let Some(now) = clock::plausible_time(now) else { return Ok(None) };
         let inner = &self.inner;
         let due = super::tls::validity(&inner.certificate).is_none_or(|(begins, ends)| {
-            let life = ends.saturating_sub(begins);
+            let lifetime = ends.saturating_sub(begins);
             let longest = (HOST_CERTIFICATE_TTL + BACKDATE_PERIOD).as_secs();
-            now.0 < begins || now.0 >= begins + life / 2 || life > longest
+            now.0 < begins || now.0 >= begins + lifetime / 2 || lifetime > longest
         });
         if !due {
             return Ok(None);

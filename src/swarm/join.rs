@@ -189,16 +189,15 @@ fn proof_message(connection: &Connection, public_key: &[u8]) -> Option<Vec<u8>> 
 /// # Errors
 ///
 /// See [`JoinError`].
-pub async fn join(token: &Token, ask: JoinParams) -> Result<Joined, JoinError> {
+pub async fn join(token: &Token, params: JoinParams) -> Result<Joined, JoinError> {
     let key = HostKey::generate()?;
     let (connection, address) = connect(token).await?;
-    let question = Proof::new(&connection, token, &key).map(|proof| {
-        let JoinParams { name, port, advertise, agent_version } = ask;
-        let question =
-            JoinRequest { version: VERSION, proof, name, port, advertise, agent_version };
-        serde_json::to_vec(&question).expect("strings and numbers")
+    let request = Proof::new(&connection, token, &key).map(|proof| {
+        let JoinParams { name, port, advertise, agent_version } = params;
+        let request = JoinRequest { version: VERSION, proof, name, port, advertise, agent_version };
+        serde_json::to_vec(&request).expect("strings and numbers")
     });
-    let answer = exchange(&connection, address, question).await;
+    let answer = exchange(&connection, address, request).await;
     answer.and_then(|answer| handle_response(token, key, address, answer))
 }
 
@@ -206,17 +205,17 @@ pub async fn join(token: &Token, ask: JoinParams) -> Result<Joined, JoinError> {
 async fn exchange(
     connection: &Connection,
     address: SocketAddr,
-    question: Result<Vec<u8>, String>,
+    request: Result<Vec<u8>, String>,
 ) -> Result<JoinResponse, JoinError> {
-    let asked = async {
-        let question = question?;
+    let round_trip = async {
+        let request = request?;
         let (mut send, mut receive) = connection.open_bi().await.map_err(|e| e.to_string())?;
-        send.write_all(&question).await.map_err(|error| error.to_string())?;
+        send.write_all(&request).await.map_err(|error| error.to_string())?;
         send.finish().map_err(|error| error.to_string())?;
         let answer = receive.read_to_end(MESSAGE_MAX).await.map_err(|error| error.to_string())?;
         serde_json::from_slice(&answer).map_err(|error| error.to_string())
     };
-    let answer = tokio::time::timeout(RESPONSE_TIMEOUT, asked);
+    let answer = tokio::time::timeout(RESPONSE_TIMEOUT, round_trip);
     let answer = answer.await.unwrap_or_else(|_| Err("timed out".to_owned()));
     let result = match answer {
         Ok(answer) => Ok(answer),

@@ -28,11 +28,11 @@ pub async fn ask_removed(
     request: Bytes,
 ) -> Result<Bytes, Failure> {
     let (_, trust) = watch::channel(identity.trust()?);
-    let (_, shown) = watch::channel(tls::certified_keys(identity)?);
+    let (_, certificates) = watch::channel(tls::certified_keys(identity)?);
     let known = [host.clone()].into();
     let (_, members) = watch::channel(Members { known, ..Members::default() });
-    let ground = TlsContext { trust, shown, members, clock: WallClock::system() };
-    let config = endpoint::client_config(tls::client(&ground, ALPN_MEMBER)?)?;
+    let context = TlsContext { trust, certificates, members, clock: WallClock::system() };
+    let config = endpoint::client_config(tls::client(&context, ALPN_MEMBER)?)?;
     let local: IpAddr = match address {
         SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
         SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),

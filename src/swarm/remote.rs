@@ -70,8 +70,8 @@ pub enum RemoteError {
 }
 
 fn list(addresses: &[SocketAddr]) -> String {
-    let words: Vec<String> = addresses.iter().map(ToString::to_string).collect();
-    words.join(" or ")
+    let parts: Vec<String> = addresses.iter().map(ToString::to_string).collect();
+    parts.join(" or ")
 }
 
 /// A connection to one member.
@@ -205,7 +205,7 @@ pub async fn reachable_members(
     let grant = identity.grant(public_key, "cluster-restore", Role::Viewer, now)?;
     let credentials = Credentials::new(key, grant).expect("the grant is for this key");
     let credentials = &credentials;
-    let asked = members.iter().map(|member| async move {
+    let calls = members.iter().map(|member| async move {
         let reached = Remote::reach(credentials, std::slice::from_ref(member));
         match tokio::time::timeout(RESPONSE_TIMEOUT, reached).await {
             Ok(Ok(remote)) => {
@@ -217,7 +217,7 @@ pub async fn reachable_members(
             Ok(Err(_)) | Err(_) => None,
         }
     });
-    Ok(join_all(asked).await.into_iter().flatten().collect())
+    Ok(join_all(calls).await.into_iter().flatten().collect())
 }
 
 fn config(
@@ -233,9 +233,9 @@ fn config(
         &[],
         BTreeSet::new(),
     )?);
-    let (_, shown) = watch::channel(Arc::new(credentials.certified_key()?.into()));
-    let ground = TlsContext { trust, shown, members, clock: WallClock::system() };
-    Ok(endpoint::client_config(tls::client(&ground, ALPN_API)?)?)
+    let (_, certificates) = watch::channel(Arc::new(credentials.certified_key()?.into()));
+    let context = TlsContext { trust, certificates, members, clock: WallClock::system() };
+    Ok(endpoint::client_config(tls::client(&context, ALPN_API)?)?)
 }
 
 async fn try_connect(

@@ -86,14 +86,14 @@ pub struct Store {
 struct Inner {
     path: PathBuf,
     /// Not locked together with the state, which a slow disk can block for a long time.
-    counts: Arc<WriteStats>,
+    stats: Arc<WriteStats>,
     state: Mutex<OpenStore>,
 }
 
 struct OpenStore {
     journal: Journal<Folder>,
     synced: Instant,
-    counts: Arc<WriteStats>,
+    stats: Arc<WriteStats>,
 }
 
 /// Statistics since the store was opened.
@@ -135,10 +135,10 @@ impl Store {
             }
         })?;
         let saved = Saved::begin(&mut journal, damaged).map_err(|cause| cause.at(path))?;
-        let counts = Arc::new(WriteStats::default());
-        let of_state = Arc::clone(&counts);
-        let state = Mutex::new(OpenStore { journal, synced: Instant::now(), counts: of_state });
-        Ok((Self { inner: Arc::new(Inner { path: path.to_owned(), counts, state }) }, saved))
+        let stats = Arc::new(WriteStats::default());
+        let of_state = Arc::clone(&stats);
+        let state = Mutex::new(OpenStore { journal, synced: Instant::now(), stats: of_state });
+        Ok((Self { inner: Arc::new(Inner { path: path.to_owned(), stats, state }) }, saved))
     }
 
     /// Writes records atomically: after a crash, either all or none are present.
@@ -159,13 +159,13 @@ impl Store {
 
     /// Returns the number of writes since the store was opened, and of those that waited for the disk.
     pub fn counts(&self) -> (u64, u64) {
-        let WriteStats { writes, syncs, is_failing: _ } = &*self.inner.counts;
+        let WriteStats { writes, syncs, is_failing: _ } = &*self.inner.stats;
         (writes.load(Ordering::Relaxed), syncs.load(Ordering::Relaxed))
     }
 
     /// Returns true if the last write failed, for example because the disk is full.
     pub fn is_failing(&self) -> bool {
-        self.inner.counts.is_failing.load(Ordering::Relaxed)
+        self.inner.stats.is_failing.load(Ordering::Relaxed)
     }
 
     /// Writes records atomically and waits for the disk.
@@ -243,11 +243,11 @@ impl OpenStore {
             Durability::Lazy => self.synced.elapsed() >= LAZY_SYNC_INTERVAL,
         };
         let written = write(&mut self.journal, sync);
-        self.counts.is_failing.store(written.is_err(), Ordering::Relaxed);
+        self.stats.is_failing.store(written.is_err(), Ordering::Relaxed);
         written?;
-        self.counts.writes.fetch_add(1, Ordering::Relaxed);
+        self.stats.writes.fetch_add(1, Ordering::Relaxed);
         if sync {
-            self.counts.syncs.fetch_add(1, Ordering::Relaxed);
+            self.stats.syncs.fetch_add(1, Ordering::Relaxed);
             self.synced = Instant::now();
         }
         Ok(())

@@ -154,11 +154,11 @@ impl Host {
     /// Stops the endpoint, and waits until all of its resources are released.
     pub(super) async fn stop(&mut self) {
         self.supervisor.stop().await;
-        let elsewhere = Supervisor::new();
+        let supervisor = Supervisor::new();
         let listen = "127.0.0.1:0".parse().unwrap();
-        let (transport, inbox) = Transport::bind(self.start_at(listen), &elsewhere).unwrap();
+        let (transport, inbox) = Transport::bind(self.start_at(listen), &supervisor).unwrap();
         (self.transport, self.inbox) = (transport, inbox);
-        elsewhere.stop().await;
+        supervisor.stop().await;
     }
 
     /// Returns this host's end of the tunnel that another one has just opened.
@@ -184,7 +184,7 @@ impl Host {
 /// A proxy between two hosts that can be disconnected.
 pub(super) struct UdpProxy {
     pub(super) address: SocketAddr,
-    whole: watch::Sender<bool>,
+    connected: watch::Sender<bool>,
 }
 
 impl UdpProxy {
@@ -203,7 +203,7 @@ impl UdpProxy {
         let far = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         far.connect(to).await.unwrap();
         let address = near.local_addr().unwrap();
-        let (whole, watched) = watch::channel(true);
+        let (connected, watched) = watch::channel(true);
         supervisor.spawn_until_stop("wire", async move {
             let mut caller = None;
             let (mut there, mut back) = ([0; 2048], [0; 2048]);
@@ -228,15 +228,15 @@ impl UdpProxy {
                 }
             }
         });
-        Self { address, whole }
+        Self { address, connected }
     }
 
     pub(super) fn disconnect(&self) {
-        self.whole.send_replace(false);
+        self.connected.send_replace(false);
     }
 
     pub(super) fn reconnect(&self) {
-        self.whole.send_replace(true);
+        self.connected.send_replace(true);
     }
 }
 

@@ -65,13 +65,13 @@ pub(super) enum Protocol {
 pub(super) fn protocol(alpn: Option<&[u8]>, bearer: Option<Bearer>) -> Option<Protocol> {
     match (alpn?, bearer) {
         (ALPN_JOIN, _) => Some(Protocol::Join),
-        (ALPN_MEMBER, Some(Bearer { id, standing: BearerRole::Member, .. })) => {
+        (ALPN_MEMBER, Some(Bearer { id, role: BearerRole::Member, .. })) => {
             Some(Protocol::Member(id))
         }
-        (ALPN_TUNNEL | ALPN_DATAGRAMS, Some(Bearer { id, standing: BearerRole::Member, .. })) => {
+        (ALPN_TUNNEL | ALPN_DATAGRAMS, Some(Bearer { id, role: BearerRole::Member, .. })) => {
             Some(Protocol::Tunnel(id))
         }
-        (ALPN_API, Some(bearer @ Bearer { standing: BearerRole::Operator { .. }, .. })) => {
+        (ALPN_API, Some(bearer @ Bearer { role: BearerRole::Operator { .. }, .. })) => {
             Some(Protocol::Api(bearer))
         }
         // Members do not use the API this way, and operators are not hosts.
@@ -106,7 +106,7 @@ impl From<CertifiedKey> for CertifiedKeys {
 #[derive(Debug, Clone)]
 pub(super) struct TlsContext {
     pub(super) trust: watch::Receiver<Trust>,
-    pub(super) shown: SharedCertificates,
+    pub(super) certificates: SharedCertificates,
     pub(super) members: watch::Receiver<Members>,
     pub(super) clock: WallClock,
 }
@@ -138,29 +138,29 @@ pub(super) fn server_name_for(host: &HostId) -> String {
 }
 
 /// Returns the server configuration for connections from members, operators and clients with a token.
-pub(super) fn server(ground: &TlsContext) -> Result<rustls::ServerConfig, Error> {
-    server_config(ground, &[ALPN_MEMBER, ALPN_JOIN, ALPN_API])
+pub(super) fn server(context: &TlsContext) -> Result<rustls::ServerConfig, Error> {
+    server_config(context, &[ALPN_MEMBER, ALPN_JOIN, ALPN_API])
 }
 
 /// Returns the server configuration for tunnels.
-pub(super) fn tunnel_server(ground: &TlsContext) -> Result<rustls::ServerConfig, Error> {
-    server_config(ground, &TUNNEL_PROTOCOLS)
+pub(super) fn tunnel_server(context: &TlsContext) -> Result<rustls::ServerConfig, Error> {
+    server_config(context, &TUNNEL_PROTOCOLS)
 }
 
 /// Returns the client configuration for tunnels.
-pub(super) fn tunnel_client(ground: &TlsContext) -> Result<rustls::ClientConfig, Error> {
-    let mut config = client(ground, ALPN_TUNNEL)?;
+pub(super) fn tunnel_client(context: &TlsContext) -> Result<rustls::ClientConfig, Error> {
+    let mut config = client(context, ALPN_TUNNEL)?;
     config.alpn_protocols = TUNNEL_PROTOCOLS.map(<[u8]>::to_vec).into();
     Ok(config)
 }
 
-fn server_config(ground: &TlsContext, protocols: &[&[u8]]) -> Result<rustls::ServerConfig, Error> {
-    let verifier = MemberVerifier::new(ground);
+fn server_config(context: &TlsContext, protocols: &[&[u8]]) -> Result<rustls::ServerConfig, Error> {
+    let verifier = MemberVerifier::new(context);
     let mut config = rustls::ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .with_client_cert_verifier(Arc::new(verifier))
-        .with_cert_resolver(Arc::new(CertificateResolver(ground.shown.clone())));
-    config.time_provider = Arc::new(ground.clock.clone());
+        .with_cert_resolver(Arc::new(CertificateResolver(context.certificates.clone())));
+    config.time_provider = Arc::new(context.clock.clone());
     config.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
     // Resumption would skip the check whether the host is still a member.
     config.session_storage = Arc::new(NoServerSessionStorage {});
@@ -171,14 +171,14 @@ fn server_config(ground: &TlsContext, protocols: &[&[u8]]) -> Result<rustls::Ser
 
 /// Returns the client configuration for connecting to members, as a member ([`ALPN_MEMBER`], [`ALPN_TUNNEL`]) or as an
 /// operator ([`ALPN_API`]).
-pub(super) fn client(ground: &TlsContext, alpn: &[u8]) -> Result<rustls::ClientConfig, Error> {
-    let verifier = MemberVerifier::new(ground);
+pub(super) fn client(context: &TlsContext, alpn: &[u8]) -> Result<rustls::ClientConfig, Error> {
+    let verifier = MemberVerifier::new(context);
     let mut config = rustls::ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier))
-        .with_client_cert_resolver(Arc::new(CertificateResolver(ground.shown.clone())));
-    config.time_provider = Arc::new(ground.clock.clone());
+        .with_client_cert_resolver(Arc::new(CertificateResolver(context.certificates.clone())));
+    config.time_provider = Arc::new(context.clock.clone());
     config.alpn_protocols = vec![alpn.to_vec()];
     config.resumption = Resumption::disabled();
     config.enable_early_data = false;

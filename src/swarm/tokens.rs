@@ -290,13 +290,16 @@ impl Tokens {
         let log = LazyCell::new(|| self.audit.check(usize::MAX).map(|checked| checked.entries));
         let logged_creator = |id: &str| {
             let mut mutations = log.iter().flatten().map(|line| &line.mutation);
-            mutations.find(|one| one.new == id).map(|one| one.who.clone()).unwrap_or_default()
+            mutations
+                .find(|mutation| mutation.new == id)
+                .map(|mutation| mutation.who.clone())
+                .unwrap_or_default()
         };
         let describe = |(hash, entry): (String, Entry)| {
             let (id, uses_left) = (id_of(&hash), entry.uses_left());
             let Entry { expires, purpose, creation, .. } = entry;
             let is_since_start = creation.as_ref().map(|creation| creation.run == self.run);
-            let inferred = |who: String| (Dependencies::from_creator(&who), who);
+            let inferred = |creator: String| (Dependencies::from_creator(&creator), creator);
             let (dependencies, created_by) = match (creation, &purpose) {
                 (Some(Creation { by, dependencies, .. }), _) => (dependencies, by),
                 (None, Purpose::Operator(invitation)) => inferred(invitation.invited_by.clone()),
@@ -315,7 +318,7 @@ impl Tokens {
         entries.into_iter().map(describe).collect()
     }
 
-    /// Uses a token for `host`, which connects from `from` and requests `wish`. Returns the token's purpose.
+    /// Uses a token for `host`, which connects from `from` and requests `claim`. Returns the token's purpose.
     ///
     /// # Errors
     ///
@@ -323,12 +326,12 @@ impl Tokens {
     pub(super) fn redeem(
         &self,
         secret: &Secret,
-        wish: TokenClaim,
+        claim: TokenClaim,
         host: &HostId,
         from: SocketAddr,
         now: WallSeconds,
     ) -> Result<Purpose, RedeemError> {
-        let redeemed = self.consume(secret, wish, host, now);
+        let redeemed = self.consume(secret, claim, host, now);
         let result = match &redeemed {
             Ok(_) => "done".to_owned(),
             Err(error) => format!("refused: {error}"),
@@ -348,7 +351,7 @@ impl Tokens {
     fn consume(
         &self,
         secret: &Secret,
-        wish: TokenClaim,
+        claim: TokenClaim,
         host: &HostId,
         now: WallSeconds,
     ) -> Result<Purpose, RedeemError> {
@@ -359,7 +362,7 @@ impl Tokens {
             else {
                 return Ok(Err(RedeemError::Unknown));
             };
-            match (wish, &entry.purpose) {
+            match (claim, &entry.purpose) {
                 (TokenClaim::Host, Purpose::Host)
                 | (TokenClaim::Operator, Purpose::Operator(_)) => {}
                 (TokenClaim::Host, Purpose::Operator(_))

@@ -154,30 +154,30 @@ pub struct Transport {
 }
 
 pub(super) struct Shared {
-    pub(super) me: HostId,
+    pub(super) local_id: HostId,
     pub(super) endpoint: quinn::Endpoint,
     pub(super) paths: Arc<Paths>,
     pub(super) thread: PacketThread,
-    pub(super) dial: quinn::ClientConfig,
+    pub(super) client_config: quinn::ClientConfig,
     pub(super) supervisor: Supervisor,
     incoming: mpsc::Sender<Incoming>,
     peers: Mutex<BTreeMap<HostId, Arc<Peer>>>,
     members: watch::Sender<Members>,
     identity: watch::Sender<Identity>,
-    shown: watch::Sender<Arc<CertifiedKeys>>,
+    certificates: watch::Sender<Arc<CertifiedKeys>>,
     issuer: Issuer,
-    pub(super) people: ConnectionSet,
+    pub(super) operators: ConnectionSet,
     pub(super) tunnels: ConnectionSet,
-    pub(super) dial_tunnel: quinn::ClientConfig,
-    take_tunnels: Arc<quinn::ServerConfig>,
-    take_aliases: Arc<quinn::ServerConfig>,
+    pub(super) tunnel_client_config: quinn::ClientConfig,
+    tunnel_server_config: Arc<quinn::ServerConfig>,
+    alias_server_config: Arc<quinn::ServerConfig>,
     handshakes: Arc<Semaphore>,
     trust: watch::Sender<Trust>,
 }
 
 impl fmt::Debug for Transport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Transport").field("me", &self.shared.me).finish_non_exhaustive()
+        f.debug_struct("Transport").field("me", &self.shared.local_id).finish_non_exhaustive()
     }
 }
 
@@ -194,24 +194,25 @@ impl Transport {
         let TransportStart { identity, listen, tokens, clock } = start;
         let (members, watched) = watch::channel(Members::default());
         let certified = tls::certified_keys(&identity).map_err(unusable)?;
-        let (shown, watched_shown) = watch::channel(certified);
+        let (certificates, watched_shown) = watch::channel(certified);
         let (current, watched_identity) = watch::channel(identity.clone());
         let trust = identity.trust().map_err(unusable)?;
         let (trust, watched_trust) = watch::channel(trust);
-        let ground = TlsContext {
+        let context = TlsContext {
             trust: watched_trust,
-            shown: watched_shown,
+            certificates: watched_shown,
             members: watched,
             clock: clock.clone(),
         };
-        let server = tls::server(&ground).map_err(unusable)?;
+        let server = tls::server(&context).map_err(unusable)?;
         let take_aliases = endpoint::server(server.clone(), true).map_err(unusable)?;
         let server = endpoint::server(server, false).map_err(unusable)?;
-        let dial = tls::client(&ground, ALPN_MEMBER).map_err(unusable)?;
-        let dial_tunnel = tls::tunnel_client(&ground).map_err(unusable)?;
-        let take_tunnels = tls::tunnel_server(&ground).map_err(unusable)?;
-        let dial = endpoint::client_config(dial).map_err(unusable)?;
-        let dial_tunnel = endpoint::tunnel_client(dial_tunnel).map_err(unusable)?;
+        let client_config = tls::client(&context, ALPN_MEMBER).map_err(unusable)?;
+        let tunnel_client_config = tls::tunnel_client(&context).map_err(unusable)?;
+        let take_tunnels = tls::tunnel_server(&context).map_err(unusable)?;
+        let client_config = endpoint::client_config(client_config).map_err(unusable)?;
+        let tunnel_client_config =
+            endpoint::tunnel_client(tunnel_client_config).map_err(unusable)?;
         let take_tunnels = endpoint::tunnel_server(take_tunnels).map_err(unusable)?;
         let thread = PacketThread::start();
         let bound = thread
@@ -220,23 +221,23 @@ impl Transport {
             bound.map_err(|cause| TransportError::Bind { address: listen, cause })?;
         let (incoming, inbox) = mpsc::channel(QUEUE_LEN);
         let shared = Arc::new(Shared {
-            me: identity.host().clone(),
+            local_id: identity.host().clone(),
             endpoint,
             paths,
             thread,
-            dial,
+            client_config,
             supervisor: supervisor.clone(),
             incoming: incoming.clone(),
             peers: Mutex::default(),
             members,
             identity: current,
-            shown,
+            certificates,
             issuer: Issuer::new(watched_identity, tokens, clock, incoming),
-            people: ConnectionSet::default(),
+            operators: ConnectionSet::default(),
             tunnels: ConnectionSet::default(),
-            dial_tunnel,
-            take_tunnels: Arc::new(take_tunnels),
-            take_aliases: Arc::new(take_aliases),
+            tunnel_client_config,
+            tunnel_server_config: Arc::new(take_tunnels),
+            alias_server_config: Arc::new(take_aliases),
             handshakes: Arc::new(Semaphore::new(INCOMING_MAX)),
             trust,
         });
@@ -362,13 +363,13 @@ impl Transport {
     /// `hosts` are accepted again.
     pub fn set_refused(&self, hosts: BTreeSet<HostId>) {
         // Update the list first, so that a host cannot reconnect in between.
-        self.shared.members.send_modify(|members| members.refused = hosts.clone());
+        self.shared.members.send_modify(|members| members.revoked = hosts.clone());
         for host in &hosts {
             let peer = self.shared.peers().get(host).cloned();
             if let Some(peer) = peer {
                 peer.close(REFUSED, b"removed from the cluster");
             }
-            self.shared.people.close(host, REFUSED, b"removed from the cluster");
+            self.shared.operators.close(host, REFUSED, b"removed from the cluster");
             self.shared.tunnels.close(host, REFUSED, b"removed from the cluster");
         }
     }
@@ -394,7 +395,7 @@ impl Transport {
         let certified = tls::certified_keys(&identity).map_err(unusable)?;
         let trust = identity.trust().map_err(unusable)?;
         self.shared.trust.send_replace(trust);
-        self.shared.shown.send_replace(certified);
+        self.shared.certificates.send_replace(certified);
         self.shared.identity.send_replace(identity);
         Ok(())
     }
@@ -410,7 +411,7 @@ fn failed(address: SocketAddr, error: LinkError) -> TransportError {
             TransportError::Refused { address, cause: cause.into() }
         }
         LinkError::Lost(cause) => TransportError::Lost { address, cause: cause.into() },
-        LinkError::NoAnswer => TransportError::NoAnswer { address },
+        LinkError::Rejected => TransportError::NoAnswer { address },
         LinkError::TooLarge => TransportError::TooLarge,
     }
 }
@@ -441,7 +442,7 @@ impl Shared {
             link.connection.close(REFUSED, b"removed from the cluster");
             return;
         }
-        if link.dialled_by == self.me {
+        if link.dialled_by == self.local_id {
             self.adopt(&peer, link);
         }
         let shared = Arc::clone(self);
@@ -470,7 +471,7 @@ impl Shared {
     async fn accept(self: Arc<Self>) {
         while let Some(incoming) = self.endpoint.accept().await {
             // Operators only try the next member if the handshake fails.
-            let is_removed = self.members.borrow().refused.contains(&self.me);
+            let is_removed = self.members.borrow().revoked.contains(&self.local_id);
             let permit = Arc::clone(&self.handshakes).try_acquire_owned();
             let (Ok(permit), false) = (permit, is_removed) else {
                 incoming.refuse();
@@ -491,9 +492,9 @@ impl Shared {
         let address = incoming.remote_address();
         let accepted = if tunnel::is_marked(&incoming) {
             let path = self.tunnel_path(address);
-            incoming.accept_with(endpoint::for_incoming_tunnel(&self.take_tunnels, path))
+            incoming.accept_with(endpoint::for_incoming_tunnel(&self.tunnel_server_config, path))
         } else if is_alias(address) {
-            incoming.accept_with(Arc::clone(&self.take_aliases))
+            incoming.accept_with(Arc::clone(&self.alias_server_config))
         } else {
             incoming.accept()
         };
@@ -511,8 +512,10 @@ impl Shared {
             Err(_) => return,
         };
         match tls::protocol(tls::alpn_of(&connection).as_deref(), bearer(&connection)) {
-            Some(Protocol::Member(host)) if host != self.me => self.accept_member(connection, host),
-            Some(Protocol::Tunnel(host)) if host != self.me => {
+            Some(Protocol::Member(host)) if host != self.local_id => {
+                self.accept_member(connection, host)
+            }
+            Some(Protocol::Tunnel(host)) if host != self.local_id => {
                 self.accept_tunnel(connection, host).await;
             }
             Some(Protocol::Api(bearer)) => self.serve_operator(connection, bearer).await,
@@ -537,7 +540,7 @@ impl Shared {
 
     /// Returns true if the host or operator was removed.
     pub(super) fn is_refused(&self, id: &HostId) -> bool {
-        self.members.borrow().refused.contains(id)
+        self.members.borrow().revoked.contains(id)
     }
 
     /// Accepts a member's connection. TLS has verified the certificate.

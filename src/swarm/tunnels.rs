@@ -32,7 +32,7 @@ impl Transport {
     ///
     /// `Unreachable` after four seconds; `Refused` if one side rejects the other.
     pub async fn tunnel(&self, to: &HostId, address: SocketAddr) -> Result<Tunnel, TransportError> {
-        self.shared.open_tunnel(&self.shared.dial_tunnel, to, address).await
+        self.shared.open_tunnel(&self.shared.tunnel_client_config, to, address).await
     }
 }
 

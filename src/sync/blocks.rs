@@ -121,8 +121,8 @@ impl Hashes {
                 true => (bytes.len() + RUN_HEADER_LEN) as u64,
                 false => first.saturating_mul(HASH_LEN as u64),
             };
-            let room = u64::from(PAYLOAD_MAX).saturating_sub(start) as usize / HASH_LEN;
-            let run = &run[..run.len().min(room)];
+            let hashes_max = u64::from(PAYLOAD_MAX).saturating_sub(start) as usize / HASH_LEN;
+            let run = &run[..run.len().min(hashes_max)];
             if run.is_empty() {
                 break;
             }

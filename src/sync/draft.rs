@@ -130,7 +130,7 @@ pub(crate) struct Drafts {
     file: File,
     length: u64,
     /// Place of the latest draft, by the hash of its path.
-    places: BTreeMap<[u8; HASH_LEN], u64>,
+    offsets: BTreeMap<[u8; HASH_LEN], u64>,
 }
 
 impl Drafts {
@@ -138,11 +138,11 @@ impl Drafts {
     pub(crate) fn create(path: &Path) -> io::Result<Self> {
         let file = File::options().read(true).write(true).create(true).truncate(true).open(path)?;
         fs::remove_file(path)?;
-        Ok(Self { file, length: 0, places: BTreeMap::new() })
+        Ok(Self { file, length: 0, offsets: BTreeMap::new() })
     }
 
     pub(crate) fn get(&self, path: &Path) -> io::Result<Option<Draft>> {
-        let Some(at) = self.places.get(&key(path)) else {
+        let Some(at) = self.offsets.get(&key(path)) else {
             return Ok(None);
         };
         Ok(Some(serde_json::from_slice(&self.read(*at)?)?))
@@ -150,12 +150,12 @@ impl Drafts {
 
     pub(crate) fn insert(&mut self, path: &Path, draft: &Draft) -> io::Result<()> {
         let at = self.append(&serde_json::to_vec(draft)?)?;
-        self.places.insert(key(path), at);
+        self.offsets.insert(key(path), at);
         Ok(())
     }
 
     pub(crate) fn remove(&mut self, path: &Path) {
-        self.places.remove(&key(path));
+        self.offsets.remove(&key(path));
     }
 
     /// Returns the hashes of the file of the copy that a draft updates. Reads that file only once.

@@ -52,7 +52,7 @@ pub fn receive(
     let mut receiver = Receiver::new(folder.to_owned(), pass, to, progress)?;
     loop {
         if from.buffer().is_empty() {
-            receiver.to.flush()?;
+            receiver.writer.flush()?;
         }
         let item = wire::read_into(&mut from, &mut bytes)?;
         match item {
@@ -69,7 +69,7 @@ pub fn receive(
 struct Folder {
     path: PathBuf,
     file: File,
-    about: Attributes,
+    attributes: Attributes,
     /// Hashes of the names that the sender has listed. The names themselves would take too much memory.
     listed: Vec<[u8; HASH_LEN]>,
 }
@@ -78,7 +78,7 @@ struct Folder {
 #[derive(Debug)]
 struct OpenFile {
     path: PathBuf,
-    located: ResolvedPath,
+    resolved: ResolvedPath,
     file: File,
 }
 
@@ -89,8 +89,8 @@ pub(crate) struct Receiver<'r, W: Write> {
     root: File,
     pass: Pass,
     /// Whether the messages are from a journal, which has all the content that is needed.
-    replays: bool,
-    to: BufWriter<W>,
+    is_replay: bool,
+    writer: BufWriter<W>,
     progress: &'r Progress,
     index: Index,
     current: Option<Folder>,
@@ -104,7 +104,7 @@ pub(crate) struct Receiver<'r, W: Write> {
 impl<'r> Receiver<'r, Sink> {
     /// Creates a receiver for the messages in a journal.
     pub(crate) fn for_replay(root: PathBuf, progress: &'r Progress) -> io::Result<Self> {
-        Ok(Self { replays: true, ..Self::new(root, Pass::Last, io::sink(), progress)? })
+        Ok(Self { is_replay: true, ..Self::new(root, Pass::Last, io::sink(), progress)? })
     }
 }
 
@@ -116,8 +116,8 @@ impl<'r, W: Write> Receiver<'r, W> {
             index: Index::load(&root_path)?,
             root_path,
             pass,
-            replays: false,
-            to: BufWriter::new(to),
+            is_replay: false,
+            writer: BufWriter::new(to),
             progress,
             current: None,
             seen: HashSet::new(),
@@ -128,13 +128,13 @@ impl<'r, W: Write> Receiver<'r, W> {
 
     pub(crate) fn handle(&mut self, item: &Item, bytes: &[u8]) -> io::Result<()> {
         if *item == Item::ListEnd {
-            return wire::end_requests(&mut self.to);
+            return wire::end_requests(&mut self.writer);
         }
         let path = self.item_path(item);
         let missing = self.update(item, bytes);
         let missing = missing.map_err(error_context("write", &self.root_path.join(&path)))?;
         if let (Some(hashes), Item::File(listed)) = (missing, item) {
-            wire::request(&mut self.to, &path, listed, BLOCK_SIZE, &hashes)?;
+            wire::request(&mut self.writer, &path, listed, BLOCK_SIZE, &hashes)?;
             self.requested.insert(path, listed.allocated_size());
         }
         Ok(())
@@ -162,7 +162,7 @@ impl<'r, W: Write> Receiver<'r, W> {
             Item::Folder { path, about } => {
                 let file = open_folder(&self.root, &path.0)?;
                 let (path, about) = (path.0.clone(), about.clone());
-                self.current = Some(Folder { path, file, about, listed: Vec::new() });
+                self.current = Some(Folder { path, file, attributes: about, listed: Vec::new() });
             }
             Item::Subfolder { name } => {
                 let path = self.entry(name)?;
@@ -186,12 +186,12 @@ impl<'r, W: Write> Receiver<'r, W> {
             }
             Item::FolderEnd => self.finish_folder()?,
             Item::Content { path } => {
-                let located = ResolvedPath::new(&self.root, &path.0)?;
-                if !fs::symlink_metadata(&located.path)?.is_file() {
+                let resolved = ResolvedPath::new(&self.root, &path.0)?;
+                if !fs::symlink_metadata(&resolved.path)?.is_file() {
                     return Err(invalid("content belongs to no file"));
                 }
-                let file = OpenOptions::new().read(true).write(true).open(&located.path)?;
-                self.open = Some(OpenFile { path: path.0.clone(), located, file });
+                let file = OpenOptions::new().read(true).write(true).open(&resolved.path)?;
+                self.open = Some(OpenFile { path: path.0.clone(), resolved, file });
             }
             Item::Block { offset } => {
                 self.progress.received.fetch_add(bytes.len() as u64, Ordering::Relaxed);
@@ -218,7 +218,7 @@ impl<'r, W: Write> Receiver<'r, W> {
     /// Deletes the entries of the current folder that were not listed, and sets its attributes.
     fn finish_folder(&mut self) -> io::Result<()> {
         let folder = self.current.take().ok_or_else(|| invalid("the end belongs to no folder"))?;
-        let Folder { file, about, mut listed, path: _ } = folder;
+        let Folder { file, attributes, mut listed, path: _ } = folder;
         listed.sort_unstable();
         for entry in fs::read_dir(path_of(&file))? {
             let entry = entry?;
@@ -228,8 +228,8 @@ impl<'r, W: Write> Receiver<'r, W> {
             }
         }
         let path = entry_path(&file, ".");
-        about.apply(&path)?;
-        about.apply_time(&path)
+        attributes.apply(&path)?;
+        attributes.apply_time(&path)
     }
 
     /// Creates a file if it is missing. Returns the hashes of its blocks if its content may differ.
@@ -254,8 +254,8 @@ impl<'r, W: Write> Receiver<'r, W> {
             // An older sender tells no more than size and time.
             (true, None) => about.apply(path)?,
             // If the content differs all the same, it follows in the journal.
-            (true, Some(_)) if self.replays => self.set_attributes(path, about, *stamp)?,
-            _ if self.replays => return Ok(Some(Hashes::default())),
+            (true, Some(_)) if self.is_replay => self.set_attributes(path, about, *stamp)?,
+            _ if self.is_replay => return Ok(Some(Hashes::default())),
             _ => return Hashes::compute(&File::open(path)?, BLOCK_SIZE).map(Some),
         }
         self.progress.done.fetch_add(listed.allocated_size(), Ordering::Relaxed);
@@ -291,15 +291,15 @@ impl<'r, W: Write> Receiver<'r, W> {
     fn complete(
         &mut self,
         size: u64,
-        about: Option<&Attributes>,
+        attributes: Option<&Attributes>,
         recent: bool,
         stamp: Option<Stamp>,
     ) -> io::Result<()> {
         let open = self.open.take().ok_or_else(|| invalid("the end belongs to no file"))?;
         let listed = self.requested.remove(&open.path).unwrap_or_default();
         self.progress.done.fetch_add(listed, Ordering::Relaxed);
-        let path = &open.located.path;
-        let Some(about) = about else {
+        let path = &open.resolved.path;
+        let Some(attributes) = attributes else {
             return match self.pass {
                 // The next pass removes it.
                 Pass::Early => set_time(path, RACY_MTIME),
@@ -308,21 +308,21 @@ impl<'r, W: Write> Receiver<'r, W> {
         };
         open.file.set_len(size)?;
         if recent && self.pass == Pass::Early {
-            about.apply(path)?;
+            attributes.apply(path)?;
             return set_time(path, RACY_MTIME);
         }
-        self.set_attributes(path, about, stamp)
+        self.set_attributes(path, attributes, stamp)
     }
 
     /// Sets the attributes of a file whose content is up to date, and adds it to the index.
     fn set_attributes(
         &mut self,
         path: &Path,
-        about: &Attributes,
+        attributes: &Attributes,
         stamp: Option<Stamp>,
     ) -> io::Result<()> {
-        about.apply(path)?;
-        about.apply_time(path)?;
+        attributes.apply(path)?;
+        attributes.apply_time(path)?;
         if let Some(stamp) = stamp {
             self.index.add(stamp, &fs::symlink_metadata(path)?);
         }
@@ -336,7 +336,7 @@ impl<'r, W: Write> Receiver<'r, W> {
         syncfs(&self.root)
             .map_err(io::Error::from)
             .map_err(error_context("write", &self.root_path))?;
-        match self.pass == Pass::Early || self.replays {
+        match self.pass == Pass::Early || self.is_replay {
             true => self.index.save(),
             false => self.index.remove(),
         }
@@ -370,19 +370,19 @@ pub(crate) fn has_size_and_time(found: &Metadata, listed: &ListedFile) -> bool {
 }
 
 /// Makes `path` a symbolic link.
-fn ensure_symlink(path: &Path, target: &Path, about: &Attributes) -> io::Result<()> {
+fn ensure_symlink(path: &Path, target: &Path, attributes: &Attributes) -> io::Result<()> {
     let is_link = find(path)?.is_some_and(|found| found.is_symlink());
     if !is_link || fs::read_link(path)?.as_os_str() != target.as_os_str() {
         remove_path(path)?;
         symlink(target, path)?;
     }
-    about.apply(path)?;
-    about.apply_time(path)
+    attributes.apply(path)?;
+    attributes.apply_time(path)
 }
 
 /// Makes `path` a pipe, socket or device.
-fn ensure_special(path: &Path, device: u64, about: &Attributes) -> io::Result<()> {
-    let kind = FileType::from_raw_mode(about.mode);
+fn ensure_special(path: &Path, device: u64, attributes: &Attributes) -> io::Result<()> {
+    let kind = FileType::from_raw_mode(attributes.mode);
     let is_same = find(path)?.is_some_and(|found| {
         FileType::from_raw_mode(found.mode()) == kind && found.rdev() == device
     });
@@ -390,6 +390,6 @@ fn ensure_special(path: &Path, device: u64, about: &Attributes) -> io::Result<()
         remove_path(path)?;
         mknodat(CWD, path, kind, Mode::from_raw_mode(0o600), device)?;
     }
-    about.apply(path)?;
-    about.apply_time(path)
+    attributes.apply(path)?;
+    attributes.apply_time(path)
 }

@@ -21,12 +21,12 @@ use crate::wire::{self, Item, ListedFile, RelativePath, invalid};
 pub(crate) struct Recorder<'j, W: Write> {
     journal: &'j mut Journal,
     /// The copy, below the journal's root.
-    part: &'j Path,
+    subpath: &'j Path,
     /// The open copy, if it exists.
     root: Option<File>,
     index: Index,
     pass: Pass,
-    to: BufWriter<W>,
+    writer: BufWriter<W>,
     progress: &'j Progress,
     /// The folder whose entries are being listed, and the same in the copy if it has one.
     folder: (PathBuf, Option<File>),
@@ -41,19 +41,19 @@ pub(crate) struct Recorder<'j, W: Write> {
 impl<'j, W: Write> Recorder<'j, W> {
     pub(crate) fn new(
         journal: &'j mut Journal,
-        part: &'j Path,
+        subpath: &'j Path,
         pass: Pass,
         to: W,
         progress: &'j Progress,
     ) -> io::Result<Self> {
-        let copy = journal.root.join(part);
+        let copy = journal.root.join(subpath);
         Ok(Self {
             journal,
-            part,
+            subpath,
             root: if_exists(open_root(&copy)).map_err(error_context("open", &copy))?,
             index: Index::load(&copy)?,
             pass,
-            to: BufWriter::new(to),
+            writer: BufWriter::new(to),
             progress,
             folder: (PathBuf::new(), None),
             seen: HashSet::new(),
@@ -78,7 +78,7 @@ impl<'j, W: Write> Recorder<'j, W> {
         let mut bytes = Vec::new();
         loop {
             if from.buffer().is_empty() {
-                self.to.flush()?;
+                self.writer.flush()?;
             }
             match wire::read_into(&mut from, &mut bytes)? {
                 Item::End => return Ok(()),
@@ -102,7 +102,7 @@ impl<'j, W: Write> Recorder<'j, W> {
                 let missing =
                     self.file(&path, listed).map_err(|error| self.path_error(&path, error))?;
                 if let Some((block, hashes)) = missing {
-                    wire::request(&mut self.to, &path, listed, block, &hashes)?;
+                    wire::request(&mut self.writer, &path, listed, block, &hashes)?;
                     self.requested.insert(path, listed.allocated_size());
                 } else {
                     self.progress.done.fetch_add(listed.allocated_size(), Ordering::Relaxed);
@@ -114,9 +114,9 @@ impl<'j, W: Write> Recorder<'j, W> {
             | Item::Link { .. }
             | Item::Special { .. }
             | Item::FolderEnd => self.record_item(item),
-            Item::ListEnd => wire::end_requests(&mut self.to),
+            Item::ListEnd => wire::end_requests(&mut self.writer),
             Item::Content { path: RelativePath(path) } => {
-                let draft = self.journal.drafts.get(&self.part.join(path));
+                let draft = self.journal.drafts.get(&self.subpath.join(path));
                 let draft = draft.and_then(|draft| draft.ok_or_else(unexpected));
                 self.open =
                     Some((path.clone(), draft.map_err(|error| self.path_error(path, error))?));
@@ -145,7 +145,7 @@ impl<'j, W: Write> Recorder<'j, W> {
 
     /// Adds the path of a file of the copy to an error.
     fn path_error(&self, path: &Path, error: io::Error) -> io::Error {
-        error_context("update", &self.journal.root.join(self.part).join(path))(error)
+        error_context("update", &self.journal.root.join(self.subpath).join(path))(error)
     }
 
     /// Adds a message to the journal's list in the last pass.
@@ -157,7 +157,7 @@ impl<'j, W: Write> Recorder<'j, W> {
     }
 
     fn save(&mut self, path: &Path, draft: &Draft) -> io::Result<()> {
-        let saved = self.journal.drafts.insert(&self.part.join(path), draft);
+        let saved = self.journal.drafts.insert(&self.subpath.join(path), draft);
         saved.map_err(|error| self.path_error(path, error))
     }
 
@@ -165,7 +165,7 @@ impl<'j, W: Write> Recorder<'j, W> {
     /// they have.
     fn file(&mut self, path: &Path, listed: &ListedFile) -> io::Result<Option<(usize, Hashes)>> {
         self.progress.total.fetch_add(listed.allocated_size(), Ordering::Relaxed);
-        let key = RelativePath(self.part.join(path));
+        let key = RelativePath(self.subpath.join(path));
         if listed.recent && self.pass == Pass::Last {
             self.journal.mark_racy(&key.0);
         }
@@ -201,22 +201,22 @@ impl<'j, W: Write> Recorder<'j, W> {
     fn complete(
         &mut self,
         size: u64,
-        about: Option<&Attributes>,
+        attributes: Option<&Attributes>,
         recent: bool,
         stamp: Option<Stamp>,
     ) -> io::Result<()> {
         let (path, mut draft) = self.open.take().ok_or_else(unexpected)?;
         let listed = self.requested.remove(&path).unwrap_or_default();
         self.progress.done.fetch_add(listed, Ordering::Relaxed);
-        let Some(about) = about else {
+        let Some(attributes) = attributes else {
             return match self.pass {
                 Pass::Early => Ok(()),
                 Pass::Last => Err(self.path_error(&path, deleted_error())),
             };
         };
-        draft.complete(Version { size, changed: about.changed, recent, stamp });
+        draft.complete(Version { size, changed: attributes.changed, recent, stamp });
         self.save(&path, &draft)?;
-        self.record_content(&path, &draft, size, about, stamp)
+        self.record_content(&path, &draft, size, attributes, stamp)
     }
 
     /// Adds the content of a file to the journal's list in the last pass.

@@ -40,25 +40,31 @@ pub(crate) fn send_at(
     folder: &Path,
     pass: Pass,
     from: impl Read + Send,
-    to: impl Write,
+    writer: impl Write,
 ) -> io::Result<()> {
-    let asks = RequestQueue::default();
-    let mut to = BufWriter::with_capacity(BUFFER_SIZE, to);
+    let requests = RequestQueue::default();
+    let mut writer = BufWriter::with_capacity(BUFFER_SIZE, writer);
     let root = match open(folder, pass).map_err(error_context("read", folder)) {
         Ok(root) => root,
-        Err(error) => return fail(&mut to, error),
+        Err(error) => return fail(&mut writer, error),
     };
     std::thread::scope(|scope| {
         // Read and write at the same time. Otherwise, both sides could wait for each other.
-        scope.spawn(|| asks.read(from));
-        let mut sender =
-            Sender { to, root_path: folder, root, synced, asks: &asks, linked: HashMap::new() };
+        scope.spawn(|| requests.read(from));
+        let mut sender = Sender {
+            writer,
+            root_path: folder,
+            root,
+            synced,
+            requests: &requests,
+            hard_links: HashMap::new(),
+        };
         match sender.run() {
             Ok(()) => {
                 sender.send(&Item::End)?;
-                sender.to.flush()
+                sender.writer.flush()
             }
-            Err(error) => fail(&mut sender.to, error),
+            Err(error) => fail(&mut sender.writer, error),
         }
     })
 }
@@ -93,7 +99,7 @@ fn fail(to: &mut impl Write, error: io::Error) -> io::Result<()> {
 struct Request {
     path: RelativePath,
     /// Size of the blocks.
-    block: usize,
+    block_size: usize,
     /// Hashes of the blocks that the receiver has.
     hashes: Hashes,
 }
@@ -101,7 +107,7 @@ struct Request {
 /// Requests of the receiver that are not answered yet.
 #[derive(Debug, Default)]
 struct RequestQueue {
-    waiting: Mutex<QueueState>,
+    state: Mutex<QueueState>,
     changed: Condvar,
 }
 
@@ -114,7 +120,7 @@ struct QueueState {
 
 impl RequestQueue {
     fn lock(&self) -> MutexGuard<'_, QueueState> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn read(&self, from: impl Read) {
@@ -145,8 +151,8 @@ impl RequestQueue {
             if let Some(file) = waiting.files.pop_front() {
                 return Ok(Some(file));
             }
-            if let Some(ended) = &waiting.ended {
-                return ended.clone().map(|()| None).map_err(io::Error::other);
+            if let Some(outcome) = &waiting.ended {
+                return outcome.clone().map(|()| None).map_err(io::Error::other);
             }
             waiting = self.changed.wait(waiting).unwrap_or_else(PoisonError::into_inner);
         }
@@ -161,19 +167,19 @@ fn read_request(from: &mut impl Read) -> io::Result<Option<Request>> {
     if !(BLOCK_SIZE_MIN..=BLOCK_SIZE).contains(&block) {
         return Err(invalid("the size of a block is invalid"));
     }
-    Ok(Some(Request { path, block, hashes: Hashes::decode(&hashes, runs)? }))
+    Ok(Some(Request { path, block_size: block, hashes: Hashes::decode(&hashes, runs)? }))
 }
 
 struct Sender<'s, W: Write> {
-    to: BufWriter<W>,
+    writer: BufWriter<W>,
     /// Path of the folder, for errors.
     root_path: &'s Path,
     root: File,
     /// When its file system began to be written to the disk.
     synced: SystemTime,
-    asks: &'s RequestQueue,
+    requests: &'s RequestQueue,
     /// Files with several names, by device and inode: the first path.
-    linked: HashMap<(u64, u64), PathBuf>,
+    hard_links: HashMap<(u64, u64), PathBuf>,
 }
 
 impl<W: Write> Sender<'_, W> {
@@ -191,8 +197,8 @@ impl<W: Write> Sender<'_, W> {
         }
         self.send(&Item::ListEnd)?;
         loop {
-            self.to.flush()?;
-            let Some(request) = self.asks.wait()? else {
+            self.writer.flush()?;
+            let Some(request) = self.requests.wait()? else {
                 return Ok(());
             };
             self.send_content(request)?;
@@ -205,7 +211,7 @@ impl<W: Write> Sender<'_, W> {
     }
 
     fn send(&mut self, item: &Item) -> io::Result<()> {
-        wire::write(&mut self.to, item, &[])
+        wire::write(&mut self.writer, item, &[])
     }
 
     /// Sends the message that lists a path.
@@ -234,7 +240,7 @@ impl<W: Write> Sender<'_, W> {
                 more.push(path);
             }
             // Answer requests early, so that they do not pile up.
-            while let Some(request) = self.asks.next() {
+            while let Some(request) = self.requests.next() {
                 self.send_content(request)?;
             }
         }
@@ -266,8 +272,10 @@ impl<W: Write> Sender<'_, W> {
         let linked = found.nlink() > 1;
         let mut first = None;
         if linked {
-            let known =
-                self.linked.entry((found.dev(), found.ino())).or_insert_with(|| path.to_owned());
+            let known = self
+                .hard_links
+                .entry((found.dev(), found.ino()))
+                .or_insert_with(|| path.to_owned());
             first = (known != path).then(|| RelativePath(known.clone()));
         }
         let (size, recent) = (found.size(), about.is_recent(self.synced));
@@ -294,8 +302,8 @@ impl<W: Write> Sender<'_, W> {
         if !found.is_file() {
             return Ok(None);
         }
-        let about = Attributes::read(&found, &path_of(&file))?;
-        Ok(Some((File::open(path_of(&file))?, found, about)))
+        let attributes = Attributes::read(&found, &path_of(&file))?;
+        Ok(Some((File::open(path_of(&file))?, found, attributes)))
     }
 
     /// Sends the zeros between two offsets, if there are any.
@@ -307,7 +315,10 @@ impl<W: Write> Sender<'_, W> {
     }
 
     /// Sends the blocks of a file that the receiver does not have.
-    fn send_content(&mut self, Request { path, block: size, hashes }: Request) -> io::Result<()> {
+    fn send_content(
+        &mut self,
+        Request { path, block_size: size, hashes }: Request,
+    ) -> io::Result<()> {
         let opened = self.open_file(&path.0).map_err(self.read_error(&path.0))?;
         self.send(&Item::Content { path: path.clone() })?;
         let Some((file, found, about)) = opened else {
@@ -322,7 +333,7 @@ impl<W: Write> Sender<'_, W> {
         while let Some((offset, block)) = blocks.read().map_err(self.read_error(&path.0))? {
             self.send_hole(end, offset)?;
             if hashes.get(offset / size as u64).is_none_or(|known| *known != wire::hash(block)) {
-                wire::write(&mut self.to, &Item::Block { offset }, block)?;
+                wire::write(&mut self.writer, &Item::Block { offset }, block)?;
             }
             end = offset + block.len() as u64;
         }

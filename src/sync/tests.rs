@@ -50,16 +50,16 @@ pub(crate) fn content(folder: &Path) -> BTreeMap<PathBuf, String> {
             fs::read_dir(&path).unwrap().map(|entry| entry.unwrap().path()).collect();
         paths.sort();
         for path in paths {
-            let about = fs::symlink_metadata(&path).unwrap();
+            let metadata = fs::symlink_metadata(&path).unwrap();
             let name = path.strip_prefix(folder).unwrap().to_owned();
             let mut message =
-                format!("{:o} {}.{}", about.mode(), about.mtime(), about.mtime_nsec());
-            if about.is_dir() {
+                format!("{:o} {}.{}", metadata.mode(), metadata.mtime(), metadata.mtime_nsec());
+            if metadata.is_dir() {
                 folders.push(path);
-            } else if about.is_symlink() {
+            } else if metadata.is_symlink() {
                 message += &format!(" -> {}", fs::read_link(&path).unwrap().display());
-            } else if about.is_file() {
-                let first = inodes.entry(about.ino()).or_insert_with(|| name.clone());
+            } else if metadata.is_file() {
+                let first = inodes.entry(metadata.ino()).or_insert_with(|| name.clone());
                 message += &format!(" {} {:?}", first.display(), fs::read(&path).unwrap());
             }
             found.insert(name, message);

@@ -282,8 +282,8 @@ fn is_remote(context: &str) -> bool {
 
 /// Returns true if the address is that of a Git repository, by Docker's rules.
 fn is_git(address: &str) -> bool {
-    let place = address.split('#').next().unwrap_or_default();
+    let url = address.split('#').next().unwrap_or_default();
     let prefixes = ["git://", "ssh://", "git@", "github.com/"];
     let is_web = address.starts_with("https://") || address.starts_with("http://");
-    prefixes.iter().any(|prefix| address.starts_with(prefix)) || (is_web && place.ends_with(".git"))
+    prefixes.iter().any(|prefix| address.starts_with(prefix)) || (is_web && url.ends_with(".git"))
 }

@@ -35,22 +35,22 @@ pub fn report(loaded: &Loaded) -> Vec<ReportRow> {
         at: WallSeconds(0),
     };
     let translation = translate(&loaded.project, &nobody);
-    let said = translation.refusals.into_iter().chain(translation.notes);
-    rows(loaded, said, |row| Some(&row.cluster))
+    let notes = translation.refusals.into_iter().chain(translation.notes);
+    rows(loaded, notes, |row| Some(&row.cluster))
 }
 
 /// Returns a row for each note, and for each key without one. `column` selects the cell with the
 /// reason for supported keys.
 pub fn rows(
     loaded: &Loaded,
-    said: impl Iterator<Item = Note>,
+    notes: impl Iterator<Item = Note>,
     column: impl Fn(&'static Row) -> Option<&'static Cell>,
 ) -> Vec<ReportRow> {
     let places = LocationIndex::of(loaded);
     let row = |note: Note| ReportRow { location: places.find(&note.path).cloned(), note };
     // The loader adds `restart` for implied dependencies, so the user cannot change it.
     let is_implied = |note: &Note| is_restart(&note.path) && !places.is_written(&note.path);
-    let mut rows: Vec<ReportRow> = said.filter(|note| !is_implied(note)).map(row).collect();
+    let mut rows: Vec<ReportRow> = notes.filter(|note| !is_implied(note)).map(row).collect();
     let noted: HashSet<String> = rows.iter().map(|row| row.note.path.clone()).collect();
     for (path, key) in used_keys(loaded) {
         if noted.contains(&path) {

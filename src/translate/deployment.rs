@@ -18,7 +18,7 @@ use muster_model::{
 pub(super) fn convert(scope: &mut Scope<'_>) -> Deployment {
     let published = ports::convert(scope);
     let mut container = container::convert(scope);
-    container.expose.extend(published.inside_only);
+    container.expose.extend(published.internal);
     container.expose.sort();
     container.expose.dedup();
     let networks = networks::attachments(scope);
@@ -31,7 +31,7 @@ pub(super) fn convert(scope: &mut Scope<'_>) -> Deployment {
         restart: restart(scope),
         placement: placement::convert(scope),
         update: update(scope),
-        ports: published.outside,
+        ports: published.published,
         networks,
         endpoint_mode: endpoint_mode(scope),
         name_servers: addresses::name_servers(scope),
@@ -183,10 +183,10 @@ fn default_restart(scope: &Scope<'_>) -> RestartPolicy {
 /// Returns the services whose completion others wait for.
 pub(super) fn awaited_services(project: &Project) -> BTreeSet<&str> {
     let all = project.services.values().flat_map(|service| &service.depends_on);
-    let ends = all.filter(|(_, dependency)| {
+    let awaited = all.filter(|(_, dependency)| {
         dependency.condition == DependsOnCondition::CompletedSuccessfully
     });
-    ends.map(|(key, _)| key.as_str()).collect()
+    awaited.map(|(key, _)| key.as_str()).collect()
 }
 
 fn update(scope: &mut Scope<'_>) -> UpdatePolicy {

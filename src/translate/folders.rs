@@ -33,7 +33,7 @@ enum PathKind {
     /// A file that cannot be part of the revision.
     File,
     /// Something that only hosts have.
-    OfHosts,
+    HostOnly,
 }
 
 /// Replaces the bind mounts of such folders by volumes, and refuses what cannot become one. With the `checkout` of a
@@ -66,7 +66,7 @@ pub(super) fn convert<'p>(
                 && !files.is_writable(&path)
                 && fs::exists(&path).unwrap_or(false);
             match path_kind(mount, &path, home) {
-                PathKind::OfHosts => continue,
+                PathKind::HostOnly => continue,
                 PathKind::File | PathKind::Folder if is_content => {
                     let reason =
                         format!("`{shown}` is too large to be part of the app, or has links");
@@ -123,7 +123,7 @@ fn path_kind(mount: &VolumeMount, path: &str, home: &str) -> PathKind {
         Err(error) if error.kind() == ErrorKind::NotFound && creates && is_within(path, home) => {
             PathKind::Folder
         }
-        Ok(_) | Err(_) => PathKind::OfHosts,
+        Ok(_) | Err(_) => PathKind::HostOnly,
     }
 }
 

@@ -98,8 +98,8 @@ pub(super) fn check_copies(project: &Project, files: &mut ProjectFiles) -> Resul
 
 /// Returns the configs, secrets and seccomp profiles of a container.
 fn named_files(container: &Service) -> impl Iterator<Item = (&'static str, &str)> {
-    let configs = container.configs.iter().map(|one| ("configs", one.source.as_str()));
-    let secrets = container.secrets.iter().map(|one| ("secrets", one.source.as_str()));
+    let configs = container.configs.iter().map(|reference| ("configs", reference.source.as_str()));
+    let secrets = container.secrets.iter().map(|reference| ("secrets", reference.source.as_str()));
     let options = container.security_opt.iter().filter_map(|text| text.split_once(['=', ':']));
     let profiles = options.filter(|(key, _)| *key == "seccomp").map(|(_, file)| ("seccomp", file));
     configs.chain(secrets).chain(profiles)
@@ -115,7 +115,8 @@ fn size_of(project: &Project, kind: &str, name: &str) -> u64 {
                 .map_or(0, |c| c.len() as u64);
         }
     };
-    let content = object.and_then(|one| content_of(project, one, |at| read_for(project, at)).ok());
+    let content =
+        object.and_then(|object| content_of(project, object, |at| read_for(project, at)).ok());
     content.map_or(0, |content| content.len().div_ceil(3) as u64 * 4)
 }
 

@@ -91,18 +91,18 @@ pub(super) fn add_links(
         let own: BTreeSet<NetworkName> = own.into_iter().flat_map(|n| n.keys().cloned()).collect();
         for link in &service.links {
             let (target, alias) = link.split_once(':').unwrap_or((link, link));
-            let mut say = |verdict, reason: &str, remedy| {
+            let mut add_note = |verdict, reason: &str, remedy| {
                 let path = format!("services.{key}.links");
                 notes.add(path, verdict, format!("`{link}`: {reason}"), remedy);
             };
             let Some(deployment) = deployments.get_mut(&ServiceName::new(target)) else {
-                say(Verdict::Refused, "the service does not exist", "");
+                add_note(Verdict::Refused, "the service does not exist", "");
                 continue;
             };
             let shared = deployment.networks.iter_mut().filter(|(name, _)| own.contains(*name));
             let shared: Vec<&mut Attachment> = shared.map(|(_, attachment)| attachment).collect();
             if shared.is_empty() {
-                say(
+                add_note(
                     Verdict::Ignored,
                     "the services share no network",
                     "add both to the same network",
@@ -113,10 +113,14 @@ pub(super) fn add_links(
                 continue;
             }
             if project.services.contains_key(alias) {
-                say(Verdict::Ignored, "the alias resolves to the service of that name", "");
+                add_note(Verdict::Ignored, "the alias resolves to the service of that name", "");
                 continue;
             }
-            say(Verdict::Approximated, "every service on the shared networks sees the alias", "");
+            add_note(
+                Verdict::Approximated,
+                "every service on the shared networks sees the alias",
+                "",
+            );
             for attachment in shared {
                 attachment.aliases = unique(attachment.aliases.iter().chain([&alias.to_owned()]));
             }

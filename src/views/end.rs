@@ -28,9 +28,9 @@ pub(super) fn leftover_replicas(core: &Core, app: &AppName) -> usize {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum RolloutProgress {
     /// Something differs from the desired state.
-    Moving,
+    InProgress,
     /// The desired state is reached, but recently started replicas are still being observed for this long.
-    Watched(Duration),
+    Monitoring(Duration),
     /// The desired state is reached and stable.
     Settled,
 }
@@ -44,24 +44,24 @@ pub(super) fn rollout_progress(
     plan: Option<&Plan>,
 ) -> RolloutProgress {
     let Some(plan) = plan.filter(|plan| plan.revision == *revision.id()) else {
-        return RolloutProgress::Moving;
+        return RolloutProgress::InProgress;
     };
     if revision.intent != Intent::Run {
         let is_gone = leftover_replicas(core, app) == 0 && leftover_network(core, app).is_none();
-        return if is_gone { RolloutProgress::Settled } else { RolloutProgress::Moving };
+        return if is_gone { RolloutProgress::Settled } else { RolloutProgress::InProgress };
     }
     let is_held = |service: &ServiceName| revision.hold(service).is_some();
     let mut rollouts = plan.rollouts.iter().filter(|(service, _)| !is_held(service));
     if rollouts.any(|(_, rollout)| rollout.stage.is_moving())
         || !plan.requests.values().all(|progress| progress.done)
     {
-        return RolloutProgress::Moving;
+        return RolloutProgress::InProgress;
     }
     let targets = current_targets(view, revision, Some(plan));
     // A running replica that only waits to move off a drained host is complete.
     let is_good = |a: &Assignment| is_up(view, targets.get(&a.replica.service), a);
     if !all_replicas_match(view, revision, plan, &targets, is_good) {
-        return RolloutProgress::Moving;
+        return RolloutProgress::InProgress;
     }
     let is_run = |replica: &ReplicaId| plan.runs.contains_key(&replica.service);
     let counted = plan.assignments.iter().filter(|a| !is_run(&a.replica));
@@ -69,7 +69,7 @@ pub(super) fn rollout_progress(
         counted.filter_map(|a| Some(monitor_time_left(view, targets.get(&a.replica.service)?, a)));
     match left.max().unwrap_or_default() {
         Duration::ZERO => RolloutProgress::Settled,
-        left => RolloutProgress::Watched(left),
+        left => RolloutProgress::Monitoring(left),
     }
 }
 
@@ -85,7 +85,7 @@ pub(super) fn monitored_services(
     let mut waiting = plan.waiting.keys().map(|name| parse_replica(name));
     if revision.intent != Intent::Run
         || !plan.requests.values().all(|progress| progress.done)
-        || !waiting.all(|replica| replica.is_some_and(|one| is_ignored(revision, plan, &one)))
+        || !waiting.all(|replica| replica.is_some_and(|id| is_ignored(revision, plan, &id)))
     {
         return None;
     }
@@ -116,7 +116,9 @@ pub(super) fn monitored_services(
         }
     }
     let statuses = view.statuses().map(|(_, status)| status);
-    for status in statuses.filter(|one| one.replica.app == revision.app && !is_run(&one.replica)) {
+    for status in
+        statuses.filter(|status| status.replica.app == revision.app && !is_run(&status.replica))
+    {
         let planned = plan.of_replica(&status.replica);
         if planned.iter().all(|a| a.generation != status.generation) {
             // Containers of removed replicas have to be gone.
@@ -125,7 +127,8 @@ pub(super) fn monitored_services(
         }
     }
     // Services that restart after an update of another one are still to be replaced.
-    let mut dependencies = revision.deployments.values().flat_map(|one| &one.depends_on);
+    let mut dependencies =
+        revision.deployments.values().flat_map(|deployment| &deployment.depends_on);
     let restarts = dependencies.any(|(on, how)| how.restart && plan.rollouts.contains_key(on));
     (!restarts).then_some(watched)
 }
@@ -177,7 +180,9 @@ pub(super) fn all_started(
     let Some(plan) = plan.filter(|_| revision.intent == Intent::Run) else { return false };
     // Otherwise, the containers have the spec from before the update.
     let mut rollouts = plan.rollouts.iter();
-    if rollouts.any(|(service, one)| one.stage.is_back() && revision.hold(service).is_none()) {
+    if rollouts
+        .any(|(service, rollout)| rollout.stage.is_back() && revision.hold(service).is_none())
+    {
         return false;
     }
     all_replicas_match(view, revision, plan, &current_targets(view, revision, Some(plan)), |a| {
@@ -230,8 +235,8 @@ fn all_replicas_match(
     // Runs are not considered, as there may always be some.
     let is_run = |replica: &ReplicaId| plan.runs.contains_key(&replica.service);
     let waits = plan.waiting.keys();
-    let mut waits = waits
-        .filter(|name| !parse_replica(name).is_some_and(|one| is_ignored(revision, plan, &one)));
+    let mut waits =
+        waits.filter(|name| !parse_replica(name).is_some_and(|id| is_ignored(revision, plan, &id)));
     let known: BTreeSet<(&ReplicaId, u64)> =
         plan.assignments.iter().map(|a| (&a.replica, a.generation.0)).collect();
     let of_app =

@@ -64,8 +64,8 @@ pub fn find<'s>(
         hint: Some(format!("run `muster history -p {app}` to see the stored revisions")),
     };
     if which == PREVIOUS {
-        let words = || none(format!("app `{app}` has no earlier revision to restore"));
-        return previous(state, app).ok_or_else(words);
+        let no_earlier = || none(format!("app `{app}` has no earlier revision to restore"));
+        return previous(state, app).ok_or_else(no_earlier);
     }
     let sequence = which.parse::<u64>().ok();
     let is_meant = |revision: &&SealedRevision| {
@@ -96,11 +96,11 @@ fn previous<'s>(state: &'s State, app: &AppName) -> Option<&'s SealedRevision> {
     let winner = state.winner(app)?;
     let undone = state.plan(app).map(|plan| &plan.undone);
     let was_undone = |id: &RevisionId| undone.is_some_and(|undone| undone.contains_key(id));
-    newest_first(state, app).into_iter().find(|one| {
-        one.sequence < winner.sequence
-            && one.intent == Intent::Run
-            && !was_undone(one.id())
-            && (winner.intent != Intent::Run || !differences(Some(winner), one).is_empty())
+    newest_first(state, app).into_iter().find(|revision| {
+        revision.sequence < winner.sequence
+            && revision.intent == Intent::Run
+            && !was_undone(revision.id())
+            && (winner.intent != Intent::Run || !differences(Some(winner), revision).is_empty())
     })
 }
 
@@ -178,8 +178,10 @@ fn objects(revision: &Revision) -> KeyValues {
 
 /// Hashes a revision's content. Two revisions have the same hash if [`differences`] finds none.
 pub fn fingerprint(revision: &Revision) -> String {
-    let services: BTreeMap<_, _> =
-        revision.all_deployments().map(|(name, one)| (name, flatten_deployment(one))).collect();
+    let services: BTreeMap<_, _> = revision
+        .all_deployments()
+        .map(|(name, deployment)| (name, flatten_deployment(deployment)))
+        .collect();
     let all = serde_json::json!([revision.intent, objects(revision), services]);
     sha256_hex(all.to_string().as_bytes())
 }
@@ -190,8 +192,8 @@ fn triggers(job: &Job) -> Value {
     serde_json::json!({"triggers": {
         "manual": job.manual,
         "schedule": times.join(", "),
-        "rules": job.schedule.iter().map(|one| {
-            serde_json::json!([one.concurrency, one.missed_fires]).to_string()
+        "rules": job.schedule.iter().map(|schedule| {
+            serde_json::json!([schedule.concurrency, schedule.missed_fires]).to_string()
         }).collect::<Vec<_>>().join(" "),
     }})
 }
@@ -343,15 +345,16 @@ mod tests {
         new.replicas = Replicas::Count(3);
         let old = SealedRevision::new(revision(1, &[("web", web), ("db", deployment("db:1", 1))]));
         let new = SealedRevision::new(revision(2, &[("web", new), ("mail", deployment("m:1", 1))]));
-        let told: Vec<String> = differences(Some(&old), &new)
+        let changes: Vec<String> = differences(Some(&old), &new)
             .into_iter()
-            .map(|one| {
-                let service = one.service.map(|service| service.to_string()).unwrap_or_default();
+            .map(|difference| {
+                let service =
+                    difference.service.map(|service| service.to_string()).unwrap_or_default();
                 format!(
                     "{service} {} {} {}",
-                    one.key,
-                    one.before.as_deref().unwrap_or("-"),
-                    one.after.as_deref().unwrap_or("-")
+                    difference.key,
+                    difference.before.as_deref().unwrap_or("-"),
+                    difference.after.as_deref().unwrap_or("-")
                 )
             })
             .collect();
@@ -363,7 +366,7 @@ mod tests {
             "web image web:1 web:2",
             "web replicas.count 2 3",
         ];
-        assert_eq!(told, expected);
+        assert_eq!(changes, expected);
     }
 
     #[test]

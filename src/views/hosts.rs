@@ -115,7 +115,7 @@ pub fn host_plan(core: &Core, change: &HostChange) -> Result<HostPlan, ApiError>
     let leaving: Vec<ReplicaId> = leaving.map(|(replica, _)| replica.clone()).collect();
     let with_data = view.statuses().filter(|(host, status)| *host == id && status.own_data);
     let with_data: Vec<&ReplicaId> = with_data.map(|(_, status)| &status.replica).collect();
-    let loses_data = leaving.iter().filter(|one| with_data.contains(one)).cloned().collect();
+    let loses_data = leaving.iter().filter(|id| with_data.contains(id)).cloned().collect();
     Ok(HostPlan { host: name, changed: true, changes, leaving, stays, loses_data })
 }
 
@@ -126,14 +126,14 @@ fn eviction(
     name: &str,
     why: &str,
 ) -> Change {
-    let here = || name.to_owned();
+    let host_name = || name.to_owned();
     let (action, host, reason) = match fate {
         DrainOutcome::Moves(to) => (Action::Move, view.host_name(to), why.to_owned()),
         DrainOutcome::Ends => {
-            (Action::Remove, here(), format!("there is one replica per host, and {why}"))
+            (Action::Remove, host_name(), format!("there is one replica per host, and {why}"))
         }
-        DrainOutcome::HasData { data, .. } => (Action::Stay, here(), local_data_reason(data)),
-        DrainOutcome::NoHostFits(waiting) => (Action::Stay, here(), waiting.to_string()),
+        DrainOutcome::HasData { data, .. } => (Action::Stay, host_name(), local_data_reason(data)),
+        DrainOutcome::NoHostFits(waiting) => (Action::Stay, host_name(), waiting.to_string()),
     };
     Change { action, subject: replica.to_string(), host, reason, reload: false }
 }

@@ -14,8 +14,8 @@ pub(super) fn inventory(
 ) -> NodeInventory {
     let holder = |device: &HostDevice| {
         let all = view.plans.values().flat_map(|plan| &plan.assignments);
-        let mut there = all.filter(|a| a.host == *id);
-        let holder = there.find(|a| a.devices.iter().flatten().any(|held| *held == device.id));
+        let mut on_host = all.filter(|a| a.host == *id);
+        let holder = on_host.find(|a| a.devices.iter().flatten().any(|held| *held == device.id));
         holder.map(|assignment| assignment.replica.clone())
     };
     let devices = host.facts.inventory.devices.iter().map(|device| NodeDevice {

@@ -61,7 +61,9 @@ fn annotate_pending_hosts(view: &ClusterView<'_>, replicas: &mut [ReplicaView]) 
         return;
     }
     let awaited = host_autoscaler::awaited(view, view.state.provider(), view.state.fleet());
-    for replica in replicas.iter_mut().filter(|one| awaited.contains(&one.replica.to_string())) {
+    for replica in
+        replicas.iter_mut().filter(|replica| awaited.contains(&replica.replica.to_string()))
+    {
         replica.stuck = false;
         replica.reason.get_or_insert_default().push_str("; the provider adds a host");
     }
@@ -79,12 +81,14 @@ pub fn app(core: &Core, app: &AppName, wall: WallSeconds) -> Result<AppDetail, A
     annotate_standbys(&view, revision, plan, wall, &mut replicas);
     let services = services(&view, app, revision, plan);
     let summary = summary(core, &view, app, revision);
-    let course = rollout_progress(core, &view, app, revision, plan);
-    let watched_ms = match course {
-        RolloutProgress::Watched(left) => Some(u64::try_from(left.as_millis()).unwrap_or(u64::MAX)),
-        RolloutProgress::Moving | RolloutProgress::Settled => None,
+    let progress = rollout_progress(core, &view, app, revision, plan);
+    let watched_ms = match progress {
+        RolloutProgress::Monitoring(left) => {
+            Some(u64::try_from(left.as_millis()).unwrap_or(u64::MAX))
+        }
+        RolloutProgress::InProgress | RolloutProgress::Settled => None,
     };
-    let settled = course == RolloutProgress::Settled;
+    let settled = progress == RolloutProgress::Settled;
     let started = all_started(&view, revision, plan);
     let watched = if settled { None } else { monitored_services(&view, revision, plan) };
     let watched = watched.into_iter().flatten().collect();
@@ -338,11 +342,11 @@ fn assigned_view(
 /// Returns on which host a replica failed to start, so that it was not moved.
 fn failed_move(view: &ClusterView<'_>, plan: &Plan, assignment: &Assignment) -> Option<String> {
     let mut hosts = plan.setbacks.get(&assignment.replica.service)?.iter();
-    let (host, setback) = hosts.find(|(host, setback)| {
-        setback.index == assignment.replica.index && **host != assignment.host
+    let (host, backoff) = hosts.find(|(host, backoff)| {
+        backoff.index == assignment.replica.index && **host != assignment.host
     })?;
     let host = view.host_name(host);
-    Some(format!("was not moved: on `{host}`, it {}", setback.reason))
+    Some(format!("was not moved: on `{host}`, it {}", backoff.reason))
 }
 
 fn from_status(
@@ -368,7 +372,7 @@ fn from_status(
         stuck: false,
         held: status.held,
         exit_code: status.exit_code,
-        began: status.began.map(|began| began.0),
+        began: status.began.map(|start| start.0),
         past: status.past.clone(),
     }
 }

@@ -57,8 +57,8 @@ fn network_service(
     let addresses = plan.map(|plan| plan.addresses.as_slice()).unwrap_or_default();
     let address = addresses.iter().find(|a| a.service == *service && a.network == *network);
     let assignments = plan.map(|plan| plan.assignments.as_slice()).unwrap_or_default();
-    let mine = assignments.iter().filter(|a| a.replica.service == *service);
-    let replicas = mine.filter_map(|assignment| {
+    let own = assignments.iter().filter(|a| a.replica.service == *service);
+    let replicas = own.filter_map(|assignment| {
         Some(NetworkReplica {
             replica: assignment.replica.clone(),
             host: view.host_name(&assignment.host),

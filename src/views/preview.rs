@@ -40,7 +40,7 @@ fn changes_of(view: &ClusterView<'_>, revision: &SealedRevision) -> Vec<Change> 
         after.assignments.retain(|a| is_service(&a.replica.service) || is_run(&a.replica));
         changes.extend(replicas(view, revision, before, &after));
         let mut started = started(view, running, revision, &after);
-        started.retain(|one| !changes.iter().any(|other| other.subject == one.subject));
+        started.retain(|change| !changes.iter().any(|other| other.subject == change.subject));
         changes.extend(started);
     }
     changes.extend(jobs(running, revision));
@@ -81,8 +81,8 @@ pub fn plan_changes(
 ) -> Result<PlanPreview, ApiError> {
     let app = revision.app.clone();
     let from = core.state().winner(&app).map(|winner| winner.id().clone());
-    let wish = SubmitOptions { retry, ..SubmitOptions::new(core.me(), "plan", at) };
-    let next = next_revision(core.state(), revision, &wish)?;
+    let options = SubmitOptions { retry, ..SubmitOptions::new(core.me(), "plan", at) };
+    let next = next_revision(core.state(), revision, &options)?;
     let changes = next.map(|next| changes(core, &next.into())).unwrap_or_default();
     Ok(PlanPreview { app, from, changes, refusals: Vec::new(), notes: Vec::new() })
 }
@@ -108,7 +108,7 @@ pub(crate) fn replicas(
     let old = before.map(by_replica).unwrap_or_default();
     let new = by_replica(after);
     let mut changes = Vec::new();
-    let mut reloads = Reloads { view, revision, known: BTreeMap::new() };
+    let mut reloads = Reloads { view, revision, cache: BTreeMap::new() };
     let mut causes = Causes::new(view.state, revision);
     for (replica, now) in &new {
         let host = view.host_name(&now.host);
@@ -205,7 +205,7 @@ struct Reloads<'a> {
     view: &'a ClusterView<'a>,
     revision: &'a SealedRevision,
     /// Cache by service and revision of whether only files differ, as thousands of replicas may share them.
-    known: BTreeMap<(&'a ServiceName, &'a RevisionId), bool>,
+    cache: BTreeMap<(&'a ServiceName, &'a RevisionId), bool>,
 }
 
 impl<'a> Reloads<'a> {
@@ -216,24 +216,24 @@ impl<'a> Reloads<'a> {
         now: &'a Assignment,
         after: &Plan,
     ) -> Option<String> {
-        let what = "only its secrets or configs changed";
+        let reason = "only its secrets or configs changed";
         let then = then.filter(|then| then.generation == now.generation)?;
         if then.spec_hash != now.spec_hash {
             return now
                 .reload
                 .as_ref()
-                .map(|reload| format!("{what}; it receives {}", reload.signal));
+                .map(|reload| format!("{reason}; it receives {}", reload.signal));
         }
         if after.waiting.get(&now.replica.to_string()) != Some(&Waiting::RollingUpdate) {
             return None;
         }
         let reload = reload_of(self.view, self.revision, now)?;
         let (service, from) = (&now.replica.service, &now.revision);
-        let is_same = *self.known.entry((service, from)).or_insert_with(|| {
+        let is_same = *self.cache.entry((service, from)).or_insert_with(|| {
             let from = self.view.state.revision(&self.revision.app, from);
             from.is_some_and(|from| differs_in_files(from, self.revision, service))
         });
-        is_same.then(|| format!("{what}; it receives {} after other replicas", reload.signal))
+        is_same.then(|| format!("{reason}; it receives {} after other replicas", reload.signal))
     }
 }
 

@@ -54,10 +54,13 @@ fn services<'v>(
     plan: &'v Plan,
     host: &HostId,
 ) -> BTreeMap<NetworkName, &'v ServiceName> {
-    let here = plan.assignments.iter().filter(|one| one.host == *host && !one.outgoing);
-    let networks = here.flat_map(|one| {
-        let networks = deployment_of(view.state, plan, one).map(|own| own.networks.keys());
-        networks.into_iter().flatten().map(|network| (network.clone(), &one.replica.service))
+    let local = plan
+        .assignments
+        .iter()
+        .filter(|assignment| assignment.host == *host && !assignment.outgoing);
+    let networks = local.flat_map(|assignment| {
+        let networks = deployment_of(view.state, plan, assignment).map(|own| own.networks.keys());
+        networks.into_iter().flatten().map(|network| (network.clone(), &assignment.replica.service))
     });
     networks.collect()
 }

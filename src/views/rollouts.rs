@@ -28,13 +28,13 @@ pub(super) fn rollout(
     service: &ServiceName,
 ) -> Option<RolloutView> {
     let rollout = plan.rollouts.get(service).filter(|_| plan.revision == *revision.id())?;
-    let mine: Vec<&Assignment> = super::of_service(Some(plan), service).collect();
-    let updated = mine.iter().filter(|a| a.spec_hash == rollout.spec_hash).count();
+    let assignments: Vec<&Assignment> = super::of_service(Some(plan), service).collect();
+    let updated = assignments.iter().filter(|a| a.spec_hash == rollout.spec_hash).count();
     Some(RolloutView {
         stage: rollout.stage,
         from: view.state.revision(&plan.app, &rollout.from.revision).map(|from| from.sequence),
         updated: updated as u32,
-        total: mine.len() as u32,
+        total: assignments.len() as u32,
         failed: rollout.failed.len() as u32,
         reason: rollout.reason.clone(),
     })

@@ -57,11 +57,11 @@ pub fn autoscale(core: &Core, app: &AppName) -> Result<Vec<AutoscaleView>, ApiEr
         if all.iter().any(|known| known.service == *service) {
             continue;
         }
-        let mine: Vec<_> = of_service(plan, service).collect();
-        let n = mine.len() as u32;
+        let assignments: Vec<_> = of_service(plan, service).collect();
+        let n = assignments.len() as u32;
         all.push(AutoscaleView {
             service: service.clone(),
-            ready: mine.iter().filter(|assignment| view.is_up(assignment)).count() as u32,
+            ready: assignments.iter().filter(|assignment| view.is_up(assignment)).count() as u32,
             target: n,
             min: n,
             max: n,
@@ -86,8 +86,8 @@ fn sizing_view(
     vertical: &Vertical,
 ) -> VerticalView {
     let sizing = plan.and_then(|plan| plan.sizes.get(service));
-    let began = Size::of(&revision.deployments[service].container.resources);
-    let given = sizing.map(|sizing| sizing.size).unwrap_or_default();
+    let start = Size::of(&revision.deployments[service].container.resources);
+    let current = sizing.map(|sizing| sizing.size).unwrap_or_default();
     let bound = |one: fn(&Bounds) -> u64| {
         let (cpu_millis, memory) = (vertical.cpu_millis, vertical.memory);
         size_view(Size {
@@ -102,7 +102,7 @@ fn sizing_view(
     });
     let decisions = sizing.iter().flat_map(|sizing| sizing.decisions.iter().rev());
     VerticalView {
-        size: size_view(given.or(began)),
+        size: size_view(current.or(start)),
         min: bound(|bounds| bounds.min),
         max: bound(|bounds| bounds.max),
         window_seconds: vertical.window().as_secs_f64(),
@@ -149,8 +149,8 @@ fn newest_first(scaling: &Scaling) -> Vec<ScaleDecisionView> {
     scaling.decisions.iter().rev().map(decision).collect()
 }
 
-fn decision(made: &ScaleDecision) -> ScaleDecisionView {
-    let ScaleDecision { at, from, to, reason } = made;
+fn decision(decision: &ScaleDecision) -> ScaleDecisionView {
+    let ScaleDecision { at, from, to, reason } = decision;
     ScaleDecisionView { at: at.0, from: *from, to: *to, reason: reason.clone() }
 }
 

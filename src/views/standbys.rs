@@ -20,12 +20,14 @@ pub(super) fn annotate_standbys(
     let Some(plan) = plan.filter(|plan| !plan.pins.is_empty()) else { return };
     for group in groups(revision) {
         let takeover = group.volumes.keys().find_map(|volume| plan.takeovers.get(volume));
-        let takeover = takeover.filter(|one| wall.0.saturating_sub(one.at.0) < RECENT_SECONDS);
+        let takeover =
+            takeover.filter(|takeover| wall.0.saturating_sub(takeover.at.0) < RECENT_SECONDS);
         let from = group.host(&plan.pins);
         let number = group.number(&plan.takeovers);
         let copy = from.and_then(|from| successor(view, (revision, &group), (from, number), None));
-        let mine = replicas.iter_mut().filter(|one| group.services.contains(&one.replica.service));
-        for replica in mine {
+        let matching =
+            replicas.iter_mut().filter(|replica| group.services.contains(&replica.replica.service));
+        for replica in matching {
             let waits = plan.waiting.get(&replica.replica.to_string());
             let (name, is_waiting) =
                 (group.name(), matches!(waits, Some(Waiting::DataOnDeadHost { .. })));

@@ -116,8 +116,8 @@ ACTION   SUBJECT      HOST    REASON
 move     shop/web/1   alpha   its host is gone or drained
 
 ";
-    let looked = format!("{plan}host `gamma` would be removed; nothing was changed\n");
-    check(&cluster.run("node rm gamma --dry-run"), 0, "", &looked);
+    let preview = format!("{plan}host `gamma` would be removed; nothing was changed\n");
+    check(&cluster.run("node rm gamma --dry-run"), 0, "", &preview);
     assert!(cluster.agent.state().removed.is_empty());
     let alive = "error: host `beta` is alive\n  hint: stop it\n";
     check(&cluster.run("node rm beta"), 1, "", alive);
@@ -175,7 +175,7 @@ create   web/2     gamma   new
 #[test]
 fn up_prints_plan_progress_and_summary() {
     let cluster = Cluster::new(SHOP);
-    let ended = cluster.run("up db");
+    let output = cluster.run("up db");
     let talk = "\
 ACTION   SUBJECT   HOST   REASON
 create   db/1      beta   new
@@ -191,7 +191,7 @@ db        1/1     10.223.0.1   -
 
 app `shop` is up after [TIME] s
 ";
-    check(&ended, 0, "", talk);
+    check(&output, 0, "", talk);
     check(&cluster.run("plan db"), 0, "", "app `shop`: nothing would change\n");
     let again = "db/1 on beta: running\napp `shop` is up; nothing changed\n";
     check(&cluster.run("up db"), 0, "", again);
@@ -280,14 +280,14 @@ fn refused_plan_submits_nothing() {
         refusal("port 8080/tcp is already in use on host `beta`", Some("publish another port")),
         refusal("no image `postgres:17`", None),
     ];
-    let ended = cluster.run("up");
+    let output = cluster.run("up");
     let end = "
 error: port 8080/tcp is already in use on host `beta`
   hint: publish another port
 error: no image `postgres:17`
 ";
-    assert_eq!(ended.code, 1);
-    assert!(ended.stderr.ends_with(end), "{}", ended.stderr);
+    assert_eq!(output.code, 1);
+    assert!(output.stderr.ends_with(end), "{}", output.stderr);
     assert!(cluster.agent.state().submitted.is_empty());
     assert_eq!(cluster.run("plan").code, 1);
 }
@@ -301,7 +301,7 @@ fn partial_up_leaves_other_services_unchanged() {
     let images = |cluster: &Cluster| {
         let state = cluster.agent.state();
         let deployments = state.apps[&"shop".into()].0.deployments.values();
-        deployments.map(|one| one.container.image.clone()).collect::<Vec<_>>()
+        deployments.map(|deployment| deployment.container.image.clone()).collect::<Vec<_>>()
     };
     assert_eq!(images(&cluster), ["node-exporter", "postgres:17", "nginx:1.28"]);
     cluster.succeeds("up web");
@@ -311,22 +311,22 @@ fn partial_up_leaves_other_services_unchanged() {
 #[test]
 fn detach_does_not_wait() {
     let cluster = Cluster::new(SHOP);
-    let ended = cluster.run("up -d db");
+    let output = cluster.run("up -d db");
     let end = "\
 revision 1 ([ID]) is stored on 2 of 3 hosts
 the cluster continues; check with `muster ps -p shop`
 ";
-    assert_eq!(ended.code, 0);
-    assert!(ended.stderr.ends_with(end), "{}", ended.stderr);
+    assert_eq!(output.code, 0);
+    assert!(output.stderr.ends_with(end), "{}", output.stderr);
     assert_eq!(cluster.agent.state().apps[&"shop".into()].1, 0, "nobody looked");
 }
 
 #[test]
 fn dry_run_changes_nothing() {
     let cluster = Cluster::new(SHOP);
-    let ended = cluster.run("up --dry-run db");
+    let output = cluster.run("up --dry-run db");
     let table = "ACTION   SUBJECT   HOST   REASON\ncreate   db/1      beta   new\n";
-    check(&ended, 0, table, "app `shop`: 1 to create\n");
+    check(&output, 0, table, "app `shop`: 1 to create\n");
     assert!(cluster.agent.state().submitted.is_empty());
 }
 
@@ -348,7 +348,7 @@ fn scale_changes_only_the_replica_count() {
             })
             .as_ref()
     );
-    let replicas = request.revision.deployments.values().map(|one| one.replicas);
+    let replicas = request.revision.deployments.values().map(|deployment| deployment.replicas);
     let wanted = [Replicas::Global, Replicas::Count(0), Replicas::Count(3)];
     assert_eq!(replicas.collect::<Vec<_>>(), wanted);
 }
@@ -374,7 +374,7 @@ fn down_keeps_volumes_by_default() {
     let file =
         "services:\n  db:\n    image: postgres\n    volumes: [data:/data]\nvolumes:\n  data: {}\n";
     let cluster = Cluster::running(file);
-    let ended = cluster.run("down");
+    let output = cluster.run("down");
     let talk = "\
 ACTION   SUBJECT   HOST   REASON
 remove   db/1      beta   no longer needed
@@ -383,7 +383,7 @@ keeping 1 volume; remove volumes with `muster down -v`
 revision 2 ([ID]) is stored on 2 of 3 hosts
 removed app `shop` after [TIME] s
 ";
-    check(&ended, 0, "", talk);
+    check(&output, 0, "", talk);
     assert_eq!(cluster.agent.state().submitted[1].revision.intent, Intent::Remove);
     let nothing = "warning: no app `shop` in this cluster; nothing to remove\n";
     check(&cluster.run("down"), 0, "", nothing);
@@ -428,16 +428,16 @@ fn interrupt(pid: u32) {
 fn interrupt_after_submit_says_the_rollout_continues() {
     let cluster = Cluster::new("services:\n  web:\n    image: stuck:1\n");
     let child = cluster.sandbox.command("up").spawn().unwrap();
-    let looks = || cluster.agent.state().apps.get(&"shop".into()).map_or(0, |(_, looks)| *looks);
-    wait_until("a look at the app", || looks() > 0);
+    let polls = || cluster.agent.state().apps.get(&"shop".into()).map_or(0, |(_, polls)| *polls);
+    wait_until("a look at the app", || polls() > 0);
     interrupt(child.id());
-    let ended = cluster.sandbox.end_of(child);
-    assert_eq!(ended.code, 130, "{}", ended.stderr);
+    let output = cluster.sandbox.end_of(child);
+    assert_eq!(output.code, 130, "{}", output.stderr);
     let end = "\
 error: interrupted
   hint: the cluster continues; check with `muster ps -p shop`
 ";
-    assert!(ended.stderr.ends_with(end), "{}", ended.stderr);
+    assert!(output.stderr.ends_with(end), "{}", output.stderr);
 }
 
 #[test]
@@ -457,11 +457,11 @@ error: this host belongs to no cluster
 fn init_and_join_form_a_cluster() {
     let cluster = Cluster::new(SHOP);
     cluster.agent.state().in_cluster = false;
-    let made = "\
+    let expected = "\
 created a cluster with this host: host `alpha` at 192.0.2.1:7400, cluster `fake` of 3 live hosts
 to add a host, run `muster token create` here and `muster join TOKEN` there
 ";
-    check(&cluster.run("init --label disk=ssd"), 0, "", made);
+    check(&cluster.run("init --label disk=ssd"), 0, "", expected);
     let again = "error: this host already belongs to cluster `fake`\n";
     check(&cluster.run("init"), 1, "", again);
     let token = "\
@@ -493,11 +493,11 @@ fn following_logs_reports_agent_shutdown() {
     std::io::BufRead::read_line(&mut out, &mut first).unwrap();
     assert_eq!(first, "web-1   | hello\n");
     cluster.stop();
-    let ended = cluster.sandbox.end_of(child);
+    let output = cluster.sandbox.end_of(child);
     let message = "\
 warning: the agent is stopping; waiting up to 10 s for the agent
 error: the agent is stopping
   hint: repeat the command, because the output is incomplete
 ";
-    check(&ended, 3, "", message);
+    check(&output, 3, "", message);
 }

@@ -114,15 +114,15 @@ fn invalid_restore_fails_clearly_and_changes_nothing() {
         std::fs::write(path(&cluster, name), bytes).unwrap();
         cluster.refuses(&format!("cluster restore {name} --yes"), message);
     }
-    let ended = cluster.run("cluster restore none.age --yes");
-    assert!(ended.stderr.contains("cannot read `none.age`"), "{}", ended.stderr);
+    let output = cluster.run("cluster restore none.age --yes");
+    assert!(output.stderr.contains("cannot read `none.age`"), "{}", output.stderr);
     cluster.refuses("cluster restore save.age", "cannot ask for confirmation");
     cluster.sandbox.set(VARIABLE, "");
     cluster.refuses("cluster restore save.age --yes", "cannot ask for a passphrase");
     cluster.sandbox.write("pass", "wrong\n");
-    let ended = cluster.run("cluster restore save.age --yes --passphrase-file pass");
+    let output = cluster.run("cluster restore save.age --yes --passphrase-file pass");
     let message = "error: wrong passphrase for `save.age`\n";
-    assert_eq!((ended.code, ended.stderr.as_str()), (1, message));
+    assert_eq!((output.code, output.stderr.as_str()), (1, message));
     assert!(cluster.agent.state().restored.is_none());
 
     cluster.sandbox.write("pass", &format!("{PASSPHRASE}\nnot this\n"));
@@ -136,13 +136,13 @@ fn invalid_restore_fails_clearly_and_changes_nothing() {
 fn passphrase_is_typed_twice_and_never_shown() {
     let mut cluster = shop();
     cluster.sandbox.set(VARIABLE, "");
-    let typed = |line: &str, answers: &[(&str, &str)], code: u8| {
+    let run_in_terminal = |line: &str, answers: &[(&str, &str)], code: u8| {
         // Otherwise the output of the previous terminal would match.
         let _ = std::fs::remove_file(path(&cluster, "shown"));
         let mut terminal = Terminal::run(&cluster, line);
         for (question, answer) in answers {
             terminal.await_screen(question);
-            terminal.keys.write_all(format!("{answer}\n").as_bytes()).unwrap();
+            terminal.stdin.write_all(format!("{answer}\n").as_bytes()).unwrap();
         }
         terminal.await_screen(&format!("code {code}"));
         let shown = terminal.screen();
@@ -152,17 +152,17 @@ fn passphrase_is_typed_twice_and_never_shown() {
     };
     let (first, again) = ("passphrase: ", "repeat the passphrase: ");
     let save = "MUSTER cluster backup save.age";
-    let shown = typed(save, &[(first, PASSPHRASE), (again, "a horse")], 1);
+    let shown = run_in_terminal(save, &[(first, PASSPHRASE), (again, "a horse")], 1);
     assert!(shown.contains("the two passphrases differ"), "{shown}");
     assert!(!path(&cluster, "save.age").exists());
-    typed(save, &[(first, PASSPHRASE), (again, PASSPHRASE)], 0);
+    run_in_terminal(save, &[(first, PASSPHRASE), (again, PASSPHRASE)], 0);
     cluster.agent.state().in_cluster = false;
     let restore = "MUSTER cluster restore save.age";
-    let ask = "continue? [y/N] ";
-    let shown = typed(restore, &[(first, PASSPHRASE), (ask, "")], 1);
+    let prompt = "continue? [y/N] ";
+    let shown = run_in_terminal(restore, &[(first, PASSPHRASE), (prompt, "")], 1);
     assert!(shown.contains("apps       shop"), "{shown}");
     assert!(cluster.agent.state().restored.is_none());
-    typed(restore, &[(first, PASSPHRASE), (ask, "y")], 0);
+    run_in_terminal(restore, &[(first, PASSPHRASE), (prompt, "y")], 0);
     assert!(cluster.agent.state().restored.is_some());
 }
 
@@ -172,8 +172,8 @@ fn removed_app_is_restored_into_a_live_cluster() {
     cluster.succeeds("cluster backup save.age");
     cluster.succeeds("down");
     cluster.refuses("cluster restore save.age --yes --app blog", "has no app `blog`");
-    let ended = cluster.run("cluster restore save.age --yes --app shop");
-    ended.assert_exit(0, "app `shop` is up after");
+    let output = cluster.run("cluster restore save.age --yes --app shop");
+    output.assert_exit(0, "app `shop` is up after");
     let submitted = cluster.agent.state().submitted.last().unwrap().clone();
     assert_eq!(submitted.command, "cluster restore of revision 1");
     assert!(submitted.revision.deployments.contains_key(&"web".into()));
@@ -189,8 +189,8 @@ fn host(port: u16) -> Host {
 }
 
 /// Queries the agent of a host directly, because the output of commands has placeholders for ids.
-fn query<T>(host: &Host, question: impl AsyncFnOnce(Client) -> T) -> T {
-    host.runtime.block_on(question(Client::new(host.sandbox.socket())))
+fn query<T>(host: &Host, call: impl AsyncFnOnce(Client) -> T) -> T {
+    host.runtime.block_on(call(Client::new(host.sandbox.socket())))
 }
 
 /// Returns the number of ready replicas of a service.
@@ -203,8 +203,8 @@ fn n_ready(host: &Host, service: &str) -> u32 {
 /// Returns why replicas of the database are not ready.
 fn db_wait_reason(host: &Host) -> String {
     let app = query(host, async |client| client.app(&AppName::from("shop")).await).unwrap();
-    let all = app.replicas.into_iter().filter(|one| one.replica.service.as_str() == "db");
-    all.filter_map(|one| one.reason).collect()
+    let all = app.replicas.into_iter().filter(|replica| replica.replica.service.as_str() == "db");
+    all.filter_map(|replica| replica.reason).collect()
 }
 
 /// Returns the id and the content of the app's revision, or `None` if the host does not know the app.
@@ -258,9 +258,9 @@ fn lost_cluster_is_restored_and_operators_keep_access() {
         // A different machine with the same address and name.
         let new = host(7400);
         copy_backup(&lost, &new);
-        let ended = new.run("cluster restore save.age --yes --name one");
-        ended.assert_exit(0, "hosts      one (127.0.0.1:7400)");
-        assert!(ended.stderr.contains("operators  anna"), "{}", ended.stderr);
+        let output = new.run("cluster restore save.age --yes --name one");
+        output.assert_exit(0, "hosts      one (127.0.0.1:7400)");
+        assert!(output.stderr.contains("operators  anna"), "{}", output.stderr);
         assert_eq!(revision(&new).as_ref(), Some(&before));
         assert!(before.1.contains(SECRET));
         assert_eq!(fingerprint(&new), authority);
@@ -329,8 +329,8 @@ fn excluded_host_learns_of_its_removal_on_return() {
         new.succeeds("cluster restore save.age --yes --name new --without old");
         wait_until("a database that begins empty", || n_ready(&new, "db") == 1);
         old.start();
-        let told = "this host was removed from cluster";
-        wait_until(told, || old.run("nodes").stderr.contains(told));
+        let expected = "this host was removed from cluster";
+        wait_until(expected, || old.run("nodes").stderr.contains(expected));
         assert_eq!(live_hosts(&new), ["new"]);
     });
 }

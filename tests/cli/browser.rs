@@ -33,7 +33,7 @@ pub(crate) fn sign_in(link: &str) -> String {
 }
 
 /// Returns a link, which the harness would mask.
-pub(crate) fn link(sandbox: &Sandbox, message: &str) -> String {
-    let output = sandbox.command(&format!("dashboard link {message}")).output().unwrap();
+pub(crate) fn link(sandbox: &Sandbox, args: &str) -> String {
+    let output = sandbox.command(&format!("dashboard link {args}")).output().unwrap();
     String::from_utf8(output.stdout).unwrap().trim().to_owned()
 }

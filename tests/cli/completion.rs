@@ -17,18 +17,18 @@ services:
 ";
 
 /// Completes the last word as fish asks for it. Descriptions are removed.
-fn complete(sandbox: &Sandbox, words: &[&str]) -> Ended {
+fn complete(sandbox: &Sandbox, args: &[&str]) -> Ended {
     let mut command = sandbox.command("-- muster");
-    command.args(words).env("MUSTER_COMPLETE", "fish");
-    let mut ended = sandbox.end_of(command.spawn().unwrap());
-    let names = ended.stdout.lines().filter_map(|line| line.split('\t').next());
-    ended.stdout = names.collect::<Vec<_>>().join(" ");
-    ended
+    command.args(args).env("MUSTER_COMPLETE", "fish");
+    let mut output = sandbox.end_of(command.spawn().unwrap());
+    let names = output.stdout.lines().filter_map(|line| line.split('\t').next());
+    output.stdout = names.collect::<Vec<_>>().join(" ");
+    output
 }
 
 #[track_caller]
-fn check_completions(sandbox: &Sandbox, words: &[&str], expected: &str) {
-    check(&complete(sandbox, words), 0, expected, "");
+fn check_completions(sandbox: &Sandbox, args: &[&str], expected: &str) {
+    check(&complete(sandbox, args), 0, expected, "");
 }
 
 #[test]
@@ -109,7 +109,11 @@ fn closest_name_is_suggested() {
         ("lgos", "'logs'"),
         ("ps --servics", "  tip: a similar argument exists: '--services'"),
     ] {
-        let ended = cluster.run(message);
-        assert!(ended.code > 0 && ended.stderr.contains(expected), "{message}: {}", ended.stderr);
+        let output = cluster.run(message);
+        assert!(
+            output.code > 0 && output.stderr.contains(expected),
+            "{message}: {}",
+            output.stderr
+        );
     }
 }

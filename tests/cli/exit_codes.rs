@@ -53,21 +53,21 @@ fn n_queries(cluster: &Cluster) -> usize {
 }
 
 /// Starts a command, and returns once it is waiting for the app. The fake has started all replicas by then.
-fn spawn_waiting(cluster: &Cluster, message: &str) -> Child {
-    let child = cluster.sandbox.command(message).spawn().unwrap();
-    wait_until(&format!("the queries of `{message}`"), || n_queries(cluster) > 5);
+fn spawn_waiting(cluster: &Cluster, args: &str) -> Child {
+    let child = cluster.sandbox.command(args).spawn().unwrap();
+    wait_until(&format!("the queries of `{args}`"), || n_queries(cluster) > 5);
     child
 }
 
 /// Adds the option that limits the time of a command.
-fn with_timeout(message: &str) -> String {
-    let is_lifecycle = ["start", "restart", "unpause"].contains(&message);
-    format!("{message} --{} 300ms", if is_lifecycle { "wait-timeout" } else { "timeout" })
+fn with_timeout(args: &str) -> String {
+    let is_lifecycle = ["start", "restart", "unpause"].contains(&args);
+    format!("{args} --{} 300ms", if is_lifecycle { "wait-timeout" } else { "timeout" })
 }
 
 #[track_caller]
-fn fails(message: &str, ended: &Ended, code: i32, reason: &str) {
-    assert!(ended.code == code && ended.stderr.contains(reason), "`{message}`: {ended:?}");
+fn fails(args: &str, output: &Ended, code: i32, reason: &str) {
+    assert!(output.code == code && output.stderr.contains(reason), "`{args}`: {output:?}");
 }
 
 #[test]
@@ -146,10 +146,10 @@ fn command_after_a_detached_up_finds_the_app() {
 fn commands_succeed_only_once_the_replicas_run() {
     for message in START_COMMANDS {
         let cluster = deployed("postgres");
-        let ended = cluster.run(message);
-        assert_eq!(ended.code, 0, "`{message}`: {ended:?}");
+        let output = cluster.run(message);
+        assert_eq!(output.code, 0, "`{message}`: {output:?}");
         // The fourth response is the first with running replicas.
-        assert!(n_queries(&cluster) >= 4, "`{message}`: {ended:?}");
+        assert!(n_queries(&cluster) >= 4, "`{message}`: {output:?}");
     }
 }
 

@@ -73,8 +73,8 @@ fn row_41_read_only_commands_open_only_referenced_files() {
     let options = ["-fqqy", "--trace=%file", "--signal=none", "-o", log.to_str().unwrap()];
     for message in ["config", "check", "plan"] {
         let command = cluster.sandbox.run_by("strace", &options, message).spawn().unwrap();
-        let ended = cluster.sandbox.end_of(command);
-        assert!([0, 2].contains(&ended.code), "{message}: {ended:?}");
+        let output = cluster.sandbox.end_of(command);
+        assert!([0, 2].contains(&output.code), "{message}: {output:?}");
         let mut seen = FileAccesses::default();
         fs::read_to_string(&log).unwrap().lines().for_each(|line| seen.parse_line(line));
         assert_eq!(seen.changes, Vec::<String>::new(), "{message}");

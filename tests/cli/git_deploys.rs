@@ -28,11 +28,11 @@ impl Repository {
         self.0.project().display().to_string()
     }
 
-    fn git(&self, message: &str) -> String {
+    fn git(&self, args: &str) -> String {
         let mut git = Command::new("git");
         git.args(["-c", "user.name=Test", "-c", "user.email=test@example.org"]);
         git.env("GIT_CONFIG_GLOBAL", "/dev/null").current_dir(self.0.project());
-        let output = git.args(message.split(' ')).output().expect("Git is installed");
+        let output = git.args(args.split(' ')).output().expect("Git is installed");
         assert!(output.status.success(), "{output:?}");
         String::from_utf8(output.stdout).unwrap().trim().to_owned()
     }
@@ -87,8 +87,8 @@ fn version(number: u32) -> String {
 }
 
 /// Returns the output of a command without placeholders for ids.
-fn output(host: &Host, message: &str) -> String {
-    String::from_utf8(host.sandbox.command(message).output().unwrap().stdout).unwrap()
+fn output(host: &Host, args: &str) -> String {
+    String::from_utf8(host.sandbox.command(args).output().unwrap().stdout).unwrap()
 }
 
 pub(crate) fn status(host: &Host) -> GitView {
@@ -339,14 +339,14 @@ fn invalid_source_is_rejected() {
 #[test]
 fn another_host_continues_when_the_polling_host_is_down() {
     isolated(|| {
-        let (one, two, repository) = (Host::at(7400), Host::at(7401), Repository::new());
-        one.succeeds("init --name one --advertise 127.0.0.1:7400");
-        two.join(&one, "--name two --advertise 127.0.0.1:7401");
+        let (host, two, repository) = (Host::at(7400), Host::at(7401), Repository::new());
+        host.succeeds("init --name one --advertise 127.0.0.1:7400");
+        two.join(&host, "--name two --advertise 127.0.0.1:7401");
         repository.commit("compose.yaml", &version(1));
-        one.succeeds(&format!("deploy git {} --approve", repository.path()));
+        host.succeeds(&format!("deploy git {} --approve", repository.path()));
         let view = status(&two);
         assert!(view.host == "one" && view.checked.is_some(), "{view:?}");
-        one.stop();
+        host.stop();
         let second = Some(repository.commit("compose.yaml", &version(2)));
         wait_until("the takeover", || status(&two).pending_commit == second);
         two.succeeds("deploy approve shop -y -d");

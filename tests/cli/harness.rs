@@ -74,10 +74,10 @@ impl Sandbox {
         std::fs::write(path, text).unwrap();
     }
 
-    pub(crate) fn command(&self, message: &str) -> Command {
+    pub(crate) fn command(&self, args: &str) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_muster"));
         command
-            .args(message.split_whitespace())
+            .args(args.split_whitespace())
             .current_dir(self.project())
             .env_clear()
             .env("HOME", self.folder.path())
@@ -93,14 +93,14 @@ impl Sandbox {
 
     /// Returns a command that runs as root in its own namespaces, which isolates its network changes. All its child
     /// processes are killed when it exits.
-    pub(crate) fn isolated(&self, message: &str) -> Command {
+    pub(crate) fn isolated(&self, args: &str) -> Command {
         let options = ["--user", "--map-root-user", "--net", "--pid", "--fork", "--kill-child"];
-        self.run_by("unshare", &options, message)
+        self.run_by("unshare", &options, args)
     }
 
     /// A command that another program starts.
-    pub(crate) fn run_by(&self, program: &str, options: &[&str], message: &str) -> Command {
-        let inner = self.command(message);
+    pub(crate) fn run_by(&self, program: &str, options: &[&str], args: &str) -> Command {
+        let inner = self.command(args);
         let mut command = Command::new(program);
         command
             .args(options)
@@ -120,17 +120,17 @@ impl Sandbox {
 
     /// Runs a command to its end. Paths of this sandbox become `[DIR]`, times `[TIME]`, ids of
     /// Revisions `[ID]`.
-    pub(crate) fn run(&self, message: &str) -> Ended {
-        let child = self.command(message).spawn().unwrap();
+    pub(crate) fn run(&self, args: &str) -> Ended {
+        let child = self.command(args).spawn().unwrap();
         self.end_of(child)
     }
 
     /// Runs a command that must exit with `code`.
     #[track_caller]
     pub(crate) fn exits(&self, line: &str, code: i32) -> Ended {
-        let ended = self.run(line);
-        assert_eq!(ended.code, code, "{line}\n{}\n{}", ended.stdout, ended.stderr);
-        ended
+        let output = self.run(line);
+        assert_eq!(output.code, code, "{line}\n{}\n{}", output.stdout, output.stderr);
+        output
     }
 
     /// Runs a command that must succeed.
@@ -155,10 +155,10 @@ impl Sandbox {
     /// Waits for a command.
     pub(crate) fn end_of(&self, child: Child) -> Ended {
         let pid = child.id();
-        let begun = Instant::now();
+        let start = Instant::now();
         let watch = std::thread::spawn(move || child.wait_with_output().unwrap());
         while !watch.is_finished() {
-            assert!(begun.elapsed() < DEADLINE, "process {pid} does not end");
+            assert!(start.elapsed() < DEADLINE, "process {pid} does not end");
             std::thread::park_timeout(Duration::from_millis(2));
         }
         let output = watch.join().unwrap();
@@ -178,11 +178,11 @@ impl Sandbox {
 }
 
 fn normal_line(line: &str) -> String {
-    let words = line.split(' ').collect::<Vec<_>>();
+    let args = line.split(' ').collect::<Vec<_>>();
     let mut normal: Vec<String> = Vec::new();
-    for (index, word) in words.iter().enumerate() {
+    for (index, word) in args.iter().enumerate() {
         let bare = word.trim_matches(|c: char| !c.is_ascii_alphanumeric());
-        let is_time = words.get(index + 1) == Some(&"s")
+        let is_time = args.get(index + 1) == Some(&"s")
             && word.chars().all(|c| c.is_ascii_digit() || c == '.')
             && word.contains('.');
         let is_id = bare.len() >= 12 && bare.chars().all(|c| c.is_ascii_hexdigit());
@@ -273,20 +273,20 @@ pub(crate) fn inside(name: &str, body: impl FnOnce()) {
 /// Waits until a condition holds.
 #[track_caller]
 pub(crate) fn wait_until(what: &str, is_so: impl Fn() -> bool) {
-    let begun = Instant::now();
+    let start = Instant::now();
     while !is_so() {
-        assert!(begun.elapsed() < DEADLINE, "{what} did not come");
+        assert!(start.elapsed() < DEADLINE, "{what} did not come");
         std::thread::park_timeout(Duration::from_millis(2));
     }
 }
 
 /// Checks a whole command: exit code, standard output, standard error.
 #[track_caller]
-pub(crate) fn check(ended: &Ended, code: i32, stdout: &str, stderr: &str) {
+pub(crate) fn check(output: &Ended, code: i32, stdout: &str, stderr: &str) {
     let expected = Ended { code, stdout: stdout.to_owned(), stderr: stderr.to_owned() };
     assert_eq!(
-        *ended, expected,
+        *output, expected,
         "\n--- code {} stdout ---\n{}--- stderr ---\n{}",
-        ended.code, ended.stdout, ended.stderr
+        output.code, output.stdout, output.stderr
     );
 }

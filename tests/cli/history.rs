@@ -28,11 +28,11 @@ fn up_returns_once_serving_and_says_monitoring_continues() {
     cluster.agent.state().rollouts.insert("web".into(), update);
     let order = "    deploy: { update_config: { order: start-first } }\n";
     cluster.sandbox.write("compose.yaml", &format!("{SHOP}{order}"));
-    let ended = cluster.run("up --no-monitor");
+    let output = cluster.run("up --no-monitor");
     let end = "app `shop` is up after [TIME] s\n\
                the cluster is still watching `web` for crashes; check with `muster ps -p shop`\n";
-    assert!(ended.code == 0 && ended.stderr.ends_with(end), "{ended:?}");
-    assert!(!ended.stderr.contains("is being updated"), "{ended:?}");
+    assert!(output.code == 0 && output.stderr.ends_with(end), "{output:?}");
+    assert!(!output.stderr.contains("is being updated"), "{output:?}");
 }
 
 #[test]
@@ -55,8 +55,8 @@ fn up_waits_for_the_verdict_on_request() {
         });
         let undone = rolling(Stage::RolledBack, Some("replica `web/1` keeps crashing"));
         cluster.agent.state().rollouts.insert("web".into(), undone);
-        let ended = cluster.sandbox.end_of(up);
-        assert_eq!(ended.code, 1, "`{message}` with `{setting}`: {ended:?}");
+        let output = cluster.sandbox.end_of(up);
+        assert_eq!(output.code, 1, "`{message}` with `{setting}`: {output:?}");
     }
 }
 
@@ -65,10 +65,10 @@ fn next_up_reports_an_update_that_failed_later() {
     let cluster = with_two_revisions();
     let undone = rolling(Stage::RolledBack, Some("replica `web/1` keeps crashing"));
     cluster.agent.state().rollouts.insert("web".into(), undone);
-    let ended = cluster.run("up --detach");
+    let output = cluster.run("up --detach");
     let warning = "warning: since the last change, service `web` was rolled back to revision 1: \
                    replica `web/1` keeps crashing\n";
-    assert!(ended.code == 0 && ended.stderr.starts_with(warning), "{ended:?}");
+    assert!(output.code == 0 && output.stderr.starts_with(warning), "{output:?}");
 }
 
 fn rolling(stage: Stage, reason: Option<&str>) -> RolloutView {
@@ -124,13 +124,13 @@ fn up_and_ps_report_a_rollback_with_its_reason() {
     let view = rolling(Stage::RolledBack, Some(reason));
     cluster.agent.state().rollouts.insert("web".into(), view);
     cluster.sandbox.write("compose.yaml", &SHOP.replace("1.27", "1.28"));
-    let ended = cluster.run("up");
+    let output = cluster.run("up");
     let message = format!("service `web` was rolled back to revision 1: {reason}");
-    assert_eq!(ended.code, 1, "{ended:?}");
-    assert!(ended.stderr.contains(&format!("error: {message}\n")), "{ended:?}");
+    assert_eq!(output.code, 1, "{output:?}");
+    assert!(output.stderr.contains(&format!("error: {message}\n")), "{output:?}");
     assert!(
-        ended.stderr.contains("hint: check its output with `muster logs -p shop web`"),
-        "{ended:?}"
+        output.stderr.contains("hint: check its output with `muster logs -p shop web`"),
+        "{output:?}"
     );
     assert!(cluster.run("ps").stderr.contains(&message));
 }
@@ -151,9 +151,9 @@ SERVICE   STAGE    NEW   FAILED   REASON
 web       canary   1/4   1        -
 ";
     check(&cluster.run("rollout status"), 0, table, "");
-    let ended = cluster.run("ps");
+    let output = cluster.run("ps");
     let hint = "update the others with `muster rollout promote web`";
-    assert!(ended.stderr.contains(hint), "{ended:?}");
+    assert!(output.stderr.contains(hint), "{output:?}");
     cluster.succeeds("rollout promote web -d");
     let submitted = cluster.agent.state().submitted.clone();
     let last = submitted.last().unwrap();

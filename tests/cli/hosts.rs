@@ -49,8 +49,8 @@ move     shop/web/1   gamma   drained
 move     shop/web/4   gamma   drained
 stay     shop/db/1    beta    its data is there
 ";
-    let ended = cluster.run("node drain beta --dry-run");
-    check(&ended, 0, table, "host `beta`: 2 to move, 1 to stay\n");
+    let output = cluster.run("node drain beta --dry-run");
+    check(&output, 0, table, "host `beta`: 2 to move, 1 to stay\n");
     assert!(cluster.agent.state().host_changes.is_empty());
     let json = cluster.json("node drain beta --dry-run --json");
     assert_eq!(json["leaving"].as_array().unwrap().len(), 2);
@@ -143,27 +143,27 @@ fn events_print_time_and_host_or_json() {
 ";
     check(&cluster.run("events"), 0, lines, "");
     check(&cluster.run("events --app blog"), 0, "", "");
-    let ended = cluster.run("events --app shop --json");
-    let line: serde_json::Value = serde_json::from_str(ended.stdout.trim_end()).unwrap();
+    let output = cluster.run("events --app shop --json");
+    let line: serde_json::Value = serde_json::from_str(output.stdout.trim_end()).unwrap();
     assert_eq!((&line["kind"], &line["at"]), (&"replica_ready".into(), &1_700_000_001_u64.into()));
 }
 
 #[test]
 fn doctor_without_an_agent_checks_locally_and_exits_with_1() {
     let sandbox = Sandbox::new();
-    let ended =
+    let output =
         sandbox.exits("doctor --json --docker unix:///nowhere/docker.sock --listen 127.0.0.1:0", 1);
-    let findings: serde_json::Value = serde_json::from_str(&ended.stdout).unwrap();
-    let of = |check: &str| {
+    let findings: serde_json::Value = serde_json::from_str(&output.stdout).unwrap();
+    let finding_for = |check: &str| {
         let mut all = findings.as_array().unwrap().iter();
-        all.find(|one| one["check"] == check).expect("it is looked at").clone()
+        all.find(|value| value["check"] == check).expect("it is looked at").clone()
     };
-    assert_eq!(of("docker")["verdict"], "problem");
-    assert!(of("docker")["remedy"].is_string());
-    assert_eq!(of("port")["verdict"], "ok");
-    assert_eq!(of("state")["verdict"], "ok");
-    assert!(ended.stderr.contains("no agent is running"), "{}", ended.stderr);
-    assert!(ended.stderr.contains("1 problem"), "{}", ended.stderr);
+    assert_eq!(finding_for("docker")["verdict"], "problem");
+    assert!(finding_for("docker")["remedy"].is_string());
+    assert_eq!(finding_for("port")["verdict"], "ok");
+    assert_eq!(finding_for("state")["verdict"], "ok");
+    assert!(output.stderr.contains("no agent is running"), "{}", output.stderr);
+    assert!(output.stderr.contains("1 problem"), "{}", output.stderr);
 }
 
 #[test]
@@ -192,8 +192,8 @@ fn doctor_shows_all_hosts_in_one_table_and_fixes_only_when_asked() {
         finding("gamma", "conntrack", "warning", "nearly full"),
     ];
     let doctor = "doctor --docker unix:///nowhere/docker.sock";
-    let words = |text: String| text.split_whitespace().collect::<Vec<_>>().join(" ");
-    let table = words(cluster.run(doctor).stdout);
+    let normalize = |text: String| text.split_whitespace().collect::<Vec<_>>().join(" ");
+    let table = normalize(cluster.run(doctor).stdout);
     for row in
         ["problem docker alpha no", "ok docker beta, gamma Docker 28", "conntrack gamma nearly"]
     {
@@ -254,15 +254,15 @@ fn install_replaces_an_agent_started_by_up() {
     sandbox.set("MUSTER_DOCKER", "unix:///nowhere");
     let namespaces = ["--user", "--map-root-user", "--net", "--pid", "--mount", "--mount-proc"];
     let options = [&namespaces[..], &["--fork", "--kill-child", "sh", "install.sh"]].concat();
-    let ended = sandbox.end_of(sandbox.run_by("unshare", &options, "").spawn().unwrap());
-    let parts: Vec<&str> = ended.stderr.split("--- ").collect();
-    let [first, second, last] = parts.as_slice() else { panic!("{}", ended.stderr) };
+    let output = sandbox.end_of(sandbox.run_by("unshare", &options, "").spawn().unwrap());
+    let parts: Vec<&str> = output.stderr.split("--- ").collect();
+    let [first, second, last] = parts.as_slice() else { panic!("{}", output.stderr) };
     assert!(first.contains("started an agent, which created"), "{first}");
     assert!(first.contains("hint: add `--data-dir [DIR]/data`"), "{first}");
-    let (asked, said) = second.split_once('\n').unwrap();
+    let (asked, rest) = second.split_once('\n').unwrap();
     assert_eq!(asked, "show", "nothing was changed");
-    assert!(said.contains("stopped the agent that `muster up` had started"), "{said}");
-    assert!(said.contains("the agent is running, and starts with this machine"), "{said}");
+    assert!(rest.contains("stopped the agent that `muster up` had started"), "{rest}");
+    assert!(rest.contains("the agent is running, and starts with this machine"), "{rest}");
     assert!(last.starts_with("show\nshow\ndaemon-reload\nenable\nrestart\n"), "{last}");
     assert!(last.contains("error: no agent is running on"), "{last}");
 }
@@ -335,6 +335,6 @@ fn token_is_read_from_standard_input() {
         cluster.sandbox.end_of(child)
     };
     join("\n").assert_exit(1, "there is no token on standard input");
-    let ended = join("good-token\n");
-    assert_eq!((ended.code, ended.stderr.contains("joined: host")), (0, true), "{ended:?}");
+    let output = join("good-token\n");
+    assert_eq!((output.code, output.stderr.contains("joined: host")), (0, true), "{output:?}");
 }

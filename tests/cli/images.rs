@@ -34,17 +34,17 @@ fn image(cluster: &Cluster, service: &str) -> String {
 #[test]
 fn unchanged_context_is_built_once() {
     let cluster = cluster();
-    let ended = cluster.run("up");
-    ended.assert_exit(0, "building `web` from 3 files");
-    assert!(ended.stderr.contains("Step 1/1 : FROM scratch"), "{}", ended.stderr);
+    let output = cluster.run("up");
+    output.assert_exit(0, "building `web` from 3 files");
+    assert!(output.stderr.contains("Step 1/1 : FROM scratch"), "{}", output.stderr);
     let (web, api) = (image(&cluster, "web"), image(&cluster, "api"));
     assert!(web.starts_with("shop-web:muster-") && web.len() == 28, "{web}");
     assert!(api.starts_with("registry.example:5000/api:muster-"), "{api}");
     assert_eq!(cluster.agent.state().builds.len(), 2);
     // Ignored files do not trigger a rebuild.
     cluster.sandbox.write("secret.txt", "other secret");
-    let ended = cluster.run("up");
-    assert!(ended.stderr.ends_with("app `shop` is up; nothing changed\n"), "{}", ended.stderr);
+    let output = cluster.run("up");
+    assert!(output.stderr.ends_with("app `shop` is up; nothing changed\n"), "{}", output.stderr);
     assert_eq!(cluster.agent.state().builds.len(), 2);
     // Other files do.
     cluster.sandbox.write("index.html", "hello there");
@@ -78,17 +78,17 @@ fn plan_lists_builds_without_running_them() {
 #[test]
 fn plan_accepts_an_unbuilt_image() {
     let cluster = cluster();
-    let told = cluster.run("plan web").stderr;
-    let start = told.find("shop-web:").expect("it names the image");
-    let image: String = told[start..].chars().take(28).collect();
-    let lacks = |image: &str| Refusal {
+    let stderr = cluster.run("plan web").stderr;
+    let start = stderr.find("shop-web:").expect("it names the image");
+    let image: String = stderr[start..].chars().take(28).collect();
+    let missing_image = |image: &str| Refusal {
         message: format!("there is no `{image}`"),
         hint: None,
         image: Some(image.to_owned()),
     };
-    cluster.agent.state().refusals = vec![lacks(&image)];
+    cluster.agent.state().refusals = vec![missing_image(&image)];
     assert_eq!(cluster.run("plan web").code, 2);
-    cluster.agent.state().refusals = vec![lacks(&image), lacks("shop-web")];
+    cluster.agent.state().refusals = vec![missing_image(&image), missing_image("shop-web")];
     let ended = cluster.exits("plan web", 1);
     assert!(ended.stderr.ends_with("error: there is no `shop-web`\n"), "{}", ended.stderr);
 }
@@ -179,12 +179,12 @@ fn prune_lists_images_and_asks_for_confirmation() {
     check(&cluster.run("image prune"), 0, "", none);
     let old = "alpha: nginx:1.26 (20MB)\n";
     check(&cluster.run("image prune --all --dry-run"), 0, old, "1 image, 20MB\n");
-    let asked = "alpha: nginx:1.26 (20MB)
+    let expected = "alpha: nginx:1.26 (20MB)
 this frees 20MB
 error: cannot ask for confirmation without a terminal
   hint: use `--yes` to skip the confirmation
 ";
-    check(&cluster.run("image prune --all"), 1, "", asked);
+    check(&cluster.run("image prune --all"), 1, "", expected);
     let shown = "alpha: nginx:1.26 (20MB)\nthis frees 20MB\n1 image, 20MB\n";
     check(&cluster.run("image prune --all --force"), 0, old, shown);
 }

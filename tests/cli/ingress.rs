@@ -65,8 +65,8 @@ fn settings_are_read_from_files() {
         ("ingress set --off --email a@example.org", "--off"),
         ("ingress set --directory https://ca.example --staging", "--staging"),
     ] {
-        let ended = cluster.run(line);
-        assert!(ended.code == 2 && ended.stderr.contains(message), "{line}: {ended:?}");
+        let output = cluster.run(line);
+        assert!(output.code == 2 && output.stderr.contains(message), "{line}: {output:?}");
     }
 }
 
@@ -111,8 +111,8 @@ fn submit_sites(host: &Host, sites: &[&str]) {
 #[track_caller]
 fn wait_for(host: &Host, origin: &str) {
     wait_until(origin, || {
-        let ended = host.run("ingress ls --json");
-        let all: serde_json::Value = serde_json::from_str(&ended.stdout).unwrap();
+        let output = host.run("ingress ls --json");
+        let all: serde_json::Value = serde_json::from_str(&output.stdout).unwrap();
         let site = &all["sites"][0];
         site["certificate"] == origin && site["expires"].is_u64() && site["problem"].is_null()
     });

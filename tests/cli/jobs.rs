@@ -56,8 +56,8 @@ locked   @weekly                          -          2027-01-15T08:10:00Z   -
 tidy     manual                           -          -                      -
 ";
     check(&cluster.run("job ls"), 0, none, "");
-    let said = "started run 1 of job `tidy`; show its output with `muster job logs tidy 1`\n";
-    check(&cluster.run("job run tidy"), 0, "", said);
+    let expected = "started run 1 of job `tidy`; show its output with `muster job logs tidy 1`\n";
+    check(&cluster.run("job run tidy"), 0, "", expected);
     cluster.succeeds("job ls tidy");
     let runs = "\
 RUN   STATE       CAUSE            HOST   BEGAN                  TOOK   EXIT   REASON

@@ -58,10 +58,10 @@ fn expansion_bomb_is_rejected_in_bounded_memory() {
         let is_planned = ["at most 10000 replicas", "at most 64 MiB"].contains(&message);
         for command in ["check"].into_iter().chain(is_planned.then_some("plan")) {
             let child = sandbox.run_by("prlimit", &["--data=200000000"], command).spawn().unwrap();
-            let ended = sandbox.end_of(child);
-            let said = format!("{} {}", ended.stdout, ended.stderr);
-            let said = said.split_whitespace().collect::<Vec<_>>().join(" ");
-            assert!(ended.code == 1 && said.contains(message), "{command}, {message}: {said}");
+            let output = sandbox.end_of(child);
+            let text = format!("{} {}", output.stdout, output.stderr);
+            let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
+            assert!(output.code == 1 && text.contains(message), "{command}, {message}: {text}");
         }
     }
 }

@@ -21,8 +21,8 @@ fn help_separates_command_options_from_project_options() {
 
 #[test]
 fn help_lists_every_command() {
-    let ended = Sandbox::new().run("--help");
-    assert_eq!((ended.code, ended.stderr.as_str()), (0, ""));
+    let output = Sandbox::new().run("--help");
+    assert_eq!((output.code, output.stderr.as_str()), (0, ""));
     let commands = [
         "init",
         "join",
@@ -55,13 +55,13 @@ fn help_lists_every_command() {
         "completion",
     ];
     for command in commands {
-        let line = ended.stdout.lines().find(|line| {
+        let line = output.stdout.lines().find(|line| {
             line.strip_prefix("  ").is_some_and(|line| line.split(' ').next() == Some(command))
         });
         let line = line.unwrap_or_else(|| panic!("`{command}` is not in the help"));
         assert!(line.trim().len() > command.len() + 5, "`{command}` has no words: {line}");
     }
-    assert!(ended.stdout.contains("Exit codes: 0 success"), "{}", ended.stdout);
+    assert!(output.stdout.contains("Exit codes: 0 success"), "{}", output.stdout);
 }
 
 #[test]
@@ -89,10 +89,10 @@ fn usage_errors_escape_control_characters_in_arguments() {
         (&["completion", "b\u{202e}ash\n"], r"invalid value 'b\u{202e}ash\n'"),
     ];
     for (arguments, message) in cases {
-        let ended = sandbox.end_of(sandbox.command("").args(arguments).spawn().unwrap());
-        assert_eq!((ended.code, ended.stdout.as_str()), (2, ""), "{arguments:?}");
+        let output = sandbox.end_of(sandbox.command("").args(arguments).spawn().unwrap());
+        assert_eq!((output.code, output.stdout.as_str()), (2, ""), "{arguments:?}");
         // Only clap's own colours are left, and they do not change the text.
-        let text = anstream::adapter::strip_str(&ended.stderr).to_string();
+        let text = anstream::adapter::strip_str(&output.stderr).to_string();
         assert!(text.starts_with("error: ") && text.contains(message), "{text:?}");
         let obeyed = |c: char| c != '\n' && (c.is_control() || c == '\u{202e}');
         assert!(!text.contains(obeyed) && !text.contains("\nerror: forged"), "{text:?}");
@@ -124,9 +124,9 @@ fn missing_agent_gives_one_clear_error() {
 fn unusable_socket_is_reported() {
     let mut sandbox = Sandbox::new();
     sandbox.set("MUSTER_SOCKET", "/proc/self/mem");
-    let ended = sandbox.run("ls");
+    let output = sandbox.run("ls");
     // Root passes the permission check, and then the connection is refused.
-    ended.assert_exit(1, "/proc/self/mem");
+    output.assert_exit(1, "/proc/self/mem");
 }
 
 /// A key of each verdict.
@@ -186,12 +186,12 @@ done: work as the Compose Specification says
 #[test]
 fn check_fails_when_a_key_is_refused() {
     let sandbox = Sandbox::with_file(&MIXED.replace("isolation: hyperv", "use_api_socket: true"));
-    let ended = sandbox.run("check");
+    let output = sandbox.run("check");
     assert_eq!(
-        (ended.code, ended.stderr.as_str()),
+        (output.code, output.stderr.as_str()),
         (1, "error: the app cannot be run: 1 key refused\n")
     );
-    assert!(ended.stdout.contains("  line 4  services.web.use_api_socket\n"), "{}", ended.stdout);
+    assert!(output.stdout.contains("  line 4  services.web.use_api_socket\n"), "{}", output.stdout);
     let ended = sandbox.exits("check --json", 1);
     let json: serde_json::Value = serde_json::from_str(&ended.stdout).unwrap();
     assert_eq!(json["app"], "shop");
@@ -213,11 +213,11 @@ fn check_fails_when_a_key_is_refused() {
 fn check_names_the_file_when_there_are_several() {
     let sandbox = Sandbox::with_file(MIXED);
     sandbox.write("compose.override.yaml", "services: {db: {isolation: hyperv}}\n");
-    let ended = sandbox.run("check");
-    assert_eq!((ended.code, ended.stderr.as_str()), (0, ""));
+    let output = sandbox.run("check");
+    assert_eq!((output.code, output.stderr.as_str()), (0, ""));
     let message = "  compose.override.yaml:1  services.db.isolation\n";
-    assert!(ended.stdout.contains(message), "{}", ended.stdout);
-    assert!(ended.stdout.contains("  compose.yaml:4           services.web.isolation\n"));
+    assert!(output.stdout.contains(message), "{}", output.stdout);
+    assert!(output.stdout.contains("  compose.yaml:4           services.web.isolation\n"));
 }
 
 #[test]
@@ -225,8 +225,8 @@ fn project_options_work_before_or_after_the_command() {
     let sandbox = Sandbox::new();
     sandbox.write("other.yaml", SHOP);
     for message in ["-f other.yaml -p mall config", "config -f other.yaml -p mall"] {
-        let ended = sandbox.run(message);
-        assert!(ended.stdout.starts_with("name: mall\n"), "{message}: {ended:?}");
+        let output = sandbox.run(message);
+        assert!(output.stdout.starts_with("name: mall\n"), "{message}: {output:?}");
     }
 }
 
@@ -236,20 +236,20 @@ fn compose_environment_variables_apply() {
     sandbox.write("other.yaml", SHOP);
     sandbox.set("COMPOSE_FILE", "other.yaml");
     sandbox.set("COMPOSE_PROJECT_NAME", "bazaar");
-    let ended = sandbox.run("config");
-    assert!(ended.stdout.starts_with("name: bazaar\n"), "{ended:?}");
+    let output = sandbox.run("config");
+    assert!(output.stdout.starts_with("name: bazaar\n"), "{output:?}");
 }
 
 #[test]
 fn invalid_file_is_reported_with_its_line() {
     let sandbox = Sandbox::with_file("services:\n  web:\n    imgae: nginx\n");
     for message in ["check", "config", "config -q", "up", "plan"] {
-        let ended = sandbox.run(message);
-        assert_eq!((ended.code, ended.stdout.as_str()), (1, ""), "{message}");
-        assert!(ended.stderr.contains("error: "), "{message}: {}", ended.stderr);
-        assert!(ended.stderr.contains("compose.yaml:3:5"), "{message}: {}", ended.stderr);
-        assert!(ended.stderr.contains("imgae: nginx"), "{message}: {}", ended.stderr);
-        assert!(ended.stderr.contains("hint: "), "{message}: {}", ended.stderr);
+        let output = sandbox.run(message);
+        assert_eq!((output.code, output.stdout.as_str()), (1, ""), "{message}");
+        assert!(output.stderr.contains("error: "), "{message}: {}", output.stderr);
+        assert!(output.stderr.contains("compose.yaml:3:5"), "{message}: {}", output.stderr);
+        assert!(output.stderr.contains("imgae: nginx"), "{message}: {}", output.stderr);
+        assert!(output.stderr.contains("hint: "), "{message}: {}", output.stderr);
     }
 }
 
@@ -257,19 +257,19 @@ fn invalid_file_is_reported_with_its_line() {
 fn missing_file_error_has_a_hint() {
     let sandbox = Sandbox::new();
     for message in ["config", "up", "ps", "down"] {
-        let ended = sandbox.run(message);
-        assert_eq!((ended.code, ended.stdout.as_str()), (1, ""), "{message}");
-        assert!(ended.stderr.starts_with("error: "), "{message}: {}", ended.stderr);
-        assert!(ended.stderr.contains("hint: "), "{message}: {}", ended.stderr);
+        let output = sandbox.run(message);
+        assert_eq!((output.code, output.stdout.as_str()), (1, ""), "{message}");
+        assert!(output.stderr.starts_with("error: "), "{message}: {}", output.stderr);
+        assert!(output.stderr.contains("hint: "), "{message}: {}", output.stderr);
     }
     // With a project name, no file is needed.
     check(&sandbox.run("ps -p shop"), 1, "", NO_AGENT);
-    let ended = sandbox.run("ps -p Shop");
+    let output = sandbox.run("ps -p Shop");
     let message = "\
 error: invalid project name `Shop`
   hint: use lower-case letters, digits, `-` and `_`, starting with a letter or digit
 ";
-    check(&ended, 1, "", message);
+    check(&output, 1, "", message);
 }
 
 #[test]

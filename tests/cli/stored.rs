@@ -23,8 +23,8 @@ configs:
 ";
 
 /// Runs a command with this text on standard input.
-fn with_input(sandbox: &Sandbox, message: &str, input: &str) -> Ended {
-    let mut child = sandbox.command(message).stdin(Stdio::piped()).spawn().unwrap();
+fn with_input(sandbox: &Sandbox, args: &str, input: &str) -> Ended {
+    let mut child = sandbox.command(args).stdin(Stdio::piped()).spawn().unwrap();
     child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
     sandbox.end_of(child)
 }
@@ -80,16 +80,16 @@ fn rotation_shows_a_plan_and_updates_each_app() {
     let cluster = Cluster::new(SHOP);
     assert_ok(&with_input(&cluster.sandbox, "secret create db_password", "one"));
     cluster.succeeds("up -q");
-    let ended = with_input(&cluster.sandbox, "secret rotate db_password", "two");
-    assert_ok(&ended);
+    let output = with_input(&cluster.sandbox, "secret rotate db_password", "two");
+    assert_ok(&output);
     let shown = [
         "app `shop` will be updated:",
         "its spec changed",
         "the new content of secret `db_password` is stored on 2 of 3 hosts",
         "app `shop` is up after",
     ];
-    let places = shown.map(|message| ended.stderr.find(message));
-    assert!(places.is_sorted() && places[0].is_some(), "{places:?}\n{}", ended.stderr);
+    let places = shown.map(|message| output.stderr.find(message));
+    assert!(places.is_sorted() && places[0].is_some(), "{places:?}\n{}", output.stderr);
     let state = cluster.agent.state();
     let last = state.submitted.last().unwrap();
     assert_eq!(last.command, "secret rotate db_password");
@@ -102,7 +102,7 @@ fn typed_secret_is_not_echoed() {
     let cluster = Cluster::new(SHOP);
     let mut terminal = Terminal::run(&cluster, "MUSTER secret create db_password");
     terminal.await_screen("secret `db_password`: ");
-    terminal.keys.write_all(b"correct horse\n").unwrap();
+    terminal.stdin.write_all(b"correct horse\n").unwrap();
     terminal.await_screen("code 0");
     let shown = terminal.screen();
     assert!(!shown.contains("horse"), "{shown}");
@@ -160,8 +160,8 @@ fn external_secret_reaches_the_app_but_not_viewers() {
         assert_eq!(two.run("plan").code, 0, "nothing would change");
         two.refuses("secret rm db_password", "secret `db_password` is used by app `shop`");
 
-        let ended = with_input(&two.sandbox, "secret rotate db_password --no-update", "second");
-        ended.assert_exit(0, "not updated to the new secret: `shop`");
+        let output = with_input(&two.sandbox, "secret rotate db_password --no-update", "second");
+        output.assert_exit(0, "not updated to the new secret: `shop`");
         assert_eq!(contents(&two)[1], "Zmlyc3Q=");
         assert_eq!(two.run("plan").code, 2, "the next `up` takes the new one");
         assert_ok(&with_input(&two.sandbox, "secret rotate db_password", "third"));
@@ -179,16 +179,16 @@ fn external_secret_reaches_the_app_but_not_viewers() {
         assert_eq!(laptop.run("--context look plan").code, 2);
         laptop.write("content", "x");
         for command in ["create other content", "rm db_password", "rotate db_password content"] {
-            let ended = laptop.run(&format!("--context look secret {command}"));
-            assert_refused(&ended, 1, "which may not change anything");
+            let output = laptop.run(&format!("--context look secret {command}"));
+            assert_refused(&output, 1, "which may not change anything");
         }
 
         two.succeeds("down");
         two.succeeds("secret rm db_password");
         wait_until("the removal on the other host", || one.run("secret ls -q").stdout.is_empty());
         let audit = two.run("audit");
-        for what in ["secret rotate db_password", "secret rm db_password"] {
-            assert!(audit.stdout.contains(what), "{}", audit.stdout);
+        for action in ["secret rotate db_password", "secret rm db_password"] {
+            assert!(audit.stdout.contains(action), "{}", audit.stdout);
         }
         assert!(!audit.stdout.contains("third"), "{}", audit.stdout);
     });

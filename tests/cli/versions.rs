@@ -38,9 +38,9 @@ fn mixed() -> Cluster {
 /// Returns what `doctor` finds with a check, as `verdict: text`.
 fn doctor_findings(cluster: &Cluster, check: &str) -> Vec<String> {
     let all: Vec<serde_json::Value> = serde_json::from_str(&cluster.run(DOCTOR).stdout).unwrap();
-    let text = |one: &serde_json::Value, key: &str| one[key].as_str().unwrap().to_owned();
-    let all = all.iter().filter(|one| one["check"] == check && one["host"] != "alpha");
-    all.map(|one| format!("{}: {}", text(one, "verdict"), text(one, "found"))).collect()
+    let text = |value: &serde_json::Value, key: &str| value[key].as_str().unwrap().to_owned();
+    let all = all.iter().filter(|value| value["check"] == check && value["host"] != "alpha");
+    all.map(|value| format!("{}: {}", text(value, "verdict"), text(value, "found"))).collect()
 }
 
 #[test]
@@ -85,17 +85,17 @@ fn version_lists_each_agent() {
     assert_eq!(agents[2], json!({"host": "gamma", "version": "0.1.0", "commit": null}));
 
     cluster.agent.state().in_cluster = false;
-    let alone = format!("muster {}\nagent on alpha: {VERSION}\n", cli_version());
-    check(&cluster.run("version"), 0, &alone, "");
+    let expected = format!("muster {}\nagent on alpha: {VERSION}\n", cli_version());
+    check(&cluster.run("version"), 0, &expected, "");
 }
 
 #[test]
 fn nodes_shows_commits_and_cli_version_mismatch() {
     let cluster = mixed();
-    let ended = cluster.run("nodes");
-    let last = ended.stdout.lines().map(|line| line.rsplit("   ").next().unwrap().trim());
+    let output = cluster.run("nodes");
+    let last = output.stdout.lines().map(|line| line.rsplit("   ").next().unwrap().trim());
     assert_eq!(Vec::from_iter(last), ["MUSTER", "7.0.0 (aaaa1111)", "7.0.0 (bbbb2222)", "0.1.0"]);
-    assert_eq!(ended.stderr, format!("this command line is muster {}\n", cli_version()));
+    assert_eq!(output.stderr, format!("this command line is muster {}\n", cli_version()));
     let json = cluster.json("nodes --json");
     assert_eq!(
         (&json[0]["agent_version"], &json[0]["agent_commit"]),

@@ -20,10 +20,10 @@ fn settings_reach_the_agent_and_credentials_come_from_files() {
     let options = "--env-file keys --schedule @daily --timezone Europe/Berlin --keep-daily 3";
     let set = cluster.run(&format!("backup set /mnt/nas {options}"));
     check(&set, 0, "", "volumes are backed up to `/mnt/nas`: `@daily Europe/Berlin`\n");
-    let said = cluster.agent.state().backups.clone().unwrap();
-    assert_eq!(said.password, None, "it is known");
-    assert_eq!(said.environment.unwrap()["AWS_ACCESS_KEY_ID"], "me");
-    assert_eq!(said.keep.map(|keep| (keep.daily, keep.weekly)), Some((3, 0)));
+    let settings = cluster.agent.state().backups.clone().unwrap();
+    assert_eq!(settings.password, None, "it is known");
+    assert_eq!(settings.environment.unwrap()["AWS_ACCESS_KEY_ID"], "me");
+    assert_eq!(settings.keep.map(|keep| (keep.daily, keep.weekly)), Some((3, 0)));
     let other = cluster.run("backup set /mnt/other");
     let why = "error: a new repository needs a password\n  hint: use `--password-file FILE`\n";
     check(&other, 2, "", why);
@@ -43,8 +43,13 @@ fn server_keys_come_from_files_and_hosts_without_access_are_listed() {
         cluster.run(&format!("backup set rest:https://me:word@nas/ --password-file pass {files}"));
     let message = "warning: host `beta` cannot use the repository: cannot reach the server";
     set.assert_exit(0, message);
-    let said = cluster.agent.state().backups.clone().unwrap();
-    let texts = [said.ssh_key, said.known_hosts, said.ca_certificate, said.client_certificate];
+    let settings = cluster.agent.state().backups.clone().unwrap();
+    let texts = [
+        settings.ssh_key,
+        settings.known_hosts,
+        settings.ca_certificate,
+        settings.client_certificate,
+    ];
     assert_eq!(texts.map(Option::unwrap), ["one", "two", "three", "four"]);
 }
 
@@ -64,12 +69,12 @@ shop_data   alpha   5MB    1MB   cccc3333
 #[test]
 fn backups_are_listed_with_problems() {
     let cluster = cluster();
-    let ended = cluster.run("backup ls shop");
-    let words: Vec<&str> = ended.stdout.split_whitespace().collect();
-    assert!(ended.code == 0 && words.starts_with(&["TIME", "APP", "VOLUME"]), "{ended:?}");
-    assert!(words.ends_with(&["shop", "shop_data", "alpha", "5MB", "bbbb2222"]), "{ended:?}");
+    let output = cluster.run("backup ls shop");
+    let words: Vec<&str> = output.stdout.split_whitespace().collect();
+    assert!(output.code == 0 && words.starts_with(&["TIME", "APP", "VOLUME"]), "{output:?}");
+    assert!(words.ends_with(&["shop", "shop_data", "alpha", "5MB", "bbbb2222"]), "{output:?}");
     let warning = "warning: the last backup of volume `shop_data` on `beta` failed at";
-    assert!(ended.stderr.contains(warning), "{ended:?}");
+    assert!(output.stderr.contains(warning), "{output:?}");
     check(&cluster.run("backup ls -q"), 0, "aaaa1111\nbbbb2222\n", "");
     assert_eq!(cluster.run("backup ls other -q").stdout, "");
     assert_eq!(cluster.json("backup ls --json")["snapshots"][0]["id"], "aaaa1111");
@@ -88,9 +93,12 @@ fn restore_asks_before_replacing_data() {
     let restored = cluster.run("restore shop -y --at aaaa1111 --volume data --host alpha");
     assert!(restored.stderr.ends_with("restored 1 volume\n"), "{restored:?}");
     assert!(restored.stderr.contains("volume `shop_cache` has no matching backup"), "{restored:?}");
-    let said = cluster.agent.state().restored_volumes.clone();
-    assert_eq!(said.len(), 1);
-    assert_eq!((said[0].at.as_deref(), said[0].host.as_deref()), (Some("aaaa1111"), Some("alpha")));
+    let requests = cluster.agent.state().restored_volumes.clone();
+    assert_eq!(requests.len(), 1);
+    assert_eq!(
+        (requests[0].at.as_deref(), requests[0].host.as_deref()),
+        (Some("aaaa1111"), Some("alpha"))
+    );
     cluster.succeeds("restore -y --at 2026-12-22T19:48:30Z");
     assert_eq!(cluster.agent.state().restored_volumes[1].until, Some(1_797_968_910));
 }

@@ -41,17 +41,17 @@ fn volume_moves_only_if_its_app_can() {
         ("volume mv shop_old beta", "error: no app uses volume `shop_old`"),
         ("volume mv shop_data omega", "error: there is no host `omega`"),
     ] {
-        let ended = cluster.run(line);
-        assert!(ended.code == 1 && ended.stderr.starts_with(why), "{line}: {ended:?}");
+        let output = cluster.run(line);
+        assert!(output.code == 1 && output.stderr.starts_with(why), "{line}: {output:?}");
     }
 }
 
 #[test]
 fn standby_promotion_requires_confirmation() {
     let cluster = Cluster::new(FILE);
-    let looked = cluster.run("volume promote --dry-run shop_data");
+    let preview = cluster.run("volume promote --dry-run shop_data");
     let found = "`shop_data` will continue on host `beta` with the copy from ";
-    assert!(looked.code == 0 && looked.stdout.starts_with(found), "{looked:?}");
+    assert!(preview.code == 0 && preview.stdout.starts_with(found), "{preview:?}");
     assert_eq!(cluster.json("volume promote --dry-run --json shop_data")["age_seconds"], 240);
 
     let unsure = cluster.run("volume promote shop_data");

@@ -42,7 +42,7 @@ fn reference_page_of_commands() {
         writeln!(page, "| [`{name}`](#{anchor}) | {} |", cell(&about(command))).unwrap();
     }
     for heading in ["Global options", "Project options"] {
-        let of_it = root.get_arguments().filter(|one| one.get_help_heading() == Some(heading));
+        let of_it = root.get_arguments().filter(|arg| arg.get_help_heading() == Some(heading));
         write!(page, "\n## {heading}\n\n").unwrap();
         if heading == "Project options" {
             page.push_str("For commands that read a Compose file.\n\n");
@@ -137,13 +137,13 @@ fn reference_page_of_docker_compose() {
             "" => "all".to_owned(),
             command => format!("`{command}`"),
         });
-        let place = [names.join(", "), commands.collect::<Vec<_>>().join(", ")].join(" | ");
+        let cells = [names.join(", "), commands.collect::<Vec<_>>().join(", ")].join(" | ");
         match one.answer {
             Handling::Always(reason) | Handling::Ignored(reason) => {
-                writeln!(accepted, "| {place} | {reason} |").unwrap();
+                writeln!(accepted, "| {cells} | {reason} |").unwrap();
             }
             Handling::Refused(reason, instead) => {
-                writeln!(refused, "| {place} | {reason} | {instead} |").unwrap();
+                writeln!(refused, "| {cells} | {reason} | {instead} |").unwrap();
             }
         }
     }
@@ -180,11 +180,11 @@ fn describe(page: &mut String, command: &Command, above: &str, level: usize) {
     let usage = command.clone().render_usage().to_string();
     let usage: Vec<&str> = usage.trim_start_matches("Usage:").lines().map(str::trim).collect();
     write!(page, "\n\n```text\n{}\n```\n", usage.join("\n")).unwrap();
-    let own = |one: &&Arg| {
+    let own = |arg: &&Arg| {
         let is_shared = ["Global options", "Project options"].map(Some);
-        !is_shared.contains(&one.get_help_heading())
-            && !one.is_hide_set()
-            && !["help", "version"].contains(&one.get_id().as_str())
+        !is_shared.contains(&arg.get_help_heading())
+            && !arg.is_hide_set()
+            && !["help", "version"].contains(&arg.get_id().as_str())
     };
     let arguments: Vec<&Arg> = command.get_arguments().filter(own).collect();
     if !arguments.is_empty() {
@@ -238,12 +238,14 @@ fn value(argument: &Arg) -> String {
 fn meaning(argument: &Arg) -> String {
     let help = argument.get_long_help().or(argument.get_help()).unwrap().to_string();
     // Some defaults are a part of the text, since they depend on the machine.
-    let (help, said) = help.split_once(" [").map_or((&*help, ""), |(help, said)| (help, said));
-    let (said, more) = said.split_once("\n\n").unwrap_or((said, ""));
+    let (help, annotations) =
+        help.split_once(" [").map_or((&*help, ""), |(help, annotations)| (help, annotations));
+    let (annotations, more) = annotations.split_once("\n\n").unwrap_or((annotations, ""));
     let mut parts: Vec<String> = help.split("\n\n").map(sentence).collect();
     parts.extend((!more.is_empty()).then(|| sentence(more)));
-    let said = said.trim_end_matches(']').split("] [").filter(|part| !part.is_empty());
-    parts.extend(said.map(|part| match part.split_once(": ") {
+    let annotations =
+        annotations.trim_end_matches(']').split("] [").filter(|part| !part.is_empty());
+    parts.extend(annotations.map(|part| match part.split_once(": ") {
         Some(("env", name)) => format!("Variable: `{name}`."),
         Some(("default", value)) => format!("Default: {}.", literal(value)),
         _ => panic!("what is `{part}`?"),

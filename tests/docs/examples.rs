@@ -53,7 +53,7 @@ fn without_prompt(line: &str) -> &str {
 
 /// Splits a line as a shell does, without expanding anything. A comment ends it.
 fn shell_split(line: &str) -> Vec<String> {
-    let mut words = Vec::new();
+    let mut args = Vec::new();
     let mut word: Option<String> = None;
     let mut quote = None;
     for c in line.chars() {
@@ -64,12 +64,12 @@ fn shell_split(line: &str) -> Vec<String> {
                 word.get_or_insert_default();
             }
             (None, '#') if word.is_none() => break,
-            (None, ' ') => words.extend(word.take()),
+            (None, ' ') => args.extend(word.take()),
             (_, c) => word.get_or_insert_default().push(c),
         }
     }
-    words.extend(word);
-    words
+    args.extend(word);
+    args
 }
 
 /// Returns the commands of a block, each with its line. A backslash continues a line.
@@ -79,7 +79,7 @@ fn commands_of(block: &Block) -> Vec<(usize, Vec<String>)> {
     for (n, line) in (block.line..).zip(block.text.lines()) {
         before.push_str(line);
         match before.strip_suffix('\\').map(str::to_owned) {
-            Some(begun) => before = begun,
+            Some(start) => before = start,
             None => all.extend(commands(&std::mem::take(&mut before)).into_iter().map(|c| (n, c))),
         }
     }
@@ -175,8 +175,8 @@ fn every_compose_file_in_an_example_can_run() {
             }
             n_files += 1;
             let problems = problems(&block.text);
-            let place = format!("{}:{}", page.path.display(), block.line);
-            wrong.extend(problems.map(|problems| format!("{place}: {problems}")));
+            let location = format!("{}:{}", page.path.display(), block.line);
+            wrong.extend(problems.map(|problems| format!("{location}: {problems}")));
         }
     }
     assert!(n_files >= 10, "only {n_files} files were found");

@@ -25,7 +25,8 @@ fn assert_refused(files: &[(&str, String)], expected: &str) {
     let working_directory = folder.path().to_path_buf();
     let failed = load(&LoadOptions { working_directory, ..LoadOptions::default() });
     let failed = failed.map(|_| ()).expect_err(expected);
-    let messages: Vec<&str> = failed.diagnostics.iter().map(|one| one.message.as_str()).collect();
+    let messages: Vec<&str> =
+        failed.diagnostics.iter().map(|diagnostic| diagnostic.message.as_str()).collect();
     assert!(messages.iter().any(|one| one.contains(expected)), "{expected}: {messages:?}");
 }
 

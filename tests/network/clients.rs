@@ -13,13 +13,13 @@ const PUBLISHED_PORT: u16 = 8080;
 const UDP_PORT: u16 = 5300;
 const TUNNEL_PORT: Option<u16> = Some(7400);
 
-/// Returns host A's intent. `able` is whether B accepts forwarded client packets.
-fn published(able: bool) -> NetworkIntent {
+/// Returns host A's intent. `is_capable` is whether B accepts forwarded client packets.
+fn published(is_capable: bool) -> NetworkIntent {
     let mut intent = intent_a();
     publish(&mut intent, (None, PUBLISHED_PORT, Protocol::Tcp), &[B1]);
     publish(&mut intent, (None, UDP_PORT, Protocol::Udp), &[B1]);
     for hop in intent.routes.values_mut() {
-        hop.own_addresses = able.then(|| BTreeSet::from([HOST_B.parse().unwrap()]));
+        hop.own_addresses = is_capable.then(|| BTreeSet::from([HOST_B.parse().unwrap()]));
     }
     intent
 }
@@ -33,8 +33,8 @@ fn agents(lab: &Lab) -> (Agent, Agent) {
 
 /// Who answers a client at host A, and which address it sees.
 fn response(lab: &Lab, from: &str, to: &str) -> Option<String> {
-    let (who, sees) = lab.query(from, to, PUBLISHED_PORT).ok()?;
-    assert_eq!(who, "b1");
+    let (responder, sees) = lab.query(from, to, PUBLISHED_PORT).ok()?;
+    assert_eq!(responder, "b1");
     Some(sees)
 }
 

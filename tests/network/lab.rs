@@ -177,18 +177,17 @@ impl Lab {
     }
 
     /// Runs `ip WORDS` in a namespace.
-    pub(crate) fn ip(&self, name: &str, message: &str) -> String {
+    pub(crate) fn ip(&self, name: &str, args: &str) -> String {
         let namespace = self.namespace(name);
-        let arguments: Vec<&str> =
-            ["-n", &namespace].into_iter().chain(message.split(' ')).collect();
+        let arguments: Vec<&str> = ["-n", &namespace].into_iter().chain(args.split(' ')).collect();
         run("ip", &arguments, None)
     }
 
     /// Runs a program in a namespace.
-    pub(crate) fn exec(&self, name: &str, message: &str) -> String {
+    pub(crate) fn exec(&self, name: &str, args: &str) -> String {
         let namespace = self.namespace(name);
         let start = ["netns", "exec", &namespace];
-        let arguments: Vec<&str> = start.into_iter().chain(message.split(' ')).collect();
+        let arguments: Vec<&str> = start.into_iter().chain(args.split(' ')).collect();
         run("ip", &arguments, None)
     }
 
@@ -262,7 +261,7 @@ impl Lab {
         &self,
         name: &str,
         covered: &[&str],
-        words: &[&str],
+        args: &[&str],
     ) -> (i32, String) {
         let cover = |path: &&str| match std::path::Path::new(path).is_dir() {
             true => format!("mount -t tmpfs none {path}"),
@@ -273,7 +272,7 @@ impl Lab {
         let namespace = self.namespace(name);
         let mut command = Command::new("ip");
         command.args(["netns", "exec", &namespace, "unshare", "-m", "sh", "-ec"]);
-        let output = command.arg(steps.join(" && ")).arg("sh").args(words).output().unwrap();
+        let output = command.arg(steps.join(" && ")).arg("sh").args(args).output().unwrap();
         let printed = String::from_utf8_lossy(&output.stdout).into_owned();
         (output.status.code().unwrap_or(-1), printed)
     }
@@ -318,10 +317,15 @@ impl Lab {
 
     /// Asserts who answers, and which address it sees.
     #[track_caller]
-    pub(crate) fn check_answer(&self, (from, to, port): (&str, &str, u16), who: &str, sees: &str) {
+    pub(crate) fn check_answer(
+        &self,
+        (from, to, port): (&str, &str, u16),
+        responder: &str,
+        sees: &str,
+    ) {
         let answer = self.query(from, to, port);
         let answer = answer.unwrap_or_else(|error| panic!("{from} to {to}:{port}: {error}"));
-        assert_eq!(answer, (who.to_owned(), sees.to_owned()), "{from} to {to}:{port}");
+        assert_eq!(answer, (responder.to_owned(), sees.to_owned()), "{from} to {to}:{port}");
     }
 
     /// Connects the hosts through a device that has the tunnel's name but passes packets unchanged.
@@ -389,9 +393,9 @@ impl Agent {
 impl Drop for Agent {
     fn drop(&mut self) {
         drop(self.stop.take());
-        let ended = self.thread.take().map(JoinHandle::join);
+        let result = self.thread.take().map(JoinHandle::join);
         if !thread::panicking() {
-            assert!(ended.is_some_and(|ended| ended.is_ok()), "the network room panicked");
+            assert!(result.is_some_and(|result| result.is_ok()), "the network room panicked");
         }
     }
 }
@@ -518,9 +522,9 @@ fn answer(mut stream: TcpStream, name: &str) {
     }
 }
 
-fn pair(message: &str) -> (String, String) {
-    let (who, sees) = message.trim().split_once(' ').unwrap_or((message, ""));
-    (who.to_owned(), sees.to_owned())
+fn pair(reply: &str) -> (String, String) {
+    let (responder, sees) = reply.trim().split_once(' ').unwrap_or((reply, ""));
+    (responder.to_owned(), sees.to_owned())
 }
 
 #[track_caller]
@@ -533,7 +537,7 @@ fn run(program: &str, arguments: &[&str], input: Option<&str>) -> String {
     stdin.write_all(input.unwrap_or_default().as_bytes()).unwrap();
     drop(stdin);
     let output = child.wait_with_output().unwrap();
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{program} {arguments:?}: {said}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{program} {arguments:?}: {stderr}");
     String::from_utf8_lossy(&output.stdout).into_owned()
 }

@@ -17,14 +17,15 @@ const RESOLVER_B: &str = "10.208.16.1";
 /// Returns the connections that host A has routed, by destination address and endpoint.
 fn counts_of(lab: &Lab) -> BTreeMap<(String, String), u64> {
     let all = lab.in_namespace("a", connection_counts).unwrap_or_default().into_iter();
-    let all = all.map(|one| ((one.asked.to_string(), one.endpoint.to_string()), one.connections));
+    let all =
+        all.map(|count| ((count.asked.to_string(), count.endpoint.to_string()), count.connections));
     all.collect()
 }
 
 /// Returns the number of connections to an address since `before`, over all endpoints.
-fn count_since(lab: &Lab, before: &BTreeMap<(String, String), u64>, asked: &str) -> u64 {
+fn count_since(lab: &Lab, before: &BTreeMap<(String, String), u64>, destination: &str) -> u64 {
     let sum = |all: &BTreeMap<(String, String), u64>| -> u64 {
-        all.iter().filter(|((of, _), _)| of == asked).map(|(_, n)| n).sum()
+        all.iter().filter(|((of, _), _)| of == destination).map(|(_, n)| n).sum()
     };
     sum(&counts_of(lab)) - sum(before)
 }
@@ -62,8 +63,8 @@ fn connection_counts_are_exact_and_survive_rule_changes() {
     assert_eq!(count_since(&lab, &before, HOST_A), 7);
     let pairs: Vec<(String, String)> = counts_of(&lab).into_keys().collect();
     let expected = [(SERVICE, A2), (SERVICE, B1), (HOST_A, A2)];
-    for (asked, endpoint) in expected {
-        let pair = (asked.to_owned(), endpoint.to_owned());
+    for (destination, endpoint) in expected {
+        let pair = (destination.to_owned(), endpoint.to_owned());
         assert!(pairs.contains(&pair), "{pair:?} in {pairs:?}");
     }
     assert_eq!(pairs.len(), expected.len(), "{pairs:?}");
@@ -108,8 +109,8 @@ fn counters_reset_when_the_table_is_deleted_externally() {
     let mut intent = intent_a();
     serve(&mut intent, &[A2]);
     agent.apply(&intent);
-    let asked = || lab.query("a1", SERVICE, PORT).is_ok() && !counts_of(&lab).is_empty();
-    wait_until("connections are counted", asked);
+    let is_counted = || lab.query("a1", SERVICE, PORT).is_ok() && !counts_of(&lab).is_empty();
+    wait_until("connections are counted", is_counted);
     for damage in ["nft delete table ip muster_counters", "nft flush table ip muster_counters"] {
         lab.exec("a", damage);
         wait_until(damage, || {
@@ -121,7 +122,7 @@ fn counters_reset_when_the_table_is_deleted_externally() {
     lab.exec("a", "nft delete table ip muster_counters");
     lab.exec("a", "nft add table ip muster_counters");
     lab.exec("a", "nft add set ip muster_counters handed_out { type ipv4_addr; }");
-    wait_until("the old table gives way", asked);
+    wait_until("the old table gives way", is_counted);
     lab.exec("a", "nft add chain ip muster_counters older");
     lab.exec("a", "nft add rule ip muster_counters older counter");
     // List the whole ruleset, because the table is briefly missing.
@@ -136,8 +137,8 @@ fn counters_reset_when_the_table_is_deleted_externally() {
 
 fn probe_path(lab: &Lab) -> (PathMeasurement, Duration) {
     let (from, to): (Ipv4Addr, Ipv4Addr) = (parsed(RESOLVER_A), parsed(RESOLVER_B));
-    let begun = Instant::now();
-    (lab.in_namespace("a", || probe(from, to)).unwrap(), begun.elapsed())
+    let start = Instant::now();
+    (lab.in_namespace("a", || probe(from, to)).unwrap(), start.elapsed())
 }
 
 fn parsed(address: &str) -> Ipv4Addr {

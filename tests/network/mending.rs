@@ -136,23 +136,23 @@ fn without_tables(state: &str) -> String {
 fn pool_overlapping_a_host_route_is_rejected() {
     let lab = Lab::new();
     let pool = "10.208.0.0/12".parse().unwrap();
-    let ask = || lab.in_namespace("a", || preflight(pool, Overlay::Direct));
+    let run_preflight = || lab.in_namespace("a", || preflight(pool, Overlay::Direct));
     // Our own Docker bridges and routes do not count as overlaps.
-    ask().unwrap();
+    run_preflight().unwrap();
     let agent = lab.agent("a");
     agent.apply(&intent_a());
     wait_until("there is a route", || !lab.ip("a", "route show 10.208.16.0/20").is_empty());
-    ask().unwrap();
+    run_preflight().unwrap();
     lab.ip("a", "route add default via 10.99.0.9");
-    ask().unwrap();
+    run_preflight().unwrap();
     lab.ip("a", "route add 10.212.0.0/16 via 10.99.0.9");
-    let error = ask().unwrap_err();
+    let error = run_preflight().unwrap_err();
     let NetworkError::Overlap { route, device, .. } = &error else { panic!("{error}") };
     assert_eq!((route.to_string().as_str(), device.as_deref()), ("10.212.0.0/16", Some("eth0")));
     assert!(error.hint().is_some());
     lab.ip("a", "route del 10.212.0.0/16");
     lab.ip("a", "route add 10.0.0.0/8 via 10.99.0.9");
-    assert!(matches!(ask(), Err(NetworkError::Overlap { .. })));
+    assert!(matches!(run_preflight(), Err(NetworkError::Overlap { .. })));
 }
 
 /// Returns the result of one `muster doctor` check on a machine where some files are missing.
@@ -162,7 +162,7 @@ fn doctor_finding(lab: &Lab, covered: &[&str], check: &str) -> serde_json::Value
     let doctor = [env!("CARGO_BIN_EXE_muster"), "doctor", "--json", "--data-dir", folder];
     let (code, printed) = lab.exec_without("a", covered, &doctor);
     let findings: serde_json::Value = serde_json::from_str(&printed).unwrap();
-    let found = findings.as_array().unwrap().iter().find(|one| one["check"] == check).cloned();
+    let found = findings.as_array().unwrap().iter().find(|value| value["check"] == check).cloned();
     let found = found.unwrap_or_else(|| panic!("`{check}` is not in {printed}"));
     assert_eq!(found["verdict"] == "problem", code == 1 && !found["remedy"].is_null(), "{found}");
     found
@@ -173,12 +173,13 @@ fn missing_nft_or_tun_device_gives_a_hint() {
     let lab = Lab::new();
     assert_eq!(doctor_finding(&lab, &[], "nftables")["verdict"], "ok");
     let nft = ["/usr/sbin/nft", "/usr/bin/nft"].into_iter().filter(|file| is_program(file));
-    let lacks = doctor_finding(&lab, &nft.collect::<Vec<_>>(), "nftables");
-    assert_eq!(lacks["verdict"], "problem");
-    assert!(lacks["remedy"].as_str().unwrap().contains("install nftables`"), "{lacks}");
-    let lacks = doctor_finding(&lab, &["/dev/net"], "addresses");
-    assert_eq!(lacks["verdict"], "problem");
-    let (message, remedy) = (lacks["found"].as_str().unwrap(), lacks["remedy"].as_str().unwrap());
+    let finding = doctor_finding(&lab, &nft.collect::<Vec<_>>(), "nftables");
+    assert_eq!(finding["verdict"], "problem");
+    assert!(finding["remedy"].as_str().unwrap().contains("install nftables`"), "{finding}");
+    let finding = doctor_finding(&lab, &["/dev/net"], "addresses");
+    assert_eq!(finding["verdict"], "problem");
+    let (message, remedy) =
+        (finding["found"].as_str().unwrap(), finding["remedy"].as_str().unwrap());
     assert!(message.contains("no TUN device"), "{message}");
     assert!(remedy.contains("--overlay direct"), "the way without one is named: {remedy}");
 }

@@ -114,14 +114,14 @@ fn port_bound_to_one_address_is_closed_on_others() {
 #[test]
 fn published_port_is_reserved_and_conflicts_name_the_holder() {
     let lab = Lab::new();
-    let asked = PublishedPort {
+    let port = PublishedPort {
         host_ip: None,
         published: PUBLISHED_PORT,
         target: 80,
         protocol: Protocol::Tcp,
         mode: PortMode::Ingress,
     };
-    let taken = || lab.in_namespace("a", || ports_taken(std::slice::from_ref(&asked)));
+    let taken = || lab.in_namespace("a", || ports_taken(std::slice::from_ref(&port)));
     assert_eq!(taken(), []);
     let other =
         lab.in_namespace("a", || std::net::TcpListener::bind(("0.0.0.0", PUBLISHED_PORT)).unwrap());
@@ -194,23 +194,25 @@ fn check_ipv6_endpoint_changes(lab: &Lab, agent: &Agent) {
         publish(&mut intent, (None, 5300, Protocol::Udp), endpoints);
         agent.apply(&intent);
     };
-    let who = |port| lab.query("client", HOST_A_6, port).map(|answer| answer.0);
+    let responder = |port| lab.query("client", HOST_A_6, port).map(|answer| answer.0);
     let mut stands = lab.connection("client", HOST_A_6, PUBLISHED_PORT);
     let socket = lab.udp6("client");
     want(&[B1]);
-    wait_until("it moves", || who(PUBLISHED_PORT).is_ok_and(|who| who == "b1"));
+    wait_until("it moves", || responder(PUBLISHED_PORT).is_ok_and(|responder| responder == "b1"));
     wait_until("datagrams move", || {
         query_on(&socket, HOST_A_6, 5300).is_ok_and(|answer| answer.0 == "b1")
     });
     assert!(stands.is_alive());
     want(&[]);
-    wait_until("it no longer answers", || who(PUBLISHED_PORT).is_err());
+    wait_until("it no longer answers", || responder(PUBLISHED_PORT).is_err());
     lab.check_refused("client", HOST_A_6, PUBLISHED_PORT);
     assert!(stands.is_alive(), "a connection that stands is not cut");
     want(&[A3]);
-    wait_until("it answers again", || who(PUBLISHED_PORT).is_ok_and(|who| who == "a3"));
+    wait_until("it answers again", || {
+        responder(PUBLISHED_PORT).is_ok_and(|responder| responder == "a3")
+    });
     agent.apply(&intent_a());
-    wait_until("it is published no more", || who(PUBLISHED_PORT).is_err());
+    wait_until("it is published no more", || responder(PUBLISHED_PORT).is_err());
     assert!(stands.is_alive(), "nor when its port is published no more");
     let other =
         lab.in_namespace("a", || std::net::TcpListener::bind(("::", PUBLISHED_PORT)).is_ok());
@@ -220,7 +222,7 @@ fn check_ipv6_endpoint_changes(lab: &Lab, agent: &Agent) {
 #[test]
 fn ipv6_only_port_conflict_is_reported_and_ipv4_still_works() {
     let lab = Lab::new();
-    let asked = |host_ip: Option<&str>| PublishedPort {
+    let requested = |host_ip: Option<&str>| PublishedPort {
         host_ip: host_ip.map(|text| text.parse().unwrap()),
         published: PUBLISHED_PORT,
         target: 80,
@@ -230,10 +232,10 @@ fn ipv6_only_port_conflict_is_reported_and_ipv4_still_works() {
     let other =
         lab.in_namespace("a", || std::net::TcpListener::bind((HOST_A_6, PUBLISHED_PORT)).unwrap());
     let taken = |port: PublishedPort| lab.in_namespace("a", || ports_taken(&[port]).len());
-    assert_eq!(taken(asked(None)), 1);
-    assert_eq!(taken(asked(Some(HOST_A_6))), 1);
+    assert_eq!(taken(requested(None)), 1);
+    assert_eq!(taken(requested(Some(HOST_A_6))), 1);
     for host_ip in ["0.0.0.0", "::1", LOOPBACK] {
-        assert_eq!(taken(asked(Some(host_ip))), 0, "{host_ip}");
+        assert_eq!(taken(requested(Some(host_ip))), 0, "{host_ip}");
     }
     let _agents = agents(&lab, |intent| publish(intent, TCP, &[A1]));
     wait_until("it answers", || lab.query("client", HOST_A, PUBLISHED_PORT).is_ok());

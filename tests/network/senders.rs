@@ -82,7 +82,7 @@ fn new_container_waits_until_its_networks_are_known() {
     let error = lab.query("ab", SERVICE, PORT).expect_err("nobody knows its networks");
     assert_eq!(error.kind(), std::io::ErrorKind::TimedOut, "it is not refused");
     std::thread::scope(|scope| {
-        let asked = scope.spawn(|| {
+        let connecting = scope.spawn(|| {
             let stream = lab.in_namespace("ab", || std::net::TcpStream::connect((SERVICE, PORT)));
             stream.map(|stream| stream.peer_addr())
         });
@@ -91,7 +91,7 @@ fn new_container_waits_until_its_networks_are_known() {
         });
         intent.containers = known;
         agents.0.apply(&intent);
-        asked.join().unwrap().expect("the same connection is made").unwrap();
+        connecting.join().unwrap().expect("the same connection is made").unwrap();
     });
 }
 

@@ -42,7 +42,7 @@ fn service_balances_over_ready_endpoints_only() {
         for _ in 0..40 {
             seen.insert(lab.query(from, SERVICE, PORT).unwrap());
         }
-        let expected = ["a2", "b1"].map(|who| (who.to_owned(), sees.to_owned()));
+        let expected = ["a2", "b1"].map(|responder| (responder.to_owned(), sees.to_owned()));
         assert_eq!(seen, BTreeSet::from(expected), "asked from {from}");
     }
     let answered = lab.query_udp("a1", SERVICE, PORT).unwrap();
@@ -112,17 +112,17 @@ fn session_affinity_pins_a_client_to_one_endpoint() {
         assert_eq!(lab.query("a1", SERVICE, PORT).unwrap(), answer);
     }
     // The client keeps its endpoint when others are removed, and moves when its own is.
-    let (who, _) = answer.clone();
+    let (responder, _) = answer.clone();
     let all = [("a2", A2), ("a3", A3), ("b1", B1)];
-    let theirs = all.iter().find(|(name, _)| *name == who).unwrap().1;
-    let another = all.iter().find(|(name, _)| *name != who).unwrap().1;
+    let theirs = all.iter().find(|(name, _)| *name == responder).unwrap().1;
+    let another = all.iter().find(|(name, _)| *name != responder).unwrap().1;
     want(&[theirs, another]);
     for _ in 0..40 {
         assert_eq!(lab.query("a1", SERVICE, PORT).unwrap(), answer);
     }
     want(&[another]);
     wait_until("another endpoint answers", || {
-        lab.query("a1", SERVICE, PORT).is_ok_and(|(now, _)| now != who)
+        lab.query("a1", SERVICE, PORT).is_ok_and(|(now, _)| now != responder)
     });
 }
 
@@ -159,7 +159,7 @@ fn untranslated_packets_are_dropped_while_an_endpoint_exists() {
     publish(&mut intent, (Some(HOST_A), PUBLISHED + 1, Protocol::Tcp), &[A2]);
     a.apply(&intent);
     b.apply(&intent_b());
-    let ways = [
+    let cases = [
         ("a1", SERVICE, PORT),
         ("a", SERVICE, PORT),
         ("a1", STATIC_IP, PORT),
@@ -167,7 +167,7 @@ fn untranslated_packets_are_dropped_while_an_endpoint_exists() {
         ("client", HOST_A, PUBLISHED + 1),
         ("a", HOST_A, PUBLISHED),
     ];
-    for (from, to, port) in ways {
+    for (from, to, port) in cases {
         wait_until("it answers", || lab.query(from, to, port).is_ok());
     }
     // Add a default route, as real hosts have. Nothing may leak through it.
@@ -178,7 +178,7 @@ fn untranslated_packets_are_dropped_while_an_endpoint_exists() {
         lab.exec("a", &format!("nft flush chain ip muster {chain}"));
     }
     std::thread::scope(|scope| {
-        for (from, to, port) in ways {
+        for (from, to, port) in cases {
             let lab = &lab;
             scope.spawn(move || {
                 let error = lab.query(from, to, port).expect_err("no rule leads anywhere");
@@ -188,7 +188,7 @@ fn untranslated_packets_are_dropped_while_an_endpoint_exists() {
     });
     let a = lab.agent("a");
     a.apply(&intent);
-    for (from, to, port) in ways {
+    for (from, to, port) in cases {
         wait_until("it answers again", || lab.query(from, to, port).is_ok());
     }
 }
@@ -261,10 +261,10 @@ fn local_bridges_are_isolated_and_egress_works() {
     // An external server sees the host's address.
     let outside =
         lab.in_namespace("client", || std::net::TcpListener::bind("0.0.0.0:7000").unwrap());
-    let asked = lab.in_namespace("a1", || {
+    let connected = lab.in_namespace("a1", || {
         std::net::TcpStream::connect((crate::lab::CLIENT, 7000)).map(|stream| stream.peer_addr())
     });
-    assert!(asked.is_ok(), "{asked:?}");
+    assert!(connected.is_ok(), "{connected:?}");
     let (_, from) = outside.accept().unwrap();
     assert_eq!(from.ip().to_string(), crate::lab::HOST_A);
     // Unassigned pool addresses are refused, not forwarded to a router.
@@ -306,15 +306,15 @@ fn source_port_reused_after_reset_reaches_a_remaining_endpoint() {
     let connect = || lab.connect_from("a1", SOURCE_PORT, SERVICE, OTHER_PORT);
     let listen =
         |host| lab.in_namespace(host, || TcpListener::bind(("0.0.0.0", OTHER_PORT)).unwrap());
-    let (goes, _stays) = (listen("a2"), listen("b1"));
+    let (removed, _stays) = (listen("a2"), listen("b1"));
     // Closing with unread data sends a reset.
     let mut connection = connect().unwrap();
     connection.write_all(b"unread").unwrap();
-    let accepted = goes.accept().unwrap().0;
+    let accepted = removed.accept().unwrap().0;
     accepted.peek(&mut [0]).unwrap();
     drop(accepted);
     wait_until("it is reset", || connection.write_all(b"more").is_err());
-    drop((connection, goes));
+    drop((connection, removed));
     set_endpoints(&agents, &[B1]);
     wait_until("others go to who is left", || {
         (0..10).all(|_| lab.query("a", SERVICE, PORT).is_ok_and(|answer| answer.0 == "b1"))

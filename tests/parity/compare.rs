@@ -20,18 +20,18 @@ pub(crate) enum Outcome {
     /// Both reject.
     BothRejected,
     /// They differ, and are meant to; why.
-    Meant(&'static str),
+    Intentional(&'static str),
     /// The reference has several answers to this; one of them agrees.
-    Unsteady,
+    Nondeterministic,
     /// The reference gave no answer: it was stopped at a limit.
     NoAnswer(String),
 }
 
 /// Judges one pair.
-pub(crate) fn compare(form: &Invocation, mine: &RunResult, theirs: &RunResult) -> Outcome {
-    match (mine, theirs) {
-        (_, RunResult::None(why)) => Outcome::NoAnswer(why.clone()),
-        (RunResult::None(why), _) => Outcome::WronglyRejected(format!("gave no answer: {why}")),
+pub(crate) fn compare(invocation: &Invocation, ours: &RunResult, theirs: &RunResult) -> Outcome {
+    match (ours, theirs) {
+        (_, RunResult::Aborted(why)) => Outcome::NoAnswer(why.clone()),
+        (RunResult::Aborted(why), _) => Outcome::WronglyRejected(format!("gave no answer: {why}")),
         (RunResult::Rejected(_), RunResult::Rejected(_)) => Outcome::BothRejected,
         (RunResult::Accepted(_), RunResult::Rejected(why)) => {
             Outcome::WronglyAccepted(last_line(why))
@@ -40,11 +40,11 @@ pub(crate) fn compare(form: &Invocation, mine: &RunResult, theirs: &RunResult) -
             Outcome::WronglyRejected(why.lines().next().unwrap_or_default().to_owned())
         }
         (RunResult::Accepted(mine), RunResult::Accepted(theirs)) => {
-            let [mine, theirs] = [mine, theirs].map(|text| value(form.reading, text));
-            let mut search = DiffWalker { form, path: String::new(), meant: None };
-            match (search.difference(&mine, &theirs), search.meant) {
+            let [mine, theirs] = [mine, theirs].map(|text| value(invocation.format, text));
+            let mut search = DiffWalker { invocation, path: String::new(), intentional: None };
+            match (search.difference(&mine, &theirs), search.intentional) {
                 (None, None) => Outcome::Equal,
-                (None, Some(reason)) => Outcome::Meant(reason),
+                (None, Some(reason)) => Outcome::Intentional(reason),
                 (Some(message), _) => Outcome::Different(message),
             }
         }
@@ -82,16 +82,16 @@ fn sorted(lines: impl Iterator<Item = String>) -> Value {
 
 /// A walk through two values.
 struct DiffWalker<'f> {
-    form: &'f Invocation,
+    invocation: &'f Invocation,
     path: String,
     /// Why some differences were passed over.
-    meant: Option<&'static str>,
+    intentional: Option<&'static str>,
 }
 
 impl DiffWalker<'_> {
     /// Where two values first differ and are not meant to; the order of keys does not count.
-    fn difference(&mut self, mine: &Value, theirs: &Value) -> Option<String> {
-        match (mine, theirs) {
+    fn difference(&mut self, ours: &Value, theirs: &Value) -> Option<String> {
+        match (ours, theirs) {
             (Value::Object(a), Value::Object(b)) => {
                 let mut keys = a.keys().chain(b.keys().filter(|key| !a.contains_key(*key)));
                 keys.find_map(|key| self.descend(&format!(".{key}"), a.get(key), b.get(key)))
@@ -109,12 +109,12 @@ impl DiffWalker<'_> {
     fn descend(
         &mut self,
         step: &str,
-        mine: Option<&Value>,
+        ours: Option<&Value>,
         theirs: Option<&Value>,
     ) -> Option<String> {
         let length = self.path.len();
         self.path.push_str(step);
-        let found = match (mine, theirs) {
+        let found = match (ours, theirs) {
             (Some(mine), Some(theirs)) => self.difference(mine, theirs),
             (mine, theirs) => self.found(mine, theirs),
         };
@@ -122,13 +122,13 @@ impl DiffWalker<'_> {
         found
     }
 
-    fn found(&mut self, mine: Option<&Value>, theirs: Option<&Value>) -> Option<String> {
-        match meant::reason(self.form, &self.path) {
+    fn found(&mut self, ours: Option<&Value>, theirs: Option<&Value>) -> Option<String> {
+        match meant::reason(self.invocation, &self.path) {
             Some(reason) => {
-                self.meant = Some(reason);
+                self.intentional = Some(reason);
                 None
             }
-            None => Some(render(&self.path, mine, theirs)),
+            None => Some(render(&self.path, ours, theirs)),
         }
     }
 }

@@ -23,17 +23,14 @@ pub(crate) enum OutputFormat {
 #[derive(Debug)]
 pub(crate) struct Invocation {
     /// What follows `config`.
-    pub(crate) words: &'static [&'static str],
+    pub(crate) args: &'static [&'static str],
     /// How its output is read.
-    pub(crate) reading: OutputFormat,
+    pub(crate) format: OutputFormat,
 }
 
 /// A form of these words.
-pub(crate) const fn invocation(
-    words: &'static [&'static str],
-    reading: OutputFormat,
-) -> Invocation {
-    Invocation { words, reading }
+pub(crate) const fn invocation(args: &'static [&'static str], format: OutputFormat) -> Invocation {
+    Invocation { args, format }
 }
 
 /// The first one is asked of every file.

@@ -48,7 +48,7 @@ fn main() -> ExitCode {
         println!("parity: no reference to compare with; ORACLE=path of docker-compose v5.5.1");
         return ExitCode::FAILURE;
     };
-    let mine = Program::new(env!("CARGO_BIN_EXE_muster").into());
+    let ours = Program::new(env!("CARGO_BIN_EXE_muster").into());
     let theirs = Program::new(std::fs::canonicalize(&oracle).unwrap());
     if let Some(message) = options::outdated(&std::fs::canonicalize(&oracle).unwrap()) {
         println!("parity: {message}");
@@ -58,7 +58,7 @@ fn main() -> ExitCode {
     let only = std::env::var("ONLY").unwrap_or_default();
     files.retain(|file| file.name.contains(&only));
     let n_own = files.len();
-    files.extend(variable("CORPUS").map(PathBuf::from).iter().flat_map(|it| files::corpus(it)));
+    files.extend(variable("CORPUS").map(PathBuf::from).iter().flat_map(|path| files::corpus(path)));
 
     files.retain(|file| file.name.contains(&only));
     let mut jobs = Vec::new();
@@ -67,19 +67,19 @@ fn main() -> ExitCode {
         let forms = forms::INVOCATIONS.iter().enumerate().filter(|(at, _)| *at == 0 || all);
         jobs.extend(forms.map(|(at, form)| (at, form, file)));
     }
-    let table = run(&jobs, &mine, &theirs);
+    let table = run(&jobs, &ours, &theirs);
     println!("{table}");
     if table.agreement() < AGREEMENT_MIN { ExitCode::FAILURE } else { ExitCode::SUCCESS }
 }
 
-fn run(jobs: &[(usize, &Invocation, &File)], mine: &Program, theirs: &Program) -> Table {
+fn run(jobs: &[(usize, &Invocation, &File)], ours: &Program, theirs: &Program) -> Table {
     let next = AtomicUsize::new(0);
     let table = Mutex::new(Table::default());
     std::thread::scope(|scope| {
         for _ in 0..WORKERS {
             scope.spawn(|| {
                 while let Some((row, form, file)) = jobs.get(next.fetch_add(1, Ordering::Relaxed)) {
-                    let outcome = compare_file(form, file, mine, theirs);
+                    let outcome = compare_file(form, file, ours, theirs);
                     table.lock().unwrap().add(*row, form, &file.name, outcome);
                 }
             });
@@ -88,27 +88,31 @@ fn run(jobs: &[(usize, &Invocation, &File)], mine: &Program, theirs: &Program) -
     table.into_inner().unwrap()
 }
 
-fn compare_file(form: &Invocation, file: &File, mine: &Program, theirs: &Program) -> Outcome {
-    let service = first_service(form, file, mine);
-    let answer = mine.run(file, form, &service);
+fn compare_file(form: &Invocation, file: &File, ours: &Program, theirs: &Program) -> Outcome {
+    let service = first_service(form, file, ours);
+    let answer = ours.run(file, form, &service);
     let outcome = compare::compare(form, &answer, &theirs.run(file, form, &service));
     match outcome {
         Outcome::Different(_) | Outcome::WronglyAccepted(_) | Outcome::WronglyRejected(_) => {
             let more = || compare::compare(form, &answer, &theirs.run(file, form, &service));
             let again = std::iter::repeat_with(more).take(RETRIES_MAX);
             let agrees = |one: &Outcome| matches!(one, Outcome::Equal | Outcome::BothRejected);
-            if again.into_iter().any(|one| agrees(&one)) { Outcome::Unsteady } else { outcome }
+            if again.into_iter().any(|outcome| agrees(&outcome)) {
+                Outcome::Nondeterministic
+            } else {
+                outcome
+            }
         }
         outcome => outcome,
     }
 }
 
 /// A name to choose by; one that no service has where there is none.
-fn first_service(form: &Invocation, file: &File, mine: &Program) -> String {
+fn first_service(form: &Invocation, file: &File, ours: &Program) -> String {
     const NAMES: Invocation = forms::invocation(&["--services"], forms::OutputFormat::Lines);
     let mut names = String::new();
-    if form.words.contains(&forms::SERVICE)
-        && let RunResult::Accepted(text) = mine.run(file, &NAMES, "")
+    if form.args.contains(&forms::SERVICE)
+        && let RunResult::Accepted(text) = ours.run(file, &NAMES, "")
     {
         names = text;
     }

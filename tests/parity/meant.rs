@@ -7,7 +7,7 @@ const ROWS: &str = include_str!("meant.tsv");
 
 /// Why two values are to differ at this path, if they are.
 pub(crate) fn reason(form: &Invocation, path: &str) -> Option<&'static str> {
-    let kind = match form.reading {
+    let kind = match form.format {
         OutputFormat::Json => "json",
         OutputFormat::Yaml => "yaml",
         OutputFormat::Lines | OutputFormat::Words => "lines",

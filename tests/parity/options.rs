@@ -8,15 +8,16 @@ const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/parity/options.ts
 
 /// Returns how `options.tsv` differs from the help. With `MUSTER_BLESS=1`, updates the file instead.
 pub(crate) fn outdated(oracle: &Path) -> Option<String> {
-    let told = from_help(oracle);
+    let documented = from_help(oracle);
     if std::env::var_os("MUSTER_BLESS").is_some() {
-        std::fs::write(FILE, &told).unwrap();
+        std::fs::write(FILE, &documented).unwrap();
     }
     let kept = std::fs::read_to_string(FILE).unwrap_or_default();
     let lines = |text: &str| text.lines().map(str::to_owned).collect::<Vec<_>>();
-    let (told, kept) = (lines(&told), lines(&kept));
-    let new = told.iter().filter(|line| !kept.contains(line)).map(|line| format!("+ {line}"));
-    let gone = kept.iter().filter(|line| !told.contains(line)).map(|line| format!("- {line}"));
+    let (documented, kept) = (lines(&documented), lines(&kept));
+    let new = documented.iter().filter(|line| !kept.contains(line)).map(|line| format!("+ {line}"));
+    let gone =
+        kept.iter().filter(|line| !documented.contains(line)).map(|line| format!("- {line}"));
     let all: Vec<String> = new.chain(gone).collect();
     (!all.is_empty())
         .then(|| format!("options.tsv differs; update it with MUSTER_BLESS=1:\n{}", all.join("\n")))

@@ -32,7 +32,7 @@ pub(crate) enum RunResult {
     /// It refused the file and said this.
     Rejected(String),
     /// It was stopped, or fell over; nothing can be said of the file.
-    None(String),
+    Aborted(String),
 }
 
 impl Program {
@@ -49,7 +49,7 @@ impl Program {
             command.args(["-f", file.as_str()]);
         }
         command.arg("config");
-        for word in form.words {
+        for word in form.args {
             match *word {
                 OUTPUT => command.arg(&output),
                 SERVICE => command.arg(service),
@@ -60,14 +60,14 @@ impl Program {
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let child = command.spawn().unwrap();
         let (code, mut stdout, stderr) = finish(child);
-        if form.words.contains(&OUTPUT) {
+        if form.args.contains(&OUTPUT) {
             stdout += &std::fs::read_to_string(&output).unwrap_or_default();
         }
         match code {
             Some(0) => RunResult::Accepted(stdout),
             // 2 is wrong usage here, and a crash there.
             Some(code) if code != 2 => RunResult::Rejected(stderr),
-            _ => RunResult::None(stderr.lines().next().unwrap_or("killed").to_owned()),
+            _ => RunResult::Aborted(stderr.lines().next().unwrap_or("killed").to_owned()),
         }
     }
 }
@@ -78,7 +78,7 @@ fn finish(mut child: Child) -> (Option<i32>, String, String) {
     let limit = Rlimit { current: Some(MEMORY_BYTES), maximum: Some(MEMORY_BYTES) };
     // One that has ended already needs none.
     prlimit(Some(pid), Resource::Data, limit).ok();
-    let begun = Instant::now();
+    let start = Instant::now();
     let mut stdout = child.stdout.take().unwrap();
     let mut stderr = child.stderr.take().unwrap();
     std::thread::scope(|scope| {
@@ -88,7 +88,7 @@ fn finish(mut child: Child) -> (Option<i32>, String, String) {
             if let Some(status) = child.try_wait().unwrap() {
                 break status;
             }
-            if begun.elapsed() > RUN_TIMEOUT {
+            if start.elapsed() > RUN_TIMEOUT {
                 child.kill().unwrap();
             }
             std::thread::park_timeout(Duration::from_millis(2));

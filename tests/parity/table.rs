@@ -9,13 +9,13 @@ use crate::forms::Invocation;
 /// One row of counts.
 #[derive(Debug, Default)]
 struct Row {
-    words: String,
+    args: String,
     equal: usize,
     different: usize,
     wrongly_accepted: usize,
     wrongly_rejected: usize,
     both_rejected: usize,
-    meant: usize,
+    intentional: usize,
     no_answer: usize,
 }
 
@@ -24,8 +24,8 @@ struct Row {
 pub(crate) struct Table {
     rows: BTreeMap<usize, Row>,
     disagreements: BTreeMap<(usize, String), String>,
-    n_meant: usize,
-    n_unsteady: usize,
+    n_intentional: usize,
+    n_nondeterministic: usize,
 }
 
 impl Row {
@@ -41,7 +41,7 @@ impl Row {
 impl Table {
     pub(crate) fn add(&mut self, at: usize, form: &Invocation, file: &str, outcome: Outcome) {
         let row = self.rows.entry(at).or_default();
-        row.words = form.words.join(" ");
+        row.args = form.args.join(" ");
         let (count, words) = match outcome {
             Outcome::Equal => (&mut row.equal, None),
             Outcome::BothRejected => (&mut row.both_rejected, None),
@@ -52,12 +52,12 @@ impl Table {
             Outcome::WronglyRejected(words) => {
                 (&mut row.wrongly_rejected, Some(format!("wrongly rejected: {words}")))
             }
-            Outcome::Meant(words) => {
-                self.n_meant += 1;
-                (&mut row.meant, Some(format!("meant: {words}")))
+            Outcome::Intentional(words) => {
+                self.n_intentional += 1;
+                (&mut row.intentional, Some(format!("meant: {words}")))
             }
-            Outcome::Unsteady => {
-                self.n_unsteady += 1;
+            Outcome::Nondeterministic => {
+                self.n_nondeterministic += 1;
                 (&mut row.equal, Some("the reference has several answers, one like this".into()))
             }
             Outcome::NoAnswer(words) => (&mut row.no_answer, Some(format!("no answer: {words}"))),
@@ -83,14 +83,14 @@ impl fmt::Display for Table {
         heads.iter().try_for_each(|head| write!(f, "{head:>10}"))?;
         writeln!(f, "{:>10}", "agree")?;
         for row in self.rows.values() {
-            write!(f, "{:<66}", row.words)?;
+            write!(f, "{:<66}", row.args)?;
             let counts = [
                 row.equal,
                 row.different,
                 row.wrongly_accepted,
                 row.wrongly_rejected,
                 row.both_rejected,
-                row.meant,
+                row.intentional,
                 row.no_answer,
             ];
             counts.iter().try_for_each(|count| write!(f, "{count:>10}"))?;
@@ -99,11 +99,11 @@ impl fmt::Display for Table {
         }
         writeln!(f, "(accepted!: wrongly accepted; rejected!: wrongly rejected)")?;
         for ((at, file), words) in &self.disagreements {
-            let form = self.rows.get(at).map_or("", |row| row.words.as_str());
+            let form = self.rows.get(at).map_or("", |row| row.args.as_str());
             writeln!(f, "config {form}\n  {file}\n    {words}")?;
         }
-        let Self { n_meant, n_unsteady, .. } = self;
-        write!(f, "{:.2} % agree; {n_meant} differ on purpose; ", 100.0 * self.agreement())?;
-        write!(f, "to {n_unsteady} the reference has several answers")
+        let Self { n_intentional, n_nondeterministic, .. } = self;
+        write!(f, "{:.2} % agree; {n_intentional} differ on purpose; ", 100.0 * self.agreement())?;
+        write!(f, "to {n_nondeterministic} the reference has several answers")
     }
 }

@@ -32,7 +32,8 @@ pub(crate) struct ReceivedRequest<'r> {
 
 impl Backends {
     pub(crate) fn start() -> Self {
-        let has = |head: &str, line: &str| head.lines().any(|it| it.eq_ignore_ascii_case(line));
+        let has =
+            |head: &str, line: &str| head.lines().any(|found| found.eq_ignore_ascii_case(line));
         let start = |name: &'static str| {
             let (listener, address) = listen();
             serve(listener, move |head, stream| {

@@ -33,8 +33,9 @@ impl Ingress {
         let mut control = Control::open(&socket).unwrap();
         let ((plain, http), (secure, https)) = (listen(), listen());
         control.ask(&ControlCommand::Listen, &[plain.as_fd(), secure.as_fd()]).unwrap();
-        let made = rcgen::generate_simple_self_signed(["a.test".to_owned()]).unwrap();
-        let pair = KeyPair { chain: made.cert.pem(), key: made.signing_key.serialize_pem() };
+        let certified = rcgen::generate_simple_self_signed(["a.test".to_owned()]).unwrap();
+        let pair =
+            KeyPair { chain: certified.cert.pem(), key: certified.signing_key.serialize_pem() };
         control.ask(&ControlCommand::Certify(vec![pair]), &[]).unwrap();
         Self {
             listeners: Listeners { http, https: Some(https) },

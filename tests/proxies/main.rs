@@ -72,7 +72,7 @@ enum Outcome {
     /// They differ for a reason that `muster check` gave.
     Explained,
     /// muster serves what the proxy refuses.
-    Opened,
+    Exposed,
     /// muster does not serve it as the proxy does, and did not say so.
     Unexplained,
 }
@@ -89,7 +89,7 @@ fn classify(request: &Request, theirs: &Response, ours: &Response, notes: &str) 
     };
     match (theirs.served(), ours.served()) {
         (None, None) => Outcome::BothRefuse,
-        (None, Some(_)) => Outcome::Opened,
+        (None, Some(_)) => Outcome::Exposed,
         (Some(theirs), Some(ours)) if theirs.is_equivalent(&ours, request) => Outcome::BothServe,
         (Some(_), _) if is_explained => Outcome::Explained,
         (Some(_), _) => Outcome::Unexplained,
@@ -115,7 +115,7 @@ fn compare<P: Peer>(name: &str, mut peer: P) {
             let (theirs, ours) = (request.send(listeners), request.send(ingress.listeners));
             let outcome = classify(&request, &theirs, &ours, &notes);
             assert!(
-                !matches!(outcome, Outcome::Opened | Outcome::Unexplained),
+                !matches!(outcome, Outcome::Exposed | Outcome::Unexplained),
                 "seed {seed}: {outcome:?}\n{request:?}\n{name}: {theirs:?}\nmuster: {ours:?}\n{labels:#?}\n{notes}"
             );
             *counts.entry(outcome).or_default() += 1;

@@ -75,8 +75,9 @@ pub(crate) fn generate(rng: &mut Rng, backends: &Backends) -> Labels {
         let mut options = router(rng, n == 0, has_unsupported);
         let length = i64::try_from(options["rule"].len()).unwrap();
         let own = rng.one_in(4).then(|| rng.pick(&[-3, 1, 30, 500]));
-        let priority =
-            (own.unwrap_or(length)..).find(|it| *it != 0 && priorities.insert(*it)).unwrap();
+        let priority = (own.unwrap_or(length)..)
+            .find(|priority| *priority != 0 && priorities.insert(*priority))
+            .unwrap();
         if priority != length {
             options.insert("priority", priority.to_string());
         }

@@ -79,7 +79,7 @@ enum Action {
     HangAgent(usize),
     FillDisk(usize),
     /// Ends all faults.
-    Mend,
+    Heal,
 }
 
 /// The host on which a command runs, the command or fault, and the milliseconds until the next step.
@@ -93,7 +93,7 @@ struct Model {
     /// The last write in a standby copy whose source was removed. It must stay on some disk.
     rescued: Option<u32>,
     /// Whether a command is deleting the volume.
-    is_doomed: bool,
+    is_deleting: bool,
     removed: Option<usize>,
     backups: Backups,
     /// When the last fault ended.
@@ -136,7 +136,7 @@ fn sequence(seed: u64) -> Vec<Step> {
             (1, Action::KillAgent(host)),
             (1, Action::HangAgent(host)),
             (1, Action::FillDisk(host)),
-            (6, Action::Mend),
+            (6, Action::Heal),
         ];
         let all: Vec<Action> =
             weighted.into_iter().flat_map(|(n, action)| vec![action; n]).collect();
@@ -154,13 +154,13 @@ impl Model {
     /// Returns true if no host has a fault.
     fn is_healthy(&self) -> bool {
         let works = |host| self.world.can_reach(host, host) && !self.world.hosts[host].is_disk_full;
-        self.world.wires.cut.is_empty() && self.members().all(works)
+        self.world.network.cut.is_empty() && self.members().all(works)
     }
 
     /// Returns the time until no agent hangs.
     fn hang_remaining(&self) -> Duration {
-        let ends = self.world.hosts.iter().map(|host| host.paused_until);
-        ends.fold(self.world.now, Moment::max).since(self.world.now)
+        let pause_ends = self.world.hosts.iter().map(|host| host.paused_until);
+        pause_ends.fold(self.world.now, Moment::max).since(self.world.now)
     }
 
     /// Advances time while containers write and agents reconcile volumes.
@@ -180,7 +180,7 @@ impl Model {
             self.trace();
         }
         let promised = self.confirmed.last().into_iter().chain(&self.rescued);
-        for write in promised.filter(|_| !self.is_doomed) {
+        for write in promised.filter(|_| !self.is_deleting) {
             let volumes =
                 self.world.contents.volumes.iter().map(|((host, _), writes)| (host, writes));
             let mut all = volumes
@@ -197,15 +197,17 @@ impl Model {
         for (host, before) in self.world.hosts.iter().zip(before) {
             let volumes = host.engine.volumes().unwrap_or_default().into_iter().map(|one| one.name);
             let containers = host.engine.truth(self.world.now).into_iter();
-            let containers = containers.map(|one| format!("{} {:?}", one.name, one.state));
+            let containers =
+                containers.map(|container| format!("{} {:?}", container.name, container.state));
             let known = host.core.iter().flat_map(|core| {
                 let plans = core.state().plans().map(|plan| {
-                    let hosts: Vec<_> = plan.assignments.iter().map(|one| &one.host).collect();
+                    let hosts: Vec<_> =
+                        plan.assignments.iter().map(|assignment| &assignment.host).collect();
                     format!("{} {:?} on {hosts:?} {:?}", plan.app, plan.pins, plan.waiting)
                 });
                 let own = core.state().standbys_of(&host.id).map(|own| &own.handed_over);
                 let view = core.view();
-                let reasons = view.statuses_of(&host.id).filter_map(|one| one.reason.clone());
+                let reasons = view.statuses_of(&host.id).filter_map(|status| status.reason.clone());
                 plans
                     .chain(own.map(|own| format!("handed over {own:?}")))
                     .chain(reasons)
@@ -222,16 +224,17 @@ impl Model {
     fn write(&mut self, host: usize) {
         let machine = &self.world.hosts[host];
         let mut containers = machine.engine.truth(self.world.now).into_iter();
-        let is_written = containers.any(|one| {
-            let made = machine.engine.made(&one.id).expect("it was listed");
-            one.state == ContainerState::Running && made.volumes.values().any(|name| name == VOLUME)
+        let is_written = containers.any(|container| {
+            let request = machine.engine.made(&container.id).expect("it was listed");
+            container.state == ContainerState::Running
+                && request.volumes.values().any(|name| name == VOLUME)
         });
         if !machine.powered || !is_written {
             return;
         }
         let writes = self.world.contents.volumes.entry((host, VOLUME.to_owned())).or_default();
         // A copy with the last write has all earlier ones, since this check precedes each write.
-        let lost = self.confirmed.last().filter(|last| !self.is_doomed && !writes.contains(last));
+        let lost = self.confirmed.last().filter(|last| !self.is_deleting && !writes.contains(last));
         assert_eq!(lost, None, "a container on host {host} lacks a confirmed write");
         self.n_writes += 1;
         writes.insert(self.n_writes);
@@ -245,7 +248,7 @@ impl Model {
 
     /// Ends partitions, frees disks and restarts agents, and restores the power if asked to.
     fn clear_faults(&mut self, with_power: bool) {
-        self.world.wires.cut.clear();
+        self.world.network.cut.clear();
         for host in self.members() {
             self.set_disk_full(host, false);
             if with_power || self.world.hosts[host].powered {
@@ -278,10 +281,10 @@ impl Model {
             Action::KillAgent(host) => self.world.kill_agent(host),
             Action::HangAgent(host) => {
                 self.world.hosts[host].paused_until = self.world.now + HANG_DURATION;
-                self.world.met.pauses += 1;
+                self.world.fault_counts.pauses += 1;
             }
             Action::FillDisk(host) => self.set_disk_full(host, true),
-            Action::Mend => self.clear_faults(true),
+            Action::Heal => self.clear_faults(true),
             _ => {
                 let mut hosts = (at..at + N_HOSTS).map(|host| host % N_HOSTS);
                 return self
@@ -321,7 +324,7 @@ impl Model {
             | Action::KillAgent(_)
             | Action::HangAgent(_)
             | Action::FillDisk(_)
-            | Action::Mend => unreachable!("it is no command"),
+            | Action::Heal => unreachable!("it is no command"),
         }
     }
 }
@@ -330,13 +333,13 @@ impl Model {
 fn run(seed: u64, steps: &[Step], is_traced: bool) -> Vec<Action> {
     let mut world = World::new(seed, N_HOSTS, &images(), &registry());
     // Commands on both sides of a partition may give a generation to two hosts.
-    world.apart = true;
+    world.diverged = true;
     let confirmed = Writes::new();
     let mut model = Model {
         world,
         confirmed,
         rescued: None,
-        is_doomed: false,
+        is_deleting: false,
         removed: None,
         backups: Backups::default(),
         settled_since: Moment(0),

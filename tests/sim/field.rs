@@ -21,7 +21,7 @@ const SYN_RETRY_DELAY: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Loss {
     /// Each packet is lost independently.
-    Even(u64),
+    Uniform(u64),
     /// Burst loss (Gilbert 1960, Elliott 1963): each direction of a link alternates between good and bad. The durations
     /// are means of geometric distributions.
     Bursts {
@@ -37,8 +37,8 @@ pub(crate) enum Loss {
 enum SimEvent {
     Wake(usize),
     Probe { from: usize, to: usize, probe: Probe },
-    Members { from: usize, to: usize, summary: u64, news: Vec<MemberUpdate>, answer: bool },
-    Knocked { by: usize, of: usize, answered: bool },
+    Members { from: usize, to: usize, summary: u64, updates: Vec<MemberUpdate>, answer: bool },
+    TcpProbed { by: usize, target: usize, answered: bool },
 }
 
 struct SimMember {
@@ -53,12 +53,12 @@ struct SimMember {
 /// The hosts and the network between them.
 pub(crate) struct MembershipSim {
     pub(crate) now: Moment,
-    seats: Vec<SimMember>,
+    members: Vec<SimMember>,
     ids: Vec<HostId>,
     index: BTreeMap<HostId, usize>,
     loss: Loss,
     /// For each direction: when its current state ends, and whether that state is bad.
-    weather: BTreeMap<(usize, usize), (Moment, bool)>,
+    link_states: BTreeMap<(usize, usize), (Moment, bool)>,
     rng: Rng,
     queue: BTreeMap<(Moment, u64), SimEvent>,
     next_item: u64,
@@ -73,7 +73,7 @@ impl MembershipSim {
     pub(crate) fn new(n: usize, loss: Loss, seed: u64) -> Self {
         let ids: Vec<HostId> = (0..n).map(host_id).collect();
         let index = ids.iter().enumerate().map(|(index, id)| (id.clone(), index)).collect();
-        let seat = |_| SimMember {
+        let new_member = |_| SimMember {
             machine: None,
             wakes_at: Moment(u64::MAX),
             next_sync: Moment(0),
@@ -81,11 +81,11 @@ impl MembershipSim {
         };
         let mut field = Self {
             now: Moment(1),
-            seats: (0..n).map(seat).collect(),
+            members: (0..n).map(new_member).collect(),
             ids,
             index,
-            loss: Loss::Even(0),
-            weather: BTreeMap::new(),
+            loss: Loss::Uniform(0),
+            link_states: BTreeMap::new(),
             rng: Rng::new(seed),
             queue: BTreeMap::new(),
             next_item: 0,
@@ -111,21 +111,21 @@ impl MembershipSim {
             machine.introduce(self.now, id.clone(), address(other));
         }
         let spread = self.rng.below(SYNC_INTERVAL.as_millis() as u64);
-        let seat = &mut self.seats[index];
-        seat.changes = machine.changes();
-        seat.machine = Some(machine);
-        seat.next_sync = self.now + Duration::from_millis(spread);
+        let member = &mut self.members[index];
+        member.changes = machine.changes();
+        member.machine = Some(machine);
+        member.next_sync = self.now + Duration::from_millis(spread);
         self.rest(index);
     }
 
     /// The host loses power.
     pub(crate) fn power_off(&mut self, index: usize) {
-        self.seats[index].machine = None;
-        self.seats[index].wakes_at = Moment(u64::MAX);
+        self.members[index].machine = None;
+        self.members[index].wakes_at = Moment(u64::MAX);
     }
 
     pub(crate) fn n_hosts(&self) -> usize {
-        self.seats.len()
+        self.members.len()
     }
 
     /// Returns a number below `bound` from the simulation's own RNG.
@@ -134,17 +134,17 @@ impl MembershipSim {
     }
 
     /// Returns a host's liveness as seen by each powered host.
-    pub(crate) fn liveness_of(&self, of: usize) -> impl Iterator<Item = Liveness> {
-        let others = self.seats.iter().enumerate().filter(move |(index, _)| *index != of);
+    pub(crate) fn liveness_of(&self, target: usize) -> impl Iterator<Item = Liveness> {
+        let others = self.members.iter().enumerate().filter(move |(index, _)| *index != target);
         let machines = others.filter_map(|(_, seat)| seat.machine.as_ref());
-        machines.map(move |machine| machine.liveness(&self.ids[of]))
+        machines.map(move |machine| machine.liveness(&self.ids[target]))
     }
 
     /// Returns true if all hosts have power and consider each other alive.
     pub(crate) fn all_agree(&self) -> bool {
-        self.seats.iter().all(|seat| {
-            seat.machine.as_ref().is_some_and(|machine| {
-                machine.members().len() + 1 == self.seats.len()
+        self.members.iter().all(|member| {
+            member.machine.as_ref().is_some_and(|machine| {
+                machine.members().len() + 1 == self.members.len()
                     && machine.members().values().all(|m| m.liveness == Liveness::Alive)
             })
         })
@@ -177,47 +177,47 @@ impl MembershipSim {
         self.now = until;
     }
 
-    fn schedule(&mut self, after: Duration, what: SimEvent) {
+    fn schedule(&mut self, after: Duration, event: SimEvent) {
         self.next_item += 1;
-        self.queue.insert((self.now + after, self.next_item), what);
+        self.queue.insert((self.now + after, self.next_item), event);
     }
 
-    fn step(&mut self, what: SimEvent) {
+    fn step(&mut self, event: SimEvent) {
         let now = self.now;
         let mut out = Vec::new();
-        let index = match what {
+        let index = match event {
             SimEvent::Wake(index) => {
-                if self.seats[index].wakes_at != now {
+                if self.members[index].wakes_at != now {
                     return;
                 }
                 self.sync(index);
-                let Some(machine) = &mut self.seats[index].machine else { return };
+                let Some(machine) = &mut self.members[index].machine else { return };
                 machine.handle_timer(now, &mut out);
                 index
             }
             SimEvent::Probe { from, to, probe } => {
                 let id = &self.ids[from];
-                let Some(machine) = &mut self.seats[to].machine else { return };
+                let Some(machine) = &mut self.members[to].machine else { return };
                 machine.hear_from(now, id, address(from));
                 machine.handle_probe(now, id, address(from), &probe, &mut out);
                 to
             }
-            SimEvent::Members { from, to, summary, news, answer } => {
+            SimEvent::Members { from, to, summary, updates, answer } => {
                 let id = &self.ids[from];
-                let Some(machine) = &mut self.seats[to].machine else { return };
+                let Some(machine) = &mut self.members[to].machine else { return };
                 machine.hear_from(now, id, address(from));
-                machine.handle_members(now, id, address(from), &news, &mut out);
+                machine.handle_members(now, id, address(from), &updates, &mut out);
                 // As `Core` does.
-                let (differs, untold) = (machine.summary() != summary, news.is_empty());
+                let (differs, untold) = (machine.summary() != summary, updates.is_empty());
                 if differs && (untold || answer) {
-                    let news = machine.news();
-                    self.send_members(to, from, news, untold);
+                    let updates = machine.news();
+                    self.send_members(to, from, updates, untold);
                 }
                 to
             }
-            SimEvent::Knocked { by, of, answered } => {
-                let id = &self.ids[of];
-                let Some(machine) = &mut self.seats[by].machine else { return };
+            SimEvent::TcpProbed { by, target, answered } => {
+                let id = &self.ids[target];
+                let Some(machine) = &mut self.members[by].machine else { return };
                 machine.handle_knock(now, id, answered);
                 by
             }
@@ -231,11 +231,11 @@ impl MembershipSim {
 
     /// Periodically sends the full member list to a random member.
     fn sync(&mut self, index: usize) {
-        let seat = &mut self.seats[index];
-        let Some(machine) = seat.machine.as_ref().filter(|_| seat.next_sync <= self.now) else {
+        let member = &mut self.members[index];
+        let Some(machine) = member.machine.as_ref().filter(|_| member.next_sync <= self.now) else {
             return;
         };
-        seat.next_sync = self.now + SYNC_INTERVAL;
+        member.next_sync = self.now + SYNC_INTERVAL;
         let alive = machine.members().iter().filter(|(_, m)| m.liveness == Liveness::Alive);
         let alive: Vec<&HostId> = alive.map(|(id, _)| id).collect();
         if !alive.is_empty() {
@@ -244,15 +244,15 @@ impl MembershipSim {
         }
     }
 
-    fn send_members(&mut self, from: usize, to: usize, news: Vec<MemberUpdate>, answer: bool) {
-        let Some(summary) = self.seats[from].machine.as_ref().map(Membership::summary) else {
+    fn send_members(&mut self, from: usize, to: usize, updates: Vec<MemberUpdate>, answer: bool) {
+        let Some(summary) = self.members[from].machine.as_ref().map(Membership::summary) else {
             return;
         };
         let mut delay = self.delay();
         while self.loses(from, to) {
             delay += RETRANSMIT_DELAY;
         }
-        self.schedule(delay, SimEvent::Members { from, to, summary, news, answer });
+        self.schedule(delay, SimEvent::Members { from, to, summary, updates, answer });
     }
 
     fn send(&mut self, from: usize, outgoing: Outgoing) {
@@ -266,15 +266,18 @@ impl MembershipSim {
                 }
             }
             Outgoing::Knock { to, .. } => {
-                let of = self.index[&to];
+                let target = self.index[&to];
                 let mut after = Duration::ZERO;
                 let mut answered = false;
-                while self.seats[of].machine.is_some() && after < TCP_PROBE_TIMEOUT && !answered {
-                    answered = !self.loses(from, of) && !self.loses(of, from);
+                while self.members[target].machine.is_some()
+                    && after < TCP_PROBE_TIMEOUT
+                    && !answered
+                {
+                    answered = !self.loses(from, target) && !self.loses(target, from);
                     after += if answered { self.delay() } else { SYN_RETRY_DELAY };
                 }
                 let after = if answered { after } else { TCP_PROBE_TIMEOUT };
-                self.schedule(after, SimEvent::Knocked { by: from, of, answered });
+                self.schedule(after, SimEvent::TcpProbed { by: from, target, answered });
             }
         }
     }
@@ -285,16 +288,16 @@ impl MembershipSim {
 
     fn loses(&mut self, from: usize, to: usize) -> bool {
         match self.loss {
-            Loss::Even(lost) => self.rng.below(1_000_000) < lost,
+            Loss::Uniform(lost) => self.rng.below(1_000_000) < lost,
             Loss::Bursts { good, bad, lost } => {
-                let before = self.weather.get(&(from, to)).copied();
+                let before = self.link_states.get(&(from, to)).copied();
                 let (mut until, mut is_bad) = before.unwrap_or((self.now, true));
                 while until <= self.now {
                     is_bad = !is_bad;
                     let mean = if is_bad { bad } else { good };
                     until = until + self.geometric(mean);
                 }
-                self.weather.insert((from, to), (until, is_bad));
+                self.link_states.insert((from, to), (until, is_bad));
                 is_bad && self.rng.below(1_000_000) < lost
             }
         }
@@ -308,8 +311,8 @@ impl MembershipSim {
     }
 
     fn count_false_deaths(&mut self, by: usize) {
-        let Some(machine) = &self.seats[by].machine else { return };
-        if machine.changes() == self.seats[by].changes {
+        let Some(machine) = &self.members[by].machine else { return };
+        if machine.changes() == self.members[by].changes {
             return;
         }
         let (now, changes) = (self.now, machine.changes());
@@ -317,18 +320,18 @@ impl MembershipSim {
         let called = machine.members().iter().filter(|(_, member)| {
             member.liveness == Liveness::Dead && member.since == now && member.incarnation > 0
         });
-        let lives = |(id, _): &(&HostId, _)| self.seats[self.index[*id]].machine.is_some();
+        let lives = |(id, _): &(&HostId, _)| self.members[self.index[*id]].machine.is_some();
         self.false_deaths += called.filter(lives).count() as u64;
-        self.seats[by].changes = changes;
+        self.members[by].changes = changes;
     }
 
     fn rest(&mut self, index: usize) {
-        let seat = &mut self.seats[index];
-        let Some(machine) = &seat.machine else { return };
-        let next = machine.next_deadline().min(seat.next_sync);
+        let member = &mut self.members[index];
+        let Some(machine) = &member.machine else { return };
+        let next = machine.next_deadline().min(member.next_sync);
         let next = next.max(self.now + Duration::from_millis(1));
-        if seat.wakes_at != next {
-            seat.wakes_at = next;
+        if member.wakes_at != next {
+            member.wakes_at = next;
             let wait = next.since(self.now);
             self.schedule(wait, SimEvent::Wake(index));
         }

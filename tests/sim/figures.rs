@@ -155,7 +155,7 @@ pub(crate) fn print_all(seeds: u64, seed: u64) {
     figures.finish();
 }
 
-const LOSSY: Loss = Loss::Even(100_000);
+const LOSSY: Loss = Loss::Uniform(100_000);
 
 fn deaths(figures: &mut Figures, seeds: u64, seed: u64) {
     let sizes = [(5, 300.min(seeds * 4), 4.0, "6.8"), (50, 300.min(seeds), 6.0, "11.8")];
@@ -182,7 +182,7 @@ fn false_positives(figures: &mut Figures, seeds: u64, seed: u64) {
     figures.add(&name, even.false_deaths as f64 / hours, 0.0, "/h", "0.063");
     let name = "datagrams a second and host of 50, 10 % loss";
     figures.add(name, even.datagrams, 15.0, "/s", "5 to 8");
-    let (worse, hours) = quiet_at(Loss::Even(200_000), hours / 4.0);
+    let (worse, hours) = quiet_at(Loss::Uniform(200_000), hours / 4.0);
     let name = format!("called dead in vain, 20 % loss, {hours:.1} host-hours");
     figures.add(&name, worse.false_deaths as f64 / hours, 0.001, "/h", "3.6");
     let (good, bad) = (Duration::from_secs(9), Duration::from_secs(1));
@@ -220,9 +220,9 @@ fn plans(figures: &mut Figures, seeds: u64) {
         let ms = |seconds: f64| format!("{:.1} ms", seconds * 1e3);
         println!(
             "{name:<42} {:>9} {:>9} {:>9} {:>4.0} MB; {:.1} us a replica",
-            ms(cost.first),
-            ms(cost.again),
-            ms(cost.deaths),
+            ms(cost.initial),
+            ms(cost.unchanged),
+            ms(cost.failover),
             cost.memory,
             cost.slowest() * 1e6 / f64::from(replicas)
         );
@@ -249,9 +249,9 @@ fn partitions(figures: &mut Figures, seeds: u64, seed: u64) {
             not_measured(&format!("heal of a partition and traffic at {n} hosts"));
             continue;
         }
-        let HealStats { took, packets, bytes } = healing::heal(n, times as usize, seed);
+        let HealStats { durations, packets, bytes } = healing::heal(n, times as usize, seed);
         let name = format!("from a partition's end to equal state, {n} hosts, p99 of {times}");
-        figures.add(&name, Detection::p99(&took), goal, "s", "15 to 30");
+        figures.add(&name, Detection::p99(&durations), goal, "s", "15 to 30");
         if n == 50 {
             let name = "packets a second and host of 50, streams too, 10 % loss";
             figures.add(name, packets, 15.0, "/s", "-");
@@ -270,7 +270,7 @@ fn endpoints(figures: &mut Figures, seeds: u64, seed: u64) {
         let left = leaving::measure_removal(50, times as usize, loss, seed);
         let name =
             format!("an endpoint not ready to not handed out, 50 hosts, {name}, p99 of {times}");
-        figures.add(&format!("{name}, its host"), Detection::p99(&left.own), 0.25, "s", "-");
+        figures.add(&format!("{name}, its host"), Detection::p99(&left.local), 0.25, "s", "-");
         figures.add(&format!("{name}, all"), Detection::p99(&left.all), 1.0, "s", "-");
     }
 }
@@ -287,11 +287,11 @@ fn scaling(figures: &mut Figures, seeds: u64, seed: u64) {
     let name = format!("the same, until as many replicas run, worst of {n}");
     figures.add(&name, worst(&scaled.ran), 40.0, "s", "-");
     let name = "a sine of load, 20 min a cycle, turns within any window of 5 min";
-    figures.add(name, scaled.turns as f64, 1.0, "", "1");
+    figures.add(name, scaled.reversals as f64, 1.0, "", "1");
     let name = "the same, longest time with fewer replicas than it takes";
-    figures.add(name, scaled.short.as_secs_f64(), 30.0, "s", "30 to 45");
+    figures.add(name, scaled.underprovisioned.as_secs_f64(), 30.0, "s", "30 to 45");
     let name = "half an hour without measurements, changes of the number of replicas";
-    figures.add(name, scaled.moved_blind as f64, 0.0, "", "0");
+    figures.add(name, scaled.changes_without_metrics as f64, 0.0, "", "0");
 }
 
 fn not_measured(what: &str) {

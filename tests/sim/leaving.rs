@@ -18,7 +18,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 #[derive(Debug, Default)]
 pub(crate) struct RemovalTimes {
     /// Time until the endpoint's own host stopped routing to it.
-    pub(crate) own: Vec<Duration>,
+    pub(crate) local: Vec<Duration>,
     /// Time until all hosts stopped routing to it.
     pub(crate) all: Vec<Duration>,
 }
@@ -29,7 +29,7 @@ pub(crate) fn measure_removal(n: usize, times: usize, loss: u64, seed: u64) -> R
     let mut run = Run::start(seed, n);
     let mut left = RemovalTimes::default();
     for round in 0..times {
-        run.world.wires.loss = loss;
+        run.world.network.loss = loss;
         run.wait_millis(500, 1_500);
         let service = ["web", "db"][round % 2];
         let (host, container, address) = ready_replica(&run.world, service, round);
@@ -41,25 +41,25 @@ pub(crate) fn measure_removal(n: usize, times: usize, loss: u64, seed: u64) -> R
         }
         // Docker emits an event.
         run.world.observe(host);
-        let began = run.world.now;
+        let start = run.world.now;
         let mut own = None;
         // A host is done once it has dropped the endpoint, because the endpoint soon returns.
         let mut holds: Vec<usize> = (0..n).collect();
         loop {
             holds.retain(|holder| routes_to(&run.world, *holder, address));
-            let took = run.world.now.since(began);
+            let took = run.world.now.since(start);
             if !holds.contains(&host) {
                 own.get_or_insert(took);
             }
             if holds.is_empty() {
-                left.own.extend(own);
+                left.local.extend(own);
                 left.all.push(took);
                 break;
             }
             assert!(took < REMOVAL_TIMEOUT, "{address} is still handed out: {}", run.describe());
             run.world.run_for(POLL_INTERVAL);
         }
-        run.world.wires.loss = 0;
+        run.world.network.loss = 0;
         run.expect_settled("after a replica was restarted");
     }
     left

@@ -57,8 +57,8 @@ fn run_seeds(name: &'static str, scenario: Scenario, hosts: &[usize]) -> FaultCo
 }
 
 /// Run exactly these seeds if only a few were requested.
-fn seed_count(asked: u64, one_in: u64) -> u64 {
-    if asked < 100 { asked } else { asked / one_in }
+fn seed_count(requested: u64, one_in: u64) -> u64 {
+    if requested < 100 { requested } else { requested / one_in }
 }
 
 /// Runs a scenario with `seeds` seeds in `make test`, or else with one per `one_in` requested seeds.
@@ -70,33 +70,34 @@ fn run_sampled(
     hosts: &[usize],
 ) -> FaultCounts {
     let first = env_number("MUSTER_SIM_SEED").unwrap_or(1);
-    let seeds = env_number("MUSTER_SIM_SEEDS").map_or(seeds, |asked| seed_count(asked, one_in));
-    let asked = env_number("MUSTER_SIM_HOSTS").map(|hosts| vec![hosts as usize]);
-    let hosts = asked.as_deref().unwrap_or(hosts);
+    let seeds =
+        env_number("MUSTER_SIM_SEEDS").map_or(seeds, |requested| seed_count(requested, one_in));
+    let requested = env_number("MUSTER_SIM_HOSTS").map(|hosts| vec![hosts as usize]);
+    let hosts = requested.as_deref().unwrap_or(hosts);
     let next = AtomicU64::new(first);
     let some = || {
-        let mut met = FaultCounts::default();
+        let mut faults = FaultCounts::default();
         loop {
             let seed = next.fetch_add(1, Ordering::Relaxed);
             if seed >= first + seeds {
-                return met;
+                return faults;
             }
-            met.add(&run(name, scenario, seed, hosts[(seed % hosts.len() as u64) as usize]));
+            faults.add(&run(name, scenario, seed, hosts[(seed % hosts.len() as u64) as usize]));
         }
     };
     // Use two threads so that the last scenario does not leave a core idle.
-    let met = thread::scope(|scope| {
+    let faults = thread::scope(|scope| {
         // The hint for replaying a failure takes the test's name from the thread.
         let test = thread::current().name().unwrap_or_default().to_owned();
         let other =
             thread::Builder::new().name(test).spawn_scoped(scope, some).expect("a thread starts");
-        let mut met = some();
+        let mut faults = some();
         let other = other.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-        met.add(&other);
-        met
+        faults.add(&other);
+        faults
     });
-    println!("{name}: {seeds} seeds, {met}");
-    met
+    println!("{name}: {seeds} seeds, {faults}");
+    faults
 }
 
 /// Returns true if there are enough seeds to expect every fault to occur.
@@ -106,8 +107,8 @@ fn has_enough_seeds() -> bool {
 
 #[test]
 fn calm_cluster_runs_scales_updates_and_removes() {
-    let met = run_seeds("calm", scenario::calm, &[1, 2, 3, 5]);
-    met.require(&[("submits", met.submits), ("pulls", met.pulls)]);
+    let faults = run_seeds("calm", scenario::calm, &[1, 2, 3, 5]);
+    faults.require(&[("submits", faults.submits), ("pulls", faults.pulls)]);
 }
 
 #[test]
@@ -132,14 +133,14 @@ fn offline_host_catches_up_without_duplicate_transfers() {
 
 #[test]
 fn conflicting_secret_updates_converge_after_a_partition() {
-    let met = run_seeds("stored_two_writers", stored::two_writers, &[2, 3, 5]);
-    met.require(&[("partitions", met.partitions)]);
+    let faults = run_seeds("stored_two_writers", stored::two_writers, &[2, 3, 5]);
+    faults.require(&[("partitions", faults.partitions)]);
 }
 
 #[test]
 fn removed_secret_does_not_come_back_with_a_host() {
-    let met = run_seeds("stored_removed_meanwhile", stored::removed_while_offline, &[2, 3, 5]);
-    met.require(&[("hosts back", met.returns)]);
+    let faults = run_seeds("stored_removed_meanwhile", stored::removed_while_offline, &[2, 3, 5]);
+    faults.require(&[("hosts back", faults.returns)]);
 }
 
 #[test]
@@ -149,14 +150,14 @@ fn secret_outlives_the_host_that_stored_it() {
 
 #[test]
 fn standby_takes_over_from_a_dead_host_and_keeps_the_volume() {
-    let met = run_seeds("standby_deaths", standby::deaths, &[3, 5]);
-    met.require(&[("deaths", met.deaths)]);
+    let faults = run_seeds("standby_deaths", standby::deaths, &[3, 5]);
+    faults.require(&[("deaths", faults.deaths)]);
 }
 
 #[test]
 fn isolated_host_stops_writing_before_its_standby_takes_over() {
-    let met = run_seeds("standby_cuts", standby::cuts, &[3, 4, 5]);
-    met.require(&[("cuts", met.partitions + met.one_way)]);
+    let faults = run_seeds("standby_cuts", standby::cuts, &[3, 4, 5]);
+    faults.require(&[("cuts", faults.partitions + faults.one_way)]);
 }
 
 #[test]
@@ -203,54 +204,54 @@ fn file_server_never_has_two_writers() {
 
 #[test]
 fn removed_app_is_purged_and_never_resurrected() {
-    let met = run_seeds("months", months::months, &[1, 2, 3, 5]);
-    met.require(&[("hosts back", met.returns)]);
+    let faults = run_seeds("months", months::months, &[1, 2, 3, 5]);
+    faults.require(&[("hosts back", faults.returns)]);
 }
 
 #[test]
 fn row_06_07_host_deaths_reschedule_replicas() {
-    let met = run_sampled(ALL_SEEDS, SEEDS, "deaths", scenario::deaths, &[2, 3, 5]);
+    let faults = run_sampled(ALL_SEEDS, SEEDS, "deaths", scenario::deaths, &[2, 3, 5]);
     if has_enough_seeds() {
-        met.require(&[("deaths", met.deaths), ("moved replicas", met.moved)]);
+        faults.require(&[("deaths", faults.deaths), ("moved replicas", faults.moved)]);
     }
 }
 
 #[test]
 fn row_07_cluster_rebalances_once_when_a_host_returns() {
-    let met = run_seeds("row_07", balance::host_returns, &[2, 3, 5]);
-    met.require(&[("deaths", met.deaths), ("moved replicas", met.moved)]);
+    let faults = run_seeds("row_07", balance::host_returns, &[2, 3, 5]);
+    faults.require(&[("deaths", faults.deaths), ("moved replicas", faults.moved)]);
 }
 
 #[test]
 fn row_07_replicas_on_a_single_host_are_spread_quickly() {
-    let met = run_seeds("row_07_exposed", balance::all_on_one_host, &[2]);
-    met.require(&[("deaths", met.deaths)]);
+    let faults = run_seeds("row_07_exposed", balance::all_on_one_host, &[2]);
+    faults.require(&[("deaths", faults.deaths)]);
 }
 
 #[test]
 fn row_07_move_is_abandoned_if_the_replica_fails_to_start() {
-    let met = run_seeds("row_07_setbacks", balance::bad_host, &[2, 3, 5]);
-    met.require(&[("setbacks", met.setbacks)]);
+    let faults = run_seeds("row_07_setbacks", balance::bad_host, &[2, 3, 5]);
+    faults.require(&[("setbacks", faults.failed_moves)]);
 }
 
 #[test]
 fn row_09_12_43_partitions_heal_and_converge() {
-    let met = run_sampled(ALL_SEEDS, SEEDS, "partitions", scenario::partitions, &[2, 3, 5]);
+    let faults = run_sampled(ALL_SEEDS, SEEDS, "partitions", scenario::partitions, &[2, 3, 5]);
     if has_enough_seeds() {
-        met.require(&[("partitions", met.partitions), ("conflicts", met.conflicts)]);
+        faults.require(&[("partitions", faults.partitions), ("conflicts", faults.conflicts)]);
     }
 }
 
 #[test]
 fn row_08_short_partition_stops_no_running_container() {
-    let met = run_seeds("row_08_a_cut", partitions::short, &[2, 3, 5]);
-    met.require(&[("partitions", met.partitions)]);
+    let faults = run_seeds("row_08_a_cut", partitions::short, &[2, 3, 5]);
+    faults.require(&[("partitions", faults.partitions)]);
 }
 
 #[test]
 fn row_02_long_pause_stops_no_running_container() {
-    let met = run_seeds("row_02_a_long_pause", partitions::long_pause, &[2, 3, 5]);
-    met.require(&[("pauses", met.pauses)]);
+    let faults = run_seeds("row_02_a_long_pause", partitions::long_pause, &[2, 3, 5]);
+    faults.require(&[("pauses", faults.pauses)]);
 }
 
 #[test]
@@ -260,114 +261,115 @@ fn row_09_data_has_one_writer_through_any_number_of_partitions() {
         Some(_) => healing::fifty_partitions,
         None => healing::ten_partitions,
     };
-    let met = run_sampled(ONE_IN_50, SEEDS, "row_09_data", scenario, &[3, 5]);
-    met.require(&[("partitions", met.partitions)]);
-    println!("data: {} partitions, one writer at most", met.partitions);
+    let faults = run_sampled(ONE_IN_50, SEEDS, "row_09_data", scenario, &[3, 5]);
+    faults.require(&[("partitions", faults.partitions)]);
+    println!("data: {} partitions, one writer at most", faults.partitions);
 }
 
 #[test]
 fn row_13_loss_and_delay_mark_no_host_dead() {
-    let met = run_seeds("loss", scenario::loss, &[3, 5]);
-    met.require(&[("lost messages", met.lost), ("doubled messages", met.duplicated)]);
+    let faults = run_seeds("loss", scenario::loss, &[3, 5]);
+    faults.require(&[("lost messages", faults.lost), ("doubled messages", faults.duplicated)]);
 }
 
 #[test]
 fn row_14_high_latency_marks_no_host_dead() {
-    let met = run_sampled(ONE_IN_50, SEEDS, "row_14", scenario::latency, &[2, 3, 5]);
-    met.require(&[("minutes on a slow line", met.slow)]);
+    let faults = run_sampled(ONE_IN_50, SEEDS, "row_14", scenario::latency, &[2, 3, 5]);
+    faults.require(&[("minutes on a slow line", faults.slow)]);
 }
 
 #[test]
 fn row_10_11_one_way_cuts_mark_no_host_dead() {
-    let met = run_seeds("one_way", scenario::one_way, &[3, 5]);
-    met.require(&[("one-way cuts", met.one_way)]);
+    let faults = run_seeds("one_way", scenario::one_way, &[3, 5]);
+    faults.require(&[("one-way cuts", faults.one_way)]);
 }
 
 #[test]
 fn row_02_short_pauses_move_nothing() {
-    let met = run_seeds("pauses", scenario::pauses, &[2, 3, 5]);
-    met.require(&[("pauses", met.pauses)]);
+    let faults = run_seeds("pauses", scenario::pauses, &[2, 3, 5]);
+    faults.require(&[("pauses", faults.pauses)]);
 }
 
 #[test]
 fn row_01_agent_crashes_stop_no_container() {
-    let met = run_sampled(ALL_SEEDS, SEEDS, "crashes", scenario::crashes, &[2, 3]);
-    met.require(&[("crashes", met.crashes)]);
+    let faults = run_sampled(ALL_SEEDS, SEEDS, "crashes", scenario::crashes, &[2, 3]);
+    faults.require(&[("crashes", faults.crashes)]);
     if has_enough_seeds() {
-        met.require(&[("lost records", met.records_lost)]);
+        faults.require(&[("lost records", faults.records_lost)]);
     }
 }
 
 #[test]
 fn row_05_containers_fail_and_recover() {
-    let met = run_sampled(ALL_SEEDS, SEEDS, "containers_fail", scenario::containers_fail, &[1, 3]);
+    let faults =
+        run_sampled(ALL_SEEDS, SEEDS, "containers_fail", scenario::containers_fail, &[1, 3]);
     if has_enough_seeds() {
-        met.require(&[
-            ("killed containers", met.killed),
-            ("sick containers", met.sickened),
-            ("engines down", met.engines_down),
+        faults.require(&[
+            ("killed containers", faults.killed),
+            ("sick containers", faults.made_unhealthy),
+            ("engines down", faults.engines_down),
         ]);
     }
 }
 
 #[test]
 fn pods_stay_together_under_faults() {
-    let met = run_seeds("pods", pods::pods, &[1, 3]);
+    let faults = run_seeds("pods", pods::pods, &[1, 3]);
     if has_enough_seeds() {
-        met.require(&[
-            ("killed containers", met.killed),
-            ("crashes", met.crashes),
-            ("deaths", met.deaths),
+        faults.require(&[
+            ("killed containers", faults.killed),
+            ("crashes", faults.crashes),
+            ("deaths", faults.deaths),
         ]);
     }
 }
 
 #[test]
 fn replicas_stay_with_their_volumes_under_faults() {
-    let met = run_seeds("members", members::members, &[3, 5]);
+    let faults = run_seeds("members", members::members, &[3, 5]);
     if has_enough_seeds() {
-        met.require(&[("partitions", met.partitions), ("deaths", met.deaths)]);
+        faults.require(&[("partitions", faults.partitions), ("deaths", faults.deaths)]);
     }
 }
 
 #[test]
 fn bad_revisions_cause_no_downtime() {
-    let met = run_seeds("bad_revisions", scenario::bad_revisions, &[1, 3]);
-    met.require(&[("bad revisions", met.bad_revisions)]);
+    let faults = run_seeds("bad_revisions", scenario::bad_revisions, &[1, 3]);
+    faults.require(&[("bad revisions", faults.bad_revisions)]);
 }
 
 #[test]
 fn row_28_29_30_31_bad_versions_roll_back_without_downtime() {
-    let met = run_seeds("row_28_29_30_31", rollouts::bad_versions, &[1, 3]);
-    met.require(&[("bad revisions", met.bad_revisions), ("undone", met.undone)]);
+    let faults = run_seeds("row_28_29_30_31", rollouts::bad_versions, &[1, 3]);
+    faults.require(&[("bad revisions", faults.bad_revisions), ("undone", faults.rollbacks)]);
 }
 
 #[test]
 fn row_29_first_deploy_that_crashes_early_never_counts_as_stable() {
-    let met = run_seeds("row_29_what_ends", rollouts::bad_first_deploy, &[1, 3]);
-    met.require(&[("bad revisions", met.bad_revisions)]);
+    let faults = run_seeds("row_29_what_ends", rollouts::bad_first_deploy, &[1, 3]);
+    faults.require(&[("bad revisions", faults.bad_revisions)]);
 }
 
 #[test]
 fn row_29_update_that_crashes_after_up_returns_is_rolled_back() {
-    let met = run_seeds("row_29_an_update_that_crashes", rollouts::watched, &[1, 3]);
-    met.require(&[("undone", met.undone)]);
+    let faults = run_seeds("row_29_an_update_that_crashes", rollouts::watched, &[1, 3]);
+    faults.require(&[("undone", faults.rollbacks)]);
 }
 
 #[test]
 fn row_45_rollback_survives_coordinator_crash_at_each_step() {
-    let met =
+    let faults =
         run_seeds("row_45_an_update_that", rollouts::coordinator_dies_during_rollback, &[3, 5]);
-    met.require(&[("undone", met.undone)]);
+    faults.require(&[("undone", faults.rollbacks)]);
     if has_enough_seeds() {
-        met.require(&[("killed coordinators", met.coordinators_killed)]);
+        faults.require(&[("killed coordinators", faults.coordinators_killed)]);
     }
 }
 
 #[test]
 fn row_29_31_both_sides_of_a_partition_roll_back_a_bad_version() {
-    let met = run_seeds("row_29_31", rollouts::bad_version_in_a_partition, &[2, 3, 5]);
-    met.require(&[("partitions", met.partitions), ("undone", met.undone)]);
+    let faults = run_seeds("row_29_31", rollouts::bad_version_in_a_partition, &[2, 3, 5]);
+    faults.require(&[("partitions", faults.partitions), ("undone", faults.rollbacks)]);
 }
 
 #[test]
@@ -377,179 +379,183 @@ fn canary_waits_for_a_decision() {
 
 #[test]
 fn row_31_failed_update_is_paused_if_configured() {
-    let met = run_seeds("row_31_an_update", rollouts::paused, &[1, 3]);
-    met.require(&[("bad revisions", met.bad_revisions)]);
+    let faults = run_seeds("row_31_an_update", rollouts::paused, &[1, 3]);
+    faults.require(&[("bad revisions", faults.bad_revisions)]);
 }
 
 #[test]
 fn row_31_failed_probes_exclude_or_restart_replicas() {
-    let met = run_seeds("row_31_probes", probes::ready_and_live, &[1, 2, 3]);
-    met.require(&[("questions", met.probes), ("crashes", met.crashes)]);
+    let faults = run_seeds("row_31_probes", probes::ready_and_live, &[1, 2, 3]);
+    faults.require(&[("questions", faults.probes), ("crashes", faults.crashes)]);
 }
 
 #[test]
 fn row_31_never_ready_version_is_rolled_back() {
-    let met = run_seeds("row_31_never_ready", rollouts::never_ready, &[1, 3]);
-    met.require(&[("bad revisions", met.bad_revisions), ("undone", met.undone)]);
+    let faults = run_seeds("row_31_never_ready", rollouts::never_ready, &[1, 3]);
+    faults.require(&[("bad revisions", faults.bad_revisions), ("undone", faults.rollbacks)]);
 }
 
 #[test]
 fn rotated_secret_reaches_running_replicas() {
-    let met = run_seeds("reload", reload::rotated, &[1, 3]);
-    met.require(&[("crashes", met.crashes), ("deaths", met.deaths)]);
+    let faults = run_seeds("reload", reload::rotated, &[1, 3]);
+    faults.require(&[("crashes", faults.crashes), ("deaths", faults.deaths)]);
 }
 
 #[test]
 fn down_stops_dependents_first() {
-    let met = run_seeds("order_down", order::down, &[1, 2, 3]);
-    met.require(&[("crashes", met.crashes)]);
+    let faults = run_seeds("order_down", order::down, &[1, 2, 3]);
+    faults.require(&[("crashes", faults.crashes)]);
 }
 
 #[test]
 fn dependents_follow_a_replaced_dependency() {
-    let met = run_seeds("order_follow", order::cascading_update, &[1, 2, 3]);
-    met.require(&[("crashes", met.crashes), ("killed containers", met.killed)]);
+    let faults = run_seeds("order_follow", order::cascading_update, &[1, 2, 3]);
+    faults.require(&[("crashes", faults.crashes), ("killed containers", faults.killed)]);
 }
 
 #[test]
 fn hooks_run_the_expected_number_of_times() {
-    let met = run_seeds("hooks_calm", hooks::calm, &[1, 2, 3]);
-    met.require(&[("killed containers", met.killed)]);
+    let faults = run_seeds("hooks_calm", hooks::calm, &[1, 2, 3]);
+    faults.require(&[("killed containers", faults.killed)]);
 }
 
 #[test]
 fn hooks_resume_when_agents_die() {
-    let met = run_seeds("hooks_agents_die", hooks::agents_die, &[1, 3]);
-    met.require(&[("crashes", met.crashes)]);
+    let faults = run_seeds("hooks_agents_die", hooks::agents_die, &[1, 3]);
+    faults.require(&[("crashes", faults.crashes)]);
 }
 
 #[test]
 fn row_32_container_stops_only_after_traffic_is_drained() {
-    let met = run_seeds("row_32", rollouts::stops, &[1, 3, 5]);
-    met.require(&[("containers seen off", met.seen_off)]);
+    let faults = run_seeds("row_32", rollouts::stops, &[1, 3, 5]);
+    faults.require(&[("containers seen off", faults.graceful_stops)]);
 }
 
 #[test]
 fn scheduled_job_runs_once_even_if_its_coordinator_dies() {
-    let met = run_seeds("a_job_that_is_due", jobs::coordinators_die_when_jobs_are_due, &[2, 3, 5]);
-    met.require(&[("fires", met.fires), ("killed coordinators", met.coordinators_killed)]);
+    let faults =
+        run_seeds("a_job_that_is_due", jobs::coordinators_die_when_jobs_are_due, &[2, 3, 5]);
+    faults.require(&[
+        ("fires", faults.job_runs),
+        ("killed coordinators", faults.coordinators_killed),
+    ]);
 }
 
 #[test]
 fn row_19_clock_jumps_cause_no_job_storm() {
-    let met =
+    let faults =
         run_seeds("row_19_clocks_that_leap", jobs::clocks_jump_while_jobs_are_due, &[1, 2, 3]);
-    met.require(&[("fires", met.fires), ("clock jumps", met.clock_jumps)]);
+    faults.require(&[("fires", faults.job_runs), ("clock jumps", faults.clock_jumps)]);
 }
 
 #[test]
 fn gang_is_all_or_nothing_when_hosts_die() {
-    let met = run_seeds("a_gang_runs_whole", gangs::hosts_die, &[2, 3, 5]);
-    met.require(&[("gangs", met.gangs), ("deaths", met.deaths)]);
+    let faults = run_seeds("a_gang_runs_whole", gangs::hosts_die, &[2, 3, 5]);
+    faults.require(&[("gangs", faults.gangs), ("deaths", faults.deaths)]);
 }
 
 #[test]
 fn gang_restarts_up_to_its_limit_when_members_fail() {
-    let met = run_seeds("a_gang_begins_again", gangs::members_fail, &[1, 3]);
-    met.require(&[("gangs", met.gangs)]);
+    let faults = run_seeds("a_gang_begins_again", gangs::members_fail, &[1, 3]);
+    faults.require(&[("gangs", faults.gangs)]);
 }
 
 #[test]
 fn manual_runs_execute_once() {
-    let met = run_seeds("what_is_asked_for", jobs::manual_runs, &[1, 3, 5]);
-    met.require(&[("fires", met.fires)]);
+    let faults = run_seeds("what_is_asked_for", jobs::manual_runs, &[1, 3, 5]);
+    faults.require(&[("fires", faults.job_runs)]);
 }
 
 #[test]
 fn drain_moves_replicas_without_downtime() {
-    let met = run_seeds("drain", scenario::drain, &[2, 3, 5]);
+    let faults = run_seeds("drain", scenario::drain, &[2, 3, 5]);
     if has_enough_seeds() {
-        met.require(&[("moved replicas", met.moved)]);
+        faults.require(&[("moved replicas", faults.moved)]);
     }
 }
 
 #[test]
 fn row_49_mass_failure_causes_no_rescheduling_storm() {
-    let met = run_seeds("mass_failure", scenario::mass_failure, &[3, 5]);
-    met.require(&[("brakes", met.braked)]);
+    let faults = run_seeds("mass_failure", scenario::mass_failure, &[3, 5]);
+    faults.require(&[("brakes", faults.throttled)]);
 }
 
 #[test]
 fn row_03_04_hung_engine_marks_no_host_dead() {
-    let met = run_seeds("engine_away", faults::engine_unavailable, &[1, 2, 3]);
-    met.require(&[("engines down", met.engines_down)]);
+    let faults = run_seeds("engine_away", faults::engine_unavailable, &[1, 2, 3]);
+    faults.require(&[("engines down", faults.engines_down)]);
 }
 
 #[test]
 fn row_03_replicas_are_rescheduled_when_their_engine_stops() {
-    let met = run_seeds("engine_stops", faults::engine_stops, &[2, 3, 5]);
-    met.require(&[("engines down", met.engines_down)]);
+    let faults = run_seeds("engine_stops", faults::engine_stops, &[2, 3, 5]);
+    faults.require(&[("engines down", faults.engines_down)]);
 }
 
 #[test]
 fn row_08_flapping_link_moves_nothing() {
-    let met = run_seeds("flapping_link", faults::flapping_link, &[2, 3, 5]);
-    met.require(&[("flaps", met.flaps)]);
+    let faults = run_seeds("flapping_link", faults::flapping_link, &[2, 3, 5]);
+    faults.require(&[("flaps", faults.flaps)]);
 }
 
 #[test]
 fn row_15_message_duplicates_have_no_effect() {
-    let met = run_seeds("duplicates", faults::duplicates, &[2, 3, 5]);
-    met.require(&[("doubled messages", met.duplicated)]);
+    let faults = run_seeds("duplicates", faults::duplicates, &[2, 3, 5]);
+    faults.require(&[("doubled messages", faults.duplicated)]);
 }
 
 #[test]
 fn row_16_reordered_messages_revert_nothing() {
-    let met = run_seeds("reorder", faults::reorder, &[2, 3, 5]);
-    met.require(&[("overtaken messages", met.overtaken)]);
+    let faults = run_seeds("reorder", faults::reorder, &[2, 3, 5]);
+    faults.require(&[("overtaken messages", faults.reordered)]);
 }
 
 #[test]
 fn row_19_clock_jumps_affect_no_decisions() {
-    let met = run_seeds("clocks_jump", faults::clocks_jump, &[1, 2, 3]);
-    met.require(&[("clock jumps", met.clock_jumps)]);
+    let faults = run_seeds("clocks_jump", faults::clocks_jump, &[1, 2, 3]);
+    faults.require(&[("clock jumps", faults.clock_jumps)]);
 }
 
 #[test]
 fn row_20_22_unwritable_disks_lose_nothing() {
-    let met = run_seeds("refusing_disks", faults::unwritable_disks, &[1, 2, 3]);
-    met.require(&[("refused writes", met.refused_writes)]);
+    let faults = run_seeds("refusing_disks", faults::unwritable_disks, &[1, 2, 3]);
+    faults.require(&[("refused writes", faults.refused_writes)]);
 }
 
 #[test]
 fn row_20_22_unwritten_decisions_are_not_gossiped() {
-    let met = run_seeds("row_20_22_what", unwritten::transient_write_failures, &[2, 3, 5]);
-    met.require(&[("refused writes", met.refused_writes)]);
+    let faults = run_seeds("row_20_22_what", unwritten::transient_write_failures, &[2, 3, 5]);
+    faults.require(&[("refused writes", faults.refused_writes)]);
 }
 
 #[test]
 fn row_51_poison_records_are_quarantined() {
-    let met = run_seeds("row_51", poison::poison_reaches_all_hosts, &[2, 3, 5]);
-    met.require(&[("crashes", met.crashes)]);
+    let faults = run_seeds("row_51", poison::poison_reaches_all_hosts, &[2, 3, 5]);
+    faults.require(&[("crashes", faults.crashes)]);
 }
 
 #[test]
 fn row_23_disks_that_fail_to_sync_lose_nothing() {
-    let met = run_seeds("failing_syncs", faults::failing_syncs, &[2, 3]);
+    let faults = run_seeds("failing_syncs", faults::failing_syncs, &[2, 3]);
     if has_enough_seeds() {
-        met.require(&[("refused writes", met.refused_writes)]);
+        faults.require(&[("refused writes", faults.refused_writes)]);
     }
 }
 
 #[test]
 fn row_25_damaged_disks_are_repaired_from_peers() {
-    let met = run_seeds("damaged_disks", faults::damaged_disks, &[2, 3]);
-    met.require(&[("damaged disks", met.damages)]);
+    let faults = run_seeds("damaged_disks", faults::damaged_disks, &[2, 3]);
+    faults.require(&[("damaged disks", faults.damages)]);
     if has_enough_seeds() {
-        met.require(&[("damages that were noticed", met.damaged)]);
+        faults.require(&[("damages that were noticed", faults.damaged)]);
     }
 }
 
 #[test]
 fn row_26_power_cuts_during_writes_lose_nothing() {
-    let met = run_sampled(ALL_SEEDS, SEEDS, "power_cuts", faults::power_cuts, &[1, 2, 3]);
+    let faults = run_sampled(ALL_SEEDS, SEEDS, "power_cuts", faults::power_cuts, &[1, 2, 3]);
     if has_enough_seeds() {
-        met.require(&[("power cuts during a write", met.torn_writes)]);
+        faults.require(&[("power cuts during a write", faults.torn_writes)]);
     }
 }
 
@@ -557,62 +563,65 @@ fn row_26_power_cuts_during_writes_lose_nothing() {
 fn row_26_store_keeps_acknowledged_writes_after_any_power_cut() {
     const CUTS: u64 = 100;
     let first = env_number("MUSTER_SIM_SEED").unwrap_or(1);
-    let seeds = env_number("MUSTER_SIM_SEEDS").map_or(SEEDS, |asked| seed_count(asked, ONE_IN_8));
+    let seeds =
+        env_number("MUSTER_SIM_SEEDS").map_or(SEEDS, |requested| seed_count(requested, ONE_IN_8));
     (first..first + seeds).for_each(|seed| disk::cut_power(seed, CUTS));
     println!("store: {} power cuts, nothing acknowledged was lost", seeds * CUTS);
 }
 
 #[test]
 fn row_27_cold_start_recovers_with_one_host_missing() {
-    let met = run_seeds("cold_start", faults::cold_start, &[2, 3, 5]);
-    met.require(&[("deaths", met.deaths)]);
+    let faults = run_seeds("cold_start", faults::cold_start, &[2, 3, 5]);
+    faults.require(&[("deaths", faults.deaths)]);
 }
 
 #[test]
 fn row_42_one_of_two_concurrent_ups_gets_a_conflict() {
-    let met = run_seeds("two_ups_at_once", faults::concurrent_ups, &[1, 2, 3]);
-    met.require(&[("submits", met.submits)]);
+    let faults = run_seeds("two_ups_at_once", faults::concurrent_ups, &[1, 2, 3]);
+    faults.require(&[("submits", faults.submits)]);
 }
 
 #[test]
 fn row_45_update_survives_coordinator_crash_at_each_step() {
-    let met = run_seeds("home_dies_at_each_step", faults::coordinator_dies_at_each_step, &[3, 5]);
+    let faults =
+        run_seeds("home_dies_at_each_step", faults::coordinator_dies_at_each_step, &[3, 5]);
     if has_enough_seeds() {
-        met.require(&[("killed coordinators", met.coordinators_killed)]);
+        faults.require(&[("killed coordinators", faults.coordinators_killed)]);
     }
 }
 
 #[test]
 fn row_53_autoscaling_survives_coordinator_and_metric_loss() {
-    let met = run_sampled(ONE_IN_50, SEEDS, "row_53", scaling::coordinators_die, &[2, 3]);
-    met.require(&[("killed coordinators", met.coordinators_killed)]);
+    let faults = run_sampled(ONE_IN_50, SEEDS, "row_53", scaling::coordinators_die, &[2, 3]);
+    faults.require(&[("killed coordinators", faults.coordinators_killed)]);
 }
 
 #[test]
 fn row_53_replicas_are_resized_without_a_restart() {
-    let met = run_sampled(ONE_IN_50, SEEDS, "row_53_sizes", sizes::lifecycle, &[1, 3, 5]);
-    met.require(&[
-        ("killed coordinators", met.coordinators_killed),
-        ("refusals", met.refused_sizes),
+    let faults = run_sampled(ONE_IN_50, SEEDS, "row_53_sizes", sizes::lifecycle, &[1, 3, 5]);
+    faults.require(&[
+        ("killed coordinators", faults.coordinators_killed),
+        ("refusals", faults.refused_resizes),
     ]);
 }
 
 #[test]
 fn host_is_added_once_despite_crashes_and_removed_when_empty() {
-    let met = run_sampled(ONE_IN_50, SEEDS, "fleet_grows", fleet::scale_up, &[3, 5]);
-    met.require(&[("machines", met.machines), ("killed deciders", met.coordinators_killed)]);
+    let faults = run_sampled(ONE_IN_50, SEEDS, "fleet_grows", fleet::scale_up, &[3, 5]);
+    faults
+        .require(&[("machines", faults.machines), ("killed deciders", faults.coordinators_killed)]);
 }
 
 #[test]
 fn oscillating_load_causes_no_host_churn() {
-    let met = run_sampled(ONE_IN_50, SEEDS, "fleet_swings", fleet::oscillating_load, &[2, 3]);
-    met.require(&[("machines", met.machines)]);
+    let faults = run_sampled(ONE_IN_50, SEEDS, "fleet_swings", fleet::oscillating_load, &[2, 3]);
+    faults.require(&[("machines", faults.machines)]);
 }
 
 #[test]
 fn failing_provider_is_retried_with_backoff() {
-    let met = run_sampled(ONE_IN_50, SEEDS, "fleet_fails", fleet::provider_fails, &[2, 3]);
-    met.require(&[("machines", met.machines)]);
+    let faults = run_sampled(ONE_IN_50, SEEDS, "fleet_fails", fleet::provider_fails, &[2, 3]);
+    faults.require(&[("machines", faults.machines)]);
 }
 
 #[test]
@@ -622,37 +631,37 @@ fn concurrent_joins_get_distinct_subnets() {
 
 #[test]
 fn subnet_conflict_renumbers_one_host() {
-    let met = run_seeds("of_two_hosts", subnets::partitioned_joins, &[2, 3, 5]);
-    met.require(&[("partitions", met.partitions), ("renumbered hosts", met.renumbered)]);
+    let faults = run_seeds("of_two_hosts", subnets::partitioned_joins, &[2, 3, 5]);
+    faults.require(&[("partitions", faults.partitions), ("renumbered hosts", faults.renumbered)]);
 }
 
 #[test]
 fn two_sides_of_a_partition_add_one_host() {
-    let met = run_sampled(ONE_IN_50, SEEDS, "fleet_partition", fleet::partition, &[2, 3]);
-    met.require(&[("machines", met.machines), ("partitions", met.partitions)]);
+    let faults = run_sampled(ONE_IN_50, SEEDS, "fleet_partition", fleet::partition, &[2, 3]);
+    faults.require(&[("machines", faults.machines), ("partitions", faults.partitions)]);
 }
 
 #[test]
 fn row_48_host_that_missed_a_down_does_not_resurrect_the_app() {
-    let met = run_seeds("deleted_while_away", faults::deleted_while_offline, &[2, 3]);
-    met.require(&[("late returns", met.returns)]);
+    let faults = run_seeds("deleted_while_away", faults::deleted_while_offline, &[2, 3]);
+    faults.require(&[("late returns", faults.returns)]);
 }
 
 #[test]
 fn row_47_removed_host_gives_up_its_containers_when_it_returns() {
-    let met = run_seeds("row_47", scenario::removal, &[3, 5]);
-    met.require(&[("removals", met.removals), ("moved replicas", met.moved)]);
+    let faults = run_seeds("row_47", scenario::removal, &[3, 5]);
+    faults.require(&[("removals", faults.removals), ("moved replicas", faults.moved)]);
 }
 
 #[test]
 fn chaos_converges() {
-    let met = run_sampled(ALL_SEEDS, SEEDS, "chaos", scenario::chaos, &[3, 5]);
+    let faults = run_sampled(ALL_SEEDS, SEEDS, "chaos", scenario::chaos, &[3, 5]);
     if has_enough_seeds() {
-        met.require(&[
-            ("deaths", met.deaths),
-            ("partitions", met.partitions),
-            ("crashes", met.crashes),
-            ("pauses", met.pauses),
+        faults.require(&[
+            ("deaths", faults.deaths),
+            ("partitions", faults.partitions),
+            ("crashes", faults.crashes),
+            ("pauses", faults.pauses),
         ]);
     }
 }
@@ -660,9 +669,9 @@ fn chaos_converges() {
 #[test]
 fn fifty_hosts_lose_one_and_converge() {
     let seed = env_number("MUSTER_SIM_SEED").unwrap_or(1);
-    let met = run("fifty_hosts", scenario::one_death, seed, 50);
-    println!("fifty_hosts: {met}");
-    met.require(&[("deaths", met.deaths)]);
+    let faults = run("fifty_hosts", scenario::one_death, seed, 50);
+    println!("fifty_hosts: {faults}");
+    faults.require(&[("deaths", faults.deaths)]);
 }
 
 /// Sample sizes scale with the number of seeds. The goals are defined for 1,000 seeds.
@@ -704,16 +713,16 @@ fn scale_churn() {
 
 #[test]
 fn new_host_syncs_quickly_and_idle_traffic_is_low() {
-    let scale::ScaleStats { idle, joined } = scale::large(34, 1, 34);
-    println!("34 hosts: {idle:?}, a new one has all state after {joined:?}");
-    assert!(idle.bytes < 5_000.0 && joined <= Duration::from_secs(5));
+    let scale::ScaleStats { idle, join_time } = scale::large(34, 1, 34);
+    println!("34 hosts: {idle:?}, a new one has all state after {join_time:?}");
+    assert!(idle.bytes < 5_000.0 && join_time <= Duration::from_secs(5));
 }
 
 #[test]
 fn row_50_state_converges_under_host_churn() {
-    let scale::ChurnStats { traffic, equal, grown: _ } = scale::churn(34, 2);
-    println!("34 hosts, 5 % a minute come and go: {traffic:?}, equal after {equal:?}");
-    assert!(traffic.packets < 50.0 && equal <= Duration::from_secs(10));
+    let scale::ChurnStats { traffic, convergence_time, memory_growth: _ } = scale::churn(34, 2);
+    println!("34 hosts, 5 % a minute come and go: {traffic:?}, equal after {convergence_time:?}");
+    assert!(traffic.packets < 50.0 && convergence_time <= Duration::from_secs(10));
 }
 
 #[test]
@@ -752,9 +761,9 @@ fn measure_plans() {
             size.hosts,
             size.replicas,
             size.services,
-            cost.first,
-            cost.again,
-            cost.deaths,
+            cost.initial,
+            cost.unchanged,
+            cost.failover,
             cost.memory
         );
     }

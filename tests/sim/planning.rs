@@ -27,11 +27,11 @@ pub(crate) struct Size {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Cost {
     /// Seconds to compute the first plan, which places all replicas.
-    pub(crate) first: f64,
+    pub(crate) initial: f64,
     /// Seconds to confirm that a plan is still up to date.
-    pub(crate) again: f64,
+    pub(crate) unchanged: f64,
     /// Seconds to compute a plan after 10 % of the hosts have died.
-    pub(crate) deaths: f64,
+    pub(crate) failover: f64,
     /// Peak memory of the process, in MB.
     pub(crate) memory: f64,
 }
@@ -39,7 +39,7 @@ pub(crate) struct Cost {
 impl Cost {
     /// The slowest of the plans, in seconds.
     pub(crate) fn slowest(&self) -> f64 {
-        self.first.max(self.again).max(self.deaths)
+        self.initial.max(self.unchanged).max(self.failover)
     }
 }
 
@@ -59,8 +59,8 @@ pub(crate) fn cost(size: Size) -> Cost {
     let Size { hosts, replicas, services } = size;
     let answer = in_subprocess("plan_of_one_size", &format!("{hosts} {replicas} {services}"));
     let numbers: Vec<f64> = answer[0].split(' ').map(|number| number.parse().unwrap()).collect();
-    let [first, again, deaths, memory] = numbers[..] else { panic!("{answer:?}") };
-    Cost { first, again, deaths, memory }
+    let [initial, unchanged, failover, memory] = numbers[..] else { panic!("{answer:?}") };
+    Cost { initial, unchanged, failover, memory }
 }
 
 /// The child of [`cost`].
@@ -70,13 +70,13 @@ pub(crate) fn measure_one() {
     let mut core = hosts(n_hosts);
     let revision = SealedRevision::new(app(replicas, services));
     let name = revision.app.clone();
-    let (first, made) = timed(|| plan(&core.view(), &name, &revision));
-    let mut made = made.expect("everything is to be placed");
-    assert_eq!(made.assignments.len(), replicas as usize, "{:?}", made.waiting);
+    let (first, planned) = timed(|| plan(&core.view(), &name, &revision));
+    let mut planned = planned.expect("everything is to be placed");
+    assert_eq!(planned.assignments.len(), replicas as usize, "{:?}", planned.waiting);
     // Pretend that another host is the coordinator, so that this one merges the plan like any other record.
-    made.coordinator = host_id(1);
-    let mut records = statuses(&made);
-    records.push(record(host_id(1), RecordKey::Plan(name.clone()), &made));
+    planned.coordinator = host_id(1);
+    let mut records = statuses(&planned);
+    records.push(record(host_id(1), RecordKey::Plan(name.clone()), &planned));
     learn(&mut core, Delta { records, revisions: vec![revision.clone()] });
     let (again, stands) = timed(|| plan(&core.view(), &name, &revision));
     assert!(stands.is_none(), "a Plan that is carried out stands");
@@ -94,9 +94,9 @@ pub(crate) fn measure_one() {
 
 /// Measures this thread's CPU time, so that other load on the machine does not affect the result.
 pub(crate) fn timed<T>(run: impl FnOnce() -> T) -> (Duration, T) {
-    let began = cpu_time();
+    let start = cpu_time();
     let result = run();
-    (cpu_time() - began, result)
+    (cpu_time() - start, result)
 }
 
 /// Returns this thread's CPU time (`proc(5)`, `schedstat`).
@@ -141,8 +141,8 @@ fn hosts(n: usize) -> Core {
     };
     let news = (1..n).map(alive).collect();
     let message = Message::Probe(Probe { kind: ProbeKind::Ping, sequence: 1, news });
-    let heard = Event::Received { from: host_id(1), address: address(1), message };
-    core.handle(now(2), heard, &mut Vec::new());
+    let event = Event::Received { from: host_id(1), address: address(1), message };
+    core.handle(now(2), event, &mut Vec::new());
     core
 }
 

@@ -55,9 +55,9 @@ pub(crate) fn print_configs() {
 /// Checks the goals for a large cluster with ten replicas per host.
 pub(crate) fn print_replicas(hosts: usize) {
     let mut figures = Figures::of("scale replicas");
-    let ScaleStats { idle, joined } = measured(|| large(hosts, hosts / 10, 100));
+    let ScaleStats { idle, join_time } = measured(|| large(hosts, hosts / 10, 100));
     let name = format!("a new host has the state of {hosts} hosts and {} replicas", 10 * hosts);
-    figures.add(&name, joined.as_secs_f64(), 30.0, "s", "-");
+    figures.add(&name, join_time.as_secs_f64(), 30.0, "s", "-");
     let name = format!("kilobytes a second and host of {hosts} while nothing changes");
     figures.add(&name, idle.bytes / 1e3, 5.0, "kB", "-");
     figures.finish();
@@ -66,11 +66,11 @@ pub(crate) fn print_replicas(hosts: usize) {
 /// Checks the goals for a cluster in which some hosts are always offline.
 pub(crate) fn print_churn(hosts: usize) {
     let mut figures = Figures::of("scale churn");
-    let ChurnStats { traffic, equal, grown } = measured(|| churn(hosts, 3));
+    let ChurnStats { traffic, convergence_time, memory_growth } = measured(|| churn(hosts, 3));
     let name = format!("packets a second and host of {hosts}, 5 % a minute come and go, 10 % loss");
     figures.add(&name, traffic.packets, 100.0, "/s", "-");
-    figures.add("the same, until all are equal", equal.as_secs_f64(), 30.0, "s", "-");
-    figures.add("the same, growth of each host's memory", grown / 1e6, 1.0, "MB", "-");
+    figures.add("the same, until all are equal", convergence_time.as_secs_f64(), 30.0, "s", "-");
+    figures.add("the same, growth of each host's memory", memory_growth / 1e6, 1.0, "MB", "-");
     figures.finish();
 }
 
@@ -113,11 +113,11 @@ pub(crate) struct Traffic {
 
 /// Measures what is sent while `run` runs.
 fn traffic(world: &mut World, run: impl FnOnce(&mut World)) -> Traffic {
-    let (began, hosts) = (world.now, world.hosts.len());
+    let (start, hosts) = (world.now, world.hosts.len());
     world.sent = Some(BTreeMap::new());
     run(world);
     let sent = world.sent.take().expect("it was set");
-    let each = |count: u64| count as f64 / world.now.since(began).as_secs_f64() / hosts as f64;
+    let each = |count: u64| count as f64 / world.now.since(start).as_secs_f64() / hosts as f64;
     for (kind, (packets, bytes)) in &sent {
         println!("  {kind:<8} {:>6.1} packets/s {:>8.0} B/s", each(*packets), each(*bytes));
     }
@@ -131,7 +131,7 @@ pub(crate) struct ScaleStats {
     /// While nothing changes.
     pub(crate) idle: Traffic,
     /// How long a new host needs until it has all state.
-    pub(crate) joined: Duration,
+    pub(crate) join_time: Duration,
 }
 
 /// Runs apps with `replicas` replicas each, waits, and adds a host.
@@ -143,7 +143,10 @@ pub(crate) fn large(hosts: usize, apps: usize, replicas: u32) -> ScaleStats {
     let serving = |world: &World| {
         let view = world.hosts[0].core.as_ref().expect("it runs").view();
         let plans = (0..apps).filter_map(|n| view.plans.get(&app_name(n)));
-        plans.flat_map(|plan| &plan.assignments).filter(|one| view.serves(one)).count()
+        plans
+            .flat_map(|plan| &plan.assignments)
+            .filter(|assignment| view.serves(assignment))
+            .count()
     };
     let all = apps * replicas as usize;
     let took =
@@ -154,7 +157,7 @@ pub(crate) fn large(hosts: usize, apps: usize, replicas: u32) -> ScaleStats {
     // Wait for the last gossip to propagate.
     world.run_for(Duration::from_secs(60));
     let idle = traffic(&mut world, |world| world.run_for(Duration::from_secs(30)));
-    ScaleStats { idle, joined: join(&mut world) }
+    ScaleStats { idle, join_time: join(&mut world) }
 }
 
 /// Returns how long a new host takes to sync `apps` apps with 14 MB of configs each.
@@ -176,25 +179,25 @@ pub(crate) struct ChurnStats {
     /// While hosts came and went.
     pub(crate) traffic: Traffic,
     /// How long it took until all hosts had the same state, after the last one had come back.
-    pub(crate) equal: Duration,
+    pub(crate) convergence_time: Duration,
     /// Growth of this process in bytes per host, from the first minute to the last.
-    pub(crate) grown: f64,
+    pub(crate) memory_growth: f64,
 }
 
 /// Runs host churn for `minutes`, at 10 % loss.
 pub(crate) fn churn(hosts: usize, minutes: u32) -> ChurnStats {
     let mut world = setup(hosts);
-    world.wires.loss = 100;
+    world.network.loss = 100;
     let mut away = VecDeque::new();
     minute(&mut world, &mut away);
     let before = proc_status("RssAnon:") as f64;
     let traffic = traffic(&mut world, |world| (1..minutes).for_each(|_| minute(world, &mut away)));
-    let grown = (proc_status("RssAnon:") as f64 - before) / hosts as f64;
+    let memory_growth = (proc_status("RssAnon:") as f64 - before) / hosts as f64;
     away.into_iter().for_each(|host| world.power_on(host));
     ChurnStats {
         traffic,
-        equal: wait(&mut world, "after the last host came back", is_converged),
-        grown,
+        convergence_time: wait(&mut world, "after the last host came back", is_converged),
+        memory_growth,
     }
 }
 

@@ -49,8 +49,9 @@ fn host_of(world: &World, service: &str) -> Option<usize> {
     world.hosts.iter().position(|host| {
         let mut all = host.engine.truth(world.now).into_iter();
         host.powered
-            && all.any(|one| {
-                one.replica.service.as_str() == service && one.state == ContainerState::Running
+            && all.any(|container| {
+                container.replica.service.as_str() == service
+                    && container.state == ContainerState::Running
             })
     })
 }
@@ -63,8 +64,8 @@ fn setup(run: &mut Run) -> usize {
 
 #[track_caller]
 fn expect_failover(run: &mut Run, service: &str, from: usize) -> Duration {
-    let elsewhere = |world: &World| host_of(world, service).is_some_and(|host| host != from);
-    let took = run.world.wait_for(FAILOVER_TIMEOUT, elsewhere);
+    let has_moved = |world: &World| host_of(world, service).is_some_and(|host| host != from);
+    let took = run.world.wait_for(FAILOVER_TIMEOUT, has_moved);
     took.unwrap_or_else(|| panic!("`{service}` does not run elsewhere: {}", run.describe()))
 }
 
@@ -91,7 +92,7 @@ pub(crate) fn failures(run: &mut Run) {
     let from = setup(run);
     run.world.hosts[from].paused_until =
         run.world.now + OBSERVATION_PERIOD + Duration::from_secs(1);
-    run.world.met.pauses += 1;
+    run.world.fault_counts.pauses += 1;
     run.world.run_for(OBSERVATION_PERIOD);
     assert_eq!(host_of(&run.world, "notes"), Some(from), "its kernel answers");
     expect_reason(run, from, "restart the agent");
@@ -132,11 +133,11 @@ pub(crate) fn failures(run: &mut Run) {
 /// A service that tolerates a second copy is replaced while its agent hangs.
 pub(crate) fn unfenced(run: &mut Run) {
     let mut app = notes(run, "1");
-    app.deployments.values_mut().for_each(|one| one.update.start_first = Some(true));
+    app.deployments.values_mut().for_each(|deployment| deployment.update.start_first = Some(true));
     run.deploy(&app, "with a writer");
     let from = host_of(&run.world, "notes").expect("it runs");
     run.world.hosts[from].paused_until = run.world.now + OBSERVATION_PERIOD;
-    run.world.met.pauses += 1;
+    run.world.fault_counts.pauses += 1;
     run.world.run_for(TAKEOVER_DELAY / 2);
 }
 
@@ -164,7 +165,7 @@ pub(crate) fn chaos(run: &mut Run) {
         let any = run.random_host();
         let victim = host_of(&run.world, "notes").filter(|_| run.rng.below(3) > 0).unwrap_or(any);
         let is_up = run.world.hosts[victim].powered;
-        let is_whole = run.world.wires.cut.is_empty();
+        let is_whole = run.world.network.cut.is_empty();
         let mut wait =
             if run.rng.below(2) == 0 { run.millis(1, 3_000) } else { run.millis(1, 90_000) };
         match run.rng.below(8) {
@@ -174,8 +175,8 @@ pub(crate) fn chaos(run: &mut Run) {
                 let is_out = run.rng.below(2) == 0;
                 let rest = (0..run.n_hosts()).filter(|host| *host != victim);
                 let cut = rest.map(|host| if is_out { (victim, host) } else { (host, victim) });
-                run.world.wires.cut.extend(cut);
-                run.world.met.one_way += 1;
+                run.world.network.cut.extend(cut);
+                run.world.fault_counts.one_way += 1;
             }
             3 if is_up && is_whole => {
                 run.world.kill_agent(victim);

@@ -37,14 +37,14 @@ fn sync_standbys(world: &mut World) {
             }
             let at = world.wall(source);
             let copy = StandbyCopy { volumes, from, at, number, size: 0, sent: 0, paused_ms: 0 };
-            let news = StandbyEvent::Copied(name, copy);
-            world.event(index, Event::Standby(Box::new(news)));
+            let event = StandbyEvent::Copied(name, copy);
+            world.event(index, Event::Standby(Box::new(event)));
         }
         for Former { spec, number, .. } in found.former {
             // Its old container may not be gone yet.
             if world.hosts[index].engine.remove_volume(&spec.name).is_ok() {
-                let news = StandbyEvent::TookOver([spec.name].into(), number);
-                world.event(index, Event::Standby(Box::new(news)));
+                let event = StandbyEvent::TookOver([spec.name].into(), number);
+                world.event(index, Event::Standby(Box::new(event)));
             }
         }
         for name in found.unneeded {
@@ -74,8 +74,9 @@ fn advance_by(step: Duration, run: &mut Run, time: Duration) {
 fn host_of_db(world: &World) -> Option<usize> {
     let runs = |host: &crate::simulator::world::SimHost| {
         host.powered
-            && host.engine.truth(world.now).iter().any(|one| {
-                one.replica.service.as_str() == "db" && one.state == ContainerState::Running
+            && host.engine.truth(world.now).iter().any(|container| {
+                container.replica.service.as_str() == "db"
+                    && container.state == ContainerState::Running
             })
     };
     world.hosts.iter().position(runs)
@@ -95,8 +96,8 @@ fn setup(run: &mut Run, auto: bool) -> usize {
 
 #[track_caller]
 fn expect_failover(run: &mut Run, from: usize) -> Duration {
-    let elsewhere = |world: &World| host_of_db(world).is_some_and(|host| host != from);
-    let took = run.world.wait_for(FAILOVER_TIMEOUT, elsewhere);
+    let has_moved = |world: &World| host_of_db(world).is_some_and(|host| host != from);
+    let took = run.world.wait_for(FAILOVER_TIMEOUT, has_moved);
     took.unwrap_or_else(|| panic!("it does not run elsewhere: {}", run.describe()))
 }
 
@@ -129,11 +130,11 @@ pub(crate) fn cuts(run: &mut Run) {
         } else {
             let is_out = run.rng.below(2) == 0;
             let cut = rest.iter().map(|host| if is_out { (from, *host) } else { (*host, from) });
-            run.world.wires.cut.extend(cut);
-            run.world.met.one_way += 1;
+            run.world.network.cut.extend(cut);
+            run.world.fault_counts.one_way += 1;
         }
         run.wait_millis(1_000, 150_000);
-        run.world.wires.cut.clear();
+        run.world.network.cut.clear();
         advance(run, Duration::from_secs(20));
         run.expect_settled("after the cut");
     }
@@ -190,7 +191,7 @@ pub(crate) fn promoted(run: &mut Run) {
     run.world.partition(&[from], &[other]);
     run.world.power_on(from);
     run.world.run_for(Duration::from_secs(60));
-    run.world.wires.cut.clear();
+    run.world.network.cut.clear();
     advance(run, Duration::from_secs(20));
     run.expect_settled("after the host came back");
     assert_eq!(host_of_db(&run.world), Some(other));

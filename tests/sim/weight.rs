@@ -29,10 +29,10 @@ const PACKET_SIZE: u64 = 1200;
 pub(crate) const PACKET_OVERHEAD: u64 = 20 + 8 + 35;
 
 /// Runs an ignored test in a process of its own. Returns what it prints after `answer `.
-pub(crate) fn in_subprocess(test: &str, asked: &str) -> Vec<String> {
+pub(crate) fn in_subprocess(test: &str, args: &str) -> Vec<String> {
     let this = std::env::current_exe().expect("it runs");
     let mut child = Command::new(this);
-    child.args([test, "--exact", "--ignored", "--nocapture"]).env(ARGS_VARIABLE, asked);
+    child.args([test, "--exact", "--ignored", "--nocapture"]).env(ARGS_VARIABLE, args);
     let output = child.output().expect("it starts again");
     let text = String::from_utf8_lossy(&output.stdout);
     let answers = text.lines().filter_map(|line| line.strip_prefix("answer "));
@@ -43,8 +43,8 @@ pub(crate) fn in_subprocess(test: &str, asked: &str) -> Vec<String> {
 
 /// Returns the arguments that the parent process passed to this one.
 pub(crate) fn subprocess_args() -> Vec<usize> {
-    let asked = std::env::var(ARGS_VARIABLE).expect("`in_own_process` sets it");
-    asked.split(' ').map(|number| number.parse().expect("a number")).collect()
+    let args = std::env::var(ARGS_VARIABLE).expect("`in_own_process` sets it");
+    args.split(' ').map(|number| number.parse().expect("a number")).collect()
 }
 
 /// Returns the resident bytes that one host's core adds to an otherwise idle process.
@@ -177,12 +177,12 @@ pub(crate) fn statuses(plan: &Plan) -> Vec<Record> {
 
 /// Returns the packets and bytes that an idle host sends per second, at 10 % loss.
 pub(crate) fn traffic(run: &mut Run) -> (f64, f64) {
-    run.world.wires.loss = 100;
+    run.world.network.loss = 100;
     run.world.run_for(Duration::from_secs(10));
     run.world.sent = Some(BTreeMap::new());
     let time = Duration::from_secs(30);
     run.world.run_for(time);
-    run.world.wires.loss = 0;
+    run.world.network.loss = 0;
     let sent = run.world.sent.take().expect("it was set");
     let each = |count: u64| count as f64 / time.as_secs_f64() / run.n_hosts() as f64;
     (each(sent.values().map(|sent| sent.0).sum()), each(sent.values().map(|sent| sent.1).sum()))

@@ -69,7 +69,7 @@ pub(crate) fn year(hosts: usize, apps: usize, periods: usize, days: i64) -> Vec<
             let all = |world: &World| (0..apps).all(|n| settled(world, &app_name(n)));
             let took = world.wait_for_by(Duration::from_secs(2), SETTLE_TIMEOUT, all);
             assert!(took.is_some(), "update {tag} is not done");
-            world.hosts.iter_mut().for_each(|host| host.wall_error += DAY);
+            world.hosts.iter_mut().for_each(|host| host.clock_skew += DAY);
         }
         state_size(&world, 0)
     };

@@ -109,8 +109,8 @@ impl Crate {
     }
 
     /// Whether a module is another one or below it.
-    fn is_part_of(&self, at: usize, of: usize) -> bool {
-        at == of || (at != 0 && self.is_part_of(self.0[at].parent, of))
+    fn is_part_of(&self, at: usize, parent: usize) -> bool {
+        at == parent || (at != 0 && self.is_part_of(self.0[at].parent, parent))
     }
 
     /// Groups of files that all need each other, directly or not.
@@ -265,9 +265,9 @@ fn tokens(text: &str) -> Vec<String> {
 fn string_end(text: &str) -> usize {
     let mut is_escaped = false;
     let end = text.char_indices().skip(1).find(|(_, c)| {
-        let ends = *c == '"' && !is_escaped;
+        let not_after = *c == '"' && !is_escaped;
         is_escaped = *c == '\\' && !is_escaped;
-        ends
+        not_after
     });
     end.map_or(text.len(), |(at, _)| at + 1)
 }

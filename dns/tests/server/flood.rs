@@ -53,10 +53,10 @@ fn spoofed_address(n: usize, is_inside: bool) -> IpAddr {
 
 /// Repeats a query until there is a response, and checks it.
 async fn assert_answered(from: &str, to: SocketAddr) {
-    let question = question("redis.", RecordType::A);
+    let query = question("redis.", RecordType::A);
     let socket = UdpSocket::bind((from, 0)).await.unwrap();
     socket.connect(to).await.unwrap();
-    let bytes = question.to_vec().unwrap();
+    let bytes = query.to_vec().unwrap();
     let mut buffer = [0; 1232];
     let answered = async {
         loop {
@@ -67,12 +67,12 @@ async fn assert_answered(from: &str, to: SocketAddr) {
             }
         }
     };
-    check(&question, &with_timeout(from, answered).await, ResponseCode::NoError, &["10.0.0.1"]);
+    check(&query, &with_timeout(from, answered).await, ResponseCode::NoError, &["10.0.0.1"]);
 }
 
 /// Returns queries that are always refused, and invalid packets.
 fn refused_packets() -> Vec<(&'static str, Vec<u8>)> {
-    let of = |name: &str, record_type, edns: bool| {
+    let encode = |name: &str, record_type, edns: bool| {
         let mut message = question(name, record_type);
         message.edns = edns.then(Edns::new);
         message.to_vec().unwrap()
@@ -81,16 +81,16 @@ fn refused_packets() -> Vec<(&'static str, Vec<u8>)> {
     let mut packets = Vec::new();
     for edns in [false, true] {
         packets.extend([
-            ("a transfer", of("internal.", RecordType::AXFR, edns)),
-            ("a transfer of a name", of("redis.", RecordType::AXFR, edns)),
-            ("a transfer of changes", of("internal.", RecordType::IXFR, edns)),
-            ("any of a foreign name", of("example.org.", RecordType::ANY, edns)),
-            ("any of the root", of(".", RecordType::ANY, edns)),
-            ("a foreign name", of("example.org.", RecordType::TXT, edns)),
-            ("a huge name", of(&huge, RecordType::A, edns)),
+            ("a transfer", encode("internal.", RecordType::AXFR, edns)),
+            ("a transfer of a name", encode("redis.", RecordType::AXFR, edns)),
+            ("a transfer of changes", encode("internal.", RecordType::IXFR, edns)),
+            ("any of a foreign name", encode("example.org.", RecordType::ANY, edns)),
+            ("any of the root", encode(".", RecordType::ANY, edns)),
+            ("a foreign name", encode("example.org.", RecordType::TXT, edns)),
+            ("a huge name", encode(&huge, RecordType::A, edns)),
         ]);
     }
-    let whole = of("redis.", RecordType::A, true);
+    let whole = encode("redis.", RecordType::A, true);
     let changed = |at: usize, value: u8| {
         let mut bytes = whole.clone();
         bytes[at] = value;
@@ -120,7 +120,7 @@ async fn row_39_refusal_is_no_larger_than_the_query() {
     // Sends everything once from each kind of source: known, unknown and disallowed.
     for source in [CONTAINERS[0], "127.16.0.1", "127.144.0.1"] {
         let (mut n_sent, mut n_received) = (0, 0);
-        for (what, packet) in refused_packets() {
+        for (case, packet) in refused_packets() {
             let socket = UdpSocket::bind((source, 0)).await.unwrap();
             let before = server.handle.counts();
             socket.send_to(&packet, server.address).await.unwrap();
@@ -131,7 +131,7 @@ async fn row_39_refusal_is_no_larger_than_the_query() {
             assert_answered(CONTAINERS[1], server.address).await;
             let mut buffer = [0; 4096];
             let length = socket.try_recv(&mut buffer).unwrap_or(0);
-            assert!(length <= packet.len(), "{what}: {length} bytes for {}", packet.len());
+            assert!(length <= packet.len(), "{case}: {length} bytes for {}", packet.len());
             n_sent += packet.len();
             n_received += length;
         }
@@ -144,10 +144,9 @@ async fn row_39_refusal_is_no_larger_than_the_query() {
 async fn row_39_any_query_gets_one_small_record() {
     let server = start(Limits::default()).await;
     for name in ["redis.", "internal."] {
-        let question = question(name, RecordType::ANY);
-        let answer = receive(&send_from(CONTAINERS[0], server.address, &question).await).await;
-        let (n_sent, n_received) =
-            (question.to_vec().unwrap().len(), answer.to_vec().unwrap().len());
+        let query = question(name, RecordType::ANY);
+        let answer = receive(&send_from(CONTAINERS[0], server.address, &query).await).await;
+        let (n_sent, n_received) = (query.to_vec().unwrap().len(), answer.to_vec().unwrap().len());
         // Maximum size of a negative answer. A record of each type would attract reflection attacks.
         assert!(n_received <= n_sent + 64, "{name}: {n_received} bytes for {n_sent}");
     }
@@ -177,12 +176,12 @@ async fn row_39_rate_limited_source_gets_no_response() {
 async fn row_39_flood_from_few_sources_does_not_starve_others() {
     let server = start(Limits { rate: 100, burst: 200, ..Limits::default() }).await;
     let to = server.address;
-    let ask = |container| async move {
+    let resolve = |container| async move {
         for _ in 0..N_QUERIES {
             assert_answered(container, to).await;
         }
     };
-    let asking = CONTAINERS.map(|container| tokio::spawn(ask(container)));
+    let tasks = CONTAINERS.map(|container| tokio::spawn(resolve(container)));
     let mut sockets = Vec::new();
     for source in [FLOODERS[0], FLOODERS[1], "127.16.0.1"] {
         sockets.push(UdpSocket::bind((source, 0)).await.unwrap());
@@ -193,7 +192,7 @@ async fn row_39_flood_from_few_sources_does_not_starve_others() {
     let mut packets = packets.iter().cycle();
     let mut n_sent = 0;
     while server.handle.counts().limited < FLOOD_PACKETS_MIN
-        || !asking.iter().all(JoinHandle::is_finished)
+        || !tasks.iter().all(JoinHandle::is_finished)
     {
         for socket in &sockets {
             for packet in packets.by_ref().take(IN_FLIGHT_MAX) {
@@ -203,8 +202,8 @@ async fn row_39_flood_from_few_sources_does_not_starve_others() {
         }
         server.wait_until(|now| now.limited + now.malformed + now.questions >= n_sent).await;
     }
-    for asking in asking {
-        asking.await.unwrap();
+    for task in tasks {
+        task.await.unwrap();
     }
     // Three clients that send queries, two that flood, and one unknown source.
     assert_eq!(server.handle.n_sources(), 6);
@@ -297,9 +296,9 @@ async fn row_39_unknown_sources_cannot_exhaust_connections() {
         let socket = TcpSocket::new_v4().unwrap();
         socket.bind(SocketAddr::new(container.parse().unwrap(), 0)).unwrap();
         let mut stream = socket.connect(server.address).await.unwrap();
-        let question = question("redis.", RecordType::A);
-        let answer = query_on(&mut stream, &question).await.expect("a place was kept");
-        check(&question, &answer, ResponseCode::NoError, &["10.0.0.1"]);
+        let query = question("redis.", RecordType::A);
+        let answer = query_on(&mut stream, &query).await.expect("a place was kept");
+        check(&query, &answer, ResponseCode::NoError, &["10.0.0.1"]);
         held.push(stream);
     }
 }

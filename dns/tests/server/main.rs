@@ -128,15 +128,15 @@ fn data(message: &Message) -> Vec<String> {
 fn check(sent: &Message, answer: &Message, code: ResponseCode, records: &[&str]) {
     assert_eq!((answer.id, answer.message_type), (sent.id, MessageType::Response));
     assert_eq!(answer.response_code, code);
-    let (asked, echoed) = (&sent.queries[0].name, &answer.queries[0].name);
-    assert!(asked.eq_case(echoed), "{echoed} echoes {asked}");
+    let (queried, echoed) = (&sent.queries[0].name, &answer.queries[0].name);
+    assert!(queried.eq_case(echoed), "{echoed} echoes {queried}");
     assert_eq!(data(answer), records);
 }
 
 /// A resolver in the test that sends the result of `reply`, if any, and counts the queries.
 struct Upstream {
     address: SocketAddr,
-    questions: Arc<AtomicUsize>,
+    n_queries: Arc<AtomicUsize>,
     /// Each permit allows one response.
     gate: Arc<Semaphore>,
     task: JoinHandle<()>,
@@ -146,27 +146,27 @@ impl Upstream {
     async fn start(n_answers: usize, reply: fn(&mut Message)) -> Self {
         let socket = UdpSocket::bind(local()).await.unwrap();
         let address = socket.local_addr().unwrap();
-        let questions = Arc::new(AtomicUsize::new(0));
+        let n_queries = Arc::new(AtomicUsize::new(0));
         let gate = Arc::new(Semaphore::new(n_answers));
-        let (counter, open) = (questions.clone(), gate.clone());
+        let (counter, open) = (n_queries.clone(), gate.clone());
         let task = tokio::spawn(async move {
             let mut buffer = [0; 4096];
             loop {
                 let (length, from) = socket.recv_from(&mut buffer).await.unwrap();
-                let question = Message::from_vec(&buffer[..length]).unwrap();
+                let query = Message::from_vec(&buffer[..length]).unwrap();
                 counter.fetch_add(1, Ordering::SeqCst);
                 open.acquire().await.unwrap().forget();
-                let mut answer = Message::response(question.id, OpCode::Query);
-                answer.queries = question.queries;
+                let mut answer = Message::response(query.id, OpCode::Query);
+                answer.queries = query.queries;
                 reply(&mut answer);
                 socket.send_to(&answer.to_vec().unwrap(), from).await.unwrap();
             }
         });
-        Self { address, questions, gate, task }
+        Self { address, n_queries, gate, task }
     }
 
     fn n_queries(&self) -> usize {
-        self.questions.load(Ordering::SeqCst)
+        self.n_queries.load(Ordering::SeqCst)
     }
 
     async fn wait_for_query(&self) {
@@ -222,10 +222,10 @@ fn forwarding(upstreams: &[&Upstream]) -> Config {
 #[tokio::test]
 async fn both_transports_give_the_same_answer() {
     let server = TestServer::start(config()).await;
-    let question = question("ReDis.", RecordType::A);
-    let over_udp = query_udp(server.address, &question).await;
-    let over_tcp = query_tcp(server.address, &question).await;
-    check(&question, &over_udp, ResponseCode::NoError, &["10.0.0.1"]);
+    let query = question("ReDis.", RecordType::A);
+    let over_udp = query_udp(server.address, &query).await;
+    let over_tcp = query_tcp(server.address, &query).await;
+    check(&query, &over_udp, ResponseCode::NoError, &["10.0.0.1"]);
     assert_eq!(over_udp, over_tcp);
     assert!(over_udp.authoritative && over_udp.recursion_desired && !over_udp.recursion_available);
     assert_eq!((server.handle.counts().questions, server.handle.counts().records), (2, 2));
@@ -239,9 +239,9 @@ async fn negative_answers_include_a_ttl() {
         ("redis.", RecordType::AAAA, ResponseCode::NoError),
         ("nosuch.internal.", RecordType::A, ResponseCode::NXDomain),
     ] {
-        let question = question(name, record_type);
-        let answer = query_udp(server.address, &question).await;
-        check(&question, &answer, code, &[]);
+        let query = question(name, record_type);
+        let answer = query_udp(server.address, &query).await;
+        check(&query, &answer, code, &[]);
         let RData::SOA(soa) = &answer.authorities[0].data else { panic!("a SOA record") };
         assert_eq!((answer.authorities[0].ttl, soa.minimum), (1, 1));
     }
@@ -250,11 +250,11 @@ async fn negative_answers_include_a_ttl() {
 #[tokio::test]
 async fn answer_truncated_over_udp_is_complete_over_tcp() {
     let server = TestServer::start(config()).await;
-    let question = question("tasks.web.", RecordType::A);
-    let over_udp = query_udp(server.address, &question).await;
+    let query = question("tasks.web.", RecordType::A);
+    let over_udp = query_udp(server.address, &query).await;
     assert!(over_udp.truncation);
     assert_eq!(over_udp.answers.len(), 30, "as many as fit in 512 bytes");
-    let over_tcp = query_tcp(server.address, &question).await;
+    let over_tcp = query_tcp(server.address, &query).await;
     assert!(!over_tcp.truncation);
     assert_eq!(over_tcp.answers.len(), 200);
     assert_eq!(server.handle.counts().truncated, 1);
@@ -263,11 +263,11 @@ async fn answer_truncated_over_udp_is_complete_over_tcp() {
 #[tokio::test]
 async fn successive_answers_begin_with_different_addresses() {
     let server = TestServer::start(config()).await;
-    let question = question("tasks.web.", RecordType::A);
+    let query = question("tasks.web.", RecordType::A);
     let mut stream = TcpStream::connect(server.address).await.unwrap();
     let mut first = std::collections::BTreeSet::new();
     for _ in 0..8 {
-        let answer = query_on(&mut stream, &question).await.unwrap();
+        let answer = query_on(&mut stream, &query).await.unwrap();
         first.insert(answer.answers[0].data.to_string());
     }
     assert!(first.len() > 4, "{first:?}");
@@ -276,20 +276,10 @@ async fn successive_answers_begin_with_different_addresses() {
 #[tokio::test]
 async fn zone_swap_applies_to_the_next_query() {
     let server = TestServer::start(config()).await;
-    let question = question("redis.", RecordType::A);
-    check(
-        &question,
-        &query_udp(server.address, &question).await,
-        ResponseCode::NoError,
-        &["10.0.0.1"],
-    );
+    let query = question("redis.", RecordType::A);
+    check(&query, &query_udp(server.address, &query).await, ResponseCode::NoError, &["10.0.0.1"]);
     server.handle.swap(zone("10.0.0.2"));
-    check(
-        &question,
-        &query_udp(server.address, &question).await,
-        ResponseCode::NoError,
-        &["10.0.0.2"],
-    );
+    check(&query, &query_udp(server.address, &query).await, ResponseCode::NoError, &["10.0.0.2"]);
     assert_eq!(*server.handle.zone(), zone("10.0.0.2"));
 }
 
@@ -298,13 +288,13 @@ async fn client_outside_allowed_networks_gets_no_answer() {
     let mut config = config();
     config.allowed = vec!["127.0.0.2".parse().unwrap()];
     let server = TestServer::start(config).await;
-    let question = question("redis.", RecordType::A);
-    let outside = query_udp(server.address, &question).await;
-    check(&question, &outside, ResponseCode::Refused, &[]);
+    let query = question("redis.", RecordType::A);
+    let outside = query_udp(server.address, &query).await;
+    check(&query, &outside, ResponseCode::Refused, &[]);
     let mut stream = TcpStream::connect(server.address).await.unwrap();
-    assert_eq!(query_on(&mut stream, &question).await, None);
-    let inside = receive(&send_from("127.0.0.2", server.address, &question).await).await;
-    check(&question, &inside, ResponseCode::NoError, &["10.0.0.1"]);
+    assert_eq!(query_on(&mut stream, &query).await, None);
+    let inside = receive(&send_from("127.0.0.2", server.address, &query).await).await;
+    check(&query, &inside, ResponseCode::NoError, &["10.0.0.1"]);
     assert_eq!(server.handle.counts().refused, 2);
 }
 
@@ -312,11 +302,11 @@ async fn client_outside_allowed_networks_gets_no_answer() {
 async fn transfers_are_refused_on_both_transports() {
     let server = TestServer::start(config()).await;
     for record_type in [RecordType::AXFR, RecordType::IXFR] {
-        let question = question("internal.", record_type);
+        let query = question("internal.", record_type);
         for answer in
-            [query_udp(server.address, &question).await, query_tcp(server.address, &question).await]
+            [query_udp(server.address, &query).await, query_tcp(server.address, &query).await]
         {
-            check(&question, &answer, ResponseCode::Refused, &[]);
+            check(&query, &answer, ResponseCode::Refused, &[]);
         }
     }
     assert_eq!(server.handle.counts().refused, 4);
@@ -342,17 +332,17 @@ async fn rate_limit_affects_only_the_offending_source() {
     let mut config = config();
     config.limits = Limits { rate: 0, burst: 3, ..Limits::default() };
     let server = TestServer::start(config).await;
-    let question = question("redis.", RecordType::A);
+    let query = question("redis.", RecordType::A);
     for _ in 0..3 {
-        let answer = query_udp(server.address, &question).await;
-        check(&question, &answer, ResponseCode::NoError, &["10.0.0.1"]);
+        let answer = query_udp(server.address, &query).await;
+        check(&query, &answer, ResponseCode::NoError, &["10.0.0.1"]);
     }
-    send_from("127.0.0.1", server.address, &question).await;
+    send_from("127.0.0.1", server.address, &query).await;
     server.wait_until(|counts| counts.limited == 1).await;
     let mut stream = TcpStream::connect(server.address).await.unwrap();
-    assert_eq!(query_on(&mut stream, &question).await, None, "TCP counts for the same source");
-    let other = receive(&send_from("127.0.0.2", server.address, &question).await).await;
-    check(&question, &other, ResponseCode::NoError, &["10.0.0.1"]);
+    assert_eq!(query_on(&mut stream, &query).await, None, "TCP counts for the same source");
+    let other = receive(&send_from("127.0.0.2", server.address, &query).await).await;
+    check(&query, &other, ResponseCode::NoError, &["10.0.0.1"]);
     assert_eq!(server.handle.counts().limited, 2);
 }
 
@@ -361,12 +351,12 @@ async fn connections_are_limited_per_source() {
     let mut config = config();
     config.limits.connections_each = 1;
     let server = TestServer::start(config).await;
-    let question = question("redis.", RecordType::A);
+    let query = question("redis.", RecordType::A);
     let mut first = TcpStream::connect(server.address).await.unwrap();
-    assert!(query_on(&mut first, &question).await.is_some());
+    assert!(query_on(&mut first, &query).await.is_some());
     let mut second = TcpStream::connect(server.address).await.unwrap();
-    assert_eq!(query_on(&mut second, &question).await, None);
-    assert!(query_on(&mut first, &question).await.is_some(), "the first goes on");
+    assert_eq!(query_on(&mut second, &query).await, None);
+    assert!(query_on(&mut first, &query).await.is_some(), "the first goes on");
     assert_eq!(server.handle.counts().limited, 1);
 }
 
@@ -385,11 +375,10 @@ async fn idle_connection_is_closed() {
 async fn external_name_is_forwarded_once_then_cached() {
     let upstream = Upstream::start(ALWAYS, public).await;
     let server = TestServer::start(forwarding(&[&upstream])).await;
-    let question = question("www.example.org.", RecordType::A);
-    for answer in
-        [query_udp(server.address, &question).await, query_tcp(server.address, &question).await]
+    let query = question("www.example.org.", RecordType::A);
+    for answer in [query_udp(server.address, &query).await, query_tcp(server.address, &query).await]
     {
-        check(&question, &answer, ResponseCode::NoError, &["192.0.2.9"]);
+        check(&query, &answer, ResponseCode::NoError, &["192.0.2.9"]);
         assert!(answer.recursion_available && !answer.authoritative);
     }
     assert_eq!((upstream.n_queries(), server.handle.counts().forwarded), (1, 2));
@@ -402,16 +391,16 @@ async fn internal_and_non_recursive_queries_are_never_forwarded() {
     for name in ["redis.", "nosuch.", "nosuch.internal.", "tasks.web."] {
         query_udp(server.address, &question(name, RecordType::MX)).await;
     }
-    let mut question = question("www.example.org.", RecordType::A);
-    question.metadata.recursion_desired = false;
-    let answer = query_udp(server.address, &question).await;
-    check(&question, &answer, ResponseCode::Refused, &[]);
+    let mut query = question("www.example.org.", RecordType::A);
+    query.metadata.recursion_desired = false;
+    let answer = query_udp(server.address, &query).await;
+    check(&query, &answer, ResponseCode::Refused, &[]);
     assert_eq!(upstream.n_queries(), 0);
 }
 
 #[tokio::test]
 async fn new_client_is_answered_once_the_zone_includes_it() {
-    let of = |asker: Option<&str>| {
+    let zone_for = |asker: Option<&str>| {
         let view = ViewId::new("shop");
         let mut zone = ZoneBuilder::new(1);
         zone.suffix("internal").view(&view);
@@ -423,12 +412,12 @@ async fn new_client_is_answered_once_the_zone_includes_it() {
     };
     let limits = Limits { newcomer: TEST_TIMEOUT / 2, ..Limits::default() };
     let server = TestServer::start(Config { limits, ..config() }).await;
-    server.handle.swap(of(None));
-    let question = question("redis.", RecordType::A);
-    let socket = send_from("127.0.0.1", server.address, &question).await;
+    server.handle.swap(zone_for(None));
+    let query = question("redis.", RecordType::A);
+    let socket = send_from("127.0.0.1", server.address, &query).await;
     server.wait_until(|counts| counts.questions == 1).await;
-    server.handle.swap(of(Some("127.0.0.9")));
-    server.handle.swap(of(Some("127.0.0.1")));
+    server.handle.swap(zone_for(Some("127.0.0.9")));
+    server.handle.swap(zone_for(Some("127.0.0.1")));
     let answer = receive(&socket).await;
     assert_eq!(answer.metadata.response_code, ResponseCode::NoError);
     assert_eq!(answer.answers.len(), 1);
@@ -436,26 +425,26 @@ async fn new_client_is_answered_once_the_zone_includes_it() {
     // A client that stays unknown is refused in the end.
     let limits = Limits { newcomer: Duration::from_millis(1), ..Limits::default() };
     let server = TestServer::start(Config { limits, ..config() }).await;
-    server.handle.swap(of(None));
-    let answer = query_udp(server.address, &question).await;
-    check(&question, &answer, ResponseCode::Refused, &[]);
+    server.handle.swap(zone_for(None));
+    let answer = query_udp(server.address, &query).await;
+    check(&query, &answer, ResponseCode::Refused, &[]);
 }
 
 #[tokio::test]
 async fn external_names_are_refused_without_upstreams() {
     let server = TestServer::start(config()).await;
-    let question = question("www.example.org.", RecordType::A);
-    let answer = query_udp(server.address, &question).await;
-    check(&question, &answer, ResponseCode::Refused, &[]);
+    let query = question("www.example.org.", RecordType::A);
+    let answer = query_udp(server.address, &query).await;
+    check(&query, &answer, ResponseCode::Refused, &[]);
 }
 
 #[tokio::test]
 async fn upstream_negative_answer_keeps_its_ttl() {
     let upstream = Upstream::start(ALWAYS, unknown).await;
     let server = TestServer::start(forwarding(&[&upstream])).await;
-    let question = question("nosuch.example.", RecordType::A);
-    let answer = query_udp(server.address, &question).await;
-    check(&question, &answer, ResponseCode::NXDomain, &[]);
+    let query = question("nosuch.example.", RecordType::A);
+    let answer = query_udp(server.address, &query).await;
+    check(&query, &answer, ResponseCode::NXDomain, &[]);
     assert_eq!((answer.authorities.len(), answer.authorities[0].ttl), (1, 30));
 }
 
@@ -466,9 +455,9 @@ async fn upstream_error_or_timeout_fails_over_to_the_next() {
     let good = Upstream::start(ALWAYS, public).await;
     for first in [&silent, &broken] {
         let server = TestServer::start(forwarding(&[first, &good])).await;
-        let question = question("www.example.org.", RecordType::A);
-        let answer = query_udp(server.address, &question).await;
-        check(&question, &answer, ResponseCode::NoError, &["192.0.2.9"]);
+        let query = question("www.example.org.", RecordType::A);
+        let answer = query_udp(server.address, &query).await;
+        check(&query, &answer, ResponseCode::NoError, &["192.0.2.9"]);
         assert!(first.n_queries() > 0, "the first is asked first");
     }
 }
@@ -483,38 +472,37 @@ async fn client_with_custom_resolvers_uses_only_those() {
         zone.upstreams("127.0.0.5".parse().unwrap(), own);
         zone.build().0
     };
-    let question = question("www.example.org.", RecordType::A);
-    let ask = async |source: &str| {
-        data(&receive(&send_from(source, server.address, &question).await).await)
-    };
+    let query = question("www.example.org.", RecordType::A);
+    let resolve =
+        async |source: &str| data(&receive(&send_from(source, server.address, &query).await).await);
     server.handle.swap(zone(&[own.address]));
-    assert_eq!(ask("127.0.0.5").await, ["192.0.2.9"]);
-    assert_eq!(ask("127.0.0.6").await, ["192.168.0.9"], "another one asks the server's");
+    assert_eq!(resolve("127.0.0.5").await, ["192.0.2.9"]);
+    assert_eq!(resolve("127.0.0.6").await, ["192.168.0.9"], "another one asks the server's");
     assert_eq!((common.n_queries(), own.n_queries()), (1, 1), "no answer is shared");
     // A client whose only resolver is this server uses the server's upstreams as well.
     server.handle.swap(zone(&[server.address]));
-    assert_eq!(ask("127.0.0.5").await, ["192.168.0.9"]);
+    assert_eq!(resolve("127.0.0.5").await, ["192.168.0.9"]);
 }
 
 #[tokio::test]
 async fn replacing_upstreams_loses_no_pending_queries() {
     let silent = Upstream::start(0, public).await;
-    let (one, two) =
+    let (upstream, two) =
         (Upstream::start(ALWAYS, private).await, Upstream::start(ALWAYS, public).await);
     let server = TestServer::start(forwarding(&[&silent])).await;
-    let question = question("www.example.org.", RecordType::A);
-    let waiting = send_from("127.0.0.1", server.address, &question).await;
+    let query = question("www.example.org.", RecordType::A);
+    let waiting = send_from("127.0.0.1", server.address, &query).await;
     silent.wait_for_query().await;
-    server.handle.set_upstreams(&[one.address]).unwrap();
-    check(&question, &receive(&waiting).await, ResponseCode::NoError, &["192.168.0.9"]);
+    server.handle.set_upstreams(&[upstream.address]).unwrap();
+    check(&query, &receive(&waiting).await, ResponseCode::NoError, &["192.168.0.9"]);
     server.handle.set_upstreams(&[two.address]).unwrap();
-    let answer = query_udp(server.address, &question).await;
-    check(&question, &answer, ResponseCode::NoError, &["192.0.2.9"]);
+    let answer = query_udp(server.address, &query).await;
+    check(&query, &answer, ResponseCode::NoError, &["192.0.2.9"]);
     assert_eq!(server.handle.counts().failed, 0);
     // No resolver is left except for the server itself.
     server.handle.set_upstreams(&[server.address]).unwrap();
-    let answer = query_udp(server.address, &question).await;
-    check(&question, &answer, ResponseCode::Refused, &[]);
+    let answer = query_udp(server.address, &query).await;
+    check(&query, &answer, ResponseCode::Refused, &[]);
 }
 
 #[tokio::test]
@@ -524,9 +512,9 @@ async fn unresponsive_upstream_is_temporarily_tried_last() {
     query_udp(server.address, &question("a.example.org.", RecordType::A)).await;
     let before = silent.n_queries();
     for name in ["b.example.org.", "c.example.org."] {
-        let question = question(name, RecordType::A);
-        let answer = query_udp(server.address, &question).await;
-        check(&question, &answer, ResponseCode::NoError, &["192.0.2.9"]);
+        let query = question(name, RecordType::A);
+        let answer = query_udp(server.address, &query).await;
+        check(&query, &answer, ResponseCode::NoError, &["192.0.2.9"]);
     }
     assert_eq!((silent.n_queries(), good.n_queries()), (before, 3));
 }
@@ -535,10 +523,10 @@ async fn unresponsive_upstream_is_temporarily_tried_last() {
 async fn query_fails_fast_when_no_upstream_responds() {
     let silent = Upstream::start(0, public).await;
     let server = TestServer::start(forwarding(&[&silent])).await;
-    let question = question("www.example.org.", RecordType::A);
+    let query = question("www.example.org.", RecordType::A);
     let start = Instant::now();
-    let answer = query_udp(server.address, &question).await;
-    check(&question, &answer, ResponseCode::ServFail, &[]);
+    let answer = query_udp(server.address, &query).await;
+    check(&query, &answer, ResponseCode::ServFail, &[]);
     assert!(start.elapsed() < Duration::from_secs(3), "{:?}", start.elapsed());
     assert_eq!(server.handle.counts().failed, 1);
 }
@@ -565,28 +553,28 @@ async fn pending_forwards_are_limited_per_source() {
 #[tokio::test]
 async fn refuse_private_blocks_external_names_with_private_addresses() {
     let upstream = Upstream::start(ALWAYS, private).await;
-    let question = question("rebind.example.org.", RecordType::A);
+    let query = question("rebind.example.org.", RecordType::A);
     let server = TestServer::start(forwarding(&[&upstream])).await;
-    let answer = query_udp(server.address, &question).await;
-    check(&question, &answer, ResponseCode::NoError, &["192.168.0.9"]);
+    let answer = query_udp(server.address, &query).await;
+    check(&query, &answer, ResponseCode::NoError, &["192.168.0.9"]);
     let mut strict = forwarding(&[&upstream]);
     strict.forward.refuse_private = true;
     let server = TestServer::start(strict).await;
-    let answer = query_udp(server.address, &question).await;
-    check(&question, &answer, ResponseCode::NXDomain, &[]);
+    let answer = query_udp(server.address, &query).await;
+    check(&query, &answer, ResponseCode::NXDomain, &[]);
 }
 
 #[tokio::test]
 async fn shutdown_waits_for_pending_responses() {
     let upstream = Upstream::start(0, public).await;
     let server = TestServer::start(forwarding(&[&upstream])).await;
-    let question = question("www.example.org.", RecordType::A);
-    let waiting = send_from("127.0.0.1", server.address, &question).await;
+    let query = question("www.example.org.", RecordType::A);
+    let waiting = send_from("127.0.0.1", server.address, &query).await;
     upstream.wait_for_query().await;
     let address = server.address;
     server.stop.send(()).unwrap();
     upstream.gate.add_permits(1);
-    check(&question, &receive(&waiting).await, ResponseCode::NoError, &["192.0.2.9"]);
+    check(&query, &receive(&waiting).await, ResponseCode::NoError, &["192.0.2.9"]);
     with_timeout("stopping", server.task).await.unwrap();
     UdpSocket::bind(address).await.expect("the UDP port is free again");
     TcpListener::bind(address).await.expect("the TCP port is free again");
@@ -609,8 +597,8 @@ async fn shutdown_aborts_stalled_responses() {
 async fn bind_error_names_the_address_and_transport() {
     let taken = TcpListener::bind(local()).await.unwrap();
     let busy = taken.local_addr().unwrap();
-    let elsewhere: SocketAddr = "192.0.2.1:0".parse().unwrap();
-    for (address, transport) in [(busy, Transport::Tcp), (elsewhere, Transport::Udp)] {
+    let unassigned: SocketAddr = "192.0.2.1:0".parse().unwrap();
+    for (address, transport) in [(busy, Transport::Tcp), (unassigned, Transport::Udp)] {
         let mut config = config();
         config.listen = vec![local(), address];
         let error = Server::bind(config, Zone::default()).await.unwrap_err();

@@ -15,7 +15,7 @@ const LINES_MAX: usize = 10_000;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct AuditChange {
     /// The operation.
-    pub(crate) what: String,
+    pub(crate) operation: String,
     /// The state before.
     pub(crate) old: String,
     /// The state after.
@@ -24,13 +24,13 @@ pub(crate) struct AuditChange {
 
 impl AuditChange {
     /// Describes an operation without the state before and after.
-    pub(crate) fn of(what: String) -> Self {
-        Self { what, ..Self::default() }
+    pub(crate) fn of(operation: String) -> Self {
+        Self { operation, ..Self::default() }
     }
 
     /// Describes an operation with the state that it led to.
-    pub(crate) fn to(what: String, new: String) -> Self {
-        Self { what, new, ..Self::default() }
+    pub(crate) fn to(operation: String, new: String) -> Self {
+        Self { operation, new, ..Self::default() }
     }
 }
 
@@ -38,11 +38,11 @@ impl Agent {
     /// Records the result of an operation, and returns it.
     pub(crate) async fn audited<T>(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         what: String,
         result: Result<T, ApiError>,
     ) -> Result<T, ApiError> {
-        self.audit_change(&asker.by(), AuditChange::of(what), &result).await;
+        self.audit_change(&principal.by(), AuditChange::of(what), &result).await;
         result
     }
 
@@ -53,7 +53,7 @@ impl Agent {
         changed: AuditChange,
         result: &Result<T, ApiError>,
     ) {
-        let AuditChange { what, old, new } = changed;
+        let AuditChange { operation: what, old, new } = changed;
         let Actor { who, from } = by.clone();
         let result = match result {
             Ok(_) => "done".to_owned(),
@@ -66,10 +66,10 @@ impl Agent {
     }
 
     /// Records a request that was denied.
-    pub(crate) async fn audit_denial(&self, by: &Actor, what: &str, error: &ApiError) {
-        tracing::warn!(who = by.who, from = by.from, what, %error, "request refused");
-        if self.refusals.allow(&by.who, wall_time()) {
-            self.audit_change(by, AuditChange::of(what.to_owned()), &Err::<(), _>(error.clone()))
+    pub(crate) async fn audit_denial(&self, by: &Actor, action: &str, error: &ApiError) {
+        tracing::warn!(who = by.who, from = by.from, action, %error, "request refused");
+        if self.denials.allow(&by.who, wall_time()) {
+            self.audit_change(by, AuditChange::of(action.to_owned()), &Err::<(), _>(error.clone()))
                 .await;
         }
     }

@@ -45,7 +45,7 @@ impl Dashboard for Agent {
 
     async fn set_dashboard(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         settings: Option<DashboardSettings>,
     ) -> Result<StoredChanged, ApiError> {
         let cluster = self.cluster()?;
@@ -60,35 +60,39 @@ impl Dashboard for Agent {
                 ("dashboard disable", String::new(), removed)
             }
         };
-        let changed = AuditChange { what: what.to_owned(), new, ..AuditChange::default() };
-        self.audit_change(&asker.by(), changed, &result).await;
+        let changed = AuditChange { operation: what.to_owned(), new, ..AuditChange::default() };
+        self.audit_change(&principal.by(), changed, &result).await;
         result
     }
 
-    async fn create_link(&self, asker: &Principal, request: LinkRequest) -> Result<Link, ApiError> {
+    async fn create_link(
+        &self,
+        principal: &Principal,
+        request: LinkRequest,
+    ) -> Result<Link, ApiError> {
         let cluster = self.cluster()?;
-        let result = links::create(self, &cluster, asker, request).await;
+        let result = links::create(self, &cluster, principal, request).await;
         let what = "dashboard link".to_owned();
         match &result {
             Ok(link) => {
                 let new = format!("{} as {}", link.name, link.role);
-                self.audit_change(&asker.by(), AuditChange::to(what, new), &result).await;
+                self.audit_change(&principal.by(), AuditChange::to(what, new), &result).await;
             }
             // The access check records it.
             Err(error) if error.kind == ErrorKind::Forbidden => {}
-            Err(error) => self.audit_denial(&asker.by(), &what, error).await,
+            Err(error) => self.audit_denial(&principal.by(), &what, error).await,
         }
         result
     }
 
     async fn revoke_sessions(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         name: &str,
     ) -> Result<StoredChanged, ApiError> {
         let cluster = self.cluster()?;
         let result = revoke(self, &cluster, name).await;
-        self.audited(asker, format!("dashboard revoke {name}"), result).await
+        self.audited(principal, format!("dashboard revoke {name}"), result).await
     }
 }
 

@@ -42,7 +42,7 @@ pub(crate) fn all(core: &Core) -> Vec<OperatorView> {
 /// If the name is invalid, or the token cannot be stored.
 pub(crate) async fn invite(
     cluster: &Cluster,
-    asker: &Principal,
+    principal: &Principal,
     request: OperatorRequest,
 ) -> Result<OperatorToken, ApiError> {
     let OperatorRequest { name, role, ttl_seconds } = request;
@@ -54,9 +54,10 @@ pub(crate) async fn invite(
     if let Some(id) = cluster.core.query(move |core| find_by_name(core, &wanted)).await? {
         return Err(name_taken(&name, &id));
     }
-    let invitation = Invitation { name: name.clone(), role, invited_by: asker.by().who };
+    let invitation = Invitation { name: name.clone(), role, invited_by: principal.by().who };
     let lifetime = Duration::from_secs(ttl_seconds);
-    let token = tokens::create(cluster, asker, lifetime, Purpose::Operator(invitation), 1).await?;
+    let token =
+        tokens::create(cluster, principal, lifetime, Purpose::Operator(invitation), 1).await?;
     Ok(OperatorToken { token, name, role, ttl_seconds })
 }
 
@@ -73,7 +74,7 @@ pub(crate) fn check_name(name: &str) -> Result<(), ApiError> {
 /// Returns the operator with this name.
 fn find_by_name(core: &Core, name: &str) -> Option<HostId> {
     let operators = core.state().operators();
-    operators.iter().find(|(_, (_, one))| one.name == name).map(|(id, _)| (*id).clone())
+    operators.iter().find(|(_, (_, operator))| operator.name == name).map(|(id, _)| (*id).clone())
 }
 
 fn name_taken(name: &str, id: &HostId) -> ApiError {
@@ -109,13 +110,17 @@ impl Agent {
         let refused = |error: ApiError| JoinRefused { message: error.message, hint: error.hint };
         self.check_token(cluster, &id).await?;
         let Invitation { name, role, invited_by } = invitation;
-        let (asked, key) = (name.clone(), id.clone());
-        let look = cluster.core.query(move |core| {
+        let (operator_name, key) = (name.clone(), id.clone());
+        let query = cluster.core.query(move |core| {
             let is_used =
                 core.state().is_removed(&key) || core.membership().members().contains_key(&key);
-            (is_used, find_by_name(core, &asked).filter(|other| *other != key), members(core))
+            (
+                is_used,
+                find_by_name(core, &operator_name).filter(|other| *other != key),
+                members(core),
+            )
         });
-        let (is_used, namesake, members) = look.await.map_err(refused)?;
+        let (is_used, namesake, members) = query.await.map_err(refused)?;
         if is_used {
             return Err(refused(ApiError::user(format!(
                 "the key {id} already belongs to a host or another operator"
@@ -141,21 +146,24 @@ impl Agent {
     pub(crate) async fn handle_remove_operator(
         &self,
         cluster: &Cluster,
-        asker: &Principal,
+        principal: &Principal,
         operator: &str,
     ) -> Result<OperatorRemoved, ApiError> {
-        let removed = self.revoke_operator(cluster, asker, operator).await;
+        let removed = self.revoke_operator(cluster, principal, operator).await;
         let old = removed.as_ref().map(|removed| removed.id.to_string()).unwrap_or_default();
-        let changed =
-            AuditChange { what: format!("operator rm {operator}"), old, ..AuditChange::default() };
-        self.audit_change(&asker.by(), changed, &removed).await;
+        let changed = AuditChange {
+            operation: format!("operator rm {operator}"),
+            old,
+            ..AuditChange::default()
+        };
+        self.audit_change(&principal.by(), changed, &removed).await;
         removed
     }
 
     async fn revoke_operator(
         &self,
         cluster: &Cluster,
-        asker: &Principal,
+        principal: &Principal,
         operator: &str,
     ) -> Result<OperatorRemoved, ApiError> {
         let wanted = operator.to_owned();
@@ -163,7 +171,7 @@ impl Agent {
         let is_own = |caller: &Caller| {
             caller.id == id || caller.id.as_str() == DASHBOARD_ID && caller.name == name
         };
-        if matches!(asker, Principal::Operator(caller) if is_own(caller)) {
+        if matches!(principal, Principal::Operator(caller) if is_own(caller)) {
             // The operator would not receive the response.
             return Err(ApiError::user("an operator cannot remove itself")
                 .hint("ask another operator, or run this on a cluster host"));
@@ -206,8 +214,8 @@ fn find(core: &Core, wanted: &str) -> Result<(HostId, String), ApiError> {
     let operators = core.state().operators();
     let found: Vec<_> = operators
         .iter()
-        .filter(|(id, (_, one))| one.name == wanted || id.as_str() == wanted)
-        .map(|(id, (_, one))| ((*id).clone(), one.name.clone()))
+        .filter(|(id, (_, operator))| operator.name == wanted || id.as_str() == wanted)
+        .map(|(id, (_, operator))| ((*id).clone(), operator.name.clone()))
         .collect();
     match found.as_slice() {
         [found] => Ok(found.clone()),
@@ -216,7 +224,7 @@ fn find(core: &Core, wanted: &str) -> Result<(HostId, String), ApiError> {
             message: format!("no operator `{wanted}` in this cluster"),
             hint: Some(did_you_mean(
                 wanted,
-                operators.values().map(|(_, one)| one.name.as_str()),
+                operators.values().map(|(_, operator)| operator.name.as_str()),
                 "run `muster operator ls` to see all operators",
             )),
         }),

@@ -62,7 +62,7 @@ impl Projects for Agent {
 
     async fn set_role(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         app: &AppName,
         name: &str,
         role: Option<ProjectRole>,
@@ -73,12 +73,12 @@ impl Projects for Agent {
             None => format!("project revoke {app} {name}"),
         };
         let result = self.change_role(&cluster, app, name, role).await;
-        self.audited(asker, what, result).await
+        self.audited(principal, what, result).await
     }
 
     async fn set_limits(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         app: &AppName,
         request: SetLimits,
     ) -> Result<ProjectChanged, ApiError> {
@@ -86,7 +86,7 @@ impl Projects for Agent {
         let result = self.change_limits(&cluster, app, request).await;
         let new = result.as_ref().map(|changed| format_limits(changed.project.limits));
         let (what, new) = (format!("project limit {app}"), new.unwrap_or_default());
-        self.audit_change(&asker.by(), AuditChange::to(what, new), &result).await;
+        self.audit_change(&principal.by(), AuditChange::to(what, new), &result).await;
         result
     }
 }
@@ -101,8 +101,8 @@ impl Agent {
     ) -> Result<ProjectChanged, ApiError> {
         check_app(app)?;
         check_name(name)?;
-        let (of, who) = (app.clone(), name.to_owned());
-        let check = move |core: &Core| check_role(core.state(), &of, &who, role);
+        let (of, member) = (app.clone(), name.to_owned());
+        let check = move |core: &Core| check_role(core.state(), &of, &member, role);
         let notes = cluster.core.query(check).await??;
         let stored = self.write_role(cluster, app, name, role).await?;
         let app = app.clone();
@@ -156,12 +156,12 @@ impl Agent {
             self.measure_volumes_or_warn(cluster).await;
         }
         let app = app.clone();
-        let look = move |core: &Core| {
+        let query = move |core: &Core| {
             let project = find_or_default(core.state(), &app);
             let notes = limits::notes(core, &project);
             ProjectChanged { project, stored, notes }
         };
-        cluster.core.query(look).await
+        cluster.core.query(query).await
     }
 }
 
@@ -207,7 +207,9 @@ fn find_or_default(state: &State, app: &AppName) -> ProjectView {
 /// Formats limits for the audit log.
 fn format_limits(limits: ProjectAmounts) -> String {
     let all = ProjectResource::ALL.into_iter();
-    all.filter_map(|one| Some(one.amount(limits.get(one)?))).collect::<Vec<_>>().join(", ")
+    all.filter_map(|resource| Some(resource.amount(limits.get(resource)?)))
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 /// Rejects a name that Compose does not accept for a project.
@@ -244,7 +246,12 @@ fn check_role(
             .hint("revoke a role with `muster project revoke`"));
     }
     let invite = format!("invite the person with `muster operator create {name} --role member`");
-    match state.operators().values().find(|(_, one)| one.name == name).map(|(_, one)| one.role) {
+    match state
+        .operators()
+        .values()
+        .find(|(_, operator)| operator.name == name)
+        .map(|(_, operator)| operator.role)
+    {
         Some(Role::Member) => Ok(Vec::new()),
         Some(role @ (Role::Viewer | Role::Operator)) => Err(ApiError::user(format!(
             "`{name}` has the role `{role}` in the whole cluster; only members have roles in \

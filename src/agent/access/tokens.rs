@@ -34,7 +34,7 @@ impl IssuedTokens for Agent {
         self.collect_tokens(&cluster, list_local(&cluster), &calls::Tokens).await
     }
 
-    async fn remove_token(&self, asker: &Principal, id: &str) -> Result<TokenView, ApiError> {
+    async fn remove_token(&self, principal: &Principal, id: &str) -> Result<TokenView, ApiError> {
         let cluster = self.cluster()?;
         // Checked first, so that a secret that was sent by mistake stays out of the audit log.
         if !Token::is_id(id) {
@@ -45,26 +45,28 @@ impl IssuedTokens for Agent {
         let request = calls::RevokeToken(id.to_owned());
         let revoked = self.collect_tokens(&cluster, revoke_local(&cluster, id), &request).await;
         let result = revoked.and_then(|revoked| revoked_token(revoked, id));
-        self.audited(asker, format!("token rm {id}"), result).await
+        self.audited(principal, format!("token rm {id}"), result).await
     }
 }
 
-/// Issues a token that becomes invalid when `asker` loses access.
+/// Issues a token that becomes invalid when `principal` loses access.
 ///
 /// # Errors
 ///
 /// If it cannot be written to disk.
 pub(crate) async fn create(
     cluster: &Cluster,
-    asker: &Principal,
+    principal: &Principal,
     lifetime: Duration,
     purpose: Purpose,
     uses: u32,
 ) -> Result<String, ApiError> {
-    let (creator, of, now) = (asker.clone(), purpose.clone(), cluster.core.now().wall);
-    let look = move |core: &Core| validity::dependencies(core.state(), &creator, &of, now);
-    let dependencies = cluster.core.query(look).await??;
-    cluster.create_token(lifetime, purpose, uses, asker.by(), dependencies).await
+    let (creator, token_purpose, now) =
+        (principal.clone(), purpose.clone(), cluster.core.now().wall);
+    let query =
+        move |core: &Core| validity::dependencies(core.state(), &creator, &token_purpose, now);
+    let dependencies = cluster.core.query(query).await??;
+    cluster.create_token(lifetime, purpose, uses, principal.by(), dependencies).await
 }
 
 impl Agent {
@@ -72,10 +74,10 @@ impl Agent {
     async fn collect_tokens(
         &self,
         cluster: &Cluster,
-        here: impl Future<Output = Result<Vec<TokenView>, ApiError>>,
+        local: impl Future<Output = Result<Vec<TokenView>, ApiError>>,
         request: &impl PeerCall<Response = Vec<TokenView>>,
     ) -> Result<ClusterTokens, ApiError> {
-        let (hosts, silent) = self.call_all(cluster, here, request, RPC_TIMEOUT).await?;
+        let (hosts, silent) = self.call_all(cluster, local, request, RPC_TIMEOUT).await?;
         let tokens = hosts.into_iter().flat_map(|(_, tokens)| tokens).collect();
         Ok(ClusterTokens { tokens, silent })
     }
@@ -118,8 +120,8 @@ impl Agent {
         // tokens that an older version issued on its socket, as they did before the upgrade.
         let works_offline = token.is_since_start.unwrap_or(is_of_the_host);
         cluster.await_members().await;
-        let look = |core: &Core| (live_members(core), core.membership().members().is_empty());
-        let (alive, is_alone) = cluster.core.query(look).await?;
+        let query = |core: &Core| (live_members(core), core.membership().members().is_empty());
+        let (alive, is_alone) = cluster.core.query(query).await?;
         let request = calls::CheckToken(Box::new(token));
         let others = alive.iter().filter(|host| **host != cluster.host).take(N_WITNESSES);
         let answers =
@@ -129,8 +131,8 @@ impl Agent {
             match answer {
                 Ok(Some(error)) => return Err(error),
                 // An older version rejects the request, but it would not respond to a removed host at all.
-                Ok(None) | Err(RpcError::Refused(_)) => is_connected = true,
-                Err(RpcError::Silent(_)) => {}
+                Ok(None) | Err(RpcError::Rejected(_)) => is_connected = true,
+                Err(RpcError::Unreachable(_)) => {}
             }
         }
         if is_connected || is_alone || works_offline {
@@ -178,7 +180,7 @@ fn revoked_token(revoked: ClusterTokens, id: &str) -> Result<TokenView, ApiError
         });
     }
     let hosts: Vec<_> =
-        silent.iter().map(|one| format!("`{}` ({})", one.host, one.reason)).collect();
+        silent.iter().map(|host| format!("`{}` ({})", host.host, host.reason)).collect();
     let message = format!("token `{id}` was not revoked; it may be on {}", hosts.join(" or "));
     Err(ApiError::cluster(message).hint(
         "start or upgrade that host and try again, or invalidate all tokens with `muster ca rotate`",

@@ -37,14 +37,22 @@ impl Jobs for Agent {
         self.cluster()?.core.query(move |core| jobs(core, &app)).await?
     }
 
-    async fn start_run(&self, asker: &Principal, request: StartRun) -> Result<RunName, ApiError> {
+    async fn start_run(
+        &self,
+        principal: &Principal,
+        request: StartRun,
+    ) -> Result<RunName, ApiError> {
         let cluster = self.cluster()?;
-        self.handle_start_run(&cluster, asker, request).await
+        self.handle_start_run(&cluster, principal, request).await
     }
 
-    async fn forget_run(&self, asker: &Principal, request: ForgetRun) -> Result<RunName, ApiError> {
+    async fn forget_run(
+        &self,
+        principal: &Principal,
+        request: ForgetRun,
+    ) -> Result<RunName, ApiError> {
         let cluster = self.cluster()?;
-        self.handle_delete_run(&cluster, asker, request).await
+        self.handle_delete_run(&cluster, principal, request).await
     }
 }
 
@@ -53,21 +61,21 @@ impl Agent {
     async fn handle_start_run(
         &self,
         cluster: &Cluster,
-        asker: &Principal,
+        principal: &Principal,
         request: StartRun,
     ) -> Result<RunName, ApiError> {
         let what = format!("run {} {}", request.app, request.of);
-        let result = self.submit_run(cluster, asker, request).await;
+        let result = self.submit_run(cluster, principal, request).await;
         let new = result.as_ref().map(|run| format!("{}/{}", run.name, run.run));
         let changed = AuditChange::to(what, new.unwrap_or_default());
-        self.audit_change(&asker.by(), changed, &result).await;
+        self.audit_change(&principal.by(), changed, &result).await;
         result
     }
 
     async fn submit_run(
         &self,
         cluster: &Cluster,
-        asker: &Principal,
+        principal: &Principal,
         request: StartRun,
     ) -> Result<RunName, ApiError> {
         let StartRun {
@@ -84,19 +92,21 @@ impl Agent {
         let extras = Box::new(extras);
         let variant =
             Variant { command, entrypoint, environment, user, working_dir, attended, extras };
-        let (name, asked, changes) = (app.clone(), of.clone(), variant.clone());
+        let (name, service, changes) = (app.clone(), of.clone(), variant.clone());
         cluster
-            .confine(asker, move |state, _| confine::check_run(state, &name, &asked, &changes))
+            .confine(principal, move |state, _| {
+                confine::check_run(state, &name, &service, &changes)
+            })
             .await?;
-        let (name, asked, changes) = (app.clone(), of.clone(), variant.extras.clone());
+        let (name, service, changes) = (app.clone(), of.clone(), variant.extras.clone());
         let name = cluster.core.query(move |core| {
             check_overrides(core, &name, &changes)?;
-            check_runnable(core, &name, &asked)
+            check_runnable(core, &name, &service)
         });
         let name = name.await??;
         self.check_run_ports(cluster, &app, &of, &variant.extras).await?;
         let number =
-            self.call_coordinator(cluster, asker, &app, RunAction::Run { of, variant }).await?;
+            self.call_coordinator(cluster, principal, &app, RunAction::Run { of, variant }).await?;
         let me = cluster.host.clone();
         let found = cluster.core.query(move |core| {
             let runs = core.state().plan(&app)?.runs.get(&name)?;
@@ -120,23 +130,23 @@ impl Agent {
     async fn handle_delete_run(
         &self,
         cluster: &Cluster,
-        asker: &Principal,
+        principal: &Principal,
         request: ForgetRun,
     ) -> Result<RunName, ApiError> {
         let ForgetRun { app, name, run } = request;
         let what = format!("job rm {app} {name}/{run}");
-        let asked = (app.clone(), name.clone());
-        let known = cluster.core.query(move |core| has_run(core, &asked.0, &asked.1, run)).await?;
+        let job = (app.clone(), name.clone());
+        let known = cluster.core.query(move |core| has_run(core, &job.0, &job.1, run)).await?;
         let result = match known {
             Ok(()) => {
-                let wish = RunAction::Forget { name: name.clone(), run };
-                self.call_coordinator(cluster, asker, &app, wish)
+                let action = RunAction::Forget { name: name.clone(), run };
+                self.call_coordinator(cluster, principal, &app, action)
                     .await
                     .map(|_| RunName { name, run })
             }
             Err(error) => Err(error),
         };
-        self.audited(asker, what, result).await
+        self.audited(principal, what, result).await
     }
 
     /// Stores a request here and on another host, and waits for the coordinator's response. Returns the request's
@@ -144,17 +154,17 @@ impl Agent {
     async fn call_coordinator(
         &self,
         cluster: &Cluster,
-        asker: &Principal,
+        principal: &Principal,
         app: &AppName,
         wish: RunAction,
     ) -> Result<u64, ApiError> {
-        let by = asker.name();
-        let of = app.clone();
-        let asked = cluster.changes.apply_with(move |core| {
-            let number = core.next_request(&of);
-            Ok((Some(Event::Asked(of, RunRequest { number, wish, by })), number))
+        let by = principal.name();
+        let app_name = app.clone();
+        let applied = cluster.changes.apply_with(move |core| {
+            let number = core.next_request(&app_name);
+            Ok((Some(Event::Asked(app_name, RunRequest { number, wish, by })), number))
         });
-        let (number, delta) = asked.await?;
+        let (number, delta) = applied.await?;
         self.replicate(cluster, delta).await?;
         let deadline = Instant::now() + RESPONSE_TIMEOUT;
         loop {
@@ -228,41 +238,47 @@ fn check_overrides(core: &Core, app: &AppName, extras: &Extras) -> Result<(), Ap
     Ok(())
 }
 
-/// Returns the name for runs of `of`.
+/// Returns the name for runs of `service`.
 ///
 /// # Errors
 ///
 /// If it cannot be run.
-fn check_runnable(core: &Core, app: &AppName, of: &ServiceName) -> Result<ServiceName, ApiError> {
+fn check_runnable(
+    core: &Core,
+    app: &AppName,
+    service: &ServiceName,
+) -> Result<ServiceName, ApiError> {
     let revision = running(core.state(), app)?;
-    let name = match revision.jobs.get(of) {
-        Some(job) if job.manual => of.clone(),
+    let name = match revision.jobs.get(service) {
+        Some(job) if job.manual => service.clone(),
         Some(_) => {
-            let message = format!("job `{of}` cannot be started manually: it has `manual: false`");
+            let message =
+                format!("job `{service}` cannot be started manually: it has `manual: false`");
             return Err(ApiError::user(message));
         }
-        None if revision.deployments.contains_key(of) => run_name(of),
+        None if revision.deployments.contains_key(service) => run_name(service),
         None => {
             let known = revision.all_deployments().map(|(name, _)| name.as_str());
-            let message = format!("app `{app}` has no job and no service `{of}`");
-            return Err(not_found(message, one_of(of.as_str(), known)));
+            let message = format!("app `{app}` has no job and no service `{service}`");
+            return Err(not_found(message, one_of(service.as_str(), known)));
         }
     };
-    let joins = revision.deployments.get(of).and_then(|deployment| deployment.joins.as_ref());
+    let joins = revision.deployments.get(service).and_then(|deployment| deployment.joins.as_ref());
     if let Some(leader) = joins {
-        let message = format!("`{of}` shares the network of `{leader}` and cannot run on its own");
+        let message =
+            format!("`{service}` shares the network of `{leader}` and cannot run on its own");
         return Err(ApiError::user(message).hint(format!("use `muster run {leader}` instead")));
     }
-    if name != *of && revision.deployment(&name).is_some() {
+    if name != *service && revision.deployment(&name).is_some() {
         let message = format!(
-            "cannot run a one-off container of `{of}`: its name `{name}` is already used by \
+            "cannot run a one-off container of `{service}`: its name `{name}` is already used by \
              another service"
         );
         return Err(ApiError::user(message).hint("rename one of the services"));
     }
     let open = runs_of(core.state(), app, &name).map_or(0, |runs| runs.open().count());
     if open >= OPEN_MAX {
-        let message = format!("`{of}` has reached the limit of {open} unfinished runs");
+        let message = format!("`{service}` has reached the limit of {open} unfinished runs");
         return Err(ApiError::user(message).hint(format!("run `muster job ls {name}` to see them")));
     }
     Ok(name)
@@ -287,10 +303,10 @@ fn jobs(core: &Core, app: &AppName) -> Result<Vec<JobView>, ApiError> {
     let revision = core.state().winner(app).ok_or_else(|| ApiError::unknown_app(app))?;
     let view = core.view();
     let plan = core.state().plan(app);
-    let of = |name: &ServiceName| plan.and_then(|plan| plan.runs.get(name));
+    let runs_of = |name: &ServiceName| plan.and_then(|plan| plan.runs.get(name));
     let mut all: Vec<JobView> = Vec::new();
     for (name, job) in &revision.jobs {
-        let runs = of(name);
+        let runs = runs_of(name);
         let next = |text: &String| runs.and_then(|runs| runs.clock.get(text)?.next);
         let schedules = job.schedule.iter().map(ToString::to_string);
         let schedules = schedules.map(|text| {
@@ -303,8 +319,8 @@ fn jobs(core: &Core, app: &AppName) -> Result<Vec<JobView>, ApiError> {
     let others = plan.into_iter().flat_map(|plan| &plan.runs);
     let others = others.filter(|(_, runs)| !runs.runs.is_empty());
     for (name, runs) in others.filter(|(name, _)| !revision.jobs.contains_key(*name)) {
-        let of = runs.runs.values().next().map(|run| run.of.clone());
-        all.push(job_view(&view, plan, name, Some(runs), (of, true, Vec::new())));
+        let service = runs.runs.values().next().map(|run| run.of.clone());
+        all.push(job_view(&view, plan, name, Some(runs), (service, true, Vec::new())));
     }
     Ok(all)
 }

@@ -32,7 +32,7 @@ impl StoredFiles for Agent {
 
     async fn config_content(&self, name: &str) -> Result<ConfigContent, ApiError> {
         let name = StoredName { kind: StoredKind::Config, name: name.to_owned() };
-        let look = move |core: &Core| {
+        let query = move |core: &Core| {
             let content = content(core.state(), &name).map_err(|refusal| ApiError {
                 kind: ErrorKind::NotFound,
                 message: refusal.message,
@@ -40,12 +40,12 @@ impl StoredFiles for Agent {
             });
             content.map(|content| ConfigContent { content })
         };
-        self.cluster()?.core.query(look).await?
+        self.cluster()?.core.query(query).await?
     }
 
     async fn store(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: StoreRequest,
     ) -> Result<StoredChanged, ApiError> {
         let cluster = self.cluster()?;
@@ -61,12 +61,12 @@ impl StoredFiles for Agent {
             Ok(changes) => self.change_stored(&cluster, changes.into_iter().collect()).await,
             Err(error) => Err(error),
         };
-        self.audited(asker, what, result).await
+        self.audited(principal, what, result).await
     }
 
     async fn unstore(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: UnstoreRequest,
     ) -> Result<StoredChanged, ApiError> {
         let cluster = self.cluster()?;
@@ -75,7 +75,7 @@ impl StoredFiles for Agent {
             Ok(changes) => self.change_stored(&cluster, changes).await,
             Err(error) => Err(error),
         };
-        self.audited(asker, what, result).await
+        self.audited(principal, what, result).await
     }
 }
 

@@ -66,16 +66,16 @@ impl Agent {
     pub(crate) async fn handle_submit(
         &self,
         cluster: &Cluster,
-        asker: &Principal,
+        principal: &Principal,
         mut request: SubmitRequest,
     ) -> Result<Submitted, ApiError> {
-        request.by = asker.name();
+        request.by = principal.name();
         request.asked = Some(cluster.host.clone());
         if request.command.len() > COMMAND_MAX {
             return Err(ApiError::user(format!("`command` is longer than {COMMAND_MAX} bytes")));
         }
-        if asker.member().is_some() {
-            asker.me(self).await?.require_submit(&request.revision)?;
+        if principal.member().is_some() {
+            principal.me(self).await?.require_submit(&request.revision)?;
             // What a member may keep depends on the revision that is replaced, so it must not change in between.
             let current = self.current_id(cluster, &request.revision).await?;
             if current.is_none() && request.revision.intent != Intent::Run {
@@ -85,7 +85,7 @@ impl Agent {
             request.expected = request.expected.or(current);
         }
         if request.command == HANDOVER_COMMAND {
-            handover::check_permitted(asker)?;
+            handover::check_permitted(principal)?;
             let revision = request.revision.clone();
             cluster
                 .core
@@ -96,7 +96,7 @@ impl Agent {
         cluster.observer.refresh().await;
         let (from, folder) = (request.expected.clone(), request.folder.take());
         let Validation { data, refusals } =
-            self.validate(cluster, asker, request.revision, from, folder).await?;
+            self.validate(cluster, principal, request.revision, from, folder).await?;
         if let Some(Refusal { message, hint, .. }) = refusals.into_iter().next() {
             let error = if data.is_some() { ApiError::user(message) } else { forbidden(message) };
             return Err(error.hint_if(hint));
@@ -114,8 +114,8 @@ impl Agent {
         // The coordinator may have just died without being noticed. Another host takes over within seconds.
         let deadline = Instant::now() + SUBMIT_TIMEOUT;
         loop {
-            match self.submit_to_coordinator(cluster, asker, &request).await {
-                Err(RpcError::Silent(error)) if Instant::now() < deadline => {
+            match self.submit_to_coordinator(cluster, principal, &request).await {
+                Err(RpcError::Unreachable(error)) if Instant::now() < deadline => {
                     tracing::info!(%error, "no response from the app's coordinator; trying again");
                     tokio::time::sleep(RETRY_DELAY).await;
                 }
@@ -134,22 +134,22 @@ impl Agent {
     pub(crate) async fn handle_plan(
         &self,
         cluster: &Cluster,
-        asker: &Principal,
+        principal: &Principal,
         revision: SealedRevision,
         query: PlanQuery,
     ) -> Result<PlanPreview, ApiError> {
         let app = revision.app.clone();
-        asker.me(self).await?.require(&app, ProjectRole::Viewer)?;
+        principal.me(self).await?.require(&app, ProjectRole::Viewer)?;
         let from = self.current_id(cluster, &revision).await?;
         let Validation { data, refusals } =
-            self.validate(cluster, asker, revision, from.clone(), query.folder).await?;
+            self.validate(cluster, principal, revision, from.clone(), query.folder).await?;
         let Some(found) = data else {
             return Ok(PlanPreview { app, from, changes: Vec::new(), refusals, notes: Vec::new() });
         };
         let known = self.with_platforms(cluster, &found.0.revision).await?;
         let revision = known.map_or_else(|| unseal(&found.0.revision), Ok)?;
         let wall = cluster.core.now().wall;
-        let is_member = asker.member().is_some();
+        let is_member = principal.member().is_some();
         let shown = move |core: &Core| {
             let preview = preview::plan_changes(core, revision, query.retry, wall)?;
             let mut preview = found.explain(preview);
@@ -166,7 +166,7 @@ impl Agent {
     async fn validate(
         &self,
         cluster: &Cluster,
-        asker: &Principal,
+        principal: &Principal,
         revision: SealedRevision,
         from: Option<RevisionId>,
         folder: Option<String>,
@@ -174,13 +174,13 @@ impl Agent {
         let revision = self.with_digests(cluster, revision).await?;
         let (revision, missing) = self.with_stored(cluster, revision).await?;
         // A refusal must not tell a viewer how long the secrets are.
-        check_size(cluster, &asker.me(self).await?.redact(revision.clone())).await?;
-        let refusals = self.project_violations(cluster, asker, &revision, from).await?;
+        check_size(cluster, &principal.me(self).await?.redact(revision.clone())).await?;
+        let refusals = self.project_violations(cluster, principal, &revision, from).await?;
         if !refusals.is_empty() {
             // The other checks would tell a member about the hosts' files and about other projects.
             return Ok(Validation { data: None, refusals });
         }
-        let origin = PathOrigin::new(&cluster.host, asker, &revision, folder);
+        let origin = PathOrigin::new(&cluster.host, principal, &revision, folder);
         // Both query other hosts. In parallel, a hanging host costs its timeout only once.
         let (data, refusals) = tokio::try_join!(
             self.find_data(cluster, &revision, origin),
@@ -190,13 +190,13 @@ impl Agent {
         Ok(Validation { data: Some(data), refusals })
     }
 
-    /// Returns the id of the revision that `asked` would replace.
+    /// Returns the id of the revision that `requested` would replace.
     async fn current_id(
         &self,
         cluster: &Cluster,
-        asked: &Revision,
+        requested: &Revision,
     ) -> Result<Option<RevisionId>, ApiError> {
-        let app = asked.app.clone();
+        let app = requested.app.clone();
         cluster.core.query(move |core| Some(core.state().winner(&app)?.id().clone())).await
     }
 
@@ -204,37 +204,38 @@ impl Agent {
     async fn project_violations(
         &self,
         cluster: &Cluster,
-        asker: &Principal,
-        asked: &SealedRevision,
+        principal: &Principal,
+        sealed: &SealedRevision,
         from: Option<RevisionId>,
     ) -> Result<Vec<Refusal>, ApiError> {
-        if asker.member().is_none() {
+        if principal.member().is_none() {
             return Ok(Vec::new());
         }
         // Fails for settings of a newer version, which this one cannot check.
-        let asked = unseal(asked)?;
-        let refused = move |core: &Core| confine::violations(core.state(), &asked, from.as_ref());
+        let requested = unseal(sealed)?;
+        let refused =
+            move |core: &Core| confine::violations(core.state(), &requested, from.as_ref());
         cluster.core.on_snapshot(refused).await
     }
 
     async fn submit_to_coordinator(
         &self,
         cluster: &Cluster,
-        asker: &Principal,
+        principal: &Principal,
         request: &SubmitRequest,
     ) -> Result<Submitted, RpcError> {
         let app = request.revision.app.clone();
         let coordinator = cluster.core.query(move |core| core.coordinator(&app).clone()).await?;
         if coordinator == cluster.host {
-            return Ok(self.submit_local(cluster, &asker.by(), request.clone()).await?);
+            return Ok(self.submit_local(cluster, &principal.by(), request.clone()).await?);
         }
         let request = Box::new(request.clone());
-        match asker {
+        match principal {
             Principal::Local => {
                 self.call(cluster, &coordinator, &calls::Submit(request), ATTEMPT_TIMEOUT).await
             }
             Principal::Operator(_) => {
-                let request = calls::SubmitFor(asker.by(), request);
+                let request = calls::SubmitFor(principal.by(), request);
                 self.call(cluster, &coordinator, &request, ATTEMPT_TIMEOUT).await
             }
         }
@@ -252,8 +253,8 @@ impl Agent {
         if !request.located {
             // An older version always means the files on the host that it names.
             let host = request.revision.origin.host.clone();
-            let typed = PathOrigin::On { host, folder: Some("/".to_owned()) };
-            let found = self.find_data(cluster, &request.revision, typed).await?;
+            let origin = PathOrigin::Host { host, folder: Some("/".to_owned()) };
+            let found = self.find_data(cluster, &request.revision, origin).await?;
             if let Some(refusal) = found.refusals().next() {
                 return Err(ApiError::user(refusal.message).hint_if(refusal.hint));
             }
@@ -270,7 +271,7 @@ impl Agent {
         request: SubmitRequest,
     ) -> Result<Submitted, ApiError> {
         let app = request.revision.app.clone();
-        let what = format!("{} {app}", request.command);
+        let operation = format!("{} {app}", request.command);
         let old = cluster
             .core
             .query(move |core| core.state().winner(&app).map(|winner| winner.id().clone()));
@@ -278,7 +279,7 @@ impl Agent {
         let submitted = self.commit_revision(cluster, request).await;
         let new = submitted.as_ref().map(|submitted| submitted.revision.to_string());
         let old = old.map(|id| id.to_string()).unwrap_or_default();
-        let changed = AuditChange { what, old, new: new.unwrap_or_default() };
+        let changed = AuditChange { operation, old, new: new.unwrap_or_default() };
         self.audit_change(by, changed, &submitted).await;
         submitted
     }
@@ -345,13 +346,13 @@ impl Agent {
         if revision.intent != Intent::Run {
             return Ok(Vec::new());
         }
-        let asked = revision.clone();
+        let requested = revision.clone();
         let (limits, ports, fixed, images) = tokio::try_join!(
             self.exceeded_limits(cluster, revision),
             self.port_refusals(cluster, revision),
             cluster.core.on_snapshot(move |core| {
-                let old = templates::check(&core.view(), &asked);
-                fixed::check(core, &asked).into_iter().chain(old).collect::<Vec<_>>()
+                let old = templates::check(&core.view(), &requested);
+                fixed::check(core, &requested).into_iter().chain(old).collect::<Vec<_>>()
             }),
             self.image_refusals(cluster, revision),
         )?;
@@ -372,8 +373,8 @@ fn build_revision(
     request: &SubmitRequest,
     wall: WallSeconds,
 ) -> Result<Draft<bool>, ApiError> {
-    let asked = unseal(&request.revision)?;
-    let wish = SubmitOptions {
+    let requested = unseal(&request.revision)?;
+    let options = SubmitOptions {
         expected: request.expected.as_ref(),
         retry: request.retry,
         order: request.order.as_ref(),
@@ -381,7 +382,7 @@ fn build_revision(
         asked: request.asked.as_ref(),
         ..SubmitOptions::new(core.me(), &request.command, wall)
     };
-    let next = next_revision(core.state(), asked, &wish)?;
+    let next = next_revision(core.state(), requested, &options)?;
     let next = next.map(|next| Event::Submitted(Box::new(SealedRevision::new(next))));
     let changed = next.is_some();
     Ok((next, changed))

@@ -51,7 +51,7 @@ fn core(rules: &[(ScaleMetric, ScaleTarget)], running: bool) -> Core {
     let network = queue.networks.values_mut().next().expect("it is on one");
     network.aliases = vec!["jobs.example".to_owned()];
     let revision = SealedRevision::new(revision(1, &[("web", web), ("queue", queue)]));
-    let asked = handle(&mut core, 3, Event::Submitted(Box::new(revision)));
+    let effects = handle(&mut core, 3, Event::Submitted(Box::new(revision)));
     if running {
         let plan = core.state().plan(&app()).expect("it is planned").clone();
         let containers = plan.assignments.iter().zip(1..).map(|(assignment, n)| Container {
@@ -79,7 +79,7 @@ fn core(rules: &[(ScaleMetric, ScaleTarget)], running: bool) -> Core {
         });
         let seen = Observation { containers: containers.collect(), ..Observation::default() };
         handle(&mut core, 4, Event::Observed(seen));
-        for effect in asked {
+        for effect in effects {
             if let Effect::Execute(id, _) = effect {
                 handle(&mut core, 5, Event::Finished(id, Ok(())));
             }
@@ -94,14 +94,14 @@ const ONE: ScaleTarget = ScaleTarget::PerReplica(10.0);
 #[track_caller]
 fn source(metric: ScaleMetric, running: bool) -> Source {
     let wishes = collection_plan(&core(&[(metric, ONE)], running));
-    let [wanted] = wishes.numbers.as_slice() else { panic!("one number: {wishes:?}") };
-    assert_eq!((wanted.service.as_str(), wanted.aim), ("web", 10.0));
+    let [wanted] = wishes.custom_metrics.as_slice() else { panic!("one number: {wishes:?}") };
+    assert_eq!((wanted.service.as_str(), wanted.target), ("web", 10.0));
     wanted.source.clone()
 }
 
-fn pages(url: &str, of: &[u8]) -> Source {
-    let of = of.iter().map(|n| IpAddr::from([10, 208, 0, *n])).collect();
-    Source::Pages { url: HttpUrl::parse(url).unwrap(), of }
+fn pages(url: &str, addresses: &[u8]) -> Source {
+    let addresses = addresses.iter().map(|n| IpAddr::from([10, 208, 0, *n])).collect();
+    Source::Http { url: HttpUrl::parse(url).unwrap(), addresses }
 }
 
 #[test]
@@ -115,7 +115,7 @@ fn service_names_resolve_to_replicas_and_others_through_dns() {
     assert_eq!(source(json(own), true), pages(own, &[2, 3]), "each of its own is asked");
     let other = "http://example.com/load";
     assert_eq!(source(json(other), true), pages(other, &[]));
-    let nobody = Source::Nowhere("no replica of `queue` is ready".to_owned());
+    let nobody = Source::Unavailable("no replica of `queue` is ready".to_owned());
     assert_eq!(source(json("http://queue/"), false), nobody);
     assert_eq!(source(exec("queue"), false), nobody);
     let command = vec!["count".to_owned()];
@@ -135,15 +135,19 @@ fn local_replicas_are_measured_for_targeted_resources() {
     let rules =
         [(ScaleMetric::Cpu, ScaleTarget::Utilization(50.0)), (ScaleMetric::Connections, ONE)];
     let wishes = collection_plan(&core(&rules, true));
-    assert_eq!(wishes.every, Duration::from_secs(2), "a third of the time between two decisions");
+    assert_eq!(
+        wishes.interval,
+        Duration::from_secs(2),
+        "a third of the time between two decisions"
+    );
     assert_eq!(wishes.connections, [(app(), "web".into(), 10.0)]);
     assert_eq!(wishes.replicas.len(), 2);
     let first = &wishes.replicas[0];
     assert_eq!(first.container, "id-shop/web/1");
     assert_eq!((first.cpus, first.memory), (Some(0.25), None));
-    let told = measured(first, ResourceUsage { cpus: Some(0.123_456), memory: Some(5.0) });
-    assert_eq!((told.cpus, told.memory), (Some(0.12), None));
-    assert_eq!(wishes.here, [(app(), "web".into())]);
+    let sample = measured(first, ResourceUsage { cpus: Some(0.123_456), memory: Some(5.0) });
+    assert_eq!((sample.cpus, sample.memory), (Some(0.12), None));
+    assert_eq!(wishes.local_services, [(app(), "web".into())]);
     assert!(super::collection_plan(&core(&rules[..1], false)).is_empty());
 }
 
@@ -152,7 +156,7 @@ async fn exec_metric_yields_a_number_or_an_error() {
     use muster_docker::CreateContainer;
     use muster_docker::fake::{Behaviour, FakeEngine, FakeExec, FakeImage};
     let engine = FakeEngine::default();
-    let words = |text: &str| vec![text.to_owned()];
+    let args = |text: &str| vec![text.to_owned()];
     let exec = |takes, code, output: &str| FakeExec {
         takes,
         code,
@@ -161,13 +165,13 @@ async fn exec_metric_yields_a_number_or_an_error() {
     };
     let mut image = FakeImage::new(Behaviour::default());
     image.execs = vec![
-        (words("count"), exec(Duration::ZERO, 0, "62 jobs\n")),
-        (words("fails"), exec(Duration::ZERO, 1, "cannot\nconnect\n")),
-        (words("hangs"), exec(Duration::from_secs(60), 0, "62")),
-        (words("nan"), exec(Duration::ZERO, 0, "NaN")),
+        (args("count"), exec(Duration::ZERO, 0, "62 jobs\n")),
+        (args("fails"), exec(Duration::ZERO, 1, "cannot\nconnect\n")),
+        (args("hangs"), exec(Duration::from_secs(60), 0, "62")),
+        (args("nan"), exec(Duration::ZERO, 0, "NaN")),
     ];
     engine.with(|host| host.add_image("queue:1", image));
-    let made = CreateContainer {
+    let request = CreateContainer {
         name: "queue".to_owned(),
         usual_name: None,
         replica: ReplicaId { app: app(), service: "queue".into(), index: 1 },
@@ -184,7 +188,7 @@ async fn exec_metric_yields_a_number_or_an_error() {
         service_names: Default::default(),
         resolver: None,
     };
-    let id = engine.run(&made).await.unwrap();
+    let id = engine.run(&request).await.unwrap();
     let cases = [
         ("count", Ok(62.0)),
         ("fails", Err("`fails` exited with code 1: connect")),
@@ -193,8 +197,8 @@ async fn exec_metric_yields_a_number_or_an_error() {
         ("hangs", Err("within 3 s")),
     ];
     for (command, expected) in cases {
-        let metric = ScaleMetric::Exec { service: "queue".into(), command: words(command) };
-        let source = Source::Command { container: id.clone(), command: words(command) };
+        let metric = ScaleMetric::Exec { service: "queue".into(), command: args(command) };
+        let source = Source::Command { container: id.clone(), command: args(command) };
         match (fetch(&engine, &metric, &source).await, expected) {
             (Fetched::Number(number), Ok(expected)) => assert_eq!(number, expected),
             (Fetched::Failed(reason), Err(words)) => {

@@ -28,9 +28,9 @@ impl Agent {
                 removed_from: was,
             });
         };
-        let look =
+        let query =
             cluster.core.query(|core| (live_members(core).len() as u32, core.facts().address));
-        let (hosts_alive, address) = look.await?;
+        let (hosts_alive, address) = query.await?;
         Ok(Status {
             version,
             commit,

@@ -47,10 +47,10 @@ pub(crate) struct Adoptions {
     file: PathBuf,
     all: Mutex<AdoptionMap>,
     /// Replacing a container needs one permit, and giving a project back all.
-    turns: Semaphore,
+    permits: Semaphore,
     changed: Notify,
     /// Ports of old containers that have to run again.
-    lent: watch::Sender<Ports>,
+    released_ports: watch::Sender<Ports>,
 }
 
 impl Adoptions {
@@ -64,9 +64,16 @@ impl Adoptions {
             }),
             Err(_) => AdoptionMap::new(),
         };
-        let (lent, turns) =
+        let (released_ports, permits) =
             (watch::Sender::new(reclaimed_ports(&all)), Semaphore::new(N_PERMITS as usize));
-        Arc::new(Self { engine, file, all: Mutex::new(all), turns, changed: Notify::new(), lent })
+        Arc::new(Self {
+            engine,
+            file,
+            all: Mutex::new(all),
+            permits,
+            changed: Notify::new(),
+            released_ports,
+        })
     }
 
     fn all(&self) -> MutexGuard<'_, AdoptionMap> {
@@ -90,7 +97,7 @@ impl Adoptions {
             if changed != *all {
                 let text = serde_json::to_vec(&changed)?;
                 write_private(&this.file.with_extension("new"), &this.file, &text)?;
-                this.lent.send_replace(reclaimed_ports(&changed));
+                this.released_ports.send_replace(reclaimed_ports(&changed));
                 *all = changed;
             }
             Ok(result)
@@ -104,15 +111,15 @@ impl Adoptions {
 
     /// Returns the published ports that old containers are using again.
     pub(crate) fn reclaimed_ports(&self) -> watch::Receiver<Ports> {
-        self.lent.subscribe()
+        self.released_ports.subscribe()
     }
 
     /// Returns true if a container that muster replaces publishes the port.
     pub(crate) fn publishes(&self, port: (u16, Protocol)) -> bool {
         let all = self.all();
-        let trying = all.values().filter(|one| one.stage == AdoptionStage::Trying);
-        let mut old = trying.flat_map(|one| &one.containers);
-        old.any(|one| one.container.ports.contains(&port))
+        let trying = all.values().filter(|adoption| adoption.stage == AdoptionStage::Trying);
+        let mut old = trying.flat_map(|adoption| &adoption.containers);
+        old.any(|predecessor| predecessor.container.ports.contains(&port))
     }
 
     /// Checks that a volume may be removed.
@@ -122,9 +129,12 @@ impl Adoptions {
     /// If an old container may still need its data.
     pub(crate) fn check_removal(&self, volume: &str) -> Result<(), Failure> {
         let all = self.all();
-        let is_over = |one: &&Adoption| matches!(one.stage, AdoptionStage::Returned(_));
-        let mut old = all.values().filter(|one| !is_over(one)).flat_map(|one| &one.containers);
-        match old.any(|one| one.volumes.contains_key(volume)) {
+        let is_over = |adoption: &&Adoption| matches!(adoption.stage, AdoptionStage::Returned(_));
+        let mut old = all
+            .values()
+            .filter(|adoption| !is_over(adoption))
+            .flat_map(|adoption| &adoption.containers);
+        match old.any(|predecessor| predecessor.volumes.contains_key(volume)) {
             true => Err("it has data of a container of Docker Compose".to_owned().into()),
             false => Ok(()),
         }
@@ -150,9 +160,16 @@ impl Adoptions {
 
     /// Returns the ids of its old containers that are running.
     async fn running(&self, adoption: &Adoption) -> Result<BTreeSet<String>, Failure> {
-        let running = self.engine.compose_containers().await?.into_iter().filter(|one| one.running);
-        let is_old = |id: &String| adoption.containers.iter().any(|one| one.container.id == *id);
-        Ok(running.map(|one| one.id).filter(is_old).collect())
+        let running = self
+            .engine
+            .compose_containers()
+            .await?
+            .into_iter()
+            .filter(|container| container.running);
+        let is_old = |id: &String| {
+            adoption.containers.iter().any(|predecessor| predecessor.container.id == *id)
+        };
+        Ok(running.map(|container| container.id).filter(is_old).collect())
     }
 
     /// Starts a container in place of old ones, which run until it is created. `own` are its volumes without a name. If
@@ -163,7 +180,7 @@ impl Adoptions {
         own: &[CreateVolume],
     ) -> Result<(), Failure> {
         let replica = container.replica.clone();
-        let paths = own.iter().filter_map(|one| Some((own_path(one)?, &one.spec.name)));
+        let paths = own.iter().filter_map(|volume| Some((own_path(volume)?, &volume.spec.name)));
         let paths: Vec<(String, String)> =
             paths.map(|(path, name)| (path.to_owned(), name.clone())).collect();
         let adoption = self.get(&replica.app);
@@ -193,9 +210,10 @@ impl Adoptions {
         }
         let found = self.engine.containers().await?.into_iter().find(|one| one.id == container);
         let Some(replica) = found.map(|found| found.replica) else { return Ok(None) };
-        let adoption = self.get(&replica.app).filter(|one| one.stage == AdoptionStage::Trying);
-        let mut old = adoption.iter().flat_map(|one| &one.containers);
-        if old.any(|one| one.replica == replica && !one.taken) {
+        let adoption =
+            self.get(&replica.app).filter(|adoption| adoption.stage == AdoptionStage::Trying);
+        let mut old = adoption.iter().flat_map(|adoption| &adoption.containers);
+        if old.any(|predecessor| predecessor.replica == replica && !predecessor.taken) {
             // The agent was stopped between creating and starting it.
             self.engine.remove(container).await?;
             return Err("it was not created completely".to_owned().into());
@@ -210,33 +228,37 @@ impl Adoptions {
         replica: &ReplicaId,
         volumes: BTreeMap<String, String>,
     ) -> Result<Option<SemaphorePermit<'_>>, Failure> {
-        let turn = self.turns.acquire().await.expect("the semaphore is never closed");
+        let permit = self.permits.acquire().await.expect("the semaphore is never closed");
         if !self.replaces(&replica.app).await? {
             return Ok(None);
         }
-        let mine = replica.clone();
+        let replica_id = replica.clone();
         self.update(move |all| {
-            let old = all.get_mut(&mine.app).into_iter().flat_map(|one| &mut one.containers);
-            for one in old.filter(|one| one.replica == mine) {
-                one.taken = true;
-                let inherits =
-                    |old: &String| one.container.volumes.iter().any(|it| it.name == *old);
+            let old = all
+                .get_mut(&replica_id.app)
+                .into_iter()
+                .flat_map(|adoption| &mut adoption.containers);
+            for predecessor in old.filter(|predecessor| predecessor.replica == replica_id) {
+                predecessor.taken = true;
+                let inherits = |old: &String| {
+                    predecessor.container.volumes.iter().any(|volume| volume.name == *old)
+                };
                 let own = volumes.iter().filter(|(_, old)| inherits(old));
-                one.volumes.extend(own.map(|(new, old)| (new.clone(), old.clone())));
+                predecessor.volumes.extend(own.map(|(new, old)| (new.clone(), old.clone())));
             }
         })
         .await?;
-        let old = self.get(&replica.app).map(|one| one.containers).unwrap_or_default();
-        for one in old.iter().filter(|one| one.replica == *replica) {
-            let id = &one.container.id;
+        let old = self.get(&replica.app).map(|adoption| adoption.containers).unwrap_or_default();
+        for predecessor in old.iter().filter(|predecessor| predecessor.replica == *replica) {
+            let id = &predecessor.container.id;
             // First, so that Docker does not start it after a power failure.
             self.engine.alter(id, &Alteration::Restart(DockerRestart::never())).await?;
             self.engine.stop_within(id, None).await?;
-            for (new, old) in &one.volumes {
+            for (new, old) in &predecessor.volumes {
                 self.move_data(old, new).await?;
             }
         }
-        Ok(Some(turn))
+        Ok(Some(permit))
     }
 
     /// Moves the content of a volume to another, empty one, unless this was done before.
@@ -261,7 +283,8 @@ impl Adoptions {
     async fn fail(self: &Arc<Self>, app: &AppName, reason: String) -> Result<(), Failure> {
         let app = app.clone();
         self.update(move |all| {
-            let trying = all.get_mut(&app).filter(|one| one.stage == AdoptionStage::Trying);
+            let trying =
+                all.get_mut(&app).filter(|adoption| adoption.stage == AdoptionStage::Trying);
             if let Some(adoption) = trying {
                 adoption.stage = AdoptionStage::Returning(reason);
             }
@@ -272,17 +295,17 @@ impl Adoptions {
     /// Stops muster's containers of a project, and starts the old ones.
     async fn roll_back(self: &Arc<Self>, app: &AppName, reason: String) -> Result<(), Failure> {
         let _turns =
-            self.turns.acquire_many(N_PERMITS).await.expect("the semaphore is never closed");
+            self.permits.acquire_many(N_PERMITS).await.expect("the semaphore is never closed");
         // From now on, muster starts none of its containers.
         self.fail(app, reason.clone()).await?;
         let Some(adoption) = self.get(app) else { return Ok(()) };
         let ours = self.engine.containers().await?.into_iter();
-        for one in ours.filter(|one| one.replica.app == *app) {
+        for one in ours.filter(|container| container.replica.app == *app) {
             self.engine.stop_within(&one.id, None).await?;
             self.engine.remove(&one.id).await?;
         }
         let running = self.running(&adoption).await?;
-        for old in adoption.containers.iter().filter(|one| one.taken) {
+        for old in adoption.containers.iter().filter(|predecessor| predecessor.taken) {
             for (new, old) in &old.volumes {
                 self.move_data(new, old).await?;
             }
@@ -354,16 +377,18 @@ impl Adoptions {
 }
 
 fn reclaimed_ports(all: &AdoptionMap) -> Ports {
-    let over = all.values().filter(|one| one.stage != AdoptionStage::Trying);
-    over.flat_map(|one| &one.containers).flat_map(|one| one.container.ports.clone()).collect()
+    let over = all.values().filter(|adoption| adoption.stage != AdoptionStage::Trying);
+    over.flat_map(|adoption| &adoption.containers)
+        .flat_map(|predecessor| predecessor.container.ports.clone())
+        .collect()
 }
 
 /// Returns whether an app should run, and the status of its replicas on this host.
 fn app_status(core: &Core, app: &AppName) -> (bool, Vec<ReplicaStatus>) {
     let runs = core.state().winner(app).is_some_and(|winner| winner.intent == Intent::Run);
     let view = core.view();
-    let mine = view.statuses_of(core.me()).filter(|status| status.replica.app == *app);
-    (runs, mine.cloned().collect())
+    let statuses = view.statuses_of(core.me()).filter(|status| status.replica.app == *app);
+    (runs, statuses.cloned().collect())
 }
 
 /// Keeps Docker from copying files of the image to volumes that get other content.

@@ -58,15 +58,15 @@ fn nvidia_gpus(root: &Path, offers: &Offers, cdi: &mut BTreeSet<String>) -> Vec<
     for (index, folder) in entries(&root.join(NVIDIA_FOLDER)).into_iter().enumerate() {
         let Ok(text) = fs::read_to_string(folder.join("information")) else { continue };
         let lines = text.lines().filter_map(|line| line.split_once(':'));
-        let about: BTreeMap<&str, &str> =
+        let fields: BTreeMap<&str, &str> =
             lines.map(|(key, value)| (key.trim(), value.trim())).collect();
-        let minor = about.get("Device Minor").and_then(|minor| minor.parse::<u32>().ok());
+        let minor = fields.get("Device Minor").and_then(|minor| minor.parse::<u32>().ok());
         let Some(minor) = minor else { continue };
         if !root.join(format!("dev/nvidia{minor}")).exists() {
             continue;
         }
         let bus = folder.file_name().map(|name| name.to_string_lossy().into_owned());
-        let uuid = about.get("GPU UUID").filter(|uuid| uuid.starts_with("GPU-"));
+        let uuid = fields.get("GPU UUID").filter(|uuid| uuid.starts_with("GPU-"));
         let number = index.to_string();
         let id = uuid.map_or_else(|| number.clone(), |uuid| (*uuid).to_owned());
         let in_cdi = |word: &str| Some(format!("nvidia.com/gpu={word}"));
@@ -88,7 +88,7 @@ fn nvidia_gpus(root: &Path, offers: &Offers, cdi: &mut BTreeSet<String>) -> Vec<
             names: names.collect(),
             driver: "nvidia".to_owned(),
             class: "gpu".to_owned(),
-            model: about.get("Model").map(|model| (*model).to_owned()),
+            model: fields.get("Model").map(|model| (*model).to_owned()),
             by,
             id,
         });
@@ -151,7 +151,8 @@ fn cdi_names(root: &Path, offers: &Offers) -> BTreeSet<String> {
                 file.extension().and_then(|extension| extension.to_str()),
                 Some("json" | "yaml" | "yml")
             );
-            let is_small = fs::metadata(&file).is_ok_and(|about| about.len() <= CDI_BYTES_MAX);
+            let is_small =
+                fs::metadata(&file).is_ok_and(|metadata| metadata.len() <= CDI_BYTES_MAX);
             if !is_spec || !is_small {
                 continue;
             }

@@ -123,9 +123,11 @@ impl Executor {
         let id = id.to_owned();
         let find = move |core: &Core| {
             let seen = core.machine().seen();
-            let found = seen.containers.iter().chain(&seen.steps).find(|one| one.id == id)?;
+            let found =
+                seen.containers.iter().chain(&seen.steps).find(|container| container.id == id)?;
             let revision = core.state().winner(&found.replica.app);
-            let is_run = revision.is_some_and(|one| is_run_name(one, &found.replica.service));
+            let is_run =
+                revision.is_some_and(|revision| is_run_name(revision, &found.replica.service));
             (!is_run).then(|| found.clone())
         };
         if let Ok(Some(container)) = core.query(find).await {
@@ -162,10 +164,10 @@ impl Executor {
     }
 
     /// Runs the `pre_stop` hooks, at most for the grace period. The container is stopped regardless of the result.
-    async fn run_pre_stop(&self, container: &str, farewell: Option<PreStopHooks>) {
-        let Some(farewell) = farewell else { return };
-        let deadline = Instant::now() + farewell.limit();
-        for hook in farewell.hooks {
+    async fn run_pre_stop(&self, container: &str, pre_stop: Option<PreStopHooks>) {
+        let Some(pre_stop) = pre_stop else { return };
+        let deadline = Instant::now() + pre_stop.limit();
+        for hook in pre_stop.hooks {
             let limit = deadline.saturating_duration_since(Instant::now());
             if limit.is_zero() {
                 tracing::warn!(container, "`pre_stop` used up the grace period");
@@ -197,9 +199,9 @@ impl Executor {
             let network = CreateNetwork { beside: is_adopted, ..network };
             self.engine.ensure_network(&network).await?;
         }
-        for one in &run.continues {
+        for promotion in &run.continues {
             let agent = (&*self.mover, &progress.core, &self.observer);
-            takeover::complete(&*self.engine, agent, &run.replica.app, one).await?;
+            takeover::complete(&*self.engine, agent, &run.replica.app, promotion).await?;
         }
         for spec in run.volumes.values().filter(|spec| spec.external) {
             // Docker would create an empty one.

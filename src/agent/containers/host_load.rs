@@ -6,7 +6,7 @@ use std::fs;
 #[derive(Debug, Default)]
 pub(crate) struct LoadSampler {
     /// Total and idle CPU time in ticks.
-    before: Option<(u64, u64)>,
+    previous: Option<(u64, u64)>,
 }
 
 impl LoadSampler {
@@ -21,7 +21,7 @@ impl LoadSampler {
     fn update(&mut self, stat: &str, memory: &str) -> Option<f64> {
         let memory = memory_in_use(memory)?;
         let now = cpu_time(stat)?;
-        let (all, idle) = self.before.replace(now).unwrap_or(now);
+        let (all, idle) = self.previous.replace(now).unwrap_or(now);
         let (all, idle) = (now.0.saturating_sub(all), now.1.saturating_sub(idle));
         let cpu = if all == 0 { 0.0 } else { 1.0 - idle.min(all) as f64 / all as f64 };
         Some(cpu.max(memory))

@@ -62,61 +62,61 @@ pub(crate) struct ObserverDeps {
 
 /// Starts the observer's task.
 pub(crate) fn start(
-    eyes: ObserverDeps,
+    deps: ObserverDeps,
     core: CoreHandle,
     facts: watch::Sender<HostFacts>,
     requests: Requests,
     supervisor: &Supervisor,
 ) {
     let observer = Observer {
-        eyes,
+        deps,
         core,
         facts,
-        seen: Observation::default(),
-        room: DiskPressure::default(),
-        gauge: LoadSampler::default(),
+        observed: Observation::default(),
+        disk_pressure: DiskPressure::default(),
+        load_sampler: LoadSampler::default(),
         processes: Processes::default(),
-        busy: LoadAverage::default(),
+        load: LoadAverage::default(),
         folder: PathBuf::new(),
-        is_away: false,
+        is_engine_down: false,
         is_adapted: false,
     };
     supervisor.spawn_essential("observer", observer.run(requests.0));
 }
 
 struct Observer {
-    eyes: ObserverDeps,
+    deps: ObserverDeps,
     core: CoreHandle,
     facts: watch::Sender<HostFacts>,
     /// The last observed state.
-    seen: Observation,
-    room: DiskPressure,
-    gauge: LoadSampler,
+    observed: Observation,
+    disk_pressure: DiskPressure,
+    load_sampler: LoadSampler,
     processes: Processes,
-    busy: LoadAverage,
+    load: LoadAverage,
     /// Folder with the engine's images; empty while unknown.
     folder: PathBuf,
     /// The engine did not respond to the last request. It may return with another version.
-    is_away: bool,
+    is_engine_down: bool,
     /// Whether our networks match the current version of the engine.
     is_adapted: bool,
 }
 
 enum Trigger {
-    Asked(Request),
+    Request(Request),
     Hint,
     Resync,
-    Pulse,
+    ProcessPoll,
 }
 
 impl Observer {
     async fn run(mut self, mut inbox: mpsc::Receiver<Request>) {
-        let mut hints = self.eyes.engine.changes();
+        let mut hints = self.deps.engine.changes();
         // Observe first, so that the response to the first request is based on complete data.
         self.observe_host().await;
         self.observe().await;
         // Docker may stop before the next look at the host.
-        self.processes.detect_visibility(&self.seen).await;
+        self.processes.detect_visibility(&self.observed).await;
         let mut resync =
             tokio::time::interval_at(Instant::now() + RESYNC_INTERVAL, RESYNC_INTERVAL);
         resync.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -126,24 +126,24 @@ impl Observer {
             // All branches are cancel-safe.
             let cause = tokio::select! {
                 asked = inbox.recv() => match asked {
-                    Some(request) => Trigger::Asked(request),
+                    Some(request) => Trigger::Request(request),
                     None => return,
                 },
                 Some(()) = hints.next() => Trigger::Hint,
                 _ = resync.tick() => Trigger::Resync,
-                _ = pulse.tick(), if self.is_away => Trigger::Pulse,
+                _ = pulse.tick(), if self.is_engine_down => Trigger::ProcessPoll,
             };
-            if matches!(cause, Trigger::Pulse) {
+            if matches!(cause, Trigger::ProcessPoll) {
                 self.observe_processes().await;
                 continue;
             }
             let mut requests = Vec::new();
             let is_hint = matches!(cause, Trigger::Hint);
-            let is_host_due = matches!(cause, Trigger::Resync) || self.is_away;
+            let is_host_due = matches!(cause, Trigger::Resync) || self.is_engine_down;
             match cause {
-                Trigger::Asked(request) => requests.push(request),
+                Trigger::Request(request) => requests.push(request),
                 Trigger::Hint => tokio::time::sleep(DEBOUNCE_WINDOW).await,
-                Trigger::Resync | Trigger::Pulse => {}
+                Trigger::Resync | Trigger::ProcessPoll => {}
             }
             if is_host_due {
                 self.observe_host().await;
@@ -151,20 +151,20 @@ impl Observer {
             while let Ok(request) = inbox.try_recv() {
                 requests.push(request);
             }
-            if requests.iter().any(|request| request.what == RefreshScope::Shutdown) {
+            if requests.iter().any(|request| request.scope == RefreshScope::Shutdown) {
                 self.set_facts(|facts| facts.boot.shutting_down = true).await;
             }
             // The following observation covers all pending hints.
             while hints.next().now_or_never().flatten().is_some() {}
             // If the engine hangs, each request times out.
-            if !self.is_away {
+            if !self.is_engine_down {
                 self.refresh(is_hint, &requests).await;
-                if self.is_away {
+                if self.is_engine_down {
                     // Other hosts stop placing replicas here.
                     self.observe_host().await;
                 }
             }
-            if requests.iter().any(|request| request.what == RefreshScope::Room) {
+            if requests.iter().any(|request| request.scope == RefreshScope::DiskSpace) {
                 self.observe_disk_space(true).await;
             }
             for request in requests {
@@ -181,10 +181,14 @@ impl Observer {
         } else {
             self.observe().await;
         }
-        if !self.is_away && requests.iter().any(|request| request.what == RefreshScope::Images) {
+        if !self.is_engine_down
+            && requests.iter().any(|request| request.scope == RefreshScope::Images)
+        {
             self.observe_images().await;
         }
-        if !self.is_away && requests.iter().any(|request| request.what == RefreshScope::Host) {
+        if !self.is_engine_down
+            && requests.iter().any(|request| request.scope == RefreshScope::Host)
+        {
             self.observe_host().await;
         }
     }
@@ -192,36 +196,36 @@ impl Observer {
     /// Detects exited containers while the engine does not respond. Containers keep running with `live-restore`, or if
     /// the daemon was killed.
     async fn observe_processes(&mut self) {
-        if self.processes.mark_exited(&mut self.seen).await {
-            self.core.event(Event::Observed(self.seen.clone())).await;
+        if self.processes.mark_exited(&mut self.observed).await {
+            self.core.event(Event::Observed(self.observed.clone())).await;
         }
     }
 
     /// Observes containers, networks and volumes.
     async fn observe(&mut self) {
         let all = tokio::try_join!(
-            self.eyes.engine.containers(),
-            self.eyes.engine.networks(),
-            self.eyes.engine.volumes()
+            self.deps.engine.containers(),
+            self.deps.engine.networks(),
+            self.deps.engine.volumes()
         );
         let app = |name: &str| AppName::from(name);
         match all {
             Ok((mut containers, networks, volumes)) => {
-                self.eyes.pauses.hide(&mut containers);
+                self.deps.pauses.hide(&mut containers);
                 let own = volumes.iter().filter_map(|one| Some((one.name.clone(), owner(one)?)));
                 let own_volumes = own.collect();
                 let volumes = volumes.into_iter().filter(|volume| owner(volume).is_none());
                 let volumes: Vec<Labelled> = volumes.collect();
                 let names = volumes.iter().map(|volume| volume.name.clone()).collect();
                 self.set_facts(|facts| facts.volumes = names).await;
-                self.seen = Observation {
+                self.observed = Observation {
                     networks: networks.into_iter().map(|n| (n.name, app(&n.app))).collect(),
                     volumes: volumes.into_iter().map(|v| (v.name, app(&v.app))).collect(),
                     own_volumes,
                     ..Observation::default()
                 };
-                self.seen.set_containers(containers);
-                self.core.event(Event::Observed(self.seen.clone())).await;
+                self.observed.set_containers(containers);
+                self.core.event(Event::Observed(self.observed.clone())).await;
             }
             Err(error) => self.mark_unreachable(&error),
         }
@@ -229,18 +233,18 @@ impl Observer {
 
     /// Observes only containers. Networks and volumes do not change by themselves.
     async fn observe_containers(&mut self) {
-        match self.eyes.engine.containers().await {
+        match self.deps.engine.containers().await {
             Ok(mut containers) => {
-                self.eyes.pauses.hide(&mut containers);
-                self.seen.set_containers(containers);
-                self.core.event(Event::Observed(self.seen.clone())).await;
+                self.deps.pauses.hide(&mut containers);
+                self.observed.set_containers(containers);
+                self.core.event(Event::Observed(self.observed.clone())).await;
             }
             Err(error) => self.mark_unreachable(&error),
         }
     }
 
     fn mark_unreachable(&mut self, error: &EngineError) {
-        self.is_away = true;
+        self.is_engine_down = true;
         self.is_adapted = false;
         tracing::warn!(%error, "cannot query the engine");
     }
@@ -252,7 +256,7 @@ impl Observer {
         if self.is_adapted {
             return;
         }
-        match self.eyes.engine.adapt_networks(&self.eyes.subnets).await {
+        match self.deps.engine.adapt_networks(&self.deps.subnets).await {
             Ok(()) => self.is_adapted = true,
             Err(error) => tracing::warn!(%error, "cannot adapt the networks to this engine"),
         }
@@ -262,12 +266,12 @@ impl Observer {
     async fn observe_host(&mut self) {
         let info = match self.query_engine().await {
             Ok(info) => {
-                self.is_away = false;
+                self.is_engine_down = false;
                 self.adapt_networks(&info.version).await;
                 info
             }
             Err(error) => {
-                self.is_away = true;
+                self.is_engine_down = true;
                 self.is_adapted = false;
                 tracing::warn!(%error, "Docker does not respond");
                 unknown_engine()
@@ -276,14 +280,14 @@ impl Observer {
         let offers = info.offers;
         let (resources, labels) = (offers.resources.clone(), offers.labels.clone());
         let (no_pids_limit, root) = (offers.no_pids_limit, PathBuf::from("/"));
-        let taken_ports = ports::in_use(&self.core, &self.eyes.adoptions).await;
-        let busy = match self.gauge.utilization() {
-            Some(part) => self.busy.measured(part),
+        let taken_ports = ports::in_use(&self.core, &self.deps.adoptions).await;
+        let busy = match self.load_sampler.utilization() {
+            Some(part) => self.load.measured(part),
             None => self.facts.borrow().inventory.busy,
         };
         // Reading files of a hanging device may block.
         let devices = tokio::task::spawn_blocking(move || devices::find(&root, &offers)).await;
-        let store_failing = self.eyes.store.is_failing();
+        let store_failing = self.deps.store.is_failing();
         self.set_facts(|facts| {
             facts.store_failing = store_failing;
             facts.boot.reboot_required = boot::is_reboot_required();
@@ -308,8 +312,8 @@ impl Observer {
             self.folder = info.folder;
         }
         self.observe_disk_space(false).await;
-        if !self.is_away {
-            self.processes.detect_visibility(&self.seen).await;
+        if !self.is_engine_down {
+            self.processes.detect_visibility(&self.observed).await;
             self.observe_images().await;
         }
     }
@@ -317,12 +321,12 @@ impl Observer {
     /// Queries the engine's own state. Keeps checking for exited containers if the engine is slow to respond after an
     /// outage.
     async fn query_engine(&mut self) -> Result<EngineInfo, EngineError> {
-        let engine = Arc::clone(&self.eyes.engine);
+        let engine = Arc::clone(&self.deps.engine);
         let mut answer = pin!(engine.info());
         loop {
             tokio::select! {
                 info = &mut answer => return info,
-                () = tokio::time::sleep(PROCESS_CHECK_INTERVAL), if self.is_away => self.observe_processes().await,
+                () = tokio::time::sleep(PROCESS_CHECK_INTERVAL), if self.is_engine_down => self.observe_processes().await,
             }
         }
     }
@@ -333,7 +337,11 @@ impl Observer {
         // A network file system may be slow.
         let measured = tokio::task::spawn_blocking(move || space_of(&folder)).await;
         let Ok(Some(space)) = measured else { return };
-        let full = if refused { self.room.refused(space) } else { self.room.measured(space) };
+        let full = if refused {
+            self.disk_pressure.refused(space)
+        } else {
+            self.disk_pressure.measured(space)
+        };
         if full != self.facts.borrow().disk_full {
             tracing::warn!(full, free = space.free, "measured the free space on Docker's disk");
         }
@@ -341,7 +349,7 @@ impl Observer {
     }
 
     async fn observe_images(&self) {
-        match self.eyes.engine.images().await {
+        match self.deps.engine.images().await {
             Ok(images) => self.set_facts(|facts| facts.images = images).await,
             Err(error) => tracing::debug!(%error, "cannot list images"),
         }
@@ -350,7 +358,7 @@ impl Observer {
     async fn set_facts(&self, change: impl FnOnce(&mut HostFacts)) {
         let changed = self.facts.send_if_modified(|facts| {
             let before = facts.clone();
-            facts.authority = Some(self.eyes.transport.identity().authority_id());
+            facts.authority = Some(self.deps.transport.identity().authority_id());
             change(facts);
             *facts != before
         });

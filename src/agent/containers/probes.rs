@@ -64,14 +64,14 @@ impl Prober {
             (ProbeAction::Http { port, path, tls, status, headers }, Some(address)) => {
                 let to = SocketAddr::new(address, port);
                 let get = GetRequest { to, path, headers };
-                let asked = http::status(&get, tls);
+                let request = http::status(&get, tls);
                 let said =
-                    timeout(limit, asked).await.unwrap_or_else(|_| Err(timeout_message(limit)));
-                let about = |why: String| format!("GET {} on port {port}: {why}", get.path);
+                    timeout(limit, request).await.unwrap_or_else(|_| Err(timeout_message(limit)));
+                let describe = |why: String| format!("GET {} on port {port}: {why}", get.path);
                 match said {
                     Ok(said) if (status.0..=status.1).contains(&said) => Ok(()),
-                    Ok(said) => Err(about(format!("status {said}"))),
-                    Err(why) => Err(about(why)),
+                    Ok(said) => Err(describe(format!("status {said}"))),
+                    Err(why) => Err(describe(why)),
                 }
             }
         };

@@ -23,14 +23,15 @@ impl Processes {
         let mut running = seen.containers.iter().filter(|c| c.state == ContainerState::Running);
         if !self.are_visible && running.next().is_some() {
             let alive = containers_alive().await;
-            self.are_visible = seen.containers.iter().any(|one| alive.contains(&one.id));
+            self.are_visible =
+                seen.containers.iter().any(|container| alive.contains(&container.id));
         }
     }
 
     /// Marks containers without a process as exited. Returns whether there are new ones.
     pub(crate) async fn mark_exited(&self, seen: &mut Observation) -> bool {
         let mut all = seen.containers.iter().chain(&seen.steps);
-        let any_runs = all.any(|one| one.state == ContainerState::Running);
+        let any_runs = all.any(|container| container.state == ContainerState::Running);
         self.are_visible && any_runs && seen.note_lost(&containers_alive().await)
     }
 }

@@ -69,7 +69,7 @@ const ANONYMOUS_PREFIX: &str = "anonymous:";
 pub fn keep_anonymous(container: &mut CreateContainer, image: &ImageInfo) -> Vec<CreateVolume> {
     let CreateContainer { replica, spec, volumes, .. } = container;
     let is_mounted = |target: &&String| {
-        spec.mounts.iter().any(|it| clean_path(&it.target) == clean_path(target))
+        spec.mounts.iter().any(|mount| clean_path(&mount.target) == clean_path(target))
     };
     let declared: Vec<&String> = image.volumes.iter().filter(|one| !is_mounted(one)).collect();
     spec.mounts.extend(declared.into_iter().map(|target| Mount {
@@ -77,7 +77,7 @@ pub fn keep_anonymous(container: &mut CreateContainer, image: &ImageInfo) -> Vec
         read_only: false,
         source: MountSource::Anonymous,
     }));
-    let mut made = Vec::new();
+    let mut created = Vec::new();
     for mount in spec.mounts.iter_mut().filter(|mount| mount.source == MountSource::Anonymous) {
         let ReplicaId { app, service, index } = &*replica;
         let key = format!("{ANONYMOUS_PREFIX}{service}/{index}:{}", mount.target);
@@ -86,9 +86,9 @@ pub fn keep_anonymous(container: &mut CreateContainer, image: &ImageInfo) -> Vec
         mount.source = MountSource::Volume { name: key.clone(), nocopy: false, subpath: None };
         volumes.insert(key.clone(), name.clone());
         let spec = VolumeSpec { name, ..VolumeSpec::default() };
-        made.push(CreateVolume { app: app.to_string(), key, spec });
+        created.push(CreateVolume { app: app.to_string(), key, spec });
     }
-    made
+    created
 }
 
 /// Returns the path in the container of a volume made by [`keep_anonymous`].
@@ -168,16 +168,16 @@ mod tests {
         };
         let volumes = ["/data", "/logs"].map(str::to_owned).into();
         let image = ImageInfo { id: String::new(), platform: String::new(), volumes };
-        let made = keep_anonymous(&mut container, &image);
-        let found = made.iter().map(|volume| (volume.key.as_str(), volume.spec.name.as_str()));
+        let created = keep_anonymous(&mut container, &image);
+        let found = created.iter().map(|volume| (volume.key.as_str(), volume.spec.name.as_str()));
         let expected = [
             ("anonymous:db/2:/cache", "shop_db-2_4f7cfe6fcd42"),
             ("anonymous:db/2:/logs", "shop_db-2_c06682b718ac"),
         ];
         assert_eq!(found.collect::<Vec<_>>(), expected);
         assert_eq!(container.volumes.len(), 2, "the named volume stays as it is");
-        assert!(made.iter().filter_map(own_path).eq(["/cache", "/logs"]));
-        for CreateVolume { app, key, spec } in made {
+        assert!(created.iter().filter_map(own_path).eq(["/cache", "/logs"]));
+        for CreateVolume { app, key, spec } in created {
             let name = spec.name;
             assert_eq!(owner(&Labelled { name, app, key }).as_ref(), Some(&replica));
         }

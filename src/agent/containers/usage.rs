@@ -39,21 +39,21 @@ const QUEUE_SIZE: usize = 64;
 /// The measurements. Clones share the same data.
 #[derive(Debug, Clone)]
 pub(crate) struct UsageMonitor {
-    kept: Arc<Mutex<UsageState>>,
+    state: Arc<Mutex<UsageState>>,
     requests: mpsc::Sender<oneshot::Sender<()>>,
 }
 
 #[derive(Debug, Default)]
 struct UsageState {
     /// Time of the last complete measurement.
-    last: Option<Instant>,
+    measured_at: Option<Instant>,
     /// By container id.
     containers: BTreeMap<String, TrackedContainer>,
     tally: Tally,
     /// Usage of replicas over time, by service.
     observed: BTreeMap<(AppName, ServiceName), Observed>,
     /// Time of the last connection count.
-    counted: Option<Moment>,
+    counted_at: Option<Moment>,
 }
 
 /// A running container.
@@ -72,15 +72,15 @@ impl UsageMonitor {
         supervisor: &Supervisor,
     ) -> Self {
         let (requests, inbox) = mpsc::channel(QUEUE_SIZE);
-        let measures = Self { kept: Arc::default(), requests };
-        let surveyor = Sampler { engine, core, kept: Arc::clone(&measures.kept) };
+        let measures = Self { state: Arc::default(), requests };
+        let surveyor = Sampler { engine, core, state: Arc::clone(&measures.state) };
         supervisor.spawn_essential("measures", surveyor.run(inbox));
         measures
     }
 
     /// Waits for a new measurement, but not longer than [`REFRESH_TIMEOUT`].
     pub(crate) async fn refresh(&self) {
-        if self.lock().last.is_some_and(|last| last.elapsed() < SAMPLE_TTL) {
+        if self.lock().measured_at.is_some_and(|last| last.elapsed() < SAMPLE_TTL) {
             return;
         }
         let (reply, done) = oneshot::channel();
@@ -93,12 +93,13 @@ impl UsageMonitor {
     /// Returns the data of one app, or of all. `host` is the name of this host.
     pub(crate) fn stats(&self, app: Option<&AppName>, host: &str) -> HostStats {
         let kept = self.lock();
-        let is_wanted = |of: &AppName| app.is_none_or(|app| app == of);
-        let containers = kept.containers.values().filter(|one| is_wanted(&one.replica.app));
+        let is_wanted = |name: &AppName| app.is_none_or(|app| app == name);
+        let containers =
+            kept.containers.values().filter(|container| is_wanted(&container.replica.app));
         let services = kept.tally.services().filter(|((app, ..), ..)| is_wanted(app));
         let endpoints = kept.tally.replicas().filter(|(replica, _)| is_wanted(&replica.app));
         HostStats {
-            replicas: containers.filter_map(|one| one.stats(host)).collect(),
+            replicas: containers.filter_map(|container| container.stats(host)).collect(),
             services: services
                 .map(|((app, service, way), connections, per_second)| ServiceConnections {
                     app: app.clone(),
@@ -116,7 +117,7 @@ impl UsageMonitor {
     /// `since`.
     pub(crate) fn usage(&self, container: &str, least: Duration, since: Moment) -> ResourceUsage {
         let kept = self.lock();
-        let history = kept.containers.get(container).map(|one| &one.history);
+        let history = kept.containers.get(container).map(|container| &container.history);
         let history = history.filter(|h| h.latest().is_some_and(|(at, _)| at >= since));
         ResourceUsage {
             cpus: history.and_then(|h| h.rates_over(least)).map(|rates| rates.cpus),
@@ -138,12 +139,12 @@ impl UsageMonitor {
         since: Moment,
     ) -> Option<f64> {
         let kept = self.lock();
-        kept.counted.filter(|at| *at >= since)?;
+        kept.counted_at.filter(|at| *at >= since)?;
         kept.tally.rate_of(app, service, least)
     }
 
     fn lock(&self) -> MutexGuard<'_, UsageState> {
-        lock(&self.kept)
+        lock(&self.state)
     }
 }
 
@@ -172,7 +173,7 @@ impl TrackedContainer {
 struct Sampler {
     engine: Arc<dyn Engine>,
     core: CoreHandle,
-    kept: Arc<Mutex<UsageState>>,
+    state: Arc<Mutex<UsageState>>,
 }
 
 impl Sampler {
@@ -180,20 +181,20 @@ impl Sampler {
         let mut next = Instant::now();
         loop {
             // Both branches are cancel-safe.
-            let asked = tokio::select! {
+            let request = tokio::select! {
                 asked = inbox.recv() => match asked {
                     Some(reply) => Some(reply),
                     None => return,
                 },
                 () = sleep_until(next) => None,
             };
-            let mut asked: Vec<_> = asked.into_iter().collect();
+            let mut requests: Vec<_> = request.into_iter().collect();
             while let Ok(reply) = inbox.try_recv() {
-                asked.push(reply);
+                requests.push(reply);
             }
             self.sample_all().await;
             next = Instant::now() + SAMPLE_INTERVAL;
-            for reply in asked {
+            for reply in requests {
                 // The requester may be gone.
                 let _ = reply.send(());
             }
@@ -202,7 +203,8 @@ impl Sampler {
 
     async fn sample_all(&self) {
         // The core only stops with the agent.
-        let Ok(SampleContext { running, killed, whose }) = self.core.query(sample_context).await
+        let Ok(SampleContext { running, oom_killed, owners }) =
+            self.core.query(sample_context).await
         else {
             return;
         };
@@ -215,15 +217,15 @@ impl Sampler {
             .filter_map(std::future::ready)
             .collect()
             .await;
-        let mut kept = lock(&self.kept);
+        let mut kept = lock(&self.state);
         match counted {
             Ok(Ok(counted)) => {
                 let counted: Vec<_> = counted
                     .into_iter()
-                    .map(|one| (one.asked, one.endpoint, one.connections))
+                    .map(|count| (count.asked, count.endpoint, count.connections))
                     .collect();
-                kept.tally.add(counted_at, &counted, &whose);
-                kept.counted = Some(counted_at);
+                kept.tally.add(counted_at, &counted, &owners);
+                kept.counted_at = Some(counted_at);
             }
             Ok(Err(error)) => tracing::debug!(%error, "cannot count connections at the moment"),
             Err(error) => tracing::debug!(%error, "cannot count connections"),
@@ -236,16 +238,16 @@ impl Sampler {
                 kept.containers.entry(id).or_insert(TrackedContainer { replica, name, history });
             of_it.history.add(at, usage);
             if let Some(rates) = of_it.history.rates_over(SAMPLE_INTERVAL) {
-                let place = (of_it.replica.app.clone(), of_it.replica.service.clone());
-                let observed = kept.observed.entry(place).or_default();
+                let key = (of_it.replica.app.clone(), of_it.replica.service.clone());
+                let observed = kept.observed.entry(key).or_default();
                 observed.add(at, rates.cpus, usage.memory as f64);
             }
         }
-        for (app, service, limit) in killed {
+        for (app, service, limit) in oom_killed {
             kept.observed.entry((app, service)).or_default().add_killed(limit as f64);
         }
-        kept.observed.retain(|(app, _), _| whose.apps.contains(app));
-        kept.last = Some(Instant::now());
+        kept.observed.retain(|(app, _), _| owners.apps.contains(app));
+        kept.measured_at = Some(Instant::now());
     }
 
     async fn measure(&self, container: Container) -> Option<(Container, Moment, Usage)> {
@@ -272,32 +274,33 @@ struct SampleContext {
     /// The running containers of this host.
     running: Vec<Container>,
     /// Services with a replica that was killed because it ran out of memory, and its memory limit.
-    killed: Vec<(AppName, ServiceName, u64)>,
+    oom_killed: Vec<(AppName, ServiceName, u64)>,
     /// The owner of each address in the cluster.
-    whose: AddressOwners,
+    owners: AddressOwners,
 }
 
 fn sample_context(core: &Core) -> SampleContext {
     let containers = core.machine().seen().containers.iter();
-    let killed = containers.clone().filter_map(|container| {
+    let oom_killed = containers.clone().filter_map(|container| {
         let was_killed = matches!(container.state, ContainerState::Exited { oom_killed: true, .. });
         let ReplicaId { app, service, .. } = &container.replica;
         Some((app.clone(), service.clone(), container.limits.memory.filter(|_| was_killed)?))
     });
-    let killed = killed.collect();
+    let oom_killed = oom_killed.collect();
     let running = containers.filter(|container| container.state == ContainerState::Running);
     let view = core.view();
-    let mut whose =
+    let mut owners =
         AddressOwners { range: Some(service_range(view.pool)), ..AddressOwners::default() };
-    whose.apps.extend(core.state().apps().cloned());
+    owners.apps.extend(core.state().apps().cloned());
     for (app, plan) in &view.plans {
         let of_app = plan.addresses.iter();
-        let of_app = of_app.map(|one| (one.address, ((*app).clone(), one.service.clone())));
-        whose.services.extend(of_app);
+        let of_app =
+            of_app.map(|address| (address.address, ((*app).clone(), address.service.clone())));
+        owners.services.extend(of_app);
     }
     for (_, status) in view.statuses() {
         let addresses = status.addresses.values();
-        whose.replicas.extend(addresses.map(|address| (*address, status.replica.clone())));
+        owners.replicas.extend(addresses.map(|address| (*address, status.replica.clone())));
     }
-    SampleContext { running: running.cloned().collect(), killed, whose }
+    SampleContext { running: running.cloned().collect(), oom_killed, owners }
 }

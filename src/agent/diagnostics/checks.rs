@@ -47,14 +47,15 @@ impl Checks for Agent {
         Ok(all)
     }
 
-    async fn fix_hosts(&self, asker: &Principal) -> Result<Vec<Finding>, ApiError> {
+    async fn fix_hosts(&self, principal: &Principal) -> Result<Vec<Finding>, ApiError> {
         let cluster = self.cluster()?;
         let result = self.check_all_hosts(&cluster, self.fix_local(&cluster), &calls::Fix).await;
-        let fixed = result.iter().flatten().filter(|one| one.verdict == Verdict::Ok);
-        let fixed =
-            fixed.map(|one| format!("{}: {}", one.host.as_deref().unwrap_or_default(), one.found));
+        let fixed = result.iter().flatten().filter(|finding| finding.verdict == Verdict::Ok);
+        let fixed = fixed.map(|finding| {
+            format!("{}: {}", finding.host.as_deref().unwrap_or_default(), finding.found)
+        });
         let (what, new) = ("doctor --fix".to_owned(), fixed.collect::<Vec<_>>().join("; "));
-        self.audit_change(&asker.by(), AuditChange::to(what, new), &result).await;
+        self.audit_change(&principal.by(), AuditChange::to(what, new), &result).await;
         result
     }
 }
@@ -64,11 +65,11 @@ impl Agent {
     async fn check_all_hosts(
         &self,
         cluster: &Cluster,
-        here: impl Future<Output = Vec<Finding>>,
+        local: impl Future<Output = Vec<Finding>>,
         request: &impl PeerCall<Response = Vec<Finding>>,
     ) -> Result<Vec<Finding>, ApiError> {
-        let here = async { Ok(here.await) };
-        let (hosts, silent) = self.call_all(cluster, here, request, CHECK_TIMEOUT).await?;
+        let local = async { Ok(local.await) };
+        let (hosts, silent) = self.call_all(cluster, local, request, CHECK_TIMEOUT).await?;
         let found = hosts.into_iter().flat_map(|(host, findings)| {
             findings.into_iter().map(move |finding| finding.on(&host))
         });
@@ -165,7 +166,7 @@ mod tests {
             [(0, true, Verdict::Ok), (1, false, Verdict::Problem), (1, true, Verdict::Warning)]
         {
             let findings = check_tasks(&[("git", TaskState { failures, is_running })].into());
-            assert_eq!(Vec::from_iter(findings.iter().map(|one| one.verdict)), [expected]);
+            assert_eq!(Vec::from_iter(findings.iter().map(|finding| finding.verdict)), [expected]);
         }
     }
 }

@@ -43,12 +43,12 @@ async fn look_up_with(
     name: &str,
     kind: RecordType,
 ) -> NameReport {
-    let begun = Instant::now();
+    let start = Instant::now();
     let answer = timeout(QUERY_TIMEOUT, send_query(socket, to, name, kind)).await;
     let silence = || Err(format!("no response within {} s", QUERY_TIMEOUT.as_secs()));
     match answer.unwrap_or_else(|_| silence()) {
         Ok(()) => {
-            let took = u64::try_from(begun.elapsed().as_micros()).unwrap_or(u64::MAX);
+            let took = u64::try_from(start.elapsed().as_micros()).unwrap_or(u64::MAX);
             NameReport { name: name.to_owned(), took_us: Some(took), error: None }
         }
         Err(error) => NameReport { name: name.to_owned(), took_us: None, error: Some(error) },
@@ -61,27 +61,27 @@ async fn send_query(
     name: &str,
     kind: RecordType,
 ) -> Result<(), String> {
-    let words = |error: &dyn std::error::Error| error.to_string();
-    let mut question = Message::query();
-    question.metadata.recursion_desired = true;
-    let name = Name::from_ascii(name).map_err(|error| words(&error))?;
-    question.add_query(Query::query(name, kind));
-    let bytes = question.to_vec().map_err(|error| words(&error))?;
+    let to_message = |error: &dyn std::error::Error| error.to_string();
+    let mut query = Message::query();
+    query.metadata.recursion_desired = true;
+    let name = Name::from_ascii(name).map_err(|error| to_message(&error))?;
+    query.add_query(Query::query(name, kind));
+    let bytes = query.to_vec().map_err(|error| to_message(&error))?;
     let socket = socket.and_then(|socket| {
         socket.set_nonblocking(true)?;
         UdpSocket::from_std(socket)
     });
     let socket = socket.map_err(|error| format!("cannot send queries: {error}"))?;
-    socket.connect(to).await.map_err(|error| words(&error))?;
-    socket.send(&bytes).await.map_err(|error| words(&error))?;
+    socket.connect(to).await.map_err(|error| to_message(&error))?;
+    socket.send(&bytes).await.map_err(|error| to_message(&error))?;
     let mut buffer = [0; 4096];
     loop {
         let length = socket.recv(&mut buffer).await.map_err(|error| match error.kind() {
             std::io::ErrorKind::ConnectionRefused => "nothing is listening there".to_owned(),
-            _ => words(&error),
+            _ => to_message(&error),
         })?;
         match Message::from_vec(&buffer[..length]) {
-            Ok(answer) if answer.metadata.id == question.metadata.id => {
+            Ok(answer) if answer.metadata.id == query.metadata.id => {
                 return check_response(&answer);
             }
             Ok(_) | Err(_) => {}
@@ -108,19 +108,19 @@ mod tests {
         let serve = async {
             let mut buffer = [0; 512];
             let (length, from) = socket.recv_from(&mut buffer).await.unwrap();
-            let question = Message::from_vec(&buffer[..length]).unwrap();
-            let mut answer = Message::response(question.metadata.id, question.metadata.op_code);
+            let query = Message::from_vec(&buffer[..length]).unwrap();
+            let mut answer = Message::response(query.metadata.id, query.metadata.op_code);
             answer.metadata.response_code = code;
             // A response from another source arrives first.
             let mut other = answer.clone();
-            other.metadata.id = question.metadata.id.wrapping_add(1);
+            other.metadata.id = query.metadata.id.wrapping_add(1);
             other.metadata.response_code = ResponseCode::NXDomain;
             for message in [other, answer] {
                 socket.send_to(&message.to_vec().unwrap(), from).await.unwrap();
             }
         };
-        let asked = look_up(Ipv4Addr::LOCALHOST, port, EXTERNAL_NAME, RecordType::A);
-        let (report, ()) = tokio::join!(asked, serve);
+        let lookup = look_up(Ipv4Addr::LOCALHOST, port, EXTERNAL_NAME, RecordType::A);
+        let (report, ()) = tokio::join!(lookup, serve);
         assert_eq!(report.error.as_deref(), expected);
     }
 

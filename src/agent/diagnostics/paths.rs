@@ -48,7 +48,7 @@ impl Agent {
     /// When the agent is stopping.
     pub(crate) async fn probe_network(&self, cluster: &Cluster) -> Result<NetworkReport, ApiError> {
         let mut hosts = cluster.core.query(hosts).await?;
-        let asked = hosts.iter().map(|(id, report)| async move {
+        let calls = hosts.iter().map(|(id, report)| async move {
             if *id == cluster.host {
                 return self.probe_paths(cluster).await.map_err(|error| error.message);
             }
@@ -58,7 +58,7 @@ impl Agent {
             let found = self.call(cluster, id, &calls::Paths, PEER_TIMEOUT).await;
             found.map_err(|error| ApiError::from(error).message)
         });
-        let found = futures_util::future::join_all(asked).await;
+        let found = futures_util::future::join_all(calls).await;
         for ((_, report), found) in hosts.iter_mut().zip(found) {
             match found {
                 Ok(found) => report.found = Some(found),
@@ -73,7 +73,7 @@ impl Agent {
     /// Tests the paths from this host.
     pub(crate) async fn probe_paths(&self, cluster: &Cluster) -> Result<PathResults, ApiError> {
         // The semaphore is never closed.
-        let _turn = cluster.tries.acquire().await;
+        let _turn = cluster.path_test_permits.acquire().await;
         let targets = cluster.core.query(targets).await?;
         let mut routes = routes(cluster).await?;
         let paths = stream::iter(targets).map(move |target| {
@@ -125,9 +125,9 @@ impl Agent {
     async fn ping_agent(&self, cluster: &Cluster, host: &HostId) -> (RoundTrips, Option<String>) {
         let mut times = Vec::new();
         for _ in 0..N_PINGS {
-            let begun = Instant::now();
+            let start = Instant::now();
             match self.call(cluster, host, &calls::Clock, PING_TIMEOUT).await {
-                Ok(_) => times.push(begun.elapsed()),
+                Ok(_) => times.push(start.elapsed()),
                 // Further requests would also time out.
                 Err(error) => {
                     let error = ApiError::from(error).message;

@@ -21,11 +21,11 @@ impl Agent {
         let states = cluster.tunnels.as_ref().map(Tunnels::states);
         let mut others = cluster.core.query(others).await?;
         for (host, report) in &mut others {
-            let state = states.as_ref().and_then(|all| all.iter().find(|one| one.host == *host));
+            let state = states.as_ref().and_then(|all| all.iter().find(|peer| peer.host == *host));
             report.tunnel = state.map(tunnel);
         }
-        let asked = others.into_iter().map(|(id, report)| self.report(cluster, id, report));
-        Ok(futures_util::future::join_all(asked).await)
+        let calls = others.into_iter().map(|(id, report)| self.report(cluster, id, report));
+        Ok(futures_util::future::join_all(calls).await)
     }
 
     /// Returns all hosts, each with the route to it.
@@ -38,10 +38,10 @@ impl Agent {
     async fn report(&self, cluster: &Cluster, host: HostId, mut report: PeerReport) -> PeerReport {
         // The first response may include the time to connect.
         let _ = self.call(cluster, &host, &calls::Clock, RPC_TIMEOUT).await;
-        let (sent, begun) = (wall_millis(), Instant::now());
+        let (sent, start) = (wall_millis(), Instant::now());
         match self.call(cluster, &host, &calls::Clock, RPC_TIMEOUT).await {
             Ok(theirs) => {
-                let took = begun.elapsed();
+                let took = start.elapsed();
                 let ours = sent + u64::try_from(took.as_millis() / 2).unwrap_or_default();
                 report.skew_ms = Some(theirs.cast_signed().saturating_sub(ours.cast_signed()));
                 report.round_trip_us = u64::try_from(took.as_micros()).ok();

@@ -24,13 +24,13 @@ pub(crate) struct ChangeWriter {
     store: Store,
     supervisor: Supervisor,
     /// Serializes changes, so that each is based on the result of the previous one.
-    turn: Arc<Semaphore>,
+    lock: Arc<Semaphore>,
 }
 
 impl ChangeWriter {
     /// Applies changes to `core` and `store`.
     pub(crate) fn new(core: CoreHandle, store: Store, supervisor: Supervisor) -> Self {
-        Self { core, store, supervisor, turn: Arc::new(Semaphore::new(1)) }
+        Self { core, store, supervisor, lock: Arc::new(Semaphore::new(1)) }
     }
 
     /// Applies a change that does not depend on the state. Returns the data that other hosts have to store.
@@ -60,21 +60,21 @@ impl ChangeWriter {
         self,
         draft: impl FnOnce(&Core) -> Result<Draft<T>, ApiError> + Send + 'static,
     ) -> Result<(T, Delta), ApiError> {
-        let _turn = self.turn.acquire().await.map_err(|_| stopping())?;
+        let _turn = self.lock.acquire().await.map_err(|_| stopping())?;
         let drafted = self.core.query(move |core| {
-            let (event, told) = draft(core)?;
+            let (event, value) = draft(core)?;
             let writes = event.as_ref().map(|event| core.draft(event)).unwrap_or_default();
-            Ok::<_, ApiError>((event, writes, told))
+            Ok::<_, ApiError>((event, writes, value))
         });
-        let (event, writes, told) = drafted.await??;
-        let Some(event) = event else { return Ok((told, Delta::default())) };
+        let (event, writes, value) = drafted.await??;
+        let Some(event) = event else { return Ok((value, Delta::default())) };
         let names = names(&writes);
         if !writes.is_empty() {
             self.write(writes).await?;
         }
         self.core.event(event).await;
         let delta = self.core.query(move |core| core.state().supply(&names)).await?;
-        Ok((told, delta))
+        Ok((value, delta))
     }
 
     async fn write(&self, writes: Vec<StoreWrite>) -> Result<(), ApiError> {

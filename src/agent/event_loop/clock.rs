@@ -8,25 +8,25 @@ use muster_model::{Moment, WallSeconds};
 /// The monotonic clock and the wall clock.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Clock {
-    began: Instant,
+    started: Instant,
 }
 
 impl Clock {
     /// Starts a monotonic clock.
     pub(crate) fn new() -> Self {
-        Self { began: Instant::now() }
+        Self { started: Instant::now() }
     }
 
     /// Returns the time on both clocks.
     pub(crate) fn now(&self) -> Now {
         let wall = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
-        let millis = u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let millis = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
         Now { moment: Moment(millis), wall: WallSeconds(wall) }
     }
 
     /// Converts a time on the monotonic clock for timers.
     pub(crate) fn instant(&self, moment: Moment) -> Instant {
-        self.began + Duration::from_millis(moment.0)
+        self.started + Duration::from_millis(moment.0)
     }
 }
 

@@ -21,9 +21,9 @@ pub(crate) enum Command {
     /// Process an event.
     Event(Event),
     /// Read the core's state.
-    Look(Query),
+    Query(Query),
     /// Process an event, and respond once its records are on disk.
-    Keep(Event, oneshot::Sender<Result<(), String>>),
+    Commit(Event, oneshot::Sender<Result<(), String>>),
 }
 
 /// Sends requests to the task that owns the core.
@@ -66,17 +66,17 @@ impl CoreHandle {
     ///
     /// # Errors
     ///
-    /// If the agent is stopping, or `look` panics.
+    /// If the agent is stopping, or `query` panics.
     pub(crate) async fn query<T: Send + 'static>(
         &self,
-        look: impl FnOnce(&Core) -> T + Send + 'static,
+        query: impl FnOnce(&Core) -> T + Send + 'static,
     ) -> Result<T, ApiError> {
         let (reply, answer) = oneshot::channel();
-        let look: Query = Box::new(move |core| {
+        let query: Query = Box::new(move |core| {
             // The requester may be gone.
-            let _ = reply.send(look(core));
+            let _ = reply.send(query(core));
         });
-        self.commands.send(Command::Look(look)).await.map_err(|_| stopping())?;
+        self.commands.send(Command::Query(query)).await.map_err(|_| stopping())?;
         answer.await.map_err(|_| match self.commands.is_closed() {
             true => stopping(),
             false => panicked(),
@@ -93,11 +93,11 @@ impl CoreHandle {
         &self,
         work: impl FnOnce(&Core) -> T + Send + 'static,
     ) -> Result<T, ApiError> {
-        let turn = Arc::clone(&self.snapshots).acquire_owned().await.map_err(|_| stopping())?;
+        let permit = Arc::clone(&self.snapshots).acquire_owned().await.map_err(|_| stopping())?;
         let snapshot = self.query(Core::clone).await?;
         // The work continues if the client disconnects, so it holds the permit.
         let work = move || {
-            let _turn = turn;
+            let _turn = permit;
             work(&snapshot)
         };
         tokio::task::spawn_blocking(work).await.map_err(|_| panicked())
@@ -110,7 +110,7 @@ impl CoreHandle {
     /// If they cannot be stored.
     pub(crate) async fn commit(&self, event: Event) -> Result<(), ApiError> {
         let (reply, answer) = oneshot::channel();
-        let command = Command::Keep(event, reply);
+        let command = Command::Commit(event, reply);
         self.commands.send(command).await.map_err(|_| stopping())?;
         answer.await.map_err(|_| stopping())?.map_err(ApiError::cluster)
     }

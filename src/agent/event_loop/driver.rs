@@ -53,7 +53,7 @@ pub(crate) struct EffectHandlers {
     /// Id of this host.
     pub(crate) host: HostId,
     /// Counts sent messages.
-    pub(crate) counts: Arc<GossipCounters>,
+    pub(crate) counters: Arc<GossipCounters>,
     /// Runs the provider.
     pub(crate) provider: mpsc::Sender<ProviderRequest>,
     /// Set when this host was removed from the cluster.
@@ -69,22 +69,23 @@ pub(crate) fn start(
     clock: Clock,
     store: Store,
     reporter: Reporter,
-    hands: EffectHandlers,
-    (end, is_wary): (watch::Sender<Option<ExitReason>>, bool),
+    handlers: EffectHandlers,
+    (end, has_panicked): (watch::Sender<Option<ExitReason>>, bool),
 ) -> CoreHandle {
     let (handle, inbox) = CoreHandle::new(clock);
-    let supervisor = hands.supervisor.clone();
+    let supervisor = handlers.supervisor.clone();
     let core_handle = handle.clone();
-    let host = hands.host.clone();
+    let host = handlers.host.clone();
     let (writable, disk) = watch::channel(true);
     supervisor.spawn_until_stop("disk state", report_writable(disk, handle.clone()));
-    let outlet = Arc::new(EffectDispatcher { hands, core: core_handle, writable });
-    let ledger = EffectQueue::start(host, Arc::new(store), outlet, &supervisor);
-    let driver = Driver { core, is_wary, clock, reporter, ledger, changed: handle.changed.clone() };
+    let sink = Arc::new(EffectDispatcher { handlers, core: core_handle, writable });
+    let queue = EffectQueue::start(host, Arc::new(store), sink, &supervisor);
+    let driver =
+        Driver { core, has_panicked, clock, reporter, queue, changed: handle.changed.clone() };
     supervisor.spawn_until_stop("core", async move {
-        let ended = AssertUnwindSafe(driver.run(inbox)).catch_unwind().await;
+        let result = AssertUnwindSafe(driver.run(inbox)).catch_unwind().await;
         // A panic elsewhere in this task also leaves the host without a core.
-        if let Err(quarantine) = ended.unwrap_or_else(|_| Err(BTreeSet::new())) {
+        if let Err(quarantine) = result.unwrap_or_else(|_| Err(BTreeSet::new())) {
             end.send_replace(Some(ExitReason::Panicked(quarantine)));
         }
     });
@@ -94,10 +95,10 @@ pub(crate) fn start(
 struct Driver {
     core: Core,
     /// See [`quarantine::handle`].
-    is_wary: bool,
+    has_panicked: bool,
     clock: Clock,
     reporter: Reporter,
-    ledger: EffectQueue,
+    queue: EffectQueue,
     changed: watch::Sender<()>,
 }
 
@@ -111,14 +112,14 @@ async fn report_writable(mut writable: watch::Receiver<bool>, core: CoreHandle) 
 
 /// Executes effects on behalf of the core.
 struct EffectDispatcher {
-    hands: EffectHandlers,
+    handlers: EffectHandlers,
     core: CoreHandle,
     writable: watch::Sender<bool>,
 }
 
 impl EffectSink for EffectDispatcher {
     fn carry_out(&self, effect: Effect) {
-        self.hands.dispatch(effect, &self.core);
+        self.handlers.dispatch(effect, &self.core);
     }
 
     fn set_writable(&self, writable: bool) {
@@ -141,11 +142,11 @@ impl Driver {
             };
             match command {
                 Command::Event(event) => self.handle_event(event, None).await?,
-                Command::Look(look) => {
+                Command::Query(look) => {
                     // Reading changes nothing. The requester is notified when the reply is dropped.
                     let _ = attempt(|| look(&self.core));
                 }
-                Command::Keep(event, reply) => self.handle_event(event, Some(reply)).await?,
+                Command::Commit(event, reply) => self.handle_event(event, Some(reply)).await?,
             }
         }
     }
@@ -158,12 +159,19 @@ impl Driver {
     ) -> Result<(), BTreeSet<Suspect>> {
         let (now, mut effects) = (self.clock.now(), Vec::new());
         let known = self.core.state().quarantine().clone();
-        quarantine::handle(&mut self.core, now, event, &mut effects, Core::handle, self.is_wary)?;
+        quarantine::handle(
+            &mut self.core,
+            now,
+            event,
+            &mut effects,
+            Core::handle,
+            self.has_panicked,
+        )?;
         for suspect in self.core.state().quarantine().difference(&known) {
             tracing::error!("this agent {suspect}");
         }
         self.reporter.record(&self.core, now.wall);
-        self.ledger.push(effects, kept).await;
+        self.queue.push(effects, kept).await;
         self.changed.send_replace(());
         Ok(())
     }
@@ -182,10 +190,10 @@ impl EffectHandlers {
             Effect::Send { to, address, message } => {
                 let bytes = encode(&message);
                 if message.is_probe() {
-                    self.counts.probes_sent.add(bytes.len());
+                    self.counters.probes_sent.add(bytes.len());
                     self.transport.send_datagram(&to, address, bytes);
                 } else {
-                    self.counts.messages_sent.add(bytes.len());
+                    self.counters.messages_sent.add(bytes.len());
                     self.transport.send(&to, address, bytes);
                 }
             }
@@ -215,14 +223,14 @@ impl EffectHandlers {
         }
     }
 
-    fn call_provider(&self, ask: ProviderRequest, core: CoreHandle) {
+    fn call_provider(&self, request: ProviderRequest, core: CoreHandle) {
         // The core sends one probe at a time per replica, so it needs a response even if the limit is reached.
-        if let Err(refused) = self.provider.try_send(ask) {
-            let ask = Box::new(refused.into_inner());
+        if let Err(refused) = self.provider.try_send(request) {
+            let request = Box::new(refused.into_inner());
             let reply =
                 Reply::Refused { reason: "the agent is busy".to_owned(), retry_after: None };
             self.supervisor.spawn_until_stop("provider", async move {
-                core.event(Event::Provided(ask, reply)).await;
+                core.event(Event::Provided(request, reply)).await;
             });
         }
     }
@@ -274,7 +282,9 @@ async fn await_firewall(
     if !matches!(operation, Operation::Run(_) | Operation::Start { .. }) {
         return Ok(());
     }
-    let applied = tokio::time::timeout(FIREWALL_TIMEOUT, has_firewall.wait_for(|has| *has)).await;
+    let applied =
+        tokio::time::timeout(FIREWALL_TIMEOUT, has_firewall.wait_for(|is_applied| *is_applied))
+            .await;
     if applied.is_ok_and(|applied| applied.is_ok()) {
         return Ok(());
     }

@@ -31,8 +31,8 @@ pub(crate) type CommitAck = oneshot::Sender<Result<(), String>>;
 struct Entry {
     writes: Vec<StoreWrite>,
     durability: Durability,
-    then: Vec<Effect>,
-    kept: Option<CommitAck>,
+    effects: Vec<Effect>,
+    ack: Option<CommitAck>,
 }
 
 /// Storage for records.
@@ -67,27 +67,27 @@ impl EffectQueue {
     pub(crate) fn start(
         host: HostId,
         disk: Arc<impl Disk>,
-        outlet: Arc<dyn EffectSink>,
+        sink: Arc<dyn EffectSink>,
         supervisor: &Supervisor,
     ) -> Self {
         let (queue, inbox) = mpsc::channel(QUEUE_SIZE);
         let n_waiting = Arc::new(AtomicUsize::new(0));
-        let gate = Arc::new(Gate { host, outlet, unwritten: Mutex::default() });
+        let gate = Arc::new(Gate { host, sink, unwritten: Mutex::default() });
         let writer = Writer {
             disk,
             gate: Arc::clone(&gate),
             n_waiting: Arc::clone(&n_waiting),
             is_failing: false,
-            orders: Vec::new(),
+            provider_requests: Vec::new(),
         };
         supervisor.spawn_essential("ledger", writer.run(inbox));
         Self { queue, n_waiting, gate }
     }
 
-    /// Adds the results of an event. `kept` is notified once they are stored.
-    pub(crate) async fn push(&self, effects: Vec<Effect>, kept: Option<CommitAck>) {
+    /// Adds the results of an event. `ack` is notified once they are stored.
+    pub(crate) async fn push(&self, effects: Vec<Effect>, ack: Option<CommitAck>) {
         let mut entry =
-            Entry { writes: Vec::new(), durability: Durability::Lazy, then: Vec::new(), kept };
+            Entry { writes: Vec::new(), durability: Durability::Lazy, effects: Vec::new(), ack };
         for effect in effects {
             match effect {
                 Effect::Persist { write, durable } => {
@@ -104,12 +104,12 @@ impl EffectQueue {
                 | Effect::Names(_)
                 | Effect::Know(_)
                 | Effect::Provide(_)
-                | Effect::Refuse(_) => entry.then.push(effect),
+                | Effect::Refuse(_) => entry.effects.push(effect),
             }
         }
         let idle = self.n_waiting.load(Ordering::Acquire) == 0;
-        if entry.writes.is_empty() && entry.kept.is_none() && (idle || entry.then.is_empty()) {
-            entry.then.into_iter().for_each(|effect| self.gate.pass(effect));
+        if entry.writes.is_empty() && entry.ack.is_none() && (idle || entry.effects.is_empty()) {
+            entry.effects.into_iter().for_each(|effect| self.gate.pass(effect));
             return;
         }
         self.n_waiting.fetch_add(1, Ordering::AcqRel);
@@ -121,7 +121,7 @@ impl EffectQueue {
 /// Executes effects, but withholds data that other hosts must not receive yet.
 struct Gate {
     host: HostId,
-    outlet: Arc<dyn EffectSink>,
+    sink: Arc<dyn EffectSink>,
     unwritten: Mutex<Unwritten>,
 }
 
@@ -134,7 +134,7 @@ impl Gate {
             }
             effect => Some(effect),
         };
-        effect.into_iter().for_each(|effect| self.outlet.carry_out(effect));
+        effect.into_iter().for_each(|effect| self.sink.carry_out(effect));
     }
 
     fn with<T>(&self, change: impl FnOnce(&mut Unwritten) -> T) -> T {
@@ -149,7 +149,7 @@ struct Writer<D> {
     n_waiting: Arc<AtomicUsize>,
     is_failing: bool,
     /// Machines to order once the decision is on disk. The core decides on one at a time.
-    orders: Vec<Effect>,
+    provider_requests: Vec<Effect>,
 }
 
 impl<D: Disk> Writer<D> {
@@ -169,11 +169,11 @@ impl<D: Disk> Writer<D> {
                 entries.iter_mut().flat_map(|entry| entry.writes.drain(..)).collect();
             let synced = entries.iter().any(|entry| entry.durability == Durability::Synced);
             let result = self.write(writes, synced).await;
-            for Entry { then, kept, .. } in entries.drain(..) {
-                then.into_iter().for_each(|effect| self.execute(effect));
-                if let Some(kept) = kept {
+            for Entry { effects, ack, .. } in entries.drain(..) {
+                effects.into_iter().for_each(|effect| self.execute(effect));
+                if let Some(ack) = ack {
                     // The requester may be gone.
-                    let _ = kept.send(result.clone());
+                    let _ = ack.send(result.clone());
                 }
                 self.n_waiting.fetch_sub(1, Ordering::AcqRel);
             }
@@ -182,7 +182,7 @@ impl<D: Disk> Writer<D> {
 
     fn execute(&mut self, effect: Effect) {
         match effect {
-            Effect::Provide(_) if self.is_failing => self.orders.push(effect),
+            Effect::Provide(_) if self.is_failing => self.provider_requests.push(effect),
             effect => self.gate.pass(effect),
         }
     }
@@ -205,8 +205,8 @@ impl<D: Disk> Writer<D> {
                 tracing::info!("the store is writable again");
                 self.is_failing = false;
                 self.gate.with(Unwritten::clear);
-                self.gate.outlet.set_writable(true);
-                self.orders.drain(..).for_each(|order| self.gate.pass(order));
+                self.gate.sink.set_writable(true);
+                self.provider_requests.drain(..).for_each(|order| self.gate.pass(order));
             }
             Ok(()) => {}
             Err(error) => {
@@ -214,7 +214,7 @@ impl<D: Disk> Writer<D> {
                 if !self.is_failing {
                     tracing::error!(error, "cannot write to the store; retrying every second");
                     self.is_failing = true;
-                    self.gate.outlet.set_writable(false);
+                    self.gate.sink.set_writable(false);
                 }
             }
         }
@@ -301,13 +301,13 @@ mod tests {
     fn start(disk: &Arc<impl Disk>) -> (EffectQueue, mpsc::UnboundedReceiver<String>, Supervisor) {
         let supervisor = Supervisor::new();
         let (done, seen) = mpsc::unbounded_channel();
-        let ledger = EffectQueue::start(
+        let queue = EffectQueue::start(
             "me".into(),
             Arc::clone(disk),
             Arc::new(RecordingSink(done)),
             &supervisor,
         );
-        (ledger, seen, supervisor)
+        (queue, seen, supervisor)
     }
 
     fn persist() -> Effect {
@@ -339,13 +339,13 @@ mod tests {
     #[tokio::test]
     async fn row_24_slow_disk_delays_durable_effects_but_not_probes() {
         let disk = Arc::new(SlowDisk::default());
-        let (ledger, mut seen, supervisor) = start(&disk);
+        let (queue, mut seen, supervisor) = start(&disk);
         let (kept, was_kept) = oneshot::channel();
-        ledger.push(vec![persist(), gossip()], Some(kept)).await;
+        queue.push(vec![persist(), gossip()], Some(kept)).await;
         disk.begun.notified().await;
         // Events continue while the disk has not responded.
         for _ in 0..20 {
-            ledger.push(vec![persist(), probe(), gossip()], None).await;
+            queue.push(vec![persist(), probe(), gossip()], None).await;
             assert_eq!(seen.recv().await.unwrap(), "probe");
         }
         assert!(seen.try_recv().is_err(), "something was told before it was kept");
@@ -360,7 +360,7 @@ mod tests {
         let writes = disk.state.lock().unwrap().1.clone();
         assert_eq!((writes.len(), writes.iter().sum::<usize>()), (2, 21), "{writes:?}");
         // Without pending writes, effects that need no disk are executed immediately.
-        ledger.push(vec![gossip()], None).await;
+        queue.push(vec![gossip()], None).await;
         assert_eq!(seen.try_recv().unwrap(), "news Host");
         supervisor.stop().await;
     }
@@ -368,7 +368,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn row_20_decisions_wait_while_the_disk_is_full() {
         let disk = Arc::new(FullDisk::default());
-        let (ledger, mut seen, supervisor) = start(&disk);
+        let (queue, mut seen, supervisor) = start(&disk);
         let plan = || RecordKey::Plan("shop".into());
         let decided = Effect::Persist { write: StoreWrite::Record(record(plan())), durable: true };
         let (kept, was_kept) = oneshot::channel();
@@ -383,10 +383,10 @@ mod tests {
             join_within: RETRY_INTERVAL,
         }));
         let effects = vec![decided, probe(), send_record(plan()), order, gossip()];
-        ledger.push(effects, Some(kept)).await;
+        queue.push(effects, Some(kept)).await;
         assert_eq!(was_kept.await.unwrap(), Err("no space left".to_owned()));
         // Later messages do not contain it either.
-        ledger.push(vec![send_record(plan()), gossip()], None).await;
+        queue.push(vec![send_record(plan()), gossip()], None).await;
         for expected in ["probe", "writable: false", "news Host", "news Host"] {
             assert_eq!(seen.recv().await.unwrap(), expected);
         }
@@ -396,7 +396,7 @@ mod tests {
         for expected in ["writable: true", "order"] {
             assert_eq!(seen.recv().await.unwrap(), expected);
         }
-        ledger.push(vec![send_record(plan())], None).await;
+        queue.push(vec![send_record(plan())], None).await;
         assert_eq!(seen.recv().await.unwrap(), "news Plan(AppName(\"shop\"))");
         supervisor.stop().await;
     }

@@ -51,7 +51,7 @@ mod tests {
 
     #[test]
     fn row_51_repeated_panics_delay_restart_and_are_reported() {
-        let (mut panics, began) = (Panics::default(), Instant::now());
+        let (mut panics, start) = (Panics::default(), Instant::now());
         assert_eq!(panics.problem(), None);
         for (seconds, expected) in [
             (0, Duration::ZERO),
@@ -60,13 +60,13 @@ mod tests {
             (90, Duration::ZERO),
             (91, RESTART_DELAY),
         ] {
-            let now = began + Duration::from_secs(seconds);
+            let now = start + Duration::from_secs(seconds);
             assert_eq!(panics.record(now, BTreeSet::new()), expected, "after {seconds} s");
         }
         let problem = panics.problem().unwrap();
         assert!(problem.contains("so far: 5"), "{problem}");
         let known = BTreeSet::from([Suspect::Planning("shop".into(), "1".into())]);
-        panics.record(began + RESET_PERIOD * 4, known.clone());
+        panics.record(start + RESET_PERIOD * 4, known.clone());
         assert_eq!((panics.quarantine(), panics.problem()), (&known, None));
     }
 }

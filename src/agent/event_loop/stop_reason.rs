@@ -10,9 +10,9 @@ use muster_logic::state::quarantine::Suspect;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum ExitReason {
     /// It was asked to stop.
-    Asked,
+    Requested,
     /// It has to restart with another subnet.
-    Moved,
+    SubnetChanged,
     /// Its core or an essential task panicked. The next core has to ignore this data.
     Panicked(BTreeSet<Suspect>),
 }
@@ -20,6 +20,6 @@ pub(crate) enum ExitReason {
 /// Waits until the agent has to restart, and returns the reason.
 pub(crate) async fn await_restart(end: &watch::Sender<Option<ExitReason>>) -> ExitReason {
     let mut end = end.subscribe();
-    let told = end.wait_for(Option::is_some).await;
-    told.ok().and_then(|end| end.clone()).unwrap_or(ExitReason::Asked)
+    let reason = end.wait_for(Option::is_some).await;
+    reason.ok().and_then(|end| end.clone()).unwrap_or(ExitReason::Requested)
 }

@@ -18,7 +18,7 @@ pub(crate) enum Notification {
     /// Startup is complete.
     Ready,
     /// The agent is working.
-    Well,
+    Alive,
     /// The agent is stopping as requested.
     Stopping,
     /// It needs this much more time to stop.
@@ -29,7 +29,7 @@ impl Notification {
     fn message(self) -> String {
         match self {
             Self::Ready => "READY=1".to_owned(),
-            Self::Well => "WATCHDOG=1".to_owned(),
+            Self::Alive => "WATCHDOG=1".to_owned(),
             Self::Stopping => "STOPPING=1".to_owned(),
             Self::Extend(time) => format!("EXTEND_TIMEOUT_USEC={}", time.as_micros()),
         }
@@ -47,7 +47,7 @@ pub(crate) struct ServiceManager {
     socket: UnixDatagram,
     address: SocketAddr,
     /// Watchdog timeout of the service manager; `None` if it is disabled.
-    limit: Option<Duration>,
+    watchdog_timeout: Option<Duration>,
 }
 
 impl ServiceManager {
@@ -68,7 +68,7 @@ impl ServiceManager {
         Self::new(&name.into_vec(), micros.map(Duration::from_micros)).map(Some)
     }
 
-    fn new(name: &[u8], limit: Option<Duration>) -> io::Result<Self> {
+    fn new(name: &[u8], watchdog_timeout: Option<Duration>) -> io::Result<Self> {
         let address = match name.strip_prefix(b"@") {
             Some(name) => SocketAddr::from_abstract_name(name)?,
             None => SocketAddr::from_pathname(std::ffi::OsStr::from_bytes(name))?,
@@ -76,7 +76,7 @@ impl ServiceManager {
         let socket = UnixDatagram::unbound()?;
         // A blocked service manager must not stop the agent.
         socket.set_nonblocking(true)?;
-        Ok(Self { socket, address, limit })
+        Ok(Self { socket, address, watchdog_timeout })
     }
 
     /// Sends a message. Failures are logged; the service manager handles missing messages.
@@ -88,11 +88,11 @@ impl ServiceManager {
 
     /// Sends watchdog messages as long as `is_well` completes in time. Never returns.
     pub(crate) async fn watch<F: Future<Output = ()>>(&self, is_well: impl Fn() -> F) {
-        let Some(limit) = self.limit else { return std::future::pending().await };
+        let Some(limit) = self.watchdog_timeout else { return std::future::pending().await };
         let every = limit / PINGS_PER_TIMEOUT;
         loop {
             match tokio::time::timeout(every, is_well()).await {
-                Ok(()) => self.notify(Notification::Well),
+                Ok(()) => self.notify(Notification::Alive),
                 Err(_) => tracing::error!("the core does not respond; skipping a watchdog message"),
             }
             tokio::time::sleep(every).await;
@@ -118,12 +118,12 @@ mod tests {
     }
 
     fn received(ears: &UnixDatagram) -> Vec<String> {
-        let mut heard = Vec::new();
+        let mut received = Vec::new();
         let mut buffer = [0; 64];
         while let Ok(length) = ears.recv(&mut buffer) {
-            heard.push(String::from_utf8_lossy(&buffer[..length]).into_owned());
+            received.push(String::from_utf8_lossy(&buffer[..length]).into_owned());
         }
-        heard
+        received
     }
 
     #[test]
@@ -135,14 +135,14 @@ mod tests {
         assert_eq!(received(&ears), ["READY=1", "STOPPING=1"]);
         // The test no longer listens, which must not stop the agent.
         drop(ears);
-        manager.notify(Notification::Well);
+        manager.notify(Notification::Alive);
     }
 
     #[tokio::test(start_paused = true)]
     async fn manager_without_watchdog_is_not_pinged() {
         let folder = tempfile::tempdir().unwrap();
         let (ears, mut manager) = manager(folder.path());
-        manager.limit = None;
+        manager.watchdog_timeout = None;
         let watch = manager.watch(|| std::future::ready(()));
         assert!(tokio::time::timeout(TIMEOUT * 10, watch).await.is_err());
         assert_eq!(received(&ears), [""; 0]);

@@ -24,9 +24,9 @@ pub(super) const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// A file copy.
 pub(super) enum CopyOperation {
     /// From a container.
-    Out(BoxStream<Result<Bytes, EngineError>>),
+    Download(BoxStream<Result<Bytes, EngineError>>),
     /// Into a folder of a container.
-    Into { container: String, folder: String },
+    Upload { container: String, folder: String },
 }
 
 /// A file copy and its user.
@@ -67,9 +67,9 @@ pub(super) async fn start(
     match step {
         CopyStep::Look { path } => {
             let found = engine.path_stat(&container, path).await.map_err(api_error)?;
-            let looked = StatResponse { index: *index, host: host.to_owned(), found };
-            let json = serde_json::to_vec(&looked).expect("it contains only strings and numbers");
-            Ok(StartedOperation::Said(vec![
+            let stat = StatResponse { index: *index, host: host.to_owned(), found };
+            let json = serde_json::to_vec(&stat).expect("it contains only strings and numbers");
+            Ok(StartedOperation::Completed(vec![
                 Frame::Begun,
                 Frame::Output(json.into()),
                 Frame::Ended(0),
@@ -80,18 +80,18 @@ pub(super) async fn start(
             // Report a missing path before any data is transferred.
             let first = tar.next().await.transpose().map_err(api_error)?;
             let tar = futures_util::stream::iter(first.map(Ok)).chain(tar);
-            Ok(StartedOperation::Copy(CopyOperation::Out(Box::pin(tar))))
+            Ok(StartedOperation::Copy(CopyOperation::Download(Box::pin(tar))))
         }
         CopyStep::Write { folder } => {
-            Ok(StartedOperation::Copy(CopyOperation::Into { container, folder: folder.clone() }))
+            Ok(StartedOperation::Copy(CopyOperation::Upload { container, folder: folder.clone() }))
         }
     }
 }
 
 /// Returns the newest running container of a replica, or else the newest.
 fn select_container(mut all: Vec<Container>) -> Option<String> {
-    all.retain(|one| one.step.is_none());
-    let running = all.iter().position(|one| one.state == ContainerState::Running);
+    all.retain(|container| container.step.is_none());
+    let running = all.iter().position(|container| container.state == ContainerState::Running);
     let at = running.unwrap_or_default();
     (at < all.len()).then(|| all.swap_remove(at).id)
 }
@@ -103,8 +103,8 @@ pub(super) async fn run(carry: CopySession) {
         let work = async {
             output.send(Ok(Frame::Begun)).await.ok()?;
             match copy {
-                CopyOperation::Out(tar) => download(tar, input, &output).await,
-                CopyOperation::Into { container, folder } => {
+                CopyOperation::Download(tar) => download(tar, input, &output).await,
+                CopyOperation::Upload { container, folder } => {
                     let taken = engine.write_folder(&container, &folder, archive_stream(input));
                     upload(taken, &output).await
                 }
@@ -114,9 +114,9 @@ pub(super) async fn run(carry: CopySession) {
             last = work => last,
             () = output.closed() => None,
             () = stop.cancelled() => {
-                let words = ApiError::cluster("the agent is stopping");
+                let error = ApiError::cluster("the agent is stopping");
                 // A slow client learns it when the connection closes.
-                let _ = output.try_send(Ok(Frame::Failed(words)));
+                let _ = output.try_send(Ok(Frame::Failed(error)));
                 None
             }
         }
@@ -133,7 +133,7 @@ async fn download(
     mut input: Frames,
     output: &mpsc::Sender<Result<Frame, ApiError>>,
 ) -> Option<Frame> {
-    let told = async {
+    let stream_output = async {
         loop {
             let frame = match timeout(KEEPALIVE_INTERVAL, tar.next()).await {
                 Ok(None) => return Some(Frame::Ended(0)),
@@ -148,7 +148,7 @@ async fn download(
     // There is no input except for its end.
     let gone = async { while let Some(Ok(_)) = input.next().await {} };
     tokio::select! {
-        last = told => last,
+        last = stream_output => last,
         () = gone => None,
     }
 }
@@ -231,7 +231,7 @@ mod tests {
     }
 
     fn into(_: &FakeEngine, id: &str) -> CopyOperation {
-        CopyOperation::Into { container: id.to_owned(), folder: "/tmp".to_owned() }
+        CopyOperation::Upload { container: id.to_owned(), folder: "/tmp".to_owned() }
     }
 
     fn archive() -> Bytes {
@@ -260,30 +260,30 @@ mod tests {
 
     #[tokio::test]
     async fn upload_is_unpacked_at_end_of_input() {
-        let mut seat = connect(into).await;
-        assert_eq!(seat.recv().await, Some(Frame::Begun));
+        let mut session = connect(into).await;
+        assert_eq!(session.recv().await, Some(Frame::Begun));
         for piece in archive().chunks(100) {
             let frame = Frame::Input(Bytes::copy_from_slice(piece));
-            seat.sent.send(Ok(frame)).await.unwrap();
+            session.sent.send(Ok(frame)).await.unwrap();
         }
-        assert_eq!(seat.file(), None);
-        seat.sent.send(Ok(Frame::InputEnd)).await.unwrap();
-        assert_eq!(seat.recv().await, Some(Frame::Ended(0)));
-        assert_eq!(seat.file(), Some(FakeNode::File(Bytes::from_static(b"text"))));
-        seat.tasks.stop().await;
+        assert_eq!(session.file(), None);
+        session.sent.send(Ok(Frame::InputEnd)).await.unwrap();
+        assert_eq!(session.recv().await, Some(Frame::Ended(0)));
+        assert_eq!(session.file(), Some(FakeNode::File(Bytes::from_static(b"text"))));
+        session.tasks.stop().await;
     }
 
     #[tokio::test]
     async fn interrupted_upload_fails() {
         for broken in [None, Some(ApiError::cluster("the connection broke"))] {
-            let mut seat = connect(into).await;
-            assert_eq!(seat.recv().await, Some(Frame::Begun));
+            let mut session = connect(into).await;
+            assert_eq!(session.recv().await, Some(Frame::Begun));
             // The data is complete, but not marked as such.
-            seat.sent.send(Ok(Frame::Input(archive()))).await.unwrap();
+            session.sent.send(Ok(Frame::Input(archive()))).await.unwrap();
             if let Some(error) = broken {
-                seat.sent.send(Err(error)).await.unwrap();
+                session.sent.send(Err(error)).await.unwrap();
             }
-            let TestClient { sent, mut heard, tasks, .. } = seat;
+            let TestClient { sent, mut heard, tasks, .. } = session;
             drop(sent);
             let last = heard.recv().await.unwrap().unwrap();
             assert!(matches!(last, Frame::Failed(_)), "{last:?}");
@@ -293,17 +293,17 @@ mod tests {
 
     #[tokio::test]
     async fn refusal_is_reported_and_ends_the_copy() {
-        let nowhere = |_: &FakeEngine, id: &str| CopyOperation::Into {
+        let nowhere = |_: &FakeEngine, id: &str| CopyOperation::Upload {
             container: id.to_owned(),
             folder: "/nowhere".to_owned(),
         };
-        let mut seat = connect(nowhere).await;
-        assert_eq!(seat.recv().await, Some(Frame::Begun));
-        seat.sent.send(Ok(Frame::Input(archive()))).await.unwrap();
-        seat.sent.send(Ok(Frame::InputEnd)).await.unwrap();
-        let Some(Frame::Failed(error)) = seat.recv().await else { panic!("it is refused") };
+        let mut session = connect(nowhere).await;
+        assert_eq!(session.recv().await, Some(Frame::Begun));
+        session.sent.send(Ok(Frame::Input(archive()))).await.unwrap();
+        session.sent.send(Ok(Frame::InputEnd)).await.unwrap();
+        let Some(Frame::Failed(error)) = session.recv().await else { panic!("it is refused") };
         assert!(error.message.contains("Could not find the file /nowhere"), "{error}");
-        seat.tasks.stop().await;
+        session.tasks.stop().await;
     }
 
     #[tokio::test]
@@ -312,39 +312,39 @@ mod tests {
             engine.with_files(id, |files| {
                 files.put("/much", FakeNode::File(vec![7; 1 << 20].into()), 0o644);
             });
-            CopyOperation::Out(engine.read_path(id, "/much"))
+            CopyOperation::Download(engine.read_path(id, "/much"))
         };
-        let mut seat = connect(much).await;
-        assert_eq!(seat.recv().await, Some(Frame::Begun));
-        assert!(matches!(seat.recv().await, Some(Frame::Output(_))));
+        let mut session = connect(much).await;
+        assert_eq!(session.recv().await, Some(Frame::Begun));
+        assert!(matches!(session.recv().await, Some(Frame::Output(_))));
         // The user still reads, but has stopped sending.
-        let TestClient { sent, mut heard, tasks, .. } = seat;
+        let TestClient { sent, mut heard, tasks, .. } = session;
         drop(sent);
         while heard.recv().await.is_some() {}
         tasks.stop().await;
-        let seat = connect(much).await;
-        drop(seat.heard);
-        seat.tasks.stop().await;
+        let session = connect(much).await;
+        drop(session.heard);
+        session.tasks.stop().await;
     }
 
     #[tokio::test]
     async fn agent_shutdown_is_reported() {
-        let mut seat = connect(into).await;
-        assert_eq!(seat.recv().await, Some(Frame::Begun));
-        seat.stop.cancel();
+        let mut session = connect(into).await;
+        assert_eq!(session.recv().await, Some(Frame::Begun));
+        session.stop.cancel();
         let last = Frame::Failed(ApiError::cluster("the agent is stopping"));
-        assert_eq!(seat.recv().await, Some(last));
-        assert_eq!(seat.recv().await, None);
-        seat.tasks.stop().await;
+        assert_eq!(session.recv().await, Some(last));
+        assert_eq!(session.recv().await, None);
+        session.tasks.stop().await;
     }
 
     #[tokio::test(start_paused = true)]
     async fn idle_copy_sends_keepalives() {
-        let mut seat = connect(into).await;
-        assert_eq!(seat.recv().await, Some(Frame::Begun));
-        assert_eq!(seat.recv().await, Some(Frame::Alive));
-        drop(seat.heard);
-        seat.tasks.stop().await;
+        let mut session = connect(into).await;
+        assert_eq!(session.recv().await, Some(Frame::Begun));
+        assert_eq!(session.recv().await, Some(Frame::Alive));
+        drop(session.heard);
+        session.tasks.stop().await;
     }
 
     #[test]

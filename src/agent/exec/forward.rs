@@ -95,14 +95,14 @@ async fn connect(
 /// `NotFound` if it is not running here, or not `ready` if that is required.
 fn address(view: &ClusterView<'_>, replica: &ReplicaId, ready: bool) -> Result<IpAddr, ApiError> {
     let ReplicaId { app, service, index } = replica;
-    let here = |wanted: &ReplicaId| -> Option<&ReplicaStatus> {
-        let mine = view.statuses_of(view.me).filter(|status| status.replica == *wanted);
-        let mine = mine.filter(|status| status.phase == Phase::Running);
-        mine.filter(|status| status.ready || !ready).max_by_key(|status| status.generation)
+    let local_status = |wanted: &ReplicaId| -> Option<&ReplicaStatus> {
+        let statuses = view.statuses_of(view.me).filter(|status| status.replica == *wanted);
+        let statuses = statuses.filter(|status| status.phase == Phase::Running);
+        statuses.filter(|status| status.ready || !ready).max_by_key(|status| status.generation)
     };
-    let status = here(replica).ok_or_else(|| {
-        let lacks = if ready { "ready" } else { "running" };
-        let message = format!("replica {index} of `{service}` is not {lacks}");
+    let status = local_status(replica).ok_or_else(|| {
+        let required = if ready { "ready" } else { "running" };
+        let message = format!("replica {index} of `{service}` is not {required}");
         not_found(message, format!("run `muster ps {service}` to see its state"))
     })?;
     let revision = view.state.winner(app);
@@ -111,7 +111,7 @@ fn address(view: &ClusterView<'_>, replica: &ReplicaId, ready: bool) -> Result<I
     let leader = deployment.and_then(|deployment| deployment.joins.as_ref());
     let leader = leader.map(|leader| ReplicaId { service: leader.clone(), ..replica.clone() });
     let (status, service) = match &leader {
-        Some(leader) => (here(leader).unwrap_or(status), &leader.service),
+        Some(leader) => (local_status(leader).unwrap_or(status), &leader.service),
         None => (status, service),
     };
     if let Some(address) = status.addresses.values().next() {
@@ -174,7 +174,7 @@ mod tests {
         });
         check(&cluster, "web", ["replica 1 of `web` is not ready", "10.208.0.5"]);
         cluster.report(|status| status.phase = Phase::Stopping);
-        let words = ["replica 1 of `web` is not ready", "replica 1 of `web` is not running"];
-        check(&cluster, "web", words);
+        let messages = ["replica 1 of `web` is not ready", "replica 1 of `web` is not running"];
+        check(&cluster, "web", messages);
     }
 }

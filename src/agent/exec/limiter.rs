@@ -15,15 +15,15 @@ const REMOTE_MAX: usize = 16;
 /// Limits the number of sessions.
 #[derive(Debug)]
 pub(crate) struct ExecLimiter {
-    here: Arc<Semaphore>,
-    away: Arc<Semaphore>,
+    local: Arc<Semaphore>,
+    remote: Arc<Semaphore>,
 }
 
 impl Default for ExecLimiter {
     fn default() -> Self {
         Self {
-            here: Arc::new(Semaphore::new(LOCAL_MAX)),
-            away: Arc::new(Semaphore::new(REMOTE_MAX)),
+            local: Arc::new(Semaphore::new(LOCAL_MAX)),
+            remote: Arc::new(Semaphore::new(REMOTE_MAX)),
         }
     }
 }
@@ -31,28 +31,28 @@ impl Default for ExecLimiter {
 impl ExecLimiter {
     /// Returns the number of sessions with programs on this host, and from here with those on other hosts.
     pub(crate) fn in_use(&self) -> [usize; 2] {
-        [LOCAL_MAX - self.here.available_permits(), REMOTE_MAX - self.away.available_permits()]
+        [LOCAL_MAX - self.local.available_permits(), REMOTE_MAX - self.remote.available_permits()]
     }
 
     /// Reserves a session with a program on this host.
     pub(super) fn acquire_local(&self) -> Result<OwnedSemaphorePermit, ApiError> {
-        let words =
+        let message =
             || format!("this host has reached the limit of {LOCAL_MAX} interactive sessions");
-        let seat = Arc::clone(&self.here).try_acquire_owned();
-        seat.map_err(|_| ApiError::user(words()).hint("end another session, then try again"))
+        let permit = Arc::clone(&self.local).try_acquire_owned();
+        permit.map_err(|_| ApiError::user(message()).hint("end another session, then try again"))
     }
 
     /// Reserves a session with a program on another host.
     pub(super) fn acquire_remote(&self) -> Result<OwnedSemaphorePermit, ApiError> {
-        let words = || {
+        let message = || {
             format!(
                 "this host has reached the limit of {REMOTE_MAX} interactive sessions with other \
                  hosts"
             )
         };
-        let seat = Arc::clone(&self.away).try_acquire_owned();
-        seat.map_err(|_| {
-            ApiError::user(words()).hint("run the command on the host where the program runs")
+        let permit = Arc::clone(&self.remote).try_acquire_owned();
+        permit.map_err(|_| {
+            ApiError::user(message()).hint("run the command on the host where the program runs")
         })
     }
 }
@@ -63,12 +63,12 @@ mod tests {
 
     #[test]
     fn concurrent_sessions_are_limited() {
-        let seats = ExecLimiter::default();
-        let here: Vec<_> = (0..LOCAL_MAX).map(|_| seats.acquire_local().unwrap()).collect();
-        let away: Vec<_> = (0..REMOTE_MAX).map(|_| seats.acquire_remote().unwrap()).collect();
-        assert!(seats.acquire_local().unwrap_err().hint.is_some());
-        assert!(seats.acquire_remote().unwrap_err().hint.is_some());
-        drop((here, away));
-        assert!(seats.acquire_local().is_ok() && seats.acquire_remote().is_ok());
+        let limiter = ExecLimiter::default();
+        let local: Vec<_> = (0..LOCAL_MAX).map(|_| limiter.acquire_local().unwrap()).collect();
+        let away: Vec<_> = (0..REMOTE_MAX).map(|_| limiter.acquire_remote().unwrap()).collect();
+        assert!(limiter.acquire_local().unwrap_err().hint.is_some());
+        assert!(limiter.acquire_remote().unwrap_err().hint.is_some());
+        drop((local, away));
+        assert!(limiter.acquire_local().is_ok() && limiter.acquire_remote().is_ok());
     }
 }

@@ -32,9 +32,9 @@ pub(super) struct Pump {
 
 enum EndReason {
     /// The program has exited.
-    Program,
+    Exited,
     /// The user has disconnected.
-    Gone,
+    Disconnected,
     Stopped,
 }
 
@@ -45,9 +45,9 @@ pub(super) async fn pump(pump: Pump) {
     let Console { of, terminal, input: typed, output: mut said } = console;
     let end = {
         let feed = forward_input(&*engine, &of, typed, input);
-        let tell = async {
+        let send_output = async {
             if output.send(Ok(Frame::Begun)).await.is_err() {
-                return EndReason::Gone;
+                return EndReason::Disconnected;
             }
             loop {
                 let frame = match timeout(KEEPALIVE_INTERVAL, said.next()).await {
@@ -63,22 +63,22 @@ pub(super) async fn pump(pump: Pump) {
                 };
                 let is_last = frame.is_last();
                 match output.send(Ok(frame)).await {
-                    Ok(()) if is_last => return EndReason::Program,
+                    Ok(()) if is_last => return EndReason::Exited,
                     Ok(()) => {}
-                    Err(_) => return EndReason::Gone,
+                    Err(_) => return EndReason::Disconnected,
                 }
             }
         };
         tokio::select! {
-            end = tell => end,
-            () = feed => EndReason::Gone,
-            () = output.closed() => EndReason::Gone,
+            end = send_output => end,
+            () = feed => EndReason::Disconnected,
+            () = output.closed() => EndReason::Disconnected,
             () = stop.cancelled() => EndReason::Stopped,
         }
     };
     match end {
-        EndReason::Program => return,
-        EndReason::Gone => {}
+        EndReason::Exited => return,
+        EndReason::Disconnected => {}
         EndReason::Stopped => {
             // A slow client learns it when the connection closes.
             let _ = output.try_send(Ok(Frame::Failed(ApiError::cluster("the agent is stopping"))));
@@ -95,29 +95,29 @@ pub(super) async fn pump(pump: Pump) {
 /// Forwards input until the user disconnects.
 async fn forward_input(
     engine: &dyn Engine,
-    of: &ConsoleTarget,
-    typed: impl tokio::io::AsyncWrite + Send,
+    target: &ConsoleTarget,
+    stdin: impl tokio::io::AsyncWrite + Send,
     mut input: Frames,
 ) {
-    let mut typed = std::pin::pin!(typed);
+    let mut stdin = std::pin::pin!(stdin);
     let mut is_open = true;
     while let Some(Ok(frame)) = input.next().await {
         match frame {
             Frame::Input(bytes) if is_open => {
                 let written = async {
-                    typed.write_all(&bytes).await?;
-                    typed.flush().await
+                    stdin.write_all(&bytes).await?;
+                    stdin.flush().await
                 };
                 // A program may close its input and continue. As with a pipe, further input is lost.
                 is_open = written.await.is_ok();
             }
             Frame::InputEnd => {
                 // The program may already have closed it.
-                let _ = typed.shutdown().await;
+                let _ = stdin.shutdown().await;
                 is_open = false;
             }
             Frame::Resize(size) => {
-                if let Err(error) = engine.resize_terminal(of, size).await {
+                if let Err(error) = engine.resize_terminal(target, size).await {
                     tracing::debug!(%error, "cannot resize a terminal");
                 }
             }

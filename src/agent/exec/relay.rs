@@ -36,9 +36,9 @@ impl Agent {
         order: &RemoteExec,
         input: Frames,
     ) -> Result<Frames, ApiError> {
-        let seat = self.seats.acquire_remote()?;
-        let asked = host.clone();
-        let address = cluster.core.query(move |core| core.membership().address(&asked)).await?;
+        let permit = self.exec_limiter.acquire_remote()?;
+        let host_id = host.clone();
+        let address = cluster.core.query(move |core| core.membership().address(&host_id)).await?;
         let address = address.ok_or_else(|| unreachable_error(name, replica))?;
         let header = encode(&StreamHeader::Console(Box::new(order.clone())));
         let opened = cluster.transport.open(host, address, header).await;
@@ -63,7 +63,7 @@ impl Agent {
             Some(_) | None => return Err(broke_off()),
         }
         cluster.supervisor.spawn_until_stop("console-typed", forward_input(input, to));
-        Ok(read_output(frames, name.clone(), seat))
+        Ok(read_output(frames, name.clone(), permit))
     }
 
     /// Connects a user of another agent to a program on this host.
@@ -90,19 +90,19 @@ impl Agent {
             ExecOperation::Fill(request) => Some(format!("create volume {}", request.name)),
             ExecOperation::Forward { ready: _ } => Some(format!("forward {app} {service}/{index}")),
         };
-        let begun = match self.seats.acquire_local() {
-            Ok(seat) => start_operation(&cluster, &order).await.map(|begun| (begun, seat)),
+        let start = match self.exec_limiter.acquire_local() {
+            Ok(seat) => start_operation(&cluster, &order).await.map(|start| (start, seat)),
             Err(error) => Err(error),
         };
         if let Some(what) = what {
             let new = cluster.settings.name.clone();
-            let result = begun.as_ref().map(|_| ()).map_err(Clone::clone);
+            let result = start.as_ref().map(|_| ()).map_err(Clone::clone);
             self.audit_change(&by, AuditChange::to(what, new), &result).await;
         }
-        match begun {
-            Ok(begun) => {
+        match start {
+            Ok(start) => {
                 let input = decode_frames(read_chunks(receive));
-                forward_output(self.run_session(&cluster, begun, input), send).await;
+                forward_output(self.run_session(&cluster, start, input), send).await;
             }
             Err(error) => send_final_frame(send, Frame::Failed(error)).await,
         }
@@ -132,9 +132,9 @@ async fn forward_input(mut input: Frames, mut to: SendStream) {
 }
 
 /// Returns the output of the other side, and always ends with an exit code or error.
-fn read_output(frames: Frames, name: String, seat: OwnedSemaphorePermit) -> Frames {
-    let begun = futures_util::stream::iter([Ok(Frame::Begun)]);
-    let state = Some((frames, name, seat));
+fn read_output(frames: Frames, name: String, permit: OwnedSemaphorePermit) -> Frames {
+    let start = futures_util::stream::iter([Ok(Frame::Begun)]);
+    let state = Some((frames, name, permit));
     let rest = futures_util::stream::unfold(state, |state| async {
         let (mut frames, name, seat) = state?;
         let frame = match frames.next().await {
@@ -150,7 +150,7 @@ fn read_output(frames: Frames, name: String, seat: OwnedSemaphorePermit) -> Fram
         let rest = (!frame.is_last()).then_some((frames, name, seat));
         Some((Ok(frame), rest))
     });
-    Box::pin(begun.chain(rest))
+    Box::pin(start.chain(rest))
 }
 
 /// Forwards output until it ends or the user disconnects.

@@ -43,7 +43,7 @@ pub(super) enum RequiredState {
     /// It has to be running.
     Running,
     /// It has to exist; a running one is preferred.
-    Container,
+    Exists,
 }
 
 /// Describes the requested replica.
@@ -53,8 +53,8 @@ pub(super) struct ReplicaSelector {
     pub(super) service: ServiceName,
     pub(super) index: Option<u32>,
     /// Prefer a replica on this host if no number is given.
-    pub(super) is_near: bool,
-    pub(super) need: RequiredState,
+    pub(super) prefer_local: bool,
+    pub(super) required: RequiredState,
 }
 
 /// Returns the replica in which to run a command or copy files.
@@ -66,7 +66,7 @@ pub(super) fn find_replica(
     view: &ClusterView<'_>,
     sought: &ReplicaSelector,
 ) -> Result<ReplicaLocation, ApiError> {
-    let ReplicaSelector { app, service, index, is_near, need } = sought;
+    let ReplicaSelector { app, service, index, prefer_local, required } = sought;
     let revision = running(view.state, app)?;
     if revision.deployment(service).is_none() && runs_of(view.state, app, service).is_none() {
         let known = revision.deployments.keys().map(ServiceName::as_str);
@@ -75,36 +75,44 @@ pub(super) fn find_replica(
     }
     let plan = view.state.plan(app);
     let all = plan.map(|plan| plan.of_service(service)).unwrap_or_default();
-    let all = all.iter().filter(|one| index.is_none_or(|index| one.replica.index == index));
+    let all =
+        all.iter().filter(|assignment| index.is_none_or(|index| assignment.replica.index == index));
     let all: Vec<&Assignment> = all.collect();
-    let phase = |one: &Assignment| view.status(one).map(|status| status.phase);
-    let will_do = |one: &&&Assignment| match need {
-        RequiredState::Ready => view.status(one).is_some_and(|status| status.ready),
-        RequiredState::Running => phase(one) == Some(Phase::Running),
-        RequiredState::Container => phase(one).is_some_and(has_container),
+    let phase = |assignment: &Assignment| view.status(assignment).map(|status| status.phase);
+    let will_do = |assignment: &&&Assignment| match required {
+        RequiredState::Ready => view.status(assignment).is_some_and(|status| status.ready),
+        RequiredState::Running => phase(assignment) == Some(Phase::Running),
+        RequiredState::Exists => phase(assignment).is_some_and(has_container),
     };
     // During a move, prefer the old copy, since the new one may not be up yet.
-    let order = |one: &&&Assignment| {
-        let is_far = *is_near && one.host != *view.me;
-        (phase(one) != Some(Phase::Running), is_far, one.replica.index, one.outgoing)
+    let order = |assignment: &&&Assignment| {
+        let is_far = *prefer_local && assignment.host != *view.me;
+        (
+            phase(assignment) != Some(Phase::Running),
+            is_far,
+            assignment.replica.index,
+            assignment.outgoing,
+        )
     };
     if let Some(found) = all.iter().filter(will_do).min_by_key(order) {
         return ReplicaLocation::of(view, found);
     }
-    if let Some(lost) = all.iter().find(|one| view.liveness(&one.host) == Liveness::Dead) {
+    if let Some(lost) =
+        all.iter().find(|assignment| view.liveness(&assignment.host) == Liveness::Dead)
+    {
         ReplicaLocation::of(view, lost)?;
     }
     Err(match *index {
-        Some(index) => no_replica(view, plan, (app, service, index), (*need, &all)),
+        Some(index) => no_replica(view, plan, (app, service, index), (*required, &all)),
         None => {
-            let why = all.iter().find_map(|one| not_running_reason(view, one));
+            let why = all.iter().find_map(|assignment| not_running_reason(view, assignment));
             let why = why.or_else(|| pending_reason(plan?, app, service, None));
-            let lacks = match need {
+            let state = match required {
                 RequiredState::Ready => "is ready",
                 RequiredState::Running => "is running",
-                RequiredState::Container => "has a container",
+                RequiredState::Exists => "has a container",
             };
-            let message = format!("no replica of `{service}` {lacks}{}", reason_suffix(why));
+            let message = format!("no replica of `{service}` {state}{}", reason_suffix(why));
             ApiError::user(message).hint(format!("run `muster ps {service}` to see their state"))
         }
     })
@@ -129,19 +137,20 @@ fn no_replica(
     (app, service, index): (&AppName, &ServiceName, u32),
     (need, found): (RequiredState, &[&Assignment]),
 ) -> ApiError {
-    let why = found.iter().find_map(|one| not_running_reason(view, one));
+    let why = found.iter().find_map(|assignment| not_running_reason(view, assignment));
     let why = why.or_else(|| pending_reason(plan?, app, service, Some(index)));
     if !found.is_empty() || why.is_some() {
-        let lacks = match need {
+        let required = match need {
             RequiredState::Ready => "is not ready",
             RequiredState::Running => "is not running",
-            RequiredState::Container => "has no container",
+            RequiredState::Exists => "has no container",
         };
-        let message = format!("replica {index} of `{service}` {lacks}{}", reason_suffix(why));
+        let message = format!("replica {index} of `{service}` {required}{}", reason_suffix(why));
         return ApiError::user(message).hint(format!("run `muster ps {service}` to see its state"));
     }
     let known = plan.map(|plan| plan.of_service(service)).unwrap_or_default();
-    let mut known: Vec<String> = known.iter().map(|one| one.replica.index.to_string()).collect();
+    let mut known: Vec<String> =
+        known.iter().map(|assignment| assignment.replica.index.to_string()).collect();
     known.dedup();
     let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
     not_found(
@@ -218,8 +227,9 @@ pub(super) fn find_run(
     running(view.state, app)?;
     let plan = view.state.plan(app);
     let all = plan.map(|plan| plan.of_service(name)).unwrap_or_default();
-    let found = all.iter().filter(|one| one.replica.index == *run && !one.outgoing);
-    let found = found.max_by_key(|one| one.generation);
+    let found =
+        all.iter().filter(|assignment| assignment.replica.index == *run && !assignment.outgoing);
+    let found = found.max_by_key(|assignment| assignment.generation);
     let found = found.ok_or_else(|| {
         let message = format!("run {run} of `{name}` has not started yet or was deleted");
         not_found(message, "run `muster job ls` to see all runs".to_owned())
@@ -244,17 +254,23 @@ mod tests {
     #[track_caller]
     fn check_for(
         cluster: &Cluster,
-        need: RequiredState,
+        required: RequiredState,
         service: &str,
         index: Option<u32>,
         expected: &str,
     ) {
-        let sought =
-            |is_near| ReplicaSelector { app: app(), service: service.into(), index, is_near, need };
-        let found = |is_near| match cluster.look(|view| find_replica(view, &sought(is_near))) {
-            Ok(place) => format!("{} on {}", place.replica.index, place.name),
-            Err(error) => error.to_string(),
+        let sought = |prefer_local| ReplicaSelector {
+            app: app(),
+            service: service.into(),
+            index,
+            prefer_local,
+            required,
         };
+        let found =
+            |prefer_local| match cluster.look(|view| find_replica(view, &sought(prefer_local))) {
+                Ok(place) => format!("{} on {}", place.replica.index, place.name),
+                Err(error) => error.to_string(),
+            };
         assert_eq!(format!("{}; {}", found(true), found(false)), expected);
     }
 
@@ -266,7 +282,7 @@ mod tests {
     /// Returns the host of replica `index` of `web`.
     fn name(cluster: &Cluster, index: u32) -> String {
         let plan = cluster.current();
-        let found = plan.assignments.iter().find(|one| one.replica.index == index);
+        let found = plan.assignments.iter().find(|assignment| assignment.replica.index == index);
         cluster.look(|view| view.host_name(&found.expect("it is placed").host))
     }
 
@@ -280,8 +296,8 @@ mod tests {
         let expected = format!("{near} on {}; 1 on {first}", name(&cluster, near));
         check(&cluster, "web", None, &expected);
         for index in 1..=3 {
-            let place = format!("{index} on {}", name(&cluster, index));
-            check(&cluster, "web", Some(index), &format!("{place}; {place}"));
+            let location = format!("{index} on {}", name(&cluster, index));
+            check(&cluster, "web", Some(index), &format!("{location}; {location}"));
         }
     }
 
@@ -318,7 +334,7 @@ mod tests {
     fn copy_falls_back_to_an_exited_container() {
         let mut cluster = cluster();
         let copies = |cluster: &Cluster, index, expected: &str| {
-            check_for(cluster, RequiredState::Container, "web", index, expected);
+            check_for(cluster, RequiredState::Exists, "web", index, expected);
         };
         cluster.report(|status| {
             if status.replica.index < 3 {
@@ -353,7 +369,11 @@ mod tests {
         let mut cluster = cluster();
         let plan = cluster.current();
         let me = cluster.look(|view| view.me.clone());
-        let lost = plan.assignments.iter().find(|one| one.host != me).expect("there are three");
+        let lost = plan
+            .assignments
+            .iter()
+            .find(|assignment| assignment.host != me)
+            .expect("there are three");
         let n = (1..=3).find(|n| host(*n) == lost.host).expect("it is one of them");
         cluster.kill(n);
         let (index, name) = (lost.replica.index, name(&cluster, lost.replica.index));

@@ -116,15 +116,16 @@ impl<'a> Checkout<'a> {
             command.env_clear().env("HOME", "/nonexistent").env("TMPDIR", "/");
         }
         let limit = if job.command.is_some() { APPLY_TIMEOUT } else { PLAN_TIMEOUT };
-        let ended = subprocess::run(command, "muster up", &input, limit).await;
-        let ended = ended.map_err(ApiError::cluster)?;
+        let result = subprocess::run(command, "muster up", &input, limit).await;
+        let result = result.map_err(ApiError::cluster)?;
         // Users know paths relative to the repository.
         let root = job.root.display().to_string();
         let text = |bytes: &[u8]| {
             String::from_utf8_lossy(bytes).replace(&format!("{root}/"), "").replace(&root, ".")
         };
-        let stderr = text(&ended.stderr);
-        let output = serde_json::from_str::<Result<CheckoutResult, ApiError>>(&text(&ended.stdout));
+        let stderr = text(&result.stderr);
+        let output =
+            serde_json::from_str::<Result<CheckoutResult, ApiError>>(&text(&result.stdout));
         let mut done = output.map_err(|_| {
             let last: String =
                 stderr.lines().last().unwrap_or_default().chars().take(NOTE_MAX).collect();
@@ -175,19 +176,19 @@ async fn run_blocking(root: &Path, work: fn(&Path) -> io::Result<()>) -> Result<
 fn normalise(root: &Path) -> io::Result<()> {
     let mut paths = vec![root.to_owned()];
     while let Some(path) = paths.pop() {
-        let about = fs::symlink_metadata(&path)?;
+        let metadata = fs::symlink_metadata(&path)?;
         if path.ends_with(".git") {
             // In a submodule, it is a file.
-            if about.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) }?;
+            if metadata.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) }?;
             continue;
         }
-        if about.is_dir() {
+        if metadata.is_dir() {
             for entry in fs::read_dir(&path)? {
                 paths.push(entry?.path());
             }
         }
-        if !about.is_symlink() {
-            let mode = if about.permissions().mode() & 0o100 == 0 { 0o644 } else { 0o755 };
+        if !metadata.is_symlink() {
+            let mode = if metadata.permissions().mode() & 0o100 == 0 { 0o644 } else { 0o755 };
             fs::set_permissions(&path, Permissions::from_mode(mode))?;
         }
     }

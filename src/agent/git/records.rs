@@ -196,8 +196,9 @@ impl TrackedApp {
 fn read(state: &State, app: AppName) -> Option<TrackedApp> {
     // There are two if an older host has written one.
     let sources = [Part::Source, Part::ConfinedSource].into_iter();
-    let source: Source =
-        sources.filter_map(|part| part.read(state, &app)).max_by_key(|one: &Source| one.number)?;
+    let source: Source = sources
+        .filter_map(|part| part.read(state, &app))
+        .max_by_key(|source: &Source| source.number)?;
     let requests = Part::Requests.read(state, &app).unwrap_or_default();
     let status = Part::Status.read(state, &app).unwrap_or_default();
     Some(TrackedApp::new(app, source, requests, status))

@@ -8,7 +8,7 @@ use muster_api::ApiError;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Remote {
     /// HTTP or HTTPS, with the scheme, host and port to which a token may be sent.
-    Web(String),
+    Http(String),
     Ssh,
     /// Git's own protocol, which has no authentication.
     Daemon,
@@ -46,7 +46,7 @@ impl Remote {
         }
         let url = Url::parse(text).map_err(|_| invalid())?;
         let remote = match before {
-            "https" | "http" => Self::Web(url.origin().ascii_serialization()),
+            "https" | "http" => Self::Http(url.origin().ascii_serialization()),
             "ssh" => Self::Ssh,
             "git" => Self::Daemon,
             _ => return Err(invalid()),
@@ -65,8 +65,8 @@ impl Remote {
     /// Returns the transports that the repository and its submodules may use.
     pub(super) fn protocols(&self) -> &'static str {
         match self {
-            Self::Web(origin) if origin.starts_with("http:") => "https:http",
-            Self::Web(_) => "https",
+            Self::Http(origin) if origin.starts_with("http:") => "https:http",
+            Self::Http(_) => "https",
             Self::Ssh => "https:ssh",
             Self::Daemon => "https:git",
             Self::Path => "https:file",
@@ -87,7 +87,7 @@ mod tests {
 
     #[test]
     fn common_urls_are_accepted() {
-        let web = |origin: &str| Remote::Web(origin.to_owned());
+        let web = |origin: &str| Remote::Http(origin.to_owned());
         for (url, remote) in [
             ("https://example.org/team/shop.git", web("https://example.org")),
             ("http://10.0.0.5:3000/shop/", web("http://10.0.0.5:3000")),

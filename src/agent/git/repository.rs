@@ -154,7 +154,7 @@ impl<'s> Repository<'s> {
             command.args(["-c", "http.followRedirects=false", "-c", &server.curl_setting()]);
         }
         let mut secret = Secret(String::new());
-        if let (Remote::Web(origin), Some(GitCredential::Token { username, token })) =
+        if let (Remote::Http(origin), Some(GitCredential::Token { username, token })) =
             (&self.remote, &self.settings.credential)
         {
             // Other servers, which a redirect or a submodule names, do not get the token.
@@ -189,7 +189,7 @@ impl<'s> Repository<'s> {
 
     fn hint(&self, reason: &str) -> &'static str {
         match self.remote {
-            Remote::Web(_) => "check the URL; a private repository needs a valid `--token-stdin`",
+            Remote::Http(_) => "check the URL; a private repository needs a valid `--token-stdin`",
             Remote::Ssh if reason.contains("Host key verification failed") => {
                 "if the key of the server has changed, pass the new one with `--known-hosts FILE`"
             }

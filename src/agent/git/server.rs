@@ -22,7 +22,7 @@ impl Server {
     /// If the URL is not for HTTP or SSH, cannot be resolved, or has an address that only the host reaches.
     pub(super) async fn for_member(url: &str, remote: &Remote) -> Result<Self, ApiError> {
         let (parsed, port) = match remote {
-            Remote::Web(origin) => (Url::parse(origin).ok(), None),
+            Remote::Http(origin) => (Url::parse(origin).ok(), None),
             Remote::Ssh if url.starts_with("ssh://") => (Url::parse(url).ok(), Some(22)),
             Remote::Ssh => {
                 let server = url.split(':').next().unwrap_or_default();
@@ -30,12 +30,12 @@ impl Server {
             }
             Remote::Daemon | Remote::Path => (None, None),
         };
-        let place = parsed.and_then(|parsed| {
+        let endpoint = parsed.and_then(|parsed| {
             Some((parsed.host_str()?.to_owned(), parsed.port_or_known_default().or(port)?))
         });
         // Git would look up another spelling of the host than the one that is checked here.
-        let place = place.filter(|(host, _)| has_literal_host(url, host));
-        let (host, port) = place.ok_or_else(|| {
+        let endpoint = endpoint.filter(|(host, _)| has_literal_host(url, host));
+        let (host, port) = endpoint.ok_or_else(|| {
             forbidden("members may not use this kind of repository URL")
                 .hint("use `https://HOST/PATH` or `git@HOST:PATH`")
         })?;

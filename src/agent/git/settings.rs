@@ -28,13 +28,13 @@ pub(super) fn poll_interval(settings: &GitRequest) -> Duration {
 ///
 /// If a setting is invalid, or not available to this client.
 pub(super) fn validate(
-    (asker, me): (&Principal, &Permissions),
+    (principal, me): (&Principal, &Permissions),
     mut request: GitRequest,
     known: &[TrackedApp],
 ) -> Result<GitRequest, ApiError> {
     let remote = Remote::parse(&request.url)?;
     if remote == Remote::Path {
-        check_local(asker, "a repository on a host's disk")?;
+        check_local(principal, "a repository on a host's disk")?;
     }
     if me.is_member() && !request.confined {
         return Err(forbidden("members may only set up confined sources").hint("add `--confined`"));
@@ -46,9 +46,9 @@ pub(super) fn validate(
         false => !one.source.by_member || Some(&one.app) == request.app.as_ref(),
     };
     // Prefer the app's own source, then the newest one.
-    let same = known.iter().filter(|one| one.source.settings.url == request.url).filter(may_lend);
-    let same = same.max_by_key(|one| (Some(&one.app) == request.app.as_ref(), one.source.number));
-    if let Some(GitRequest { credential, known_hosts, .. }) = same.map(|one| &one.source.settings) {
+    let same = known.iter().filter(|app| app.source.settings.url == request.url).filter(may_lend);
+    let same = same.max_by_key(|app| (Some(&app.app) == request.app.as_ref(), app.source.number));
+    if let Some(GitRequest { credential, known_hosts, .. }) = same.map(|app| &app.source.settings) {
         request.credential = request.credential.or_else(|| credential.clone());
         request.known_hosts = request.known_hosts.or_else(|| known_hosts.clone());
     }
@@ -103,8 +103,8 @@ pub(super) fn app_and_branch(settings: &GitRequest) -> Result<(AppName, String),
 fn check_credential(remote: &Remote, credential: Option<&GitCredential>) -> Result<(), ApiError> {
     let is_line = |text: &str| !text.is_empty() && !text.contains(char::is_control);
     let (message, hint) = match (remote, credential) {
-        (Remote::Web(_) | Remote::Daemon | Remote::Path, None) => return Ok(()),
-        (Remote::Web(_), Some(GitCredential::Token { username, token })) => {
+        (Remote::Http(_) | Remote::Daemon | Remote::Path, None) => return Ok(()),
+        (Remote::Http(_), Some(GitCredential::Token { username, token })) => {
             if is_line(username) && is_line(token) {
                 return Ok(());
             }
@@ -122,7 +122,7 @@ fn check_credential(remote: &Remote, credential: Option<&GitCredential>) -> Resu
         (Remote::Daemon | Remote::Path, Some(GitCredential::Token { .. })) => {
             ("a token needs an HTTPS URL", "use `https://HOST/PATH`")
         }
-        (Remote::Web(_) | Remote::Daemon | Remote::Path, Some(GitCredential::SshKey(_))) => {
+        (Remote::Http(_) | Remote::Daemon | Remote::Path, Some(GitCredential::SshKey(_))) => {
             ("an SSH key needs an SSH URL", "use `git@HOST:PATH`")
         }
     };
@@ -130,7 +130,7 @@ fn check_credential(remote: &Remote, credential: Option<&GitCredential>) -> Resu
 }
 
 fn check_app(app: &AppName) -> Result<(), ApiError> {
-    let fits = Part::ALL.iter().all(|one| one.stored_name(app).is_valid());
+    let fits = Part::ALL.iter().all(|part| part.stored_name(app).is_valid());
     if fits && app.is_valid() {
         return Ok(());
     }
@@ -154,11 +154,12 @@ fn check_branch(branch: &str) -> Result<(), ApiError> {
 fn validate_project(project: GitProject) -> Result<GitProject, ApiError> {
     let path = clean_path(&project.path);
     let files = project.files.iter().chain(&project.env_files);
-    for given in std::iter::once(&project.path).chain(files) {
-        let whole = if *given == project.path { path.clone() } else { format!("{path}/{given}") };
+    for relative in std::iter::once(&project.path).chain(files) {
+        let whole =
+            if *relative == project.path { path.clone() } else { format!("{path}/{relative}") };
         let is_outside = clean_path(&whole).split('/').next() == Some("..");
-        if is_outside || given.starts_with('/') || given == "-" {
-            return Err(ApiError::user(format!("`{given}` is not a path in the repository"))
+        if is_outside || relative.starts_with('/') || relative == "-" {
+            return Err(ApiError::user(format!("`{relative}` is not a path in the repository"))
                 .hint("use a relative path, such as `apps/shop`"));
         }
     }

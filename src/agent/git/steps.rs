@@ -30,9 +30,9 @@ pub(super) fn to_apply(followed: &TrackedApp, latest: &str, may_retry: bool) -> 
         true => {
             // An approval applies even if the branch has just moved on, but is then not retried.
             let approval = requests.approval.as_ref();
-            let approval =
-                approval.filter(|one| one.number > status.handled || one.commit == latest);
-            approval.map(|one| one.commit.as_str()).or_else(|| deployed(followed))?
+            let approval = approval
+                .filter(|approval| approval.number > status.handled || approval.commit == latest);
+            approval.map(|approval| approval.commit.as_str()).or_else(|| deployed(followed))?
         }
     };
     let is_due = deployed(followed) != Some(commit) && !is_paused(followed, commit, may_retry);
@@ -41,7 +41,8 @@ pub(super) fn to_apply(followed: &TrackedApp, latest: &str, may_retry: bool) -> 
 
 /// Returns true if the newest commit needs an approval that it does not have.
 pub(super) fn awaits_approval(followed: &TrackedApp, latest: &str) -> bool {
-    let is_approved = followed.requests.approval.as_ref().is_some_and(|one| one.commit == latest);
+    let is_approved =
+        followed.requests.approval.as_ref().is_some_and(|approval| approval.commit == latest);
     followed.source.settings.approve && !is_approved && deployed(followed) != Some(latest)
 }
 
@@ -53,8 +54,8 @@ pub(super) fn needs_plan(
     may_retry: bool,
 ) -> bool {
     let pending = followed.status.pending.as_ref();
-    let is_planned =
-        pending.is_some_and(|one| one.commit == latest && one.plan.from.as_ref() == current);
+    let is_planned = pending
+        .is_some_and(|pending| pending.commit == latest && pending.plan.from.as_ref() == current);
     followed.has_request() || !is_planned && !is_paused(followed, latest, may_retry)
 }
 
@@ -65,7 +66,8 @@ fn deployed(followed: &TrackedApp) -> Option<&str> {
 }
 
 fn is_paused(followed: &TrackedApp, commit: &str, may_retry: bool) -> bool {
-    let has_failed = followed.status.failure.as_ref().is_some_and(|one| one.commit == commit);
+    let has_failed =
+        followed.status.failure.as_ref().is_some_and(|failure| failure.commit == commit);
     has_failed && !may_retry && !followed.has_request()
 }
 
@@ -79,20 +81,20 @@ pub(super) fn backoff(every: Duration, n_failures: u32) -> Duration {
 ///
 /// # Errors
 ///
-/// If `asked` is not the start of it.
-pub(super) fn approvable(followed: &TrackedApp, asked: &str) -> Result<String, ApiError> {
+/// If `commit` is not the start of it.
+pub(super) fn approvable(followed: &TrackedApp, commit: &str) -> Result<String, ApiError> {
     let app = &followed.app;
-    if asked.len() < DIGITS_MIN || !asked.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-        return Err(ApiError::user(format!("invalid commit id `{asked}`"))
+    if commit.len() < DIGITS_MIN || !commit.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        return Err(ApiError::user(format!("invalid commit id `{commit}`"))
             .hint(format!("use at least its first {DIGITS_MIN} hexadecimal digits")));
     }
     let message = match &followed.status.pending {
-        Some(pending) if pending.commit.starts_with(&asked.to_ascii_lowercase()) => {
+        Some(pending) if pending.commit.starts_with(&commit.to_ascii_lowercase()) => {
             return Ok(pending.commit.clone());
         }
         Some(pending) => {
             let pending = short_commit(&pending.commit);
-            format!("commit {pending} of app `{app}` is waiting for approval, not {asked}")
+            format!("commit {pending} of app `{app}` is waiting for approval, not {commit}")
         }
         None => format!("no commit of app `{app}` is waiting for approval"),
     };
@@ -171,38 +173,38 @@ mod tests {
 
     #[test]
     fn commit_is_reapplied_only_on_sync_or_new_settings() {
-        let mut one = tracked_app(false);
-        assert_eq!(to_apply(&one, OLD, true), None);
-        assert_eq!(to_apply(&one, NEW, false).as_deref(), Some(NEW));
-        one.source.settings.every_seconds = Some(10);
-        assert_eq!(to_apply(&one, OLD, true), None);
-        one.requests.sync = 6;
-        assert_eq!(to_apply(&one, OLD, false).as_deref(), Some(OLD));
-        one.status.handled = 6;
-        one.source.settings.project.profiles.push("debug".to_owned());
-        assert_eq!(to_apply(&one, OLD, false).as_deref(), Some(OLD));
+        let mut app = tracked_app(false);
+        assert_eq!(to_apply(&app, OLD, true), None);
+        assert_eq!(to_apply(&app, NEW, false).as_deref(), Some(NEW));
+        app.source.settings.every_seconds = Some(10);
+        assert_eq!(to_apply(&app, OLD, true), None);
+        app.requests.sync = 6;
+        assert_eq!(to_apply(&app, OLD, false).as_deref(), Some(OLD));
+        app.status.handled = 6;
+        app.source.settings.project.profiles.push("debug".to_owned());
+        assert_eq!(to_apply(&app, OLD, false).as_deref(), Some(OLD));
     }
 
     #[test]
     fn failed_commit_is_retried_with_backoff() {
-        let mut one = tracked_app(false);
-        one.status.failure = Some(Failure { commit: NEW.to_owned(), reason: String::new() });
-        assert_eq!(to_apply(&one, NEW, false), None);
-        assert_eq!(to_apply(&one, NEW, true).as_deref(), Some(NEW));
+        let mut app = tracked_app(false);
+        app.status.failure = Some(Failure { commit: NEW.to_owned(), reason: String::new() });
+        assert_eq!(to_apply(&app, NEW, false), None);
+        assert_eq!(to_apply(&app, NEW, true).as_deref(), Some(NEW));
         let pauses = [1, 2, 3, 7, 99].map(|n| backoff(Duration::from_secs(60), n).as_secs());
         assert_eq!(pauses, [60, 120, 240, 3600, 3600]);
     }
 
     #[test]
     fn only_approved_commits_are_applied() {
-        let mut one = tracked_app(true);
-        assert!(to_apply(&one, NEW, true).is_none() && awaits_approval(&one, NEW));
-        assert!(!awaits_approval(&one, OLD));
-        one.requests.sync = 6;
-        assert_eq!(to_apply(&one, NEW, true).as_deref(), Some(OLD), "a sync approves nothing");
-        one.requests.approval = approval(7, NEW);
-        assert_eq!(to_apply(&one, "cccccccccc", false).as_deref(), Some(NEW));
-        assert!(awaits_approval(&one, "cccccccccc") && !awaits_approval(&one, NEW));
+        let mut app = tracked_app(true);
+        assert!(to_apply(&app, NEW, true).is_none() && awaits_approval(&app, NEW));
+        assert!(!awaits_approval(&app, OLD));
+        app.requests.sync = 6;
+        assert_eq!(to_apply(&app, NEW, true).as_deref(), Some(OLD), "a sync approves nothing");
+        app.requests.approval = approval(7, NEW);
+        assert_eq!(to_apply(&app, "cccccccccc", false).as_deref(), Some(NEW));
+        assert!(awaits_approval(&app, "cccccccccc") && !awaits_approval(&app, NEW));
     }
 
     #[test]
@@ -216,12 +218,12 @@ mod tests {
 
     #[test]
     fn pending_commit_is_replanned_when_the_app_changes() {
-        let mut one = tracked_app(true);
-        one.status.pending = pending(NEW);
-        assert!(!needs_plan(&one, NEW, Some(&"r1".into()), true));
-        assert!(needs_plan(&one, NEW, Some(&"r2".into()), true));
-        assert_eq!(approvable(&one, "BBBBBBB").as_deref(), Ok(NEW));
-        assert_eq!(approvable(&one, OLD).unwrap_err().kind, ErrorKind::Conflict);
-        assert_eq!(approvable(&one, "bb").unwrap_err().kind, ErrorKind::User);
+        let mut app = tracked_app(true);
+        app.status.pending = pending(NEW);
+        assert!(!needs_plan(&app, NEW, Some(&"r1".into()), true));
+        assert!(needs_plan(&app, NEW, Some(&"r2".into()), true));
+        assert_eq!(approvable(&app, "BBBBBBB").as_deref(), Ok(NEW));
+        assert_eq!(approvable(&app, OLD).unwrap_err().kind, ErrorKind::Conflict);
+        assert_eq!(approvable(&app, "bb").unwrap_err().kind, ErrorKind::User);
     }
 }

@@ -19,7 +19,7 @@ pub(super) struct SyncRound<'a> {
     agent: &'a Agent,
     cluster: &'a Cluster,
     /// Its status is updated as the check proceeds.
-    followed: TrackedApp,
+    tracked: TrackedApp,
     /// The last stored status.
     saved: Status,
     /// Whether a commit that has failed may be tried again.
@@ -31,11 +31,11 @@ impl<'a> SyncRound<'a> {
     pub(super) fn new(
         agent: &'a Agent,
         cluster: &'a Cluster,
-        followed: TrackedApp,
+        tracked: TrackedApp,
         may_retry: bool,
     ) -> Self {
-        let saved = followed.status.clone();
-        Self { agent, cluster, followed, saved, may_retry, has_failed: false }
+        let saved = tracked.status.clone();
+        Self { agent, cluster, tracked, saved, may_retry, has_failed: false }
     }
 
     /// Runs the check. A host that is not the polling host takes over if it can read the repository. Returns true if a
@@ -45,33 +45,32 @@ impl<'a> SyncRound<'a> {
     ///
     /// If the status cannot be stored.
     pub(super) async fn run(mut self) -> Result<bool, ApiError> {
-        let source = self.followed.source.clone();
+        let source = self.tracked.source.clone();
         let looked_up = async {
             let repository = Repository::open(&source.settings, source.by_member).await?;
             let (_, latest) = repository.head(Some(&source.branch)).await?;
             Ok::<_, ApiError>((repository, latest))
         };
         let looked_up = looked_up.await;
-        self.agent.git.record_check(&self.followed.app, self.cluster.core.now().wall);
+        self.agent.git.record_check(&self.tracked.app, self.cluster.core.now().wall);
         match looked_up {
             Ok((repository, latest)) => {
-                let status = &mut self.followed.status;
+                let status = &mut self.tracked.status;
                 (status.host, status.unreadable) = (Some(self.cluster.host.clone()), None);
                 status.latest = Some(latest.clone());
-                let checkout =
-                    Checkout::new(self.agent, &source.settings, Some(&self.followed.app));
+                let checkout = Checkout::new(self.agent, &source.settings, Some(&self.tracked.app));
                 let result = self.follow(&repository, &checkout, &latest).await;
                 checkout.remove().await;
                 result?;
             }
-            Err(_) if *self.followed.poller() != self.cluster.host => return Ok(false),
+            Err(_) if *self.tracked.poller() != self.cluster.host => return Ok(false),
             Err(error) => {
-                let old = self.followed.status.unreadable.take();
-                self.followed.status.unreadable = Some(reason(&error, old));
+                let old = self.tracked.status.unreadable.take();
+                self.tracked.status.unreadable = Some(reason(&error, old));
             }
         }
-        let requested = self.followed.last_request();
-        let status = &mut self.followed.status;
+        let requested = self.tracked.last_request();
+        let status = &mut self.tracked.status;
         (status.is_busy, status.handled) = (false, status.handled.max(requested));
         self.save().await?;
         Ok(self.has_failed)
@@ -85,29 +84,30 @@ impl<'a> SyncRound<'a> {
     ) -> Result<(), ApiError> {
         // The failure of an approved commit stays visible until the branch moves again.
         if self.saved.latest.as_deref() != Some(latest) {
-            self.followed.status.failure = None;
+            self.tracked.status.failure = None;
         }
-        let waits = steps::awaits_approval(&self.followed, latest);
-        self.followed.status.pending.take_if(|pending| !waits || pending.commit != latest);
-        if let Some(commit) = steps::to_apply(&self.followed, latest, self.may_retry) {
+        let waits = steps::awaits_approval(&self.tracked, latest);
+        self.tracked.status.pending.take_if(|pending| !waits || pending.commit != latest);
+        if let Some(commit) = steps::to_apply(&self.tracked, latest, self.may_retry) {
             // Retries stay quiet, so that they cause no gossip.
-            if self.followed.status.failure.is_none() {
-                self.followed.status.is_busy = true;
+            if self.tracked.status.failure.is_none() {
+                self.tracked.status.is_busy = true;
                 self.save().await?;
             }
             let result = self.apply(repository, checkout, &commit).await;
             self.record(&commit, result);
         }
-        let app = self.followed.app.clone();
-        let current = move |core: &Core| core.state().winner(&app).map(|one| one.id().clone());
+        let app = self.tracked.app.clone();
+        let current =
+            move |core: &Core| core.state().winner(&app).map(|revision| revision.id().clone());
         let current = self.cluster.core.query(current).await?;
-        if waits && steps::needs_plan(&self.followed, latest, current.as_ref(), self.may_retry) {
+        if waits && steps::needs_plan(&self.tracked, latest, current.as_ref(), self.may_retry) {
             let planned =
-                checkout.run(repository, (&self.followed.source.branch, latest), None).await;
-            self.followed.status.pending = None;
+                checkout.run(repository, (&self.tracked.source.branch, latest), None).await;
+            self.tracked.status.pending = None;
             let result = planned.map(|(subject, done)| {
                 let pending = Pending { commit: latest.to_owned(), subject, plan: done.plan };
-                self.followed.status.pending = Some(pending);
+                self.tracked.status.pending = Some(pending);
             });
             self.record(latest, result);
         }
@@ -120,15 +120,16 @@ impl<'a> SyncRound<'a> {
         checkout: &Checkout<'_>,
         commit: &str,
     ) -> Result<(), ApiError> {
-        let TrackedApp { app, source, requests, .. } = &self.followed;
+        let TrackedApp { app, source, requests, .. } = &self.tracked;
         let command = Some(format!("deploy git {}", short_commit(commit)));
         let (subject, done) = checkout.run(repository, (&source.branch, commit), command).await?;
         let submitted =
             done.submitted.ok_or_else(|| ApiError::cluster("bug: nothing was submitted"))?;
         tracing::info!(%app, commit, sequence = submitted.sequence, "deployed a commit");
         let (app, id) = (app.clone(), submitted.revision.clone());
-        let content =
-            move |core: &Core| core.state().revision(&app, &id).map(|one| fingerprint(one));
+        let content = move |core: &Core| {
+            core.state().revision(&app, &id).map(|revision| fingerprint(revision))
+        };
         let approval = requests.approval.as_ref().filter(|approval| approval.commit == commit);
         let deployed = Deployed {
             commit: commit.to_owned(),
@@ -140,10 +141,10 @@ impl<'a> SyncRound<'a> {
             fingerprint: self.cluster.core.query(content).await?.unwrap_or_default(),
             approved_by: approval.and_then(|approval| approval.by.clone()),
         };
-        let old = self.followed.clone();
+        let old = self.tracked.clone();
         let ran = move |core: &Core| view::last_good_commit(core.state(), &old).cloned();
         let ran = self.cluster.core.query(ran).await?;
-        let status = &mut self.followed.status;
+        let status = &mut self.tracked.status;
         if let Some(ran) = ran.filter(|ran| ran.commit != commit || ran.project != deployed.project)
         {
             status.previous = Some(ran);
@@ -154,10 +155,10 @@ impl<'a> SyncRound<'a> {
 
     /// Records the result of applying or planning a commit.
     fn record(&mut self, commit: &str, result: Result<(), ApiError>) {
-        let failure = &mut self.followed.status.failure;
+        let failure = &mut self.tracked.status.failure;
         let old = failure.take_if(|failure| failure.commit == commit).map(|old| old.reason);
         if let Err(error) = result {
-            tracing::warn!(app = %self.followed.app, commit, %error, "cannot deploy a commit");
+            tracing::warn!(app = %self.tracked.app, commit, %error, "cannot deploy a commit");
             *failure = Some(Failure { commit: commit.to_owned(), reason: reason(&error, old) });
             self.has_failed = true;
         }
@@ -165,13 +166,13 @@ impl<'a> SyncRound<'a> {
 
     /// Stores the status if it has changed, unless the settings were replaced or removed.
     async fn save(&mut self) -> Result<(), ApiError> {
-        let TrackedApp { app, status, .. } = &self.followed;
+        let TrackedApp { app, status, .. } = &self.tracked;
         if *status == self.saved {
             return Ok(());
         }
-        let (asked, number) = (app.clone(), status.source);
+        let (app_name, number) = (app.clone(), status.source);
         let is_current = move |state: &State| {
-            records::find(state, &asked).is_ok_and(|now| now.source.number == number)
+            records::find(state, &app_name).is_ok_and(|now| now.source.number == number)
         };
         self.agent
             .write_stored(self.cluster, Part::Status.stored_name(app), Some(status), is_current)
@@ -186,6 +187,6 @@ fn reason(error: &ApiError, old: Option<String>) -> String {
     let message = error.message.chars().take(REASON_MAX);
     let hint = error.hint.as_ref().map(|hint| format!("\n  hint: {hint}")).unwrap_or_default();
     let new: String = message.chain(hint.chars()).collect();
-    let words = |text: &str| text.replace(|c: char| c.is_ascii_digit(), "");
-    old.filter(|old| words(old) == words(&new)).unwrap_or(new)
+    let without_digits = |text: &str| text.replace(|c: char| c.is_ascii_digit(), "");
+    old.filter(|old| without_digits(old) == without_digits(&new)).unwrap_or(new)
 }

@@ -30,7 +30,7 @@ struct Schedule {
     /// Number of the last request that a round has seen.
     request: u64,
     /// Since when the polling host needs a replacement.
-    vacant: Option<Instant>,
+    vacant_since: Option<Instant>,
     /// Number of consecutive attempts that failed, and when the last one ended.
     failures: Option<(u32, Instant)>,
 }
@@ -44,9 +44,9 @@ impl Schedule {
         takeover: Option<Duration>,
     ) -> bool {
         let every = settings::poll_interval(&followed.source.settings);
-        let has_rested = |pause| self.ended.is_none_or(|ended| ended.elapsed() >= pause);
-        self.vacant = takeover.and(self.vacant.or_else(|| Some(Instant::now())));
-        let is_due = match self.vacant.zip(takeover) {
+        let has_rested = |pause| self.ended.is_none_or(|ended_at| ended_at.elapsed() >= pause);
+        self.vacant_since = takeover.and(self.vacant_since.or_else(|| Some(Instant::now())));
+        let is_due = match self.vacant_since.zip(takeover) {
             Some((since, delay)) => since.elapsed() >= delay && has_rested(every.max(delay)),
             None => is_poller && (followed.last_request() != self.request || has_rested(every)),
         };
@@ -78,11 +78,11 @@ pub(super) async fn run(agent: Agent, cluster: Arc<Cluster>) {
     let mut rounds = FuturesUnordered::new();
     // To a host that was removed, all others seem to be down.
     while !is_removed(&cluster) {
-        let look = |core: &Core| {
+        let query = |core: &Core| {
             let all = records::all(core.state()).into_iter();
-            all.map(|one| (steps::takeover_delay(core, &one), one)).collect::<Vec<_>>()
+            all.map(|app| (steps::takeover_delay(core, &app), app)).collect::<Vec<_>>()
         };
-        let Ok(mut all) = cluster.core.query(look).await else { return };
+        let Ok(mut all) = cluster.core.query(query).await else { return };
         let is_followed = |app: &AppName| all.iter().any(|(_, one)| one.app == *app);
         schedules.retain(|app, schedule| schedule.is_running || is_followed(app));
         agent.git.retain_checks(is_followed);
@@ -97,12 +97,12 @@ pub(super) async fn run(agent: Agent, cluster: Arc<Cluster>) {
             }
         }
         // All branches are cancel-safe: the rounds stay in their set.
-        let ended = tokio::select! {
+        let result = tokio::select! {
             Some(ended) = rounds.next() => Some(ended),
             () = agent.git.woken() => None,
             () = tokio::time::sleep(POLL_INTERVAL) => None,
         };
-        if let Some((app, has_failed)) = ended {
+        if let Some((app, has_failed)) = result {
             schedules.entry(app).or_default().end(has_failed);
         }
     }

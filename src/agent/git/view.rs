@@ -58,9 +58,9 @@ pub(super) fn view(core: &Core, followed: &TrackedApp, wall: WallSeconds) -> Git
         running_subject: running.map(|one| one.subject.clone()),
         approved_by: running.and_then(|one| one.approved_by.clone()),
         latest_commit: status.latest.clone(),
-        pending_commit: pending.map(|one| one.commit.clone()),
-        pending_subject: pending.map(|one| one.subject.clone()),
-        pending_plan: pending.map(|one| one.plan.clone()),
+        pending_commit: pending.map(|pending| pending.commit.clone()),
+        pending_subject: pending.map(|pending| pending.subject.clone()),
+        pending_plan: pending.map(|pending| pending.plan.clone()),
         revision: deployed.map(|one| one.revision.clone()),
         sequence: deployed.map(|one| one.sequence),
         drift,
@@ -83,7 +83,7 @@ pub(crate) fn blocked(core: &Core) -> Vec<(AppName, String)> {
     let short = |reason: String| {
         reason.lines().filter(|line| !is_excerpt(line)).collect::<Vec<_>>().join("\n")
     };
-    all.filter_map(|one| Some((one.app.clone(), short(blocker(core, &one)?)))).collect()
+    all.filter_map(|app| Some((app.app.clone(), short(blocker(core, &app)?)))).collect()
 }
 
 /// Returns why new commits are not submitted.
@@ -135,7 +135,8 @@ fn is_same(state: &State, current: &SealedRevision, deployed: &Deployed) -> bool
     if *current.id() == deployed.revision {
         return true;
     }
-    let known = state.revision(&current.app, &deployed.revision).map(|one| fingerprint(one));
+    let known =
+        state.revision(&current.app, &deployed.revision).map(|revision| fingerprint(revision));
     fingerprint(current) == *known.as_ref().unwrap_or(&deployed.fingerprint)
 }
 
@@ -164,14 +165,15 @@ fn drift(state: &State, current: &SealedRevision, deployed: &Deployed) -> Vec<St
 /// Returns why a rollout needs attention.
 fn rollout_problem(detail: &AppDetail) -> Option<String> {
     let paused = detail.services.iter().find_map(|service| {
-        let rollout = service.rollout.as_ref().filter(|one| one.stage == Stage::Paused)?;
+        let rollout = service.rollout.as_ref().filter(|rollout| rollout.stage == Stage::Paused)?;
         let why = rollout.reason.as_deref().unwrap_or("a replica failed");
         Some(format!("the update of `{}` is paused: {why}", service.service))
     });
     paused.or_else(|| {
         let mut replicas = detail.replicas.iter();
-        let bad = replicas.find(|one| {
-            one.stuck || detail.failed && matches!(one.phase, Some(Phase::Failed | Phase::Backoff))
+        let bad = replicas.find(|replica| {
+            replica.stuck
+                || detail.failed && matches!(replica.phase, Some(Phase::Failed | Phase::Backoff))
         })?;
         Some(format!("replica `{}`: {}", bad.replica, bad.reason.as_deref().unwrap_or("it failed")))
     })

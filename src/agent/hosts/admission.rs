@@ -44,7 +44,7 @@ pub(crate) async fn admit(
     let JoinHello { host, name, agent_version } = hello;
     let name = name.unwrap_or_else(|| host.to_string());
     let (asked_host, asked_name) = (host.clone(), name.clone());
-    let look = cluster.core.query(move |core| {
+    let query = cluster.core.query(move |core| {
         let view = core.view();
         let others = view.hosts.iter().filter(|(id, _)| **id != &asked_host);
         let namesake = others
@@ -58,7 +58,7 @@ pub(crate) async fn admit(
         (removed, namesake, used, members.collect::<Vec<_>>(), live_members(core))
     });
     let (removed, namesake, used, members, alive) =
-        look.await.map_err(|error| JoinRefused { message: error.message, hint: error.hint })?;
+        query.await.map_err(|error| JoinRefused { message: error.message, hint: error.hint })?;
     if removed {
         return Err(JoinRefused {
             message: format!("the key of this host ({host}) was removed from the cluster"),
@@ -72,14 +72,12 @@ pub(crate) async fn admit(
         });
     }
     let pool = cluster.settings.pool;
-    let subnet =
-        cluster.given.reserve((&cluster.host, &alive), pool, &host, &used).ok_or_else(|| {
-            JoinRefused {
-                message: format!(
-                    "the pool {pool} is exhausted: every subnet is assigned to a host"
-                ),
-                hint: None,
-            }
+    let subnet = cluster
+        .reserved_subnets
+        .reserve((&cluster.host, &alive), pool, &host, &used)
+        .ok_or_else(|| JoinRefused {
+            message: format!("the pool {pool} is exhausted: every subnet is assigned to a host"),
+            hint: None,
         })?;
     cluster.core.event(Event::Joined(host.clone(), address)).await;
     tracing::info!(%host, name, %address, %subnet, agent_version, "admitting a host");

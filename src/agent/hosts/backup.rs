@@ -22,10 +22,10 @@ use muster_swarm::{Actor, Identity, SavedKeys, WallClock};
 impl Backups for Agent {
     async fn backup(&self) -> Result<Backup, ApiError> {
         let cluster = self.cluster()?;
-        let made = backup(&cluster).await;
-        self.audit_change(&Actor::local(), AuditChange::of("cluster backup".to_owned()), &made)
+        let result = backup(&cluster).await;
+        self.audit_change(&Actor::local(), AuditChange::of("cluster backup".to_owned()), &result)
             .await;
-        made
+        result
     }
 
     async fn restore(&self, request: RestoreRequest) -> Result<Status, ApiError> {

@@ -51,16 +51,16 @@ impl Agent {
         let known = cluster.core.query(known_keys).await?;
         let now = WallClock::system().now();
         let old = cluster.transport.identity().authority_id();
-        let made = cluster.keys.update(move |identity| identity.rotated(known, now).map(Some));
-        let made = made.await;
-        let new = made.as_ref().map(|(identity, _)| identity.authority_id());
+        let result = cluster.keys.update(move |identity| identity.rotated(known, now).map(Some));
+        let result = result.await;
+        let new = result.as_ref().map(|(identity, _)| identity.authority_id());
         let changed = AuditChange {
-            what: "ca rotate".to_owned(),
+            operation: "ca rotate".to_owned(),
             old: old.fingerprint,
             new: new.map(|new| new.fingerprint).unwrap_or_default(),
         };
-        self.audit_change(by, changed, &made).await;
-        made?;
+        self.audit_change(by, changed, &result).await;
+        result?;
         tracing::warn!("using a new CA; sending it to the other members");
         let handed = self.distribute(cluster).await?;
         self.authority_status(cluster, &handed).await
@@ -77,33 +77,34 @@ impl Agent {
         handed: &BTreeSet<HostId>,
     ) -> Result<Authority, ApiError> {
         let identity = cluster.transport.identity();
-        let mine = identity.authority_id();
+        let own_id = identity.authority_id();
         let hosts = cluster.core.query(host_authorities).await?.into_iter();
         let hosts = hosts.map(|(id, name, liveness, says)| {
-            let has_it = id == cluster.host || handed.contains(&id) || says.as_ref() == Some(&mine);
+            let has_it =
+                id == cluster.host || handed.contains(&id) || says.as_ref() == Some(&own_id);
             AuthorityHost { id, name, liveness, has_it }
         });
         let mut hosts: Vec<AuthorityHost> = hosts.collect();
         hosts.sort_by(|a, b| a.name.cmp(&b.name));
         let (begins, ends) = identity.authority_dates().unwrap_or_default();
-        let AuthorityId { number, fingerprint } = mine;
+        let AuthorityId { number, fingerprint } = own_id;
         Ok(Authority { number, fingerprint, begins, ends, hosts })
     }
 
     /// Sends this host's CA to every live member that reports an older one. Returns the members that adopted it.
     pub(crate) async fn distribute(&self, cluster: &Cluster) -> Result<BTreeSet<HostId>, ApiError> {
         let identity = cluster.transport.identity();
-        let mine = identity.authority_id();
-        if mine.number == 1 {
+        let own_id = identity.authority_id();
+        if own_id.number == 1 {
             // Every host has the first CA.
             return Ok(BTreeSet::new());
         }
         let hosts = cluster.core.query(host_authorities).await?.into_iter();
         let behind = hosts.filter(|(id, _, liveness, says)| {
-            *id != cluster.host && *liveness == Liveness::Alive && says.as_ref() < Some(&mine)
+            *id != cluster.host && *liveness == Liveness::Alive && says.as_ref() < Some(&own_id)
         });
         let request = calls::Authority(Box::new(identity.succession()));
-        let asked = behind.map(|(id, name, ..)| {
+        let calls = behind.map(|(id, name, ..)| {
             let request = &request;
             async move {
                 match self.call(cluster, &id, request, RPC_TIMEOUT).await {
@@ -118,7 +119,7 @@ impl Agent {
                 }
             }
         });
-        let handed = futures_util::future::join_all(asked).await;
+        let handed = futures_util::future::join_all(calls).await;
         Ok(handed.into_iter().flatten().collect())
     }
 
@@ -137,8 +138,8 @@ impl Agent {
         let adopted = cluster.keys.update(change).await;
         if !matches!(&adopted, Ok((_, false))) {
             let new = adopted.as_ref().map(|(identity, _)| identity.authority_id().fingerprint);
-            let (what, new) = ("ca adopt".to_owned(), new.unwrap_or_default());
-            let changed = AuditChange { what, old: old.fingerprint, new };
+            let (operation, new) = ("ca adopt".to_owned(), new.unwrap_or_default());
+            let changed = AuditChange { operation, old: old.fingerprint, new };
             self.audit_change(&Actor::host(from), changed, &adopted).await;
         }
         let (_, is_new) = adopted?;

@@ -72,37 +72,37 @@ impl Agent {
     /// If it is already a member, or cannot become one.
     pub(crate) async fn enter_cluster(
         &self,
-        what: &str,
+        action: &str,
         make: impl Future<Output = Result<Arc<Cluster>, ApiError>>,
         meeting: Duration,
     ) -> Result<Status, ApiError> {
-        let _one = self.setting_up.try_acquire().map_err(|_| busy())?;
+        let _one = self.setup_lock.try_acquire().map_err(|_| busy())?;
         let info = with_short_timeout(self.engine.info()).await.and_then(Result::ok);
         if let Some(docker) = info.and_then(|info| info.offers.unsupported) {
             return Err(ApiError::user(docker.to_string()).hint(docker.hint()));
         }
         self.leave_after_removal().await?;
-        let made = make.await;
-        self.audit_membership(what, &made).await;
-        let cluster = made?;
+        let result = make.await;
+        self.audit_membership(action, &result).await;
+        let cluster = result?;
         // An `up` may follow immediately and needs this host's inventory.
         cluster.observer.refresh().await;
         // After "joined", users expect to see the other hosts.
-        let met = async {
+        let peer_joined = async {
             while cluster.core.query(|core| live_members(core).len() < 2).await.unwrap_or(false) {
                 tokio::time::sleep(PEER_POLL_INTERVAL).await;
             }
         };
         // If a firewall blocks the connections, this times out and the status shows the problem.
-        let _ = tokio::time::timeout(meeting, met).await;
+        let _ = tokio::time::timeout(meeting, peer_joined).await;
         self.cluster.send_replace(Some(cluster));
         self.local_status().await
     }
 
-    async fn audit_membership(&self, what: &str, made: &Result<Arc<Cluster>, ApiError>) {
-        let new = made.as_ref().map(|cluster| cluster.identity.cluster().to_owned());
-        let (what, new) = (what.to_owned(), new.unwrap_or_default());
-        self.audit_change(&Actor::local(), AuditChange::to(what, new), made).await;
+    async fn audit_membership(&self, action: &str, result: &Result<Arc<Cluster>, ApiError>) {
+        let new = result.as_ref().map(|cluster| cluster.identity.cluster().to_owned());
+        let (what, new) = (action.to_owned(), new.unwrap_or_default());
+        self.audit_change(&Actor::local(), AuditChange::to(what, new), result).await;
     }
 
     /// Deletes the cluster if this host is its only member.
@@ -114,7 +114,7 @@ impl Agent {
         &self,
         request: LeaveRequest,
     ) -> Result<LeaveResponse, ApiError> {
-        let _one = self.setting_up.try_acquire().map_err(|_| busy())?;
+        let _one = self.setup_lock.try_acquire().map_err(|_| busy())?;
         let cluster = self.cluster()?;
         let name = cluster.identity.cluster().to_owned();
         let apps = cluster.core.query(move |core| check_leave(core, request)).await??;
@@ -126,7 +126,8 @@ impl Agent {
             .leave_after_removal()
             .await
             .map(|()| LeaveResponse { cluster: name.clone(), apps });
-        let changed = AuditChange { what: "leave".to_owned(), old: name, ..AuditChange::default() };
+        let changed =
+            AuditChange { operation: "leave".to_owned(), old: name, ..AuditChange::default() };
         self.audit_change(&Actor::local(), changed, &left).await;
         left
     }
@@ -177,7 +178,8 @@ fn check_leave(core: &Core, request: LeaveRequest) -> Result<Vec<AppName>, ApiEr
             .hint(format!("to remove this one, run `muster node rm {name}` on another host")));
     }
     let state = core.state();
-    let runs = |app: &&AppName| state.winner(app).is_some_and(|one| one.intent == Intent::Run);
+    let runs =
+        |app: &&AppName| state.winner(app).is_some_and(|revision| revision.intent == Intent::Run);
     let apps: Vec<AppName> = state.apps().filter(runs).cloned().collect();
     match apps.first() {
         Some(app) if !request.force => {

@@ -32,24 +32,24 @@ const EXTERNAL_ADDRESSES: [IpAddr; 2] = [
     IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1)),
 ];
 
-/// Returns the local address for connections to `there`, with the agent's port.
-fn address_towards(listen: SocketAddr, there: IpAddr) -> Option<SocketAddr> {
+/// Returns the local address for connections to `remote`, with the agent's port.
+fn address_towards(listen: SocketAddr, remote: IpAddr) -> Option<SocketAddr> {
     if !listen.ip().is_unspecified() {
         return Some(listen);
     }
-    let any: IpAddr = match there {
+    let any: IpAddr = match remote {
         IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
         IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
     };
     let socket = UdpSocket::bind((any, 0)).ok()?;
     // Only queries the kernel's routing table.
-    socket.connect((there, 9)).ok()?;
+    socket.connect((remote, 9)).ok()?;
     Some(SocketAddr::new(socket.local_addr().ok()?.ip(), listen.port()))
 }
 
 /// Returns the address that the default route uses, preferring IPv4.
 pub(crate) fn default_address(listen: SocketAddr) -> Option<SocketAddr> {
-    EXTERNAL_ADDRESSES.into_iter().find_map(|there| address_towards(listen, there))
+    EXTERNAL_ADDRESSES.into_iter().find_map(|remote| address_towards(listen, remote))
 }
 
 /// Restores locations from the stored records, so that path discovery starts before the first connection. Returns
@@ -61,7 +61,8 @@ pub(crate) fn restore(
     mut facts: HostFacts,
 ) -> HostFacts {
     let me = transport.identity().host().clone();
-    let hosts = records.iter().filter_map(|one| Some((&one.owner, one.fact()?.as_host()?)));
+    let hosts =
+        records.iter().filter_map(|record| Some((&record.owner, record.fact()?.as_host()?)));
     let mut hosts: BTreeMap<&HostId, &HostFacts> = hosts.collect();
     if let Some(last) = hosts.remove(&me) {
         facts.address = last.address;
@@ -111,9 +112,9 @@ pub(crate) fn start(
     let locator = Locator {
         cluster: Arc::clone(cluster),
         listen,
-        told: (facts.address, facts.location.clone()),
+        reported: (facts.address, facts.location.clone()),
         contacts: None,
-        silent_since: BTreeMap::new(),
+        unreachable_since: BTreeMap::new(),
     };
     supervisor.spawn_essential("location", locator.run(intents));
 }
@@ -122,11 +123,11 @@ struct Locator {
     cluster: Arc<Cluster>,
     listen: SocketAddr,
     /// What the core knows.
-    told: (SocketAddr, Location),
+    reported: (SocketAddr, Location),
     /// What the transport knows.
     contacts: Option<BTreeMap<HostId, Contact>>,
     /// When each live host became unreachable.
-    silent_since: BTreeMap<HostId, Instant>,
+    unreachable_since: BTreeMap<HostId, Instant>,
 }
 
 impl Locator {
@@ -160,7 +161,7 @@ impl Locator {
     async fn check(&mut self) {
         let paths = self.cluster.transport.paths().all();
         let addresses = self.check_addresses(&paths).await;
-        let (last, before) = self.told.clone();
+        let (last, before) = self.reported.clone();
         // Until a member has responded, a host cannot tell a router's address from an outdated one.
         let has_joined = before.contact.is_some() && !self.cluster.settings.members.is_empty();
         let is_blind = addresses.seen.is_empty() && (has_joined || !paths.is_empty());
@@ -183,7 +184,7 @@ impl Locator {
         let anchor = anchor.filter(|_| !distances.is_empty());
         let location = Location { contact, anchor, unreachable: self.unreachable().await };
         if (main, &location) != (last, &before) {
-            self.told = (main, location.clone());
+            self.reported = (main, location.clone());
             self.cluster.core.event(Event::Located(main, Box::new(location))).await;
         }
     }
@@ -223,12 +224,13 @@ impl Locator {
         let members = self.cluster.core.query(members).await.unwrap_or_default();
         let tunnels = self.cluster.tunnels.iter().flat_map(|tunnels| tunnels.states());
         let closed: BTreeSet<HostId> =
-            tunnels.filter(|one| !one.open).map(|one| one.host).collect();
+            tunnels.filter(|peer| !peer.open).map(|peer| peer.host).collect();
         let silent = members.into_iter().filter(|(id, reaches)| !reaches || closed.contains(id));
-        let since = |id: &HostId| self.silent_since.get(id).copied().unwrap_or_else(Instant::now);
-        self.silent_since = silent.map(|(id, _)| (id.clone(), since(&id))).collect();
+        let since =
+            |id: &HostId| self.unreachable_since.get(id).copied().unwrap_or_else(Instant::now);
+        self.unreachable_since = silent.map(|(id, _)| (id.clone(), since(&id))).collect();
         let long = self
-            .silent_since
+            .unreachable_since
             .iter()
             .filter(|(_, since)| since.elapsed() >= UNREACHABLE_GRACE_PERIOD);
         long.map(|(id, _)| id.clone()).collect()

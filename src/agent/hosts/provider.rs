@@ -22,20 +22,20 @@ pub(crate) const QUEUE_SIZE: usize = 4;
 /// Interval between checks whether the program is installed.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Processes requests from `asks`, and reports to the core whether the program is installed here.
-pub(crate) async fn serve(cluster: Arc<Cluster>, mut asks: mpsc::Receiver<ProviderRequest>) {
-    let mut looks = tokio::time::interval(POLL_INTERVAL);
-    looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+/// Processes requests from `requests`, and reports to the core whether the program is installed here.
+pub(crate) async fn serve(cluster: Arc<Cluster>, mut requests: mpsc::Receiver<ProviderRequest>) {
+    let mut ticker = tokio::time::interval(POLL_INTERVAL);
+    ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         // Both branches are cancel-safe.
-        let ask = tokio::select! {
-            ask = asks.recv() => match ask {
+        let request = tokio::select! {
+            ask = requests.recv() => match ask {
                 Some(ask) => Some(ask),
                 None => return,
             },
-            _ = looks.tick() => None,
+            _ = ticker.tick() => None,
         };
-        match ask {
+        match request {
             Some(ask) => {
                 let one = Arc::clone(&cluster);
                 cluster.supervisor.spawn_until_stop("provider call", async move {
@@ -49,8 +49,8 @@ pub(crate) async fn serve(cluster: Arc<Cluster>, mut asks: mpsc::Receiver<Provid
                     core.state().provider().and_then(|provider| provider.command.clone())
                 });
                 let Ok(wanted) = wanted.await else { return };
-                let here = wanted.filter(|program| check_executable(program).is_ok());
-                cluster.core.event(Event::Provides(here)).await;
+                let installed = wanted.filter(|program| check_executable(program).is_ok());
+                cluster.core.event(Event::Provides(installed)).await;
             }
         }
     }

@@ -31,8 +31,8 @@ impl Agent {
         request: RemoveRequest,
     ) -> Result<Removal, ApiError> {
         let RemoveRequest { host, force, dry_run } = request;
-        let looked = cluster.core.on_snapshot(move |core| plan_removal(core, &host)).await?;
-        let (mut removal, volumes) = looked?;
+        let planned = cluster.core.on_snapshot(move |core| plan_removal(core, &host)).await?;
+        let (mut removal, volumes) = planned?;
         if !force {
             check_removable(&removal, &volumes)?;
             let id = removal.id.clone();
@@ -181,7 +181,8 @@ fn check_removable(removal: &Removal, volumes: &[LostVolume]) -> Result<(), ApiE
         return Err(ApiError::user(format!("host `{name}` is alive"))
             .hint("stop muster on it first, or use `--force`, which also removes its containers"));
     }
-    let standby = volumes.iter().find_map(|one| Some((&one.name, one.standby_on.as_ref()?)));
+    let standby =
+        volumes.iter().find_map(|volume| Some((&volume.name, volume.standby_on.as_ref()?)));
     if let Some((volume, host)) = standby {
         let message =
             format!("host `{name}` has the data of `{volume}`, and `{host}` a standby copy");
@@ -214,14 +215,14 @@ fn check_removable(removal: &Removal, volumes: &[LostVolume]) -> Result<(), ApiE
 /// Notifies hosts from before a restore that they were removed, once they are back. All members that they know are
 /// gone, so they would otherwise continue as a separate cluster.
 pub(crate) async fn notify_removed(cluster: Arc<Cluster>) {
-    let mut told = BTreeSet::new();
+    let mut notified = BTreeSet::new();
     loop {
         // Fails if the agent is stopping.
         let removed = cluster.core.query(|core| core.state().removed().clone());
         let Ok(removed) = removed.await else { return };
         let hosts = cluster.settings.members.iter();
         for (host, address) in hosts.filter(|(host, _)| removed.contains(host)) {
-            if told.contains(host) {
+            if notified.contains(host) {
                 continue;
             }
             match notify(&cluster, host, *address).await {
@@ -230,7 +231,7 @@ pub(crate) async fn notify_removed(cluster: Arc<Cluster>) {
                         %host,
                         "notified a host from before the restore that it was removed"
                     );
-                    told.insert(host.clone());
+                    notified.insert(host.clone());
                 }
                 Err(error) => tracing::debug!(%host, %error, "cannot notify a removed host"),
             }

@@ -40,12 +40,12 @@ pub(crate) struct Keys {
     dir: PathBuf,
     encryption: Encryption,
     transport: Transport,
-    one: Arc<Semaphore>,
+    lock: Arc<Semaphore>,
 }
 
 impl Keys {
     pub(crate) fn new(dir: PathBuf, encryption: Encryption, transport: Transport) -> Self {
-        Self { dir, encryption, transport, one: Arc::new(Semaphore::new(1)) }
+        Self { dir, encryption, transport, lock: Arc::new(Semaphore::new(1)) }
     }
 
     /// Replaces the identity with the result of the closure, or keeps it if that is `None`. Returns the current
@@ -58,7 +58,7 @@ impl Keys {
         &self,
         change: impl FnOnce(&Identity) -> Result<Option<Identity>, IdentityError> + Send + 'static,
     ) -> Result<(Identity, bool), ApiError> {
-        let permit = self.one.acquire().await;
+        let permit = self.lock.acquire().await;
         let _permit = permit.expect("the semaphore is never closed");
         let (old, dir) = (self.transport.identity(), self.dir.clone());
         let encryption = self.encryption.clone();
@@ -66,9 +66,9 @@ impl Keys {
             Some(new) => new.replace(&dir, &encryption).map(|()| (new, true)),
             None => Ok((old, false)),
         };
-        let made = tokio::task::spawn_blocking(make).await;
-        let made = made.map_err(|error| ApiError::cluster(error.to_string()))?;
-        let (identity, is_new) = made.map_err(|error| {
+        let result = tokio::task::spawn_blocking(make).await;
+        let result = result.map_err(|error| ApiError::cluster(error.to_string()))?;
+        let (identity, is_new) = result.map_err(|error| {
             let message = format!("cannot change the identity of this host: {}", chain(&error));
             ApiError::cluster(message).hint_if(error.hint())
         })?;

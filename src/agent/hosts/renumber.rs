@@ -34,7 +34,7 @@ pub(crate) async fn watch(agent: Agent, cluster: Arc<Cluster>) {
                     %before, %next,
                     "another host has the same subnet; changing to another one"
                 );
-                agent.end.send_replace(Some(ExitReason::Moved));
+                agent.exit.send_replace(Some(ExitReason::SubnetChanged));
                 // The supervisor would take a return for a failure, and restart this task.
                 return std::future::pending().await;
             }

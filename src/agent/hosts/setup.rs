@@ -43,8 +43,10 @@ pub(crate) async fn init(agent: &Agent, request: InitRequest) -> Result<Arc<Clus
     let pool = validate_pool(pool.unwrap_or_else(default_pool))?;
     let name = validate_name(name)?;
     preflight(pool, overlay)?;
-    let given = advertised::check(advertise, &advertise_more, agent.config.listen.port()).await?;
-    let (advertise, advertised) = (given.main.unwrap_or_else(|| local_address(agent)), given.all);
+    let addresses =
+        advertised::check(advertise, &advertise_more, agent.config.listen.port()).await?;
+    let (advertise, advertised) =
+        (addresses.primary.unwrap_or_else(|| local_address(agent)), addresses.all);
     let now = WallClock::system().now();
     let identity = Identity::make(now).map_err(|error| write_error(&error))?;
     let subnet = subnet_for(pool, identity.host(), &[].into()).ok_or_else(|| {
@@ -75,14 +77,15 @@ pub(crate) async fn join(agent: &Agent, request: JoinRequest) -> Result<Arc<Clus
     let name = validate_name(name)?;
     // Check this while the token is still valid.
     muster_network::preflight_host().map_err(preflight_error)?;
-    let given = advertised::check(advertise, &advertise_more, agent.config.listen.port()).await?;
-    let ask = JoinParams {
+    let addresses =
+        advertised::check(advertise, &advertise_more, agent.config.listen.port()).await?;
+    let params = JoinParams {
         name: Some(name.clone()),
         port: agent.config.listen.port(),
-        advertise: given.main,
+        advertise: addresses.primary,
         agent_version: env!("CARGO_PKG_VERSION").to_owned(),
     };
-    let joined = muster_swarm::join(&token, ask).await.map_err(|error| {
+    let joined = muster_swarm::join(&token, params).await.map_err(|error| {
         let refusal =
             ApiError::user(format!("the cluster did not admit this host: {}", chain(&error)));
         refusal.hint_if(error.hint())
@@ -99,7 +102,7 @@ pub(crate) async fn join(agent: &Agent, request: JoinRequest) -> Result<Arc<Clus
             "{hint}the token was used up, so create a new one with `muster token create`"
         ))
     })?;
-    let (advertise, advertised) = (joined.address, given.all);
+    let (advertise, advertised) = (joined.address, addresses.all);
     let issuer = (joined.issuer, joined.issuer_address);
     let members = std::iter::once(issuer).chain(members).collect();
     let former_subnets = Vec::new();

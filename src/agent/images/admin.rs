@@ -32,15 +32,15 @@ const RPC_TIMEOUT: Duration = Duration::from_secs(60);
 impl Images for Agent {
     async fn images(&self) -> Result<ClusterImages, ApiError> {
         let cluster = self.cluster()?;
-        let here = self.local_images(&cluster);
-        let (all, silent) = self.call_all(&cluster, here, &calls::Images, RPC_TIMEOUT).await?;
+        let local = self.local_images(&cluster);
+        let (all, silent) = self.call_all(&cluster, local, &calls::Images, RPC_TIMEOUT).await?;
         let hosts = all.into_iter().map(|(host, images)| HostImages { host, images });
         Ok(ClusterImages { hosts: hosts.collect(), silent })
     }
 
     async fn remove_images(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: RemoveImages,
     ) -> Result<ImagesRemoved, ApiError> {
         let cluster = self.cluster()?;
@@ -48,35 +48,35 @@ impl Images for Agent {
             Some(_) => "image prune".to_owned(),
             None => format!("image rm {}", request.names.join(" ")),
         };
-        let ask = calls::RemoveImages(request.clone());
-        let here = self.remove_local_images(&cluster, &request);
-        let (all, silent) = self.call_all(&cluster, here, &ask, RPC_TIMEOUT).await?;
+        let call = calls::RemoveImages(request.clone());
+        let local = self.remove_local_images(&cluster, &request);
+        let (all, silent) = self.call_all(&cluster, local, &call, RPC_TIMEOUT).await?;
         let images = all.into_iter().flat_map(|(_, removed)| removed).collect();
         if !request.dry_run {
-            self.audit_change(&asker.by(), AuditChange::of(what), &Ok(())).await;
+            self.audit_change(&principal.by(), AuditChange::of(what), &Ok(())).await;
         }
         Ok(ImagesRemoved { images, silent })
     }
 
     async fn pull_image(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: PullImage,
     ) -> Result<PulledImage, ApiError> {
         let cluster = self.cluster()?;
         let PullImage { reference } = request;
-        let asked = reference.clone();
-        cluster.confine(asker, move |state, member| check_pull(state, member, &asked)).await?;
+        let image = reference.clone();
+        cluster.confine(principal, move |state, member| check_pull(state, member, &image)).await?;
         let what = format!("pull {reference}");
         let result = self.pull_newest(&cluster, reference).await;
-        self.audited(asker, what, result).await
+        self.audited(principal, what, result).await
     }
 
-    async fn push_image(&self, asker: &Principal, request: PushImage) -> Result<(), ApiError> {
+    async fn push_image(&self, principal: &Principal, request: PushImage) -> Result<(), ApiError> {
         let cluster = self.cluster()?;
         let what = format!("push {}", request.target);
         let result = self.handle_push(&cluster, &request).await;
-        self.audited(asker, what, result).await
+        self.audited(principal, what, result).await
     }
 }
 
@@ -125,7 +125,9 @@ impl Agent {
         let images = self.local_images(cluster).await?;
         let mut removed = Vec::new();
         let mut freed_ids = BTreeSet::new();
-        for RemovalCandidate { name, image, mut kept } in select_images(&images, request) {
+        for RemovalCandidate { name, image, keep_reason: mut kept } in
+            select_images(&images, request)
+        {
             if kept.is_none() && !request.dry_run {
                 kept = self.engine.remove_image(&name).await.err().map(|error| error.sentence());
             }
@@ -150,22 +152,22 @@ impl Agent {
         reference: String,
     ) -> Result<PulledImage, ApiError> {
         let login = login(&cluster.core, &reference).await;
-        let found = self.lookups.fetch(&*self.engine, &reference, login.as_ref()).await;
+        let found = self.registry_cache.fetch(&*self.engine, &reference, login.as_ref()).await;
         let digest = found.map_err(|error| api_error(&error))?.digest;
         let is_pinned = reference.contains('@');
         let exact = match is_pinned {
             true => reference.clone(),
             false => format!("{reference}@{digest}"),
         };
-        let here = self.engine.image(&exact).await.map_err(|error| api_error(&error))?;
-        if here.is_none() {
-            cluster.managed.record(&normal_reference(&exact)).await;
+        let local = self.engine.image(&exact).await.map_err(|error| api_error(&error))?;
+        if local.is_none() {
+            cluster.managed_images.record(&normal_reference(&exact)).await;
             let pulled = self.engine.pull(&exact, login.as_ref()).await;
             pulled.map_err(|error| api_error(&error))?;
             cluster.observer.refresh().await;
         }
         if is_pinned {
-            return Ok(PulledImage { reference, digest, changed: here.is_none() });
+            return Ok(PulledImage { reference, digest, changed: local.is_none() });
         }
         let (now, name, newest) = (cluster.core.now().wall, reference.clone(), digest.clone());
         let change = move |core: &Core| {
@@ -203,7 +205,7 @@ impl Agent {
         };
         let mut failure = ApiError::user(format!("no live host has image `{image}`"))
             .hint("build it with `muster build`");
-        cluster.managed.record(&reference).await;
+        cluster.managed_images.record(&reference).await;
         for (host, address) in super::nearest_first(&sources, &cluster.transport.paths().all()) {
             let (transport, limit) = (&cluster.transport, &cluster.images.limit);
             let source = Source { transport, host, address: *address, limit };
@@ -222,7 +224,7 @@ struct RemovalCandidate<'i> {
     /// What to remove: a reference, or the id of an image without any.
     name: String,
     image: &'i LocalImage,
-    kept: Option<String>,
+    keep_reason: Option<String>,
 }
 
 /// Returns the images that a request selects.
@@ -236,13 +238,13 @@ fn select_images<'i>(images: &'i [ImageView], request: &RemoveImages) -> Vec<Rem
             None => false,
         };
         if is_wanted && image.references.is_empty() {
-            chosen.push(RemovalCandidate { name: image.id.clone(), image, kept: None });
+            chosen.push(RemovalCandidate { name: image.id.clone(), image, keep_reason: None });
         } else if is_wanted {
             let all = image.references.iter();
             chosen.extend(all.map(|name| RemovalCandidate {
                 name: name.clone(),
                 image,
-                kept: None,
+                keep_reason: None,
             }));
         }
         for name in request.names.iter().filter(|name| image.is_called(name)) {
@@ -269,7 +271,7 @@ fn select_images<'i>(images: &'i [ImageView], request: &RemoveImages) -> Vec<Rem
             chosen.extend(names.into_iter().map(|name| RemovalCandidate {
                 name,
                 image,
-                kept: kept.clone(),
+                keep_reason: kept.clone(),
             }));
         }
     }
@@ -300,10 +302,13 @@ mod tests {
             image("e", &["db@sha256:00"], 0, &[]),
         ];
         let chosen = select_images(&images, request);
-        let shown = chosen.into_iter().map(|RemovalCandidate { name, kept, .. }| match kept {
-            Some(why) => format!("{name} stays: {why}"),
-            None => name.chars().take(14).collect(),
-        });
+        let shown =
+            chosen.into_iter().map(
+                |RemovalCandidate { name, keep_reason, .. }| match keep_reason {
+                    Some(why) => format!("{name} stays: {why}"),
+                    None => name.chars().take(14).collect(),
+                },
+            );
         shown.collect()
     }
 

@@ -37,7 +37,7 @@ impl Agent {
     ) -> Result<Events, ApiError> {
         let logins = match self.cluster() {
             Ok(cluster) => {
-                cluster.managed.record(&normal_reference(&build.reference)).await;
+                cluster.managed_images.record(&normal_reference(&build.reference)).await;
                 cluster.core.query(|core| logins::all(core.state())).await?
             }
             Err(_) => Vec::new(),
@@ -59,8 +59,8 @@ impl Agent {
             ApiError::cluster(format!("cannot build on host `{host}`: {detail}"))
                 .hint("run `muster nodes` to see whether it is reachable")
         };
-        let asked = host.clone();
-        let address = cluster.core.query(move |core| core.membership().address(&asked)).await?;
+        let host_id = host.clone();
+        let address = cluster.core.query(move |core| core.membership().address(&host_id)).await?;
         let address = address.ok_or_else(|| {
             ApiError::user(format!("no host has the id `{host}`"))
                 .hint("use the ids that `muster nodes --json` shows")
@@ -123,8 +123,8 @@ async fn forward(
     mut context: BoxStream<Bytes>,
     out: mpsc::Sender<Result<BuildEvent, ApiError>>,
 ) {
-    let (asked, ask) = oneshot::channel();
-    let mut asked = Some(asked);
+    let (asked, output_rx) = oneshot::channel();
+    let mut output_tx = Some(asked);
     let forward = async {
         while let Some(event) = events.next().await {
             match event {
@@ -134,7 +134,7 @@ async fn forward(
                     ..
                 })) => {
                     // The other host requests the context only once.
-                    let _ = asked.take().map(|asked| asked.send(output));
+                    let _ = output_tx.take().map(|output_tx| output_tx.send(output));
                 }
                 event => {
                     if out.send(event).await.is_err() {
@@ -145,7 +145,7 @@ async fn forward(
         }
     };
     let provide = async {
-        if let Ok(output) = ask.await {
+        if let Ok(output) = output_rx.await {
             while let Some(piece) = context.next().await {
                 if output.send(Answer::Piece(piece)).await.is_err() {
                     break;

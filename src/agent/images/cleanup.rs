@@ -92,10 +92,10 @@ pub(crate) async fn run(
 ) {
     // Skip the first tick: an agent has more urgent work when it starts.
     let pause = keep.clamp(CLEANUP_INTERVAL_MIN, CLEANUP_INTERVAL);
-    let mut look = tokio::time::interval_at(Instant::now() + pause, pause);
-    look.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut ticker = tokio::time::interval_at(Instant::now() + pause, pause);
+    ticker.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
-        look.tick().await;
+        ticker.tick().await;
         if let Err(error) = clean_up(&*engine, &core, &managed, keep).await {
             tracing::debug!(%error, "cannot clean up images");
         }

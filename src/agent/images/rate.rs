@@ -26,7 +26,7 @@ impl RateLimit {
 
     /// Applies the limit to a stream.
     pub(crate) fn apply<T>(&self, stream: T) -> Throttled<T> {
-        Throttled { stream, limit: self.clone(), pause: None }
+        Throttled { stream, limit: self.clone(), delay: None }
     }
 
     /// Accounts for transferred bytes. Returns how long to wait before the next transfer.
@@ -44,12 +44,12 @@ impl RateLimit {
 pub(crate) struct Throttled<T> {
     stream: T,
     limit: RateLimit,
-    pause: Option<Pin<Box<Sleep>>>,
+    delay: Option<Pin<Box<Sleep>>>,
 }
 
 impl<T> Throttled<T> {
     fn poll_delay(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        self.pause.as_mut().map_or(Poll::Ready(()), |pause| pause.as_mut().poll(cx))
+        self.delay.as_mut().map_or(Poll::Ready(()), |pause| pause.as_mut().poll(cx))
     }
 }
 
@@ -62,7 +62,7 @@ impl<T: AsyncRead + Unpin> AsyncRead for Throttled<T> {
         ready!(self.poll_delay(cx));
         let before = buffer.filled().len();
         ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))?;
-        self.pause = self.limit.consume(buffer.filled().len() - before);
+        self.delay = self.limit.consume(buffer.filled().len() - before);
         Poll::Ready(Ok(()))
     }
 }
@@ -76,7 +76,7 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for Throttled<T> {
         ready!(self.poll_delay(cx));
         let length = if self.limit.0.is_some() { bytes.len().min(WRITE_MAX) } else { bytes.len() };
         let written = ready!(Pin::new(&mut self.stream).poll_write(cx, &bytes[..length]))?;
-        self.pause = self.limit.consume(written);
+        self.delay = self.limit.consume(written);
         Poll::Ready(Ok(written))
     }
 

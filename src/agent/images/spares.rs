@@ -40,7 +40,8 @@ impl Agent {
         if may_be_pulled {
             let login = login(&cluster.core, &image).await;
             // Treat an unreachable registry as not having the image: a failover could not pull from it.
-            if self.lookups.get_or_fetch(&*self.engine, &image, login.as_ref()).await.is_ok() {
+            if self.registry_cache.get_or_fetch(&*self.engine, &image, login.as_ref()).await.is_ok()
+            {
                 return;
             }
         }

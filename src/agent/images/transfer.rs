@@ -149,9 +149,9 @@ impl Receiver<'_> {
         mut from: impl AsyncRead + Unpin,
     ) -> Result<(), TransferError> {
         let mut first = [0; MAGIC.len()];
-        let begun = timeout(STALL_TIMEOUT, from.read_exact(&mut first)).await;
-        let begun = begun.unwrap_or_else(|_| Err(std::io::ErrorKind::TimedOut.into()));
-        begun.map_err(|error| interrupted(&error))?;
+        let start = timeout(STALL_TIMEOUT, from.read_exact(&mut first)).await;
+        let start = start.unwrap_or_else(|_| Err(std::io::ErrorKind::TimedOut.into()));
+        start.map_err(|error| interrupted(&error))?;
         let mut begin = first.to_vec();
         if first == MAGIC {
             begin.clear();

@@ -46,7 +46,7 @@ impl WebAddresses for Agent {
 
     async fn rotate_local_authority(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: RotateLocalAuthority,
     ) -> Result<LocalAuthorityRotated, ApiError> {
         let cluster = self.cluster()?;
@@ -54,25 +54,29 @@ impl WebAddresses for Agent {
         let new = result.as_ref().map(|(authority, _)| authority.subject.clone());
         let what = "ingress ca rotate".to_owned();
         let changed = AuditChange::to(what, new.unwrap_or_default());
-        self.audit_change(&asker.by(), changed, &result).await;
+        self.audit_change(&principal.by(), changed, &result).await;
         let (authority, stored) = result?;
         let authority = views::authority_view(&cluster, authority).await?;
         Ok(LocalAuthorityRotated { authority, stored })
     }
 
-    async fn set_acme(&self, asker: &Principal, request: SetAcme) -> Result<AcmeView, ApiError> {
+    async fn set_acme(
+        &self,
+        principal: &Principal,
+        request: SetAcme,
+    ) -> Result<AcmeView, ApiError> {
         let cluster = self.cluster()?;
-        let result = self.update_acme(&cluster, asker, request).await;
+        let result = self.update_acme(&cluster, principal, request).await;
         let new = result.as_ref().ok().and_then(|view| view.directory.clone());
         let what = "ingress set".to_owned();
         let changed = AuditChange::to(what, new.unwrap_or_default());
-        self.audit_change(&asker.by(), changed, &result).await;
+        self.audit_change(&principal.by(), changed, &result).await;
         result
     }
 
     async fn add_certificate(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: AddCertificate,
     ) -> Result<CertificateAdded, ApiError> {
         let cluster = self.cluster()?;
@@ -80,19 +84,19 @@ impl WebAddresses for Agent {
         let new = result.as_ref().map(|added| added.certificate.name.clone());
         let what = "ingress certificate add".to_owned();
         let changed = AuditChange::to(what, new.unwrap_or_default());
-        self.audit_change(&asker.by(), changed, &result).await;
+        self.audit_change(&principal.by(), changed, &result).await;
         result
     }
 
     async fn remove_certificate(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: RemoveCertificate,
     ) -> Result<StoredChanged, ApiError> {
         let cluster = self.cluster()?;
         let what = format!("ingress certificate rm {}", request.name);
         let result = self.delete_certificate(&cluster, request).await;
-        self.audited(asker, what, result).await
+        self.audited(principal, what, result).await
     }
 }
 

@@ -36,7 +36,7 @@ pub(super) struct Process {
     control: Option<Control>,
     is_listening: bool,
     /// The configuration that it last received.
-    told: DesiredConfig,
+    last_sent: DesiredConfig,
     /// The problems that it reported with the certificates, challenges and routes, in this order.
     rejected: [Vec<String>; 3],
 }
@@ -44,8 +44,8 @@ pub(super) struct Process {
 impl Process {
     /// Creates the control of a process that may already run.
     pub(super) fn new(folder: PathBuf) -> Self {
-        let (told, rejected) = Default::default();
-        Self { folder, control: None, is_listening: false, told, rejected }
+        let (last_sent, rejected) = Default::default();
+        Self { folder, control: None, is_listening: false, last_sent, rejected }
     }
 
     /// Lets the process serve what is wanted. Returns what does not work.
@@ -68,7 +68,8 @@ impl Process {
 
     fn try_apply(&mut self, wanted: &DesiredConfig) -> io::Result<Vec<String>> {
         let Some(sites) = &wanted.sites else { return Ok(Vec::new()) };
-        let blocked = wanted.taken.map(|port| format!("port {port} is published by a container"));
+        let blocked =
+            wanted.occupied_port.map(|port| format!("port {port} is published by a container"));
         if sites.routes.is_empty() || blocked.is_some() {
             self.stop();
             return Ok(blocked.into_iter().collect());
@@ -76,20 +77,20 @@ impl Process {
         if self.control.is_none() {
             self.connect()?;
         }
-        let news = [
-            (wanted.certificates != self.told.certificates)
+        let updates = [
+            (wanted.certificates != self.last_sent.certificates)
                 .then(|| ControlCommand::Certify(wanted.certificates.clone())),
-            (wanted.challenges != self.told.challenges)
+            (wanted.challenges != self.last_sent.challenges)
                 .then(|| ControlCommand::Answer(wanted.challenges.clone())),
-            (wanted.sites != self.told.sites).then(|| ControlCommand::Serve(sites.clone())),
+            (wanted.sites != self.last_sent.sites).then(|| ControlCommand::Serve(sites.clone())),
         ];
-        for (part, order) in news.into_iter().enumerate() {
+        for (part, order) in updates.into_iter().enumerate() {
             let Some(order) = order else { continue };
             let (answer, _) = self.request(&order, &[])?;
             self.rejected[part] =
                 if let ControlResponse::Partly(problems) = answer { problems } else { Vec::new() };
         }
-        self.told = wanted.clone();
+        self.last_sent = wanted.clone();
         let mut problems = self.rejected.concat();
         if !self.is_listening {
             match sockets() {

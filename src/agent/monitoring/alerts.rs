@@ -35,20 +35,20 @@ impl Alerts for Agent {
             ChannelView { name, kind, target, after_seconds, failures }
         };
         let mut open: Vec<OpenAlert> = open.into_values().collect();
-        open.sort_by_key(|one| one.since);
+        open.sort_by_key(|alert| alert.since);
         Ok(AlertsView { channels: channels.into_iter().map(view).collect(), open })
     }
 
     async fn add_channel(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: AddChannel,
     ) -> Result<StoredChanged, ApiError> {
         let cluster = self.cluster()?;
         let AddChannel { name, channel, test } = request;
         let checked = async {
             if matches!(channel.receiver, Receiver::Command { .. }) {
-                check_local(asker, "a command")?;
+                check_local(principal, "a command")?;
             }
             send::check(&channel.receiver).map_err(ApiError::user)?;
             if test {
@@ -58,15 +58,15 @@ impl Alerts for Agent {
             }
             Ok(channel)
         };
-        self.add_destination(asker, StoredName::new(StoredKind::Channel, &name), checked).await
+        self.add_destination(principal, StoredName::new(StoredKind::Channel, &name), checked).await
     }
 
     async fn remove_channel(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         name: &str,
     ) -> Result<StoredChanged, ApiError> {
-        self.remove_destination(asker, StoredName::new(StoredKind::Channel, name)).await
+        self.remove_destination(principal, StoredName::new(StoredKind::Channel, name)).await
     }
 
     async fn test_channel(&self, name: &str) -> Result<ChannelTested, ApiError> {

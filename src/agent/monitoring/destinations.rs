@@ -15,7 +15,7 @@ impl Agent {
     /// Stores the destination that `checked` returns, and records that in the audit log.
     pub(crate) async fn add_destination<T: Serialize + Sync>(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         name: StoredName,
         checked: impl Future<Output = Result<T, ApiError>>,
     ) -> Result<StoredChanged, ApiError> {
@@ -25,27 +25,27 @@ impl Agent {
             check_name(&name)?;
             self.write_stored(&cluster, name, Some(&checked.await?), |_| true).await
         };
-        self.audited(asker, what, add.await).await
+        self.audited(principal, what, add.await).await
     }
 
     /// Removes a destination, and records that in the audit log.
     pub(crate) async fn remove_destination(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         name: StoredName,
     ) -> Result<StoredChanged, ApiError> {
         let cluster = self.cluster()?;
         let what = format!("{} rm {}", command(&name), name.name);
-        let asked = name.clone();
-        let exists = move |core: &Core| match core.state().stored_info(&asked) {
+        let key = name.clone();
+        let exists = move |core: &Core| match core.state().stored_info(&key) {
             Some(_) => Ok(()),
-            None => Err(not_found(core.state(), &asked)),
+            None => Err(not_found(core.state(), &key)),
         };
         let remove = async {
             cluster.core.query(exists).await??;
             self.write_stored::<()>(&cluster, name, None, |_| true).await
         };
-        self.audited(asker, what, remove.await).await
+        self.audited(principal, what, remove.await).await
     }
 
     /// Returns a function that finds the failures of a destination on all hosts that respond.
@@ -53,9 +53,9 @@ impl Agent {
         &self,
         cluster: &Cluster,
     ) -> Result<impl Fn(&StoredName) -> Vec<DeliveryFailure> + use<>, ApiError> {
-        let here = async { Ok(cluster.failures.all()) };
+        let local = async { Ok(cluster.failures.all()) };
         // Hosts that do not respond deliver nothing, which `muster nodes` shows.
-        let (hosts, _) = self.call_all(cluster, here, &calls::Failures, RPC_TIMEOUT).await?;
+        let (hosts, _) = self.call_all(cluster, local, &calls::Failures, RPC_TIMEOUT).await?;
         Ok(move |name: &StoredName| {
             let of_hosts = hosts.iter().filter_map(|(host, failures)| {
                 let (_, reason) = failures.iter().find(|(one, _)| one == name)?;
@@ -71,8 +71,8 @@ fn command(name: &StoredName) -> &'static str {
 }
 
 /// Rejects operators, for settings that would give them root on every host.
-pub(crate) fn check_local(asker: &Principal, what: &str) -> Result<(), ApiError> {
-    asker.require_local().map_err(|error| ApiError {
+pub(crate) fn check_local(principal: &Principal, what: &str) -> Result<(), ApiError> {
+    principal.require_local().map_err(|error| ApiError {
         message: format!("{what} can only be chosen on a host of the cluster"),
         ..error
     })

@@ -32,7 +32,7 @@ impl LogSinks for Agent {
 
     async fn add_log_sink(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: AddLogSink,
     ) -> Result<StoredChanged, ApiError> {
         let cluster = self.cluster()?;
@@ -40,7 +40,7 @@ impl LogSinks for Agent {
         let checked = async {
             let target = Target::parse(&url).map_err(ApiError::user)?;
             if matches!(target, Target::File(_)) {
-                check_local(asker, "a file")?;
+                check_local(principal, "a file")?;
             }
             if test {
                 send_test(target, &cluster.settings.name).await?;
@@ -52,15 +52,15 @@ impl LogSinks for Agent {
             let since = old.map_or_else(|| cluster.core.now().wall, |old| old.since);
             Ok(LogSink { url, apps, since })
         };
-        self.add_destination(asker, StoredName::new(StoredKind::Sink, &name), checked).await
+        self.add_destination(principal, StoredName::new(StoredKind::Sink, &name), checked).await
     }
 
     async fn remove_log_sink(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         name: &str,
     ) -> Result<StoredChanged, ApiError> {
-        self.remove_destination(asker, StoredName::new(StoredKind::Sink, name)).await
+        self.remove_destination(principal, StoredName::new(StoredKind::Sink, name)).await
     }
 }
 

@@ -84,7 +84,7 @@ pub(crate) fn stream_apps(
 /// If the agent is stopping.
 pub(crate) async fn containers(cluster: &Cluster) -> Result<BTreeSet<String>, ApiError> {
     let existing = cluster.core.query(existing).await?;
-    let existing = existing.iter().map(|one| short_id(&one.id).to_owned());
+    let existing = existing.iter().map(|container| short_id(&container.id).to_owned());
     let removed = cluster.archive.parts().await.into_iter().map(|part| part.container);
     Ok(existing.chain(removed).collect())
 }
@@ -142,7 +142,7 @@ impl Follower {
         }
         let mut parts = self.archive.parts().await;
         // Output is saved shortly before its container is removed.
-        let exists = |id: &str| existing.iter().any(|one| short_id(&one.id) == id);
+        let exists = |id: &str| existing.iter().any(|container| short_id(&container.id) == id);
         let is_also = self.query.previous == Previous::Also;
         parts.retain(|part| {
             self.matches_query(&part.replica) && !(is_also && exists(&part.container))

@@ -20,12 +20,12 @@ impl Agent {
     ///
     /// When the agent is stopping.
     pub(crate) async fn metrics_text(&self, cluster: Option<&Cluster>) -> Result<String, ApiError> {
-        let (memory, files) = process_usage();
+        let (memory, open_fds) = process_usage();
         let member = match cluster {
             Some(cluster) => Some(self.member_snapshot(cluster).await?),
             None => None,
         };
-        Ok(render(&Snapshot { started: self.started, memory, files, member }))
+        Ok(render(&Snapshot { started: self.started, memory, open_fds, member }))
     }
 
     async fn member_snapshot(&self, cluster: &Cluster) -> Result<MemberSnapshot, ApiError> {
@@ -35,23 +35,23 @@ impl Agent {
             let hosts = view.hosts.iter();
             hosts.map(|(id, host)| ((*id).clone(), host.facts.name.clone())).collect()
         };
-        let look = move |core: &Core| (names(core), core_snapshot(core, &name, wall));
-        let (names, seen) = cluster.core.query(look).await?;
+        let query = move |core: &Core| (names(core), core_snapshot(core, &name, wall));
+        let (names, seen) = cluster.core.query(query).await?;
         let states = cluster.tunnels.as_ref().map(Tunnels::states).unwrap_or_default();
         let tunnels = states.into_iter().map(|state| {
             let id = state.host.to_string();
             (names.get(&state.host).cloned().unwrap_or(id), state)
         });
-        let counts = &cluster.counts;
+        let counts = &cluster.counters;
         let (writes, syncs) = cluster.store.counts();
         let gossip = [&counts.probes_sent, &counts.messages_sent, &counts.received];
         Ok(MemberSnapshot {
             cluster: cluster.identity.cluster().to_owned(),
             host: cluster.settings.name.clone(),
             id: cluster.host.to_string(),
-            seen,
+            core: seen,
             stats: self.local_stats(cluster, None).await,
-            consoles: self.seats.in_use(),
+            exec_sessions: self.exec_limiter.in_use(),
             gossip: gossip.map(MessageCounter::read),
             store: (writes, syncs, cluster.store.is_failing()),
             resolver: cluster.resolver.counts(),

@@ -26,23 +26,27 @@ impl Agent {
         let (name, wall) = (app.clone(), cluster.core.now().wall);
         let detail = cluster.core.query(move |core| views::app(core, &name, wall)).await??;
         let request = calls::Stats(app.clone());
-        let here = async { Ok(self.local_stats(cluster, Some(app)).await) };
-        let (told, silent) = self.call_all(cluster, here, &request, RPC_TIMEOUT).await?;
-        Ok(merge(detail, told.into_iter().map(|(_, stats)| stats).collect(), silent))
+        let local = async { Ok(self.local_stats(cluster, Some(app)).await) };
+        let (reports, silent) = self.call_all(cluster, local, &request, RPC_TIMEOUT).await?;
+        Ok(merge(detail, reports.into_iter().map(|(_, stats)| stats).collect(), silent))
     }
 
     /// Measures the resource usage on this host.
     pub(crate) async fn local_stats(&self, cluster: &Cluster, app: Option<&AppName>) -> HostStats {
-        cluster.measures.refresh().await;
-        cluster.measures.stats(app, &cluster.settings.name)
+        cluster.usage.refresh().await;
+        cluster.usage.stats(app, &cluster.settings.name)
     }
 }
 
 /// Combines the results of all hosts.
-pub(crate) fn merge(detail: AppDetail, told: Vec<HostStats>, silent: Vec<SilentHost>) -> AppStats {
+pub(crate) fn merge(
+    detail: AppDetail,
+    reports: Vec<HostStats>,
+    silent: Vec<SilentHost>,
+) -> AppStats {
     let mut endpoints: BTreeMap<ReplicaId, u64> = BTreeMap::new();
     let (mut replicas, mut services) = (Vec::new(), Vec::new());
-    for HostStats { replicas: of_host, services: to, endpoints: given } in told {
+    for HostStats { replicas: of_host, services: to, endpoints: given } in reports {
         replicas.extend(of_host);
         services.extend(to);
         for (replica, connections) in given {
@@ -54,21 +58,21 @@ pub(crate) fn merge(detail: AppDetail, told: Vec<HostStats>, silent: Vec<SilentH
     }
     replicas.sort_by(|a, b| (&a.replica, &a.host).cmp(&(&b.replica, &b.host)));
     let summaries = detail.services.iter().map(|service| {
-        let mine: Vec<&ReplicaStats> =
-            replicas.iter().filter(|one| one.replica.service == service.service).collect();
+        let matching: Vec<&ReplicaStats> =
+            replicas.iter().filter(|replica| replica.replica.service == service.service).collect();
         let to: Vec<_> = services.iter().filter(|to| to.service == service.service).collect();
         let sum = |value: fn(&ReplicaStats) -> Option<f64>| -> f64 {
-            total(mine.iter().filter_map(|one| value(one)))
+            total(matching.iter().filter_map(|replica| value(replica)))
         };
         ServiceStats {
             service: service.service.clone(),
             ready: service.ready,
             wanted: service.wanted,
-            measured: u32::try_from(mine.len()).unwrap_or(u32::MAX),
-            cpus: sum(|one| one.cpus),
-            memory: mine.iter().map(|one| one.usage.memory).sum(),
-            received_per_second: sum(|one| one.received_per_second),
-            sent_per_second: sum(|one| one.sent_per_second),
+            measured: u32::try_from(matching.len()).unwrap_or(u32::MAX),
+            cpus: sum(|replica| replica.cpus),
+            memory: matching.iter().map(|replica| replica.usage.memory).sum(),
+            received_per_second: sum(|replica| replica.received_per_second),
+            sent_per_second: sum(|replica| replica.sent_per_second),
             connections: to.iter().map(|to| to.connections).sum(),
             connections_per_second: total(to.iter().filter_map(|to| to.per_second)),
         }
@@ -94,7 +98,7 @@ mod tests {
     }
 
     /// A host with one replica that uses half a CPU from the second measurement on.
-    fn host(name: &str, index: u32, twice: bool, given: &[(u32, u64)]) -> HostStats {
+    fn host(name: &str, index: u32, twice: bool, connections: &[(u32, u64)]) -> HostStats {
         let replica = |index| ReplicaId { app: "shop".into(), service: "web".into(), index };
         let one = ReplicaStats {
             replica: replica(index),
@@ -110,20 +114,20 @@ mod tests {
             app: "shop".into(),
             service: "web".into(),
             by_port: true,
-            connections: given.iter().map(|(_, n)| n).sum(),
+            connections: connections.iter().map(|(_, n)| n).sum(),
             per_second: twice.then_some(3.0),
         };
-        let endpoints = given.iter().map(|(index, n)| (replica(*index), *n)).collect();
+        let endpoints = connections.iter().map(|(index, n)| (replica(*index), *n)).collect();
         HostStats { replicas: vec![one], services: vec![to], endpoints }
     }
 
     #[test]
     fn connections_are_summed_across_source_hosts() {
-        let told =
+        let reports =
             vec![host("beta", 2, true, &[(1, 5), (2, 7)]), host("alpha", 1, true, &[(1, 1)])];
-        let stats = merge(detail(), told, Vec::new());
+        let stats = merge(detail(), reports, Vec::new());
         let shown: Vec<_> =
-            stats.replicas.iter().map(|one| (&*one.host, one.connections)).collect();
+            stats.replicas.iter().map(|replica| (&*replica.host, replica.connections)).collect();
         assert_eq!(shown, [("alpha", 6), ("beta", 7)]);
         let web = &stats.services[0];
         assert_eq!((web.connections, web.connections_per_second), (13, 6.0));

@@ -40,16 +40,16 @@ impl Agent {
     ) -> Result<TrendsView, ApiError> {
         // Fetch the full window at this resolution, so that one cached answer serves every period.
         let window = Window::covering(seconds, cluster.core.now().wall);
-        let ask = || async move {
+        let fetch = || async move {
             let request = calls::Trends { app: app.cloned(), window };
-            let here = async { Ok(cluster.trends.read(app, window, &cluster.settings.name)) };
-            let (told, silent) = self.call_all(cluster, here, &request, RPC_TIMEOUT).await?;
-            let series = told.into_iter().flat_map(|(_, series)| series);
+            let local = async { Ok(cluster.trends.read(app, window, &cluster.settings.name)) };
+            let (reports, silent) = self.call_all(cluster, local, &request, RPC_TIMEOUT).await?;
+            let series = reports.into_iter().flat_map(|(_, series)| series);
             let missing = silent.into_iter().map(|silent| silent.host).collect();
             Ok::<_, ApiError>(merge(window, expected, series, missing))
         };
         let cached = cluster.trends.cached(app, window);
-        let whole = cached.get_or_try_init(ask).await?;
+        let whole = cached.get_or_try_init(fetch).await?;
         Ok(last(whole.clone(), window, seconds))
     }
 }

@@ -24,16 +24,16 @@ pub(crate) const RPC_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) enum RpcError {
     /// No response. Another host or a retry may succeed.
     #[error("{0}")]
-    Silent(ApiError),
+    Unreachable(ApiError),
     /// The other host or this one rejected the request.
     #[error(transparent)]
-    Refused(#[from] ApiError),
+    Rejected(#[from] ApiError),
 }
 
 impl From<RpcError> for ApiError {
     fn from(error: RpcError) -> Self {
         match error {
-            RpcError::Silent(error) | RpcError::Refused(error) => error,
+            RpcError::Unreachable(error) | RpcError::Rejected(error) => error,
         }
     }
 }
@@ -56,7 +56,7 @@ impl Agent {
             .ok_or_else(|| ApiError::cluster(format!("host `{name}` is not a known member")))?;
         let unreachable = |error: TransportError| {
             let silent = ApiError::cluster(format!("no response from host `{name}`: {error}"));
-            RpcError::Silent(silent.hint(
+            RpcError::Unreachable(silent.hint(
                 "run `muster nodes` to see its state, and try again once it is back or considered \
                  dead",
             ))
@@ -73,22 +73,22 @@ impl Agent {
         Ok(response?)
     }
 
-    /// Sends a request to all other members. Returns their responses and that of this host, `here`, sorted by host name,
+    /// Sends a request to all other members. Returns their responses and that of this host, `local`, sorted by host name,
     /// and the hosts that failed or did not respond.
     ///
     /// # Errors
     ///
-    /// If `here` fails, or the agent is stopping.
+    /// If `local` fails, or the agent is stopping.
     pub(crate) async fn call_all<C: PeerCall>(
         &self,
         cluster: &Cluster,
-        here: impl Future<Output = Result<C::Response, ApiError>>,
+        local: impl Future<Output = Result<C::Response, ApiError>>,
         request: &C,
         limit: Duration,
     ) -> Result<(Vec<(String, C::Response)>, Vec<SilentHost>), ApiError> {
-        let there = self.call_others(cluster, request, limit);
-        let (here, (mut told, silent)) = tokio::try_join!(here, there)?;
-        told.push((cluster.settings.name.clone(), here));
+        let remote = self.call_others(cluster, request, limit);
+        let (local, (mut told, silent)) = tokio::try_join!(local, remote)?;
+        told.push((cluster.settings.name.clone(), local));
         told.sort_by(|(a, _), (b, _)| a.cmp(b));
         Ok((told, silent))
     }
@@ -106,7 +106,7 @@ impl Agent {
             };
             members.map(other).collect::<Vec<_>>()
         });
-        let asked = others.await?.into_iter().map(|(name, host, liveness)| async move {
+        let calls = others.await?.into_iter().map(|(name, host, liveness)| async move {
             if liveness == Liveness::Dead {
                 return (name, Err("it is considered dead".to_owned()));
             }
@@ -114,7 +114,7 @@ impl Agent {
             (name, answer.map_err(|error| ApiError::from(error).message))
         });
         let (mut told, mut silent) = (Vec::new(), Vec::new());
-        for (host, answer) in join_all(asked).await {
+        for (host, answer) in join_all(calls).await {
             match answer {
                 Ok(answer) => told.push((host, answer)),
                 Err(reason) => silent.push(SilentHost { host, reason }),

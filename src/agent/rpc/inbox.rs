@@ -30,7 +30,7 @@ impl Inbox {
         while let Some(item) = incoming.recv().await {
             match item {
                 Incoming::Message { from, address, bytes } => {
-                    self.cluster.counts.received.add(bytes.len());
+                    self.cluster.counters.received.add(bytes.len());
                     // A panic here would disconnect this host from the others.
                     match attempt(|| decode(&bytes)) {
                         Some(Ok(message)) => {

@@ -51,9 +51,9 @@ impl RemoteStream for EventsReader {
 
     fn take(&mut self, line: &str) -> Option<Result<Item, ApiError>> {
         match events::parse_line(line)? {
-            Item::Happened(happening) => {
+            Item::Event(happening) => {
                 let is_new = EventsReader::take(self, &happening);
-                is_new.then_some(Ok(Item::Happened(happening)))
+                is_new.then_some(Ok(Item::Event(happening)))
             }
             item @ (Item::CaughtUp | Item::Host(_)) => Some(Ok(item)),
         }
@@ -78,10 +78,10 @@ impl Agent {
         }
         let (lines, inbox) = mpsc::channel(logs::QUEUE_SIZE);
         let mut local = logs::local(cluster, query.clone())?;
-        let here = lines.clone();
+        let local_lines = lines.clone();
         self.supervisor.spawn_until_stop("logs-here", async move {
             while let Some(line) = local.recv().await {
-                if here.send(Ok(FollowItem::Line(line))).await.is_err() {
+                if local_lines.send(Ok(FollowItem::Line(line))).await.is_err() {
                     return;
                 }
             }
@@ -104,8 +104,8 @@ impl Agent {
     ) -> Result<BoxStream<Result<FollowItem<ClusterEvent>, ApiError>>, ApiError> {
         let n = cluster.core.query(members).await?.len() + 1;
         let (items, from) = mpsc::channel(events::QUEUE_SIZE);
-        let here = events::send_to(cluster.events.clone(), query.clone(), items.clone());
-        self.supervisor.spawn_until_stop("events-here", here);
+        let local = events::send_to(cluster.events.clone(), query.clone(), items.clone());
+        self.supervisor.spawn_until_stop("events-here", local);
         // Merging needs to know which hosts are missing, even if the client does not ask.
         let hosts = self.hosts(cluster, query.follow, true, items);
         self.supervisor
@@ -121,11 +121,18 @@ impl Agent {
         &self,
         cluster: &Cluster,
         follow: bool,
-        notes: bool,
-        to: mpsc::Sender<Result<T, ApiError>>,
+        report_hosts: bool,
+        sender: mpsc::Sender<Result<T, ApiError>>,
     ) -> PeerReader<T> {
         let (core, transport) = (cluster.core.clone(), cluster.transport.clone());
-        PeerReader { core, transport, supervisor: self.supervisor.clone(), follow, notes, to }
+        PeerReader {
+            core,
+            transport,
+            supervisor: self.supervisor.clone(),
+            follow,
+            report_hosts,
+            sender,
+        }
     }
 }
 
@@ -171,8 +178,8 @@ impl Agent {
             }
             Ok(StreamHeader::Events(query)) => {
                 let (items, inbox) = mpsc::channel(events::QUEUE_SIZE);
-                let told = events::send_to(cluster.events.clone(), query, items);
-                supervisor.spawn_until_stop("events", told);
+                let sending = events::send_to(cluster.events.clone(), query, items);
+                supervisor.spawn_until_stop("events", sending);
                 supervisor.spawn_until_stop("events-out", async move {
                     // The reader has disconnected.
                     tokio::select! {

@@ -32,15 +32,15 @@ const RPC_TIMEOUT: Duration = Duration::from_secs(60);
 impl Volumes for Agent {
     async fn volumes(&self) -> Result<ClusterVolumes, ApiError> {
         let cluster = self.cluster()?;
-        let here = self.local_volumes(&cluster);
-        let (all, silent) = self.call_all(&cluster, here, &calls::Volumes, RPC_TIMEOUT).await?;
+        let local = self.local_volumes(&cluster);
+        let (all, silent) = self.call_all(&cluster, local, &calls::Volumes, RPC_TIMEOUT).await?;
         let hosts = all.into_iter().map(|(host, volumes)| HostVolumes { host, volumes });
         Ok(ClusterVolumes { hosts: hosts.collect(), silent })
     }
 
     async fn remove_volumes(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: RemoveVolumes,
     ) -> Result<VolumesRemoved, ApiError> {
         let cluster = self.cluster()?;
@@ -48,19 +48,19 @@ impl Volumes for Agent {
             true => "volume prune".to_owned(),
             false => format!("volume rm {}", request.names.join(" ")),
         };
-        let ask = calls::RemoveVolumes(request.clone());
-        let here = self.remove_local_volumes(&cluster, &request);
-        let (all, silent) = self.call_all(&cluster, here, &ask, RPC_TIMEOUT).await?;
+        let call = calls::RemoveVolumes(request.clone());
+        let local = self.remove_local_volumes(&cluster, &request);
+        let (all, silent) = self.call_all(&cluster, local, &call, RPC_TIMEOUT).await?;
         let volumes = all.into_iter().flat_map(|(_, removed)| removed).collect();
         if !request.dry_run {
-            self.audit_change(&asker.by(), AuditChange::of(what), &Ok(())).await;
+            self.audit_change(&principal.by(), AuditChange::of(what), &Ok(())).await;
         }
         Ok(VolumesRemoved { volumes, silent })
     }
 
     async fn promote_volume(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: PromoteVolume,
     ) -> Result<VolumePromoted, ApiError> {
         let cluster = self.cluster()?;
@@ -70,14 +70,14 @@ impl Volumes for Agent {
             None => self.handle_promote(&cluster, request).await,
         };
         if !dry_run {
-            self.audit_change(&asker.by(), AuditChange::of(what), &result).await;
+            self.audit_change(&principal.by(), AuditChange::of(what), &result).await;
         }
         result
     }
 
     async fn copy_volume(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: CopyVolume,
     ) -> Result<VolumeCopied, ApiError> {
         let cluster = self.cluster()?;
@@ -103,10 +103,10 @@ impl Volumes for Agent {
             self.fetch_volume(&cluster, &request).await
         } else {
             let to = request.to.clone();
-            let ask = calls::CopyVolume(Box::new(request));
-            self.call(&cluster, &to, &ask, COPY_TIMEOUT).await.map_err(ApiError::from)
+            let call = calls::CopyVolume(Box::new(request));
+            self.call(&cluster, &to, &call, COPY_TIMEOUT).await.map_err(ApiError::from)
         };
-        self.audited(asker, what, result).await
+        self.audited(principal, what, result).await
     }
 }
 
@@ -119,17 +119,17 @@ impl Agent {
         let volumes = self.engine.local_volumes(true).await;
         let volumes = volumes.map_err(|error| ApiError::cluster(error.sentence()))?;
         let now = cluster.core.now().wall;
-        let look =
+        let query =
             move |core: &Core| (local_uses(&core.view()), host_names(core), copies(core, now));
-        let (needed, names, copies) = cluster.core.query(look).await?;
+        let (needed, names, copies) = cluster.core.query(query).await?;
         let asides = aside::list(&*self.engine).await;
         let asides = asides.map_err(|failure| ApiError::cluster(failure.reason))?;
         let view = |volume: LocalVolume| {
-            let VolumeUsers { apps, host, is_spare, .. } =
+            let VolumeUsers { apps, host, is_orphaned, .. } =
                 needed.get(&volume.name).cloned().unwrap_or_default();
-            let elsewhere = host.filter(|host| *host != cluster.host);
-            let used_on = elsewhere.map(|host| names.get(&host).cloned().unwrap_or_default());
-            let spare = is_spare && apps.is_empty() && used_on.is_none();
+            let remote_host = host.filter(|host| *host != cluster.host);
+            let used_on = remote_host.map(|host| names.get(&host).cloned().unwrap_or_default());
+            let spare = is_orphaned && apps.is_empty() && used_on.is_none();
             let aside = asides.iter().find(|aside| aside.name() == volume.name);
             let copy = standby::name_of(&volume.name).and_then(|name| copies.get(name).cloned());
             let about = copy.or_else(|| aside.map(|aside| describe(aside, now)));
@@ -154,7 +154,7 @@ impl Agent {
             let mut kept = view.needed();
             // Volumes that muster did not create may belong to Docker Compose or the user.
             let is_ours = view.volume.app.is_some() && !view.spare && view.about.is_none();
-            let is_at_risk = uses.get(&view.volume.name).is_some_and(|one| one.is_at_risk);
+            let is_at_risk = uses.get(&view.volume.name).is_some_and(|users| users.is_at_risk);
             let is_unused = request.unused && kept.is_none() && is_ours && !is_at_risk;
             // Docker Compose may have created it, before muster took over the app.
             let is_old_copy = view.used_on.is_some();
@@ -188,7 +188,7 @@ impl Agent {
         request: &CopyVolume,
     ) -> Result<VolumeCopied, ApiError> {
         let CopyVolume { app, key, name, from, replace, .. } = request.clone();
-        let look = move |core: &Core| {
+        let query = move |core: &Core| {
             check_destination(core, &app, &key)?;
             let winner = core.state().winner(&app);
             let spec = winner.and_then(|revision| revision.volumes.get(&key).cloned());
@@ -197,7 +197,7 @@ impl Agent {
             let from = core.membership().address(&from).map(|address| (from, address));
             Ok::<_, ApiError>((volume, from))
         };
-        let (volume, from) = cluster.core.query(look).await??;
+        let (volume, from) = cluster.core.query(query).await??;
         let volume = volume.ok_or_else(|| {
             ApiError::user(format!("app `{}` has no volume `{}`", request.app, request.key))
         })?;
@@ -225,8 +225,9 @@ fn check_destination(core: &Core, app: &AppName, key: &str) -> Result<(), ApiErr
     let users = revision.all_deployments().filter(|(_, one)| one.volumes().contains(key));
     for (service, deployment) in users {
         let replica = ReplicaId { app: app.clone(), service: service.clone(), index: 1 };
-        let one = schedule::Request { replica: &replica, deployment, pinned: None, current: None };
-        if let Some(reason) = schedule::rejection(one, core.me(), here, &load) {
+        let request =
+            schedule::Request { replica: &replica, deployment, pinned: None, current: None };
+        if let Some(reason) = schedule::rejection(request, core.me(), here, &load) {
             let name = &here.facts.name;
             let message = format!("service `{service}` cannot run on host `{name}`: {reason}");
             return Err(ApiError::user(message).hint("choose another host"));
@@ -237,12 +238,12 @@ fn check_destination(core: &Core, app: &AppName, key: &str) -> Result<(), ApiErr
 
 /// Describes data that was set aside.
 fn describe(aside: &SetAsideVolume, now: WallSeconds) -> String {
-    let what = aside.reason.describe();
+    let reason = aside.reason.describe();
     match aside.expires() {
         Some(at) => {
-            format!("{what}; deleted in {}", muster_views::format_age(at.0.saturating_sub(now.0)))
+            format!("{reason}; deleted in {}", muster_views::format_age(at.0.saturating_sub(now.0)))
         }
-        None => what.to_owned(),
+        None => reason.to_owned(),
     }
 }
 
@@ -250,11 +251,11 @@ fn describe(aside: &SetAsideVolume, now: WallSeconds) -> String {
 fn copies(core: &Core, now: WallSeconds) -> BTreeMap<String, String> {
     let (view, own) = (core.view(), core.state().standbys_of(core.me()));
     let copies = own.into_iter().flat_map(|own| &own.copies);
-    let words = copies.map(|(name, copy)| {
+    let descriptions = copies.map(|(name, copy)| {
         let age = muster_views::format_age(now.0.saturating_sub(copy.at.0));
         (name.clone(), format!("standby copy from `{}`, {age} old", view.host_name(&copy.from)))
     });
-    words.collect()
+    descriptions.collect()
 }
 
 /// Returns the names of all hosts.

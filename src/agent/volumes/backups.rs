@@ -63,7 +63,7 @@ impl VolumeBackups for Agent {
 
     async fn set_backups(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: SetBackups,
     ) -> Result<BackupSettingsView, ApiError> {
         let (agent, cluster) = (self.clone(), self.cluster()?);
@@ -73,25 +73,25 @@ impl VolumeBackups for Agent {
         let result = run_detached(&cluster, set).await;
         let what = "backup set".to_owned();
         let new = result.as_ref().map(|view| view.repository.clone()).unwrap_or_default();
-        self.audit_change(&asker.by(), AuditChange::to(what, new), &result).await;
+        self.audit_change(&principal.by(), AuditChange::to(what, new), &result).await;
         result
     }
 
-    async fn unset_backups(&self, asker: &Principal) -> Result<StoredChanged, ApiError> {
+    async fn unset_backups(&self, principal: &Principal) -> Result<StoredChanged, ApiError> {
         let cluster = self.cluster()?;
         let result = self.remove_backup_settings(&cluster).await;
         let what = "backup rm".to_owned();
-        self.audited(asker, what, result).await
+        self.audited(principal, what, result).await
     }
 
-    async fn back_up(&self, asker: &Principal, request: BackUp) -> Result<BackedUp, ApiError> {
+    async fn back_up(&self, principal: &Principal, request: BackUp) -> Result<BackedUp, ApiError> {
         let (agent, cluster) = (self.clone(), self.cluster()?);
         let names: Vec<&str> = request.apps.iter().map(|app| app.as_str()).collect();
         let what = format!("backup run {}", names.join(" ")).trim_end().to_owned();
         let run =
             move |cluster: Arc<Cluster>| async move { agent.back_up_all(&cluster, request).await };
         let result = run_detached(&cluster, run).await;
-        self.audited(asker, what, result).await
+        self.audited(principal, what, result).await
     }
 
     async fn check_backups(&self, _: &Principal) -> Result<BackupsChecked, ApiError> {
@@ -103,7 +103,7 @@ impl VolumeBackups for Agent {
 
     async fn restore_volumes(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: RestoreVolumes,
     ) -> Result<VolumesRestored, ApiError> {
         let (agent, cluster) = (self.clone(), self.cluster()?);
@@ -112,7 +112,7 @@ impl VolumeBackups for Agent {
             move |cluster: Arc<Cluster>| async move { agent.restore_all(&cluster, request).await };
         let result = run_detached(&cluster, restore).await;
         if !dry_run {
-            self.audit_change(&asker.by(), AuditChange::of(what), &result).await;
+            self.audit_change(&principal.by(), AuditChange::of(what), &result).await;
         }
         result
     }
@@ -144,16 +144,16 @@ impl Agent {
         request: BackUp,
     ) -> Result<BackedUp, ApiError> {
         let apps = request.apps.clone();
-        let look = move |core: &Core| {
+        let query = move |core: &Core| {
             apps.iter().try_for_each(|app| running(core.state(), app).map(|_| ()))?;
             read(core.state()).ok_or_else(settings::not_configured)
         };
-        let settings = cluster.core.query(look).await??;
+        let settings = cluster.core.query(query).await??;
         // One error instead of one for each volume.
         Restic::with_settings(self, cluster, settings.clone()).open().await?;
-        let here = self.back_up_local(cluster, &request, false);
-        let ask = calls::BackUp(request.clone());
-        let (all, silent) = self.call_all(cluster, here, &ask, COPY_TIMEOUT).await?;
+        let local = self.back_up_local(cluster, &request, false);
+        let call = calls::BackUp(request.clone());
+        let (all, silent) = self.call_all(cluster, local, &call, COPY_TIMEOUT).await?;
         // Otherwise, this follows the next scheduled backup.
         if settings.schedule.is_none() && request.apps.is_empty() {
             self.remove_old_backups(cluster, cluster.core.now().wall).await?;
@@ -173,9 +173,9 @@ impl Cluster {
     }
 
     /// Reports the current action to users.
-    async fn report_backup_progress(&self, doing: Option<String>) {
+    async fn report_backup_progress(&self, activity: Option<String>) {
         // Fails only if the agent is stopping.
-        let _ = self.report_backups(|report| report.doing = doing).await;
+        let _ = self.report_backups(|report| report.doing = activity).await;
     }
 }
 

@@ -23,20 +23,20 @@ const DISK_FULL_DELAY: Duration = Duration::from_secs(120);
 /// Deletes data when it is due, until the agent stops.
 pub(crate) async fn run(cluster: Arc<Cluster>) {
     // Ignore the host's `disk_full`: one oversized image sets it, even on another disk.
-    let mut room = DiskPressure::default();
+    let mut pressure = DiskPressure::default();
     let mut full_since: Option<Instant> = None;
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let look =
+        let query =
             |core: &Core| core.machine().seen().volumes.iter().any(|(_, app)| app.as_str() == APP);
-        let Ok(has_any) = cluster.core.query(look).await else { return };
+        let Ok(has_any) = cluster.core.query(query).await else { return };
         if !has_any {
             // Disk usage is not polled while idle, so drop the stale state.
-            (room, full_since) = (DiskPressure::default(), None);
+            (pressure, full_since) = (DiskPressure::default(), None);
             continue;
         }
         let is_full =
-            volume_space(&*cluster.engine).await.is_some_and(|space| room.measured(space));
+            volume_space(&*cluster.engine).await.is_some_and(|space| pressure.measured(space));
         full_since = is_full.then(|| full_since.unwrap_or_else(Instant::now));
         let is_full = full_since.is_some_and(|since| since.elapsed() >= DISK_FULL_DELAY);
         if let Err(failure) = cluster.delete_due(is_full).await {
@@ -59,8 +59,8 @@ impl Cluster {
         let (now, mut all) = (self.core.now().wall, list(&*self.engine).await?);
         // A user may have mounted it to look at the data.
         let volumes = self.engine.local_volumes(false).await?;
-        let mounted = volumes.iter().filter(|one| !one.containers.is_empty());
-        all.retain(|aside| mounted.clone().all(|one| one.name != aside.name()));
+        let mounted = volumes.iter().filter(|volume| !volume.containers.is_empty());
+        all.retain(|aside| mounted.clone().all(|volume| volume.name != aside.name()));
         for aside in due(&all, now, is_disk_full) {
             let name = aside.name();
             let _turn = self.mover.try_lock(&name)?;

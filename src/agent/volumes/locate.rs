@@ -32,32 +32,32 @@ const READ_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum PathOrigin {
     /// Those of the host on which the command is run.
-    On {
+    Host {
         /// The host.
         host: HostId,
         /// The project folder on that host, if known.
         folder: Option<String>,
     },
     /// Those of any host: the command is run on another machine, or does not involve files.
-    Elsewhere,
+    Remote,
     /// Like `Elsewhere`, but the user may not learn what is on the hosts' disks.
-    Unseen,
+    Restricted,
 }
 
 impl PathOrigin {
     /// Returns the meaning for a command received by `host`. Existing services keep their data where it is.
     pub(crate) fn new(
         host: &HostId,
-        asker: &Principal,
+        principal: &Principal,
         revision: &Revision,
         folder: Option<String>,
     ) -> Self {
-        match asker {
+        match principal {
             Principal::Local if revision.origin.host.as_str().is_empty() => {
-                Self::On { host: host.clone(), folder }
+                Self::Host { host: host.clone(), folder }
             }
-            Principal::Operator(Caller { role: Role::Viewer, .. }) => Self::Unseen,
-            Principal::Local | Principal::Operator(_) => Self::Elsewhere,
+            Principal::Operator(Caller { role: Role::Viewer, .. }) => Self::Restricted,
+            Principal::Local | Principal::Operator(_) => Self::Remote,
         }
     }
 }
@@ -69,10 +69,12 @@ pub(crate) struct LocatedData(pub(crate) Admitted);
 impl LocatedData {
     /// Returns why the app cannot run.
     pub(crate) fn refusals(&self) -> impl Iterator<Item = Refusal> {
-        let unplaced = self.0.located.unplaced.iter().map(|one| (one.to_string(), one.hint()));
+        let unplaced =
+            self.0.located.unplaced.iter().map(|error| (error.to_string(), error.hint()));
         let copies = standby::refusals(&self.0.revision).into_iter();
-        let copies = copies.map(|one| (one.to_string(), one.hint));
-        let conflicts = self.0.conflicts.iter().map(|one| (one.to_string(), one.hint()));
+        let copies = copies.map(|copies| (copies.to_string(), copies.hint));
+        let conflicts =
+            self.0.conflicts.iter().map(|conflict| (conflict.to_string(), conflict.hint()));
         conflicts.chain(unplaced).chain(copies).map(|(message, hint)| Refusal {
             message,
             hint: Some(hint),
@@ -87,7 +89,9 @@ impl LocatedData {
         // Without a query, there are no locations to explain.
         let undecided: BTreeSet<&ServiceName> =
             unplaced.iter().flat_map(LocateError::services).collect();
-        preview.changes.retain(|one| service(one).is_none_or(|one| !undecided.contains(&one)));
+        preview
+            .changes
+            .retain(|change| service(change).is_none_or(|name| !undecided.contains(&name)));
         for change in &mut preview.changes {
             let begins = matches!(change.action, Action::Create | Action::Replace | Action::Move)
                 && !change.reload;
@@ -132,34 +136,32 @@ impl Agent {
         &self,
         cluster: &Cluster,
         revision: &SealedRevision,
-        typed: PathOrigin,
+        origin: PathOrigin,
     ) -> Result<LocatedData, ApiError> {
-        let asked = revision.clone();
+        let requested = revision.clone();
         let names =
-            cluster.core.on_snapshot(move |core| locate::names(&core.view(), &asked)).await?;
+            cluster.core.on_snapshot(move |core| locate::names(&core.view(), &requested)).await?;
         if names.is_empty() && revision.intent != Intent::RemoveWithVolumes {
             return Ok(LocatedData(Admitted::unchanged(revision.clone())));
         }
-        let found = match typed {
+        let found = match origin {
             _ if names.is_empty() => BTreeMap::new(),
-            PathOrigin::On { .. } | PathOrigin::Elsewhere => {
-                self.query_data(cluster, names).await?
-            }
-            PathOrigin::Unseen => BTreeMap::new(),
+            PathOrigin::Host { .. } | PathOrigin::Remote => self.query_data(cluster, names).await?,
+            PathOrigin::Restricted => BTreeMap::new(),
         };
-        let asked = revision.clone();
+        let requested = revision.clone();
         let opened = unseal(revision)?;
-        let look = move |core: &Core| {
-            let (here, folder) = match &typed {
-                PathOrigin::On { host, folder } => (Some(host), folder.as_deref()),
-                PathOrigin::Elsewhere | PathOrigin::Unseen => (None, None),
+        let query = move |core: &Core| {
+            let (here, folder) = match &origin {
+                PathOrigin::Host { host, folder } => (Some(host), folder.as_deref()),
+                PathOrigin::Remote | PathOrigin::Restricted => (None, None),
             };
             let view = core.view();
-            let question =
-                LocateInput { view: &view, revision: &asked, here, folder, found: &found };
-            LocatedData(admit(question, opened))
+            let input =
+                LocateInput { view: &view, revision: &requested, here, folder, found: &found };
+            LocatedData(admit(input, opened))
         };
-        cluster.core.on_snapshot(look).await
+        cluster.core.on_snapshot(query).await
     }
 
     /// Queries all live hosts for volumes and paths. Omits hosts that do not respond in time or are too old.
@@ -170,7 +172,7 @@ impl Agent {
     ) -> Result<BTreeMap<HostId, DataCopies>, ApiError> {
         let peers = cluster.core.query(live_members).await?;
         let request = calls::FindData(names.clone());
-        let asked = peers.into_iter().map(|peer| async {
+        let calls = peers.into_iter().map(|peer| async {
             let copies = if peer == cluster.host {
                 self.local_data(&names).await
             } else {
@@ -184,7 +186,7 @@ impl Agent {
                 }
             }
         });
-        Ok(join_all(asked).await.into_iter().flatten().collect())
+        Ok(join_all(calls).await.into_iter().flatten().collect())
     }
 
     /// Returns the requested volumes and paths on this host.
@@ -201,17 +203,17 @@ impl Agent {
             })?;
             found.extend(volume.map(|volume| (name, volume)));
         }
-        let looked = async {
+        let inspection = async {
             // The semaphore is never closed. An inspection holds its permit until the disk responds.
-            let turn = Arc::clone(&self.looks).acquire_owned().await;
-            let look = move || {
+            let permit = Arc::clone(&self.inspect_permits).acquire_owned().await;
+            let inspect = move || {
                 let copies = inspect_disk(paths, found);
-                drop(turn);
+                drop(permit);
                 copies
             };
-            tokio::task::spawn_blocking(look).await
+            tokio::task::spawn_blocking(inspect).await
         };
-        match tokio::time::timeout(RPC_TIMEOUT, looked).await {
+        match tokio::time::timeout(RPC_TIMEOUT, inspection).await {
             Ok(Ok(copies)) => Ok(copies),
             Ok(Err(error)) => Err(ApiError::cluster(format!("bug: a task failed: {error}"))),
             Err(_) => Err(ApiError::cluster("the disk of this host does not respond")),

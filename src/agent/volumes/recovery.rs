@@ -65,7 +65,10 @@ fn prepare(
     let name = &request.volume;
     let Some((original, at)) = split(name) else { return Ok(None) };
     let named = |name: &str| -> Vec<(&String, &VolumeView)> {
-        let all = all.hosts.iter().flat_map(|one| one.volumes.iter().map(|view| (&one.host, view)));
+        let all = all
+            .hosts
+            .iter()
+            .flat_map(|volumes| volumes.volumes.iter().map(|view| (&volumes.host, view)));
         all.filter(|(_, view)| view.volume.name == name).collect()
     };
     let mut sources = named(name);
@@ -119,17 +122,17 @@ impl Cluster {
         tracing::info!(%from, "recovering data that was set aside");
         let (original, _) =
             split(name).ok_or_else(|| ApiError::user(format!("`{name}` was not set aside")))?;
-        let _permit = self.backing_up.try_acquire().map_err(|_| {
+        let _permit = self.backup_lock.try_acquire().map_err(|_| {
             ApiError::user("the host is backing up or restoring volumes")
                 .hint("run `muster backup ls` to see its progress, and try again afterwards")
         })?;
         let (volume, host) = (original.to_owned(), from.clone());
-        let look = move |core: &Core| {
+        let query = move |core: &Core| {
             let is_anonymous =
                 core.machine().seen().own_volumes.iter().any(|(own, _)| *own == volume);
             (is_anonymous, core.membership().address(&host))
         };
-        let (is_anonymous, address) = self.core.query(look).await?;
+        let (is_anonymous, address) = self.core.query(query).await?;
         let users = self.engine.volume_users(original).await;
         let users = users.map_err(|error| ApiError::cluster(error.sentence()))?;
         if let Some(user) = users.first().filter(|_| is_anonymous) {

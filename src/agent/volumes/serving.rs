@@ -68,7 +68,7 @@ async fn folder(cluster: &Cluster, name: &str, to: Option<HostId>) -> Result<Pat
         .await
         .map_err(|failure| failure.reason)?
         .iter()
-        .any(|one| one.name() == name)
+        .any(|volume| volume.name() == name)
     {
         return Ok(folder);
     }

@@ -42,11 +42,11 @@ pub(crate) async fn check_start(
     for path in paths.map_err(|error| Failure::from(error.message))?? {
         let reason =
             format!("waiting for the file server with `{path}` to be mounted on this host");
-        let look = move || {
+        let inspect = move || {
             fs::read_to_string(MOUNT_TABLE).is_ok_and(|mounts| share(&path, &mounts).is_some())
         };
         let is_mounted =
-            tokio::time::timeout(AUTOMOUNT_TIMEOUT, tokio::task::spawn_blocking(look)).await;
+            tokio::time::timeout(AUTOMOUNT_TIMEOUT, tokio::task::spawn_blocking(inspect)).await;
         if !matches!(is_mounted, Ok(Ok(true))) {
             return Err(Failure::waiting(reason));
         }
@@ -59,7 +59,8 @@ pub(crate) async fn check_restart(core: &CoreHandle, id: &str) -> Result<(), Fai
     let id = id.to_owned();
     let find = move |core: &Core| {
         let seen = core.machine().seen();
-        let found = seen.containers.iter().chain(&seen.steps).find(|one| one.id == id)?;
+        let found =
+            seen.containers.iter().chain(&seen.steps).find(|container| container.id == id)?;
         Some((found.replica.clone(), found.generation))
     };
     match core.query(find).await.map_err(|error| Failure::from(error.message))? {

@@ -173,7 +173,7 @@ fn caller(role: Role) -> Caller {
 struct TestServer {
     folder: tempfile::TempDir,
     backend: Arc<FakeBackend>,
-    calls: OperatorServer,
+    server: OperatorServer,
     _supervisor: Supervisor,
 }
 
@@ -183,24 +183,24 @@ impl TestServer {
         let (backend, supervisor) = (Arc::new(FakeBackend::new()), Supervisor::new());
         let listener = Listener::bind(&folder.path().join("muster.sock")).await.unwrap();
         listener.serve(backend.clone(), &supervisor);
-        let calls = OperatorServer::new(backend.clone(), &supervisor);
-        Self { folder, backend, calls, _supervisor: supervisor }
+        let server = OperatorServer::new(backend.clone(), &supervisor);
+        Self { folder, backend, server, _supervisor: supervisor }
     }
 
     fn call(&self, role: Role) -> DuplexStream {
         let (ours, theirs) = tokio::io::duplex(64 * 1024);
-        self.calls.answer(caller(role), theirs);
+        self.server.answer(caller(role), theirs);
         ours
     }
 
-    /// Sends a request on the listener for `who`. Returns status and body.
-    async fn request_as(&self, who: u8, method: &str, path: &str, body: &str) -> (u16, String) {
+    /// Sends a request on the listener for `caller`. Returns status and body.
+    async fn request_as(&self, caller: u8, method: &str, path: &str, body: &str) -> (u16, String) {
         let length = body.len();
         let request = format!(
             "{method} {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\
              content-length: {length}\r\n\r\n{body}"
         );
-        match who {
+        match caller {
             VIEWERS => round_trip(self.call(Role::Viewer), &request).await,
             OPERATORS => round_trip(self.call(Role::Operator), &request).await,
             _ => {
@@ -271,22 +271,22 @@ async fn every_listener_enforces_the_permission_table() {
         let real = fill_path(path);
         let mut n_methods = 0;
         for method in ["GET", "POST"] {
-            for who in [VIEWERS, OPERATORS, SOCKET] {
+            for caller in [VIEWERS, OPERATORS, SOCKET] {
                 running.backend.state().refused.clear();
                 let before = running.backend.state().askers.len();
-                let (status, body) = running.request_as(who, method, &real, "").await;
+                let (status, body) = running.request_as(caller, method, &real, "").await;
                 if body.contains("does not support this request") {
                     assert_eq!(status, 404);
                     continue;
                 }
                 n_methods += 1;
                 let refused = running.backend.state().refused.clone();
-                if may & who != 0 {
-                    assert_ne!(status, 403, "{method} {path} for {who}: {body}");
+                if may & caller != 0 {
+                    assert_ne!(status, 403, "{method} {path} for {caller}: {body}");
                     assert_eq!(refused, []);
                     continue;
                 }
-                assert_eq!(status, 403, "{method} {path} for {who}: {body}");
+                assert_eq!(status, 403, "{method} {path} for {caller}: {body}");
                 assert!(body.contains("\"kind\":\"forbidden\""), "{body}");
                 assert_eq!(refused.len(), 1, "{path}: a refusal is noted");
                 assert_eq!(format!("/v1/{}", refused[0].1), path);
@@ -350,7 +350,7 @@ async fn viewer_sees_no_secrets_in_revisions_or_plans() {
 #[tokio::test(start_paused = true)]
 async fn row_37_stalled_headers_or_body_time_out() {
     let running = TestServer::new().await;
-    let began = tokio::time::Instant::now();
+    let start = tokio::time::Instant::now();
     let mut slow = running.call(Role::Operator);
     slow.write_all(b"POST /v1/tokens HTT").await.unwrap();
     let mut rest = Vec::new();
@@ -360,5 +360,5 @@ async fn row_37_stalled_headers_or_body_time_out() {
     let (status, body) = round_trip(running.call(Role::Operator), head).await;
     assert_eq!(status, 400);
     assert!(body.contains("timed out"), "{body}");
-    assert!(began.elapsed() < Duration::from_secs(120), "{:?}", began.elapsed());
+    assert!(start.elapsed() < Duration::from_secs(120), "{:?}", start.elapsed());
 }

@@ -20,10 +20,10 @@ pub fn events(
     frames: mpsc::Sender<Bytes>,
 ) -> BoxStream<Result<BuildEvent, ApiError>> {
     generate(|events| async move {
-        let (asked, asks) = mpsc::channel(QUEUE_CAPACITY);
+        let (asked, requests) = mpsc::channel(QUEUE_CAPACITY);
         tokio::select! {
             () = read_lines(lines, &events, asked) => {}
-            () = send_answers(asks, frames) => {}
+            () = send_answers(requests, frames) => {}
         }
     })
 }
@@ -32,7 +32,7 @@ pub fn events(
 async fn read_lines(
     mut lines: BoxStream<Result<BuildLine, ApiError>>,
     events: &mpsc::Sender<Result<BuildEvent, ApiError>>,
-    asked: mpsc::Sender<(u32, mpsc::Receiver<Answer>)>,
+    request_tx: mpsc::Sender<(u32, mpsc::Receiver<Answer>)>,
 ) {
     let mut inputs = BTreeMap::new();
     while let Some(line) = lines.next().await {
@@ -48,7 +48,7 @@ async fn read_lines(
                 let (output, answers) = mpsc::channel(QUEUE_CAPACITY);
                 inputs.insert(channel, input_sender);
                 // The receiver is polled in the same `select!`, so this cannot block forever.
-                let _ = asked.send((channel, answers)).await;
+                let _ = request_tx.send((channel, answers)).await;
                 Ok(BuildEvent::Ask(BuildInputRequest { wanted, input, output }))
             }
             Ok(BuildLine::Input { channel, bytes }) => {
@@ -67,19 +67,19 @@ async fn read_lines(
             return;
         }
     }
-    let words = "the agent ended the build without a result";
-    let _ = events.send(Err(ApiError::cluster(words))).await;
+    let text = "the agent ended the build without a result";
+    let _ = events.send(Err(ApiError::cluster(text))).await;
 }
 
 /// Sends answers to the agent.
 async fn send_answers(
-    mut asks: mpsc::Receiver<(u32, mpsc::Receiver<Answer>)>,
+    mut requests: mpsc::Receiver<(u32, mpsc::Receiver<Answer>)>,
     frames: mpsc::Sender<Bytes>,
 ) {
     let mut answers = stream::SelectAll::new();
     loop {
         tokio::select! {
-            Some((channel, answer)) = asks.recv() => {
+            Some((channel, answer)) = requests.recv() => {
                 // Added after the last piece, so that an answer without an `End` counts as failed.
                 let end = stream::once(async { Answer::Failed("the client failed".to_owned()) });
                 let pieces = stream_of(answer).chain(end);

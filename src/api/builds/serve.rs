@@ -61,8 +61,9 @@ async fn relay(
     let send = async {
         if let Some(context) = context {
             lock(&channels).insert(CONTEXT_CHANNEL, context);
-            let ask = BuildLine::Ask { channel: CONTEXT_CHANNEL, wanted: BuildInput::BuildContext };
-            let _ = lines.send(ask).await;
+            let request =
+                BuildLine::Ask { channel: CONTEXT_CHANNEL, wanted: BuildInput::BuildContext };
+            let _ = lines.send(request).await;
         }
         let last = send_events(events, &channels, &lines).await;
         // Fails only if the client has disconnected.
@@ -149,8 +150,9 @@ mod tests {
 
             let lines = lines(stream::pending().boxed(), answers.boxed(), output);
 
-            let ask = BuildLine::Ask { channel: CONTEXT_CHANNEL, wanted: BuildInput::BuildContext };
-            assert_eq!(lines.collect::<Vec<_>>().await, [ask]);
+            let request =
+                BuildLine::Ask { channel: CONTEXT_CHANNEL, wanted: BuildInput::BuildContext };
+            assert_eq!(lines.collect::<Vec<_>>().await, [request]);
             assert_eq!(context.collect::<Vec<_>>().await, [Bytes::from("tar")]);
         }
     }

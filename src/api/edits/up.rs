@@ -105,7 +105,8 @@ impl ApplyOptions {
     /// Applies the options to the services of a revision. `current` is the running revision.
     fn apply(&self, revision: &mut Revision, current: Option<&SealedRevision>) {
         let hashes = revision.container_hashes();
-        let dependencies = revision.deployments.values().flat_map(|one| one.depends_on.keys());
+        let dependencies =
+            revision.deployments.values().flat_map(|deployment| deployment.depends_on.keys());
         let dependencies: BTreeSet<ServiceName> = dependencies.cloned().collect();
         for (name, deployment) in &mut revision.deployments {
             let before = current.and_then(|current| current.deployments.get(name));

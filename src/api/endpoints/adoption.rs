@@ -21,7 +21,7 @@ endpoints! {
             GET "/v1/compose", Here, timeout: CLUSTER_TIMEOUT;
         }
         /// Lets the next revision of an app replace the containers of the project with its name.
-        fn adopt(asker: &Principal, request: AdoptProject) -> AdoptedImages {
+        fn adopt(principal: &Principal, request: AdoptProject) -> AdoptedImages {
             POST "/v1/compose/adopt", Here, timeout: CLUSTER_TIMEOUT;
         }
         /// Returns who runs a project; `None` unless muster is about to take it over.
@@ -29,7 +29,7 @@ endpoints! {
             GET "/v1/compose/{app}", Here, timeout: LOCAL_TIMEOUT;
         }
         /// Removes the old containers of a project that muster has taken over. Returns their names.
-        fn remove_adopted(asker: &Principal, app: &AppName) -> Vec<String> {
+        fn remove_adopted(principal: &Principal, app: &AppName) -> Vec<String> {
             POST "/v1/compose/clean", Here, handler: remove_adopted, request: [Json(AppName)];
         }
     }
@@ -55,7 +55,7 @@ pub struct AdoptedImages {
 }
 
 async fn remove_adopted(cx: RequestContext, body: Body) -> Response {
-    with_body(body, async |app: AppName| cx.backend.remove_adopted(&cx.asker, &app).await).await
+    with_body(body, async |app: AppName| cx.backend.remove_adopted(&cx.principal, &app).await).await
 }
 
 impl Client {

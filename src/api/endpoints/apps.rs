@@ -168,15 +168,15 @@ pub struct ServiceView {
 
 async fn apps(cx: RequestContext) -> Response {
     json(cx.backend.apps().await.map(|mut apps| {
-        apps.retain(|one| cx.me.sees(&one.app));
-        apps.iter_mut().for_each(|one| redact_summary(&cx.me, one));
+        apps.retain(|app| cx.permissions.sees(&app.app));
+        apps.iter_mut().for_each(|app| redact_summary(&cx.permissions, app));
         apps
     }))
 }
 
 async fn app(cx: RequestContext, Path(app): Path<String>) -> Response {
     json(cx.backend.app(&AppName::new(app)).await.map(|mut detail| {
-        redact_summary(&cx.me, &mut detail.summary);
+        redact_summary(&cx.permissions, &mut detail.summary);
         detail
     }))
 }

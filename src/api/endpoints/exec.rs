@@ -27,24 +27,24 @@ endpoints! {
     /// disconnected.
     pub trait Consoles {
         /// Runs a command in a running container of a service on any host. Returns once the command has started.
-        fn exec(asker: &Principal, request: ExecRequest, input: Frames) -> Frames {
+        fn exec(principal: &Principal, request: ExecRequest, input: Frames) -> Frames {
             POST "/v1/exec", ChangeNamed, timeout: CLUSTER_TIMEOUT;
         }
         /// Attaches to a run that has started. Fails with `not_found` if this is no longer possible.
-        fn attach(asker: &Principal, request: AttachRequest, input: Frames) -> Frames {
+        fn attach(principal: &Principal, request: AttachRequest, input: Frames) -> Frames {
             POST "/v1/attach", ChangeNamed, timeout: CLUSTER_TIMEOUT;
         }
         /// Opens a session that forwards connections to a replica of a service, with the protocol of [`crate::tunnel`].
-        fn forward(asker: &Principal, request: ForwardRequest, input: Frames) -> Frames {
+        fn forward(principal: &Principal, request: ForwardRequest, input: Frames) -> Frames {
             /// Forwards connections to ports of a replica.
             POST "/v1/forward", ChangeNamed, timeout: CLUSTER_TIMEOUT;
         }
         /// Creates a volume from the tar stream in the input, unless the host has one with this name.
-        fn fill(asker: &Principal, request: FillVolume, input: Frames) -> Frames {
+        fn fill(principal: &Principal, request: FillVolume, input: Frames) -> Frames {
             POST "/v1/volumes/fill", ChangeNamed, timeout: CLUSTER_TIMEOUT;
         }
         /// Copies files from or to a container of a service, running or stopped. The input has the files to write.
-        fn copy(asker: &Principal, request: CopyRequest, input: Frames) -> Frames {
+        fn copy(principal: &Principal, request: CopyRequest, input: Frames) -> Frames {
             POST "/v1/copy", ChangeNamed, timeout: CLUSTER_TIMEOUT;
         }
     }
@@ -126,17 +126,17 @@ impl Client {
     async fn open(
         &self,
         path: &str,
-        question: &impl Serialize,
+        query: &impl Serialize,
         input: BoxStream<Frame>,
         limit: Duration,
     ) -> Result<Frames, ClientError> {
-        let header = to_header(question).map_err(ClientError::Refused)?;
-        let typed = input.map(|frame| Ok::<_, io::Error>(Piece::data(frame.encode())));
+        let header = to_header(query).map_err(ClientError::Refused)?;
+        let input_body = input.map(|frame| Ok::<_, io::Error>(Piece::data(frame.encode())));
         let request = Request::builder()
             .method(Method::POST)
             .uri(path)
             .header(CONSOLE_HEADER, header)
-            .body(BodyExt::boxed_unsync(StreamBody::new(typed)))
+            .body(BodyExt::boxed_unsync(StreamBody::new(input_body)))
             .expect("base64 is valid in a header");
         // The response headers arrive once the program has started.
         let response = self.send(request, Some(limit)).await?;

@@ -33,30 +33,30 @@ endpoints! {
             GET "/v1/apps/{app}/git", LookApp, timeout: LOCAL_TIMEOUT, handler: git_source;
         }
         /// Fetches the branch and plans its newest commit. Changes nothing.
-        fn plan_git(asker: &Principal, request: GitRequest) -> GitPreview, unsupported: "deploy from Git" {
+        fn plan_git(principal: &Principal, request: GitRequest) -> GitPreview, unsupported: "deploy from Git" {
             POST "/v1/git/plan", Change;
             /// Returns what following a branch with the rights of a member would change.
             POST "/v1/git/confined/plan", ManageNamed, handler: plan_confined;
         }
         /// Lets an app follow a branch, or replaces its settings. Requires the app's name and the branch.
-        fn set_git(asker: &Principal, request: GitRequest) -> GitAccepted, unsupported: "deploy from Git" {
+        fn set_git(principal: &Principal, request: GitRequest) -> GitAccepted, unsupported: "deploy from Git" {
             POST "/v1/git/set", Change;
             /// Lets an app follow a branch with the rights of a member.
             POST "/v1/git/confined/set", ManageNamed, handler: set_confined;
         }
         /// Stops following the branch. The app keeps running. Members can only remove confined sources.
-        fn remove_git(asker: &Principal, app: &AppName) -> StoredChanged, unsupported: "deploy from Git" {
+        fn remove_git(principal: &Principal, app: &AppName) -> StoredChanged, unsupported: "deploy from Git" {
             POST "/v1/git/remove", ManageNamed, handler: remove_git, request: [Json(NameRequest)];
         }
         /// Approves the pending commit. Fails with `conflict` if another one is pending.
         fn approve_git(
-            asker: &Principal, app: &AppName, request: ApproveCommit
+            principal: &Principal, app: &AppName, request: ApproveCommit
         ) -> GitAccepted, unsupported: "deploy from Git" {
             POST "/v1/apps/{app}/git/approve", ChangeApp, timeout: CLUSTER_TIMEOUT;
         }
         /// Checks the branch now and reapplies the commit, which undoes manual changes. Does not approve a pending
         /// commit.
-        fn sync_git(asker: &Principal, app: &AppName) -> GitAccepted, unsupported: "deploy from Git" {
+        fn sync_git(principal: &Principal, app: &AppName) -> GitAccepted, unsupported: "deploy from Git" {
             POST "/v1/apps/{app}/git/sync", ChangeApp, timeout: CLUSTER_TIMEOUT;
         }
     }
@@ -291,30 +291,32 @@ pub struct CheckoutResult {
 
 async fn git_sources(cx: RequestContext) -> Response {
     json(cx.backend.git_sources().await.map(|mut all| {
-        all.retain(|one| cx.me.sees(&one.app));
-        all.iter_mut().for_each(|one| redact_git(&cx.me, one));
+        all.retain(|git| cx.permissions.sees(&git.app));
+        all.iter_mut().for_each(|git| redact_git(&cx.permissions, git));
         all
     }))
 }
 
 async fn git_source(cx: RequestContext, Path(app): Path<String>) -> Response {
     json(cx.backend.git_source(&AppName::new(app)).await.map(|mut view| {
-        redact_git(&cx.me, &mut view);
+        redact_git(&cx.permissions, &mut view);
         view
     }))
 }
 
 async fn plan_confined(cx: RequestContext, body: Body) -> Response {
-    with_body(body, async |request| cx.backend.plan_git(&cx.asker, confined(request)).await).await
+    with_body(body, async |request| cx.backend.plan_git(&cx.principal, confined(request)).await)
+        .await
 }
 
 async fn set_confined(cx: RequestContext, body: Body) -> Response {
-    with_body(body, async |request| cx.backend.set_git(&cx.asker, confined(request)).await).await
+    with_body(body, async |request| cx.backend.set_git(&cx.principal, confined(request)).await)
+        .await
 }
 
 async fn remove_git(cx: RequestContext, body: Body) -> Response {
     with_body(body, async |NameRequest { name }| {
-        cx.backend.remove_git(&cx.asker, &AppName::new(name)).await
+        cx.backend.remove_git(&cx.principal, &AppName::new(name)).await
     })
     .await
 }

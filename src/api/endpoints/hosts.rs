@@ -33,11 +33,11 @@ endpoints! {
             POST "/v1/nodes/plan", Look, timeout: LOCAL_TIMEOUT;
         }
         /// Drains, activates or labels a host, which may be offline. Stores the change durably on min(2, live) hosts.
-        fn change_host(asker: &Principal, change: HostChange) -> HostChanged {
+        fn change_host(principal: &Principal, change: HostChange) -> HostChanged {
             POST "/v1/nodes/change", Change, timeout: CLUSTER_TIMEOUT;
         }
         /// Reboots a host. Without `boot_id`, only returns the plan.
-        fn reboot_host(asker: &Principal, request: RebootRequest) -> RebootPlan, unsupported: "reboot hosts" {
+        fn reboot_host(principal: &Principal, request: RebootRequest) -> RebootPlan, unsupported: "reboot hosts" {
             POST "/v1/reboot", Change, timeout: CLUSTER_TIMEOUT;
         }
     }

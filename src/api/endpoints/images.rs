@@ -29,15 +29,15 @@ endpoints! {
             GET "/v1/images/all", Look, timeout: CLUSTER_TIMEOUT;
         }
         /// Removes images from all hosts.
-        fn remove_images(asker: &Principal, request: RemoveImages) -> ImagesRemoved {
+        fn remove_images(principal: &Principal, request: RemoveImages) -> ImagesRemoved {
             POST "/v1/images/remove", Change, timeout: CLUSTER_TIMEOUT;
         }
         /// Looks up the current version of an image and pulls it to one host. The next `up` uses it.
-        fn pull_image(asker: &Principal, request: PullImage) -> PulledImage {
+        fn pull_image(principal: &Principal, request: PullImage) -> PulledImage {
             POST "/v1/images/pull", ChangeNamed, timeout: TRANSFER_TIMEOUT, handler: pull_image;
         }
         /// Pushes an image that a host has to a registry.
-        fn push_image(asker: &Principal, request: PushImage) -> () {
+        fn push_image(principal: &Principal, request: PushImage) -> () {
             POST "/v1/images/push", Change, timeout: TRANSFER_TIMEOUT;
         }
     }
@@ -165,8 +165,8 @@ pub struct ImageKnown {
 
 async fn pull_image(cx: RequestContext, body: Body) -> Response {
     with_body(body, async |request: PullImage| {
-        cx.me.require_deployer()?;
-        cx.backend.pull_image(&cx.asker, request).await
+        cx.permissions.require_deployer()?;
+        cx.backend.pull_image(&cx.principal, request).await
     })
     .await
 }

@@ -27,21 +27,21 @@ endpoints! {
         }
         /// Replaces the ingress CA. All hosts then reissue the certificates that it has signed.
         fn rotate_local_authority(
-            asker: &Principal, request: RotateLocalAuthority
+            principal: &Principal, request: RotateLocalAuthority
         ) -> LocalAuthorityRotated, unsupported: "replace its ingress CA" {
             POST "/v1/ingress/ca/rotate", Change, timeout: CLUSTER_TIMEOUT;
         }
         /// Changes the account that gets certificates from a public CA, or registers one. `dns_command` requires the
         /// socket.
-        fn set_acme(asker: &Principal, request: SetAcme) -> AcmeView {
+        fn set_acme(principal: &Principal, request: SetAcme) -> AcmeView {
             POST "/v1/ingress/set", Change, timeout: CLUSTER_TIMEOUT;
         }
         /// Stores a certificate with its key. It replaces others for its names.
-        fn add_certificate(asker: &Principal, request: AddCertificate) -> CertificateAdded {
+        fn add_certificate(principal: &Principal, request: AddCertificate) -> CertificateAdded {
             POST "/v1/ingress/certificates/add", Change, timeout: CLUSTER_TIMEOUT;
         }
         /// Removes a certificate that a user has added.
-        fn remove_certificate(asker: &Principal, request: RemoveCertificate) -> StoredChanged {
+        fn remove_certificate(principal: &Principal, request: RemoveCertificate) -> StoredChanged {
             POST "/v1/ingress/certificates/remove", Change, timeout: CLUSTER_TIMEOUT;
         }
     }
@@ -253,16 +253,16 @@ pub struct RemoveCertificate {
 
 async fn web_addresses(cx: RequestContext) -> Response {
     json(cx.backend.web_addresses().await.map(|all| {
-        if !cx.me.is_member() {
+        if !cx.permissions.is_member() {
             return all;
         }
-        let sites = all.sites.into_iter().filter(|site| cx.me.sees(&site.app)).collect();
+        let sites = all.sites.into_iter().filter(|site| cx.permissions.sees(&site.app)).collect();
         WebAddressesView { sites, acme: None, certificates: Vec::new(), problems: <_>::default() }
     }))
 }
 
 async fn local_authority(cx: RequestContext) -> Response {
-    json(cx.backend.local_authority().await.map(|authority| match cx.me.is_member() {
+    json(cx.backend.local_authority().await.map(|authority| match cx.permissions.is_member() {
         true => LocalAuthorityView { uncovered: Vec::new(), ..authority },
         false => authority,
     }))

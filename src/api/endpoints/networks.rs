@@ -74,7 +74,7 @@ pub struct NetworkReplica {
 
 async fn networks(cx: RequestContext) -> Response {
     json(cx.backend.networks().await.map(|mut networks| {
-        networks.retain(|one| cx.me.sees(&one.app));
+        networks.retain(|network| cx.permissions.sees(&network.app));
         networks
     }))
 }

@@ -27,17 +27,17 @@ endpoints! {
             GET "/v1/volumes", Any, timeout: CLUSTER_TIMEOUT, handler: volumes;
         }
         /// Removes volumes that no app needs from all hosts.
-        fn remove_volumes(asker: &Principal, request: RemoveVolumes) -> VolumesRemoved {
+        fn remove_volumes(principal: &Principal, request: RemoveVolumes) -> VolumesRemoved {
             POST "/v1/volumes/remove", ChangeNamed, timeout: CLUSTER_TIMEOUT, handler: remove_volumes;
         }
         /// Copies a volume to another host while containers are using it. To complete the move, submit a revision with
         /// the old host as [`Placement::data_from`](muster_model::Placement::data_from).
-        fn copy_volume(asker: &Principal, request: CopyVolume) -> VolumeCopied {
+        fn copy_volume(principal: &Principal, request: CopyVolume) -> VolumeCopied {
             /// Copies a volume to another host, as the first step of a move.
             POST "/v1/volumes/copy", Change, timeout: COPY_TIMEOUT;
         }
         /// Lets a volume of a failed host continue from a standby copy, or only returns what would be lost.
-        fn promote_volume(asker: &Principal, request: PromoteVolume) -> VolumePromoted {
+        fn promote_volume(principal: &Principal, request: PromoteVolume) -> VolumePromoted {
             POST "/v1/volumes/promote", Change, timeout: COPY_TIMEOUT;
         }
     }
@@ -215,8 +215,8 @@ pub struct FillVolume {
 
 async fn volumes(cx: RequestContext) -> Response {
     json(cx.backend.volumes().await.map(|mut all| {
-        for host in all.hosts.iter_mut().filter(|_| cx.me.is_member()) {
-            host.volumes.retain_mut(|view| narrow(view, &cx.me));
+        for host in all.hosts.iter_mut().filter(|_| cx.permissions.is_member()) {
+            host.volumes.retain_mut(|view| narrow(view, &cx.permissions));
         }
         all
     }))
@@ -224,12 +224,12 @@ async fn volumes(cx: RequestContext) -> Response {
 
 async fn remove_volumes(cx: RequestContext, body: Body) -> Response {
     with_body(body, async |request: RemoveVolumes| {
-        if cx.me.is_member() {
-            check_removal(&*cx.backend, &cx.me, &request).await?;
+        if cx.permissions.is_member() {
+            check_removal(&*cx.backend, &cx.permissions, &request).await?;
             // A request that names no volume passes that check.
-            cx.me.require_deployer()?;
+            cx.permissions.require_deployer()?;
         }
-        cx.backend.remove_volumes(&cx.asker, request).await
+        cx.backend.remove_volumes(&cx.principal, request).await
     })
     .await
 }

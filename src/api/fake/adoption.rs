@@ -14,13 +14,16 @@ impl ComposeProjects for FakeBackend {
 
     async fn adopt(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: AdoptProject,
     ) -> Result<AdoptedImages, ApiError> {
         let mut state = self.require_cluster()?;
-        state.askers.push(asker.clone());
-        let mine = state.compose.iter().filter(|one| one.project == request.project.as_str());
-        let images = mine.map(|one| (ServiceName::new(&one.service), one.image.clone())).collect();
+        state.askers.push(principal.clone());
+        let containers =
+            state.compose.iter().filter(|container| container.project == request.project.as_str());
+        let images = containers
+            .map(|container| (ServiceName::new(&container.service), container.image.clone()))
+            .collect();
         state.adopting.push(request);
         Ok(AdoptedImages { images })
     }
@@ -35,14 +38,15 @@ impl ComposeProjects for FakeBackend {
 
     async fn remove_adopted(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         app: &AppName,
     ) -> Result<Vec<String>, ApiError> {
         let mut state = self.require_cluster()?;
-        state.askers.push(asker.clone());
-        let is_old = |one: &ComposeContainer| one.project == app.as_str() && !one.running;
+        state.askers.push(principal.clone());
+        let is_old =
+            |container: &ComposeContainer| container.project == app.as_str() && !container.running;
         let (old, rest): (Vec<_>, Vec<_>) = state.compose.drain(..).partition(is_old);
         state.compose = rest;
-        Ok(old.into_iter().map(|one| one.name).collect())
+        Ok(old.into_iter().map(|container| container.name).collect())
     }
 }

@@ -15,7 +15,7 @@ use muster_docker::{
 
 pub(super) fn build(
     state: Arc<Mutex<FakeState>>,
-    asker: Principal,
+    principal: Principal,
     build: BuildImage,
     mut context: BoxStream<Bytes>,
 ) -> BoxStream<Result<BuildEvent, ApiError>> {
@@ -24,15 +24,16 @@ pub(super) fn build(
         while let Some(piece) = context.next().await {
             size += piece.len();
         }
-        let said = BuildEvent::Output("Step 1/1 : FROM scratch\n".to_owned());
+        let event = BuildEvent::Output("Step 1/1 : FROM scratch\n".to_owned());
         // Fails only if the test has already ended.
-        let _ = events.send(Ok(said)).await;
+        let _ = events.send(Ok(event)).await;
         let mut secrets = Vec::new();
         for id in &build.kit.secrets {
             let (_input_sender, input) = mpsc::channel(1);
             let (output, answers) = mpsc::channel(1);
-            let ask = BuildInputRequest { wanted: BuildInput::Secret(id.clone()), input, output };
-            let _ = events.send(Ok(BuildEvent::Ask(ask))).await;
+            let request =
+                BuildInputRequest { wanted: BuildInput::Secret(id.clone()), input, output };
+            let _ = events.send(Ok(BuildEvent::Ask(request))).await;
             let answers: Vec<Answer> = stream_of(answers).collect().await;
             secrets.push((id.clone(), answers));
         }
@@ -43,7 +44,7 @@ pub(super) fn build(
         if build.target.as_deref() != Some(BROKEN) {
             state.images.insert(build.reference.clone());
         }
-        state.askers.push(asker);
+        state.askers.push(principal);
         state.builds.push((build, size));
         state.build_secrets.extend(secrets);
     })

@@ -19,14 +19,14 @@ const CHUNK_SIZE: usize = 32 * 1024;
 impl FakeBackend {
     pub(super) fn handle_copy(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: CopyRequest,
         input: Frames,
     ) -> Result<Frames, ApiError> {
         let mut state = self.require_cluster()?;
         state.require_service(&request.app, &request.service)?;
         request.step.check()?;
-        state.askers.push(asker.clone());
+        state.askers.push(principal.clone());
         let files = Arc::clone(&state.files);
         let (step, index) = (request.step.clone(), request.index.unwrap_or(1));
         state.copied.push(request);
@@ -34,11 +34,10 @@ impl FakeBackend {
         match step {
             CopyStep::Look { path } => {
                 let host = HOSTS[(index as usize).saturating_sub(1) % HOSTS.len()].to_owned();
-                let looked = StatResponse { index, host, found: lock(&files).stat(&path) };
-                let json =
-                    serde_json::to_vec(&looked).expect("it contains only strings and numbers");
-                let said = stream::iter([Ok(Frame::Output(json.into()))]);
-                Ok(with_start_frame(Box::pin(said.chain(exit_with(0)))))
+                let stat = StatResponse { index, host, found: lock(&files).stat(&path) };
+                let json = serde_json::to_vec(&stat).expect("it contains only strings and numbers");
+                let output = stream::iter([Ok(Frame::Output(json.into()))]);
+                Ok(with_start_frame(Box::pin(output.chain(exit_with(0)))))
             }
             CopyStep::Read { path } => {
                 let packed = lock(&files).read(&path).ok_or_else(|| {
@@ -65,10 +64,10 @@ fn lock(files: &Mutex<FakeTree>) -> MutexGuard<'_, FakeTree> {
 }
 
 async fn extract(files: &Mutex<FakeTree>, folder: &str, mut input: Frames) -> Frame {
-    let mut came = BytesMut::new();
+    let mut received = BytesMut::new();
     loop {
         match input.next().await {
-            Some(Ok(Frame::Input(piece))) => came.extend_from_slice(&piece),
+            Some(Ok(Frame::Input(piece))) => received.extend_from_slice(&piece),
             Some(Ok(Frame::InputEnd)) => break,
             Some(Ok(_)) => continue,
             Some(Err(_)) | None => return Frame::Failed(ApiError::cluster("nobody is there")),
@@ -77,7 +76,7 @@ async fn extract(files: &Mutex<FakeTree>, folder: &str, mut input: Frames) -> Fr
     if folder == FAILING_PATH {
         return Frame::Failed(ApiError::cluster("lost the connection to host `beta`"));
     }
-    match lock(files).write(folder, &came[..]) {
+    match lock(files).write(folder, &received[..]) {
         Ok(()) => Frame::Ended(0),
         Err(message) => Frame::Failed(ApiError::user(message)),
     }

@@ -103,11 +103,11 @@ pub(super) fn silent_hosts(state: &FakeState) -> Vec<SilentHost> {
 }
 
 /// Each running replica uses a quarter of a CPU. Each query counts another connection.
-pub(super) fn stats(detail: &AppDetail, looks: u64, silent: Vec<SilentHost>) -> AppStats {
-    let measured = |one: &ReplicaView| ReplicaStats {
-        replica: one.replica.clone(),
-        host: one.host.clone(),
-        container: one.container.clone().unwrap_or_default(),
+pub(super) fn stats(detail: &AppDetail, polls: u64, silent: Vec<SilentHost>) -> AppStats {
+    let measured = |replica: &ReplicaView| ReplicaStats {
+        replica: replica.replica.clone(),
+        host: replica.host.clone(),
+        container: replica.container.clone().unwrap_or_default(),
         usage: Usage {
             cpu_nanos: 5_000_000_000,
             memory: 96 << 20,
@@ -119,13 +119,13 @@ pub(super) fn stats(detail: &AppDetail, looks: u64, silent: Vec<SilentHost>) -> 
         cpus: Some(0.25),
         received_per_second: Some(1_000.0),
         sent_per_second: Some(2_048.0),
-        connections: looks,
+        connections: polls,
     };
     let replicas: Vec<ReplicaStats> =
-        detail.replicas.iter().filter(|one| one.ready).map(measured).collect();
+        detail.replicas.iter().filter(|replica| replica.ready).map(measured).collect();
     let services = detail.services.iter().map(|service| {
-        let mine = replicas.iter().filter(|one| one.replica.service == service.service);
-        let n = mine.count() as u32;
+        let matching = replicas.iter().filter(|replica| replica.replica.service == service.service);
+        let n = matching.count() as u32;
         ServiceStats {
             service: service.service.clone(),
             ready: service.ready,
@@ -135,7 +135,7 @@ pub(super) fn stats(detail: &AppDetail, looks: u64, silent: Vec<SilentHost>) -> 
             memory: (96 << 20) * u64::from(n),
             received_per_second: 1_000.0 * f64::from(n),
             sent_per_second: 2_048.0 * f64::from(n),
-            connections: looks * u64::from(n),
+            connections: polls * u64::from(n),
             connections_per_second: 12.5,
         }
     });
@@ -233,7 +233,7 @@ pub(super) fn events(
     state: &FakeState,
     query: &EventsQuery,
 ) -> BoxStream<Result<FollowItem<ClusterEvent>, ApiError>> {
-    let is_wanted = |one: &&ClusterEvent| query.app.is_none() || one.app == query.app;
+    let is_wanted = |event: &&ClusterEvent| query.app.is_none() || event.app == query.app;
     let events = state.happenings.iter().filter(is_wanted).cloned().map(Ok);
     to_stream(state, events, (query.notes, query.follow))
 }

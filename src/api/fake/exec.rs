@@ -21,21 +21,20 @@ use muster_model::{AppName, ServiceName};
 impl Consoles for FakeBackend {
     async fn exec(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: ExecRequest,
         input: Frames,
     ) -> Result<Frames, ApiError> {
         let mut state = self.require_cluster()?;
         state.require_service(&request.app, &request.service)?;
         if request.service.as_str() == BROKEN {
-            let words = format!("no replica of `{BROKEN}` is running: it has failed");
-            return Err(
-                ApiError::user(words).hint(format!("run `muster ps {BROKEN}` to see their state"))
-            );
+            let message = format!("no replica of `{BROKEN}` is running: it has failed");
+            return Err(ApiError::user(message)
+                .hint(format!("run `muster ps {BROKEN}` to see their state")));
         }
-        state.askers.push(asker.clone());
-        let words = request.hook.command.clone();
-        let frames = if request.detach { exit_with(0) } else { simulate(&words, input) };
+        state.askers.push(principal.clone());
+        let args = request.hook.command.clone();
+        let frames = if request.detach { exit_with(0) } else { simulate(&args, input) };
         state.executed.push(request);
         Ok(with_start_frame(frames))
     }
@@ -43,15 +42,15 @@ impl Consoles for FakeBackend {
     /// Connects to the same port on this machine.
     async fn forward(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: ForwardRequest,
         input: Frames,
     ) -> Result<Frames, ApiError> {
         let mut state = self.require_cluster()?;
         state.require_service(&request.app, &request.service)?;
-        state.askers.push(asker.clone());
+        state.askers.push(principal.clone());
         state.forwarded.push(request);
-        let (output, said) = mpsc::channel(1);
+        let (output, output_rx) = mpsc::channel(1);
         let session = bytes_over(input, output, |bytes| Ok(Frame::Output(bytes)));
         let connect = async |port: u16| {
             let connected = TcpStream::connect(("127.0.0.1", port)).await;
@@ -62,16 +61,16 @@ impl Consoles for FakeBackend {
         };
         // The session only runs while its output is being read.
         let end = stream::once(served).filter_map(async |()| None);
-        Ok(with_start_frame(Box::pin(stream::select(stream_of(said), end))))
+        Ok(with_start_frame(Box::pin(stream::select(stream_of(output_rx), end))))
     }
 
     async fn fill(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: FillVolume,
         mut input: Frames,
     ) -> Result<Frames, ApiError> {
-        self.require_cluster()?.askers.push(asker.clone());
+        self.require_cluster()?.askers.push(principal.clone());
         let mut size = 0;
         while let Some(Ok(Frame::Input(piece))) = input.next().await {
             size += piece.len();
@@ -82,16 +81,16 @@ impl Consoles for FakeBackend {
 
     async fn copy(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: CopyRequest,
         input: Frames,
     ) -> Result<Frames, ApiError> {
-        self.handle_copy(asker, request, input)
+        self.handle_copy(principal, request, input)
     }
 
     async fn attach(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: AttachRequest,
         input: Frames,
     ) -> Result<Frames, ApiError> {
@@ -104,21 +103,21 @@ impl Consoles for FakeBackend {
             message: format!("run {run} of `{name}` no longer accepts a terminal"),
             hint: None,
         })?;
-        state.askers.push(asker.clone());
-        let mine = state
+        state.askers.push(principal.clone());
+        let matching = state
             .logs
             .iter()
             .flatten()
             .filter(|line| line.replica.service == *name && line.replica.index == *run);
-        let written: Vec<_> = mine
+        let written: Vec<_> = matching
             .map(|line| {
                 let bytes = Bytes::from(format!("{}\n", line.line));
                 Ok(if line.stderr { Frame::Errors(bytes) } else { Frame::Output(bytes) })
             })
             .collect();
-        let words = found.command.unwrap_or_default();
+        let args = found.command.unwrap_or_default();
         state.attached.push(request);
-        Ok(with_start_frame(Box::pin(stream::iter(written).chain(simulate(&words, input)))))
+        Ok(with_start_frame(Box::pin(stream::iter(written).chain(simulate(&args, input)))))
     }
 }
 
@@ -148,9 +147,9 @@ pub(super) fn exit_with(code: i64) -> Frames {
     Box::pin(stream::iter([Ok(Frame::Ended(code))]))
 }
 
-fn simulate(words: &[String], input: Frames) -> Frames {
-    let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    match words.as_slice() {
+fn simulate(args: &[String], input: Frames) -> Frames {
+    let args: Vec<&str> = args.iter().map(String::as_str).collect();
+    match args.as_slice() {
         ["cat"] => respond_with(input, |frame| match frame {
             Frame::Input(bytes) => Some(Frame::Output(bytes)),
             Frame::InputEnd => Some(Frame::Ended(0)),
@@ -164,8 +163,8 @@ fn simulate(words: &[String], input: Frames) -> Frames {
             _ => None,
         }),
         ["both"] => {
-            let said = [Frame::Output("out\n".into()), Frame::Errors("err\n".into())];
-            Box::pin(stream::iter(said.map(Ok)).chain(exit_with(3)))
+            let output = [Frame::Output("out\n".into()), Frame::Errors("err\n".into())];
+            Box::pin(stream::iter(output.map(Ok)).chain(exit_with(3)))
         }
         ["broken"] => Box::pin(stream::iter([Ok(Frame::Output("half".into()))])),
         ["exit", code] => exit_with(code.parse().unwrap_or_default()),

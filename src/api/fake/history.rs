@@ -9,8 +9,8 @@ impl FakeBackend {
     pub(super) fn history_views(&self, app: &AppName) -> Result<Vec<RevisionView>, ApiError> {
         let state = self.require_cluster()?;
         let (winner, _) = state.apps.get(app).ok_or_else(|| unknown(app))?;
-        let mine = state.history.iter().filter(|one| one.app == *app).rev();
-        Ok(mine.map(|one| revision_view(one, one.id() == winner.id())).collect())
+        let matching = state.history.iter().filter(|revision| revision.app == *app).rev();
+        Ok(matching.map(|revision| revision_view(revision, revision.id() == winner.id())).collect())
     }
 
     /// Returns a revision by its sequence or id, or the one before the newest.
@@ -20,12 +20,12 @@ impl FakeBackend {
         which: &str,
     ) -> Result<SealedRevision, ApiError> {
         let state = self.require_cluster()?;
-        let mut mine = state.history.iter().filter(|one| one.app == *app).rev();
+        let mut matching = state.history.iter().filter(|revision| revision.app == *app).rev();
         let found = match which {
-            "previous" => mine.nth(1),
-            number => {
-                mine.find(|one| one.sequence.to_string() == number || one.id().as_str() == number)
-            }
+            "previous" => matching.nth(1),
+            number => matching.find(|revision| {
+                revision.sequence.to_string() == number || revision.id().as_str() == number
+            }),
         };
         found.cloned().ok_or_else(|| unknown(app))
     }

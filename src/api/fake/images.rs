@@ -38,11 +38,11 @@ impl Images for FakeBackend {
 
     async fn remove_images(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: RemoveImages,
     ) -> Result<ImagesRemoved, ApiError> {
         let all = self.images().await?;
-        self.state().askers.push(asker.clone());
+        self.state().askers.push(principal.clone());
         let mut images = Vec::new();
         for HostImages { host, images: here } in all.hosts {
             for image in here.into_iter().map(|view| view.image) {
@@ -62,20 +62,20 @@ impl Images for FakeBackend {
     /// The first pull of an image finds a newer version, later ones do not.
     async fn pull_image(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: PullImage,
     ) -> Result<PulledImage, ApiError> {
         let mut state = self.require_cluster()?;
-        state.askers.push(asker.clone());
+        state.askers.push(principal.clone());
         let PullImage { reference } = request;
         let digest = format!("sha256:{}", "ab".repeat(32));
         let changed = state.pulled.insert(reference.clone());
         Ok(PulledImage { reference, digest, changed })
     }
 
-    async fn push_image(&self, asker: &Principal, request: PushImage) -> Result<(), ApiError> {
+    async fn push_image(&self, principal: &Principal, request: PushImage) -> Result<(), ApiError> {
         let mut state = self.require_cluster()?;
-        state.askers.push(asker.clone());
+        state.askers.push(principal.clone());
         state.pushed.push((request.image, request.target));
         Ok(())
     }

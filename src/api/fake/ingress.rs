@@ -69,27 +69,31 @@ impl WebAddresses for FakeBackend {
 
     async fn rotate_local_authority(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         _: RotateLocalAuthority,
     ) -> Result<LocalAuthorityRotated, ApiError> {
-        self.require_cluster()?.askers.push(asker.clone());
+        self.require_cluster()?.askers.push(principal.clone());
         Ok(LocalAuthorityRotated { authority: authority(), stored: STORED })
     }
 
-    async fn set_acme(&self, asker: &Principal, request: SetAcme) -> Result<AcmeView, ApiError> {
+    async fn set_acme(
+        &self,
+        principal: &Principal,
+        request: SetAcme,
+    ) -> Result<AcmeView, ApiError> {
         let mut state = self.require_cluster()?;
-        state.askers.push(asker.clone());
+        state.askers.push(principal.clone());
         state.acme = (!request.off).then_some(request);
         Ok(state.acme.as_ref().map(view).unwrap_or_default())
     }
 
     async fn add_certificate(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: AddCertificate,
     ) -> Result<CertificateAdded, ApiError> {
         let mut state = self.require_cluster()?;
-        state.askers.push(asker.clone());
+        state.askers.push(principal.clone());
         if !request.certificate.contains("BEGIN CERTIFICATE") {
             return Err(ApiError::user("there is no certificate in PEM"));
         }
@@ -105,13 +109,13 @@ impl WebAddresses for FakeBackend {
 
     async fn remove_certificate(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: RemoveCertificate,
     ) -> Result<StoredChanged, ApiError> {
         let mut state = self.require_cluster()?;
-        state.askers.push(asker.clone());
+        state.askers.push(principal.clone());
         let before = state.certificates.len();
-        state.certificates.retain(|one| one.name != request.name);
+        state.certificates.retain(|certificate| certificate.name != request.name);
         if state.certificates.len() == before {
             let message = format!("nobody has added a certificate `{}`", request.name);
             return Err(ApiError { kind: ErrorKind::NotFound, message, hint: None });

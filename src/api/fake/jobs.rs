@@ -43,7 +43,11 @@ impl Jobs for FakeBackend {
         Ok(all)
     }
 
-    async fn start_run(&self, asker: &Principal, request: StartRun) -> Result<RunName, ApiError> {
+    async fn start_run(
+        &self,
+        principal: &Principal,
+        request: StartRun,
+    ) -> Result<RunName, ApiError> {
         let mut state = self.require_cluster()?;
         let (revision, _) =
             state.apps.get(&request.app).ok_or_else(|| unknown(&request.app))?.clone();
@@ -53,7 +57,7 @@ impl Jobs for FakeBackend {
             None if revision.deployments.contains_key(&request.of) => run_name(&request.of),
             None => return Err(not_found(format!("there is no `{}`", request.of))),
         };
-        state.askers.push(asker.clone());
+        state.askers.push(principal.clone());
         let runs = state.runs.entry(name.clone()).or_default();
         let run = runs.first().map_or(0, |newest| newest.run) + 1;
         runs.insert(0, new_run(run, request.command.clone()));
@@ -61,9 +65,13 @@ impl Jobs for FakeBackend {
         Ok(RunName { name, run })
     }
 
-    async fn forget_run(&self, asker: &Principal, request: ForgetRun) -> Result<RunName, ApiError> {
+    async fn forget_run(
+        &self,
+        principal: &Principal,
+        request: ForgetRun,
+    ) -> Result<RunName, ApiError> {
         let mut state = self.require_cluster()?;
-        state.askers.push(asker.clone());
+        state.askers.push(principal.clone());
         let ForgetRun { app: _, name, run } = request;
         let runs = state.runs.entry(name.clone()).or_default();
         let before = runs.len();
@@ -97,8 +105,8 @@ fn new_run(run: u32, command: Option<Vec<String>>) -> RunView {
 
 /// `exit 3` returns 3, and everything else 0.
 fn finish_run(run: &mut RunView) {
-    let words = run.command.as_deref().unwrap_or_default();
-    let code = match words {
+    let args = run.command.as_deref().unwrap_or_default();
+    let code = match args {
         [first, code] if first == "exit" => code.parse().unwrap_or_default(),
         _ => 0,
     };

@@ -27,10 +27,10 @@ impl Checks for FakeBackend {
         Ok(self.require_cluster()?.findings.clone())
     }
 
-    async fn fix_hosts(&self, asker: &Principal) -> Result<Vec<Finding>, ApiError> {
+    async fn fix_hosts(&self, principal: &Principal) -> Result<Vec<Finding>, ApiError> {
         let mut state = self.require_cluster()?;
-        state.askers.push(asker.clone());
+        state.askers.push(principal.clone());
         let fixed = state.findings.extract_if(.., |finding| finding.fixable);
-        Ok(fixed.map(|one| Finding { verdict: Verdict::Ok, remedy: None, ..one }).collect())
+        Ok(fixed.map(|finding| Finding { verdict: Verdict::Ok, remedy: None, ..finding }).collect())
     }
 }

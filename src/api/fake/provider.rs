@@ -13,11 +13,11 @@ impl Machines for FakeBackend {
 
     async fn set_provider(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         change: ProviderChange,
     ) -> Result<ProviderView, ApiError> {
         let mut state = self.require_cluster()?;
-        state.askers.push(asker.clone());
+        state.askers.push(principal.clone());
         let before = state.provider.clone();
         state.provider = ProviderView {
             command: change.command.or(before.command).filter(|_| !change.off),

@@ -46,11 +46,11 @@ impl StoredFiles for FakeBackend {
 
     async fn store(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: StoreRequest,
     ) -> Result<StoredChanged, ApiError> {
         let mut state = self.require_cluster()?;
-        state.askers.push(asker.clone());
+        state.askers.push(principal.clone());
         if request.replace && !state.stored.contains_key(&request.name) {
             return Err(unknown(&request.name));
         }
@@ -60,11 +60,11 @@ impl StoredFiles for FakeBackend {
 
     async fn unstore(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: UnstoreRequest,
     ) -> Result<StoredChanged, ApiError> {
         let mut state = self.require_cluster()?;
-        state.askers.push(asker.clone());
+        state.askers.push(principal.clone());
         for name in request.names {
             let name = StoredName { kind: request.kind, name };
             state.stored.remove(&name).ok_or_else(|| unknown(&name))?;

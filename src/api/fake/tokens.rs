@@ -12,8 +12,8 @@ impl IssuedTokens for FakeBackend {
         Ok(ClusterTokens::default())
     }
 
-    async fn remove_token(&self, asker: &Principal, id: &str) -> Result<TokenView, ApiError> {
-        self.require_cluster()?.askers.push(asker.clone());
+    async fn remove_token(&self, principal: &Principal, id: &str) -> Result<TokenView, ApiError> {
+        self.require_cluster()?.askers.push(principal.clone());
         Err(ApiError { kind: ErrorKind::NotFound, message: format!("no token `{id}`"), hint: None })
     }
 }

@@ -121,8 +121,12 @@ pub(super) fn networks(revision: &Revision) -> Vec<NetworkView> {
     let service = |(service, deployment): (&ServiceName, &Deployment)| NetworkService {
         service: service.clone(),
         address: Some(Ipv4Addr::new(10, 223, 0, 1)),
-        fixed: deployment.networks.values().find_map(|one| one.fixed),
-        aliases: deployment.networks.values().flat_map(|one| one.aliases.clone()).collect(),
+        fixed: deployment.networks.values().find_map(|attachment| attachment.fixed),
+        aliases: deployment
+            .networks
+            .values()
+            .flat_map(|attachment| attachment.aliases.clone())
+            .collect(),
         replicas: vec![NetworkReplica {
             replica: ReplicaId { app: revision.app.clone(), service: service.clone(), index: 1 },
             host: HOSTS[0].to_owned(),
@@ -175,9 +179,9 @@ pub(super) fn next_detail(state: &mut FakeState, app: &AppName) -> Result<AppDet
     if state.lags() {
         return Err(unknown(app));
     }
-    let (revision, looks) = state.apps.get_mut(app).ok_or_else(|| unknown(app))?;
-    let mut shown = detail(revision, *looks);
-    *looks += 1;
+    let (revision, polls) = state.apps.get_mut(app).ok_or_else(|| unknown(app))?;
+    let mut shown = detail(revision, *polls);
+    *polls += 1;
     if shown.settled && revision.intent != Intent::Run {
         state.apps.remove(app);
     }
@@ -185,8 +189,10 @@ pub(super) fn next_detail(state: &mut FakeState, app: &AppName) -> Result<AppDet
         shown.settled = false;
         shown.watched.clone_from(&state.watched);
     }
-    for one in shown.replicas.iter_mut().filter(|one| state.is_promoted && one.host == HOSTS[0]) {
-        HOSTS[1].clone_into(&mut one.host);
+    for replica in
+        shown.replicas.iter_mut().filter(|replica| state.is_promoted && replica.host == HOSTS[0])
+    {
+        HOSTS[1].clone_into(&mut replica.host);
     }
     for service in &mut shown.services {
         service.rollout = state.rollouts.get(&service.service).cloned();
@@ -194,8 +200,8 @@ pub(super) fn next_detail(state: &mut FakeState, app: &AppName) -> Result<AppDet
     Ok(shown)
 }
 
-pub(super) fn detail(revision: &SealedRevision, looks: usize) -> AppDetail {
-    let step = looks.min(STEPS.len() - 1);
+pub(super) fn detail(revision: &SealedRevision, polls: usize) -> AppDetail {
+    let step = polls.min(STEPS.len() - 1);
     let all = replicas_of(revision);
     let replicas = all.into_iter().map(|(replica, deployment)| {
         let one = replica_view(replica, deployment, step);
@@ -206,8 +212,8 @@ pub(super) fn detail(revision: &SealedRevision, looks: usize) -> AppDetail {
         .deployments
         .iter()
         .map(|(service, deployment)| {
-            let mine = replicas.iter().filter(|replica| replica.replica.service == *service);
-            let (wanted, ready) = mine.fold((0, 0), |(wanted, ready), replica| {
+            let matching = replicas.iter().filter(|replica| replica.replica.service == *service);
+            let (wanted, ready) = matching.fold((0, 0), |(wanted, ready), replica| {
                 (wanted + 1, ready + u32::from(is_up(replica)))
             });
             let completed = replicas.iter().filter(|replica| {
@@ -241,7 +247,7 @@ pub(super) fn detail(revision: &SealedRevision, looks: usize) -> AppDetail {
     };
     let settled = step > 0 && replicas.iter().all(is_up);
     let failed = replicas.iter().any(|replica| replica.phase == Some(Phase::Failed));
-    let started = step > 0 && replicas.iter().all(|one| is_up(one) || has_started(one));
+    let started = step > 0 && replicas.iter().all(|replica| is_up(replica) || has_started(replica));
     AppDetail {
         summary,
         replicas,

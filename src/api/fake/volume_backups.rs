@@ -80,27 +80,27 @@ impl VolumeBackups for FakeBackend {
 
     async fn set_backups(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: SetBackups,
     ) -> Result<BackupSettingsView, ApiError> {
         let mut state = self.require_cluster()?;
-        state.askers.push(asker.clone());
+        state.askers.push(principal.clone());
         let shown = view(&request);
         state.backups = Some(request);
         Ok(shown)
     }
 
-    async fn unset_backups(&self, asker: &Principal) -> Result<StoredChanged, ApiError> {
+    async fn unset_backups(&self, principal: &Principal) -> Result<StoredChanged, ApiError> {
         self.require_settings()?;
         let mut state = self.require_cluster()?;
-        state.askers.push(asker.clone());
+        state.askers.push(principal.clone());
         state.backups = None;
         Ok(StoredChanged { changed: true, stored: 2, alive: HOSTS.len() as u32 })
     }
 
-    async fn back_up(&self, asker: &Principal, request: BackUp) -> Result<BackedUp, ApiError> {
+    async fn back_up(&self, principal: &Principal, request: BackUp) -> Result<BackedUp, ApiError> {
         self.require_settings()?;
-        self.state().askers.push(asker.clone());
+        self.state().askers.push(principal.clone());
         // Only the backup of all apps includes the host that fails.
         let n = if request.apps.is_empty() { 2 } else { 1 };
         let hosts = HOSTS.iter().take(n).zip([None, Some(FAILURE)]).map(|(host, failure)| {
@@ -133,14 +133,14 @@ impl VolumeBackups for FakeBackend {
 
     async fn restore_volumes(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: RestoreVolumes,
     ) -> Result<VolumesRestored, ApiError> {
         self.require_settings()?;
         let id = request.at.clone().unwrap_or_else(|| "bbbb2222".to_owned());
         if !request.dry_run {
             let mut state = self.state();
-            state.askers.push(asker.clone());
+            state.askers.push(principal.clone());
             state.restored_volumes.push(request);
             state.restart_apps();
         }

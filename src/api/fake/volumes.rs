@@ -34,12 +34,12 @@ impl Volumes for FakeBackend {
             (state.filled.clone(), state.submitted.last().cloned())
         };
         let is_removed =
-            submitted.is_some_and(|one| one.revision.intent == Intent::RemoveWithVolumes);
+            submitted.is_some_and(|request| request.revision.intent == Intent::RemoveWithVolumes);
         let hosts = HOSTS.iter().enumerate().map(|(index, host)| {
             let all = [volume("shop_data", Some("shop-db-1.1")), volume("shop_old", None)];
             let mut volumes = if index == 0 && !is_removed { all.to_vec() } else { Vec::new() };
-            let mine = filled.iter().filter(|(request, _)| request.host == *host);
-            volumes.extend(mine.map(|(request, _)| volume(&request.name, None)));
+            let matching = filled.iter().filter(|(request, _)| request.host == *host);
+            volumes.extend(matching.map(|(request, _)| volume(&request.name, None)));
             HostVolumes { host: (*host).to_owned(), volumes }
         });
         Ok(ClusterVolumes { hosts: hosts.collect(), silent: Vec::new() })
@@ -47,11 +47,11 @@ impl Volumes for FakeBackend {
 
     async fn remove_volumes(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: RemoveVolumes,
     ) -> Result<VolumesRemoved, ApiError> {
         let all = self.volumes().await?;
-        self.state().askers.push(asker.clone());
+        self.state().askers.push(principal.clone());
         let mut volumes = Vec::new();
         for HostVolumes { host, volumes: here } in all.hosts {
             for view in here {
@@ -68,10 +68,10 @@ impl Volumes for FakeBackend {
 
     async fn promote_volume(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: PromoteVolume,
     ) -> Result<VolumePromoted, ApiError> {
-        self.require_cluster()?.askers.push(asker.clone());
+        self.require_cluster()?.askers.push(principal.clone());
         if !request.dry_run {
             let mut state = self.state();
             state.is_promoted = true;
@@ -91,10 +91,10 @@ impl Volumes for FakeBackend {
 
     async fn copy_volume(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         _: CopyVolume,
     ) -> Result<VolumeCopied, ApiError> {
-        self.require_cluster()?.askers.push(asker.clone());
+        self.require_cluster()?.askers.push(principal.clone());
         Ok(VolumeCopied { size: 5_000_000, sent: 5_000_000 })
     }
 }

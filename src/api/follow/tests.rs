@@ -62,8 +62,8 @@ fn each_line_is_read_once_across_disconnects() {
                 let mut reader = LogsReader::new(follow(), 0);
                 let mut lines = Vec::new();
                 for written in [first, second, LOG.len()] {
-                    let asked = reader.ask();
-                    lines.extend(read(&mut reader, &host_response(&LOG[..written], &asked, knows)));
+                    let query = reader.ask();
+                    lines.extend(read(&mut reader, &host_response(&LOG[..written], &query, knows)));
                 }
                 assert_eq!(lines, all, "breaks after {first} and {second} lines, {knows}");
             }
@@ -79,9 +79,9 @@ fn earlier_output_is_skipped() {
         for line in host_response(&LOG[..5], &query, knows) {
             reader.skip(&line);
         }
-        let asked = reader.ask();
-        assert_eq!(asked.resume.len(), usize::from(knows));
-        let lines = read(&mut reader, &host_response(LOG, &asked, knows));
+        let request = reader.ask();
+        assert_eq!(request.resume.len(), usize::from(knows));
+        let lines = read(&mut reader, &host_response(LOG, &request, knows));
         assert_eq!(lines, ["two", "two", "three", "", "end"], "{knows}");
     }
 }
@@ -89,9 +89,9 @@ fn earlier_output_is_skipped() {
 #[test]
 fn log_resumes_shortly_before_the_disconnect() {
     let mut reader = LogsReader::new(follow(), 0);
-    let asked = reader.ask();
-    assert_eq!(asked.resume, BTreeMap::new());
-    read(&mut reader, &host_response(LOG, &asked, true));
+    let query = reader.ask();
+    assert_eq!(query.resume, BTreeMap::new());
+    read(&mut reader, &host_response(LOG, &query, true));
     assert_eq!(reader.ask().resume, BTreeMap::from([("c0ffee".to_owned(), 8)]));
 }
 
@@ -99,22 +99,24 @@ fn log_resumes_shortly_before_the_disconnect() {
 fn tail_applies_only_to_the_first_request() {
     let query = LogsQuery { tail: Some(1), timestamps: true, ..follow() };
     let mut reader = LogsReader::new(query, 5);
-    let asked = reader.ask();
-    let lines = read(&mut reader, &host_response(&LOG[..4], &asked, true));
+    let request = reader.ask();
+    let lines = read(&mut reader, &host_response(&LOG[..4], &request, true));
     assert_eq!(lines, ["1970-01-01T00:00:01Z started"]);
-    let asked = reader.ask();
-    assert_eq!((asked.tail, asked.since), (None, Some(5)));
-    assert_eq!(read(&mut reader, &host_response(LOG, &asked, true)).len(), LOG.len() - 4);
+    let request = reader.ask();
+    assert_eq!((request.tail, request.since), (None, Some(5)));
+    assert_eq!(read(&mut reader, &host_response(LOG, &request, true)).len(), LOG.len() - 4);
 }
 
 #[test]
 fn query_without_follow_is_unchanged() {
     let query = LogsQuery { tail: Some(3), ..LogsQuery::new("shop".into()) };
     let mut reader = LogsReader::new(query.clone(), 7);
-    let asked = reader.ask();
-    assert_eq!(asked, LogsQuery { notes: true, ..query });
-    let lines: Vec<_> =
-        host_response(LOG, &asked, true).into_iter().filter_map(|line| reader.take(line)).collect();
+    let request = reader.ask();
+    assert_eq!(request, LogsQuery { notes: true, ..query });
+    let lines: Vec<_> = host_response(LOG, &request, true)
+        .into_iter()
+        .filter_map(|line| reader.take(line))
+        .collect();
     assert_eq!(lines.len(), 3);
     assert!(lines.iter().all(|line| line.container.is_none()), "nobody asked for it");
 }
@@ -124,11 +126,11 @@ fn resume_keeps_new_lines_when_the_clock_goes_back() {
     let before = &LOG[..5];
     let set_back: Vec<_> = before.iter().copied().chain([(2_000, false, "after")]).collect();
     let mut reader = LogsReader::new(follow(), 0);
-    let asked = reader.ask();
-    read(&mut reader, &host_response(before, &asked, true));
+    let query = reader.ask();
+    read(&mut reader, &host_response(before, &query, true));
     // Docker continues after the requested line, whatever its timestamp.
-    let asked = reader.ask();
-    let again = host_response(&set_back, &LogsQuery { resume: BTreeMap::new(), ..asked }, true);
+    let query = reader.ask();
+    let again = host_response(&set_back, &LogsQuery { resume: BTreeMap::new(), ..query }, true);
     assert_eq!(read(&mut reader, &again), ["after"]);
 }
 
@@ -145,9 +147,9 @@ fn cursor_state_and_resume_request_are_bounded() {
     }
     assert!(reader.take(line).is_some());
     assert_eq!(reader.places.0.len(), CURSORS_MAX);
-    let asked = reader.ask().resume;
-    assert_eq!(asked.len(), RESUMED_MAX);
-    assert!(asked.contains_key(&format!("c{}", CURSORS_MAX + 6)), "the newest are asked for");
+    let resume = reader.ask().resume;
+    assert_eq!(resume.len(), RESUMED_MAX);
+    assert!(resume.contains_key(&format!("c{}", CURSORS_MAX + 6)), "the newest are asked for");
 }
 
 #[test]
@@ -186,10 +188,10 @@ fn replayed_events_are_deduplicated() {
     ];
     let mut reader = EventsReader::new(EventsQuery::default());
     assert!(reader.ask().notes);
-    assert!(first.iter().all(|one| reader.take(one)));
+    assert!(first.iter().all(|event| reader.take(event)));
     reader.ask();
     let new = [ready(5, "alpha", "d"), ready(4, "beta", "a"), ready(4, "gamma", "a")];
-    let again = first.iter().chain(&new).filter(|one| reader.take(one));
+    let again = first.iter().chain(&new).filter(|event| reader.take(event));
     assert_eq!(again.collect::<Vec<_>>(), new.iter().collect::<Vec<_>>());
 }
 

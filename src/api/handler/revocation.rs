@@ -20,13 +20,13 @@ pub(crate) type Needed = BTreeMap<AppName, ProjectRole>;
 /// Ends a stream with an error once a member no longer has one of these roles.
 pub(crate) fn while_allowed<T: Send + 'static>(
     cx: &RequestContext,
-    needed: Needed,
+    required: Needed,
     items: BoxStream<Result<T, ApiError>>,
 ) -> BoxStream<Result<T, ApiError>> {
-    if cx.asker.member().is_none() {
+    if cx.principal.member().is_none() {
         return items;
     }
-    let watch = Watch { backend: cx.backend.clone(), asker: cx.asker.clone(), needed };
+    let watch = Watch { backend: cx.backend.clone(), principal: cx.principal.clone(), required };
     let revoked = Box::pin(watch.clone().until_revoked());
     Box::pin(stream::unfold(Some((items, revoked, watch)), |state| async {
         let (mut items, mut revoked, watch) = state?;
@@ -49,14 +49,14 @@ pub(crate) fn while_allowed<T: Send + 'static>(
 #[derive(Clone)]
 struct Watch {
     backend: Arc<dyn Backend>,
-    asker: Principal,
-    needed: Needed,
+    principal: Principal,
+    required: Needed,
 }
 
 impl Watch {
     async fn check(&self) -> Result<(), ApiError> {
-        let me = self.asker.me(&*self.backend).await?;
-        self.needed.iter().try_for_each(|(app, role)| me.require(app, *role))
+        let me = self.principal.me(&*self.backend).await?;
+        self.required.iter().try_for_each(|(app, role)| me.require(app, *role))
     }
 
     async fn until_revoked(self) -> ApiError {

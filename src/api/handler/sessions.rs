@@ -42,11 +42,11 @@ pub(crate) fn session<T: DeserializeOwned + Send + 'static>(
     post(move |cx: RequestContext, headers: HeaderMap, body: Body| async move {
         let (input, rest) = typed(body);
         let open = async |request: T| {
-            cx.me.require(app_of(&request), ProjectRole::Deployer)?;
+            cx.permissions.require(app_of(&request), ProjectRole::Deployer)?;
             let needed = Needed::from([(app_of(&request).clone(), ProjectRole::Deployer)]);
             // Both directions, because a client that reads nothing could still type.
             let input = while_allowed(&cx, needed.clone(), input);
-            let output = open(&*cx.backend, &cx.asker, request, input).await?;
+            let output = open(&*cx.backend, &cx.principal, request, input).await?;
             Ok(while_allowed(&cx, needed, output))
         };
         answer(question(&headers), open, rest, cx.stop.clone()).await
@@ -86,8 +86,8 @@ impl Drop for Typed {
 
 fn typed(body: Body) -> (Frames, oneshot::Receiver<BodyDataStream>) {
     let (rest, later) = oneshot::channel();
-    let typed = Typed { body: Some(body.into_data_stream()), rest: Some(rest) };
-    (decode_frames(typed), later)
+    let input_body = Typed { body: Some(body.into_data_stream()), rest: Some(rest) };
+    (decode_frames(input_body), later)
 }
 
 /// Reads the rest of the input. If the connection were closed first, the client could lose the end of the response.
@@ -101,16 +101,16 @@ async fn discard(rest: oneshot::Receiver<BodyDataStream>) {
 }
 
 async fn answer<T>(
-    question: Result<T, ApiError>,
+    request: Result<T, ApiError>,
     open: impl AsyncFnOnce(T) -> Result<Frames, ApiError>,
     rest: oneshot::Receiver<BodyDataStream>,
     stop: CancellationToken,
 ) -> Response {
-    let question = match question {
+    let request = match request {
         Ok(question) => question,
         Err(error) => return error.into_response(),
     };
-    let frames = match open(question).await {
+    let frames = match open(request).await {
         Ok(frames) => frames,
         Err(error) => return error.into_response(),
     };
@@ -149,8 +149,8 @@ mod tests {
         };
         let answer = answer(Ok(()), open, rest, CancellationToken::new()).await;
         let mut answer = answer.into_body();
-        let ended = answer.frame().await.unwrap().unwrap().into_data().unwrap();
-        assert_eq!(ended, Frame::Ended(0).encode());
+        let last_frame = answer.frame().await.unwrap().unwrap().into_data().unwrap();
+        assert_eq!(last_frame, Frame::Ended(0).encode());
         assert!(answer.frame().now_or_never().is_none(), "the other side is still sending");
         drop(typing);
         assert!(answer.frame().await.is_none());

@@ -38,8 +38,8 @@ pub(super) fn redacted_route(route: &Route) -> Route {
     }
     let mut shown: Route = serde_json::from_value(json).unwrap_or_default();
     shown.rule = route.rule.as_ref().map(|rule| {
-        let hide = |it: Matcher| {
-            if it.tests_values() { Matcher::PathRegex(REDACTED.to_owned()) } else { it }
+        let hide = |matcher: Matcher| {
+            if matcher.tests_values() { Matcher::PathRegex(REDACTED.to_owned()) } else { matcher }
         };
         ProxyRule {
             rank: rule.rank,

@@ -14,8 +14,8 @@ const LARGE_TRANSFER_SIZE: usize = 20 * 1024 * 1024;
 
 /// Starts a session that connects to this machine. The replica is gone for port 1, and refuses connections to port 2.
 async fn session(tasks: &Supervisor) -> Session {
-    let (typed, input) = mpsc::channel(2);
-    let (output, said) = mpsc::channel(2);
+    let (input_tx, input) = mpsc::channel(2);
+    let (output, output_rx) = mpsc::channel(2);
     let there = bytes_over(stream_of(input), output, |bytes| Ok(Frame::Output(bytes)));
     let connect = async |port: u16| match port {
         1 => Err(ApiError { kind: ErrorKind::NotFound, message: "gone".to_owned(), hint: None }),
@@ -27,7 +27,7 @@ async fn session(tasks: &Supervisor) -> Session {
     tasks.spawn_until_stop("there", async move {
         let _ = serve(there, connect).await;
     });
-    let here = bytes_over(stream_of(said), typed, |bytes| Ok(Frame::Input(bytes)));
+    let here = bytes_over(stream_of(output_rx), input_tx, |bytes| Ok(Frame::Input(bytes)));
     let (session, run) = Session::start(here).await.unwrap();
     tasks.spawn_until_stop("here", run);
     session
@@ -68,9 +68,9 @@ async fn connection_supports_half_close() {
         let mut client = open(&session, port, &tasks).await;
         client.write_all(&vec![7; length]).await.unwrap();
         client.shutdown().await.unwrap();
-        let mut said = String::new();
-        client.read_to_string(&mut said).await.unwrap();
-        assert_eq!(said, length.to_string());
+        let mut output = String::new();
+        client.read_to_string(&mut output).await.unwrap();
+        assert_eq!(output, length.to_string());
     }
     drop(session);
     tasks.stop().await;
@@ -93,9 +93,9 @@ async fn stalled_connection_does_not_block_others() {
             let mut client = open(&session, port, &tasks).await;
             client.write_all(b"hello").await.unwrap();
             client.shutdown().await.unwrap();
-            let mut said = String::new();
-            client.read_to_string(&mut said).await.unwrap();
-            assert_eq!(said, "5");
+            let mut output = String::new();
+            client.read_to_string(&mut output).await.unwrap();
+            assert_eq!(output, "5");
         });
         futures_util::future::join_all(clients).await
     };

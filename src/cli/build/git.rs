@@ -13,43 +13,42 @@ use crate::errors::CliError;
 ///
 /// If the repository cannot be read or has no such branch or tag.
 pub(super) async fn pin_to_commit(address: &str) -> Result<String, CliError> {
-    let (place, fragment) = address.split_once('#').unwrap_or((address, ""));
+    let (url, fragment) = address.split_once('#').unwrap_or((address, ""));
     let (name, folder) = fragment.split_once(':').unwrap_or((fragment, ""));
-    let place = match place.strip_prefix("github.com/") {
+    let url = match url.strip_prefix("github.com/") {
         Some(rest) => format!("https://github.com/{rest}"),
-        None => place.to_owned(),
+        None => url.to_owned(),
     };
     let commit = match name {
         id if is_commit(id) => id.to_owned(),
-        name => look_up(&place, if name.is_empty() { "HEAD" } else { name }).await?,
+        name => look_up(&url, if name.is_empty() { "HEAD" } else { name }).await?,
     };
     let folder = if folder.is_empty() { String::new() } else { format!(":{folder}") };
-    Ok(format!("{place}#{commit}{folder}"))
+    Ok(format!("{url}#{commit}{folder}"))
 }
 
 fn is_commit(name: &str) -> bool {
     name.len() == 40 && name.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-async fn look_up(place: &str, name: &str) -> Result<String, CliError> {
+async fn look_up(url: &str, name: &str) -> Result<String, CliError> {
     let output = Command::new("git")
-        .args(["ls-remote", "--", place, name])
+        .args(["ls-remote", "--", url, name])
         .arg(format!("{name}^{{}}"))
         .stdin(Stdio::null())
         .output()
         .await
         .map_err(|error| {
-            CliError::user(format!("cannot run `git` to read `{place}`: {error}"))
-                .hint("install Git")
+            CliError::user(format!("cannot run `git` to read `{url}`: {error}")).hint("install Git")
         })?;
     if !output.status.success() {
         let reason = String::from_utf8_lossy(&output.stderr);
         let reason = reason.lines().last().unwrap_or_default();
-        let message = format!("cannot read the Git repository `{place}`: {reason}");
+        let message = format!("cannot read the Git repository `{url}`: {reason}");
         return Err(CliError::user(message).hint("check its address and your access"));
     }
     find_commit(&String::from_utf8_lossy(&output.stdout), name).ok_or_else(|| {
-        CliError::user(format!("the Git repository `{place}` has no branch or tag `{name}`"))
+        CliError::user(format!("the Git repository `{url}` has no branch or tag `{name}`"))
     })
 }
 

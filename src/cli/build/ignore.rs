@@ -12,7 +12,7 @@ pub(crate) struct Ignore {
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Pattern {
     /// Whether it is an exception, with `!`.
-    keeps: bool,
+    negated: bool,
     tokens: Vec<Token>,
 }
 
@@ -22,15 +22,15 @@ enum Token {
     /// A literal character.
     Literal(char),
     /// `?`: any character except `/`.
-    One,
+    AnyChar,
     /// `*`: any characters except `/`.
-    Some,
+    Star,
     /// `**` at the end of a name: any characters.
-    All,
+    DoubleStar,
     /// `**/`: nothing, or the [`Token::Inside`] after it.
-    Folders,
+    OptionalDirs,
     /// Any characters followed by `/`.
-    Inside,
+    DirPrefix,
     /// A class such as `[a-z]` or `[^a-z]`.
     Class { negated: bool, ranges: Vec<(char, char)> },
 }
@@ -50,7 +50,7 @@ impl Ignore {
             if line.is_empty() || is_comment {
                 continue;
             }
-            let (keeps, rest) = match line.strip_prefix('!') {
+            let (negated, rest) = match line.strip_prefix('!') {
                 Some(rest) => (true, rest.trim()),
                 None => (false, line),
             };
@@ -64,7 +64,7 @@ impl Ignore {
                 continue;
             }
             let tokens = tokenize(path).map_err(|reason| (index + 1, reason))?;
-            patterns.push(Pattern { keeps, tokens });
+            patterns.push(Pattern { negated, tokens });
         }
         Ok(Self { patterns })
     }
@@ -74,8 +74,8 @@ impl Ignore {
         let mut ignored = false;
         for pattern in &self.patterns {
             // Skip patterns that would not change the result.
-            if pattern.keeps == ignored && matches_path_or_parent(&pattern.tokens, path) {
-                ignored = !pattern.keeps;
+            if pattern.negated == ignored && matches_path_or_parent(&pattern.tokens, path) {
+                ignored = !pattern.negated;
             }
         }
         ignored
@@ -83,7 +83,7 @@ impl Ignore {
 
     /// Returns true if an ignored folder can contain files that are not ignored.
     pub(crate) fn has_exceptions(&self) -> bool {
-        self.patterns.iter().any(|pattern| pattern.keeps)
+        self.patterns.iter().any(|pattern| pattern.negated)
     }
 }
 
@@ -95,14 +95,14 @@ fn tokenize(path: &str) -> Result<Vec<Token>, String> {
             '*' if chars.peek() == Some(&'*') => {
                 while chars.next_if_eq(&'*').is_some() {}
                 if chars.next_if_eq(&'/').is_some() {
-                    tokens.push(Token::Folders);
-                    Token::Inside
+                    tokens.push(Token::OptionalDirs);
+                    Token::DirPrefix
                 } else {
-                    Token::All
+                    Token::DoubleStar
                 }
             }
-            '*' => Token::Some,
-            '?' => Token::One,
+            '*' => Token::Star,
+            '?' => Token::AnyChar,
             '[' => parse_class(&mut chars)?,
             '\\' => {
                 let escaped = chars.next();
@@ -164,11 +164,11 @@ fn matches(tokens: &[Token], path: &str) -> bool {
         for (index, token) in tokens.iter().enumerate().filter(|(index, _)| states[*index]) {
             match token {
                 Token::Literal(wanted) => after[index + 1] |= *wanted == next,
-                Token::One => after[index + 1] |= next != '/',
-                Token::Some => after[index] |= next != '/',
-                Token::All => after[index] = true,
-                Token::Folders => {}
-                Token::Inside => {
+                Token::AnyChar => after[index + 1] |= next != '/',
+                Token::Star => after[index] |= next != '/',
+                Token::DoubleStar => after[index] = true,
+                Token::OptionalDirs => {}
+                Token::DirPrefix => {
                     after[index] = true;
                     after[index + 1] |= next == '/';
                 }
@@ -189,7 +189,7 @@ fn matches(tokens: &[Token], path: &str) -> bool {
 fn skip_empty(tokens: &[Token], states: &mut [bool]) {
     for (index, token) in tokens.iter().enumerate().filter(|(_, token)| may_be_empty(token)) {
         states[index + 1] |= states[index];
-        if *token == Token::Folders {
+        if *token == Token::OptionalDirs {
             states[index + 2] |= states[index];
         }
     }
@@ -197,8 +197,8 @@ fn skip_empty(tokens: &[Token], states: &mut [bool]) {
 
 fn may_be_empty(token: &Token) -> bool {
     match token {
-        Token::Some | Token::All | Token::Folders => true,
-        Token::Literal(_) | Token::One | Token::Inside | Token::Class { .. } => false,
+        Token::Star | Token::DoubleStar | Token::OptionalDirs => true,
+        Token::Literal(_) | Token::AnyChar | Token::DirPrefix | Token::Class { .. } => false,
     }
 }
 

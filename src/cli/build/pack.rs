@@ -203,9 +203,9 @@ impl<W: Write> Packer<W> {
             let target = fs::read_link(full)?;
             header.set_entry_type(tar::EntryType::Symlink);
             header.set_size(0);
-            let words = target.as_os_str().as_encoded_bytes();
-            self.hash_entry(b'l', path, &header, words.len() as u64);
-            self.digest.update(words);
+            let bytes = target.as_os_str().as_encoded_bytes();
+            self.hash_entry(b'l', path, &header, bytes.len() as u64);
+            self.digest.update(bytes);
             self.files += 1;
             return self.tar.append_link(&mut header, path, &target);
         }
@@ -343,8 +343,8 @@ mod tests {
 
     #[tokio::test]
     async fn tag_depends_only_on_content_and_definition() {
-        let (one, two) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        for folder in [&one, &two] {
+        let (dir, two) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        for folder in [&dir, &two] {
             write(folder.path(), &[("Dockerfile", "FROM scratch"), ("a", "1"), ("b/c", "2")]);
         }
         // Another time of change is no change.
@@ -352,7 +352,7 @@ mod tests {
         file.set_modified(std::time::SystemTime::UNIX_EPOCH).unwrap();
         let build = BuildImage { dockerfile: "Dockerfile".to_owned(), ..BuildImage::default() };
         let tag = |packed: &PackedContext, build| super::tag(build, &packed.hash, &BTreeMap::new());
-        let first = packed(&source(one.path())).await.0;
+        let first = packed(&source(dir.path())).await.0;
         let second = packed(&source(two.path())).await.0;
         assert_eq!(tag(&first, &build), tag(&second, &build));
         assert_eq!(tag(&first, &build).len(), "muster-".len() + TAG_DIGITS);

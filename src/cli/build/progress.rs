@@ -21,12 +21,12 @@ pub(super) struct Progress<'p> {
     /// Running steps by index.
     bars: BTreeMap<usize, ProgressBar>,
     /// The last lines that the classic builder printed.
-    kept: Vec<String>,
+    tail: Vec<String>,
 }
 
 impl<'p> Progress<'p> {
     pub(super) fn new(printer: &'p Printer) -> Self {
-        Self { printer, steps: Steps::default(), bars: BTreeMap::new(), kept: Vec::new() }
+        Self { printer, steps: Steps::default(), bars: BTreeMap::new(), tail: Vec::new() }
     }
 
     /// Prints output of the classic builder.
@@ -36,8 +36,8 @@ impl<'p> Progress<'p> {
             let line = printer::uncoloured(line);
             self.printer.say(&Paint::Dim.on(&line));
             if self.printer.level() == Level::Quiet {
-                self.kept.push(line);
-                self.kept.drain(..self.kept.len().saturating_sub(TAIL_LINES));
+                self.tail.push(line);
+                self.tail.drain(..self.tail.len().saturating_sub(TAIL_LINES));
             }
         }
     }
@@ -112,7 +112,7 @@ impl<'p> Progress<'p> {
                 step.output.iter().map(|line| format!("\n  {}", printer::uncoloured(line)));
             format!("{}:{}", printer::uncoloured(&step.name), output.collect::<String>())
         });
-        of_step.or_else(|| (!self.kept.is_empty()).then(|| self.kept.join("\n")))
+        of_step.or_else(|| (!self.tail.is_empty()).then(|| self.tail.join("\n")))
     }
 }
 

@@ -65,8 +65,8 @@ impl<'f> BuildInputs<'f> {
     }
 
     /// Answers a request of the builder.
-    pub(super) async fn respond(&self, ask: BuildInputRequest) {
-        let BuildInputRequest { wanted, mut input, output } = ask;
+    pub(super) async fn respond(&self, request: BuildInputRequest) {
+        let BuildInputRequest { wanted, mut input, output } = request;
         let send =
             async |answer| output.send(answer).await.map_err(|_| "the build ended".to_owned());
         let sent = async {

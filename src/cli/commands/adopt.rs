@@ -55,17 +55,19 @@ pub(crate) async fn run(
 ) -> Result<Outcome, CliError> {
     context.set_interrupt_hint("nothing was changed");
     let client = context.client();
-    let mut given = global.merge(args.project);
-    given.rest.project_name = args.name.or(given.rest.project_name);
+    let mut project_args = global.merge(args.project);
+    project_args.rest.project_name = args.name.or(project_args.rest.project_name);
     if args.clean {
-        return clean(&load::app_name(&given)?, &client, context).await;
+        return clean(&load::app_name(&project_args)?, &client, context).await;
     }
     autostart::ensure_agent(context, &client).await?;
     let all = client.compose_containers().await?;
     let projects = projects(&all);
-    let is_named = given.rest.project_name.is_some();
-    let name = load::app_name(&given).ok();
-    let found = projects.iter().find(|one| name.as_ref().is_some_and(|it| it.as_str() == one.name));
+    let is_named = project_args.rest.project_name.is_some();
+    let name = load::app_name(&project_args).ok();
+    let found = projects
+        .iter()
+        .find(|project| name.as_ref().is_some_and(|wanted| wanted.as_str() == project.name));
     let Some(found) = found else {
         return match name.filter(|_| is_named) {
             Some(name) => Err(unknown_project(&name, &projects)),
@@ -77,22 +79,24 @@ pub(crate) async fn run(
         return Err(CliError::user(message)
             .hint("run `muster up` in its folder, which uses the same volumes"));
     }
-    let mut mine = all.clone();
-    mine.retain(|one| one.project == found.name);
+    let mut matching = all.clone();
+    matching.retain(|container| container.project == found.name);
     let takeover = Takeover { app: AppName::new(&found.name), client, context };
-    takeover.run(&mine, found.files(given), args.yes, args.timeout).await
+    takeover.run(&matching, found.files(project_args), args.yes, args.timeout).await
 }
 
 fn unknown_project(name: &AppName, projects: &[Project]) -> CliError {
-    let known = projects.iter().map(|one| one.name.as_str());
+    let known = projects.iter().map(|project| project.name.as_str());
     let hint = did_you_mean(name.as_str(), known, "list them with `docker compose ls`");
     CliError::user(format!("Docker Compose has no project `{name}` on this host")).hint(hint)
 }
 
 fn list(projects: &[Project], context: &Context) -> Result<Outcome, CliError> {
     let columns = ["PROJECT", "RUNNING", "FOLDER"].map(Column::new);
-    let row = |one: &Project| vec![one.name.clone(), one.running.to_string(), one.folder.clone()];
-    context.print_list(projects, |one| &one.name, &columns, row)?;
+    let row = |project: &Project| {
+        vec![project.name.clone(), project.running.to_string(), project.folder.clone()]
+    };
+    context.print_list(projects, |project| &project.name, &columns, row)?;
     context.printer.say(match projects {
         [] => "Docker Compose has no projects on this host",
         _ => "take one over with `muster adopt PROJECT`",
@@ -105,8 +109,8 @@ async fn clean(app: &AppName, client: &Client, context: &Context) -> Result<Outc
     if context.json {
         context.printer.json(&removed)?;
     }
-    let what = show::count(removed.len(), "old container");
-    context.printer.say(&format!("removed {what} of project `{app}`"));
+    let count_text = show::count(removed.len(), "old container");
+    context.printer.say(&format!("removed {count_text} of project `{app}`"));
     Ok(Outcome::Done)
 }
 
@@ -126,8 +130,8 @@ impl Takeover<'_> {
         timeout: Duration,
     ) -> Result<Outcome, CliError> {
         let Self { app, client, context } = &self;
-        let running = containers.iter().filter(|one| one.running);
-        let services: Vec<String> = running.map(|one| one.service.clone()).collect();
+        let running = containers.iter().filter(|container| container.running);
+        let services: Vec<String> = running.map(|container| container.service.clone()).collect();
         // The project stays on the host where it runs.
         let TranslatedProject { mut translation, folder, host: _, monitored } =
             load::translate_project(&files, &services, "adopt", context)
@@ -143,12 +147,12 @@ impl Takeover<'_> {
         build::build_images(context, client, &mut translation, Mode::Missing).await?;
         let host = client.status().await?.host.unwrap_or_else(|| HostId::new(""));
         pin_to_host(&host, &mut translation);
-        let manner = ApplyOptions { scale: survey.scale, ..ApplyOptions::default() };
+        let options = ApplyOptions { scale: survey.scale, ..ApplyOptions::default() };
         let wanted =
             DesiredApp { translation, folder, selected: Vec::new(), host: None, monitored };
         let folder = wanted.folder.clone();
         let mut submit =
-            up::prepare_request(wanted, (&manner, false), "adopt", client, context).await?;
+            up::prepare_request(wanted, (&options, false), "adopt", client, context).await?;
         let plan = client.plan_project(&submit.revision, &folder).await?;
         crate::deploy::submit::show_plan(&plan, context)?;
         submit.expected = plan.from;
@@ -240,10 +244,13 @@ impl Takeover<'_> {
         let current = client.revision(app).await?;
         let mut revision = load::with_origin(load::edit_revision(&current)?, "adopt");
         for deployment in revision.deployments.values_mut() {
-            deployment.placement.constraints.retain(|one| *one != host_constraint(host));
+            deployment
+                .placement
+                .constraints
+                .retain(|constraint| *constraint != host_constraint(host));
         }
         let request = SubmitRequest::new(revision, Some(current.id().clone()), "adopt");
-        let applied = apply(context, client, request, Wait::UpTo(RESPONSE_TIMEOUT)).await?;
+        let applied = apply(context, client, request, Wait::Ready(RESPONSE_TIMEOUT)).await?;
         submit::finish(&applied, app.as_str(), context)?;
         let old = show::count(containers.len(), "old container");
         context.printer.say(&format!(
@@ -262,5 +269,7 @@ fn host_constraint(host: &HostId) -> Constraint {
 /// Keeps all services on the host with the old containers.
 fn pin_to_host(host: &HostId, translation: &mut Translation) {
     let Revision { deployments, .. } = &mut translation.revision;
-    deployments.values_mut().for_each(|one| one.placement.constraints.push(host_constraint(host)));
+    deployments
+        .values_mut()
+        .for_each(|deployment| deployment.placement.constraints.push(host_constraint(host)));
 }

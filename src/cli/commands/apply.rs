@@ -85,7 +85,7 @@ struct ApplyOutput {
 /// An app of the folder.
 struct Stack {
     folder: PathBuf,
-    wanted: DesiredApp,
+    desired: DesiredApp,
     preview: PlanPreview,
     /// Images that are built first.
     missing: Vec<String>,
@@ -124,7 +124,7 @@ async fn apply_once(
     folder: &Path,
     context: &Context,
 ) -> Result<Outcome, CliError> {
-    let begun = Instant::now();
+    let start = Instant::now();
     context.set_interrupt_hint("nothing was changed");
     let client = context.client();
     let folders = subfolders(folder)?;
@@ -156,17 +156,17 @@ async fn apply_once(
     if args.prune && !errors.is_empty() {
         context.printer.warn("no app is removed, because a Compose file has an error");
     }
-    let mut ends: Vec<ApplyOutput> = Vec::new();
+    let mut outcomes: Vec<ApplyOutput> = Vec::new();
     let (changed, unchanged): (Vec<_>, Vec<_>) = stacks.into_iter().partition(Stack::changes);
     let end = |app: &AppName, end| ApplyOutput { app: app.to_string(), end };
-    ends.extend(unchanged.iter().map(|stack| end(&stack.preview.app, AppOutcome::Unchanged)));
+    outcomes.extend(unchanged.iter().map(|stack| end(&stack.preview.app, AppOutcome::Unchanged)));
     if args.dry_run {
-        ends.extend(changed.iter().map(|stack| end(&stack.preview.app, AppOutcome::Updated)));
-        ends.extend(gone.iter().map(|app| end(app, AppOutcome::Removed)));
+        outcomes.extend(changed.iter().map(|stack| end(&stack.preview.app, AppOutcome::Updated)));
+        outcomes.extend(gone.iter().map(|app| end(app, AppOutcome::Removed)));
     } else {
         context.set_interrupt_hint("run the same command again to continue");
         for (app, result) in update(changed, &command, args, context).await {
-            ends.push(end(
+            outcomes.push(end(
                 &app,
                 if result.is_ok() { AppOutcome::Updated } else { AppOutcome::Failed },
             ));
@@ -174,25 +174,27 @@ async fn apply_once(
         }
         for app in gone {
             let result =
-                down::remove(&app, false, Wait::UpTo(args.timeout), &context.silent()).await;
-            ends.push(end(
+                down::remove(&app, false, Wait::Ready(args.timeout), &context.silent()).await;
+            outcomes.push(end(
                 &app,
                 if result.is_ok() { AppOutcome::Removed } else { AppOutcome::Failed },
             ));
             errors.extend(result.err());
         }
         // They come first in `ends`, but are checked last, because they may depend on the others.
-        for (one, result) in ends.iter_mut().zip(await_unchanged(&unchanged, args, context).await) {
+        for (output, result) in
+            outcomes.iter_mut().zip(await_unchanged(&unchanged, args, context).await)
+        {
             if let Err(error) = result {
-                one.end = AppOutcome::Failed;
+                output.end = AppOutcome::Failed;
                 errors.push(error);
             }
         }
     }
     if context.json {
-        context.printer.json(&ends)?;
+        context.printer.json(&outcomes)?;
     }
-    let count = |kind| ends.iter().filter(|one| one.end == kind).count();
+    let count = |kind| outcomes.iter().filter(|output| output.end == kind).count();
     let would = if args.dry_run { "would be " } else { "" };
     let message = format!(
         "{} {would}updated, {} {would}removed, {} unchanged, {} failed",
@@ -201,7 +203,7 @@ async fn apply_once(
         count(AppOutcome::Unchanged),
         errors.len(),
     );
-    context.printer.say(&format!("{message}, after {}", show::elapsed(begun.elapsed())));
+    context.printer.say(&format!("{message}, after {}", show::elapsed(start.elapsed())));
     if errors.is_empty() { Ok(Outcome::Done) } else { Err(CliError::all(errors)) }
 }
 
@@ -238,10 +240,10 @@ async fn load(
     let rest =
         CommonProjectArgs { folder: Some(folder.to_owned()), ..CommonProjectArgs::default() };
     let project = ProjectArgs { files: Vec::new(), rest };
-    let mut wanted = DesiredApp::load(Selection::default(), project, command, context)?;
-    let (preview, missing) = wanted.preview(client, &ApplyOptions::default()).await?;
+    let mut desired = DesiredApp::load(Selection::default(), project, command, context)?;
+    let (preview, missing) = desired.preview(client, &ApplyOptions::default()).await?;
     check_refusals(&preview)?;
-    Ok(Stack { folder: folder.to_owned(), wanted, preview, missing })
+    Ok(Stack { folder: folder.to_owned(), desired, preview, missing })
 }
 
 /// Returns the apps that this command has started and whose folder no longer exists.
@@ -257,9 +259,13 @@ async fn orphaned_apps(
         }
         let history = client.history(&app.app).await?;
         // Other commands, such as `scale`, do not affect where an app comes from.
-        let last =
-            history.iter().filter(|one| one.command == "up" || one.command.starts_with("apply "));
-        if last.max_by_key(|one| one.sequence).is_some_and(|one| one.command == command) {
+        let last = history
+            .iter()
+            .filter(|revision| revision.command == "up" || revision.command.starts_with("apply "));
+        if last
+            .max_by_key(|revision| revision.sequence)
+            .is_some_and(|revision| revision.command == command)
+        {
             gone.push(app.app);
         }
     }
@@ -291,7 +297,8 @@ async fn update(
     args: &ApplyArgs,
     context: &Context,
 ) -> Vec<(AppName, Result<(), CliError>)> {
-    let revisions: Vec<_> = stacks.iter().map(|stack| &stack.wanted.translation.revision).collect();
+    let revisions: Vec<_> =
+        stacks.iter().map(|stack| &stack.desired.translation.revision).collect();
     let groups = order::groups(&revisions);
     let mut stacks: Vec<Option<Stack>> = stacks.into_iter().map(Some).collect();
     let mut results = Vec::new();
@@ -303,9 +310,9 @@ async fn update(
             let line = ProgressLine::new(&context.printer, app.as_str());
             line.set_message("updating");
             let silent = context.silent();
-            let monitored = std::mem::take(&mut stack.wanted.monitored);
+            let monitored = std::mem::take(&mut stack.desired.monitored);
             let until = Some((args.until(&monitored), args.timeout));
-            let applied = up::apply_project(stack.wanted, command, until, &silent).await;
+            let applied = up::apply_project(stack.desired, command, until, &silent).await;
             let result = applied.map(drop);
             line.finish(&result);
             (app, result)
@@ -323,7 +330,7 @@ async fn await_unchanged(
 ) -> Vec<Result<(), CliError>> {
     let silent = context.silent();
     let running = stream::iter(stacks).map(async |stack| {
-        let (app, until) = (&stack.preview.app, args.until(&stack.wanted.monitored));
+        let (app, until) = (&stack.preview.app, args.until(&stack.desired.monitored));
         let result = follow_current(&silent, app, until, args.timeout).await;
         result.map_err(|error| error.within(app.as_str()))
     });
@@ -335,8 +342,8 @@ fn files(folder: &Path) -> BTreeSet<(PathBuf, SystemTime, u64)> {
     let projects = subfolders(folder).unwrap_or_default().into_iter();
     let entries = projects.filter_map(|project| fs::read_dir(project).ok()).flatten().flatten();
     let files = entries.filter_map(|entry| {
-        let about = entry.metadata().ok().filter(fs::Metadata::is_file)?;
-        Some((entry.path(), about.modified().ok()?, about.len()))
+        let metadata = entry.metadata().ok().filter(fs::Metadata::is_file)?;
+        Some((entry.path(), metadata.modified().ok()?, metadata.len()))
     });
     files.collect()
 }

@@ -36,7 +36,8 @@ pub(crate) async fn run(
     let app = load::app_name(&global.merge(args.project))?;
     let mut detail = context.client().app(&app).await?;
     ps::retain_services(&mut detail, std::slice::from_ref(&args.service))?;
-    let mut running = detail.replicas.iter().filter(|one| one.ready).map(|one| one.replica.index);
+    let mut running =
+        detail.replicas.iter().filter(|replica| replica.ready).map(|replica| replica.replica.index);
     let index = args.index.or_else(|| running.next()).ok_or_else(|| {
         CliError::user(format!("service `{}` has no running replica", args.service))
             .hint("run `muster ps` to see why")

@@ -32,20 +32,20 @@ pub(crate) async fn run(
 ) -> Result<Outcome, CliError> {
     let app = load::app_name(&global.merge(args.project))?;
     let mut all = context.client().autoscale(&app).await?;
-    let is_one = |name: &&String| all.iter().any(|one| one.service.as_str() == name.as_str());
+    let is_one = |name: &&String| all.iter().any(|view| view.service.as_str() == name.as_str());
     if let Some(unknown) = args.only.iter().find(|name| !is_one(name)) {
-        let known = all.iter().map(|one| one.service.as_str());
+        let known = all.iter().map(|view| view.service.as_str());
         let message = format!("app `{app}` has no service `{unknown}` with `x-autoscale`");
         return Err(CliError::user(message).hint(one_of(unknown, known)));
     }
     let is_wanted = |one: &AutoscaleView| args.only.iter().any(|name| name == one.service.as_str());
-    all.retain(|one| args.only.is_empty() || is_wanted(one));
+    all.retain(|view| args.only.is_empty() || is_wanted(view));
     if context.json {
         context.printer.json(&all)?;
         return Ok(Outcome::Done);
     }
     if context.quiet() {
-        all.iter().try_for_each(|one| context.printer.data(one.service.as_str()))?;
+        all.iter().try_for_each(|view| context.printer.data(view.service.as_str()))?;
         return Ok(Outcome::Done);
     }
     if all.is_empty() {
@@ -82,13 +82,14 @@ fn render(all: &[AutoscaleView], width: Option<u16>) -> String {
         Column::new("MAX"),
         Column::new("RECOMMENDED"),
     ];
-    let rows = all.iter().map(|one| {
-        let numbers = [one.ready, one.target, one.min, one.max].map(|number| number.to_string());
-        let would_do = one.recommended.map_or_else(
+    let rows = all.iter().map(|view| {
+        let numbers =
+            [view.ready, view.target, view.min, view.max].map(|number| number.to_string());
+        let would_do = view.recommended.map_or_else(
             || "-".to_owned(),
             |one| format!("{} CPUs, {}", one.cpus, show::bytes(one.memory)),
         );
-        [vec![one.service.to_string()], numbers.to_vec(), vec![would_do]].concat()
+        [vec![view.service.to_string()], numbers.to_vec(), vec![would_do]].concat()
     });
     let mut parts = vec![table(&columns, &rows.collect::<Vec<_>>(), width)];
     let columns = [
@@ -99,10 +100,10 @@ fn render(all: &[AutoscaleView], width: Option<u16>) -> String {
         Column::new("REPLICAS"),
         Column::wrapping("PROBLEM"),
     ];
-    let rows = all.iter().flat_map(|one| {
-        one.rules.iter().map(|rule| {
+    let rows = all.iter().flat_map(|view| {
+        view.rules.iter().map(|rule| {
             vec![
-                one.service.to_string(),
+                view.service.to_string(),
                 rule.metric.clone(),
                 rule.shown.clone(),
                 rule.target.clone(),
@@ -122,9 +123,9 @@ fn render(all: &[AutoscaleView], width: Option<u16>) -> String {
         Column::new("TO"),
         Column::wrapping("WHY"),
     ];
-    let rows = all.iter().flat_map(|one| {
-        one.decisions.iter().map(|ScaleDecisionView { at, from, to, reason }| {
-            let service = one.service.to_string();
+    let rows = all.iter().flat_map(|view| {
+        view.decisions.iter().map(|ScaleDecisionView { at, from, to, reason }| {
+            let service = view.service.to_string();
             vec![service, show::time(*at), from.to_string(), to.to_string(), reason.clone()]
         })
     });

@@ -82,10 +82,11 @@ async fn back_up(apps: Vec<AppName>, context: &Context) -> Result<Outcome, CliEr
         report_result(&done, context)?;
     }
     warn_unresponsive(&context.printer, &done.silent);
-    let all = done.hosts.iter().flat_map(|host| host.volumes.iter().map(move |one| (host, one)));
-    let mut failures = all.filter_map(|(host, one)| {
-        let reason = one.failure.as_ref()?;
-        Some(format!("cannot back up volume `{}` on host `{}`: {reason}", one.volume, host.host))
+    let all =
+        done.hosts.iter().flat_map(|host| host.volumes.iter().map(move |volume| (host, volume)));
+    let mut failures = all.filter_map(|(host, volume)| {
+        let reason = volume.failure.as_ref()?;
+        Some(format!("cannot back up volume `{}` on host `{}`: {reason}", volume.volume, host.host))
     });
     let Some(first) = failures.next() else {
         return match done.silent.first() {
@@ -102,15 +103,15 @@ async fn back_up(apps: Vec<AppName>, context: &Context) -> Result<Outcome, CliEr
 
 fn report_result(done: &BackedUp, context: &Context) -> Result<(), CliError> {
     let columns = ["VOLUME", "HOST", "SIZE", "NEW", "SNAPSHOT"].map(Column::new);
-    let saved = |one: &&SavedVolume| one.failure.is_none();
+    let saved = |volume: &&SavedVolume| volume.failure.is_none();
     let rows = done.hosts.iter().flat_map(|host| {
-        host.volumes.iter().filter(saved).map(|one| {
+        host.volumes.iter().filter(saved).map(|volume| {
             vec![
-                printer::line(&one.volume),
+                printer::line(&volume.volume),
                 host.host.clone(),
-                size(one.size),
-                size(one.added),
-                short_id(one.snapshot.as_deref().unwrap_or_default()),
+                size(volume.size),
+                size(volume.added),
+                short_id(volume.snapshot.as_deref().unwrap_or_default()),
             ]
         })
     });
@@ -127,8 +128,8 @@ fn report_result(done: &BackedUp, context: &Context) -> Result<(), CliError> {
     if !left_out.is_empty() {
         context.printer.say("not included:");
     }
-    for one in left_out {
-        context.printer.say(&format!("  {} of app `{}`: {}", one.data, one.app, one.reason));
+    for up in left_out {
+        context.printer.say(&format!("  {} of app `{}`: {}", up.data, up.app, up.reason));
     }
     Ok(())
 }
@@ -167,7 +168,7 @@ async fn ls(
             return Err(error.into());
         }
     };
-    snapshots.retain(|one| app.is_none_or(|app| one.apps.contains(app)));
+    snapshots.retain(|snapshot| app.is_none_or(|app| snapshot.apps.contains(app)));
     if context.json {
         context.printer.json(&ListOutput { backups: &backups, snapshots: &snapshots })?;
         return Ok(Outcome::Done);
@@ -178,7 +179,7 @@ async fn ls(
         return Ok(Outcome::Done);
     }
     let columns = ["TIME", "APP", "VOLUME", "HOST", "SIZE", "SNAPSHOT"].map(Column::new);
-    context.print_list(&snapshots, |one| &one.id, &columns, row)?;
+    context.print_list(&snapshots, |snapshot| &snapshot.id, &columns, row)?;
     if snapshots.is_empty() {
         context.printer.say("no backups yet; make one with `muster backup run`");
     }
@@ -191,25 +192,25 @@ fn apps(snapshot: &Snapshot) -> String {
     apps.join(", ")
 }
 
-fn row(one: &Snapshot) -> Vec<String> {
+fn row(snapshot: &Snapshot) -> Vec<String> {
     vec![
-        show::time(one.at.0),
-        show::or_dash(&apps(one)),
-        printer::line(&one.volume),
-        one.host.clone(),
-        size(one.size),
-        short_id(&one.id),
+        show::time(snapshot.at.0),
+        show::or_dash(&apps(snapshot)),
+        printer::line(&snapshot.volume),
+        snapshot.host.clone(),
+        size(snapshot.size),
+        short_id(&snapshot.id),
     ]
 }
 
-fn fields(one: &Snapshot) -> format::Row {
+fn fields(snapshot: &Snapshot) -> format::Row {
     format::row([
-        ("Time", show::time(one.at.0).into()),
-        ("App", apps(one).into()),
-        ("Volume", one.volume.clone().into()),
-        ("Host", one.host.clone().into()),
-        ("Size", one.size.into()),
-        ("Snapshot", one.id.clone().into()),
+        ("Time", show::time(snapshot.at.0).into()),
+        ("App", apps(snapshot).into()),
+        ("Volume", snapshot.volume.clone().into()),
+        ("Host", snapshot.host.clone().into()),
+        ("Size", snapshot.size.into()),
+        ("Snapshot", snapshot.id.clone().into()),
     ])
 }
 
@@ -218,13 +219,13 @@ fn report_state(backups: &ClusterBackups, app: Option<&AppName>, context: &Conte
     let printer = &context.printer;
     for host in &backups.hosts {
         let name = &host.host;
-        if let Some(doing) = &host.doing {
-            printer.say(&format!("{name}: {doing}"));
+        if let Some(activity) = &host.doing {
+            printer.say(&format!("{name}: {activity}"));
         }
-        for one in &host.volumes {
-            let is_asked = app.is_none_or(|app| one.apps.contains(app));
-            if let (Some(reason), Some(at), true) = (&one.failure, one.failed, is_asked) {
-                let (volume, at) = (&one.volume, show::time(at));
+        for backup in &host.volumes {
+            let is_asked = app.is_none_or(|app| backup.apps.contains(app));
+            if let (Some(reason), Some(at), true) = (&backup.failure, backup.failed, is_asked) {
+                let (volume, at) = (&backup.volume, show::time(at));
                 let message = format!("volume `{volume}` on `{name}` failed at {at}: {reason}");
                 printer.warn(&format!("the last backup of {message}"));
             }

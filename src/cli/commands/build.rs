@@ -48,9 +48,9 @@ pub(crate) async fn run(
     context.set_interrupt_hint("running containers were not changed");
     let selection = Selection::new(args.project, args.services, !args.with_dependencies);
     let mut wanted = DesiredApp::load(selection, global, "build", context)?;
-    let given: BTreeMap<String, String> = args.build_args.into_iter().collect();
+    let build_args: BTreeMap<String, String> = args.build_args.into_iter().collect();
     for build in &mut wanted.translation.builds {
-        build.args.extend(given.clone());
+        build.args.extend(build_args.clone());
         build.no_cache |= args.no_cache;
         build.pull |= args.pull;
     }
@@ -63,7 +63,7 @@ pub(crate) async fn run(
     autostart::ensure_agent(context, &client).await?;
     build::build_images(context, &client, &mut wanted.translation, Mode::Always).await?;
     context.printer.say(&format!("built {}", show::count(count, "image")));
-    if !given.is_empty() && !args.push {
+    if !build_args.is_empty() && !args.push {
         let message = "`muster up` does not use these images, as it does not know `--build-arg`; set \
                      the arguments in the Compose file, for example as `${VERSION}`";
         context.printer.warn(message);

@@ -146,8 +146,8 @@ fn heading(verdict: Verdict) -> String {
 fn groups<'a>(rows: &[&'a ReportRow]) -> Vec<Vec<&'a ReportRow>> {
     let mut groups: Vec<Vec<&ReportRow>> = Vec::new();
     for row in rows {
-        let said = |row: &ReportRow| (row.note.reason.clone(), row.note.remedy.clone());
-        match groups.iter_mut().find(|group| said(group[0]) == said(row)) {
+        let message_of = |row: &ReportRow| (row.note.reason.clone(), row.note.remedy.clone());
+        match groups.iter_mut().find(|group| message_of(group[0]) == message_of(row)) {
             Some(group) => group.push(row),
             None => groups.push(vec![row]),
         }
@@ -156,17 +156,18 @@ fn groups<'a>(rows: &[&'a ReportRow]) -> Vec<Vec<&'a ReportRow>> {
 }
 
 fn render_group(group: &[&ReportRow], is_one_file: bool, width: usize) -> String {
-    let place = |row: &ReportRow| match row.location.as_ref() {
+    let location = |row: &ReportRow| match row.location.as_ref() {
         Some(at) if is_one_file => format!("line {}", at.line),
         Some(at) => format!("{}:{}", printer::line(&at.file), at.line),
         None => String::new(),
     };
-    let wide = group.iter().map(|row| place(row).chars().count()).max().unwrap_or_default();
+    let wide = group.iter().map(|row| location(row).chars().count()).max().unwrap_or_default();
     let mut text = String::new();
     for row in group {
-        let place = format!("{:<wide$}", place(row));
-        let place = if wide == 0 { String::new() } else { format!("{}  ", Paint::Dim.on(place)) };
-        text.push_str(&format!("  {place}{}\n", printer::line(&row.note.path)));
+        let location = format!("{:<wide$}", location(row));
+        let location =
+            if wide == 0 { String::new() } else { format!("{}  ", Paint::Dim.on(location)) };
+        text.push_str(&format!("  {location}{}\n", printer::line(&row.note.path)));
     }
     let Some(first) = group.first() else { return text };
     if !first.note.reason.is_empty() {

@@ -95,29 +95,28 @@ pub fn complete(arguments: impl IntoIterator<Item = OsString>) -> bool {
     let Some(shell) = std::env::var(COMPLETE_ENV_VAR).ok().filter(|shell| !shell.is_empty()) else {
         return false;
     };
-    let words: Vec<OsString> =
-        arguments.into_iter().skip_while(|one| one != "--").skip(1).collect();
-    if let Some(text) = completions_for(&shell, words) {
+    let args: Vec<OsString> = arguments.into_iter().skip_while(|one| one != "--").skip(1).collect();
+    if let Some(text) = completions_for(&shell, args) {
         // Fails only if the shell has stopped waiting.
         let _ = Printer::new(Level::Quiet).raw(&text);
     }
     true
 }
 
-fn completions_for(shell: &str, words: Vec<OsString>) -> Option<String> {
+fn completions_for(shell: &str, args: Vec<OsString>) -> Option<String> {
     let variable = |name| std::env::var(name).ok();
     // fish and PowerShell pass the words up to the cursor.
-    let place = variable("_CLAP_COMPLETE_INDEX").and_then(|index| index.parse::<usize>().ok());
-    let place = place.unwrap_or(words.len().saturating_sub(1));
-    let has_dash = words.get(place).is_some_and(|word| word.to_string_lossy().starts_with('-'));
-    let known = Arc::new(NameSource::from_args(&words));
+    let position = variable("_CLAP_COMPLETE_INDEX").and_then(|index| index.parse::<usize>().ok());
+    let position = position.unwrap_or(args.len().saturating_sub(1));
+    let has_dash = args.get(position).is_some_and(|word| word.to_string_lossy().starts_with('-'));
+    let known = Arc::new(NameSource::from_args(&args));
     let mut command = with_names(Cli::command(), "", &known);
     let shells = Shells::builtins();
     let mut text = Vec::new();
     let folder = std::env::current_dir().ok();
     shells
         .completer(shell)?
-        .write_complete(&mut command, words, folder.as_deref(), &mut text)
+        .write_complete(&mut command, args, folder.as_deref(), &mut text)
         .ok()?;
     let text = String::from_utf8(text).ok()?;
     let separator = variable("_CLAP_IFS").unwrap_or_else(|| "\n".to_owned());

@@ -49,8 +49,8 @@ pub(crate) async fn export(
     let service = ServiceName::new(&args.service);
     let replicas = Replicas { client: context.client(), app, service };
     // Replica numbers start at 1, but some scripts pass 0, the default of Docker Compose.
-    let looked = replicas.stat(args.index.filter(|index| *index > 0), "/").await?;
-    let (_held, frames) = replicas.read(looked.index, "/.".to_owned()).await?;
+    let stat = replicas.stat(args.index.filter(|index| *index > 0), "/").await?;
+    let (_held, frames) = replicas.read(stat.index, "/.".to_owned()).await?;
     context.set_interrupt_hint("the archive is incomplete");
     let bar = bar(context, &format!("copying the files of `{}`", args.service));
     let written = to_output(frames, output, &bar).await;

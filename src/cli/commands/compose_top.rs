@@ -33,12 +33,12 @@ pub(crate) async fn run(
     let client = context.client();
     let mut detail = client.app(&app).await?;
     ps::retain_services(&mut detail, &args.services)?;
-    for one in detail.replicas.iter().filter(|one| one.ready) {
-        context.printer.data(&log_name(&one.replica))?;
+    for replica in detail.replicas.iter().filter(|replica| replica.ready) {
+        context.printer.data(&log_name(&replica.replica))?;
         let request = ExecRequest {
             app: app.clone(),
-            service: one.replica.service.clone(),
-            index: Some(one.replica.index),
+            service: replica.replica.service.clone(),
+            index: Some(replica.replica.index),
             hook: Hook {
                 command: ["sh", "-c", LIST_SCRIPT].map(str::to_owned).to_vec(),
                 ..Hook::default()
@@ -46,9 +46,9 @@ pub(crate) async fn run(
             terminal: None,
             detach: false,
         };
-        let (typed, input) = input_channel();
-        let said = client.exec(&request, input).await?;
-        if interact(LocalIo::Outputs, typed, said).await? != 0 {
+        let (input_tx, input) = input_channel();
+        let output = client.exec(&request, input).await?;
+        if interact(LocalIo::OutputOnly, input_tx, output).await? != 0 {
             context.printer.warn("its image has no shell to list the processes with");
         }
         context.printer.data("")?;

@@ -196,7 +196,7 @@ fn print_lines(all: impl IntoIterator<Item = String>, context: &Context) -> Resu
 impl ListArgs {
     /// Returns the option for the selected list, if any.
     fn name(&self) -> Option<&'static str> {
-        let asked = [
+        let flags = [
             (self.services, "--services"),
             (self.images, "--images"),
             (self.volumes, "--volumes"),
@@ -207,7 +207,7 @@ impl ListArgs {
             (self.environment, "--environment"),
             (self.hash.is_some(), "--hash"),
         ];
-        asked.into_iter().find(|(asked, _)| *asked).map(|(_, name)| name)
+        flags.into_iter().find(|(asked, _)| *asked).map(|(_, name)| name)
     }
 
     /// Skips files of variables for lists that do not depend on them.
@@ -253,7 +253,7 @@ impl ListArgs {
             section("networks", project)?
         } else if self.models {
             let used = section("models", project)?;
-            let model = |it: &Json| it.get("model").and_then(Json::as_str).map(str::to_owned);
+            let model = |entry: &Json| entry.get("model").and_then(Json::as_str).map(str::to_owned);
             used.iter().filter_map(|name| model(project.models.get(name)?)).collect()
         } else if self.profiles {
             let all = project.all_services().flat_map(|(_, it)| it.profiles.iter().cloned());
@@ -295,14 +295,14 @@ fn hashes(services: &str, project: &Project) -> Result<Vec<String>, CliError> {
     if services == "*" {
         return Ok(hashes.iter().map(line).collect());
     }
-    let asked: BTreeSet<&str> = services.split(',').collect();
-    if let Some(name) = asked.iter().find(|name| !project.services.contains_key(**name)) {
+    let requested: BTreeSet<&str> = services.split(',').collect();
+    if let Some(name) = requested.iter().find(|name| !project.services.contains_key(**name)) {
         let known = project.services.keys().map(String::as_str);
         let otherwise = "list them with `muster config --services`";
         return Err(CliError::user(format!("no service `{name}`"))
             .hint(did_you_mean(name, known, otherwise)));
     }
-    Ok(hashes.iter().filter(|(name, _)| asked.contains(name.as_str())).map(line).collect())
+    Ok(hashes.iter().filter(|(name, _)| requested.contains(name.as_str())).map(line).collect())
 }
 
 fn variables(
@@ -317,14 +317,17 @@ fn variables(
         Some(Format::Json) => context.printer.json(&variables),
         Some(Format::Yaml) => {
             // Docker Compose has different keys in YAML.
-            let plain = variables.values().map(|it| (it.name.clone(), lower_case(it))).collect();
+            let plain = variables
+                .values()
+                .map(|variable| (variable.name.clone(), lower_case(variable)))
+                .collect();
             let text = or_user_error(print::value_to_yaml(&Json::Object(plain)))?;
             context.printer.raw(&format!("{}\n", text.trim_end()))
         }
         None => {
             let head = ["NAME", "REQUIRED", "DEFAULT VALUE", "ALTERNATE VALUE"].map(str::to_owned);
-            let rows = variables.into_values().map(|it| {
-                let Variable { name, default_value, presence_value, required } = it;
+            let rows = variables.into_values().map(|variable| {
+                let Variable { name, default_value, presence_value, required } = variable;
                 [name, required.to_string(), default_value, presence_value]
             });
             print_lines(table(std::iter::once(head).chain(rows).collect()), context)

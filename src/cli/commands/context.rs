@@ -185,10 +185,10 @@ pub(crate) async fn accept(
         }
     })?;
     let greeting: Result<Greeting, _> = serde_json::from_slice(&enrolled.welcome);
-    let told = greeting.map(|greeting| greeting.members).unwrap_or_default();
+    let announced = greeting.map(|greeting| greeting.members).unwrap_or_default();
     // The issuer is where it answered, whatever it thinks of itself.
     let first = (enrolled.issuer, enrolled.issuer_address);
-    let others = told.into_iter().filter(|(id, _)| *id != first.0);
+    let others = announced.into_iter().filter(|(id, _)| *id != first.0);
     let members = std::iter::once(first.clone()).chain(others).collect();
     let kept = StoredContext::new(enrolled.credentials, members, args::now().0);
     contexts.write(name, &kept)?;
@@ -203,8 +203,8 @@ async fn move_to(
     context: &Context,
 ) -> Result<Outcome, CliError> {
     let StoredContext { credentials, members, .. } = contexts.read(name)?;
-    let there: Vec<_> = members.iter().map(|(host, _)| (host.clone(), address)).collect();
-    let reached = Remote::reach(&credentials, &there).await;
+    let addresses: Vec<_> = members.iter().map(|(host, _)| (host.clone(), address)).collect();
+    let reached = Remote::reach(&credentials, &addresses).await;
     let remote = reached.map_err(|error| {
         CliError::cluster(format!("context `{name}`: {}", chain(&error))).hint(
             "check that an agent is running there; if this machine knows none of its hosts, ask \
@@ -240,7 +240,7 @@ fn list(contexts: &ContextStore, context: &Context) -> Result<Outcome, CliError>
     ];
     context.print_list(&all, |one| &one.name, &columns, row)?;
     match context.remote() {
-        Some(used) if !all.iter().any(|one| one.in_use) => {
+        Some(used) if !all.iter().any(|context| context.in_use) => {
             context.printer.warn(&format!("the current context `{}` does not exist", used.name()));
         }
         Some(_) => {}
@@ -252,14 +252,14 @@ fn list(contexts: &ContextStore, context: &Context) -> Result<Outcome, CliError>
     Ok(Outcome::Done)
 }
 
-fn row(one: &ContextView) -> Vec<String> {
+fn row(context: &ContextView) -> Vec<String> {
     vec![
-        format!("{}{}", one.name, if one.in_use { " *" } else { "" }),
-        one.cluster.clone(),
-        one.operator.clone(),
-        one.role.to_string(),
-        one.expires(),
-        one.members.len().to_string(),
+        format!("{}{}", context.name, if context.in_use { " *" } else { "" }),
+        context.cluster.clone(),
+        context.operator.clone(),
+        context.role.to_string(),
+        context.expires(),
+        context.members.len().to_string(),
     ]
 }
 

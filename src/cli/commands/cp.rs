@@ -69,66 +69,69 @@ pub(crate) async fn run(
     context: &Context,
 ) -> Result<Outcome, CliError> {
     context.set_interrupt_hint("nothing was copied");
-    let here = std::env::current_dir()
+    let cwd = std::env::current_dir()
         .map_err(|error| CliError::user(format!("cannot find the working directory: {error}")))?;
-    let here = here
-        .to_str()
-        .ok_or_else(|| CliError::user("the path of this folder is not valid UTF-8"))?;
-    let way = Direction::parse(&args.from, &args.to, here)?;
+    let cwd =
+        cwd.to_str().ok_or_else(|| CliError::user("the path of this folder is not valid UTF-8"))?;
+    let direction = Direction::parse(&args.from, &args.to, cwd)?;
     let app = load::app_name(&global.merge(args.project))?;
     let owners = if args.archive { Ownership::Kept } else { Ownership::OfTheOtherSide };
-    let manner = CopyOptions { owners, follows: args.follow_link };
-    let of = |service: &str| Replicas {
+    let options = CopyOptions { owners, follows: args.follow_link };
+    let replicas_of = |service: &str| Replicas {
         client: context.client(),
         app: app.clone(),
         service: ServiceName::new(service),
     };
-    let (looked, done, files) = match &way {
-        Direction::Out { service, from, to } => {
-            out::run(context, &of(service), (args.index, from), to, manner).await?
+    let (stats, done, files) = match &direction {
+        Direction::Download { service, from, to } => {
+            out::run(context, &replicas_of(service), (args.index, from), to, options).await?
         }
-        Direction::Into { from, service, to } => {
-            let replicas = of(service);
+        Direction::Upload { from, service, to } => {
+            let replicas = replicas_of(service);
             let indices = match args.index {
                 Some(_) => vec![args.index],
                 // The same as in Docker Compose.
                 None => running_replicas(&replicas).await?,
             };
-            into::run(context, &replicas, (&indices, to), from, manner).await?
+            into::run(context, &replicas, (&indices, to), from, options).await?
         }
     };
-    finish(context, (args.from, args.to), looked, (&done, files))?;
+    finish(context, (args.from, args.to), stats, (&done, files))?;
     Ok(Outcome::Done)
 }
 
 /// Returns the numbers of all running replicas. If there are none, the agent selects a stopped one.
 async fn running_replicas(replicas: &Replicas) -> Result<Vec<Option<u32>>, CliError> {
     let detail = replicas.client.app(&replicas.app).await?;
-    let runs = detail.replicas.iter().filter(|one| one.phase == Some(Phase::Running));
-    let runs = runs.filter(|one| one.replica.service == replicas.service);
-    let found: BTreeSet<u32> = runs.map(|one| one.replica.index).collect();
+    let runs = detail.replicas.iter().filter(|replica| replica.phase == Some(Phase::Running));
+    let runs = runs.filter(|replica| replica.replica.service == replicas.service);
+    let found: BTreeSet<u32> = runs.map(|replica| replica.replica.index).collect();
     Ok(if found.is_empty() { vec![None] } else { found.into_iter().map(Some).collect() })
 }
 
 fn finish(
     context: &Context,
     (from, to): (String, String),
-    looked: Vec<StatResponse>,
+    stats: Vec<StatResponse>,
     (done, is_counted): (&CopyStats, bool),
 ) -> Result<(), CliError> {
     warn_of_skipped(done, context);
     if context.json {
         let replicas =
-            looked.into_iter().map(|StatResponse { index, host, .. }| Replica { index, host });
+            stats.into_iter().map(|StatResponse { index, host, .. }| Replica { index, host });
         let (replicas, files) = (replicas.collect(), is_counted.then_some(done.files));
         return context.printer.json(&CopyOutput { from, to, replicas, files, bytes: done.bytes });
     }
-    let what = match is_counted {
+    let summary = match is_counted {
         true => format!("{}, {}", show::count(done.files, "file"), show::bytes(done.bytes)),
         false => show::bytes(done.bytes),
     };
-    let places: Vec<String> =
-        looked.iter().map(|one| format!("replica {} on `{}`", one.index, one.host)).collect();
-    context.printer.say(&format!("copied {what} from `{from}` to `{to}`: {}", places.join(", ")));
+    let places: Vec<String> = stats
+        .iter()
+        .map(|response| format!("replica {} on `{}`", response.index, response.host))
+        .collect();
+    context
+        .printer
+        .say(&format!("copied {summary} from `{from}` to `{to}`: {}", places.join(", ")));
     Ok(())
 }

@@ -48,12 +48,12 @@ pub(crate) async fn run(
     Ok(Outcome::Done)
 }
 
-fn row(one: &Difference) -> Vec<String> {
+fn row(difference: &Difference) -> Vec<String> {
     let text = |text: &Option<String>| show::or_dash(text.as_deref().unwrap_or_default());
     vec![
-        show::or_dash(one.service.as_ref().map_or("", |service| service.as_str())),
-        show::or_dash(&one.key),
-        text(&one.before),
-        text(&one.after),
+        show::or_dash(difference.service.as_ref().map_or("", |service| service.as_str())),
+        show::or_dash(&difference.key),
+        text(&difference.before),
+        text(&difference.after),
     ]
 }

@@ -83,7 +83,7 @@ pub(crate) async fn run(args: DoctorArgs, context: &Context) -> Result<Outcome, 
         },
     };
     // With a context, this machine is not a host of the cluster.
-    let here = context.remote().is_none().then_some(&subject);
+    let local = context.remote().is_none().then_some(&subject);
     let member = status.as_ref().filter(|status| status.cluster.is_some());
     match (&status, member) {
         (_, Some(_)) => {}
@@ -92,11 +92,11 @@ pub(crate) async fn run(args: DoctorArgs, context: &Context) -> Result<Outcome, 
             .say("the agent belongs to no cluster, so there are no other hosts to check"),
         (None, None) => context.printer.say("no agent is running, so other hosts are not checked"),
     }
-    let mut findings = check(here, status.as_ref(), context).await?;
+    let mut findings = check(local, status.as_ref(), context).await?;
     if args.fix {
-        if findings.iter().any(|one| one.fixable) {
-            let failures = fix(here, member, context).await?;
-            findings = check(here, status.as_ref(), context).await?;
+        if findings.iter().any(|finding| finding.fixable) {
+            let failures = fix(local, member, context).await?;
+            findings = check(local, status.as_ref(), context).await?;
             findings.extend(failures);
         } else {
             context.printer.say("found nothing that is safe to fix automatically");
@@ -112,11 +112,11 @@ pub(crate) async fn run(args: DoctorArgs, context: &Context) -> Result<Outcome, 
 
 /// Checks this machine if it is given, and the cluster if there is an `agent` that belongs to one.
 async fn check(
-    here: Option<&Subject>,
+    local: Option<&Subject>,
     agent: Option<&Status>,
     context: &Context,
 ) -> Result<Vec<Finding>, CliError> {
-    let mut own = match here {
+    let mut own = match local {
         Some(subject) => muster_doctor::examine(subject).await,
         None => Vec::new(),
     };
@@ -141,13 +141,14 @@ async fn check(
         vec![Finding::warning("agent", found, "run `muster upgrade`")]
     });
     // The checks of this process follow its options, so they replace those of the agent.
-    hosts.retain(|one| {
-        one.host.as_ref() != Some(name) || own.iter().all(|mine| mine.check != one.check)
+    hosts.retain(|finding| {
+        finding.host.as_ref() != Some(name) || own.iter().all(|own| own.check != finding.check)
     });
     // Agents of 0.1.0 do not recognize their own socket. One that answers is listening.
-    hosts.retain(|one| one.check != "port" || one.verdict != Verdict::Warning);
+    hosts.retain(|finding| finding.check != "port" || finding.verdict != Verdict::Warning);
     let nodes = nodes?;
-    let mut findings: Vec<Finding> = own.into_iter().map(|one| one.on(name)).chain(hosts).collect();
+    let mut findings: Vec<Finding> =
+        own.into_iter().map(|finding| finding.on(name)).chain(hosts).collect();
     findings.push(muster_doctor::judge_versions(&nodes));
     let agents: Vec<Version> = nodes.iter().map(Node::build).collect();
     findings.push(muster_doctor::check_client(&Version::own(), &agents));
@@ -172,11 +173,11 @@ fn if_supported<T>(answer: Result<T, ClientError>) -> Result<Option<T>, ClientEr
 
 /// Repairs what is safe to repair, and reports each change. Returns those that failed.
 async fn fix(
-    here: Option<&Subject>,
+    local: Option<&Subject>,
     member: Option<&Status>,
     context: &Context,
 ) -> Result<Vec<Finding>, CliError> {
-    let results = match (member, here) {
+    let results = match (member, local) {
         (Some(_), _) => context.client().fix_hosts().await?,
         (None, Some(subject)) => {
             let ports = Port::for_agent(subject.listen.port()).to_vec();
@@ -185,12 +186,14 @@ async fn fix(
         }
         (None, None) => Vec::new(),
     };
-    for Finding { host, found, .. } in results.iter().filter(|one| one.verdict == Verdict::Ok) {
+    for Finding { host, found, .. } in
+        results.iter().filter(|finding| finding.verdict == Verdict::Ok)
+    {
         let host = host.as_ref().map(|host| format!(" on `{host}`")).unwrap_or_default();
         context.printer.say(&format!("{found}{host}"));
     }
     // The next check reports the hosts that do not respond.
-    Ok(results.into_iter().filter(|one| one.verdict == Verdict::Problem).collect())
+    Ok(results.into_iter().filter(|finding| finding.verdict == Verdict::Problem).collect())
 }
 
 async fn network(context: &Context) -> Result<Outcome, CliError> {
@@ -200,8 +203,8 @@ async fn network(context: &Context) -> Result<Outcome, CliError> {
         context.printer.json(&NetworkOutput { report: &report, findings: &findings })?;
     } else {
         if !context.quiet() {
-            let ways = paths::render(&report, printer::stdout_width());
-            context.printer.data(&format!("{ways}\n"))?;
+            let table = paths::render(&report, printer::stdout_width());
+            context.printer.data(&format!("{table}\n"))?;
         }
         findings::print(&findings, context)?;
     }
@@ -210,7 +213,7 @@ async fn network(context: &Context) -> Result<Outcome, CliError> {
 
 /// Reports the number of problems. Returns an error if there are any.
 fn summarize(findings: &[Finding], context: &Context) -> Result<Outcome, CliError> {
-    let count = |verdict| findings.iter().filter(|one| one.verdict == verdict).count();
+    let count = |verdict| findings.iter().filter(|finding| finding.verdict == verdict).count();
     let (problems, warnings) = (count(Verdict::Problem), count(Verdict::Warning));
     let all = show::count(findings.len(), "check");
     let summary = format!(

@@ -66,7 +66,7 @@ pub(crate) async fn run(
             Ok(mut change) => {
                 change.hold(Held::Stopped, args.grace);
                 // Do not report this change: the app is removed next.
-                change.apply("down", "stopped", Wait::UpTo(args.timeout), context).await?;
+                change.apply("down", "stopped", Wait::Ready(args.timeout), context).await?;
             }
             // The app is not running.
             Err(error) => context.printer.detail(&error.to_string()),
@@ -105,10 +105,10 @@ pub(crate) async fn remove(
         context.printer.say(&format!("keeping {volumes}; remove volumes with `muster down -v`"));
     }
     let request = SubmitRequest::new(revision, Some(expected), "down");
-    let begun = Instant::now();
+    let start = Instant::now();
     let applied = apply(context, &client, request, wait).await?;
-    if let (Wait::UpTo(timeout), true) = (wait, volumes && applied.submitted.changed) {
-        await_deletion(app, begun + timeout, context).await?;
+    if let (Wait::Ready(timeout), true) = (wait, volumes && applied.submitted.changed) {
+        await_deletion(app, start + timeout, context).await?;
     }
     for warning in applied.app.iter().flat_map(|detail| &detail.warnings) {
         context.printer.warn(warning);
@@ -140,22 +140,25 @@ async fn await_deletion(
         Err(error) => return Err(error.into()),
     };
     let left = |all: &ClusterVolumes| -> Vec<(String, VolumeView)> {
-        let all = all.hosts.iter().flat_map(|one| one.volumes.iter().map(|view| (&one.host, view)));
+        let all = all
+            .hosts
+            .iter()
+            .flat_map(|volumes| volumes.volumes.iter().map(|view| (&volumes.host, view)));
         let ours = all.filter(|(_, VolumeView { volume, .. })| {
             volume.app.as_ref() == Some(app) && !kept.contains_key(&volume.name)
         });
         ours.map(|(host, view)| (host.clone(), view.clone())).collect()
     };
-    let stays = |view: &VolumeView| {
+    let is_kept = |view: &VolumeView| {
         let original = view.volume.name.strip_suffix(standby::SUFFIX);
         let original = original.filter(|name| kept.contains_key(*name));
         view.needed().or(original.map(|name| format!("it may be the last copy of `{name}`")))
     };
-    let is_done = |all: &ClusterVolumes| left(all).iter().all(|(_, view)| stays(view).is_some());
+    let is_done = |all: &ClusterVolumes| left(all).iter().all(|(_, view)| is_kept(view).is_some());
     let all = volume::poll(&client, deadline, is_done).await?;
     for (host, view) in left(&all) {
         let name = &view.volume.name;
-        let Some(reason) = stays(&view) else {
+        let Some(reason) = is_kept(&view) else {
             return Err(CliError::user(format!("volume `{name}` is still on host `{host}`"))
                 .hint(format!("remove it with `muster volume rm {name}`")));
         };

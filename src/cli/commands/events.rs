@@ -123,8 +123,8 @@ pub(crate) async fn run(args: EventsArgs, context: &Context) -> Result<Outcome, 
     let client = context.client();
     let mut reader = EventsReader::new(query);
     let mut events = client.events(&reader.ask()).await?;
-    while let Some(told) = next(&mut events, args.follow).await {
-        let event = match told {
+    while let Some(item) = next(&mut events, args.follow).await {
+        let event = match item {
             Ok(FollowItem::Line(event)) => event,
             Ok(FollowItem::Host(note)) => {
                 report_host(&context.printer, &note);

@@ -88,8 +88,8 @@ pub(crate) async fn run(
         terminal: size,
         detach: args.detach,
     };
-    let (typed, input) = input_channel();
-    let said = context.client().exec(&request, input).await?;
+    let (input_tx, input) = input_channel();
+    let output = context.client().exec(&request, input).await?;
     context.set_interrupt_hint(format!("the input of `{program}` was closed, but it may continue"));
-    Ok(exit_outcome(interact(front, typed, said).await?))
+    Ok(exit_outcome(interact(front, input_tx, output).await?))
 }

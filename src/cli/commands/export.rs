@@ -254,9 +254,9 @@ fn print_report(
     }
     let Summary { done, approximated, ignored, refused } = *summary;
     let files = show::count(export.files.len(), "file");
-    let place = output.map_or_else(String::new, |path| format!(" in `{}`", path.display()));
+    let location = output.map_or_else(String::new, |path| format!(" in `{}`", path.display()));
     context.printer.say(&format!(
-        "{files}{place}; keys: {done} exact, {approximated} approximated, {} not carried over",
+        "{files}{location}; keys: {done} exact, {approximated} approximated, {} not carried over",
         ignored + refused
     ));
     Ok(())
@@ -267,13 +267,13 @@ fn line(row: &ReportRow) -> String {
         Verdict::Ignored | Verdict::Refused => Paint::Yellow.on("warning:"),
         Verdict::Done | Verdict::Approximated => Paint::Cyan.on("note:"),
     };
-    let place = row.location.as_ref();
-    let place = place.map_or_else(String::new, |at| format!(" at {}:{}", at.file, at.line));
+    let location = row.location.as_ref();
+    let location = location.map_or_else(String::new, |at| format!(" at {}:{}", at.file, at.line));
     let hint = row.note.remedy.as_ref();
     let hint = hint
         .map_or_else(String::new, |message| format!("\n  {} {message}", Paint::Cyan.on("hint:")));
     let (path, verdict, reason) = (&row.note.path, row.note.verdict, &row.note.reason);
-    format!("{word} `{path}`{place} is {verdict}: {reason}{hint}")
+    format!("{word} `{path}`{location} is {verdict}: {reason}{hint}")
 }
 
 /// Returns an error if a key is not carried over exactly.

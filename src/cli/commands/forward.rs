@@ -67,14 +67,14 @@ struct ForwardOutput {
 }
 
 fn parse_ports(text: &str) -> Result<PortMapping, String> {
-    let words = || format!("invalid port `{text}`: use a number such as `5432`, or `8080:80`");
-    let port = |text: &str| text.parse::<u16>().map_err(|_| words());
+    let invalid = || format!("invalid port `{text}`: use a number such as `5432`, or `8080:80`");
+    let port = |text: &str| text.parse::<u16>().map_err(|_| invalid());
     let ports = match text.split_once(':') {
         None => PortMapping { local: port(text)?, remote: port(text)? },
         Some(("", remote)) => PortMapping { local: 0, remote: port(remote)? },
         Some((local, remote)) => PortMapping { local: port(local)?, remote: port(remote)? },
     };
-    if ports.remote == 0 { Err(words()) } else { Ok(ports) }
+    if ports.remote == 0 { Err(invalid()) } else { Ok(ports) }
 }
 
 pub(crate) async fn run(
@@ -84,19 +84,19 @@ pub(crate) async fn run(
 ) -> Result<Outcome, CliError> {
     let app = load::app_name(&global.merge(args.project))?;
     let service = ServiceName::new(&args.service);
-    let to = Destination { client: context.client(), app, service, index: args.index };
+    let destination = Destination { client: context.client(), app, service, index: args.index };
     let mut listeners = Vec::new();
     for ports in &args.ports {
         listeners.push((listen(&args.service, *ports).await?, ports.remote));
     }
     // Report a missing service now, and not when somebody connects.
-    let session = to.open().await?;
+    let session = destination.open().await?;
     let mut opened = Vec::new();
     for (listener, port) in &listeners {
         opened.push(ForwardOutput { address: listener.local_addr()?, port: *port });
     }
     for ForwardOutput { address, port } in &opened {
-        let message = format!("forwarding {address} to port {port} of `{}`", to.service);
+        let message = format!("forwarding {address} to port {port} of `{}`", destination.service);
         context.printer.say(&message);
     }
     if context.json {
@@ -104,7 +104,7 @@ pub(crate) async fn run(
     }
     let connections = Connections {
         context,
-        to,
+        destination,
         session: Some((0, session)),
         n_sessions: 0,
         is_opening: false,
@@ -148,12 +148,12 @@ struct Destination {
 impl Destination {
     /// Opens a session to a ready replica.
     async fn open(&self) -> Result<Session, ClientError> {
-        let (typed, input) = mpsc::channel(FRAME_QUEUE_CAPACITY);
+        let (input_tx, input) = mpsc::channel(FRAME_QUEUE_CAPACITY);
         let Destination { client, app, service, index } = self;
         let (app, service, index) = (app.clone(), service.clone(), *index);
         let request = ForwardRequest { app, service, index };
-        let said = client.forward(&request, stream_of(input)).await?;
-        let bytes = bytes_over(said, typed, Frame::Input);
+        let output = client.forward(&request, stream_of(input)).await?;
+        let bytes = bytes_over(output, input_tx, Frame::Input);
         let (session, run) = Session::start(bytes).await.map_err(ClientError::Refused)?;
         // It ends when all connections are closed and there are no new ones.
         Supervisor::new().spawn("forward-session", run);
@@ -173,15 +173,15 @@ struct PendingConnection {
 enum JobResult {
     Opened(Result<Session, ClientError>),
     /// The session with this number has ended, so the connection needs another one.
-    Gone(u64, PendingConnection, ApiError),
+    SessionClosed(u64, PendingConnection, ApiError),
     /// The connection was established, or has failed and is not retried.
-    Settled,
+    Done,
 }
 
 /// Passes new connections to a session. Established ones run independently.
 struct Connections<'c> {
     context: &'c Context,
-    to: Destination,
+    destination: Destination,
     /// The session for new connections, with its number.
     session: Option<(u64, Session)>,
     n_sessions: u64,
@@ -226,17 +226,17 @@ impl Connections<'_> {
                     match session.connect(accepted.port).await {
                         Ok((from, to)) => {
                             tasks.spawn("forward", relay_stream(accepted.tcp, from, to));
-                            JobResult::Settled
+                            JobResult::Done
                         }
                         // The program refused the connection.
                         Err(error) if error.kind == ErrorKind::User && accepted.is_refused => {
                             reset(&accepted);
                             printer.error(&error.into());
-                            JobResult::Settled
+                            JobResult::Done
                         }
                         Err(error) => {
                             accepted.is_refused |= error.kind == ErrorKind::User;
-                            JobResult::Gone(number, accepted, error)
+                            JobResult::SessionClosed(number, accepted, error)
                         }
                     }
                 }));
@@ -244,15 +244,15 @@ impl Connections<'_> {
         } else if !self.waiting.is_empty() && !self.is_opening && self.not_before <= Instant::now()
         {
             self.is_opening = true;
-            let to = self.to.clone();
+            let to = self.destination.clone();
             self.jobs.push(Box::pin(async move { JobResult::Opened(to.open().await) }));
         }
     }
 
     fn finish_job(&mut self, done: JobResult) {
         match done {
-            JobResult::Settled => {}
-            JobResult::Gone(number, accepted, error) => {
+            JobResult::Done => {}
+            JobResult::SessionClosed(number, accepted, error) => {
                 if self.session.as_ref().is_some_and(|(current, _)| *current == number) {
                     self.session = None;
                     self.not_before = Instant::now() + RETRY_DELAY;
@@ -274,12 +274,12 @@ impl Connections<'_> {
                 self.is_opening = false;
                 self.not_before = Instant::now() + RETRY_DELAY;
                 let is_lasting = error.is_not_found();
-                let is_late = |one: &PendingConnection| {
-                    is_lasting || one.since.elapsed() > REPLICA_READY_TIMEOUT
+                let is_late = |connection: &PendingConnection| {
+                    is_lasting || connection.since.elapsed() > REPLICA_READY_TIMEOUT
                 };
                 let n_waiting = self.waiting.len();
-                self.waiting.iter().filter(|one| is_late(one)).for_each(reset);
-                self.waiting.retain(|one| !is_late(one));
+                self.waiting.iter().filter(|connection| is_late(connection)).for_each(reset);
+                self.waiting.retain(|connection| !is_late(connection));
                 if self.waiting.len() < n_waiting {
                     self.context.printer.error(&error.into());
                 }

@@ -46,38 +46,38 @@ pub(crate) async fn run(
     if context.json {
         context.printer.json(&all)?;
     } else if context.quiet() {
-        for one in &all {
-            context.printer.data(&one.sequence.to_string())?;
+        for revision in &all {
+            context.printer.data(&revision.sequence.to_string())?;
         }
     } else {
         let rows: Vec<_> = all.iter().map(row).collect();
         context.printer.data(&show::table(&columns, &rows, printer::stdout_width()))?;
     }
-    for one in all.iter().filter(|one| one.undone.is_some()) {
-        let why = one.undone.as_deref().unwrap_or_default();
-        context.printer.say(&format!("revision {} was rolled back: {why}", one.sequence));
+    for revision in all.iter().filter(|revision| revision.undone.is_some()) {
+        let why = revision.undone.as_deref().unwrap_or_default();
+        context.printer.say(&format!("revision {} was rolled back: {why}", revision.sequence));
     }
     Ok(Outcome::Done)
 }
 
-fn row(one: &RevisionView) -> Vec<String> {
-    let mark = if one.counts { " *" } else { "" };
+fn row(revision: &RevisionView) -> Vec<String> {
+    let mark = if revision.counts { " *" } else { "" };
     let mut changes: Vec<String> =
-        one.changes.iter().take(CHANGES_MAX).map(ToString::to_string).collect();
-    let more = one.changes.len().saturating_sub(CHANGES_MAX);
+        revision.changes.iter().take(CHANGES_MAX).map(ToString::to_string).collect();
+    let more = revision.changes.len().saturating_sub(CHANGES_MAX);
     if more > 0 {
         changes.push(format!("{more} more"));
     }
-    if one.undone.is_some() {
+    if revision.undone.is_some() {
         changes.insert(0, "rolled back".to_owned());
     }
     vec![
-        format!("{}{mark}", one.sequence),
-        one.revision.short().to_owned(),
-        show::time(one.at),
-        show::or_dash(one.by.as_deref().unwrap_or_default()),
-        one.host.clone(),
-        one.command.clone(),
+        format!("{}{mark}", revision.sequence),
+        revision.revision.short().to_owned(),
+        show::time(revision.at),
+        show::or_dash(revision.by.as_deref().unwrap_or_default()),
+        revision.host.clone(),
+        revision.command.clone(),
         show::or_dash(&changes.join(", ")),
     ]
 }

@@ -131,7 +131,8 @@ async fn rm(names: Vec<String>, force: bool, context: &Context) -> Result<Outcom
         return Err(CliError::user(message).hint("run `muster image ls` to see all images"));
     }
     finish(&removed, context)?;
-    let kept: Vec<&RemovedImage> = removed.images.iter().filter(|one| one.kept.is_some()).collect();
+    let kept: Vec<&RemovedImage> =
+        removed.images.iter().filter(|image| image.kept.is_some()).collect();
     let Some(first) = kept.first() else { return Ok(Outcome::Done) };
     let reason = first.kept.as_deref().unwrap_or_default();
     let message = format!("`{}` stays on host `{}`: {reason}", first.image, first.host);
@@ -148,8 +149,8 @@ async fn prune(
     context.set_interrupt_hint("nothing was changed");
     let unused = Some(if all { Unused::All } else { Unused::Untagged });
     let client = context.client();
-    let look = RemoveImages { unused, dry_run: true, ..RemoveImages::default() };
-    let plan = client.remove_images(&look).await?;
+    let preview = RemoveImages { unused, dry_run: true, ..RemoveImages::default() };
+    let plan = client.remove_images(&preview).await?;
     if plan.images.is_empty() {
         warn_unresponsive(&context.printer, &plan.silent);
         let more = if all { "" } else { "; `--all` also removes those with a tag" };
@@ -165,7 +166,7 @@ async fn prune(
     context.printer.say(&format!("this frees {}", show::decimal_bytes(freed(&plan))));
     terminal::confirm(yes, &context.printer).await?;
     context.set_interrupt_hint("some images may have been removed; run `muster image ls`");
-    let removed = client.remove_images(&RemoveImages { dry_run: false, ..look }).await?;
+    let removed = client.remove_images(&RemoveImages { dry_run: false, ..preview }).await?;
     finish(&removed, context)?;
     Ok(Outcome::Done)
 }

@@ -46,11 +46,16 @@ pub(crate) async fn run(
     let app = load::app_name(&global.merge(args.project))?;
     let client = context.client();
     let (detail, images) = (client.app(&app).await?, client.images().await?);
-    let is_wanted = |one: &&ReplicaView| {
-        args.services.is_empty() || args.services.iter().any(|s| s == one.replica.service.as_str())
+    let is_wanted = |replica: &&ReplicaView| {
+        args.services.is_empty()
+            || args.services.iter().any(|s| s == replica.replica.service.as_str())
     };
-    let used: Vec<ContainerImage> =
-        detail.replicas.iter().filter(is_wanted).filter_map(|one| of(one, &images)).collect();
+    let used: Vec<ContainerImage> = detail
+        .replicas
+        .iter()
+        .filter(is_wanted)
+        .filter_map(|replica| of(replica, &images))
+        .collect();
     if args.format == Format::Json {
         // Docker Compose prints a single array.
         context.printer.json(&used)?;
@@ -64,17 +69,17 @@ pub(crate) async fn run(
         ["CONTAINER", "HOST", "REPOSITORY", "TAG", "IMAGE ID", "SIZE", "CREATED"].map(Column::new);
     context.print_list(
         &used,
-        |one| &one.id,
+        |image| &image.id,
         &columns,
-        |one| {
+        |image| {
             vec![
-                one.container_name.clone(),
-                one.host.clone(),
-                one.repository.clone(),
-                one.tag.clone(),
-                short_id(&one.id),
-                show::decimal_bytes(one.size),
-                one.created.clone(),
+                image.container_name.clone(),
+                image.host.clone(),
+                image.repository.clone(),
+                image.tag.clone(),
+                short_id(&image.id),
+                show::decimal_bytes(image.size),
+                image.created.clone(),
             ]
         },
     )?;

@@ -153,7 +153,8 @@ fn find(jobs: Vec<JobView>, app: &AppName, name: &str) -> Result<JobView, CliErr
 }
 
 fn job_row(job: &JobView) -> Vec<String> {
-    let mut triggers: Vec<String> = job.schedules.iter().map(|one| one.text.clone()).collect();
+    let mut triggers: Vec<String> =
+        job.schedules.iter().map(|schedule| schedule.text.clone()).collect();
     if job.manual {
         triggers.insert(0, "manual".to_owned());
     }
@@ -161,8 +162,8 @@ fn job_row(job: &JobView) -> Vec<String> {
         (Some(ended), true) => format!("{} {} {}", run.run, run.state, time(ended)),
         (_, _) => format!("{} {}", run.run, run.state),
     });
-    let next = job.schedules.iter().filter_map(|one| one.next).min();
-    let left_out = job.left_out.as_ref().map(|one| format!("{}: {}", time(one.at), one.why));
+    let next = job.schedules.iter().filter_map(|schedule| schedule.next).min();
+    let left_out = job.left_out.as_ref().map(|run| format!("{}: {}", time(run.at), run.why));
     vec![
         job.name.to_string(),
         show::or_dash(&triggers.join(", ")),
@@ -178,7 +179,7 @@ fn run_row(run: &RunView) -> Vec<String> {
         (None, Some(by)) => format!("asked by {by}"),
         (None, None) => String::new(),
     };
-    let took = run.began.zip(run.ended).map(|(began, ended)| ended.saturating_sub(began));
+    let took = run.began.zip(run.ended).map(|(start, ended)| ended.saturating_sub(start));
     vec![
         run.run.to_string(),
         run.state.to_string(),
@@ -217,16 +218,16 @@ async fn start(
         attended: None,
         extras: Extras::default(),
     };
-    let begun = client.start_run(&request).await?;
-    let hint = format!("show its output with `muster job logs {} {}`", begun.name, begun.run);
-    context.set_interrupt_hint(format!("run {} continues; {hint}", begun.run));
+    let start = client.start_run(&request).await?;
+    let hint = format!("show its output with `muster job logs {} {}`", start.name, start.run);
+    context.set_interrupt_hint(format!("run {} continues; {hint}", start.run));
     if args.wait {
-        return outcome(&attach(context, &client, &app, &begun).await?);
+        return outcome(&attach(context, &client, &app, &start).await?);
     }
     if context.json {
-        context.printer.json(&begun)?;
+        context.printer.json(&start)?;
     }
-    context.printer.say(&format!("started run {} of job `{}`; {hint}", begun.run, begun.name));
+    context.printer.say(&format!("started run {} of job `{}`; {hint}", start.run, start.name));
     Ok(Outcome::Done)
 }
 
@@ -234,10 +235,10 @@ async fn logs(args: LogsArgs, global: ProjectArgs, context: &Context) -> Result<
     let app = load::app_name(&global.merge(args.project))?;
     let client = context.client();
     let job = find(client.jobs(&app).await?, &app, &args.job)?;
-    let begun = |run: &&RunView| run.state != RunState::Announced && run.state != RunState::Queued;
+    let start = |run: &&RunView| run.state != RunState::Announced && run.state != RunState::Queued;
     let run = match args.run {
         Some(number) => job.runs.iter().find(|run| run.run == number),
-        None => job.runs.iter().find(begun),
+        None => job.runs.iter().find(start),
     };
     let Some(run) = run else {
         let message = match args.run {

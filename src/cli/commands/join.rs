@@ -42,9 +42,9 @@ pub(crate) async fn run(args: JoinArgs, context: &Context) -> Result<Outcome, Cl
 }
 
 /// Reads the token. As an argument, it is visible in the process list.
-fn read_token(typed: String) -> Result<String, CliError> {
-    if typed != "-" {
-        return Ok(typed);
+fn read_token(argument: String) -> Result<String, CliError> {
+    if argument != "-" {
+        return Ok(argument);
     }
     let mut line = String::new();
     std::io::stdin()

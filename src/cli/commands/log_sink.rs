@@ -60,9 +60,9 @@ pub(crate) async fn run(args: LogSinkArgs, context: &Context) -> Result<Outcome,
         LogSinkCommand::Ls => {
             let all = client.log_sinks().await?;
             let columns = [Column::new("NAME"), Column::new("URL"), Column::wrapping("APPS")];
-            context.print_list(&all, |one| &one.name, &columns, row)?;
-            for one in &all {
-                destinations::warn(&one.name, &one.failures, context);
+            context.print_list(&all, |sink| &sink.name, &columns, row)?;
+            for sink in &all {
+                destinations::warn(&sink.name, &sink.failures, context);
             }
             if all.is_empty() {
                 context.printer.say("no log sinks; add one with `muster log-sink add NAME URL`");

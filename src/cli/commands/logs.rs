@@ -1,7 +1,5 @@
 //! `muster logs`.
 
-use futures_util::StreamExt;
-
 use super::ps;
 use crate::args::{ProjectArgs, ProjectArgsLong};
 use crate::deploy::load;

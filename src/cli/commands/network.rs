@@ -34,9 +34,9 @@ pub(crate) async fn run(args: NetworkArgs, context: &Context) -> Result<Outcome,
             let with = |name: fn(&NetworkView) -> Option<&str>| {
                 all.iter().filter(|one| name(one) == Some(&network)).collect::<Vec<_>>()
             };
-            match with(|one| Some(&one.name)).as_slice() {
+            match with(|network| Some(&network.name)).as_slice() {
                 [one] if context.json => context.printer.json(one)?,
-                [] => match with(|one| one.shared.as_deref()).as_slice() {
+                [] => match with(|network| network.shared.as_deref()).as_slice() {
                     [] => return Err(CliError::from(unknown_network(&network, &all))),
                     parts => inspect(parts, true, context)?,
                 },
@@ -48,7 +48,7 @@ pub(crate) async fn run(args: NetworkArgs, context: &Context) -> Result<Outcome,
 }
 
 fn unknown_network(network: &str, all: &[NetworkView]) -> ApiError {
-    let known = all.iter().map(|one| one.name.as_str());
+    let known = all.iter().map(|network| network.name.as_str());
     ApiError {
         kind: ErrorKind::NotFound,
         message: format!("no network `{network}` in this cluster"),
@@ -69,19 +69,20 @@ fn list(all: &[NetworkView], context: &Context) -> Result<(), CliError> {
     ];
     context.print_list(
         all,
-        |one| &one.name,
+        |network| &network.name,
         &columns,
-        |one| {
-            let replicas: usize = one.services.iter().map(|service| service.replicas.len()).sum();
-            let subnets: Vec<String> = one.blocks.values().map(ToString::to_string).collect();
+        |network| {
+            let replicas: usize =
+                network.services.iter().map(|service| service.replicas.len()).sum();
+            let subnets: Vec<String> = network.blocks.values().map(ToString::to_string).collect();
             vec![
-                one.name.clone(),
-                one.app.to_string(),
-                one.blocks.len().to_string(),
-                one.services.len().to_string(),
+                network.name.clone(),
+                network.app.to_string(),
+                network.blocks.len().to_string(),
+                network.services.len().to_string(),
                 replicas.to_string(),
-                if one.internal { "yes" } else { "-" }.to_owned(),
-                one.shared.clone().unwrap_or_else(|| "-".to_owned()),
+                if network.internal { "yes" } else { "-" }.to_owned(),
+                network.shared.clone().unwrap_or_else(|| "-".to_owned()),
                 show::or_dash(&subnets.join(", ")),
             ]
         },

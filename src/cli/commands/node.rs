@@ -196,22 +196,22 @@ fn finish(done: ChangeOutput, with_volumes: bool, context: &Context) -> Result<O
         context.printer.say(&format!("{count} left `{host}` after {time}"));
     }
     let (expected, complaints): (Vec<_>, Vec<_>) =
-        end.stays.iter().partition(|stays| stays.has_data && !with_volumes);
-    for stays in expected {
+        end.stays.iter().partition(|pinned| pinned.has_data && !with_volumes);
+    for pinned in expected {
         context.printer.warn(&format!(
             "`{}` stays on `{host}`: {}\n  {} {}",
-            stays.replica,
-            stays.reason,
+            pinned.replica,
+            pinned.reason,
             Paint::Cyan.on("hint:"),
-            stays.hint
+            pinned.hint
         ));
     }
     if complaints.is_empty() {
         return Ok(Outcome::Done);
     }
-    let complaints = complaints.into_iter().map(|stays| crate::errors::ErrorMessage {
-        message: format!("`{}` stays on `{host}`: {}", stays.replica, stays.reason),
-        hint: Some(stays.hint.clone()),
+    let complaints = complaints.into_iter().map(|pinned| crate::errors::ErrorMessage {
+        message: format!("`{}` stays on `{host}`: {}", pinned.replica, pinned.reason),
+        hint: Some(pinned.hint.clone()),
     });
     Err(CliError { kind: Kind::User, complaints: complaints.collect(), excerpt: None })
 }

@@ -73,9 +73,9 @@ fn inventory(node: &Node) -> String {
         kind.reserved += u64::from(device.held_by.is_some());
     }
     kinds.extend(node.inventory.resources.iter().map(|(kind, one)| (kind.clone(), *one)));
-    let words: Vec<String> =
+    let parts: Vec<String> =
         kinds.iter().map(|(kind, one)| format!("{}/{} {kind}", one.reserved, one.all)).collect();
-    words.join(", ")
+    parts.join(", ")
 }
 
 fn row(node: &Node) -> Vec<String> {

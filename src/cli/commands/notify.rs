@@ -125,22 +125,22 @@ async fn ls(context: &Context) -> Result<Outcome, CliError> {
     }
     let AlertsView { channels, open } = all;
     let columns = ["NAME", "TYPE", "TARGET", "AFTER"].map(Column::new);
-    let row = |one: &ChannelView| {
+    let row = |channel: &ChannelView| {
         let after =
-            format!("{:#}", jiff::SignedDuration::from_secs(one.after_seconds.cast_signed()));
-        vec![one.name.clone(), one.kind.clone(), one.target.clone(), after]
+            format!("{:#}", jiff::SignedDuration::from_secs(channel.after_seconds.cast_signed()));
+        vec![channel.name.clone(), channel.kind.clone(), channel.target.clone(), after]
     };
-    context.print_list(&channels, |one| &one.name, &columns, row)?;
+    context.print_list(&channels, |channel| &channel.name, &columns, row)?;
     if !open.is_empty() && !context.quiet() {
         context.printer.data("")?;
         let columns = [Column::new("SINCE"), Column::wrapping("PROBLEM")];
-        let row = |one: &muster_model::OpenAlert| {
-            vec![show::time(one.since.0), one.alert.message.clone()]
+        let row = |alert: &muster_model::OpenAlert| {
+            vec![show::time(alert.since.0), alert.alert.message.clone()]
         };
-        context.print_list(&open, |one| &one.alert.subject, &columns, row)?;
+        context.print_list(&open, |alert| &alert.alert.subject, &columns, row)?;
     }
-    for one in &channels {
-        destinations::warn(&one.name, &one.failures, context);
+    for channel in &channels {
+        destinations::warn(&channel.name, &channel.failures, context);
     }
     if channels.is_empty() {
         context.printer.say("no channels; add one with `muster notify add NAME --ntfy URL`");

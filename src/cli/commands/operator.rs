@@ -114,12 +114,12 @@ async fn list(context: &Context) -> Result<Outcome, CliError> {
         Column::new("HOST").optional(2),
         Column::new("SINCE").optional(1),
     ];
-    context.print_list(&all, |one| &one.name, &columns, row)?;
+    context.print_list(&all, |operator| &operator.name, &columns, row)?;
     Ok(Outcome::Done)
 }
 
-fn row(one: &OperatorView) -> Vec<String> {
-    let OperatorView { id, name, role, invited_by, host, since } = one;
+fn row(operator: &OperatorView) -> Vec<String> {
+    let OperatorView { id, name, role, invited_by, host, since } = operator;
     let time = jiff::Timestamp::from_second(i64::try_from(*since).unwrap_or(i64::MAX));
     let since = time.map_or_else(|_| since.to_string(), |time| time.to_string());
     let invited_by = show::or_dash(invited_by);

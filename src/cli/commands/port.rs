@@ -38,10 +38,11 @@ pub(crate) async fn run(
     let app = load::app_name(&global.merge(project))?;
     let mut detail = context.client().app(&app).await?;
     ps::retain_services(&mut detail, std::slice::from_ref(&service))?;
-    let mut ports = detail.services.iter().flat_map(|one| &one.ports);
+    let mut ports = detail.services.iter().flat_map(|service| &service.ports);
     let is_it = |one: &&PublishedPort| one.target == port && one.protocol.as_str() == protocol;
     let Some(found) = ports.find(is_it).cloned() else {
-        let all: Vec<_> = detail.services.iter().flat_map(|one| one.ports.clone()).collect();
+        let all: Vec<_> =
+            detail.services.iter().flat_map(|service| service.ports.clone()).collect();
         return Err(CliError::user(format!(
             "service `{service}` does not publish {port}/{protocol}"
         ))
@@ -53,8 +54,9 @@ pub(crate) async fn run(
         (PortMode::Ingress, None) => "0.0.0.0".to_owned(),
         (PortMode::Host, None) => {
             let mut replicas = detail.replicas.iter();
-            let on = replicas.find(|one| index.is_none_or(|index| one.replica.index == index));
-            let on = on.map(|one| one.host.clone()).filter(|host| !host.is_empty());
+            let on =
+                replicas.find(|replica| index.is_none_or(|index| replica.replica.index == index));
+            let on = on.map(|replica| replica.host.clone()).filter(|host| !host.is_empty());
             on.ok_or_else(|| {
                 CliError::user(format!("no matching replica of service `{service}` has a host"))
                     .hint("list them with `muster ps`")

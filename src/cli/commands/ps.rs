@@ -67,13 +67,15 @@ pub(crate) async fn run(
         states = vec![State::Running, State::Paused, State::Restarting];
         let AppDetail { services, replicas, .. } = &mut detail;
         let is_one_off =
-            |name: &ServiceName| services.iter().any(|one| run_name(&one.service) == *name);
+            |name: &ServiceName| services.iter().any(|service| run_name(&service.service) == *name);
         replicas.retain(|replica| !is_one_off(&replica.replica.service));
     }
     if !states.is_empty() {
         detail.replicas.retain(|replica| states.contains(&State::of(replica)));
         let AppDetail { services, replicas, .. } = &mut detail;
-        services.retain(|one| replicas.iter().any(|it| it.replica.service == one.service));
+        services.retain(|service| {
+            replicas.iter().any(|replica| replica.replica.service == service.service)
+        });
     }
     if context.json {
         context.printer.json(&detail)?;
@@ -115,7 +117,7 @@ pub(crate) async fn run(
 }
 
 fn table(detail: &AppDetail, width: Option<u16>) -> String {
-    let rows: Vec<_> = detail.replicas.iter().map(|one| row(one, detail)).collect();
+    let rows: Vec<_> = detail.replicas.iter().map(|replica| row(replica, detail)).collect();
     let columns = [
         Column::new("REPLICA"),
         Column::new("HOST"),
@@ -139,7 +141,7 @@ fn docker_table(rows: &[format::Row], width: Option<u16>) -> String {
 
 /// Returns the fields of Docker Compose, and the host.
 fn fields(replica: &ReplicaView, detail: &AppDetail, now: WallSeconds) -> format::Row {
-    let service = detail.services.iter().find(|one| one.service == replica.replica.service);
+    let service = detail.services.iter().find(|service| service.service == replica.replica.service);
     let ports = service.map(|service| service.ports.as_slice()).unwrap_or_default();
     let publishers = ports.iter().map(|port| {
         let url = port.host_ip.map_or_else(|| "0.0.0.0".to_owned(), |ip| ip.to_string());
@@ -188,7 +190,7 @@ fn docker_name(replica: &ReplicaView) -> String {
 }
 
 fn row(replica: &ReplicaView, detail: &AppDetail) -> Vec<String> {
-    let service = detail.services.iter().find(|one| one.service == replica.replica.service);
+    let service = detail.services.iter().find(|service| service.service == replica.replica.service);
     let ports = service.map(|service| show::ports(&service.ports)).unwrap_or_default();
     vec![
         show::replica_name(replica),
@@ -236,7 +238,7 @@ pub(crate) fn retain_services(detail: &mut AppDetail, services: &[String]) -> Re
 ///
 /// If a service is not in the app.
 pub(crate) fn check_services(detail: &AppDetail, services: &[String]) -> Result<(), CliError> {
-    let known: Vec<&str> = detail.services.iter().map(|one| one.service.as_str()).collect();
+    let known: Vec<&str> = detail.services.iter().map(|service| service.service.as_str()).collect();
     match services.iter().find(|name| !known.contains(&name.as_str())) {
         Some(name) => {
             Err(CliError::user(format!("app `{}` has no service `{name}`", detail.summary.app))

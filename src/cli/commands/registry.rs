@@ -67,8 +67,8 @@ pub(crate) async fn run(args: RegistryArgs, context: &Context) -> Result<Outcome
         RegistryCommand::Ls => {
             let all = stored::of_kind(StoredKind::Login, context).await?;
             let columns = [Column::new("REGISTRY"), Column::new("UPDATED")];
-            let row = |one: &StoredView| vec![one.name.name.clone(), show::time(one.updated)];
-            context.print_list(&all, |one| &one.name.name, &columns, row)?;
+            let row = |file: &StoredView| vec![file.name.name.clone(), show::time(file.updated)];
+            context.print_list(&all, |file| &file.name.name, &columns, row)?;
             if all.is_empty() {
                 context.printer.say("no logins; add one with `muster registry login REGISTRY`");
             }
@@ -112,7 +112,7 @@ fn request(login: &RegistryLogin, known: &[StoredView]) -> Result<StoreRequest, 
     let name = StoredName { kind: StoredKind::Login, name: login.registry.clone() };
     let json = serde_json::to_vec(login)
         .map_err(|error| CliError::cluster(format!("bug: cannot encode a login: {error}")))?;
-    let replace = known.iter().any(|one| one.name == name);
+    let replace = known.iter().any(|file| file.name == name);
     let (content, labels) = (BASE64.encode(&json), Default::default());
     Ok(StoreRequest { name, content, labels, replace })
 }
@@ -124,13 +124,13 @@ pub(crate) async fn share(
     client: &Client,
     context: &Context,
 ) -> Result<(), CliError> {
-    let images = revision.all_deployments().flat_map(|(_, one)| one.containers());
+    let images = revision.all_deployments().flat_map(|(_, deployment)| deployment.containers());
     let registries: BTreeSet<&str> =
         images.map(|container| registry_of_image(&container.image)).collect();
     // Older agents store no logins.
     let Ok(known) = client.stored().await else { return Ok(()) };
     let is_known = |registry: &&str| {
-        known.iter().any(|one| one.name.kind == StoredKind::Login && one.name.name == *registry)
+        known.iter().any(|file| file.name.kind == StoredKind::Login && file.name.name == *registry)
     };
     for registry in registries.into_iter().filter(|registry| !is_known(registry)) {
         let login = match logins::find(registry).await {

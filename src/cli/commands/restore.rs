@@ -53,7 +53,7 @@ pub(crate) async fn run(
         Some(app) => app,
         None => load::app_name(&global.merge(args.project))?.to_string(),
     };
-    let look = RestoreVolumes {
+    let preview = RestoreVolumes {
         app,
         volume: args.volume,
         host: args.host,
@@ -63,7 +63,7 @@ pub(crate) async fn run(
         dry_run: true,
     };
     let client = context.client();
-    let plan = client.restore_volumes(&look).await?;
+    let plan = client.restore_volumes(&preview).await?;
     if args.dry_run && context.json {
         context.printer.json(&plan)?;
         return Ok(Outcome::Done);
@@ -82,14 +82,14 @@ pub(crate) async fn run(
     if args.dry_run {
         return Ok(Outcome::Done);
     }
-    let replaced = || plan.volumes.iter().filter(|one| one.replaces);
-    for one in replaced().filter(|one| !one.sets_aside) {
+    let replaced = || plan.volumes.iter().filter(|volume| volume.replaces);
+    for one in replaced().filter(|volume| !volume.sets_aside) {
         context.printer.say(&format!(
             "the current data of volume `{}` will be deleted, because host `{}` has an older version",
             one.volume, one.host
         ));
     }
-    let n_kept = replaced().filter(|one| one.sets_aside).count();
+    let n_kept = replaced().filter(|volume| volume.sets_aside).count();
     if n_kept > 0 {
         let volumes = show::count(n_kept, "volume");
         let message =
@@ -101,15 +101,16 @@ pub(crate) async fn run(
     }
     context.set_interrupt_hint("the restore continues; `muster backup ls` shows its progress");
     // Exactly what was shown, even if there is a newer backup by now.
-    let until = plan.volumes.iter().map(|one| one.snapshot.at.0).max();
-    let request = RestoreVolumes { dry_run: false, until: look.until.or(until), ..look };
+    let until = plan.volumes.iter().map(|volume| volume.snapshot.at.0).max();
+    let request = RestoreVolumes { dry_run: false, until: preview.until.or(until), ..preview };
     let restored = with_progress(context, client.restore_volumes(&request)).await?;
     if context.json {
         context.printer.json(&restored)?;
     }
-    let mut failures = restored.volumes.iter().filter_map(|one| {
-        let reason = one.failure.as_ref()?;
-        let message = format!("cannot restore volume `{}` on host `{}`", one.volume, one.host);
+    let mut failures = restored.volumes.iter().filter_map(|volume| {
+        let reason = volume.failure.as_ref()?;
+        let message =
+            format!("cannot restore volume `{}` on host `{}`", volume.volume, volume.host);
         Some(format!("{message}: {reason}"))
     });
     if let Some(first) = failures.next() {
@@ -118,20 +119,20 @@ pub(crate) async fn run(
         return Err(CliError::cluster(first).hint(hint));
     }
     context.printer.say(&format!("restored {}", show::count(restored.volumes.len(), "volume")));
-    let volumes = restored.volumes.iter().map(|one| (&one.volume, &one.host));
+    let volumes = restored.volumes.iter().map(|volume| (&volume.volume, &volume.host));
     args.wait.until_running(&AppName::new(request.app), volumes, None, context).await?;
     Ok(Outcome::Done)
 }
 
 fn table(plan: &VolumesRestored) -> String {
     let columns = ["VOLUME", "HOST", "BACKUP", "SNAPSHOT", "SIZE"].map(Column::new);
-    let rows = plan.volumes.iter().map(|one| {
+    let rows = plan.volumes.iter().map(|volume| {
         vec![
-            printer::line(&one.volume),
-            one.host.clone(),
-            show::time(one.snapshot.at.0),
-            short_id(&one.snapshot.id),
-            one.snapshot.size.map_or_else(|| "-".to_owned(), show::decimal_bytes),
+            printer::line(&volume.volume),
+            volume.host.clone(),
+            show::time(volume.snapshot.at.0),
+            short_id(&volume.snapshot.id),
+            volume.snapshot.size.map_or_else(|| "-".to_owned(), show::decimal_bytes),
         ]
     });
     let rows: Vec<Vec<String>> = rows.collect();

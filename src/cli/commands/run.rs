@@ -154,7 +154,7 @@ pub(crate) async fn run(
         attended: match front {
             LocalIo::Terminal => Some(Attended::Terminal),
             LocalIo::Pipes => Some(Attended::Pipes),
-            LocalIo::Outputs => None,
+            LocalIo::OutputOnly => None,
         },
     };
     let client = context.client();
@@ -180,8 +180,8 @@ pub(crate) async fn run(
          `muster job rm {} {}`",
         run.name, run.run, run.name, run.run
     ));
-    let ended = match front {
-        LocalIo::Outputs => attach(context, &client, &app, &run).await?,
+    let finished = match front {
+        LocalIo::OutputOnly => attach(context, &client, &app, &run).await?,
         LocalIo::Terminal | LocalIo::Pipes => {
             attach_terminal(context, &client, (&app, &run), front).await?
         }
@@ -189,7 +189,7 @@ pub(crate) async fn run(
     if args.rm {
         client.forget_run(&ForgetRun { app, name: run.name, run: run.run }).await?;
     }
-    outcome(&ended)
+    outcome(&finished)
 }
 
 /// Builds the image of a service, and returns its reference, or `None` if the service has no `build`.
@@ -230,12 +230,12 @@ async fn deploy(
     let mode = if builds { Mode::Always } else { Mode::Missing };
     build_images(context, &client, &mut wanted.translation, mode).await?;
     let image = built(&wanted, service);
-    let manner = ApplyOptions {
+    let options = ApplyOptions {
         one_off: Some(service.clone()),
         may_complete: true,
         ..ApplyOptions::default()
     };
-    let request = up::prepare_request(wanted, (&manner, false), "run", &client, context).await?;
+    let request = up::prepare_request(wanted, (&options, false), "run", &client, context).await?;
     // The container waits for its dependencies itself.
     plan_and_apply(context, &client, request, None).await?;
     context.set_interrupt_hint("nothing was run");

@@ -67,11 +67,12 @@ pub(crate) async fn run(
 
 /// Parses `web=5`.
 pub(crate) fn parse_target(text: &str) -> Result<(String, u32), String> {
-    let words = || format!("invalid target `{text}`: use a service and a number, such as `web=5`");
-    let (service, count) = text.split_once('=').ok_or_else(words)?;
-    let count: u32 = count.parse().map_err(|_| words())?;
+    let invalid =
+        || format!("invalid target `{text}`: use a service and a number, such as `web=5`");
+    let (service, count) = text.split_once('=').ok_or_else(invalid)?;
+    let count: u32 = count.parse().map_err(|_| invalid())?;
     if service.is_empty() {
-        return Err(words());
+        return Err(invalid());
     }
     edits::check_count(count).map_err(|error| error.message)?;
     Ok((service.to_owned(), count))

@@ -50,7 +50,8 @@ pub(crate) async fn run(
 
 /// Returns true if all replicas of a service have ended.
 fn has_ended(detail: &AppDetail, service: &ServiceName) -> bool {
-    let mut mine = detail.replicas.iter().filter(|one| one.replica.service == *service).peekable();
-    let ended = |phase| matches!(phase, Some(Phase::Completed | Phase::Failed));
-    mine.peek().is_some() && mine.all(|one| ended(one.phase))
+    let mut replicas =
+        detail.replicas.iter().filter(|replica| replica.replica.service == *service).peekable();
+    let has_ended = |phase| matches!(phase, Some(Phase::Completed | Phase::Failed));
+    replicas.peek().is_some() && replicas.all(|replica| has_ended(replica.phase))
 }

@@ -79,11 +79,11 @@ pub(crate) async fn run(
 /// Returns the hosts that went silent since the last update, and those that are back.
 fn changes(before: &[SilentHost], now: &[SilentHost]) -> Vec<HostNote> {
     let is_in = |hosts: &[SilentHost], host: &str| hosts.iter().any(|one| one.host == host);
-    let gone = now.iter().filter(|one| !is_in(before, &one.host));
-    let back = before.iter().filter(|one| !is_in(now, &one.host));
+    let gone = now.iter().filter(|host| !is_in(before, &host.host));
+    let back = before.iter().filter(|host| !is_in(now, &host.host));
     let gone =
-        gone.map(|one| HostNote { host: one.host.clone(), missing: Some(one.reason.clone()) });
-    gone.chain(back.map(|one| HostNote { host: one.host.clone(), missing: None })).collect()
+        gone.map(|host| HostNote { host: host.host.clone(), missing: Some(host.reason.clone()) });
+    gone.chain(back.map(|host| HostNote { host: host.host.clone(), missing: None })).collect()
 }
 
 /// Moves to the top left corner and clears the rest of the screen.
@@ -98,8 +98,8 @@ async fn print_once(app: &AppName, args: &StatsArgs, context: &Context) -> Resul
     if context.json {
         context.printer.json(&stats)?;
     } else if context.quiet() {
-        for one in &stats.replicas {
-            context.printer.data(&name(one))?;
+        for replica in &stats.replicas {
+            context.printer.data(&name(replica))?;
         }
     } else if !format::print(&args.format, &rows, context)? {
         context.printer.data(&render(&stats, printer::stdout_width()))?;
@@ -114,14 +114,14 @@ async fn print_once(app: &AppName, args: &StatsArgs, context: &Context) -> Resul
 ///
 /// If the app does not have one of them.
 fn retain_services(mut stats: AppStats, only: &[String]) -> Result<AppStats, CliError> {
-    let known: Vec<&str> = stats.services.iter().map(|one| one.service.as_str()).collect();
+    let known: Vec<&str> = stats.services.iter().map(|service| service.service.as_str()).collect();
     if let Some(unknown) = only.iter().find(|name| !known.contains(&name.as_str())) {
         let message = format!("app `{}` has no service `{unknown}`", stats.app);
         return Err(CliError::user(message).hint(one_of(unknown, known)));
     }
     let is_wanted = |service: &str| only.is_empty() || only.iter().any(|name| name == service);
-    stats.services.retain(|one| is_wanted(one.service.as_str()));
-    stats.replicas.retain(|one| is_wanted(one.replica.service.as_str()));
+    stats.services.retain(|service| is_wanted(service.service.as_str()));
+    stats.replicas.retain(|replica| is_wanted(replica.replica.service.as_str()));
     Ok(stats)
 }
 
@@ -152,19 +152,19 @@ fn render(stats: &AppStats, width: Option<u16>) -> String {
     format!("{replicas}\n\n{}", table(&columns, &rows, width))
 }
 
-fn name(one: &ReplicaStats) -> String {
-    format!("{}/{}", one.replica.service, one.replica.index)
+fn name(replica: &ReplicaStats) -> String {
+    format!("{}/{}", replica.replica.service, replica.replica.index)
 }
 
 /// Returns the fields that `docker stats` has.
-fn fields(one: &ReplicaStats) -> format::Row {
-    let cells = replica_row(one);
+fn fields(replica: &ReplicaStats) -> format::Row {
+    let cells = replica_row(replica);
     let cell = |index: usize| serde_json::Value::from(cells[index].as_str());
     format::row([
-        ("Name", one.container.clone().into()),
-        ("Container", one.container.clone().into()),
-        ("ID", one.container.clone().into()),
-        ("Service", one.replica.service.to_string().into()),
+        ("Name", replica.container.clone().into()),
+        ("Container", replica.container.clone().into()),
+        ("ID", replica.container.clone().into()),
+        ("Service", replica.replica.service.to_string().into()),
         ("Host", cell(1)),
         ("CPUPerc", cell(2)),
         ("MemUsage", cell(3)),
@@ -176,34 +176,34 @@ fn fields(one: &ReplicaStats) -> format::Row {
     ])
 }
 
-fn replica_row(one: &ReplicaStats) -> Vec<String> {
-    let usage = one.usage;
+fn replica_row(replica: &ReplicaStats) -> Vec<String> {
+    let usage = replica.usage;
     let share = match usage.memory_limit {
         0 => "-".to_owned(),
         limit => percent(usage.memory as f64 / limit as f64),
     };
     vec![
-        name(one),
-        one.host.clone(),
-        one.cpus.map_or_else(|| "-".to_owned(), percent),
+        name(replica),
+        replica.host.clone(),
+        replica.cpus.map_or_else(|| "-".to_owned(), percent),
         format!("{} / {}", show::bytes(usage.memory), show::bytes(usage.memory_limit)),
         share,
         format!("{} / {}", show::decimal_bytes(usage.received), show::decimal_bytes(usage.sent)),
-        one.connections.to_string(),
+        replica.connections.to_string(),
         usage.pids.to_string(),
     ]
 }
 
-fn service_row(one: &ServiceStats) -> Vec<String> {
+fn service_row(service: &ServiceStats) -> Vec<String> {
     let bytes = |value: f64| show::decimal_bytes(value.max(0.0) as u64);
     vec![
-        one.service.to_string(),
-        format!("{}/{}", one.ready, one.wanted),
-        percent(one.cpus),
-        show::bytes(one.memory),
-        format!("{:.1}", one.connections_per_second),
-        one.connections.to_string(),
-        format!("{} / {}", bytes(one.received_per_second), bytes(one.sent_per_second)),
+        service.service.to_string(),
+        format!("{}/{}", service.ready, service.wanted),
+        percent(service.cpus),
+        show::bytes(service.memory),
+        format!("{:.1}", service.connections_per_second),
+        service.connections.to_string(),
+        format!("{} / {}", bytes(service.received_per_second), bytes(service.sent_per_second)),
     ]
 }
 
@@ -229,11 +229,11 @@ mod tests {
             ("beta gamma", "gamma delta", "delta missing, beta back"),
         ];
         for (before, now, expected) in cases {
-            let said = changes(&silent(before), &silent(now)).into_iter().map(|note| {
+            let notes = changes(&silent(before), &silent(now)).into_iter().map(|note| {
                 let how = if note.missing.is_some() { "missing" } else { "back" };
                 format!("{} {how}", note.host)
             });
-            assert_eq!(said.collect::<Vec<_>>().join(", "), expected, "{before}; {now}");
+            assert_eq!(notes.collect::<Vec<_>>().join(", "), expected, "{before}; {now}");
         }
     }
 }

@@ -57,9 +57,9 @@ pub(crate) async fn run(
     let mut state = State::new(printer::stdout_has_colours());
     state.update(fetch(app.as_ref(), context).await?);
     let mut terminal = ratatui::try_init()?;
-    let ended = watch(&mut terminal, &mut state, app.as_ref(), context).await;
+    let result = watch(&mut terminal, &mut state, app.as_ref(), context).await;
     ratatui::restore();
-    ended.map(|()| Outcome::Done).map_err(CliError::from)
+    result.map(|()| Outcome::Done).map_err(CliError::from)
 }
 
 /// Draws until the user quits.
@@ -101,10 +101,11 @@ async fn watch(
 async fn fetch(app: Option<&AppName>, context: &Context) -> Result<Snapshot, ClientError> {
     let client = context.client();
     let (apps, nodes) = tokio::try_join!(client.apps(), client.visible_nodes())?;
-    let wanted = apps.into_iter().map(|one| one.app).filter(|one| app.is_none_or(|a| a == one));
+    let wanted = apps.into_iter().map(|app| app.app).filter(|name| app.is_none_or(|a| a == name));
     let stats = join_all(wanted.map(async |app| client.stats(&app).await)).await;
     // The app was removed in the meantime.
-    let is_there = |one: &Result<_, ClientError>| !one.as_ref().is_err_and(|e| e.is_not_found());
+    let is_there =
+        |result: &Result<_, ClientError>| !result.as_ref().is_err_and(|e| e.is_not_found());
     let stats = stats.into_iter().filter(is_there).collect::<Result<Vec<_>, _>>()?;
     Ok(Snapshot { stats, nodes })
 }
@@ -128,7 +129,7 @@ fn to_key(event: &Event) -> Option<Key> {
         KeyCode::Enter => Some(Key::Enter),
         KeyCode::Esc => Some(Key::Escape),
         KeyCode::Backspace => Some(Key::Backspace),
-        KeyCode::Char(letter) => Some(Key::Letter(*letter)),
+        KeyCode::Char(letter) => Some(Key::Char(*letter)),
         _ => None,
     }
 }

@@ -73,7 +73,7 @@ impl UpArgs {
             dry_run: false,
             no_start: false,
             watch: false,
-            timeout: Timeout { time: DEFAULT_TIMEOUT, is_given: false },
+            timeout: Timeout { duration: DEFAULT_TIMEOUT, is_explicit: false },
             output: OutputArgs::default(),
         }
     }
@@ -136,13 +136,13 @@ enum Pull {
 
 /// Deploys the services, but leaves new and changed ones stopped.
 pub(super) async fn without_starting(
-    what: CommonArgs,
+    common: CommonArgs,
     timeout: Duration,
     global: ProjectArgs,
     context: &Context,
 ) -> Result<Outcome, CliError> {
-    let timeout = Timeout { time: timeout, is_given: true };
-    bring_up(UpArgs { wait: true, no_start: true, timeout, ..UpArgs::new(what) }, global, context)
+    let timeout = Timeout { duration: timeout, is_explicit: true };
+    bring_up(UpArgs { wait: true, no_start: true, timeout, ..UpArgs::new(common) }, global, context)
         .await
 }
 
@@ -176,8 +176,8 @@ pub(crate) async fn rebuild(
     up_detached(CommonArgs { selection, scale, ..CommonArgs::default() }, context).await
 }
 
-async fn up_detached(what: CommonArgs, context: &Context) -> Result<(), CliError> {
-    let args = UpArgs { detach: true, ..UpArgs::new(what) };
+async fn up_detached(common: CommonArgs, context: &Context) -> Result<(), CliError> {
+    let args = UpArgs { detach: true, ..UpArgs::new(common) };
     bring_up(args, ProjectArgs::default(), context).await.map(|_| ())
 }
 
@@ -219,7 +219,7 @@ async fn bring_up(
         let message = "`--pull never` is not supported";
         return Err(CliError::user(message).hint("set `pull_policy: never` in the Compose file"));
     }
-    let mut manner = ApplyOptions {
+    let mut options = ApplyOptions {
         scale,
         no_recreate,
         no_start: args.no_start,
@@ -235,7 +235,7 @@ async fn bring_up(
     let mut wanted = DesiredApp::load(selection, global, command, context)?;
     let client = context.client();
     if args.dry_run {
-        let (preview, _) = wanted.preview(&client, &manner).await?;
+        let (preview, _) = wanted.preview(&client, &options).await?;
         return submit::print_plan(&preview, context).map(|_| Outcome::Done);
     }
     autostart::ensure_agent(context, &client).await?;
@@ -252,10 +252,10 @@ async fn bring_up(
         context.printer.warn(&format!("since the last change, {failure}"));
     }
     if !args.no_start {
-        manner.stopped = before.as_ref().map(manually_stopped).unwrap_or_default();
+        options.stopped = before.as_ref().map(manually_stopped).unwrap_or_default();
     }
-    if in_foreground || manner.may_complete && !args.no_start {
-        manner.again = before.as_ref().map(exits::completed).unwrap_or_default();
+    if in_foreground || options.may_complete && !args.no_start {
+        options.again = before.as_ref().map(exits::completed).unwrap_or_default();
     }
     if in_foreground {
         let (selected, translation) = (wanted.selected.clone(), &wanted.translation);
@@ -264,22 +264,22 @@ async fn bring_up(
     }
     let pulls_all = pull == Some(Pull::Always);
     let monitored = std::mem::take(&mut wanted.monitored);
-    let request = prepare_request(wanted, (&manner, pulls_all), command, &client, context).await?;
+    let request = prepare_request(wanted, (&options, pulls_all), command, &client, context).await?;
     if let Some(session) = session {
         return session.run(request, args.timeout.explicit()).await;
     }
     // Docker Compose also waits until the containers are running.
     let detach = args.detach && !args.wait && context.dialect == Dialect::Muster;
-    let wait = Wait::from_flags(detach, args.timeout.time);
+    let wait = Wait::from_flags(detach, args.timeout.duration);
     let wait = if args.wait { wait } else { wait.for_dialect(context.dialect) };
     let app = request.revision.app.clone();
     // Scripts rely on the exit code, and those that read the JSON on the final state of the app.
     let returns_early = args.no_monitor || io::stderr().is_terminal();
     let until = match wait {
-        Wait::UpTo(limit) if returns_early && !args.wait && !context.json => {
+        Wait::Ready(limit) if returns_early && !args.wait && !context.json => {
             Some((Until::Serving(&monitored), limit))
         }
-        Wait::UpTo(_) | Wait::Started(_) | Wait::No => wait.until(request.revision.intent),
+        Wait::Ready(_) | Wait::Started(_) | Wait::No => wait.until(request.revision.intent),
     };
     let applied = plan_and_apply(context, &client, request, until).await?;
     if detach {
@@ -301,12 +301,12 @@ async fn bring_up(
 /// If an image cannot be pulled, or a folder cannot be copied.
 pub(crate) async fn prepare_request(
     wanted: DesiredApp,
-    (manner, pulls_all): (&ApplyOptions, bool),
+    (options, pulls_all): (&ApplyOptions, bool),
     command: &str,
     client: &Client,
     context: &Context,
 ) -> Result<SubmitRequest, CliError> {
-    let revision = wanted.revision(client, manner).await?;
+    let revision = wanted.revision(client, options).await?;
     registry::share(&revision, client, context).await?;
     pull::for_up(&wanted.translation, pulls_all, client, context).await?;
     folders::send(&wanted, &revision, client, context).await?;
@@ -329,8 +329,8 @@ pub(crate) async fn apply_project(
     build::build_images(context, &client, &mut wanted.translation, Mode::Missing).await?;
     let before = current_state(&client, &wanted.translation.revision.app).await?;
     let stopped = before.as_ref().map(manually_stopped).unwrap_or_default();
-    let manner = ApplyOptions { stopped, ..ApplyOptions::default() };
-    let request = prepare_request(wanted, (&manner, false), command, &client, context).await?;
+    let options = ApplyOptions { stopped, ..ApplyOptions::default() };
+    let request = prepare_request(wanted, (&options, false), command, &client, context).await?;
     plan_and_apply(context, &client, request, until).await
 }
 
@@ -356,7 +356,7 @@ mod tests {
     #[test]
     fn explicit_default_timeout_applies_in_the_foreground() {
         let timeout = |line: &str| <Up as clap::Parser>::parse_from(line.split(' ')).args.timeout;
-        assert_eq!((timeout("up").time, timeout("up").explicit()), (DEFAULT_TIMEOUT, None));
+        assert_eq!((timeout("up").duration, timeout("up").explicit()), (DEFAULT_TIMEOUT, None));
         assert_eq!(timeout("up --timeout 10m").explicit(), Some(DEFAULT_TIMEOUT));
         assert_eq!(timeout("up --wait-timeout 600").explicit(), Some(DEFAULT_TIMEOUT));
     }

@@ -93,7 +93,7 @@ struct UpgradedHost {
 
 pub(crate) async fn run(args: UpgradeArgs, context: &Context) -> Result<Outcome, CliError> {
     context.set_interrupt_hint("nothing was changed");
-    let begun = Instant::now();
+    let start = Instant::now();
     let client = context.client();
     let new = if args.back { None } else { Some(read_binary(args.program.as_deref())?) };
     let mut targets = args.machines.clone();
@@ -122,7 +122,7 @@ pub(crate) async fn run(args: UpgradeArgs, context: &Context) -> Result<Outcome,
     let changed = show::count(done.iter().filter(|host| host.changed).count(), "host");
     let message = match args.dry_run {
         true => format!("{changed} would change"),
-        false => format!("{changed} changed after {}", show::elapsed(begun.elapsed())),
+        false => format!("{changed} changed after {}", show::elapsed(start.elapsed())),
     };
     context.printer.say(&message);
     Ok(Outcome::Done)
@@ -158,8 +158,8 @@ impl Host {
             return Err(refuse("does not run the agent as a service of systemd")
                 .hint("run `muster agent install` there, or replace the binary by hand"));
         };
-        if let Some(new) = new.filter(|new| new.machine != survey.machine) {
-            let message = format!("has the processor {}, not {}", survey.machine, new.machine);
+        if let Some(new) = new.filter(|new| new.arch != survey.arch) {
+            let message = format!("has the processor {}, not {}", survey.arch, new.arch);
             return Err(refuse(&message)
                 .hint("upgrade hosts with another processor separately, with `--program FILE`"));
         }
@@ -244,7 +244,7 @@ async fn await_healthy(
     before: &[AppSummary],
     limit: Duration,
 ) -> Result<(), CliError> {
-    let begun = Instant::now();
+    let start = Instant::now();
     loop {
         let wrong = match regressions(client, host, before).await {
             Ok(None) => return Ok(()),
@@ -252,7 +252,7 @@ async fn await_healthy(
             Err(error) if is_transient(&error) => error.to_string(),
             Err(error) => return Err(error.into()),
         };
-        if begun.elapsed() >= limit {
+        if start.elapsed() >= limit {
             let time = show::elapsed(limit);
             return Err(CliError::cluster(format!("not healthy within {time}: {wrong}")));
         }

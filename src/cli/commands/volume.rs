@@ -126,8 +126,8 @@ async fn ls(context: &Context) -> Result<Outcome, CliError> {
 
 /// Describes how a volume is used.
 fn state(view: &VolumeView) -> String {
-    if let Some(about) = &view.about {
-        return about.clone();
+    if let Some(description) = &view.about {
+        return description.clone();
     }
     match (&view.used_on, view.volume.containers.is_empty(), view.apps.is_empty()) {
         (None, true, true) if view.spare => "kept for a replica that was removed".to_owned(),
@@ -141,9 +141,9 @@ fn state(view: &VolumeView) -> String {
 async fn remove(request: RemoveVolumes, yes: bool, context: &Context) -> Result<Outcome, CliError> {
     context.set_interrupt_hint("nothing was changed");
     let client = context.client();
-    let look = RemoveVolumes { dry_run: true, ..request.clone() };
-    let plan = client.remove_volumes(&look).await?;
-    if let Some(kept) = plan.volumes.iter().find(|one| one.kept.is_some()) {
+    let preview = RemoveVolumes { dry_run: true, ..request.clone() };
+    let plan = client.remove_volumes(&preview).await?;
+    if let Some(kept) = plan.volumes.iter().find(|volume| volume.kept.is_some()) {
         let reason = kept.kept.as_deref().unwrap_or_default();
         let message = format!("`{}` stays on host `{}`: {reason}", kept.volume, kept.host);
         return Err(CliError::user(message)
@@ -169,7 +169,7 @@ async fn remove(request: RemoveVolumes, yes: bool, context: &Context) -> Result<
     context.set_interrupt_hint("some volumes may have been removed; run `muster volume ls`");
     let removed = client.remove_volumes(&request).await?;
     finish(&removed, context)?;
-    match removed.volumes.iter().find(|one| one.kept.is_some()) {
+    match removed.volumes.iter().find(|volume| volume.kept.is_some()) {
         None => Ok(Outcome::Done),
         Some(kept) => {
             let reason = kept.kept.as_deref().unwrap_or_default();
@@ -190,8 +190,8 @@ fn finish(removed: &VolumesRemoved, context: &Context) -> Result<(), CliError> {
     if context.json {
         context.printer.json(removed)?;
     } else {
-        let gone = removed.volumes.iter().filter(|one| one.kept.is_none());
-        gone.clone().try_for_each(|one| context.printer.data(&printer::line(&line(one))))?;
+        let gone = removed.volumes.iter().filter(|volume| volume.kept.is_none());
+        gone.clone().try_for_each(|volume| context.printer.data(&printer::line(&line(volume))))?;
         context.printer.say(&show::count(gone.count(), "volume"));
     }
     warn_unresponsive(&context.printer, &removed.silent);

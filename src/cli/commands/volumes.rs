@@ -57,8 +57,8 @@ pub(crate) async fn run(
     let replicas = client.app(&app).await?.replicas;
     let uses = |deployment: &Deployment, key: &str| deployment.volumes().contains(key);
     let all_of = |(key, volume): (&String, &VolumeSpec)| {
-        let of = revision.all_deployments().filter(|(_, deployment)| uses(deployment, key));
-        let services: Vec<ServiceName> = of.map(|(name, _)| name.clone()).collect();
+        let users = revision.all_deployments().filter(|(_, deployment)| uses(deployment, key));
+        let services: Vec<ServiceName> = users.map(|(name, _)| name.clone()).collect();
         let names = revision.volume_names(key, 0, None).into_iter();
         let mut hosts: BTreeMap<String, BTreeSet<String>> =
             names.map(|name| (name, BTreeSet::new())).collect();
@@ -71,7 +71,7 @@ pub(crate) async fn run(
             }
         }
         let labels = volume.labels.iter().map(|(key, value)| format!("{key}={value}"));
-        let one = VolumeRow {
+        let row = VolumeRow {
             name: String::new(),
             key: key.clone(),
             driver: volume.driver.clone().unwrap_or_else(|| "local".to_owned()),
@@ -80,10 +80,10 @@ pub(crate) async fn run(
             labels: labels.collect(),
             services,
         };
-        hosts.into_iter().map(move |(name, hosts)| VolumeRow { name, hosts, ..one.clone() })
+        hosts.into_iter().map(move |(name, hosts)| VolumeRow { name, hosts, ..row.clone() })
     };
-    let is_wanted = |one: &VolumeRow| {
-        wanted.is_empty() || one.services.iter().any(|service| wanted.contains(service))
+    let is_wanted = |row: &VolumeRow| {
+        wanted.is_empty() || row.services.iter().any(|service| wanted.contains(service))
     };
     let all: Vec<VolumeRow> = revision.volumes.iter().flat_map(all_of).filter(is_wanted).collect();
     let rows: Vec<format::Row> = all.iter().map(fields).collect();
@@ -93,14 +93,14 @@ pub(crate) async fn run(
     let columns = ["DRIVER", "VOLUME NAME", "SERVICES", "HOSTS"].map(Column::new);
     context.print_list(
         &all,
-        |one| &one.name,
+        |row| &row.name,
         &columns,
-        |one| {
-            let services: Vec<&str> = one.services.iter().map(ServiceName::as_str).collect();
-            let hosts: Vec<&str> = one.hosts.iter().map(String::as_str).collect();
+        |row| {
+            let services: Vec<&str> = row.services.iter().map(ServiceName::as_str).collect();
+            let hosts: Vec<&str> = row.hosts.iter().map(String::as_str).collect();
             vec![
-                one.driver.clone(),
-                printer::line(&one.name),
+                row.driver.clone(),
+                printer::line(&row.name),
                 show::or_dash(&services.join(", ")),
                 show::or_dash(&hosts.join(", ")),
             ]
@@ -109,12 +109,12 @@ pub(crate) async fn run(
     Ok(Outcome::Done)
 }
 
-fn fields(one: &VolumeRow) -> format::Row {
+fn fields(row: &VolumeRow) -> format::Row {
     format::row([
-        ("Name", one.name.clone().into()),
-        ("Driver", one.driver.clone().into()),
-        ("Hosts", one.hosts.iter().cloned().collect::<Vec<_>>().join(",").into()),
-        ("Labels", one.labels.join(",").into()),
+        ("Name", row.name.clone().into()),
+        ("Driver", row.driver.clone().into()),
+        ("Hosts", row.hosts.iter().cloned().collect::<Vec<_>>().join(",").into()),
+        ("Labels", row.labels.join(",").into()),
         ("Scope", "local".into()),
         // Docker only has values for these fields in a swarm.
         ("Availability", "N/A".into()),

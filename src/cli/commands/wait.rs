@@ -40,7 +40,7 @@ pub(crate) async fn run(
     let app = load::app_name(&global.merge(args.project))?;
     let code = await_exits(&app, &args.services, args.down_project, context).await?;
     if args.down_project {
-        down::remove(&app, false, Wait::UpTo(DOWN_TIMEOUT), context).await?;
+        down::remove(&app, false, Wait::Ready(DOWN_TIMEOUT), context).await?;
     }
     Ok(if code == 0 { Outcome::Done } else { Outcome::Exited(code) })
 }
@@ -58,19 +58,19 @@ pub(crate) async fn await_exits(
     context: &Context,
 ) -> Result<u8, CliError> {
     let client = context.client();
-    let mut heard = Instant::now();
+    let mut last_heard = Instant::now();
     let mut first: Option<AppDetail> = None;
-    let mut ends: BTreeMap<String, i64> = BTreeMap::new();
+    let mut exit_codes: BTreeMap<String, i64> = BTreeMap::new();
     loop {
         match client.app(app).await {
             Ok(mut detail) => {
-                heard = Instant::now();
+                last_heard = Instant::now();
                 ps::retain_services(&mut detail, services)?;
                 let before = first.get_or_insert_with(|| detail.clone());
                 for replica in &detail.replicas {
                     let name = show::replica_name(replica);
                     let Some(code) = exit_code_since(before, replica) else { continue };
-                    if ends.insert(name.clone(), code).is_none() {
+                    if exit_codes.insert(name.clone(), code).is_none() {
                         match context.printer.data(&format!("`{name}` exited with code {code}")) {
                             // The exit code matters even if nobody reads the output.
                             Err(error) if error.kind == Kind::BrokenPipe => {}
@@ -78,34 +78,39 @@ pub(crate) async fn await_exits(
                         }
                     }
                 }
-                if have_all_exited(&detail, &ends) || any && !ends.is_empty() {
-                    let code = ends.values().copied().find(|code| *code != 0).unwrap_or_default();
+                if have_all_exited(&detail, &exit_codes) || any && !exit_codes.is_empty() {
+                    let code =
+                        exit_codes.values().copied().find(|code| *code != 0).unwrap_or_default();
                     return Ok(u8::try_from(code).unwrap_or(1));
                 }
             }
             Err(error)
                 if first.is_some()
                     && is_transient(&error)
-                    && heard.elapsed() < RESPONSE_TIMEOUT => {}
+                    && last_heard.elapsed() < RESPONSE_TIMEOUT => {}
             Err(error) => return Err(error.into()),
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Returns true if all replicas are in `ends`. A service that was just deployed has no replicas until it is planned.
-fn have_all_exited(detail: &AppDetail, ends: &BTreeMap<String, i64>) -> bool {
+/// Returns true if all replicas are in `exit_codes`. A service that was just deployed has no replicas until it is planned.
+fn have_all_exited(detail: &AppDetail, exit_codes: &BTreeMap<String, i64>) -> bool {
     let is_planned = |service: &ServiceView| {
-        let has_replicas = detail.replicas.iter().any(|one| one.replica.service == service.service);
+        let has_replicas =
+            detail.replicas.iter().any(|replica| replica.replica.service == service.service);
         has_replicas || service.wanted == 0 || service.held.is_some()
     };
     detail.services.iter().all(is_planned)
-        && detail.replicas.iter().all(|one| ends.contains_key(&show::replica_name(one)))
+        && detail
+            .replicas
+            .iter()
+            .all(|replica| exit_codes.contains_key(&show::replica_name(replica)))
 }
 
 /// Returns the exit code of a replica that has exited since `before`, or that is not running.
 fn exit_code_since(before: &AppDetail, now: &ReplicaView) -> Option<i64> {
-    let was = before.replicas.iter().find(|one| one.replica == now.replica);
+    let was = before.replicas.iter().find(|replica| replica.replica == now.replica);
     let restarted = was.is_some_and(|was| now.restarts > was.restarts);
     let has_ended = match now.phase {
         _ if now.held.is_some_and(Held::is_stopped) => true,

@@ -57,7 +57,7 @@ pub(crate) fn read(arguments: Vec<OsString>) -> Result<(Dialect, Vec<OsString>),
         return Ok((Dialect::Muster, arguments));
     };
     let mut at = 1;
-    let mut elsewhere = None;
+    let mut remote_option = None;
     while let Some(option) = arguments.get(at).and_then(|one| one.to_str()) {
         let (key, value) = option.split_once('=').unzip();
         let key = key.unwrap_or(option);
@@ -66,7 +66,7 @@ pub(crate) fn read(arguments: Vec<OsString>) -> Result<(Dialect, Vec<OsString>),
             break;
         };
         if ENGINE_OPTIONS.contains(&key) {
-            elsewhere = Some(key.to_owned());
+            remote_option = Some(key.to_owned());
         }
         at += if *has_value && value.is_none() { 2 } else { 1 };
     }
@@ -74,7 +74,7 @@ pub(crate) fn read(arguments: Vec<OsString>) -> Result<(Dialect, Vec<OsString>),
         // The Docker CLI did not start the program.
         return Ok((Dialect::Compose, arguments));
     }
-    if let Some(option) = elsewhere {
+    if let Some(option) = remote_option {
         let message = format!(
             "`docker {option}` does not choose a cluster of muster: use `docker {plugin} --context \
              NAME`, see `muster context --help`"
@@ -178,15 +178,15 @@ mod tests {
             let found = read(words(called)).map_err(|error| error.to_string());
             assert_eq!(found, Ok((dialect, words(expected))), "{called}");
         }
-        for elsewhere in ["--context=far", "-H tcp://far"] {
-            assert!(read(words(&format!("docker-muster {elsewhere} muster ps"))).is_err());
+        for remote_option in ["--context=far", "-H tcp://far"] {
+            assert!(read(words(&format!("docker-muster {remote_option} muster ps"))).is_err());
         }
     }
 
     #[test]
     fn commands_with_another_meaning_are_replaced() {
         let parser = crate::compose_cli::unsupported::parser();
-        for (given, expected) in [
+        for (input, expected) in [
             ("docker-compose top", "docker-compose compose-top"),
             ("docker-compose -f top top web", "docker-compose -f top compose-top web"),
             ("docker-compose --ansi never export", "docker-compose --ansi never compose-export"),
@@ -197,9 +197,9 @@ mod tests {
             ("docker-compose up top", "docker-compose up top"),
             ("docker-compose", "docker-compose"),
         ] {
-            let mut arguments = words(given);
+            let mut arguments = words(input);
             replace(&parser, &mut arguments);
-            assert_eq!(arguments, words(expected), "{given}");
+            assert_eq!(arguments, words(expected), "{input}");
         }
     }
 }

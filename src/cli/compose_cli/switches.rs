@@ -29,7 +29,7 @@ pub(crate) fn without_values(parser: &Command, arguments: Vec<OsString>) -> Vec<
         }
         let (name, value) = text.split_once('=').map_or((text, None), |(n, v)| (n, Some(v)));
         let found = commands.iter().rev().find_map(|command| find_option(command, name));
-        let is_switch = found.is_some_and(|one| matches!(one.get_action(), ArgAction::SetTrue));
+        let is_switch = found.is_some_and(|arg| matches!(arg.get_action(), ArgAction::SetTrue));
         match value.filter(|_| is_switch).map(parse_bool) {
             Some(Some(true)) => plain.push(name.into()),
             Some(Some(false)) => {}
@@ -89,7 +89,7 @@ mod tests {
     #[test]
     fn values_are_stripped_only_from_known_flags() {
         let parser = unsupported::parser();
-        for (given, expected) in [
+        for (input, expected) in [
             ("muster up -d --watch=false --wait=true", "muster up -d --wait"),
             ("muster --quiet=1 ps --all=F -q=0", "muster --quiet ps"),
             ("muster up --wait=maybe", "muster up --wait=maybe"),
@@ -100,9 +100,9 @@ mod tests {
             ("muster secret ls --json=false", "muster secret ls"),
             ("muster", "muster"),
         ] {
-            let words = given.split(' ').map(OsString::from).collect();
+            let args = input.split(' ').map(OsString::from).collect();
             let expected: Vec<OsString> = expected.split(' ').map(OsString::from).collect();
-            assert_eq!(without_values(&parser, words), expected, "{given}");
+            assert_eq!(without_values(&parser, args), expected, "{input}");
         }
     }
 }

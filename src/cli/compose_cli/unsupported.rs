@@ -191,7 +191,8 @@ pub(crate) fn refuse(name: &str) -> CliError {
 /// Adds the options in [`OPTIONS`] to the parser.
 pub fn parser() -> Command {
     let own = Cli::command();
-    let names: Vec<String> = own.get_subcommands().map(|one| one.get_name().to_owned()).collect();
+    let names: Vec<String> =
+        own.get_subcommands().map(|command| command.get_name().to_owned()).collect();
     let dry_run = Arg::new(DRY_RUN_COMMANDS).long("dry-run").global(true).hide(true);
     let mut all = with_options(own, "").arg(dry_run.action(ArgAction::SetTrue));
     for name in names {
@@ -272,7 +273,7 @@ static NO_DRY_RUN: UnsupportedOption = flag(
 /// Returns the options in [`OPTIONS`] that were given.
 fn find_unsupported(matches: &ArgMatches) -> Vec<&'static UnsupportedOption> {
     let (name, below) = matches.subcommand().unzip();
-    let of = |matches: &ArgMatches, name: &'static str, one: &UnsupportedOption| {
+    let find_in = |matches: &ArgMatches, name: &'static str, one: &UnsupportedOption| {
         let given = || {
             let is_given = matches.value_source(id(one)) == Some(ValueSource::CommandLine);
             let mut values = matches.get_many::<String>(id(one)).into_iter().flatten();
@@ -282,8 +283,8 @@ fn find_unsupported(matches: &ArgMatches) -> Vec<&'static UnsupportedOption> {
     };
     let command = OPTIONS.iter().flat_map(|one| one.commands).find(|one| Some(**one) == name);
     let is_given = |one: &&UnsupportedOption| {
-        of(matches, "", one)
-            || command.zip(below).is_some_and(|(command, below)| of(below, command, one))
+        find_in(matches, "", one)
+            || command.zip(below).is_some_and(|(command, below)| find_in(below, command, one))
     };
     OPTIONS.iter().filter(is_given).collect()
 }
@@ -295,7 +296,7 @@ fn wants_dry_run(matches: &ArgMatches) -> bool {
         let Some(next) = command.find_subcommand(name).cloned() else { break };
         (command, matches) = (next, below);
     }
-    let has_own = command.get_arguments().any(|one| one.get_id() == DRY_RUN_COMMANDS);
+    let has_own = command.get_arguments().any(|arg| arg.get_id() == DRY_RUN_COMMANDS);
     !has_own && matches.try_get_one::<bool>(DRY_RUN_COMMANDS).ok().flatten() == Some(&true)
 }
 
@@ -329,9 +330,9 @@ pub(crate) fn check_options(
 mod tests {
     use super::*;
 
-    fn given(words: &str) -> Vec<&'static str> {
-        let words = ["muster"].into_iter().chain(words.split(' '));
-        let cli = parse_from(words).map_err(|error| error.to_string()).unwrap();
+    fn given(line: &str) -> Vec<&'static str> {
+        let args = ["muster"].into_iter().chain(line.split(' '));
+        let cli = parse_from(args).map_err(|error| error.to_string()).unwrap();
         cli.foreign.iter().map(|one| id(one)).collect()
     }
 

@@ -193,8 +193,8 @@ impl ContextStore {
     }
 }
 
-fn io_error(doing: &str, path: &Path, error: &io::Error) -> CliError {
-    CliError::user(format!("cannot {doing} `{}`: {error}", path.display()))
+fn io_error(action: &str, path: &Path, error: &io::Error) -> CliError {
+    CliError::user(format!("cannot {action} `{}`: {error}", path.display()))
         .hint("check the permissions of the folder in `XDG_CONFIG_HOME` or `~/.config`")
 }
 
@@ -203,8 +203,8 @@ fn write(path: &Path, text: &[u8]) -> io::Result<()> {
     let folder = path.parent().expect("it is in a folder");
     DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
     // Another command can write at the same time.
-    let beside = path.with_extension(format!("new-{}", std::process::id()));
-    write_private(&beside, path, text)
+    let temp_path = path.with_extension(format!("new-{}", std::process::id()));
+    write_private(&temp_path, path, text)
 }
 
 #[cfg(test)]

@@ -56,9 +56,9 @@ impl AgentTarget {
     ) -> Option<Self> {
         [options, environment, ConnectionOptions { socket: None, context: in_use }]
             .into_iter()
-            .find_map(|said| {
-                let socket = said.socket.map(Self::Socket);
-                socket.or(said.context.map(Self::Context))
+            .find_map(|options| {
+                let socket = options.socket.map(Self::Socket);
+                socket.or(options.context.map(Self::Context))
             })
     }
 }
@@ -87,13 +87,13 @@ pub(crate) fn select_agent(
 pub(crate) struct RemoteCluster {
     contexts: Option<ContextStore>,
     name: String,
-    kept: OnceLock<StoredContext>,
+    stored: OnceLock<StoredContext>,
     remote: Mutex<Option<Remote>>,
 }
 
 impl RemoteCluster {
     pub(crate) fn new(contexts: Option<ContextStore>, name: String) -> Arc<Self> {
-        Arc::new(Self { contexts, name, kept: OnceLock::new(), remote: Mutex::new(None) })
+        Arc::new(Self { contexts, name, stored: OnceLock::new(), remote: Mutex::new(None) })
     }
 
     /// Returns the name of the context.
@@ -135,11 +135,11 @@ impl RemoteCluster {
     }
 
     fn stored(&self) -> Result<&StoredContext, CliError> {
-        if let Some(kept) = self.kept.get() {
+        if let Some(kept) = self.stored.get() {
             return Ok(kept);
         }
         let kept = self.contexts()?.read(&self.name)?;
-        Ok(self.kept.get_or_init(|| kept))
+        Ok(self.stored.get_or_init(|| kept))
     }
 
     fn remote(&self) -> MutexGuard<'_, Option<Remote>> {
@@ -245,7 +245,7 @@ impl Connect for RemoteCluster {
 impl RemoteCluster {
     /// Returns the error of a context that cannot be used.
     fn context_error(&self, error: &CliError) -> ClientError {
-        let hint = error.complaints.first().and_then(|complaint| complaint.hint.clone());
+        let hint = error.complaints.first().and_then(|message| message.hint.clone());
         let is_ours = error.kind == Kind::User;
         ClientError::Away { way: self.describe(), detail: error.to_string(), hint, is_ours }
     }
@@ -258,11 +258,12 @@ mod tests {
     #[track_caller]
     fn check(options: [&str; 2], environment: [&str; 2], in_use: &str, expected: &str) {
         let some = |text: &str| (!text.is_empty()).then(|| text.to_owned());
-        let said = |[socket, context]: [&str; 2]| ConnectionOptions {
+        let connection = |[socket, context]: [&str; 2]| ConnectionOptions {
             socket: some(socket).map(PathBuf::from),
             context: some(context),
         };
-        let choice = AgentTarget::resolve(said(options), said(environment), some(in_use));
+        let choice =
+            AgentTarget::resolve(connection(options), connection(environment), some(in_use));
         let message = choice.map(|choice| match choice {
             AgentTarget::Socket(socket) => socket.display().to_string(),
             AgentTarget::Context(name) => name,

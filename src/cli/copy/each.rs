@@ -23,10 +23,10 @@ pub(crate) async fn write_each(
     items: Vec<(PathBuf, String)>,
 ) -> Result<Vec<CliError>, CliError> {
     let replicas = Replicas { client: client.clone(), app: app.clone(), service: service.clone() };
-    let way = replicas.write(index, "/".to_owned()).await?;
+    let upload = replicas.write(index, "/".to_owned()).await?;
     let items: Vec<(PathBuf, String)> = items
         .into_iter()
         .map(|(full, target)| (full, target.trim_start_matches('/').to_owned()))
         .collect();
-    from_disk(way, move |sent| pack_each(&items, sent), &ProgressBar::hidden()).await
+    from_disk(upload, move |sent| pack_each(&items, sent), &ProgressBar::hidden()).await
 }

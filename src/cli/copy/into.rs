@@ -25,8 +25,8 @@ const READ_BUFFER_SIZE: usize = 64 * 1024;
 enum Source<'s> {
     /// A path on this machine.
     Path {
-        spot: &'s CopyPath,
-        at: PathBuf,
+        spec: &'s CopyPath,
+        resolved: PathBuf,
         is_folder: bool,
     },
     Stream,
@@ -39,10 +39,10 @@ pub(crate) async fn run(
     replicas: &Replicas,
     (indices, to): (&[Option<u32>], &CopyPath),
     from: &LocalEnd,
-    manner: CopyOptions,
+    options: CopyOptions,
 ) -> Result<(Vec<StatResponse>, CopyStats, bool), CliError> {
     let source = match from {
-        LocalEnd::Path(spot) => source(spot, manner.follows)?,
+        LocalEnd::Path(spot) => source(spot, options.follows)?,
         LocalEnd::Stream if indices.len() > 1 => {
             let message = "cannot copy standard input to several replicas";
             return Err(CliError::user(message).hint("choose one with `--index`, or copy a file"));
@@ -51,14 +51,15 @@ pub(crate) async fn run(
     };
     let (mut all, mut done) = (Vec::new(), CopyStats::default());
     for index in indices {
-        match copy_to_replica(context, replicas, (*index, to), &source, manner).await {
+        match copy_to_replica(context, replicas, (*index, to), &source, options).await {
             Ok((looked, copied)) => {
                 all.push(looked);
                 done = copied;
             }
             Err(error) if all.is_empty() => return Err(error),
             Err(error) => {
-                let have: Vec<String> = all.iter().map(|one| one.index.to_string()).collect();
+                let have: Vec<String> =
+                    all.iter().map(|response| response.index.to_string()).collect();
                 return Err(error
                     .hint(format!("use one of the replicas that have it: {}", have.join(", "))));
             }
@@ -67,22 +68,22 @@ pub(crate) async fn run(
     Ok((all, done, matches!(source, Source::Path { .. })))
 }
 
-fn source(spot: &CopyPath, follows: bool) -> Result<Source<'_>, CliError> {
-    let failed = |error: io::Error| CliError::user(format!("cannot read `{}`: {error}", spot.path));
-    let path = Path::new(&spot.path);
+fn source(spec: &CopyPath, follows: bool) -> Result<Source<'_>, CliError> {
+    let failed = |error: io::Error| CliError::user(format!("cannot read `{}`: {error}", spec.path));
+    let path = Path::new(&spec.path);
     // Always follow a link if the path refers to its folder.
-    let follows = follows || spot.asks_folder;
-    let at = if follows { path.canonicalize().map_err(failed)? } else { path.to_owned() };
-    let found = fs::symlink_metadata(&at).map_err(failed)?;
+    let follows = follows || spec.must_be_folder;
+    let resolved = if follows { path.canonicalize().map_err(failed)? } else { path.to_owned() };
+    let found = fs::symlink_metadata(&resolved).map_err(failed)?;
     let is_folder = found.is_dir();
     if !is_folder && !found.is_file() && !found.is_symlink() {
         return Err(CliError::user(format!(
             "`{}` is neither a file, a folder nor a link",
-            spot.path
+            spec.path
         ))
         .hint("copy its output with `muster exec -T SERVICE tee FILE`"));
     }
-    Ok(Source::Path { spot, at, is_folder })
+    Ok(Source::Path { spec, resolved, is_folder })
 }
 
 async fn copy_to_replica(
@@ -90,12 +91,12 @@ async fn copy_to_replica(
     replicas: &Replicas,
     (index, to): (Option<u32>, &CopyPath),
     source: &Source<'_>,
-    manner: CopyOptions,
+    options: CopyOptions,
 ) -> Result<(StatResponse, CopyStats), CliError> {
-    let looked = replicas.stat(index, &to.path).await?;
-    let (place, target) = resolve_path(replicas, &looked, to).await?;
+    let stat = replicas.stat(index, &to.path).await?;
+    let (resolved, target) = resolve_path(replicas, &stat, to).await?;
     let (folder, packing) = match source {
-        Source::Stream if target == Target::Folder => (place, None),
+        Source::Stream if target == Target::Folder => (resolved, None),
         Source::Stream => {
             let message = format!(
                 "folder `{}` does not exist, so a stream cannot be unpacked there",
@@ -103,44 +104,43 @@ async fn copy_to_replica(
             );
             return Err(CliError::user(message).hint("create the folder, or choose another one"));
         }
-        Source::Path { spot, at, is_folder } => {
-            let (folder, name) = match destination((spot, *is_folder), (to, target))? {
-                Destination::Content => (place, None),
-                Destination::Below => (place, Some(spot.split().1.to_owned())),
-                Destination::At => {
-                    let (folder, name) = split(&place);
+        Source::Path { spec, resolved: at, is_folder } => {
+            let (folder, name) = match destination((spec, *is_folder), (to, target))? {
+                Destination::Content => (resolved, None),
+                Destination::Child => (resolved, Some(spec.split().1.to_owned())),
+                Destination::Exact => {
+                    let (folder, name) = split(&resolved);
                     (folder.to_owned(), Some(name.to_owned()))
                 }
             };
             (
                 folder,
-                Some(PackOptions { from: at.clone(), name, owners: manner.owners, sparse: false }),
+                Some(PackOptions { from: at.clone(), name, owners: options.owners, sparse: false }),
             )
         }
     };
-    let (sender, frames) = replicas.write(looked.index, folder).await?;
+    let (sender, frames) = replicas.write(stat.index, folder).await?;
     context.set_interrupt_hint("the copy is incomplete");
-    let message =
-        format!("copying to `{}/{}` on `{}`", replicas.service, looked.index, looked.host);
+    let message = format!("copying to `{}/{}` on `{}`", replicas.service, stat.index, stat.host);
     let bar = bar(context, &message);
     let done = match packing {
         Some(packing) => from_disk((sender, frames), move |sent| pack(&packing, sent), &bar).await,
         None => from_stdin((sender, frames), &bar).await,
     };
     bar.finish_and_clear();
-    Ok((looked, done.map_err(incomplete)?))
+    Ok((stat, done.map_err(incomplete)?))
 }
 
 /// Resolves the links of a path in a container, and returns what is there.
 async fn resolve_path(
     replicas: &Replicas,
-    looked: &StatResponse,
+    stat: &StatResponse,
     to: &CopyPath,
 ) -> Result<(String, Target), CliError> {
-    let (place, found) = match &looked.found {
+    let (destination, found) = match &stat.found {
         Some(PathStat { kind: PathKind::Link, target: Some(target), .. }) => {
-            let there = replicas.stat(Some(looked.index), target).await?.found;
-            (target.clone(), there)
+            let target_stat = replicas.stat(Some(stat.index), target).await?.found;
+            (target.clone(), target_stat)
         }
         found => (to.path.clone(), found.clone()),
     };
@@ -153,7 +153,7 @@ async fn resolve_path(
             return Err(CliError::user(message).hint("choose a folder, a file, or a new name"));
         }
     };
-    Ok((place, target))
+    Ok((destination, target))
 }
 
 type Channel = (mpsc::Sender<Frame>, Frames);
@@ -172,8 +172,8 @@ pub(crate) async fn from_disk<T: Send + 'static>(
                 done
             })
         };
-        let ended = tokio::task::spawn_blocking(work).await;
-        ended.unwrap_or_else(|error| Err(CliError::cluster(format!("bug: {error}"))))
+        let result = tokio::task::spawn_blocking(work).await;
+        result.unwrap_or_else(|error| Err(CliError::cluster(format!("bug: {error}"))))
     };
     let done = join_transfer(packed, await_completion(frames)).await;
     // Keep the sender until now. Otherwise the agent would assume that the connection is closed.

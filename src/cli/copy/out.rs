@@ -28,25 +28,25 @@ pub(crate) async fn run(
     replicas: &Replicas,
     (index, from): (Option<u32>, &CopyPath),
     to: &LocalEnd,
-    manner: CopyOptions,
+    options: CopyOptions,
 ) -> Result<(Vec<StatResponse>, CopyStats, bool), CliError> {
     if *to == LocalEnd::Stream {
         check_stream(context)?;
     }
-    let looked = replicas.stat(index, &from.path).await?;
-    let source = source(replicas, &looked, from, manner.follows).await?;
+    let stat = replicas.stat(index, &from.path).await?;
+    let source = source(replicas, &stat, from, options.follows).await?;
     let is_content = from.is_content && source.is_folder;
     let (_, base) = split(&source.path);
     let base = (!is_content).then(|| base.to_owned());
     let unpacking = match to {
         LocalEnd::Stream => None,
         LocalEnd::Path(spot) => {
-            let (place, target) = resolve_path(&spot.path)?;
+            let (resolved, target) = resolve_path(&spot.path)?;
             let root = match destination((from, source.is_folder), (spot, target))? {
-                Destination::Content | Destination::At => place,
-                Destination::Below => place.join(from.split().1),
+                Destination::Content | Destination::Exact => resolved,
+                Destination::Child => resolved.join(from.split().1),
             };
-            let owners = manner.owners;
+            let owners = options.owners;
             Some(UnpackOptions { root, base, is_folder: source.is_folder, owners })
         }
     };
@@ -54,17 +54,16 @@ pub(crate) async fn run(
         true => format!("{}/.", source.path.trim_end_matches('/')),
         false => source.path,
     };
-    let (_held, frames) = replicas.read(looked.index, path).await?;
+    let (_held, frames) = replicas.read(stat.index, path).await?;
     context.set_interrupt_hint("the copy is incomplete");
-    let message =
-        format!("copying from `{}/{}` on `{}`", replicas.service, looked.index, looked.host);
+    let message = format!("copying from `{}/{}` on `{}`", replicas.service, stat.index, stat.host);
     let bar = bar(context, &message);
     let (copied, is_counted) = match unpacking {
         Some(unpacking) => (to_disk(frames, unpacking, &bar).await, true),
         None => (to_output(frames, dup_stdio(io::stdout())?, &bar).await, false),
     };
     bar.finish_and_clear();
-    Ok((vec![looked], copied?, is_counted))
+    Ok((vec![stat], copied?, is_counted))
 }
 
 pub(crate) fn check_stream(context: &Context) -> Result<(), CliError> {
@@ -81,23 +80,23 @@ pub(crate) fn check_stream(context: &Context) -> Result<(), CliError> {
 
 async fn source(
     replicas: &Replicas,
-    looked: &StatResponse,
+    stat: &StatResponse,
     from: &CopyPath,
     follows: bool,
 ) -> Result<Source, CliError> {
     let missing = |path: &str| {
-        let StatResponse { index, host, .. } = looked;
+        let StatResponse { index, host, .. } = stat;
         let message =
             format!("`{path}` does not exist in replica {index} of `{}`", replicas.service);
         CliError::user(format!("{message} on `{host}`"))
     };
-    let found = looked.found.as_ref().ok_or_else(|| missing(&from.path))?;
+    let found = stat.found.as_ref().ok_or_else(|| missing(&from.path))?;
     let (path, found) = match found {
         PathStat { kind: PathKind::Link, target: Some(target), .. }
-            if follows || from.asks_folder =>
+            if follows || from.must_be_folder =>
         {
-            let there = replicas.stat(Some(looked.index), target).await?.found;
-            (target.clone(), there.ok_or_else(|| missing(target))?)
+            let target_stat = replicas.stat(Some(stat.index), target).await?.found;
+            (target.clone(), target_stat.ok_or_else(|| missing(target))?)
         }
         found => (from.path.clone(), found.clone()),
     };
@@ -109,11 +108,11 @@ async fn to_disk(
     unpacking: UnpackOptions,
     bar: &indicatif::ProgressBar,
 ) -> Result<CopyStats, CliError> {
-    let (to, came) = chunk_channel();
+    let (to, chunks) = chunk_channel();
     let unpacked = async move {
-        let work = move || unpack(&unpacking, came);
-        let ended = tokio::task::spawn_blocking(work).await;
-        ended.unwrap_or_else(|error| Err(CliError::cluster(format!("bug: {error}"))))
+        let work = move || unpack(&unpacking, chunks);
+        let result = tokio::task::spawn_blocking(work).await;
+        result.unwrap_or_else(|error| Err(CliError::cluster(format!("bug: {error}"))))
     };
     let fed = async move {
         receive(frames, async |piece| {

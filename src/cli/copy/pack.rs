@@ -34,8 +34,8 @@ pub(super) fn pack<W: Write>(packing: &PackOptions, out: W) -> Result<(CopyStats
         tar: tar::Builder::new(out),
         owners: *owners,
         sparse: *sparse,
-        linked: BTreeMap::new(),
-        done: CopyStats::default(),
+        hard_links: BTreeMap::new(),
+        stats: CopyStats::default(),
     };
     let mut waiting = vec![(from.clone(), PathBuf::from(name.as_deref().unwrap_or_default()))];
     while let Some((full, path)) = waiting.pop() {
@@ -54,7 +54,7 @@ pub(super) fn pack<W: Write>(packing: &PackOptions, out: W) -> Result<(CopyStats
         }
     }
     let out = packer.tar.into_inner().map_err(|error| read_error(from, &error))?;
-    Ok((packer.done, out))
+    Ok((packer.stats, out))
 }
 
 /// Writes individual files and folders under new names. Skips those that cannot be read, and returns the reasons.
@@ -70,8 +70,8 @@ pub(super) fn pack_each<W: Write>(
         tar: tar::Builder::new(out),
         owners: Ownership::OfTheOtherSide,
         sparse: false,
-        linked: BTreeMap::new(),
-        done: CopyStats::default(),
+        hard_links: BTreeMap::new(),
+        stats: CopyStats::default(),
     };
     let mut skipped = Vec::new();
     for (full, name) in items {
@@ -112,8 +112,8 @@ struct Packer<W: Write> {
     owners: Ownership,
     sparse: bool,
     /// Path in the archive of the first name of files with several hard links.
-    linked: BTreeMap<(u64, u64), PathBuf>,
-    done: CopyStats,
+    hard_links: BTreeMap<(u64, u64), PathBuf>,
+    stats: CopyStats,
 }
 
 impl<W: Write> Packer<W> {
@@ -136,7 +136,7 @@ impl<W: Write> Packer<W> {
         if kind.is_symlink() {
             header.set_entry_type(tar::EntryType::Symlink);
             let target = fs::read_link(full)?;
-            self.done.files += 1;
+            self.stats.files += 1;
             // Keep the target of a link unchanged if it fits.
             return match header.set_link_name_literal(target.as_os_str().as_encoded_bytes()) {
                 Ok(()) => self.tar.append_data(&mut header, path, io::empty()),
@@ -144,17 +144,17 @@ impl<W: Write> Packer<W> {
             };
         }
         if !kind.is_file() {
-            self.done.left_out.push(full.display().to_string());
+            self.stats.left_out.push(full.display().to_string());
             return Ok(());
         }
-        self.done.files += 1;
+        self.stats.files += 1;
         let key = (found.dev(), found.ino());
         if found.nlink() > 1 {
-            if let Some(first) = self.linked.get(&key) {
+            if let Some(first) = self.hard_links.get(&key) {
                 header.set_entry_type(tar::EntryType::Link);
                 return self.tar.append_link(&mut header, path, first);
             }
-            self.linked.insert(key, path.to_owned());
+            self.hard_links.insert(key, path.to_owned());
         }
         let size = found.len();
         if self.sparse && found.blocks() * 512 < size {
@@ -168,7 +168,7 @@ impl<W: Write> Packer<W> {
         if content.n_bytes != size {
             return Err(io::Error::other("it was truncated while being copied"));
         }
-        self.done.bytes += size;
+        self.stats.bytes += size;
         Ok(())
     }
 
@@ -179,7 +179,7 @@ impl<W: Write> Packer<W> {
         if file.metadata()?.len() != size {
             return Err(io::Error::other("its size changed while it was being copied"));
         }
-        self.done.bytes += size;
+        self.stats.bytes += size;
         Ok(())
     }
 }

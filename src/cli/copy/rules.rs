@@ -8,9 +8,9 @@ use muster_model::clean_path;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Direction {
     /// From a container.
-    Out { service: String, from: CopyPath, to: LocalEnd },
+    Download { service: String, from: CopyPath, to: LocalEnd },
     /// To a container.
-    Into { from: LocalEnd, service: String, to: CopyPath },
+    Upload { from: LocalEnd, service: String, to: CopyPath },
 }
 
 /// The local path or stream.
@@ -27,7 +27,7 @@ pub(crate) struct CopyPath {
     /// Absolute path without `.`, `..` and empty names.
     pub(crate) path: String,
     /// Whether it ends in `/` or `/.`, and so must be a folder.
-    pub(crate) asks_folder: bool,
+    pub(crate) must_be_folder: bool,
     /// Whether it ends in `/.` or is the root, and so refers to the content of the folder.
     pub(crate) is_content: bool,
 }
@@ -46,14 +46,14 @@ pub(crate) enum Destination {
     /// The content goes into the existing folder.
     Content,
     /// It goes into the existing folder under its own name.
-    Below,
+    Child,
     /// It gets the name of the target.
-    At,
+    Exact,
 }
 
 enum Endpoint {
-    Inside(String, CopyPath),
-    Here(LocalEnd),
+    Container(String, CopyPath),
+    Local(LocalEnd),
 }
 
 impl Direction {
@@ -64,19 +64,19 @@ impl Direction {
     /// Unless exactly one of them is in a service.
     pub(crate) fn parse(from: &str, to: &str, folder: &str) -> Result<Self, CliError> {
         match (Endpoint::parse(from, folder)?, Endpoint::parse(to, folder)?) {
-            (Endpoint::Inside(service, from), Endpoint::Here(to)) => {
-                Ok(Self::Out { service, from, to })
+            (Endpoint::Container(service, from), Endpoint::Local(to)) => {
+                Ok(Self::Download { service, from, to })
             }
-            (Endpoint::Here(from), Endpoint::Inside(service, to)) => {
-                Ok(Self::Into { from, service, to })
+            (Endpoint::Local(from), Endpoint::Container(service, to)) => {
+                Ok(Self::Upload { from, service, to })
             }
-            (Endpoint::Inside(..), Endpoint::Inside(..)) => {
+            (Endpoint::Container(..), Endpoint::Container(..)) => {
                 let message = format!("both `{from}` and `{to}` are in services");
                 let hint =
                     format!("use two steps: `muster cp {from} - | muster cp - SERVICE:FOLDER`");
                 Err(CliError::user(message).hint(hint))
             }
-            (Endpoint::Here(_), Endpoint::Here(_)) => {
+            (Endpoint::Local(_), Endpoint::Local(_)) => {
                 let message = format!("neither `{from}` nor `{to}` is in a service");
                 Err(CliError::user(message).hint("use `SERVICE:PATH` for a path in a service"))
             }
@@ -87,7 +87,7 @@ impl Direction {
 impl Endpoint {
     fn parse(text: &str, folder: &str) -> Result<Self, CliError> {
         if text == "-" {
-            return Ok(Self::Here(LocalEnd::Stream));
+            return Ok(Self::Local(LocalEnd::Stream));
         }
         match text.split_once(':') {
             // `/a:b`, `./a:b` and `a/b:c` are paths, because no service has such a name.
@@ -101,9 +101,9 @@ impl Endpoint {
                     );
                 }
                 // Like in Docker, paths in a container are relative to the root.
-                Ok(Self::Inside(name.to_owned(), CopyPath::new(path, "/")?))
+                Ok(Self::Container(name.to_owned(), CopyPath::new(path, "/")?))
             }
-            Some(_) | None => Ok(Self::Here(LocalEnd::Path(CopyPath::new(text, folder)?))),
+            Some(_) | None => Ok(Self::Local(LocalEnd::Path(CopyPath::new(text, folder)?))),
         }
     }
 }
@@ -128,9 +128,9 @@ impl CopyPath {
             clean_path(&format!("{folder}/{text}"))
         };
         let is_content = path == "/" || text == "." || text.ends_with("/.");
-        let asks_folder =
+        let must_be_folder =
             is_content || text.ends_with('/') || text == ".." || text.ends_with("/..");
-        Ok(Self { path, asks_folder, is_content })
+        Ok(Self { path, must_be_folder, is_content })
     }
 
     /// Returns the parent folder and the name. The name of the root is empty.
@@ -158,26 +158,26 @@ pub(crate) fn destination(
     (spot, target): (&CopyPath, Target),
 ) -> Result<Destination, CliError> {
     let (from, to) = (&source.path, &spot.path);
-    if source.asks_folder && !is_folder {
+    if source.must_be_folder && !is_folder {
         return Err(CliError::user(format!("`{from}` is not a folder"))
             .hint("remove the `/` at the end to copy it"));
     }
     match (target, is_folder) {
         (Target::Folder, true) if source.is_content => Ok(Destination::Content),
-        (Target::Folder, _) => Ok(Destination::Below),
+        (Target::Folder, _) => Ok(Destination::Child),
         (Target::Other, true) => {
             let message = format!("cannot copy folder `{from}` to `{to}`, which is not a folder");
             Err(CliError::user(message).hint("choose a folder or a new name"))
         }
-        (Target::Other, false) if spot.asks_folder => {
+        (Target::Other, false) if spot.must_be_folder => {
             Err(CliError::user(format!("`{to}` is not a folder"))
                 .hint("remove the `/` at the end to overwrite it"))
         }
-        (Target::Missing, false) if spot.asks_folder => {
+        (Target::Missing, false) if spot.must_be_folder => {
             Err(CliError::user(format!("folder `{to}` does not exist"))
                 .hint("create the folder, or remove the `/` to use this name for the file"))
         }
-        (Target::Missing, _) | (Target::Other, false) => Ok(Destination::At),
+        (Target::Missing, _) | (Target::Other, false) => Ok(Destination::Exact),
     }
 }
 
@@ -192,26 +192,26 @@ mod tests {
     #[track_caller]
     fn check_direction(from: &str, to: &str, expected: &str) {
         let show = |spot: &CopyPath| {
-            let asks = if spot.asks_folder { "/" } else { "" };
-            format!("{}{asks}{}", spot.path, if spot.is_content { "*" } else { "" })
+            let slash = if spot.must_be_folder { "/" } else { "" };
+            format!("{}{slash}{}", spot.path, if spot.is_content { "*" } else { "" })
         };
-        let here = |here: &LocalEnd| match here {
+        let describe_local = |describe_local: &LocalEnd| match describe_local {
             LocalEnd::Path(spot) => show(spot),
             LocalEnd::Stream => "stream".to_owned(),
         };
-        let way = match Direction::parse(from, to, "/home/anna") {
-            Ok(Direction::Out { service, from, to }) => {
-                format!("out of {service} {} to {}", show(&from), here(&to))
+        let direction = match Direction::parse(from, to, "/home/anna") {
+            Ok(Direction::Download { service, from, to }) => {
+                format!("out of {service} {} to {}", show(&from), describe_local(&to))
             }
-            Ok(Direction::Into { from, service, to }) => {
-                format!("{} into {service} {}", here(&from), show(&to))
+            Ok(Direction::Upload { from, service, to }) => {
+                format!("{} into {service} {}", describe_local(&from), show(&to))
             }
             Err(error) => {
                 assert!(error.complaints[0].hint.is_some(), "{error}");
                 error.to_string()
             }
         };
-        assert_eq!(way, expected);
+        assert_eq!(direction, expected);
     }
 
     #[test]

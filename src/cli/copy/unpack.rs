@@ -44,19 +44,19 @@ pub(super) struct UnpackOptions {
 /// If it cannot be read, or its parent folder does not exist.
 pub(super) fn resolve_path(path: &str) -> Result<(PathBuf, Target), CliError> {
     let failed = |error: io::Error| CliError::user(format!("cannot access `{path}`: {error}"));
-    let mut place = PathBuf::from(path);
+    let mut full_path = PathBuf::from(path);
     for _ in 0..LINKS_MAX {
-        match fs::symlink_metadata(&place) {
+        match fs::symlink_metadata(&full_path) {
             Ok(found) if found.is_symlink() => {
-                let target = fs::read_link(&place).map_err(failed)?;
-                place = place.parent().unwrap_or(Path::new("/")).join(target);
+                let target = fs::read_link(&full_path).map_err(failed)?;
+                full_path = full_path.parent().unwrap_or(Path::new("/")).join(target);
             }
-            Ok(found) if found.is_dir() => return Ok((place, Target::Folder)),
-            Ok(_) => return Ok((place, Target::Other)),
+            Ok(found) if found.is_dir() => return Ok((full_path, Target::Folder)),
+            Ok(_) => return Ok((full_path, Target::Other)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                let folder = place.parent().unwrap_or(Path::new("/"));
+                let folder = full_path.parent().unwrap_or(Path::new("/"));
                 if fs::metadata(folder).is_ok_and(|found| found.is_dir()) {
-                    return Ok((place, Target::Missing));
+                    return Ok((full_path, Target::Missing));
                 }
                 return Err(CliError::user(format!(
                     "folder `{}` does not exist",
@@ -89,19 +89,19 @@ pub(super) fn unpack(unpacking: &UnpackOptions, from: impl Read) -> Result<CopyS
 }
 
 struct Unpacker<'u> {
-    unpacking: &'u UnpackOptions,
+    options: &'u UnpackOptions,
     /// Nothing is written outside this folder.
     folder: PathBuf,
     /// Permissions and times of folders, which are set at the end.
     folders: Vec<(PathBuf, u32, u64)>,
     /// Whether to keep the permissions of an existing folder.
-    is_kept: bool,
-    done: CopyStats,
+    keep_permissions: bool,
+    stats: CopyStats,
 }
 
 impl<'u> Unpacker<'u> {
-    fn new(unpacking: &'u UnpackOptions) -> Result<Self, CliError> {
-        let root = &unpacking.root;
+    fn new(options: &'u UnpackOptions) -> Result<Self, CliError> {
+        let root = &options.root;
         let failed = |error: io::Error| write_error(root, &error);
         let found = match fs::symlink_metadata(root) {
             Ok(found) => Some(found),
@@ -112,14 +112,14 @@ impl<'u> Unpacker<'u> {
             let message = format!("cannot replace `{}`, {of}, with a {what}", root.display());
             CliError::user(message).hint("remove it first, or choose another target")
         };
-        let mut is_kept = false;
-        let folder = match (unpacking.is_folder, found) {
+        let mut keep_permissions = false;
+        let folder = match (options.is_folder, found) {
             (true, None) => {
                 fs::create_dir(root).map_err(failed)?;
                 root.as_path()
             }
             (true, Some(found)) if found.is_dir() => {
-                is_kept = unpacking.base.is_none();
+                keep_permissions = options.base.is_none();
                 root.as_path()
             }
             (true, Some(_)) => return Err(in_the_place("folder", "which is not a folder")),
@@ -129,7 +129,13 @@ impl<'u> Unpacker<'u> {
             (false, _) => root.parent().unwrap_or(Path::new("/")),
         };
         let folder = folder.canonicalize().map_err(failed)?;
-        Ok(Self { unpacking, folder, folders: Vec::new(), is_kept, done: CopyStats::default() })
+        Ok(Self {
+            options,
+            folder,
+            folders: Vec::new(),
+            keep_permissions,
+            stats: CopyStats::default(),
+        })
     }
 
     fn handle_entry(&mut self, entry: &mut Entry<'_, impl Read>) -> Result<(), CliError> {
@@ -148,7 +154,7 @@ impl<'u> Unpacker<'u> {
         let path =
             entry.path().ok().and_then(|path| self.relative_path(&path)).ok_or_else(strange)?;
         let is_itself = path.as_os_str().is_empty();
-        if self.unpacking.is_folder {
+        if self.options.is_folder {
             return match (is_itself, kind.is_dir()) {
                 (true, true) => self.apply_root(entry),
                 (true, false) => Err(strange()),
@@ -158,7 +164,7 @@ impl<'u> Unpacker<'u> {
         if !is_itself || kind.is_dir() {
             return Err(strange());
         }
-        let root = self.unpacking.root.clone();
+        let root = self.options.root.clone();
         self.extract(entry, Path::new(root.file_name().unwrap_or_default()))
     }
 
@@ -172,7 +178,7 @@ impl<'u> Unpacker<'u> {
                 Component::ParentDir | Component::Prefix(_) => return None,
             }
         }
-        match &self.unpacking.base {
+        match &self.options.base {
             None => Some(names.iter().collect()),
             Some(base) if names.first().is_some_and(|name| *name == base.as_str()) => {
                 Some(names[1..].iter().collect())
@@ -183,13 +189,13 @@ impl<'u> Unpacker<'u> {
 
     /// Applies the entry of the folder itself, which exists already.
     fn apply_root(&mut self, entry: &Entry<'_, impl Read>) -> Result<(), CliError> {
-        if self.is_kept {
+        if self.keep_permissions {
             return Ok(());
         }
         let failed = |error: io::Error| write_error(&self.folder, &error);
         let header = entry.header();
         let (mode, at) = (header.mode().map_err(failed)?, header.mtime().map_err(failed)?);
-        if self.unpacking.owners == Ownership::Kept {
+        if self.options.owners == Ownership::Kept {
             let owner =
                 |id: io::Result<u64>| id.and_then(|id| id.try_into().map_err(io::Error::other));
             let user = owner(header.uid()).map_err(failed)?;
@@ -202,8 +208,8 @@ impl<'u> Unpacker<'u> {
 
     /// Unpacks an entry to a path below the folder.
     fn extract(&mut self, entry: &mut Entry<'_, impl Read>, path: &Path) -> Result<(), CliError> {
-        let place = self.folder.join(path);
-        let failed = |error: io::Error| write_error(&place, &error);
+        let full_path = self.folder.join(path);
+        let failed = |error: io::Error| write_error(&full_path, &error);
         let kind = entry.header().entry_type();
         let (target, size) = match kind {
             EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
@@ -212,7 +218,7 @@ impl<'u> Unpacker<'u> {
             EntryType::Directory => {
                 let header = entry.header();
                 let (mode, at) = (header.mode().map_err(failed)?, header.mtime().map_err(failed)?);
-                self.folders.push((place.clone(), mode, at));
+                self.folders.push((full_path.clone(), mode, at));
                 (None, 0)
             }
             EntryType::Symlink | EntryType::Link => {
@@ -221,19 +227,19 @@ impl<'u> Unpacker<'u> {
             }
             // A file must not replace a device or pipe.
             _ => {
-                self.done.left_out.push(printable(&place.to_string_lossy()));
+                self.stats.left_out.push(printable(&full_path.to_string_lossy()));
                 return Ok(());
             }
         };
         let head =
             self.entry_header(entry.header(), (path, size), target.as_deref()).map_err(failed)?;
         let again = head.clone();
-        let keeps = self.unpacking.owners == Ownership::Kept;
+        let keeps = self.options.owners == Ownership::Kept;
         let put = unpack_one(head, (&mut *entry, size), &self.folder, keeps);
         let put = match (kind, put) {
             // The crate replaces everything except hard links. The path was checked before.
             (EntryType::Link, Err(error)) if error.kind() == io::ErrorKind::AlreadyExists => {
-                fs::remove_file(&place).map_err(failed)?;
+                fs::remove_file(&full_path).map_err(failed)?;
                 unpack_one(again, (entry, size), &self.folder, keeps)
             }
             (_, put) => put,
@@ -245,8 +251,8 @@ impl<'u> Unpacker<'u> {
             // `ErrorKind` is non-exhaustive.
             _ => failed(error),
         })?;
-        self.done.bytes += size;
-        self.done.files += usize::from(kind != EntryType::Directory);
+        self.stats.bytes += size;
+        self.stats.files += usize::from(kind != EntryType::Directory);
         Ok(())
     }
 
@@ -298,7 +304,7 @@ impl<'u> Unpacker<'u> {
     }
 
     fn finish(self) -> Result<CopyStats, CliError> {
-        let is_exact = self.unpacking.owners == Ownership::Kept;
+        let is_exact = self.options.owners == Ownership::Kept;
         // The innermost folder first, because its parents can become inaccessible.
         for (path, mode, at) in self.folders.iter().rev() {
             let failed = |error: io::Error| write_error(path, &error);
@@ -313,7 +319,7 @@ impl<'u> Unpacker<'u> {
             let mode = if is_exact { mode & 0o7777 } else { mode & 0o777 };
             folder.set_permissions(Permissions::from_mode(mode)).map_err(failed)?;
         }
-        Ok(self.done)
+        Ok(self.stats)
     }
 }
 

@@ -145,44 +145,44 @@ async fn next_output(frames: &mut Frames) -> Result<Option<Bytes>, CliError> {
 
 /// Writer for data to a container.
 pub(crate) struct FrameWriter {
-    to: mpsc::Sender<Frame>,
-    held: BytesMut,
+    sender: mpsc::Sender<Frame>,
+    buffer: BytesMut,
     bar: ProgressBar,
 }
 
 impl FrameWriter {
-    pub(crate) fn new(to: mpsc::Sender<Frame>, bar: ProgressBar) -> Self {
-        Self { to, held: BytesMut::with_capacity(FRAME_MAX), bar }
+    pub(crate) fn new(sender: mpsc::Sender<Frame>, bar: ProgressBar) -> Self {
+        Self { sender, buffer: BytesMut::with_capacity(FRAME_MAX), bar }
     }
 
     /// Marks the end of the data.
     pub(crate) fn finish(mut self) {
         // The receiver may be closed already. Its response contains the result.
         if self.flush().is_ok() {
-            let _ = self.to.blocking_send(Frame::InputEnd);
+            let _ = self.sender.blocking_send(Frame::InputEnd);
         }
     }
 }
 
 impl Write for FrameWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let length = bytes.len().min(FRAME_MAX - self.held.len());
-        self.held.extend_from_slice(&bytes[..length]);
-        if self.held.len() == FRAME_MAX {
+        let length = bytes.len().min(FRAME_MAX - self.buffer.len());
+        self.buffer.extend_from_slice(&bytes[..length]);
+        if self.buffer.len() == FRAME_MAX {
             self.flush()?;
         }
         Ok(length)
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        if self.held.is_empty() {
+        if self.buffer.is_empty() {
             return Ok(());
         }
-        let piece = self.held.split().freeze();
-        self.held.reserve(FRAME_MAX);
+        let piece = self.buffer.split().freeze();
+        self.buffer.reserve(FRAME_MAX);
         self.bar.inc(piece.len() as u64);
         let gone = |_| io::ErrorKind::BrokenPipe.into();
-        self.to.blocking_send(Frame::Input(piece)).map_err(gone)
+        self.sender.blocking_send(Frame::Input(piece)).map_err(gone)
     }
 }
 
@@ -194,28 +194,28 @@ pub(crate) fn is_receiver_closed(error: &CliError) -> bool {
 
 /// Reader for data from a container.
 pub(crate) struct ChunkReader {
-    from: mpsc::Receiver<Option<Bytes>>,
-    piece: Bytes,
-    is_whole: bool,
+    receiver: mpsc::Receiver<Option<Bytes>>,
+    chunk: Bytes,
+    is_complete: bool,
 }
 
 /// Creates a channel to a thread. `None` marks the end; without it, the data is truncated.
 pub(crate) fn chunk_channel() -> (mpsc::Sender<Option<Bytes>>, ChunkReader) {
-    let (to, from) = mpsc::channel(CHUNK_QUEUE_CAPACITY);
-    (to, ChunkReader { from, piece: Bytes::new(), is_whole: false })
+    let (to, receiver) = mpsc::channel(CHUNK_QUEUE_CAPACITY);
+    (to, ChunkReader { receiver, chunk: Bytes::new(), is_complete: false })
 }
 
 impl Read for ChunkReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.piece.is_empty() && !self.is_whole {
-            match self.from.blocking_recv() {
-                Some(Some(piece)) => self.piece = piece,
-                Some(None) => self.is_whole = true,
+        while self.chunk.is_empty() && !self.is_complete {
+            match self.receiver.blocking_recv() {
+                Some(Some(piece)) => self.chunk = piece,
+                Some(None) => self.is_complete = true,
                 None => return Err(io::ErrorKind::UnexpectedEof.into()),
             }
         }
-        let length = buffer.len().min(self.piece.len());
-        self.piece.copy_to_slice(&mut buffer[..length]);
+        let length = buffer.len().min(self.chunk.len());
+        self.chunk.copy_to_slice(&mut buffer[..length]);
         Ok(length)
     }
 }

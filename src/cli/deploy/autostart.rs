@@ -46,11 +46,11 @@ pub(crate) async fn ensure_agent(context: &Context, client: &Client) -> Result<(
                 "join again with `muster join TOKEN`, or create a new cluster with `muster init`",
             ));
     }
-    let made = status.cluster.is_none();
-    let status = if made { client.init(&default_init()).await? } else { status };
-    let what = if made { "created a cluster with this host" } else { "resumed its cluster" };
+    let created = status.cluster.is_none();
+    let status = if created { client.init(&default_init()).await? } else { status };
+    let outcome = if created { "created a cluster with this host" } else { "resumed its cluster" };
     context.printer.say(&format!(
-        "started an agent, which {what}, `{}`; its log is `{}`",
+        "started an agent, which {outcome}, `{}`; its log is `{}`",
         status.name,
         log.display()
     ));
@@ -96,7 +96,7 @@ fn spawn(socket: &Path, log: &Path) -> Result<Child, CliError> {
 }
 
 async fn wait_until_up(client: &Client, child: &mut Child, log: &Path) -> Result<Status, CliError> {
-    let begun = Instant::now();
+    let start = Instant::now();
     loop {
         let error = match client.status().await {
             Ok(status) => return Ok(status),
@@ -107,7 +107,7 @@ async fn wait_until_up(client: &Client, child: &mut Child, log: &Path) -> Result
             return Err(CliError::cluster(format!("the agent stopped immediately: {message}"))
                 .hint(format!("check its log in `{}`", log.display())));
         }
-        if begun.elapsed() >= START_TIMEOUT {
+        if start.elapsed() >= START_TIMEOUT {
             let error = CliError::from(error);
             return Err(CliError { kind: Kind::Cluster, ..error }
                 .hint(format!("check its log in `{}`", log.display())));

@@ -87,10 +87,10 @@ impl DesiredApp {
     pub(crate) async fn preview(
         &mut self,
         client: &Client,
-        manner: &ApplyOptions,
+        options: &ApplyOptions,
     ) -> Result<(PlanPreview, Vec<String>), CliError> {
         let missing = build::name_images(client, &mut self.translation).await?;
-        let revision = self.revision(client, manner).await?;
+        let revision = self.revision(client, options).await?;
         let mut preview = client.plan_project(&revision, &self.folder).await?;
         // These images are not built yet, so no host or registry has them.
         let unbuilt =
@@ -108,13 +108,13 @@ impl DesiredApp {
     pub(crate) async fn revision(
         &self,
         client: &Client,
-        manner: &ApplyOptions,
+        options: &ApplyOptions,
     ) -> Result<SealedRevision, CliError> {
         if let Some(host) = &self.host {
             one_host::check(host, client).await?;
         }
         let is_partial = !self.selected.is_empty();
-        let current = match is_partial || manner.needs_current() {
+        let current = match is_partial || options.needs_current() {
             false => None,
             true => match client.revision(&self.translation.revision.app).await {
                 Ok(current) => Some(current).filter(|current| current.intent == Intent::Run),
@@ -122,6 +122,6 @@ impl DesiredApp {
                 Err(error) => return Err(error.into()),
             },
         };
-        Ok(manner.revision(&self.translation, current.as_ref(), is_partial)?.into())
+        Ok(options.revision(&self.translation, current.as_ref(), is_partial)?.into())
     }
 }

@@ -64,14 +64,14 @@ pub(crate) async fn follow(
     limit: Duration,
 ) -> Result<DrainResult, CliError> {
     let mut progress = Progress::for_many_apps(&context.printer);
-    let begun = Instant::now();
-    let mut heard = Instant::now();
+    let start = Instant::now();
+    let mut last_heard = Instant::now();
     let mut moved: BTreeSet<ReplicaId> = plan.leaving.iter().cloned().collect();
     let mut last = None;
     let result = loop {
         match fetch_state(client, &plan.host, &moved).await {
             Ok(seen) => {
-                heard = Instant::now();
+                last_heard = Instant::now();
                 moved.extend(seen.host.leaving.iter().cloned());
                 progress.update(&seen.replicas);
                 let end = evaluate(&seen, &plan.host, wanted);
@@ -80,12 +80,12 @@ pub(crate) async fn follow(
                     break end;
                 }
             }
-            Err(error) if is_transient(&error) && heard.elapsed() < RESPONSE_TIMEOUT => {
+            Err(error) if is_transient(&error) && last_heard.elapsed() < RESPONSE_TIMEOUT => {
                 context.printer.detail(&error.to_string());
             }
             Err(error) => break Err(CliError { kind: Kind::Cluster, ..CliError::from(error) }),
         }
-        if begun.elapsed() >= limit {
+        if start.elapsed() >= limit {
             break Err(timeout_error(last.as_ref(), &plan.host, limit));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -95,7 +95,7 @@ pub(crate) async fn follow(
     let stays = last.map(|seen| seen.host.stays).unwrap_or_default();
     moved.retain(|replica| !stays.iter().any(|one| one.replica == *replica));
     let moved = moved.into_iter().collect();
-    Ok(DrainResult { moved, stays, elapsed: begun.elapsed() })
+    Ok(DrainResult { moved, stays, elapsed: start.elapsed() })
 }
 
 async fn fetch_state(
@@ -113,8 +113,8 @@ async fn fetch_state(
                 if detail.failed {
                     failed.insert(app.clone());
                 }
-                let mine = detail.replicas.into_iter();
-                replicas.extend(mine.filter(|one| watched.contains(&one.replica)));
+                let matching = detail.replicas.into_iter();
+                replicas.extend(matching.filter(|replica| watched.contains(&replica.replica)));
             }
             // The app was removed in the meantime.
             Err(error) if error.is_not_found() => {}
@@ -136,17 +136,17 @@ fn evaluate(
             CliError::user(message).hint("check its current state with `muster nodes`")
         ));
     }
-    let failed = seen.replicas.iter().filter(|one| {
-        seen.failed.contains(&one.replica.app)
-            && one.host != host
-            && matches!(one.phase, Some(Phase::Failed | Phase::Backoff))
+    let failed = seen.replicas.iter().filter(|replica| {
+        seen.failed.contains(&replica.replica.app)
+            && replica.host != host
+            && matches!(replica.phase, Some(Phase::Failed | Phase::Backoff))
     });
     let complaints: Vec<ErrorMessage> = failed.map(replica_error).collect();
     if !complaints.is_empty() {
         return Some(Err(CliError { kind: Kind::User, complaints, excerpt: None }));
     }
-    let is_up = |one: &&ReplicaView| one.ready || one.phase == Some(Phase::Completed);
-    let elsewhere = seen.replicas.iter().filter(|one| one.current && one.host != host);
+    let is_up = |replica: &&ReplicaView| replica.ready || replica.phase == Some(Phase::Completed);
+    let elsewhere = seen.replicas.iter().filter(|replica| replica.current && replica.host != host);
     let all_up = elsewhere.clone().filter(is_up).count() == elsewhere.count();
     (seen.host.leaving.is_empty() && all_up).then_some(Ok(()))
 }

@@ -40,7 +40,7 @@ pub(crate) struct ExitTracker {
     /// Runs that had ended before the command began, or that are in `all`.
     known: BTreeSet<Run>,
     /// Replicas that had ended before, and do not run again because others of their service are running.
-    rest: BTreeSet<ReplicaId>,
+    already_exited: BTreeSet<ReplicaId>,
     all: Vec<Exit>,
 }
 
@@ -48,16 +48,19 @@ impl ExitTracker {
     /// Creates an empty list. `before` is the state of the app before the command changed it.
     pub(crate) fn new(rules: ExitRules, before: Option<&AppDetail>) -> Self {
         let replicas = before.map(|detail| detail.replicas.as_slice()).unwrap_or_default();
-        let exit = |one: &ReplicaView| before.and_then(|detail| exit(detail, one));
-        let ended: Vec<&ReplicaView> = replicas.iter().filter(|one| exit(one).is_some()).collect();
+        let exit = |replica: &ReplicaView| before.and_then(|detail| exit(detail, replica));
+        let exited: Vec<&ReplicaView> =
+            replicas.iter().filter(|replica| exit(replica).is_some()).collect();
         let runs = |service: &ServiceName| {
-            replicas.iter().any(|one| one.replica.service == *service && exit(one).is_none())
+            replicas
+                .iter()
+                .any(|replica| replica.replica.service == *service && exit(replica).is_none())
         };
-        let rest = ended.iter().filter(|one| runs(&one.replica.service));
+        let rest = exited.iter().filter(|replica| runs(&replica.replica.service));
         Self {
             rules,
-            known: ended.iter().map(|one| run(one)).collect(),
-            rest: rest.map(|one| one.replica.clone()).collect(),
+            known: exited.iter().map(|replica| run(replica)).collect(),
+            already_exited: rest.map(|replica| replica.replica.clone()).collect(),
             all: Vec::new(),
         }
     }
@@ -65,7 +68,7 @@ impl ExitTracker {
     /// Returns the containers that have exited since the last call, failed ones first.
     pub(crate) fn observe(&mut self, detail: &AppDetail) -> Vec<Exit> {
         let mut new: Vec<Exit> = Vec::new();
-        for replica in detail.replicas.iter().filter(|one| one.current) {
+        for replica in detail.replicas.iter().filter(|replica| replica.current) {
             if let Some(exit) =
                 exit(detail, replica).filter(|_| self.is_tracked(&replica.replica.service))
                 && self.known.insert(run(replica))
@@ -96,19 +99,21 @@ impl ExitTracker {
 
     /// Returns true if all containers to wait for have exited and will not restart.
     pub(crate) fn are_complete(&self, detail: &AppDetail) -> bool {
-        let mut counted = detail.services.iter().filter(|one| self.is_tracked(&one.service));
+        let mut counted =
+            detail.services.iter().filter(|service| self.is_tracked(&service.service));
         counted.all(|service| {
-            let mut mine = replicas(detail, &service.service);
-            mine.clone().count() >= service.wanted as usize
-                && mine.all(|one| self.is_finished(detail, one))
+            let mut matching = replicas(detail, &service.service);
+            matching.clone().count() >= service.wanted as usize
+                && matching.all(|replica| self.is_finished(detail, replica))
         })
     }
 
     /// Returns true if all containers of the app have started.
     pub(crate) fn have_started(&self, detail: &AppDetail) -> bool {
         detail.services.iter().all(|service| {
-            let is_up =
-                |one: &&ReplicaView| one.current && (one.ready || self.is_finished(detail, one));
+            let is_up = |replica: &&ReplicaView| {
+                replica.current && (replica.ready || self.is_finished(detail, replica))
+            };
             let up = replicas(detail, &service.service).filter(is_up);
             up.count() >= service.wanted as usize
         })
@@ -120,7 +125,7 @@ impl ExitTracker {
         let is_new = || self.all.iter().any(|exit| exit.replica == replica.replica);
         has_ended
             && (!self.is_tracked(&replica.replica.service)
-                || self.rest.contains(&replica.replica)
+                || self.already_exited.contains(&replica.replica)
                 || is_new())
     }
 
@@ -150,7 +155,7 @@ fn replicas<'d>(
     detail: &'d AppDetail,
     service: &'d ServiceName,
 ) -> impl Iterator<Item = &'d ReplicaView> + Clone {
-    detail.replicas.iter().filter(move |one| one.replica.service == *service)
+    detail.replicas.iter().filter(move |replica| replica.replica.service == *service)
 }
 
 fn run(replica: &ReplicaView) -> Run {
@@ -159,7 +164,7 @@ fn run(replica: &ReplicaView) -> Run {
 
 /// Returns the exit of a container that is not running.
 fn exit(detail: &AppDetail, replica: &ReplicaView) -> Option<Exit> {
-    let service = detail.services.iter().find(|one| one.service == replica.replica.service);
+    let service = detail.services.iter().find(|service| service.service == replica.replica.service);
     // Otherwise, it is only waiting for its dependencies.
     let stays_stopped = service.and_then(|service| service.held).is_some_and(Held::is_stopped);
     let restarts = match replica.phase {
@@ -187,15 +192,17 @@ fn exit(detail: &AppDetail, replica: &ReplicaView) -> Option<Exit> {
 pub(crate) fn start_error(detail: &AppDetail, app: &AppName) -> Option<CliError> {
     let mut failed = failure_logs::failed_replicas(detail).peekable();
     let is_it = detail.failed && failed.peek().is_some();
-    (is_it && failed.all(|one| one.exit_code.is_none())).then(|| follow::failure(detail, app))
+    (is_it && failed.all(|replica| replica.exit_code.is_none()))
+        .then(|| follow::failure(detail, app))
 }
 
 /// Returns the services whose containers have all completed. They only run again on request.
 pub(crate) fn completed(detail: &AppDetail) -> BTreeSet<ServiceName> {
     let services = detail.services.iter().map(|service| &service.service);
     let is_over = |service: &&ServiceName| {
-        let mut mine = replicas(detail, service);
-        mine.clone().next().is_some() && mine.all(|one| one.phase == Some(Phase::Completed))
+        let mut matching = replicas(detail, service);
+        matching.clone().next().is_some()
+            && matching.all(|replica| replica.phase == Some(Phase::Completed))
     };
     services.filter(is_over).cloned().collect()
 }

@@ -27,7 +27,7 @@ pub(crate) fn failed_replicas(detail: &AppDetail) -> impl Iterator<Item = &Repli
 
 /// Returns their last lines in the format of `muster logs`, or `None` if there are none.
 pub(crate) async fn failure_logs(client: &Client, detail: &AppDetail) -> Option<String> {
-    let mut said = Vec::new();
+    let mut log_lines = Vec::new();
     for replica in failed_replicas(detail).take(REPLICAS_MAX) {
         let query = LogsQuery {
             services: vec![replica.replica.service.clone()],
@@ -39,11 +39,11 @@ pub(crate) async fn failure_logs(client: &Client, detail: &AppDetail) -> Option<
             let Ok(mut lines) = client.logs(&query).await else { return };
             while let Some(Ok(line)) = lines.next().await {
                 let name = show::log_name(&line.replica);
-                said.push(format!("{name} | {}", printer::uncoloured(&line.line)));
+                log_lines.push(format!("{name} | {}", printer::uncoloured(&line.line)));
             }
         };
         // After a timeout, show the lines so far.
         let _ = timeout(READ_TIMEOUT, reading).await;
     }
-    (!said.is_empty()).then(|| said.join("\n"))
+    (!log_lines.is_empty()).then(|| log_lines.join("\n"))
 }

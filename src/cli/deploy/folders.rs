@@ -33,7 +33,7 @@ struct FolderVolume<'w> {
     volume: String,
     /// Whether the cluster has the volume.
     exists: bool,
-    about: FolderStats,
+    stats: FolderStats,
 }
 
 /// Content of a folder.
@@ -43,18 +43,18 @@ struct FolderStats {
     /// Size without holes.
     bytes: u64,
     /// Number of files and folders with extended attributes or ACLs, and the first of them.
-    attributed: Option<(usize, PathBuf)>,
+    with_xattrs: Option<(usize, PathBuf)>,
 }
 
 impl FolderVolume<'_> {
     fn is_copied(&self) -> bool {
-        !self.exists && self.about.files > 0
+        !self.exists && self.stats.files > 0
     }
 
     /// Returns what happens with the folder, unless it is empty.
     fn advice(&self) -> Option<Advice> {
-        let Self { folder: Folder { path, .. }, volume, exists, about } = self;
-        let FolderStats { files, bytes, attributed: _ } = about;
+        let Self { folder: Folder { path, .. }, volume, exists, stats } = self;
+        let FolderStats { files, bytes, with_xattrs: _ } = stats;
         let (message, hint) = match exists {
             true => {
                 let message = format!(
@@ -63,8 +63,8 @@ impl FolderVolume<'_> {
                 (message, Some("copy single files with `muster cp`".to_owned()))
             }
             false => {
-                let what = format!("{}, {}", show::count(*files, "file"), show::bytes(*bytes));
-                (format!("`{path}` ({what}) is copied once, to volume `{volume}`"), None)
+                let summary = format!("{}, {}", show::count(*files, "file"), show::bytes(*bytes));
+                (format!("`{path}` ({summary}) is copied once, to volume `{volume}`"), None)
             }
         };
         (*files > 0).then_some(Advice { message, hint })
@@ -72,7 +72,7 @@ impl FolderVolume<'_> {
 
     /// Returns what the copy loses, if anything.
     fn warning(&self) -> Option<Advice> {
-        let (n, first) = self.about.attributed.as_ref().filter(|_| self.is_copied())?;
+        let (n, first) = self.stats.with_xattrs.as_ref().filter(|_| self.is_copied())?;
         let more = if *n > 1 { format!(" and {} more", n - 1) } else { String::new() };
         let message = format!(
             "the extended attributes and ACLs of `{}`{more} are not copied",
@@ -94,7 +94,7 @@ pub(crate) async fn notes(
     client: &Client,
 ) -> Result<Vec<Advice>, CliError> {
     let found = find(wanted, revision, client).await?;
-    Ok(found.iter().flat_map(|one| [one.advice(), one.warning()]).flatten().collect())
+    Ok(found.iter().flat_map(|volume| [volume.advice(), volume.warning()]).flatten().collect())
 }
 
 /// Copies the folders whose volumes do not exist yet to the hosts where their services will run.
@@ -117,7 +117,7 @@ pub(crate) async fn send(
         one.advice().into_iter().for_each(|advice| context.printer.say(&line(advice)));
         one.warning().into_iter().for_each(|warning| context.printer.warn(&line(warning)));
     }
-    let new: Vec<&FolderVolume<'_>> = found.iter().filter(|one| one.is_copied()).collect();
+    let new: Vec<&FolderVolume<'_>> = found.iter().filter(|volume| volume.is_copied()).collect();
     if new.is_empty() {
         return Ok(());
     }
@@ -129,15 +129,15 @@ pub(crate) async fn send(
             None => client.status().await?.name,
         };
         let path = Path::new(&folder.path);
-        let about = fs::metadata(path).map_err(|error| read_error(path, &error))?;
+        let metadata = fs::metadata(path).map_err(|error| read_error(path, &error))?;
         let request = FillVolume {
             app: revision.app.clone(),
             key: folder.volume.clone(),
             name: volume.clone(),
             service: folder.service.clone(),
             host,
-            owner: (about.uid(), about.gid()),
-            mode: about.mode() & 0o7777,
+            owner: (metadata.uid(), metadata.gid()),
+            mode: metadata.mode() & 0o7777,
         };
         copy::fill(context, client, path, &request).await?;
     }
@@ -147,8 +147,8 @@ pub(crate) async fn send(
 /// Returns the host where a service that mounts the folder will run.
 fn host_of(preview: &PlanPreview, folder: &Folder) -> Option<String> {
     let prefix = format!("{}/", folder.service);
-    let mut mine = preview.changes.iter().filter(|change| change.subject.starts_with(&prefix));
-    mine.find(|change| !change.host.is_empty()).map(|change| change.host.clone())
+    let mut matching = preview.changes.iter().filter(|change| change.subject.starts_with(&prefix));
+    matching.find(|change| !change.host.is_empty()).map(|change| change.host.clone())
 }
 
 async fn find<'w>(
@@ -157,7 +157,8 @@ async fn find<'w>(
     client: &Client,
 ) -> Result<Vec<FolderVolume<'w>>, CliError> {
     let folders = wanted.translation.folders.iter();
-    let folders = folders.filter_map(|one| Some((one, revision.volumes.get(&one.volume)?)));
+    let folders =
+        folders.filter_map(|folder| Some((folder, revision.volumes.get(&folder.volume)?)));
     let folders: Vec<_> = folders.map(|(one, spec)| (one, spec.name.clone())).collect();
     if folders.is_empty() {
         return Ok(Vec::new());
@@ -170,7 +171,7 @@ async fn find<'w>(
     let all = client.volumes().await?;
     let is_there = |name: &str| {
         let mut volumes = all.hosts.iter().flat_map(|host| &host.volumes);
-        volumes.any(|one| one.volume.name == name)
+        volumes.any(|volume| volume.volume.name == name)
     };
     let mut found = Vec::new();
     for (folder, volume) in folders {
@@ -180,9 +181,9 @@ async fn find<'w>(
         let exists = is_whole || is_used.into_iter().any(|spec| spec.name == volume);
         let path = PathBuf::from(&folder.path);
         let measured = tokio::task::spawn_blocking(move || scan(&path)).await;
-        let about =
+        let stats =
             measured.unwrap_or_else(|error| Err(CliError::cluster(format!("bug: {error}"))))?;
-        let one = FolderVolume { folder, volume, exists, about };
+        let one = FolderVolume { folder, volume, exists, stats };
         if let Some(silent) = all.silent.first().filter(|_| one.is_copied()) {
             let message = format!(
                 "host `{}` does not respond, and may already have the data of `{}`",
@@ -191,8 +192,8 @@ async fn find<'w>(
             return Err(CliError::cluster(message)
                 .hint("try again when it is back, or remove it with `muster node rm`"));
         }
-        if one.is_copied() && one.about.bytes > BYTES_MAX {
-            let (bytes, most) = (show::bytes(one.about.bytes), show::bytes(BYTES_MAX));
+        if one.is_copied() && one.stats.bytes > BYTES_MAX {
+            let (bytes, most) = (show::bytes(one.stats.bytes), show::bytes(BYTES_MAX));
             let message = format!("`{}` has {bytes}, but at most {most} are copied", folder.path);
             return Err(CliError::user(message)
                 .hint("copy it to a host, and run `up` there, or use a named volume"));
@@ -210,21 +211,21 @@ fn scan(folder: &Path) -> Result<FolderStats, CliError> {
     while let Some(path) = paths.pop() {
         let shown: PathBuf = path.components().collect();
         let failed = |error: io::Error| read_error(&shown, &error);
-        let about = match fs::symlink_metadata(&path) {
+        let metadata = match fs::symlink_metadata(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             about => about.map_err(failed)?,
         };
         if has_xattrs(&path, &mut names).map_err(failed)? {
-            content.attributed.get_or_insert_with(|| (0, shown.clone())).0 += 1;
+            content.with_xattrs.get_or_insert_with(|| (0, shown.clone())).0 += 1;
         }
-        if about.is_dir() {
+        if metadata.is_dir() {
             for entry in fs::read_dir(&shown).map_err(failed)? {
                 paths.push(entry.map_err(failed)?.path());
             }
             continue;
         }
         content.files += 1;
-        content.bytes += about.len().min(about.blocks() * 512);
+        content.bytes += metadata.len().min(metadata.blocks() * 512);
     }
     Ok(content)
 }
@@ -257,7 +258,7 @@ mod tests {
         fs::create_dir(at("inner")).expect("the folder is ours");
         assert_eq!(scan(folder.path()), Ok(FolderStats::default()));
         fs::write(at("inner/file"), "text").expect("the folder is ours");
-        assert_eq!(scan(folder.path()), Ok(FolderStats { files: 1, bytes: 4, attributed: None }));
+        assert_eq!(scan(folder.path()), Ok(FolderStats { files: 1, bytes: 4, with_xattrs: None }));
     }
 
     #[test]
@@ -268,7 +269,7 @@ mod tests {
         for path in [&path, folder.path()] {
             rustix::fs::setxattr(path, "user.key", b"", rustix::fs::XattrFlags::empty()).unwrap();
         }
-        let attributed = Some((2, folder.path().to_owned()));
-        assert_eq!(scan(folder.path()), Ok(FolderStats { files: 1, bytes: 0, attributed }));
+        let with_xattrs = Some((2, folder.path().to_owned()));
+        assert_eq!(scan(folder.path()), Ok(FolderStats { files: 1, bytes: 0, with_xattrs }));
     }
 }

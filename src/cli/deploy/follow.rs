@@ -57,7 +57,7 @@ pub(crate) struct Goal<'a> {
     /// When to stop waiting.
     pub(crate) until: Until<'a>,
     /// Maximum time to wait; `None` means no limit.
-    pub(crate) limit: Option<Duration>,
+    pub(crate) timeout: Option<Duration>,
 }
 
 /// Like [`follow`], for the revision that the app has now.
@@ -77,7 +77,7 @@ pub(crate) async fn follow_current(
         return Err(removed_error(app));
     }
     let submitted = Submitted { revision, sequence, changed: false, stored: 0, alive: 0 };
-    let goal = Goal { app, submitted: &submitted, until, limit: Some(limit) };
+    let goal = Goal { app, submitted: &submitted, until, timeout: Some(limit) };
     follow(context, &client, &goal).await.map(drop)
 }
 
@@ -105,17 +105,17 @@ pub(crate) async fn follow(
     goal: &Goal<'_>,
 ) -> Result<Option<AppDetail>, CliError> {
     let mut progress = Bars::new(&context.printer);
-    let begun = Instant::now();
-    let mut heard = Instant::now();
+    let started = Instant::now();
+    let mut last_heard = Instant::now();
     let mut last: Option<AppDetail> = None;
     let mut moved = Instant::now();
-    let mut told = false;
+    let mut announced = false;
     let mut start = (goal.until == Until::Started).then(StartTracker::default);
     let mut updates = AppProgress::new(client, goal.app);
     let result = loop {
         match updates.next().await {
             Ok(mut detail) => {
-                heard = Instant::now();
+                last_heard = Instant::now();
                 if let Until::Using(users) = goal.until {
                     detail.replicas.retain(|replica| users.includes(replica));
                 }
@@ -128,12 +128,12 @@ pub(crate) async fn follow(
                 }
                 let mut end = evaluate(&detail, goal, start.as_mut(), moved.elapsed());
                 if end.is_none()
-                    && !told
+                    && !announced
                     && (matches!(goal.until, Until::Ready | Until::Settled | Until::Using(_))
                         || moved.elapsed() >= EXPLAIN_DELAY)
                     && let Some(message) = monitoring_message(&detail, goal)
                 {
-                    told = true;
+                    announced = true;
                     context.printer.say(&message);
                 }
                 if end.is_none() && moved.elapsed() >= STALL_TIMEOUT {
@@ -145,7 +145,7 @@ pub(crate) async fn follow(
                 }
             }
             Err(error) if error.is_not_found() => {
-                heard = Instant::now();
+                last_heard = Instant::now();
                 let had_arrived = last.take().is_some_and(|last| has_revision(&last, goal));
                 if goal.until == Until::Removed {
                     break Ok(());
@@ -155,7 +155,7 @@ pub(crate) async fn follow(
                 }
                 // The coordinator has accepted a new app, which this agent does not know yet.
             }
-            Err(error) if is_transient(&error) && heard.elapsed() < RESPONSE_TIMEOUT => {
+            Err(error) if is_transient(&error) && last_heard.elapsed() < RESPONSE_TIMEOUT => {
                 context.printer.detail(&error.to_string());
             }
             Err(error) => {
@@ -163,7 +163,7 @@ pub(crate) async fn follow(
                 break Err(CliError { kind: Kind::Cluster, ..error });
             }
         }
-        if let Some(limit) = goal.limit.filter(|limit| begun.elapsed() >= *limit) {
+        if let Some(limit) = goal.timeout.filter(|limit| started.elapsed() >= *limit) {
             break Err(timeout_error(goal.app, limit));
         }
     };
@@ -222,7 +222,8 @@ fn evaluate(
     }
     let serves = match goal.until {
         Until::Serving(monitored) => {
-            !detail.watched.is_empty() && !detail.watched.iter().any(|one| monitored.contains(one))
+            !detail.watched.is_empty()
+                && !detail.watched.iter().any(|name| monitored.contains(name))
         }
         Until::Ready | Until::Settled | Until::Started | Until::Removed | Until::Using(_) => false,
     };
@@ -239,25 +240,27 @@ fn monitoring_message(detail: &AppDetail, goal: &Goal<'_>) -> Option<String> {
 
 /// Returns true if an update or its rollback is paused, so that the app will not settle.
 fn is_paused(detail: &AppDetail) -> bool {
-    let mut rollouts = detail.services.iter().filter_map(|one| one.rollout.as_ref());
-    rollouts.any(|one| matches!(one.stage, Stage::Paused | Stage::RollbackPaused))
+    let mut rollouts = detail.services.iter().filter_map(|service| service.rollout.as_ref());
+    rollouts.any(|rollout| matches!(rollout.stage, Stage::Paused | Stage::RollbackPaused))
 }
 
 /// Returns an error for updates that failed, once nothing changes any more.
 fn rollout_error(detail: &AppDetail, app: &AppName) -> Option<CliError> {
-    let ended = |one: &&ServiceView| match one.rollout.as_ref().map(|rollout| rollout.stage) {
-        Some(Stage::Paused | Stage::RollbackPaused | Stage::RolledBack) => true,
-        Some(Stage::Rolling | Stage::Canary | Stage::RollingBack) | None => false,
-    };
-    let moves = |one: &ServiceView| one.rollout.as_ref().is_some_and(|r| r.stage.is_moving());
+    let has_ended =
+        |service: &&ServiceView| match service.rollout.as_ref().map(|rollout| rollout.stage) {
+            Some(Stage::Paused | Stage::RollbackPaused | Stage::RolledBack) => true,
+            Some(Stage::Rolling | Stage::Canary | Stage::RollingBack) | None => false,
+        };
+    let moves =
+        |service: &ServiceView| service.rollout.as_ref().is_some_and(|r| r.stage.is_moving());
     if detail.services.iter().any(moves) {
         return None;
     }
-    let ended = detail.services.iter().filter(ended);
-    let complaints: Vec<ErrorMessage> = ended
-        .filter_map(|one| {
-            let hint = format!("check its output with `muster logs -p {app} {}`", one.service);
-            Some(ErrorMessage { message: show::rollout(one)?, hint: Some(hint) })
+    let finished = detail.services.iter().filter(has_ended);
+    let complaints: Vec<ErrorMessage> = finished
+        .filter_map(|service| {
+            let hint = format!("check its output with `muster logs -p {app} {}`", service.service);
+            Some(ErrorMessage { message: show::rollout(service)?, hint: Some(hint) })
         })
         .collect();
     let error = CliError { kind: Kind::User, complaints, excerpt: None };
@@ -268,17 +271,24 @@ fn rollout_error(detail: &AppDetail, app: &AppName) -> Option<CliError> {
 pub(crate) fn earlier_failures(detail: &AppDetail) -> Vec<String> {
     let app = &detail.summary.app;
     let error = rollout_error(detail, app).or_else(|| detail.failed.then(|| failure(detail, app)));
-    error.into_iter().flat_map(|error| error.complaints).map(|one| one.message).collect()
+    error.into_iter().flat_map(|error| error.complaints).map(|message| message.message).collect()
 }
 
 /// Returns true if a replica or an update has changed.
 pub(crate) fn has_progressed(before: &AppDetail, now: &AppDetail) -> bool {
-    let state = |one: &ReplicaView| {
-        (one.replica.clone(), one.host.clone(), one.phase, one.ready, one.current, one.restarts)
+    let state = |replica: &ReplicaView| {
+        (
+            replica.replica.clone(),
+            replica.host.clone(),
+            replica.phase,
+            replica.ready,
+            replica.current,
+            replica.restarts,
+        )
     };
     let all = |detail: &AppDetail| detail.replicas.iter().map(state).collect::<Vec<_>>();
     let stages = |detail: &AppDetail| {
-        detail.services.iter().map(|one| one.rollout.clone()).collect::<Vec<_>>()
+        detail.services.iter().map(|service| service.rollout.clone()).collect::<Vec<_>>()
     };
     before.summary.sequence != now.summary.sequence
         || all(before) != all(now)
@@ -372,9 +382,12 @@ mod tests {
     fn unschedulable_replica_fails_with_the_reason() {
         assert!(stall_error(&detail(false, false)).is_none(), "it may still come");
         let error = stall_error(&detail(false, true)).expect("no host fits");
-        let said = &error.complaints[0];
-        assert_eq!(said.message, "replica `web/1` cannot run: no host fits: port taken (3 hosts)");
-        assert!(said.hint.is_some());
+        let message = &error.complaints[0];
+        assert_eq!(
+            message.message,
+            "replica `web/1` cannot run: no host fits: port taken (3 hosts)"
+        );
+        assert!(message.hint.is_some());
     }
 
     fn submitted() -> Submitted {
@@ -384,17 +397,17 @@ mod tests {
     #[test]
     fn monitoring_message_is_omitted_for_short_waits() {
         let (app, submitted) = (AppName::new("shop"), submitted());
-        let goal = Goal { app: &app, submitted: &submitted, until: Until::Ready, limit: None };
-        let said = |watched_ms, sequence| {
+        let goal = Goal { app: &app, submitted: &submitted, until: Until::Ready, timeout: None };
+        let message_for = |watched_ms, sequence| {
             let mut detail = AppDetail { watched_ms, ..detail(true, false) };
             detail.summary.sequence = sequence;
             monitoring_message(&detail, &goal)
         };
         let message = "all replicas are running; watching them for 5 s";
-        assert_eq!(said(Some(4_800), 2).as_deref(), Some(message));
-        assert_eq!(said(Some(900), 2), None, "it is over in a moment");
-        assert_eq!(said(Some(4_800), 1), None, "that is the revision before");
-        assert_eq!(said(None, 2), None);
+        assert_eq!(message_for(Some(4_800), 2).as_deref(), Some(message));
+        assert_eq!(message_for(Some(900), 2), None, "it is over in a moment");
+        assert_eq!(message_for(Some(4_800), 1), None, "that is the revision before");
+        assert_eq!(message_for(None, 2), None);
     }
 
     #[test]

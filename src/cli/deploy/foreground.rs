@@ -68,9 +68,10 @@ impl<'c> Session<'c> {
         let revision = &translation.revision;
         let printed =
             args.attached_services(revision, &selected, &translation.foreground.silent)?;
-        let dependencies = revision.deployments.values().flat_map(|one| &one.depends_on);
-        let awaited =
-            dependencies.filter(|(_, one)| one.condition == Condition::CompletedSuccessfully);
+        let dependencies =
+            revision.deployments.values().flat_map(|deployment| &deployment.depends_on);
+        let awaited = dependencies
+            .filter(|(_, dependency)| dependency.condition == Condition::CompletedSuccessfully);
         let rules = ExitRules {
             on_exit: args.on_exit(),
             exit_code_from: args.exit_code_from.as_ref().map(ServiceName::new),
@@ -144,7 +145,7 @@ impl<'c> Session<'c> {
 
     /// Stops the services. If the user interrupts this, kills them and returns true.
     async fn stop(&mut self, signals: &mut Signals) -> Result<bool, CliError> {
-        let begun = Instant::now();
+        let start = Instant::now();
         let printer = &self.context.printer;
         printer.say("stopping the services; press Ctrl-C to kill them");
         let mut state = Held::Stopped;
@@ -156,7 +157,7 @@ impl<'c> Session<'c> {
                     if let Some(detail) = detail? {
                         self.exits.observe(&detail);
                     }
-                    let time = show::elapsed(begun.elapsed());
+                    let time = show::elapsed(start.elapsed());
                     printer.say(&format!("stopped app `{}` after {time}", self.app));
                     return Ok(state == Held::Killed);
                 }
@@ -201,7 +202,7 @@ async fn halt(
     let mut change = Change::of(app, services, context).await?;
     change.hold(state, grace);
     let applied =
-        apply(context, &context.client(), change.request("up"), Wait::UpTo(STOP_TIMEOUT)).await?;
+        apply(context, &context.client(), change.request("up"), Wait::Ready(STOP_TIMEOUT)).await?;
     Ok(applied.app)
 }
 
@@ -211,23 +212,33 @@ struct AppWatcher<'c> {
     app: AppName,
     /// Sequence number of the submitted revision.
     sequence: u64,
-    limit: Option<Duration>,
-    begun: Instant,
+    timeout: Option<Duration>,
+    started: Instant,
     /// Last response of the agent.
-    heard: Instant,
+    last_response: Instant,
     /// Last progress of a replica.
-    moved: Instant,
+    last_progress: Instant,
     last: Option<AppDetail>,
     /// Progress of the start; `None` once all containers have started.
     bars: Option<Bars<'c>>,
 }
 
 impl<'c> AppWatcher<'c> {
-    fn new(context: &'c Context, app: &AppName, sequence: u64, limit: Option<Duration>) -> Self {
+    fn new(context: &'c Context, app: &AppName, sequence: u64, timeout: Option<Duration>) -> Self {
         let now = Instant::now();
-        let (begun, heard, moved) = (now, now, now);
+        let (started, last_response, last_progress) = (now, now, now);
         let bars = Some(Bars::new(&context.printer));
-        Self { context, app: app.clone(), sequence, limit, begun, heard, moved, last: None, bars }
+        Self {
+            context,
+            app: app.clone(),
+            sequence,
+            timeout,
+            started,
+            last_response,
+            last_progress,
+            last: None,
+            bars,
+        }
     }
 
     /// Waits until containers have exited.
@@ -243,15 +254,18 @@ impl<'c> AppWatcher<'c> {
                     return self.on_removed(exits);
                 }
                 Err(error) if error.is_not_found() => None,
-                Err(error) if is_transient(&error) && self.heard.elapsed() < RESPONSE_TIMEOUT => {
+                Err(error)
+                    if is_transient(&error) && self.last_response.elapsed() < RESPONSE_TIMEOUT =>
+                {
                     self.check_timeout()?;
                     continue;
                 }
                 Err(error) => return Err(error.into()),
             };
-            self.heard = Instant::now();
+            self.last_response = Instant::now();
             // The agent may not have the app or the revision yet.
-            let Some(detail) = detail.filter(|one| one.summary.sequence >= self.sequence) else {
+            let Some(detail) = detail.filter(|detail| detail.summary.sequence >= self.sequence)
+            else {
                 self.check_timeout()?;
                 continue;
             };
@@ -282,7 +296,7 @@ impl<'c> AppWatcher<'c> {
 
     /// Returns an error if the containers have not started in time.
     fn check_timeout(&self) -> Result<(), CliError> {
-        match self.limit.filter(|limit| self.bars.is_some() && self.begun.elapsed() >= *limit) {
+        match self.timeout.filter(|limit| self.bars.is_some() && self.started.elapsed() >= *limit) {
             Some(limit) => Err(follow::timeout_error(&self.app, limit)),
             None => Ok(()),
         }
@@ -299,9 +313,9 @@ impl<'c> AppWatcher<'c> {
         }
         self.bars = Some(bars);
         if self.last.as_ref().is_none_or(|last| follow::has_progressed(last, detail)) {
-            self.moved = Instant::now();
+            self.last_progress = Instant::now();
         }
-        let waits = self.moved.elapsed() >= follow::STALL_TIMEOUT;
+        let waits = self.last_progress.elapsed() >= follow::STALL_TIMEOUT;
         let stuck = if waits { follow::stall_error(detail) } else { None };
         match exits::start_error(detail, &self.app).or(stuck) {
             Some(error) => Err(error),

@@ -38,8 +38,8 @@ pub(crate) fn parse_grace(text: &str) -> Result<u32, String> {
 
 /// Returns the services with containers that a person has stopped with Docker.
 pub(crate) fn manually_stopped(detail: &AppDetail) -> BTreeSet<ServiceName> {
-    let stopped = detail.replicas.iter().filter(|one| one.past.stopped_by_hand);
-    stopped.map(|one| one.replica.service.clone()).collect()
+    let stopped = detail.replicas.iter().filter(|replica| replica.past.stopped_by_hand);
+    stopped.map(|replica| replica.replica.service.clone()).collect()
 }
 
 pub(crate) fn request_action(deployment: &mut Deployment, action: ContainerAction) {

@@ -21,9 +21,9 @@ use muster_translate::{LocationIndex, Note, Translation, Verdict};
 ///
 /// If the name is invalid, or the file cannot be loaded.
 pub(crate) fn app_name(args: &ProjectArgs) -> Result<AppName, CliError> {
-    let given = args.rest.project_name.clone();
-    let given = given.or_else(|| std::env::var("COMPOSE_PROJECT_NAME").ok());
-    match given.filter(|name| !name.is_empty()) {
+    let explicit = args.rest.project_name.clone();
+    let explicit = explicit.or_else(|| std::env::var("COMPOSE_PROJECT_NAME").ok());
+    match explicit.filter(|name| !name.is_empty()) {
         Some(name) if AppName::new(&name).is_valid() => Ok(AppName::new(name)),
         Some(name) => Err(CliError::user(format!("invalid project name `{name}`"))
             .hint("use lower-case letters, digits, `-` and `_`, starting with a letter or digit")),
@@ -214,8 +214,8 @@ pub(crate) fn translate_project(
         print_note(note, &places, context);
     }
     if translation.refusals.is_empty() {
-        if let Some(elsewhere) = context.remote() {
-            reject_local_data(&translation.revision, elsewhere.name())?;
+        if let Some(remote) = context.remote() {
+            reject_local_data(&translation.revision, remote.name())?;
         }
         let folder = loaded.project.working_dir.to_string_lossy().into_owned();
         let host = one_host::selected_host(&loaded.project.environment);
@@ -297,9 +297,9 @@ fn print_note(note: &Note, places: &LocationIndex<'_>, context: &Context) {
         Verdict::Ignored => Paint::Yellow.on("warning:"),
         Verdict::Done | Verdict::Approximated | Verdict::Refused => Paint::Cyan.on("note:"),
     };
-    let place = location_suffix(places, &note.path);
+    let location = location_suffix(places, &note.path);
     let Note { path, verdict, reason, remedy } = note;
-    context.printer.say(&format!("{word} `{path}`{place} is {verdict}: {reason}"));
+    context.printer.say(&format!("{word} `{path}`{location} is {verdict}: {reason}"));
     if let Some(remedy) = remedy {
         context.printer.say(&format!("  {} {remedy}", Paint::Cyan.on("hint:")));
     }

@@ -37,7 +37,9 @@ pub(crate) fn pin_to(host: &str, revision: &mut Revision) {
 
 fn has_host(deployment: &Deployment) -> bool {
     let mut constraints = deployment.placement.constraints.iter();
-    constraints.any(|one| one.equal && HOST_ATTRIBUTES.contains(&one.attribute.as_str()))
+    constraints.any(|constraint| {
+        constraint.equal && HOST_ATTRIBUTES.contains(&constraint.attribute.as_str())
+    })
 }
 
 /// Checks that the cluster has this host.
@@ -68,18 +70,22 @@ pub(crate) async fn report_remote(
     // A machine that is no host has no containers at all.
     let is_host = context.dialect == Dialect::Compose && context.remote().is_none();
     let Some(detail) = detail.filter(|_| is_host) else { return Ok(()) };
-    let here = client.status().await?.name;
-    if let Some(advice) = advice(detail, &here) {
+    let local_host = client.status().await?.name;
+    if let Some(advice) = advice(detail, &local_host) {
         submit::show_advice(&advice, context);
     }
     Ok(())
 }
 
-fn advice(detail: &AppDetail, here: &str) -> Option<Advice> {
-    let others = detail.replicas.iter().filter(|one| !one.host.is_empty() && one.host != here);
-    let hosts: BTreeSet<String> = others.clone().map(|one| format!("`{}`", one.host)).collect();
+fn advice(detail: &AppDetail, local_host: &str) -> Option<Advice> {
+    let others = detail
+        .replicas
+        .iter()
+        .filter(|replica| !replica.host.is_empty() && replica.host != local_host);
+    let hosts: BTreeSet<String> =
+        others.clone().map(|replica| format!("`{}`", replica.host)).collect();
     let names: BTreeSet<String> =
-        others.map(|one| format!("`{}`", show::replica_name(one))).collect();
+        others.map(|replica| format!("`{}`", show::replica_name(replica))).collect();
     let mut named: Vec<String> = names.iter().take(LISTED_MAX).cloned().collect();
     if names.len() > LISTED_MAX {
         named.push(format!("{} more", names.len() - LISTED_MAX));
@@ -91,7 +97,7 @@ fn advice(detail: &AppDetail, here: &str) -> Option<Advice> {
         hosts.join(", ")
     );
     let hint = format!(
-        "for scripts that use `docker`, keep the app on this host: set `{ENV_VAR}={here}` in \
+        "for scripts that use `docker`, keep the app on this host: set `{ENV_VAR}={local_host}` in \
          `.env` or the environment, and run `up` again"
     );
     (!names.is_empty()).then_some(Advice { message, hint: Some(hint) })

@@ -36,7 +36,7 @@ struct Update {
     app: AppName,
     revision: SealedRevision,
     /// The revision that the plan is based on.
-    from: Option<RevisionId>,
+    base: Option<RevisionId>,
 }
 
 /// Output of `--json`.
@@ -57,7 +57,7 @@ pub(crate) async fn run(
     let content = input.read(&name, context).await?;
     let client = context.client();
     let mut all = of_kind(kind, context).await?.into_iter();
-    let apps = all.find(|one| one.name == name).map(|one| one.apps).unwrap_or_default();
+    let apps = all.find(|file| file.name == name).map(|file| file.apps).unwrap_or_default();
     let command = format!("{kind} rotate {}", name.name);
     let mut updates = Vec::new();
     for app in apps.iter().filter(|_| !no_update) {
@@ -68,7 +68,7 @@ pub(crate) async fn run(
         let preview = client.plan(&revision, true).await?;
         context.printer.say(&format!("app `{app}` will be updated:"));
         submit::show_plan(&preview, context)?;
-        updates.push(Update { app: app.clone(), revision, from: preview.from });
+        updates.push(Update { app: app.clone(), revision, base: preview.from });
     }
     context.set_interrupt_hint(format!(
         "the new {kind} may have been stored; apply it with `muster up`"
@@ -85,16 +85,16 @@ pub(crate) async fn run(
     }
     let wait = Wait::from_flags(detach, timeout);
     let mut applied = Vec::new();
-    for Update { app, revision, from } in updates {
-        let request = SubmitRequest::new(revision, from, command.clone()).retrying();
-        let one = apply(context, &client, request, wait).await;
-        if one.is_err() {
+    for Update { app, revision, base } in updates {
+        let request = SubmitRequest::new(revision, base, command.clone()).retrying();
+        let result = apply(context, &client, request, wait).await;
+        if result.is_err() {
             // Content that breaks one app would probably break the others.
             report_skipped(&apps[applied.len() + 1..], kind, context);
         }
-        let one = one?;
-        submit::report(&one, app.as_str(), context);
-        applied.push(one);
+        let output = result?;
+        submit::report(&output, app.as_str(), context);
+        applied.push(output);
     }
     if context.json {
         context.printer.json(&RotateOutput { stored, apps: applied })?;

@@ -32,21 +32,22 @@ impl StartTracker {
         if detail.started || detail.settled {
             return Some(Ok(()));
         }
-        let current = || detail.replicas.iter().filter(|one| one.current);
-        for one in current() {
-            let before = self.restarts.entry(one.replica.clone()).or_insert(one.restarts);
-            *before = one.restarts.min(*before);
+        let current = || detail.replicas.iter().filter(|replica| replica.current);
+        for replica in current() {
+            let before = self.restarts.entry(replica.replica.clone()).or_insert(replica.restarts);
+            *before = replica.restarts.min(*before);
         }
-        let failing: Vec<&ReplicaView> = current().filter(|one| self.is_failing(one)).collect();
-        let cannot_start = |one: &&&ReplicaView| {
-            detail.failed && one.phase == Some(Phase::Failed) && one.exit_code.is_none()
+        let failing: Vec<&ReplicaView> =
+            current().filter(|replica| self.is_failing(replica)).collect();
+        let cannot_start = |replica: &&&ReplicaView| {
+            detail.failed && replica.phase == Some(Phase::Failed) && replica.exit_code.is_none()
         };
         let lost: Vec<&ReplicaView> = failing.iter().filter(cannot_start).copied().collect();
         if !lost.is_empty() {
             return Some(Err(failure_of(lost.into_iter(), app)));
         }
         let waits = detail.replicas.iter().any(is_waiting);
-        let moves = current().any(|one| !self.is_failing(one) && is_progressing(one));
+        let moves = current().any(|replica| !self.is_failing(replica) && is_progressing(replica));
         let is_over = waits && !moves && !failing.is_empty() && unchanged >= STALL_TIMEOUT;
         is_over.then(|| Err(failure_of(failing.into_iter(), app)))
     }

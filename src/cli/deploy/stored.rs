@@ -114,7 +114,7 @@ pub(crate) async fn ls(kind: StoredKind, context: &Context) -> Result<Outcome, C
         Column::new("CREATED").optional(2),
         Column::wrapping("LABELS").optional(1),
     ];
-    context.print_list(&all, |one| &one.name.name, &columns, row)?;
+    context.print_list(&all, |file| &file.name.name, &columns, row)?;
     if all.is_empty() {
         let command = kind.command();
         context.printer.say(&format!("no {kind}s; create one with `{command} create NAME`"));
@@ -132,12 +132,12 @@ pub(crate) async fn of_kind(
     context: &Context,
 ) -> Result<Vec<StoredView>, CliError> {
     let mut all = context.client().stored().await?;
-    all.retain(|one| one.name.kind == kind);
+    all.retain(|file| file.name.kind == kind);
     Ok(all)
 }
 
-fn row(one: &StoredView) -> Vec<String> {
-    let StoredView { name, created, updated, size, labels, apps } = one;
+fn row(file: &StoredView) -> Vec<String> {
+    let StoredView { name, created, updated, size, labels, apps } = file;
     let apps: Vec<&str> = apps.iter().map(AppName::as_str).collect();
     vec![
         name.name.clone(),

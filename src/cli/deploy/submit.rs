@@ -18,7 +18,7 @@ use muster_model::Intent;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Wait {
     /// Until the app is in its desired state, or the time is over.
-    UpTo(Duration),
+    Ready(Duration),
     /// Until all containers have been started, or the time is over.
     Started(Duration),
     /// Not at all.
@@ -28,17 +28,17 @@ pub(crate) enum Wait {
 impl Wait {
     /// Returns the choice of `--detach` and `--timeout`.
     pub(crate) fn from_flags(detach: bool, timeout: Duration) -> Self {
-        if detach { Self::No } else { Self::UpTo(timeout) }
+        if detach { Self::No } else { Self::Ready(timeout) }
     }
 
     /// Returns the goal for a revision with this intent, and the timeout.
     pub(crate) fn until(self, intent: Intent) -> Option<(Until<'static>, Duration)> {
         match self {
             Self::No => None,
-            Self::UpTo(limit) | Self::Started(limit) if intent != Intent::Run => {
+            Self::Ready(limit) | Self::Started(limit) if intent != Intent::Run => {
                 Some((Until::Removed, limit))
             }
-            Self::UpTo(limit) => Some((Until::Ready, limit)),
+            Self::Ready(limit) => Some((Until::Ready, limit)),
             Self::Started(limit) => Some((Until::Started, limit)),
         }
     }
@@ -46,7 +46,7 @@ impl Wait {
     /// Does not wait for ready replicas if the command is one of Docker Compose, which only starts containers.
     pub(crate) fn for_dialect(self, dialect: Dialect) -> Self {
         match (self, dialect) {
-            (Self::UpTo(limit), Dialect::Compose) => Self::Started(limit),
+            (Self::Ready(limit), Dialect::Compose) => Self::Started(limit),
             (wait, _) => wait,
         }
     }
@@ -126,11 +126,10 @@ pub(crate) fn check_refusals(preview: &PlanPreview) -> Result<(), CliError> {
     }
     let mut complaints: Vec<ErrorMessage> = Vec::new();
     for refusal in &preview.refusals {
-        let complaint =
-            ErrorMessage { message: refusal.message.clone(), hint: refusal.hint.clone() };
+        let message = ErrorMessage { message: refusal.message.clone(), hint: refusal.hint.clone() };
         // Several images can have the same problem, such as an unreachable Docker.
-        if !complaints.contains(&complaint) {
-            complaints.push(complaint);
+        if !complaints.contains(&message) {
+            complaints.push(message);
         }
     }
     Err(CliError { kind: Kind::User, complaints, excerpt: None })
@@ -192,7 +191,7 @@ async fn await_result(
     submit: impl Future<Output = Result<Submitted, CliError>>,
     until: Option<(Until<'_>, Duration)>,
 ) -> Result<ApplyOutput, CliError> {
-    let begun = Instant::now();
+    let start = Instant::now();
     let app = request.revision.app.clone();
     let submitted = submit.await?;
     let detail = match until {
@@ -202,11 +201,11 @@ async fn await_result(
             None
         }
         Some((until, limit)) => {
-            let goal = Goal { app: &app, submitted: &submitted, until, limit: Some(limit) };
+            let goal = Goal { app: &app, submitted: &submitted, until, timeout: Some(limit) };
             follow(context, client, &goal).await?
         }
     };
-    Ok(ApplyOutput { submitted, app: detail, elapsed: begun.elapsed() })
+    Ok(ApplyOutput { submitted, app: detail, elapsed: start.elapsed() })
 }
 
 /// Submits a revision, and reports where it is stored. The agent may not have it yet.
@@ -252,7 +251,9 @@ pub(crate) fn finish(applied: &ApplyOutput, app: &str, context: &Context) -> Res
 /// Reports the result of an update to the user.
 pub(crate) fn report(applied: &ApplyOutput, app: &str, context: &Context) {
     let Some(detail) = &applied.app else { return };
-    for service in detail.services.iter().filter(|one| !detail.watched.contains(&one.service)) {
+    for service in
+        detail.services.iter().filter(|service| !detail.watched.contains(&service.service))
+    {
         if let Some(message) = show::rollout(service) {
             context.printer.say(&message);
         }

@@ -133,7 +133,7 @@ mod tests {
             ..samples::replica(service, index)
         });
         let failed = replicas.iter().any(|one| one.3 == Phase::Failed);
-        let included = all.filter(|one| users.includes(one)).collect();
+        let included = all.filter(|replica| users.includes(replica)).collect();
         let detail = AppDetail { failed, watched_ms, ..samples::detail(included, Vec::new()) };
         assert_eq!(users.result(&detail, &"shop".into()).map(|result| result.is_ok()), is_ok);
     }

@@ -22,19 +22,19 @@ pub(crate) struct Bars<'p> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Line {
     service: ServiceName,
-    mark: Status,
+    status: Status,
     ready: u32,
-    wanted: u32,
+    desired: u32,
     /// State and reason.
-    words: String,
+    message: String,
 }
 
 /// State of a service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Status {
-    Good,
-    Bad,
-    Moving,
+    Succeeded,
+    Failed,
+    InProgress,
 }
 
 impl<'p> Bars<'p> {
@@ -61,26 +61,26 @@ impl<'p> Bars<'p> {
         self.printer.clear();
         let lines = last.map(lines).unwrap_or_default();
         let width = longest(&lines);
-        for Line { service, mark, ready, wanted, words } in &lines {
-            let symbol = symbol(*mark).unwrap_or_else(|| "-".to_owned());
+        for Line { service, status, ready, desired, message } in &lines {
+            let symbol = symbol(*status).unwrap_or_else(|| "-".to_owned());
             let name = format!("{:width$}", service.as_str());
-            self.printer.say(&format!("{symbol} {name}  {ready}/{wanted}  {words}"));
+            self.printer.say(&format!("{symbol} {name}  {ready}/{desired}  {message}"));
         }
     }
 
     fn draw(&mut self, lines: &[Line]) {
         let shown: BTreeSet<&ServiceName> = lines.iter().map(|line| &line.service).collect();
         self.bars.retain(|service, bar| {
-            let stays = shown.contains(service);
-            if !stays {
+            let keep = shown.contains(service);
+            if !keep {
                 bar.finish_and_clear();
             }
-            stays
+            keep
         });
         let width = longest(lines);
         for line in lines {
             let bar = self.bar(&line.service);
-            let symbol = symbol(line.mark).map(|symbol| self.printer.moving(&symbol));
+            let symbol = symbol(line.status).map(|symbol| self.printer.moving(&symbol));
             let head = symbol.as_deref().unwrap_or("{spinner}");
             let template = format!("{head} {{prefix}}  {{bar:12}} {{pos}}/{{len}}  {{wide_msg}}");
             let style = ProgressStyle::with_template(&template)
@@ -88,9 +88,9 @@ impl<'p> Bars<'p> {
                 .progress_chars("━╸─");
             bar.set_style(style);
             bar.set_prefix(self.printer.moving(&format!("{:width$}", line.service.as_str())));
-            bar.set_length(u64::from(line.wanted));
+            bar.set_length(u64::from(line.desired));
             bar.set_position(u64::from(line.ready));
-            bar.set_message(self.printer.moving(&line.words));
+            bar.set_message(self.printer.moving(&line.message));
             bar.tick();
         }
     }
@@ -114,9 +114,9 @@ impl<'p> Bars<'p> {
 /// Returns the symbol for a service that is finished.
 fn symbol(mark: Status) -> Option<String> {
     match mark {
-        Status::Good => Some(Paint::Green.on("✓")),
-        Status::Bad => Some(Paint::Red.on("✗")),
-        Status::Moving => None,
+        Status::Succeeded => Some(Paint::Green.on("✓")),
+        Status::Failed => Some(Paint::Red.on("✗")),
+        Status::InProgress => None,
     }
 }
 
@@ -128,28 +128,29 @@ fn longest(lines: &[Line]) -> usize {
 /// too many, ready services are left out first.
 fn lines(detail: &AppDetail) -> Vec<Line> {
     let mut replicas: BTreeMap<&ServiceName, Vec<&ReplicaView>> = BTreeMap::new();
-    for one in &detail.replicas {
-        replicas.entry(&one.replica.service).or_default().push(one);
+    for replica in &detail.replicas {
+        replicas.entry(&replica.replica.service).or_default().push(replica);
     }
     let mut lines = Vec::new();
     for one in &detail.services {
-        let mine = replicas.remove(&one.service).unwrap_or_default();
-        let (mark, words) = describe_state(&mine, one.rollout.as_ref(), one.ready >= one.wanted);
-        let (service, ready, wanted) = (one.service.clone(), one.ready, one.wanted);
-        lines.push(Line { service, mark, ready, wanted, words });
+        let matching = replicas.remove(&one.service).unwrap_or_default();
+        let (status, message) =
+            describe_state(&matching, one.rollout.as_ref(), one.ready >= one.wanted);
+        let (service, ready, desired) = (one.service.clone(), one.ready, one.wanted);
+        lines.push(Line { service, status, ready, desired, message });
     }
     for (service, left) in replicas {
-        let words = format!("being removed, {} left", left.len());
+        let message = format!("being removed, {} left", left.len());
         lines.push(Line {
             service: service.clone(),
-            mark: Status::Moving,
+            status: Status::InProgress,
             ready: 0,
-            wanted: 0,
-            words,
+            desired: 0,
+            message,
         });
     }
     if lines.len() > BARS_MAX {
-        lines.sort_by_key(|line| line.mark == Status::Good);
+        lines.sort_by_key(|line| line.status == Status::Succeeded);
         lines.truncate(BARS_MAX);
     }
     lines.sort_by(|a, b| a.service.cmp(&b.service));
@@ -163,13 +164,13 @@ fn describe_state(
     all: bool,
 ) -> (Status, String) {
     let mut left: BTreeMap<Blocker, Vec<&ReplicaView>> = BTreeMap::new();
-    for one in replicas {
-        if let Some(step) = blocker(one) {
-            left.entry(step).or_default().push(one);
+    for replica in replicas {
+        if let Some(step) = blocker(replica) {
+            left.entry(step).or_default().push(replica);
         }
     }
     let first = left.first_key_value().map(|(step, those)| (*step, those[0], those.len()));
-    let now = first.map(|(step, one, n)| step.describe(one, n));
+    let now = first.map(|(step, replica, n)| step.describe(replica, n));
     let update = rollout.map(|rollout| describe_update(rollout, now.is_none()));
     let message = match (update, now) {
         (Some(update), Some(now)) => format!("{update}, {now}"),
@@ -177,22 +178,23 @@ fn describe_state(
         (None, Some(now)) => now,
         (None, None) if !all => "waiting".to_owned(),
         (None, None) => {
-            let is_over = |one: &&ReplicaView| one.phase == Some(Phase::Completed);
+            let is_over = |replica: &&ReplicaView| replica.phase == Some(Phase::Completed);
             let is_over = !replicas.is_empty() && replicas.iter().all(is_over);
-            let hosts: BTreeSet<&str> = replicas.iter().map(|one| one.host.as_str()).collect();
+            let hosts: BTreeSet<&str> =
+                replicas.iter().map(|replica| replica.host.as_str()).collect();
             let hosts: Vec<&str> = hosts.into_iter().filter(|host| !host.is_empty()).collect();
             let on =
                 if hosts.is_empty() { String::new() } else { format!(" on {}", hosts.join(", ")) };
-            let held = replicas.first().and_then(|one| one.held).map(Held::as_str);
+            let held = replicas.first().and_then(|replica| replica.held).map(Held::as_str);
             format!("{}{on}", held.unwrap_or(if is_over { "completed" } else { "ready" }))
         }
     };
     let is_bad = first.is_some_and(|(step, ..)| step.is_failure())
         || rollout.is_some_and(|rollout| is_rolled_back(rollout.stage));
     let mark = match (is_bad, first.is_some() || rollout.is_some() || !all) {
-        (true, _) => Status::Bad,
-        (false, true) => Status::Moving,
-        (false, false) => Status::Good,
+        (true, _) => Status::Failed,
+        (false, true) => Status::InProgress,
+        (false, false) => Status::Succeeded,
     };
     (mark, message)
 }
@@ -212,25 +214,25 @@ enum Blocker {
     Leaving,
 }
 
-fn blocker(one: &ReplicaView) -> Option<Blocker> {
-    if one.stuck {
+fn blocker(replica: &ReplicaView) -> Option<Blocker> {
+    if replica.stuck {
         return Some(Blocker::Stuck);
     }
-    if one.held.is_some() {
+    if replica.held.is_some() {
         return None;
     }
-    match one.phase {
+    match replica.phase {
         None => Some(Blocker::Waiting),
         Some(Phase::Failed) => Some(Blocker::Failed),
         Some(Phase::Backoff) => Some(Blocker::Restarting),
         Some(Phase::Completed) => None,
         Some(Phase::Stopping) => Some(Blocker::Leaving),
-        Some(_) if !one.current => Some(Blocker::Leaving),
+        Some(_) if !replica.current => Some(Blocker::Leaving),
         Some(Phase::Pending) => Some(Blocker::Pending),
         Some(Phase::Pulling) => Some(Blocker::Pulling),
         Some(Phase::Starting) => Some(Blocker::Starting),
-        Some(Phase::Running) if one.ready => None,
-        Some(Phase::Running) if one.health == Health::Unhealthy => Some(Blocker::Unhealthy),
+        Some(Phase::Running) if replica.ready => None,
+        Some(Phase::Running) if replica.health == Health::Unhealthy => Some(Blocker::Unhealthy),
         Some(Phase::Running) => Some(Blocker::Health),
     }
 }
@@ -250,27 +252,27 @@ impl Blocker {
     }
 
     /// Describes `n` replicas in this state, with the reason of one of them.
-    fn describe(self, one: &ReplicaView, n: usize) -> String {
+    fn describe(self, replica: &ReplicaView, n: usize) -> String {
         let count = if n > 1 { format!("{n} ") } else { String::new() };
         let message = match self {
             Self::Stuck => format!("{count}stuck"),
             Self::Failed => format!("{count}failed"),
             Self::Restarting => format!("{count}restarting"),
             Self::Unhealthy => format!("{count}unhealthy"),
-            Self::Pulling => match &one.reason {
-                Some(reason) => format!("{count}pulling {}: {reason}", one.image),
-                None => format!("{count}pulling {}", one.image),
+            Self::Pulling => match &replica.reason {
+                Some(reason) => format!("{count}pulling {}: {reason}", replica.image),
+                None => format!("{count}pulling {}", replica.image),
             },
             Self::Starting => format!("{count}starting"),
             Self::Health => format!("{count}waiting for health checks"),
             Self::Pending => format!("{count}waiting for the host"),
             Self::Leaving => return format!("{n} old to remove"),
-            Self::Waiting => match &one.reason {
+            Self::Waiting => match &replica.reason {
                 Some(reason) => return reason.clone(),
                 None => format!("{count}waiting"),
             },
         };
-        match &one.reason {
+        match &replica.reason {
             Some(reason) => format!("{message}: {reason}"),
             None => message,
         }
@@ -312,9 +314,9 @@ mod tests {
         ReplicaView { host, phase, ready, ..samples::replica("web", index) }
     }
 
-    fn with_reason(mut one: ReplicaView, reason: &str) -> ReplicaView {
-        one.reason = Some(reason.to_owned());
-        one
+    fn with_reason(mut replica: ReplicaView, reason: &str) -> ReplicaView {
+        replica.reason = Some(reason.to_owned());
+        replica
     }
 
     fn with_health(index: u32, health: Health) -> ReplicaView {
@@ -326,9 +328,10 @@ mod tests {
     }
 
     fn detail(replicas: Vec<ReplicaView>, rollout: Option<(Stage, u32, &str)>) -> AppDetail {
-        let is_well = |one: &&ReplicaView| one.current && one.ready;
+        let is_well = |replica: &&ReplicaView| replica.current && replica.ready;
         let ready = replicas.iter().filter(is_well).count() as u32;
-        let over = replicas.iter().filter(|one| one.phase == Some(Phase::Completed)).count();
+        let over =
+            replicas.iter().filter(|replica| replica.phase == Some(Phase::Completed)).count();
         let service = ServiceView {
             ready: ready + over as u32,
             completed: over as u32,
@@ -350,40 +353,40 @@ mod tests {
         replicas: &[ReplicaView],
         rollout: Option<(Stage, u32, &str)>,
         mark: Status,
-        words: &str,
+        status: &str,
     ) {
         let lines = lines(&detail(replicas.to_vec(), rollout));
         let [line] = lines.as_slice() else { panic!("{lines:?}") };
-        assert_eq!((line.mark, line.words.as_str()), (mark, words), "{line:?}");
-        assert_eq!(line.wanted, 3);
+        assert_eq!((line.status, line.message.as_str()), (mark, status), "{line:?}");
+        assert_eq!(line.desired, 3);
     }
 
     #[test]
     fn service_line_lists_blockers_worst_first() {
         let runs = |index| replica(index, Some(Phase::Running));
         let pulls = |index| replica(index, Some(Phase::Pulling));
-        check(&[runs(1), runs(2), runs(3)], None, Status::Good, "ready on h1, h2, h3");
-        check(&[runs(1), pulls(2), pulls(3)], None, Status::Moving, "2 pulling nginx:1");
+        check(&[runs(1), runs(2), runs(3)], None, Status::Succeeded, "ready on h1, h2, h3");
+        check(&[runs(1), pulls(2), pulls(3)], None, Status::InProgress, "2 pulling nginx:1");
         let starts = replica(3, Some(Phase::Starting));
-        check(&[runs(1), pulls(2), starts.clone()], None, Status::Moving, "pulling nginx:1");
-        check(&[runs(1), runs(2), starts], None, Status::Moving, "starting");
+        check(&[runs(1), pulls(2), starts.clone()], None, Status::InProgress, "pulling nginx:1");
+        check(&[runs(1), runs(2), starts], None, Status::InProgress, "starting");
         let waits = with_reason(with_health(3, Health::Starting), "nothing answers");
         let message = "waiting for health checks: nothing answers";
-        check(&[runs(1), runs(2), waits], None, Status::Moving, message);
+        check(&[runs(1), runs(2), waits], None, Status::InProgress, message);
         let ill = with_health(3, Health::Unhealthy);
-        check(&[runs(1), runs(2), ill], None, Status::Moving, "unhealthy");
+        check(&[runs(1), runs(2), ill], None, Status::InProgress, "unhealthy");
         let again = with_reason(replica(3, Some(Phase::Backoff)), "exited with code 1");
         let message = "restarting: exited with code 1";
-        check(&[runs(1), pulls(2), again], None, Status::Bad, message);
+        check(&[runs(1), pulls(2), again], None, Status::Failed, message);
         let stuck = with_reason(ReplicaView { stuck: true, ..replica(3, None) }, "no host fits");
-        check(&[runs(1), pulls(2), stuck], None, Status::Bad, "stuck: no host fits");
+        check(&[runs(1), pulls(2), stuck], None, Status::Failed, "stuck: no host fits");
         let waits = with_reason(replica(3, None), "waits until `db` is healthy");
-        check(&[runs(1), runs(2), waits], None, Status::Moving, "waits until `db` is healthy");
+        check(&[runs(1), runs(2), waits], None, Status::InProgress, "waits until `db` is healthy");
         let over = |index| replica(index, Some(Phase::Completed));
-        check(&[over(1), over(2), over(3)], None, Status::Good, "completed on h1, h2, h3");
+        check(&[over(1), over(2), over(3)], None, Status::Succeeded, "completed on h1, h2, h3");
         let stopped = ReplicaView { held: Some(Held::Stopped), ..over(1) };
-        check(&[stopped, over(2), over(3)], None, Status::Good, "stopped on h1, h2, h3");
-        check(&[], None, Status::Moving, "waiting");
+        check(&[stopped, over(2), over(3)], None, Status::Succeeded, "stopped on h1, h2, h3");
+        check(&[], None, Status::InProgress, "waiting");
     }
 
     #[test]
@@ -391,19 +394,19 @@ mod tests {
         let runs = |index| replica(index, Some(Phase::Running));
         let rolling = |updated| Some((Stage::Rolling, updated, ""));
         let mixed = [runs(1), with_health(2, Health::Starting), old_replica(2), old_replica(3)];
-        check(&mixed, rolling(2), Status::Moving, "rolling 2/3, waiting for health checks");
+        check(&mixed, rolling(2), Status::InProgress, "rolling 2/3, waiting for health checks");
         check(
             &[runs(1), old_replica(2), old_replica(3)],
             rolling(1),
-            Status::Moving,
+            Status::InProgress,
             "rolling 1/3, 2 old to remove",
         );
         let all = [runs(1), runs(2), runs(3)];
-        check(&all, rolling(3), Status::Moving, "rolling 3/3, monitoring");
+        check(&all, rolling(3), Status::InProgress, "rolling 3/3, monitoring");
         let back = Some((Stage::RolledBack, 0, "`web/1` exited with code 1"));
-        check(&all, back, Status::Bad, "rolled back: `web/1` exited with code 1");
-        check(&all, Some((Stage::Paused, 1, "")), Status::Bad, "paused at 1/3");
-        check(&all, Some((Stage::Canary, 1, "")), Status::Moving, "canary 1/3");
+        check(&all, back, Status::Failed, "rolled back: `web/1` exited with code 1");
+        check(&all, Some((Stage::Paused, 1, "")), Status::Failed, "paused at 1/3");
+        check(&all, Some((Stage::Canary, 1, "")), Status::InProgress, "canary 1/3");
     }
 
     #[test]
@@ -412,6 +415,6 @@ mod tests {
         detail.services.clear();
         let lines = lines(&detail);
         assert_eq!(lines.len(), 1);
-        assert_eq!((lines[0].wanted, lines[0].words.as_str()), (0, "being removed, 1 left"));
+        assert_eq!((lines[0].desired, lines[0].message.as_str()), (0, "being removed, 1 left"));
     }
 }

@@ -20,9 +20,9 @@ const FAST_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 enum Event {
     Line(LogLine),
-    Broken(ApiError),
+    Error(ApiError),
     /// No output for a while, or the end of it.
-    Look,
+    Poll,
 }
 
 /// Returns the query for the output of a run.
@@ -75,11 +75,11 @@ pub(crate) async fn attach(
                 printed += 1;
                 continue;
             }
-            Event::Broken(error) => {
+            Event::Error(error) => {
                 context.printer.detail(&error.to_string());
                 lines = None;
             }
-            Event::Look => {}
+            Event::Poll => {}
         }
         let now = fetch_with_retry(client, app, run).await?;
         if now.state.is_over() {
@@ -116,9 +116,9 @@ pub(crate) async fn attach_terminal(
         report_waiting(context, &now, &mut waited_for);
         tokio::time::sleep(FAST_POLL_INTERVAL).await;
     }
-    let (typed, input) = input_channel();
+    let (input_tx, input) = input_channel();
     let request = AttachRequest { app: app.clone(), name: run.name.clone(), run: run.run };
-    let said = match client.attach(&request, input).await {
+    let output = match client.attach(&request, input).await {
         Ok(said) => said,
         Err(error) if error.is_not_found() => {
             context.printer.warn(&format!("{error}; its input is not forwarded"));
@@ -126,8 +126,8 @@ pub(crate) async fn attach_terminal(
         }
         Err(error) => return Err(error.into()),
     };
-    let ended = interact(front, typed, said).await;
-    ended.map_err(|error| {
+    let result = interact(front, input_tx, output).await;
+    result.map_err(|error| {
         let (name, run) = (&run.name, run.run);
         error.hint(format!("show its output with `muster job logs {name} {run}`"))
     })?;
@@ -146,10 +146,10 @@ async fn fetch_with_retry(
     app: &AppName,
     run: &RunName,
 ) -> Result<RunView, CliError> {
-    let begun = Instant::now();
+    let start = Instant::now();
     loop {
         match client.jobs(app).await {
-            Err(error) if is_transient(&error) && begun.elapsed() < RESPONSE_TIMEOUT => {
+            Err(error) if is_transient(&error) && start.elapsed() < RESPONSE_TIMEOUT => {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
             Err(error) => return Err(error.into()),
@@ -161,19 +161,19 @@ async fn fetch_with_retry(
 async fn next_event(lines: &mut Option<BoxStream<Result<LogLine, ApiError>>>) -> Event {
     let Some(stream) = lines else {
         tokio::time::sleep(POLL_INTERVAL).await;
-        return Event::Look;
+        return Event::Poll;
     };
     // Both are cancel-safe: `next` consumes nothing when it is dropped.
     let line = tokio::select! {
         line = stream.next() => line,
-        () = tokio::time::sleep(POLL_INTERVAL) => return Event::Look,
+        () = tokio::time::sleep(POLL_INTERVAL) => return Event::Poll,
     };
     match line {
         Some(Ok(line)) => Event::Line(line),
-        Some(Err(error)) => Event::Broken(error),
+        Some(Err(error)) => Event::Error(error),
         None => {
             *lines = None;
-            Event::Look
+            Event::Poll
         }
     }
 }
@@ -198,15 +198,15 @@ fn print(context: &Context, line: &LogLine) -> Result<(), CliError> {
     context.printer.raw(&format!("{}\n", line.line))
 }
 
-fn report_waiting(context: &Context, run: &RunView, said: &mut String) {
+fn report_waiting(context: &Context, run: &RunView, last_message: &mut String) {
     let message = match (&run.reason, run.state) {
         (Some(reason), _) if run.began.is_none() => reason.clone(),
         (None, RunState::Queued) => "waiting for another run".to_owned(),
         (_, _) => return,
     };
-    if *said != message {
+    if *last_message != message {
         context.printer.say(&format!("run {}: {message}", run.run));
-        *said = message;
+        *last_message = message;
     }
 }
 

@@ -22,13 +22,13 @@ const READ_BUFFER_SIZE: usize = 32 * 1024;
 
 /// Input for the program.
 pub(crate) struct InputSender {
-    send: mpsc::Sender<Frame>,
+    sender: mpsc::Sender<Frame>,
 }
 
 /// Creates the input and its stream. It stays empty until [`interact`] runs.
 pub(crate) fn input_channel() -> (InputSender, BoxStream<Frame>) {
-    let (send, inbox) = mpsc::channel(FRAME_QUEUE_CAPACITY);
-    (InputSender { send }, stream_of(inbox))
+    let (sender, inbox) = mpsc::channel(FRAME_QUEUE_CAPACITY);
+    (InputSender { sender }, stream_of(inbox))
 }
 
 /// The local side of the connection.
@@ -39,14 +39,14 @@ pub(crate) enum LocalIo {
     /// Pipes or files.
     Pipes,
     /// Only output: the input is closed immediately.
-    Outputs,
+    OutputOnly,
 }
 
 impl LocalIo {
     /// Selects the local side. `is_attended` means that the program needs input.
     pub(crate) fn select(is_attended: bool, no_tty: bool) -> Self {
         match (is_attended, no_tty) {
-            (false, _) => Self::Outputs,
+            (false, _) => Self::OutputOnly,
             (true, false) if terminal::is_interactive() => Self::Terminal,
             (true, _) => Self::Pipes,
         }
@@ -60,34 +60,34 @@ impl LocalIo {
 /// If the connection is lost, the program cannot continue, or the output cannot be written.
 pub(crate) async fn interact(
     front: LocalIo,
-    typed: InputSender,
-    said: Frames,
+    input_tx: InputSender,
+    output: Frames,
 ) -> Result<i64, CliError> {
     // Before the terminal changes, so that no signal is lost.
     let signals = Signals::listen()?;
     let _raw = match front {
         LocalIo::Terminal => Some(RawMode::enter()?),
-        LocalIo::Pipes | LocalIo::Outputs => None,
+        LocalIo::Pipes | LocalIo::OutputOnly => None,
     };
-    let Signals { mut size, mut terminate, mut hang_up, mut quit } = signals;
+    let Signals { mut resize, mut terminate, mut hang_up, mut quit } = signals;
     let sizes = async {
         loop {
             if front == LocalIo::Terminal
-                && let Some(size) = terminal::size()
-                && typed.send.send(Frame::Resize(size)).await.is_err()
+                && let Some(resize) = terminal::size()
+                && input_tx.sender.send(Frame::Resize(resize)).await.is_err()
             {
                 // The remote side reports the error.
                 std::future::pending::<()>().await;
             }
-            if size.recv().await.is_none() {
+            if resize.recv().await.is_none() {
                 std::future::pending::<()>().await;
             }
         }
     };
     // When one future completes, the others are no longer needed.
     tokio::select! {
-        code = print_output(said) => code,
-        error = send_input(front, &typed.send) => {
+        code = print_output(output) => code,
+        error = send_input(front, &input_tx.sender) => {
             Err(CliError::cluster(format!("cannot read the input: {error}")))
         }
         () = sizes => Err(CliError::cluster("bug: no more sizes")),
@@ -103,7 +103,7 @@ fn signal_error(signal: &str) -> CliError {
 }
 
 struct Signals {
-    size: Signal,
+    resize: Signal,
     terminate: Signal,
     hang_up: Signal,
     quit: Signal,
@@ -114,7 +114,7 @@ impl Signals {
         let failed =
             |error: io::Error| CliError::cluster(format!("cannot wait for signals: {error}"));
         Ok(Self {
-            size: signal(SignalKind::window_change()).map_err(failed)?,
+            resize: signal(SignalKind::window_change()).map_err(failed)?,
             terminate: signal(SignalKind::terminate()).map_err(failed)?,
             hang_up: signal(SignalKind::hangup()).map_err(failed)?,
             quit: signal(SignalKind::quit()).map_err(failed)?,
@@ -130,11 +130,11 @@ pub(crate) fn dup_stdio(file: impl AsFd) -> io::Result<File> {
 
 /// Sends the input until it ends. Returns only after an error.
 async fn send_input(front: LocalIo, to: &mpsc::Sender<Frame>) -> io::Error {
-    let typed = match front {
+    let input_tx = match front {
         LocalIo::Terminal | LocalIo::Pipes => forward_stdin(to).await,
-        LocalIo::Outputs => Ok(()),
+        LocalIo::OutputOnly => Ok(()),
     };
-    if let Err(error) = typed {
+    if let Err(error) = input_tx {
         return error;
     }
     // If the receiver is closed, the remote side reports the error.
@@ -154,9 +154,9 @@ async fn forward_stdin(to: &mpsc::Sender<Frame>) -> io::Result<()> {
     }
 }
 
-async fn print_output(mut said: Frames) -> Result<i64, CliError> {
+async fn print_output(mut output_frames: Frames) -> Result<i64, CliError> {
     let (mut output, mut errors) = (dup_stdio(io::stdout())?, dup_stdio(io::stderr())?);
-    while let Some(frame) = said.next().await {
+    while let Some(frame) = output_frames.next().await {
         match frame? {
             Frame::Output(bytes) => write(&mut output, &bytes).await?,
             Frame::Errors(bytes) => write(&mut errors, &bytes).await?,

@@ -151,7 +151,9 @@ impl Printer {
         match error.kind {
             Kind::BrokenPipe => return,
             // The user ended `logs --follow`, for example, which needs no message.
-            Kind::Interrupted if error.complaints.iter().all(|one| one.hint.is_none()) => return,
+            Kind::Interrupted if error.complaints.iter().all(|message| message.hint.is_none()) => {
+                return;
+            }
             Kind::User | Kind::Usage | Kind::Cluster | Kind::Interrupted => {}
         }
         self.write_stderr(&format_error(error));

@@ -26,15 +26,15 @@ pub(crate) struct Progress<'p> {
     /// Progress bars by replica, on a terminal.
     bars: BTreeMap<Key, ProgressBar>,
     /// Last message for each replica.
-    said: BTreeMap<Key, String>,
+    last_messages: BTreeMap<Key, String>,
 }
 
 /// State of a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Status {
-    Good,
-    Bad,
-    Moving,
+    Succeeded,
+    Failed,
+    InProgress,
 }
 
 impl<'p> Progress<'p> {
@@ -45,11 +45,11 @@ impl<'p> Progress<'p> {
 
     /// Creates an empty progress display for replicas of several apps.
     pub(crate) fn for_many_apps(printer: &'p Printer) -> Self {
-        Self::named(printer, |one| one.replica.to_string())
+        Self::named(printer, |replica| replica.replica.to_string())
     }
 
     fn named(printer: &'p Printer, name: Name) -> Self {
-        Self { printer, name, bars: BTreeMap::new(), said: BTreeMap::new() }
+        Self { printer, name, bars: BTreeMap::new(), last_messages: BTreeMap::new() }
     }
 
     /// Shows the current state of the replicas.
@@ -82,11 +82,11 @@ impl<'p> Progress<'p> {
         let shown = self.select_visible(replicas);
         let keys: BTreeSet<Key> = shown.iter().map(|replica| self.key(replica)).collect();
         self.bars.retain(|key, bar| {
-            let stays = keys.contains(key);
-            if !stays {
+            let keep = keys.contains(key);
+            if !keep {
                 bar.finish_and_clear();
             }
-            stays
+            keep
         });
         for replica in &shown {
             let bar = self.bar(self.key(replica));
@@ -124,7 +124,7 @@ impl<'p> Progress<'p> {
                 Some(Phase::Pulling) => describe(&ReplicaView { reason: None, ..replica.clone() }),
                 _ => describe(replica),
             };
-            if self.said.get(&self.key(replica)) == Some(&message) {
+            if self.last_messages.get(&self.key(replica)) == Some(&message) {
                 continue;
             }
             let name = (self.name)(replica);
@@ -133,23 +133,24 @@ impl<'p> Progress<'p> {
                 host => format!(" on {host}"),
             };
             self.printer.say(&format!("{name}{host}: {message}"));
-            self.said.insert(self.key(replica), message);
+            self.last_messages.insert(self.key(replica), message);
         }
         let now: BTreeSet<Key> = replicas.iter().map(|replica| self.key(replica)).collect();
-        let gone: Vec<Key> = self.said.keys().filter(|key| !now.contains(*key)).cloned().collect();
+        let gone: Vec<Key> =
+            self.last_messages.keys().filter(|key| !now.contains(*key)).cloned().collect();
         for key in gone {
             let still = replicas.iter().any(|replica| (self.name)(replica) == key.0);
             if !still {
                 self.printer.say(&format!("{}: gone", key.0));
             }
-            self.said.remove(&key);
+            self.last_messages.remove(&key);
         }
     }
 
     /// Formats name, host and state in columns that fit all of `shown`.
     fn line(&self, replica: &ReplicaView, shown: &[&ReplicaView]) -> String {
         let longest = |text: &dyn Fn(&ReplicaView) -> String| {
-            shown.iter().map(|one| text(one).chars().count()).max().unwrap_or_default()
+            shown.iter().map(|replica| text(replica).chars().count()).max().unwrap_or_default()
         };
         let (name, host) = ((self.name)(replica), show::or_dash(&replica.host));
         let name_width = longest(&self.name);
@@ -166,7 +167,7 @@ impl<'p> Progress<'p> {
         let mut chosen: Vec<&ReplicaView> = replicas.iter().collect();
         if chosen.len() > BARS_MAX {
             // A stable sort keeps the order of the lines.
-            chosen.sort_by_key(|replica| status(replica) == Status::Good);
+            chosen.sort_by_key(|replica| status(replica) == Status::Succeeded);
             chosen.truncate(BARS_MAX);
             chosen.sort_by_key(|replica| self.key(replica));
         }
@@ -177,9 +178,9 @@ impl<'p> Progress<'p> {
 /// Returns the symbol for a replica that is finished.
 fn symbol(replica: &ReplicaView) -> Option<String> {
     match status(replica) {
-        Status::Good => Some(Paint::Green.on("✓")),
-        Status::Bad => Some(Paint::Red.on("✗")),
-        Status::Moving => None,
+        Status::Succeeded => Some(Paint::Green.on("✓")),
+        Status::Failed => Some(Paint::Red.on("✗")),
+        Status::InProgress => None,
     }
 }
 
@@ -189,14 +190,14 @@ fn style(template: &str) -> ProgressStyle {
 
 fn status(replica: &ReplicaView) -> Status {
     match replica.phase {
-        _ if replica.held.is_some() => Status::Good,
-        Some(Phase::Failed | Phase::Backoff) => Status::Bad,
-        Some(Phase::Completed) => Status::Good,
-        Some(Phase::Running) if replica.ready && replica.current => Status::Good,
+        _ if replica.held.is_some() => Status::Succeeded,
+        Some(Phase::Failed | Phase::Backoff) => Status::Failed,
+        Some(Phase::Completed) => Status::Succeeded,
+        Some(Phase::Running) if replica.ready && replica.current => Status::Succeeded,
         Some(
             Phase::Running | Phase::Pending | Phase::Pulling | Phase::Starting | Phase::Stopping,
         )
-        | None => Status::Moving,
+        | None => Status::InProgress,
     }
 }
 

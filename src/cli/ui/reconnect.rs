@@ -52,7 +52,7 @@ pub(crate) async fn reopen<T>(
     why: CliError,
     mut open: impl AsyncFnMut() -> Result<T, ClientError>,
 ) -> Result<T, CliError> {
-    let message = why.complaints.first().map(|one| one.message.clone()).unwrap_or_default();
+    let message = why.complaints.first().map(|message| message.message.clone()).unwrap_or_default();
     printer
         .warn(&format!("{message}; waiting up to {} s for the agent", RECONNECT_TIMEOUT.as_secs()));
     let deadline = Instant::now() + RECONNECT_TIMEOUT;
@@ -122,11 +122,11 @@ mod tests {
 
     #[tokio::test]
     async fn end_of_a_followed_stream_is_a_disconnect() {
-        let ended =
+        let empty =
             || -> BoxStream<Result<(), ApiError>> { Box::pin(futures_util::stream::empty()) };
-        assert_eq!(next(&mut ended(), false).await, None);
+        assert_eq!(next(&mut empty(), false).await, None);
         assert!(
-            matches!(next(&mut ended(), true).await, Some(Err(error)) if is_disconnect(&error))
+            matches!(next(&mut empty(), true).await, Some(Err(error)) if is_disconnect(&error))
         );
     }
 

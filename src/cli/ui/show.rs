@@ -80,11 +80,11 @@ pub(crate) fn table(columns: &[Column<'_>], rows: &[Vec<String>], width: Option<
         None => table.set_content_arrangement(ContentArrangement::Disabled),
     };
     table.add_rows(rows.iter().map(|row| shown.iter().map(|index| row[*index].as_str())));
-    for (place, column) in table.column_iter_mut().enumerate() {
-        let gap = if place + 1 == shown.len() { 0 } else { COLUMN_GAP };
+    for (position, column) in table.column_iter_mut().enumerate() {
+        let gap = if position + 1 == shown.len() { 0 } else { COLUMN_GAP };
         column.set_padding((0, gap));
-        let needed = u16::try_from(needed[shown[place]]).unwrap_or(u16::MAX);
-        column.set_constraint(match columns[shown[place]].wraps {
+        let needed = u16::try_from(needed[shown[position]]).unwrap_or(u16::MAX);
+        column.set_constraint(match columns[shown[position]].wraps {
             true => ColumnConstraint::LowerBoundary(Width::Fixed(needed.saturating_add(gap))),
             false => ColumnConstraint::ContentWidth,
         });
@@ -240,10 +240,10 @@ pub(crate) fn scaling(service: &ServiceView) -> Option<String> {
     let (name, wanted) = (&service.service, service.wanted);
     let ScalingView { min, max, hold, last } = service.scaling.as_ref()?;
     let replicas = count(wanted as usize, "replica");
-    let has = format!("service `{name}` is autoscaled to {replicas} ({min} to {max})");
+    let summary = format!("service `{name}` is autoscaled to {replicas} ({min} to {max})");
     match (hold, last) {
-        (Some(reason), _) => Some(format!("{has}, and stays there: {reason}")),
-        (None, Some(last)) => Some(format!("{has}, from {}: {}", last.from, last.reason)),
+        (Some(reason), _) => Some(format!("{summary}, and stays there: {reason}")),
+        (None, Some(last)) => Some(format!("{summary}, from {}: {}", last.from, last.reason)),
         (None, None) => None,
     }
 }

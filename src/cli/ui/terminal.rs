@@ -14,7 +14,7 @@ const LINE_MAX: u64 = 4096;
 /// The terminal in a changed mode. Restores the previous mode when dropped.
 #[derive(Debug)]
 pub(crate) struct RawMode {
-    before: Termios,
+    original: Termios,
 }
 
 impl RawMode {
@@ -34,10 +34,10 @@ impl RawMode {
 
     fn change(change: impl FnOnce(&mut Termios)) -> Result<Self, CliError> {
         let failed = |error| CliError::cluster(format!("cannot use the terminal: {error}"));
-        let before = tcgetattr(io::stdin()).map_err(failed)?;
-        let mut changed = before.clone();
+        let original = tcgetattr(io::stdin()).map_err(failed)?;
+        let mut changed = original.clone();
         change(&mut changed);
-        let guard = Self { before };
+        let guard = Self { original };
         tcsetattr(io::stdin(), OptionalActions::Now, &changed).map_err(failed)?;
         Ok(guard)
     }
@@ -46,7 +46,7 @@ impl RawMode {
 impl Drop for RawMode {
     fn drop(&mut self) {
         // Ignore a closed terminal.
-        let _ = tcsetattr(io::stdin(), OptionalActions::Now, &self.before);
+        let _ = tcsetattr(io::stdin(), OptionalActions::Now, &self.original);
     }
 }
 

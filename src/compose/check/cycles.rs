@@ -9,7 +9,7 @@ use crate::source::Report;
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Mark {
     /// On the current path.
-    Open,
+    Visiting,
     /// Every cycle through it has been reported.
     Done,
 }
@@ -23,7 +23,7 @@ pub(super) fn check(project: &Project, places: &SpanIndex, report: &mut Report) 
         }
         // An explicit stack: recursion could overflow with a chain of ten thousand services.
         let mut stack: Vec<(&str, usize)> = vec![(start, 0)];
-        marks.insert(start, Mark::Open);
+        marks.insert(start, Mark::Visiting);
         while let Some((name, next)) = stack.last_mut() {
             let depends_on = &project.services[*name].depends_on;
             let Some((target, _)) = depends_on.get_index(*next) else {
@@ -36,7 +36,7 @@ pub(super) fn check(project: &Project, places: &SpanIndex, report: &mut Report) 
             let Some((target, _)) = project.services.get_key_value(target) else { continue };
             match marks.get(target.as_str()) {
                 Some(Mark::Done) => {}
-                Some(Mark::Open) => {
+                Some(Mark::Visiting) => {
                     let path: Vec<&str> = stack.iter().map(|(name, _)| *name).collect();
                     let begin = path.iter().position(|name| name == target).unwrap_or(0);
                     let circle = path[begin..].iter().copied().chain([target.as_str()]);
@@ -47,7 +47,7 @@ pub(super) fn check(project: &Project, places: &SpanIndex, report: &mut Report) 
                     drop(report.error(at, message).hint("remove one of these dependencies"));
                 }
                 None => {
-                    marks.insert(target, Mark::Open);
+                    marks.insert(target, Mark::Visiting);
                     stack.push((target, 0));
                 }
             }

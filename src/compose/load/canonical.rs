@@ -23,7 +23,7 @@ pub(crate) fn canonical(
     report: &mut Report,
 ) {
     if take_ports(node, report) {
-        walk(node, shape, path, &mut ErrorSink { heard: report, unheard: None, raw: false });
+        walk(node, shape, path, &mut ErrorSink { reported: report, ignored: None, raw: false });
     }
 }
 
@@ -33,23 +33,23 @@ pub(crate) fn canonical_raw(node: &mut Node, any_value: bool, report: &mut Repor
     if !take_ports(node, report) {
         return;
     }
-    let unheard = any_value.then(Report::default);
-    let to = &mut ErrorSink { heard: report, unheard, raw: true };
+    let ignored = any_value.then(Report::default);
+    let to = &mut ErrorSink { reported: report, ignored, raw: true };
     walk(node, &crate::schema::PROJECT, &mut KeyPath::default(), to);
 }
 
 /// Where to send errors.
 struct ErrorSink<'r> {
-    heard: &'r mut Report,
+    reported: &'r mut Report,
     /// Receives errors in values if they are to be ignored.
-    unheard: Option<Report>,
+    ignored: Option<Report>,
     raw: bool,
 }
 
 impl ErrorSink<'_> {
     /// Returns the report for errors in values.
     fn report(&mut self) -> &mut Report {
-        self.unheard.as_mut().unwrap_or(self.heard)
+        self.ignored.as_mut().unwrap_or(self.reported)
     }
 }
 
@@ -88,15 +88,15 @@ fn walk(node: &mut Node, shape: &'static Shape, path: &mut KeyPath, to: &mut Err
             }
         }
         Shape::TextOrNumber
-            if node.as_scalar().is_some_and(|one| matches!(one.kind, Kind::Float(_))) =>
+            if node.as_scalar().is_some_and(|scalar| matches!(scalar.kind, Kind::Float(_))) =>
         {
             wrong_kind(node, "text or a whole number", path, to);
         }
         Shape::TextOrNumber => scalar(node, "text or a number", false, false, path, to),
-        Shape::Plain | Shape::Inheritable => {
+        Shape::Scalar | Shape::Inheritable => {
             scalar(node, "text, a number or a boolean", true, true, path, to);
         }
-        Shape::Flag => scalar(node, "`true` or `false`", true, false, path, to),
+        Shape::Bool => scalar(node, "`true` or `false`", true, false, path, to),
         Shape::Int { .. } => scalar(node, "a whole number", false, false, path, to),
         Shape::Number => scalar(node, "a number", false, false, path, to),
         Shape::Bytes { .. } => scalar(node, "a size such as `512m`", false, false, path, to),
@@ -119,7 +119,7 @@ fn expand_short(
         wrong_kind(node, "a list or a mapping", path, to);
         return;
     }
-    let taken = std::mem::replace(node, Node::null(node.at));
+    let taken = std::mem::replace(node, Node::null(node.span));
     if let Some(long) = expand.apply(taken, path, to.report()) {
         *node = long;
         walk(node, inner, path, to);
@@ -137,7 +137,7 @@ fn expand_short_raw(
     if raw::is_expanded(expand, path) {
         if expand == Expand::Ports && node.as_list().is_none() {
             let message = format!("`{}` must be a list, not {}", path.as_str(), node.describe());
-            drop(to.heard.error(node.at, message));
+            drop(to.reported.error(node.span, message));
             return;
         }
         let long = match expand {
@@ -148,7 +148,7 @@ fn expand_short_raw(
                 long.filter(|_| !unheard.has_errors())
             }
             // These are always parsed, because a merge compares their identity.
-            Expand::Volume | Expand::External => expand.apply(node.clone(), path, to.heard),
+            Expand::Volume | Expand::External => expand.apply(node.clone(), path, to.reported),
             // Expands each entry: without interpolation, `ssh` has its own form.
             Expand::Ssh => Expand::PairsToMap.apply(node.clone(), path, to.report()),
             expand => expand.apply(node.clone(), path, to.report()),
@@ -190,16 +190,16 @@ fn choice(node: &Node, choices: &'static [&'static str], path: &KeyPath, to: &mu
     let names: Vec<String> = choices.iter().map(|choice| format!("`{choice}`")).collect();
     let message = format!("`{}` must be one of {}, not `{text}`", path.as_str(), names.join(", "));
     // Suggests `service_healthy` for `healthy`.
-    let ends = || choices.iter().copied().find(|choice| choice.ends_with(text));
+    let by_suffix = || choices.iter().copied().find(|choice| choice.ends_with(text));
     let near = nearest(text, choices.iter().copied());
-    let near = near.or_else(|| ends().filter(|_| text.len() > 2));
+    let near = near.or_else(|| by_suffix().filter(|_| text.len() > 2));
     let hint = match near {
         _ if text.is_empty() => {
             Some("check for an unset variable; `${NAME:-default}` sets a default".to_owned())
         }
         near => near.map(|near| format!("did you mean `{near}`?")),
     };
-    let error = to.report().error(node.at, message);
+    let error = to.report().error(node.span, message);
     if let Some(hint) = hint {
         drop(error.hint(hint));
     }
@@ -274,8 +274,8 @@ fn canonical_object(
 }
 
 fn unknown_key(key: &str, at: Span, object: &Object, path: &KeyPath, to: &mut ErrorSink<'_>) {
-    let place = match path.as_str() {
-        "" => format!("unknown key `{key}` in a {}", object.what),
+    let message = match path.as_str() {
+        "" => format!("unknown key `{key}` in a {}", object.name),
         path => format!("unknown key `{key}` in `{path}`"),
     };
     let hint = if to.report().is_full() {
@@ -283,7 +283,7 @@ fn unknown_key(key: &str, at: Span, object: &Object, path: &KeyPath, to: &mut Er
     } else {
         hints::unknown_key(key, object, path.as_str())
     };
-    drop(to.report().error(at, place).hint(hint));
+    drop(to.report().error(at, message).hint(hint));
 }
 
 /// Checks a leaf that must be text or a number, and optionally a boolean or null.
@@ -309,18 +309,18 @@ fn wrong_kind(node: &Node, wanted: &str, path: &KeyPath, to: &mut ErrorSink<'_>)
     let path = path.as_str();
     if path.is_empty() {
         let message = format!("a Compose file must be a mapping, not {}", node.describe());
-        drop(to.heard.error(node.at, message).hint("start it with `services:`"));
+        drop(to.reported.error(node.span, message).hint("start it with `services:`"));
         return;
     }
     if node.is_null() {
         let is_service = path.strip_prefix("services.").is_some_and(|name| !name.contains('.'));
         let wanted = if is_service { "`image:` or `build:`" } else { wanted };
-        let error = to.report().error(node.at, format!("`{path}` has no value"));
+        let error = to.report().error(node.span, format!("`{path}` has no value"));
         drop(error.hint(format!("add {wanted}, or remove the key")));
         return;
     }
     let error =
-        to.report().error(node.at, format!("`{path}` must be {wanted}, not {}", node.describe()));
+        to.report().error(node.span, format!("`{path}` must be {wanted}, not {}", node.describe()));
     if let Some(hint) = hints::wrong_kind(node, wanted) {
         drop(error.hint(hint));
     }

@@ -30,9 +30,9 @@ const IDENTITY_KEYS: [(&str, &str, &str); 4] = [
 
 /// Reports everything that is missing or contradictory. Returns false if a required key is missing,
 /// so that the tree cannot be read.
-pub(crate) fn check(tree: &Node, asked: CheckOptions, report: &mut Report) -> bool {
+pub(crate) fn check(tree: &Node, options: CheckOptions, report: &mut Report) -> bool {
     let errors_before = report.n_errors();
-    if asked.values {
+    if options.values {
         required(tree, &PROJECT, &mut KeyPath::default(), report);
     }
     let has_all = report.n_errors() == errors_before;
@@ -41,14 +41,14 @@ pub(crate) fn check(tree: &Node, asked: CheckOptions, report: &mut Report) -> bo
             if !entry.value.is_null() {
                 let message =
                     format!("`services.{name}` must be a mapping, not {}", entry.value.describe());
-                report.error(entry.value.at, message);
+                report.error(entry.value.span, message);
             }
             continue;
         };
         let mut object = Object { name, map: service, report };
-        object.identities(asked);
-        object.binds(asked);
-        if asked.values {
+        object.identities(options);
+        object.binds(options);
+        if options.values {
             object.ports();
             object.device_requests();
             object.watch();
@@ -58,12 +58,12 @@ pub(crate) fn check(tree: &Node, asked: CheckOptions, report: &mut Report) -> bo
     for (name, entry) in section(tree, "jobs") {
         let Some(job) = entry.value.as_map() else { continue };
         let mut object = Object { name, map: job, report };
-        object.binds(asked);
-        if asked.values {
+        object.binds(options);
+        if options.values {
             object.triggers();
         }
     }
-    if asked.values {
+    if options.values {
         for (name, entry) in section(tree, "volumes") {
             external_volume(name, &entry.value, report);
         }
@@ -73,7 +73,7 @@ pub(crate) fn check(tree: &Node, asked: CheckOptions, report: &mut Report) -> bo
         }
         for (name, entry) in section(tree, "secrets") {
             let path = format!("secrets.{name}");
-            one_source(&path, entry, &["file", "environment"], asked.consistency, report);
+            one_source(&path, entry, &["file", "environment"], options.consistency, report);
         }
     }
     has_all
@@ -100,7 +100,7 @@ fn required(node: &Node, shape: &'static Shape, path: &mut KeyPath, report: &mut
         Shape::Object(object) => {
             let Some(map) = node.as_map() else { return };
             for key in object.required.iter().filter(|key| !map.contains_key(**key)) {
-                report.error(node.at, format!("`{}` needs `{key}`", path.as_str()));
+                report.error(node.span, format!("`{}` needs `{key}`", path.as_str()));
             }
             for (key, entry) in map {
                 let Some(row) = object.key(key) else { continue };
@@ -110,9 +110,9 @@ fn required(node: &Node, shape: &'static Shape, path: &mut KeyPath, report: &mut
         Shape::Any
         | Shape::Text
         | Shape::TextOrNumber
-        | Shape::Plain
+        | Shape::Scalar
         | Shape::Inheritable
-        | Shape::Flag
+        | Shape::Bool
         | Shape::Int { .. }
         | Shape::Number
         | Shape::Bytes { .. }
@@ -146,27 +146,27 @@ impl<'a> Object<'a> {
         drop(self.report.error(at, message).hint(hint));
     }
 
-    fn identities(&mut self, asked: CheckOptions) {
+    fn identities(&mut self, options: CheckOptions) {
         for (list, key, what) in IDENTITY_KEYS {
             // The schema already requires the path of a file.
-            if asked.values && list == "env_file" {
+            if options.values && list == "env_file" {
                 continue;
             }
             for item in self.items(list).iter().filter(|item| item.as_map().is_some()) {
                 if item.get(key).is_none_or(Node::is_null) {
                     let message = format!("a {what} of `{}` has no {key}", self.name);
-                    self.error(item.at, message, &format!("add `{key}:`"));
+                    self.error(item.span, message, &format!("add `{key}:`"));
                 }
             }
         }
     }
 
-    fn binds(&mut self, asked: CheckOptions) {
-        for mount in self.items("volumes").iter().filter(|_| asked.paths) {
+    fn binds(&mut self, options: CheckOptions) {
+        for mount in self.items("volumes").iter().filter(|_| options.paths) {
             let is_bind = mount.get("type").and_then(Node::as_text) == Some("bind");
             if is_bind && mount.get("source").is_none() {
                 let hint = "set `source:` to a path on the host";
-                self.error(mount.at, "a bind mount needs `source`".to_owned(), hint);
+                self.error(mount.span, "a bind mount needs `source`".to_owned(), hint);
             }
         }
     }
@@ -177,7 +177,7 @@ impl<'a> Object<'a> {
             let text = address.as_text().unwrap_or_default();
             if text.parse::<IpAddr>().is_err() {
                 let hint = "write an address such as `127.0.0.1`, or remove `host_ip`";
-                self.error(address.at, format!("`{text}` is not an IP address"), hint);
+                self.error(address.span, format!("`{text}` is not an IP address"), hint);
             }
         }
     }
@@ -189,13 +189,13 @@ impl<'a> Object<'a> {
         for request in devices.unwrap_or_default().iter().chain(self.items("gpus")) {
             if request.get("count").is_some() && request.get("device_ids").is_some() {
                 let message = "a device request has both `count` and `device_ids`".to_owned();
-                self.error(request.at, message, "keep one");
+                self.error(request.span, message, "keep one");
             }
         }
         for request in devices.unwrap_or_default() {
             if request.get("capabilities").is_none() {
                 let message = "a device request needs `capabilities`".to_owned();
-                self.error(request.at, message, "write `capabilities: [gpu]`");
+                self.error(request.span, message, "write `capabilities: [gpu]`");
             }
         }
     }
@@ -205,14 +205,14 @@ impl<'a> Object<'a> {
         for rule in rules.and_then(Node::as_list).unwrap_or_default() {
             if let Some(path) = rule.get("path").filter(|path| path.as_text() == Some("")) {
                 let message = format!("a watch rule of `{}` has an empty path", self.name);
-                self.error(path.at, message, "set `path:` to the file or folder to watch");
+                self.error(path.span, message, "set `path:` to the file or folder to watch");
             }
         }
     }
 
     /// Checks texts with a syntax of their own.
     fn texts(&mut self) {
-        let text = |key| self.get(key).and_then(|node| Some((node.as_text()?, node.at)));
+        let text = |key| self.get(key).and_then(|node| Some((node.as_text()?, node.span)));
         let (policy, name) = (text("pull_policy"), text("container_name"));
         if let Some((policy, at)) = policy.filter(|(policy, _)| !is_pull_policy(policy)) {
             let error = self.report.error(at, format!("`{policy}` is not a valid pull policy"));
@@ -231,12 +231,12 @@ impl<'a> Object<'a> {
     }
 
     fn triggers(&mut self) {
-        let Some(triggers) = self.get("triggers").filter(|one| one.as_map().is_some()) else {
+        let Some(triggers) = self.get("triggers").filter(|node| node.as_map().is_some()) else {
             return;
         };
         if triggers.get("manual").is_none() && triggers.get("schedule").is_none() {
             let message = format!("`jobs.{}.triggers` has no trigger", self.name);
-            self.error(triggers.at, message, "add `manual: true` or a `schedule`");
+            self.error(triggers.span, message, "add `manual: true` or a `schedule`");
         }
     }
 }
@@ -267,11 +267,11 @@ fn external_volume(name: &str, volume: &Node, report: &mut Report) {
 fn one_source(path: &str, entry: &Entry, sources: &[&str], strict: bool, report: &mut Report) {
     let object = &entry.value;
     let names = sources.join("`, `");
-    let said = |source: &&&str| match object.get(source) {
+    let is_set = |source: &&&str| match object.get(source) {
         Some(value) if strict => value.as_text() != Some(""),
         value => value.is_some(),
     };
-    let n_sources = sources.iter().filter(said).count();
+    let n_sources = sources.iter().filter(is_set).count();
     if n_sources > 1 {
         let message = format!("`{path}` has more than one of `{names}`");
         drop(report.error(entry.key, message).hint("keep one"));
@@ -295,22 +295,23 @@ mod tests {
     const ALL: CheckOptions = CheckOptions { values: true, paths: true, consistency: true };
 
     #[track_caller]
-    fn assert_errors(text: &str, asked: CheckOptions, expected: &[&str]) {
+    fn assert_errors(text: &str, options: CheckOptions, expected: &[&str]) {
         let mut report = Report::default();
         let (file, text) = report.add_source("f", text.as_bytes().to_vec()).unwrap();
         let tree = parse(file, &text, &mut report).remove(0);
-        check(&tree, asked, &mut report);
-        let found: Vec<String> = report.finish().into_iter().map(|one| one.message).collect();
+        check(&tree, options, &mut report);
+        let found: Vec<String> =
+            report.finish().into_iter().map(|diagnostic| diagnostic.message).collect();
         assert_eq!(found, expected, "{text}");
     }
 
     #[test]
     fn items_without_identity_fail_even_without_value_checks() {
         let text = "services: {a: {volumes: [{type: volume}], env_file: [{format: raw}]}}";
-        let asked = CheckOptions { values: false, ..ALL };
+        let options = CheckOptions { values: false, ..ALL };
         assert_errors(
             text,
-            asked,
+            options,
             &["a mount of `a` has no target", "a file of variables of `a` has no path"],
         );
     }

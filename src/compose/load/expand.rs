@@ -16,14 +16,14 @@ impl Expand {
     pub(crate) fn apply(self, node: Node, path: &KeyPath, report: &mut Report) -> Option<Node> {
         match self {
             Self::TextToList => Some(wrap_text(node)),
-            Self::PlainToList => Some(wrap_scalar(node)),
+            Self::ScalarToList => Some(wrap_scalar(node)),
             Self::PairsToMap => pairs_to_map(node, path, report),
-            Self::ListToKeys => list_to_map(node, path, report, &|item| Node::null(item.at)),
+            Self::ListToKeys => list_to_map(node, path, report, &|item| Node::null(item.span)),
             Self::ListToObjects => list_to_map(node, path, report, &|item| {
-                let condition = Node::text("service_started", item.at);
+                let condition = Node::text("service_started", item.span);
                 Node::map(
-                    [("condition", condition), ("required", Node::bool(true, item.at))],
-                    item.at,
+                    [("condition", condition), ("required", Node::bool(true, item.span))],
+                    item.span,
                 )
             }),
             Self::TextToSource => Some(wrap_in_map(node, "source")),
@@ -36,12 +36,12 @@ impl Expand {
             Self::Ports => Some(expand_ports(node, path, report)),
             Self::Gpus => gpus(node, path, report),
             Self::AllToMinusOne => Some(match node.as_text() {
-                Some(text) if text.eq_ignore_ascii_case("all") => Node::int(-1, node.at),
+                Some(text) if text.eq_ignore_ascii_case("all") => Node::int(-1, node.span),
                 _ => node,
             }),
             Self::HealthTest => Some(match node.as_text() {
                 Some(_) => {
-                    let at = node.at;
+                    let at = node.span;
                     Node { tag: node.tag, ..list(vec![Node::text("CMD-SHELL", at), node], at) }
                 }
                 None => node,
@@ -67,7 +67,7 @@ fn wrap_text(node: Node) -> Node {
     if node.as_text().is_none() {
         return node;
     }
-    let (at, tag) = (node.at, node.tag);
+    let (at, tag) = (node.span, node.tag);
     Node { tag, ..list(vec![node], at) }
 }
 
@@ -75,7 +75,7 @@ fn wrap_scalar(node: Node) -> Node {
     if node.as_scalar().is_none() {
         return node;
     }
-    let (at, tag) = (node.at, node.tag);
+    let (at, tag) = (node.span, node.tag);
     Node { tag, ..list(vec![node], at) }
 }
 
@@ -83,7 +83,7 @@ fn wrap_in_map(node: Node, key: &'static str) -> Node {
     if node.as_text().is_none() {
         return node;
     }
-    let (at, tag) = (node.at, node.tag);
+    let (at, tag) = (node.span, node.tag);
     Node { tag, ..Node::map([(key, node)], at) }
 }
 
@@ -102,12 +102,12 @@ fn list_to_map(
         let Some(name) = item.as_text() else {
             let message =
                 format!("an item of `{}` must be text, not {}", path.as_str(), item.describe());
-            drop(report.error(item.at, message));
+            drop(report.error(item.span, message));
             return None;
         };
-        map.insert(name.to_owned(), Entry { key: item.at, value: value(&item) });
+        map.insert(name.to_owned(), Entry { key: item.span, value: value(&item) });
     }
-    Some(Node { value: Value::Map(map), at: node.at, tag: node.tag })
+    Some(Node { value: Value::Map(map), span: node.span, tag: node.tag })
 }
 
 fn pairs_to_map(node: Node, path: &KeyPath, report: &mut Report) -> Option<Node> {
@@ -120,29 +120,29 @@ fn pairs_to_map(node: Node, path: &KeyPath, report: &mut Report) -> Option<Node>
                 path.as_str(),
                 item.describe()
             );
-            let error = report.error(item.at, message);
+            let error = report.error(item.span, message);
             if let Some(hint) = hints::pair(&item) {
                 drop(error.hint(hint));
             }
             return None;
         };
         let (key, value) = match text.split_once('=') {
-            Some((key, value)) => (key, Node::text(value, item.at)),
-            None => (text, Node::null(item.at)),
+            Some((key, value)) => (key, Node::text(value, item.span)),
+            None => (text, Node::null(item.span)),
         };
         if key.ends_with(char::is_whitespace) {
             let message = format!("variable `{}` has a space before its `=`", key.trim_end());
-            drop(report.error(item.at, message).hint("remove the space"));
+            drop(report.error(item.span, message).hint("remove the space"));
             return None;
         }
-        map.insert(key.to_owned(), Entry { key: item.at, value });
+        map.insert(key.to_owned(), Entry { key: item.span, value });
     }
-    Some(Node { value: Value::Map(map), at: node.at, tag: node.tag })
+    Some(Node { value: Value::Map(map), span: node.span, tag: node.tag })
 }
 
 fn device(node: Node, path: &KeyPath, report: &mut Report) -> Option<Node> {
     let Some(text) = node.as_text() else { return Some(node) };
-    let at = node.at;
+    let at = node.span;
     let parts: Vec<&str> = text.split(':').collect();
     let (source, target, permissions) = match parts[..] {
         [source] => (source, source, "rwm"),
@@ -161,7 +161,7 @@ fn device(node: Node, path: &KeyPath, report: &mut Report) -> Option<Node> {
 
 fn volume(node: Node, path: &KeyPath, report: &mut Report) -> Option<Node> {
     let Some(text) = node.as_text() else { return Some(node) };
-    let at = node.at;
+    let at = node.span;
     let mount = match mounts::parse(text) {
         Ok(mount) => mount,
         Err(reason) => {
@@ -211,7 +211,7 @@ fn expand_ports(mut node: Node, path: &KeyPath, report: &mut Report) -> Node {
             long.push(item);
             continue;
         };
-        let at = item.at;
+        let at = item.span;
         match ports::parse(&short) {
             Ok(ports) => long.extend(ports.into_iter().map(|port| {
                 let mut pairs = vec![("mode", Node::text("ingress", at))];
@@ -243,20 +243,20 @@ fn gpus(node: Node, path: &KeyPath, report: &mut Report) -> Option<Node> {
     match node.as_text() {
         None => Some(node),
         Some("all") => {
-            let at = node.at;
+            let at = node.span;
             let request = Node::map([("count", Node::text("all", at))], at);
             Some(Node { tag: node.tag, ..list(vec![request], at) })
         }
         Some(text) => {
             let message = format!("`{}` must be `all` or a list, not `{text}`", path.as_str());
-            drop(report.error(node.at, message));
+            drop(report.error(node.span, message));
             None
         }
     }
 }
 
 fn hosts(node: Node, path: &KeyPath, report: &mut Report) -> Option<Node> {
-    let (at, tag) = (node.at, node.tag);
+    let (at, tag) = (node.span, node.tag);
     let mut pairs = Vec::new();
     match &node.value {
         Value::Scalar(_) => return Some(node),
@@ -267,10 +267,10 @@ fn hosts(node: Node, path: &KeyPath, report: &mut Report) -> Option<Node> {
                     let Some(scalar) = address.as_scalar() else {
                         let message =
                             format!("`{}.{host}` must be an address or a list", path.as_str());
-                        drop(report.error(address.at, message));
+                        drop(report.error(address.span, message));
                         return None;
                     };
-                    pairs.push((host.clone(), scalar.display(), address.at));
+                    pairs.push((host.clone(), scalar.display(), address.span));
                 }
             }
         }
@@ -281,11 +281,11 @@ fn hosts(node: Node, path: &KeyPath, report: &mut Report) -> Option<Node> {
                 else {
                     let message =
                         format!("`{}` must contain `host=address`, not `{text}`", path.as_str());
-                    drop(report.error(item.at, message));
+                    drop(report.error(item.span, message));
                     return None;
                 };
                 for address in addresses.split(',') {
-                    pairs.push((host.to_owned(), address.to_owned(), item.at));
+                    pairs.push((host.to_owned(), address.to_owned(), item.span));
                 }
             }
         }
@@ -309,14 +309,14 @@ fn joined_pairs(node: Node) -> Node {
         let text = if value.is_empty() { key.clone() } else { format!("{key}={value}") };
         Node::text(text, entry.key)
     };
-    Node { tag: node.tag, ..list(map.iter().map(join).collect(), node.at) }
+    Node { tag: node.tag, ..list(map.iter().map(join).collect(), node.span) }
 }
 
 fn external(mut node: Node, path: &KeyPath, report: &mut Report) -> Node {
     let Some(map) = node.as_map_mut() else { return node };
     let Some(Entry { value, .. }) = map.get_mut("external") else { return node };
     let Value::Map(_) = value.value else { return node };
-    let at = value.at;
+    let at = value.span;
     let name = value.get("name").cloned();
     *value = Node::bool(true, at);
     let message = format!("`{}.external.name` is deprecated", path.as_str());
@@ -325,12 +325,12 @@ fn external(mut node: Node, path: &KeyPath, report: &mut Report) -> Node {
     let declared = map.get("name").and_then(|entry| entry.value.as_text().map(str::to_owned));
     match declared {
         None => {
-            map.insert("name".to_owned(), Entry { key: name.at, value: name });
+            map.insert("name".to_owned(), Entry { key: name.span, value: name });
         }
         Some(declared) if Some(declared.as_str()) == name.as_text() => {}
         Some(_) => {
             let message = format!("`{}` has two different names", path.as_str());
-            drop(report.error(name.at, message).hint("keep `name:` and write `external: true`"));
+            drop(report.error(name.span, message).hint("keep `name:` and write `external: true`"));
         }
     }
     node

@@ -47,10 +47,10 @@ impl Loader<'_> {
         if extending.is_empty() {
             return;
         }
-        let place = CurrentFile { file, directory: scope.directory.clone(), services, scope };
+        let current = CurrentFile { file, directory: scope.directory.clone(), services, scope };
         let mut done = Vec::with_capacity(extending.len());
         for name in extending {
-            if let Some(node) = self.resolve_service(&place, name, &mut Vec::new()) {
+            if let Some(node) = self.resolve_service(&current, name, &mut Vec::new()) {
                 done.push((name.clone(), node));
             }
         }
@@ -69,12 +69,12 @@ impl Loader<'_> {
     /// Returns a service merged onto the one that it extends, or `None` after an error.
     fn resolve_service(
         &mut self,
-        place: &CurrentFile<'_>,
+        current: &CurrentFile<'_>,
         name: &str,
         chain: &mut Vec<ChainLink>,
     ) -> Option<Node> {
-        let node = &place.services.get(name)?.value;
-        let at = node.get("extends").map_or(node.at, |extends| extends.at);
+        let node = &current.services.get(name)?.value;
+        let at = node.get("extends").map_or(node.span, |extends| extends.span);
         if !self.report.budgets.copied.take(node.n_nodes()) {
             let message = format!("`extends` copies more than {COPIED_NODES_MAX} values");
             let hint = "extend large services less often";
@@ -85,7 +85,7 @@ impl Loader<'_> {
             return None;
         }
         let Some(extends) = node.get("extends") else { return Some(node.clone()) };
-        let link = ChainLink { file: place.file.to_path_buf(), service: name.to_owned() };
+        let link = ChainLink { file: current.file.to_path_buf(), service: name.to_owned() };
         let repeated = chain.contains(&link);
         chain.push(link);
         if repeated || chain.len() > CHAIN_MAX {
@@ -99,12 +99,12 @@ impl Loader<'_> {
         };
         let mut base = match extends.get("file").and_then(Node::as_text) {
             None => {
-                let at = extends.get("service").map_or(at, |node| node.at);
-                self.resolve_local(place, service, at, chain)?
+                let at = extends.get("service").map_or(at, |node| node.span);
+                self.resolve_local(current, service, at, chain)?
             }
             Some(file) => {
-                let at = extends.get("file").map_or(at, |node| node.at);
-                self.resolve_external(place, file, service, at, chain)?
+                let at = extends.get("file").map_or(at, |node| node.span);
+                self.resolve_external(current, file, service, at, chain)?
             }
         };
         chain.pop();
@@ -120,35 +120,35 @@ impl Loader<'_> {
 
     fn resolve_local(
         &mut self,
-        place: &CurrentFile<'_>,
+        current: &CurrentFile<'_>,
         service: &str,
         at: Span,
         chain: &mut Vec<ChainLink>,
     ) -> Option<Node> {
-        if !place.services.contains_key(service) {
-            let file = display_name(place.file, self.working_directory);
+        if !current.services.contains_key(service) {
+            let file = display_name(current.file, self.working_directory);
             let message = format!("cannot extend service `{service}`, which is not in `{file}`");
-            let near = nearest(service, place.services.keys().map(String::as_str));
+            let near = nearest(service, current.services.keys().map(String::as_str));
             let error = self.report.error(at, message);
             if let Some(near) = near {
                 drop(error.hint(format!("did you mean `{near}`?")));
             }
             return None;
         }
-        self.resolve_service(place, service, chain)
+        self.resolve_service(current, service, chain)
     }
 
     fn resolve_external(
         &mut self,
-        place: &CurrentFile<'_>,
+        current: &CurrentFile<'_>,
         file: &str,
         service: &str,
         at: Span,
         chain: &mut Vec<ChainLink>,
     ) -> Option<Node> {
-        let home = place.scope.environment.get("HOME").map(String::as_str);
-        let path = Base { directory: &place.directory, home }.path(file);
-        let root = self.extended_file(&path, place.scope, at)?;
+        let home = current.scope.environment.get("HOME").map(String::as_str);
+        let path = Base { directory: &current.directory, home }.path(file);
+        let root = self.extended_file(&path, current.scope, at)?;
         let services = root.get("services").and_then(Node::as_map);
         let services = services.filter(|services| services.contains_key(service));
         let Some(services) = services else {
@@ -157,9 +157,9 @@ impl Loader<'_> {
             return None;
         };
         // Its paths are already absolute, or relative to the folder of the first file.
-        let directory = place.scope.directory.clone();
-        let there = CurrentFile { file: &path, directory, services, scope: place.scope };
-        self.resolve_service(&there, service, chain)
+        let directory = current.scope.directory.clone();
+        let external = CurrentFile { file: &path, directory, services, scope: current.scope };
+        self.resolve_service(&external, service, chain)
     }
 
     /// Returns the tree of a file that services extend. Each file is read once.
@@ -202,11 +202,11 @@ impl Loader<'_> {
     /// Reports each cycle once, whichever of its services comes first.
     fn reject_chain(&mut self, chain: &[ChainLink], repeated: bool, at: Span) {
         let key = |link: &ChainLink| (link.file.clone(), link.service.clone());
-        if chain.iter().any(|link| self.circles.contains(&key(link))) {
+        if chain.iter().any(|link| self.cycles.contains(&key(link))) {
             self.report.count_duplicate(at);
             return;
         }
-        self.circles.extend(chain.iter().map(key));
+        self.cycles.extend(chain.iter().map(key));
         let is_one_file = chain.windows(2).all(|pair| pair[0].file == pair[1].file);
         let name = |link: &ChainLink| match is_one_file {
             true => format!("`{}`", link.service),

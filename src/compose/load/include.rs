@@ -28,7 +28,7 @@ impl Loader<'_> {
         for item in items {
             let mark = self.report.mark();
             let tree = self.load_included(&item, scope);
-            self.report.add_origin(mark, item.at, "included here");
+            self.report.add_origin(mark, item.span, "included here");
             let Some(tree) = tree else { continue };
             let Value::Map(mut sections) = tree.value else { continue };
             let Some(target) = document.as_map_mut() else { return };
@@ -48,17 +48,17 @@ impl Loader<'_> {
         };
         let names = texts("path");
         let Some(first) = names.first() else {
-            drop(self.report.error(item.at, "`include` needs `path`"));
+            drop(self.report.error(item.span, "`include` needs `path`"));
             return None;
         };
         if let Some(remote) = names.iter().find(|name| is_remote(name)) {
             let message = format!("cannot include `{remote}`: only local files can be included");
-            drop(self.report.error(item.at, message).hint("copy the file to this machine"));
+            drop(self.report.error(item.span, message).hint("copy the file to this machine"));
             return None;
         }
         let paths: Vec<PathBuf> = names.iter().map(|name| base.path(name)).collect();
         let main = base.path(first);
-        if !self.may_include(&main, scope, item.at) {
+        if !self.may_include(&main, scope, item.span) {
             return None;
         }
         let directory = match item.get("project_directory").and_then(Node::as_text) {
@@ -81,7 +81,7 @@ impl Loader<'_> {
             let name = display_name(&path, working);
             if !self.report.is_sealed() && !path.is_file() {
                 let message = format!("cannot read `{name}`: no such file");
-                drop(self.report.error(item.at, message));
+                drop(self.report.error(item.span, message));
                 return None;
             }
             parsed.push(self.parse(&Input { path, name })?);
@@ -100,7 +100,7 @@ impl Loader<'_> {
                 target.insert(section.to_owned(), imported);
             }
             Some(own) => {
-                let at = own.value.at;
+                let at = own.value.span;
                 let over = std::mem::replace(&mut own.value, Node::null(at));
                 self.merge(&mut imported.value, over, shape, rule);
                 own.value = imported.value;

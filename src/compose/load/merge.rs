@@ -47,15 +47,15 @@ fn merge_deep(base: &mut Node, over: Node, shape: &'static Shape) {
             }
         }
         (Value::List(items), Value::List(more)) => append(items, more),
-        (_, value) => *base = Node { value, at: over.at, tag: over.tag },
+        (_, value) => *base = Node { value, span: over.span, tag: over.tag },
     }
 }
 
 /// Appends items that are not in the list yet, like Docker Compose.
 fn append(items: &mut Vec<Node>, more: Vec<Node>) {
-    let said = |node: &Node| node.to_json().to_string();
-    let mut seen: HashSet<String> = items.iter().map(said).collect();
-    items.extend(more.into_iter().filter(|item| seen.insert(said(item))));
+    let json_text = |node: &Node| node.to_json().to_string();
+    let mut seen: HashSet<String> = items.iter().map(json_text).collect();
+    items.extend(more.into_iter().filter(|item| seen.insert(json_text(item))));
 }
 
 fn merge_entry(map: &mut Map, key: String, entry: Entry, shape: &'static Shape) {
@@ -77,8 +77,8 @@ fn merge_pools(base: &mut Node, over: Node) {
     let (Value::List(items), Value::List(more)) = (&mut base.value, over.value) else { return };
     let subnet = |node: &Node| node.get("subnet").and_then(Node::as_text).map(str::to_owned);
     let mut places = HashMap::new();
-    for (place, item) in items.iter().enumerate() {
-        places.entry(subnet(item)).or_insert(place);
+    for (index, item) in items.iter().enumerate() {
+        places.entry(subnet(item)).or_insert(index);
     }
     for pool in more {
         match places.entry(subnet(&pool)) {

@@ -46,7 +46,7 @@ pub(crate) fn default_secret_target(secret: &mut Map) {
 
 /// Adds implied networks, names and dependencies.
 pub(crate) fn normalise(tree: &mut Node, project: &str, variables: &Variables) {
-    let at = tree.at;
+    let at = tree.span;
     let mut uses_default = false;
     for section in ["services", "jobs"] {
         for container in maps(tree, section) {
@@ -131,7 +131,7 @@ fn normalise_container(container: &mut Map, variables: &Variables) {
     if let Some(entry) = container.get_mut("pull_policy")
         && entry.value.as_text() == Some("if_not_present")
     {
-        entry.value = Node::text("missing", entry.value.at);
+        entry.value = Node::text("missing", entry.value.span);
     }
     if let Some(build) = child_map(container, "build") {
         if !build.contains_key("dockerfile") && !build.contains_key("dockerfile_inline") {
@@ -141,7 +141,7 @@ fn normalise_container(container: &mut Map, variables: &Variables) {
             inherit(&mut arguments.value, variables);
             match &mut arguments.value.value {
                 Value::List(items) => {
-                    items.retain(|it| it.as_text().is_some_and(|text| text.contains('=')));
+                    items.retain(|item| item.as_text().is_some_and(|text| text.contains('=')));
                 }
                 Value::Map(map) => map.retain(|_, entry| !entry.value.is_null()),
                 Value::Scalar(_) => {}
@@ -154,7 +154,7 @@ fn normalise_container(container: &mut Map, variables: &Variables) {
     for mount in items(container, "volumes") {
         let Some(entry) = mount.get_mut("target") else { continue };
         if let Some(target) = entry.value.as_text().map(clean_path) {
-            entry.value = Node::text(target, entry.value.at);
+            entry.value = Node::text(target, entry.value.span);
         }
     }
     imply_dependencies(container);
@@ -187,7 +187,7 @@ pub(crate) fn inherit(environment: &mut Node, variables: &Variables) {
         Value::Map(map) => {
             for (name, entry) in map {
                 if let Some(value) = variables.get(name).filter(|_| entry.value.is_null()) {
-                    entry.value = Node::text(value.as_str(), entry.value.at);
+                    entry.value = Node::text(value.as_str(), entry.value.span);
                 }
             }
         }
@@ -195,7 +195,7 @@ pub(crate) fn inherit(environment: &mut Node, variables: &Variables) {
             for item in items {
                 let Some(name) = item.as_text() else { continue };
                 if let Some(value) = variables.get(name) {
-                    *item = Node::text(format!("{name}={value}"), item.at);
+                    *item = Node::text(format!("{name}={value}"), item.span);
                 }
             }
         }
@@ -222,7 +222,7 @@ fn imply_dependencies(container: &mut Map) {
         let target = shared.as_deref().and_then(|text| text.strip_prefix("service:"));
         implied.extend(target.map(|target| (target.to_owned(), true)));
     }
-    for source in texts("volumes_from").iter().filter(|it| !it.starts_with("container:")) {
+    for source in texts("volumes_from").iter().filter(|item| !item.starts_with("container:")) {
         implied.push((source.split(':').next().unwrap_or(source).to_owned(), false));
     }
     if implied.is_empty() {

@@ -42,7 +42,7 @@ pub(crate) fn dedupe(items: &mut Vec<Node>, by: UniqueBy) {
 }
 
 fn identity(item: &Node, by: UniqueBy) -> Option<String> {
-    let field = |key: &str| item.get(key).and_then(Node::as_scalar).map(|one| one.display());
+    let field = |key: &str| item.get(key).and_then(Node::as_scalar).map(|scalar| scalar.display());
     match by {
         UniqueBy::Key => {
             let text = item.as_scalar()?.display();

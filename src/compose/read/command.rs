@@ -6,10 +6,10 @@
 /// ` and `\t` mean a line break and a tab. An unquoted `;`, `&`, `|`, `<` or `>` ends the command,
 /// and the rest is dropped. `#` does not start a comment.
 pub(crate) fn split(line: &str) -> Option<Vec<String>> {
-    let mut words = Vec::new();
+    let mut args = Vec::new();
     let mut word = String::new();
     // Whether `word` counts even if it is empty, as after `""`.
-    let mut begun = false;
+    let mut start = false;
     let (mut escaped, mut double, mut single, mut back, mut dollar) =
         (false, false, false, false, false);
     for character in line.chars() {
@@ -19,7 +19,7 @@ pub(crate) fn split(line: &str) -> Option<Vec<String>> {
                 'n' => '\n',
                 other => other,
             });
-            (escaped, begun) = (false, true);
+            (escaped, start) = (false, true);
             continue;
         }
         let quoted = single || double || back || dollar;
@@ -28,23 +28,23 @@ pub(crate) fn split(line: &str) -> Option<Vec<String>> {
             '\\' => word.push(character),
             ' ' | '\t' | '\r' | '\n' if quoted => word.push(character),
             ' ' | '\t' | '\r' | '\n' => {
-                if begun {
-                    words.push(std::mem::take(&mut word));
+                if start {
+                    args.push(std::mem::take(&mut word));
                 }
-                begun = false;
+                start = false;
             }
             '"' if !single && !dollar => {
-                begun |= double;
+                start |= double;
                 double = !double;
             }
             '\'' if !double && !dollar => {
-                begun |= single;
+                start |= single;
                 single = !single;
             }
             ';' | '&' | '|' | '<' | '>' if !quoted => {
                 // In `2>`, the number is a file descriptor and not a word.
                 let stream = character == '>' && word.starts_with(|c: char| c.is_ascii_digit());
-                begun &= !stream;
+                start &= !stream;
                 break;
             }
             '(' if !single && !double && !back => {
@@ -61,7 +61,7 @@ pub(crate) fn split(line: &str) -> Option<Vec<String>> {
                 if other == ')' && !single && !double && !back {
                     dollar = !dollar;
                 }
-                begun = true;
+                start = true;
                 word.push(other);
             }
         }
@@ -69,10 +69,10 @@ pub(crate) fn split(line: &str) -> Option<Vec<String>> {
     if escaped || double || single || back || dollar {
         return None;
     }
-    if begun {
-        words.push(word);
+    if start {
+        args.push(word);
     }
-    Some(words)
+    Some(args)
 }
 
 #[cfg(test)]

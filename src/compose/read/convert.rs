@@ -39,9 +39,9 @@ pub(crate) fn convert(
         Shape::Command if node.as_list().is_some() => list(node, &Shape::Text, path, to),
         Shape::Text
         | Shape::TextOrNumber
-        | Shape::Plain
+        | Shape::Scalar
         | Shape::Inheritable
-        | Shape::Flag
+        | Shape::Bool
         | Shape::Int { .. }
         | Shape::Number
         | Shape::Bytes { .. }
@@ -83,11 +83,11 @@ fn convert_object(
         let shape = object.key(key).map_or(&Shape::Any, |row| &row.shape);
         let value = path.within(key, |path| convert(&entry.value, shape, path, to));
         // A key without a value is unset, except in extensions.
-        let unset = to.complete && is_unset(&value, shape, object.what, key);
-        let said = !value.is_null() && !unset;
+        let unset = to.complete && is_unset(&value, shape, object.name, key);
+        let is_set = !value.is_null() && !unset;
         // The command of a hook is required but can be null.
-        let bare_hook = object.what == "hook" && key == "command";
-        if said || bare_hook || object.is_extension(key) {
+        let bare_hook = object.name == "hook" && key == "command";
+        if is_set || bare_hook || object.is_extension(key) {
             out.insert(key.clone(), value);
         }
     }
@@ -120,8 +120,8 @@ const SIGNIFICANT_ZERO_KEYS: &[(&str, &[&str])] = &[
 /// Returns true if a value is the same as a missing key. Docker Compose drops such values.
 fn is_unset(value: &Json, shape: &'static Shape, what: &str, key: &str) -> bool {
     let nothing = match shape.inner() {
-        Shape::Text | Shape::TextOrNumber | Shape::Plain | Shape::Inheritable => value == "",
-        Shape::Flag => *value == Json::Bool(false),
+        Shape::Text | Shape::TextOrNumber | Shape::Scalar | Shape::Inheritable => value == "",
+        Shape::Bool => *value == Json::Bool(false),
         Shape::Int { .. } | Shape::Number => value.as_f64() == Some(0.0),
         Shape::Bytes { .. } => value == "0",
         Shape::Duration => value == "0s",
@@ -154,10 +154,10 @@ fn leaf(
         // `canonical` has checked the allowed values.
         Shape::Text
         | Shape::TextOrNumber
-        | Shape::Plain
+        | Shape::Scalar
         | Shape::Inheritable
         | Shape::Choice(_) => Ok(Json::from(scalar.display())),
-        Shape::Flag => flag(node, scalar, path, to),
+        Shape::Bool => flag(node, scalar, path, to),
         Shape::Int { min, max } => int(scalar, *min, *max),
         Shape::Number => number(scalar),
         Shape::Bytes { negative } => bytes(scalar, *negative),
@@ -175,10 +175,10 @@ fn leaf(
     };
     match cast {
         Ok(value) => value,
-        Err(Mismatch { wanted, hint }) => {
+        Err(Mismatch { expected, hint }) => {
             let shown = scalar.display();
-            let message = format!("`{}` must be {wanted}, not `{shown}`", path.as_str());
-            let error = to.report.error(node.at, message);
+            let message = format!("`{}` must be {expected}, not `{shown}`", path.as_str());
+            let error = to.report.error(node.span, message);
             if shown.is_empty() {
                 drop(error.hint("check for an unset variable; `${NAME:-default}` sets a default"));
             } else if let Some(hint) = hint {
@@ -191,12 +191,12 @@ fn leaf(
 
 /// Expected kind of a value that cannot be cast, and a hint.
 struct Mismatch {
-    wanted: String,
+    expected: String,
     hint: Option<String>,
 }
 
 fn mismatch(wanted: impl Into<String>) -> Mismatch {
-    Mismatch { wanted: wanted.into(), hint: None }
+    Mismatch { expected: wanted.into(), hint: None }
 }
 
 type Cast = Result<Json, Mismatch>;
@@ -217,7 +217,7 @@ fn flag(node: &Node, scalar: &Scalar, path: &KeyPath, to: &mut Sink<'_>) -> Cast
         _ => return Err(mismatch("`true` or `false`")),
     };
     let message = format!("`{}` is `{}`, which YAML 1.2 reads as text", path.as_str(), scalar.text);
-    drop(to.report.warning(node.at, message).hint(format!("write `{value}`")));
+    drop(to.report.warning(node.span, message).hint(format!("write `{value}`")));
     Ok(Json::Bool(value))
 }
 

@@ -20,7 +20,7 @@ impl SpanIndex {
     /// Records all keys and list items of a tree.
     pub(crate) fn from_tree(tree: &Node) -> Self {
         let mut places = Self { spans: HashMap::new(), bytes: Budget::new(PATH_BYTES_MAX) };
-        places.spans.insert(String::new(), tree.at);
+        places.spans.insert(String::new(), tree.span);
         places.record(tree, &mut KeyPath::default());
         places
     }
@@ -31,7 +31,7 @@ impl SpanIndex {
             Value::List(items) => {
                 for (index, item) in items.iter().enumerate() {
                     path.item(index, |path| {
-                        if self.insert(path, item.at) {
+                        if self.insert(path, item.span) {
                             self.record(item, path);
                         }
                     });

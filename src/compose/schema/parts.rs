@@ -83,7 +83,7 @@ static DEVICE_REQUEST: Object = object(
 pub(super) static ENV_FILE: Object = closed(with_required(
     object(
         "env_file",
-        &[&[key("format", Shape::Text), key("path", Shape::Text), key("required", Shape::Flag)]],
+        &[&[key("format", Shape::Text), key("path", Shape::Text), key("required", Shape::Bool)]],
     ),
     &["path"],
 ));
@@ -124,7 +124,7 @@ pub(super) static VOLUME_MOUNT: Object = with_required(
             key("bind", Shape::Object(&BIND)),
             key("consistency", Shape::Text),
             key("image", Shape::Object(&IMAGE)),
-            key("read_only", Shape::Flag),
+            key("read_only", Shape::Bool),
             key("source", Shape::Text),
             key("target", Shape::Text),
             key("tmpfs", Shape::Object(&TMPFS)),
@@ -138,7 +138,7 @@ pub(super) static VOLUME_MOUNT: Object = with_required(
 static BIND: Object = object(
     "bind",
     &[&[
-        key("create_host_path", Shape::Flag),
+        key("create_host_path", Shape::Bool),
         key("propagation", Shape::Text),
         key("recursive", Shape::Choice(&["enabled", "disabled", "writable", "readonly"])),
         key("selinux", Shape::Choice(&["z", "Z"])),
@@ -147,7 +147,7 @@ static BIND: Object = object(
 
 static VOLUME: Object = object(
     "volume",
-    &[&[key("labels", PAIRS), key("nocopy", Shape::Flag), key("subpath", Shape::Text)]],
+    &[&[key("labels", PAIRS), key("nocopy", Shape::Bool), key("subpath", Shape::Text)]],
 );
 
 static TMPFS: Object = object("tmpfs", &[&[key("mode", MOUNT_MODE), key("size", BYTES)]]);
@@ -169,8 +169,8 @@ pub(super) static DEPENDS_ON: Object = with_required(
                     "service_completed_successfully",
                 ]),
             ),
-            key("required", Shape::Flag),
-            key("restart", Shape::Flag),
+            key("required", Shape::Bool),
+            key("restart", Shape::Bool),
         ]],
     ),
     &["condition"],
@@ -179,7 +179,7 @@ pub(super) static DEPENDS_ON: Object = with_required(
 pub(super) static HEALTHCHECK: Object = object(
     "healthcheck",
     &[&[
-        key("disable", Shape::Flag),
+        key("disable", Shape::Bool),
         key("interval", Shape::Duration),
         key("retries", COUNT),
         key("start_interval", Shape::Duration),
@@ -216,7 +216,7 @@ static WATCH: Object = with_required(
             key("exec", Shape::Object(&HOOK)),
             key("ignore", STRING_OR_SET),
             key("include", STRING_OR_SET),
-            key("initial_sync", Shape::Short(Expand::NotText, &Shape::Flag)),
+            key("initial_sync", Shape::Short(Expand::NotText, &Shape::Bool)),
             key("path", Shape::Text),
             key("target", Shape::Text),
         ]],
@@ -230,7 +230,7 @@ pub(super) static HOOK: Object = with_required(
         &[&[
             key("command", Shape::Command),
             key("environment", Shape::Short(Expand::Distinct, &VARIABLES)),
-            key("privileged", Shape::Flag),
+            key("privileged", Shape::Bool),
             key("user", Shape::Text),
             key("working_dir", Shape::Text),
         ]],
@@ -244,7 +244,7 @@ pub(super) static PROVIDER: Object = with_required(
         &[&[
             key(
                 "options",
-                Shape::Map(&Shape::Short(Expand::PlainToList, &Shape::List(&Shape::Plain))),
+                Shape::Map(&Shape::Short(Expand::ScalarToList, &Shape::List(&Shape::Scalar))),
             ),
             key("type", Shape::Text),
         ]],

@@ -16,7 +16,7 @@ pub(crate) static SERVICE: Object = object("service", &[CONTAINER, WORKLOAD, SER
 
 /// A job.
 pub(super) static JOB: Object = Object {
-    what: "job",
+    name: "job",
     parts: &[CONTAINER, WORKLOAD, JOB_ONLY],
     required: &["triggers"],
     extensible: true,
@@ -24,7 +24,7 @@ pub(super) static JOB: Object = Object {
 
 /// A container that runs before a service starts.
 pub(crate) static PRE_START: Object =
-    object("pre_start", &[CONTAINER, &[key("per_replica", Shape::Flag)]]);
+    object("pre_start", &[CONTAINER, &[key("per_replica", Shape::Bool)]]);
 
 /// Keys that services and jobs share, but steps do not have.
 static WORKLOAD: &[Key] = &[
@@ -40,12 +40,12 @@ static WORKLOAD: &[Key] = &[
         Shape::Short(Expand::Ports, &Shape::List(&Shape::Object(&PORT))),
         Merge::Unique(UniqueBy::Port),
     ),
-    key("stdin_open", Shape::Flag),
-    key("tty", Shape::Flag),
+    key("stdin_open", Shape::Bool),
+    key("tty", Shape::Bool),
 ];
 
 static SERVICE_ONLY: &[Key] = &[
-    key("attach", Shape::Flag),
+    key("attach", Shape::Bool),
     key("container_name", Shape::Text),
     key("deploy", Shape::Nullable(&Shape::Object(&DEPLOY))),
     key("develop", Shape::Nullable(&Shape::Object(&DEVELOP))),
@@ -67,13 +67,13 @@ static JOB_ONLY: &[Key] =
 static TRIGGERS: Object = object(
     "triggers",
     &[&[
-        key("manual", Shape::Flag),
+        key("manual", Shape::Bool),
         key("schedule", Shape::List(&Shape::Short(Expand::TextToCron, &Shape::Object(&SCHEDULE)))),
     ]],
 );
 
 static SCHEDULE: Object = Object {
-    what: "schedule",
+    name: "schedule",
     parts: &[&[
         key("concurrency", Shape::Choice(&["forbid", "queue"])),
         key("cron", Shape::Text),
@@ -99,13 +99,13 @@ static BUILD_KEYS: &[Key] = &[
     key("isolation", Shape::Text),
     key("labels", PAIRS),
     key("network", Shape::Text),
-    key("no_cache", Shape::Flag),
+    key("no_cache", Shape::Bool),
     key("no_cache_filter", STRING_OR_SET),
     key("platforms", STRINGS),
-    key("privileged", Shape::Flag),
-    key("provenance", Shape::Plain),
-    key("pull", Shape::Flag),
-    key("sbom", Shape::Plain),
+    key("privileged", Shape::Bool),
+    key("provenance", Shape::Scalar),
+    key("pull", Shape::Bool),
+    key("sbom", Shape::Scalar),
     key("secrets", FILE_REFERENCES),
     key("shm_size", BYTES),
     key_with_rule("ssh", Shape::Short(Expand::Ssh, &STRINGS), Merge::Unique(UniqueBy::Key)),

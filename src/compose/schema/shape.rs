@@ -13,11 +13,11 @@ pub(crate) enum Shape {
     /// Text, or a number that is converted to text.
     TextOrNumber,
     /// Text, number or boolean, converted to text. Null becomes an empty text.
-    Plain,
+    Scalar,
     /// Like `Plain`, but null is kept: the variable is inherited.
     Inheritable,
     /// `true` or `false`, also as text.
-    Flag,
+    Bool,
     /// An integer, also as text.
     Int {
         /// Minimum.
@@ -60,7 +60,7 @@ pub(crate) enum Shape {
 #[derive(Debug)]
 pub(crate) struct Object {
     /// Name in messages, such as `service` or `healthcheck`.
-    pub(crate) what: &'static str,
+    pub(crate) name: &'static str,
     /// Keys. Each part is sorted.
     pub(crate) parts: &'static [&'static [Key]],
     /// Required keys.
@@ -106,18 +106,18 @@ pub(super) const fn key_with_rule(name: &'static str, shape: Shape, merge: Merge
 }
 
 /// An object without required keys that allows `x-` keys.
-pub(super) const fn object(what: &'static str, parts: &'static [&'static [Key]]) -> Object {
-    Object { what, parts, required: &[], extensible: true }
+pub(super) const fn object(name: &'static str, parts: &'static [&'static [Key]]) -> Object {
+    Object { name, parts, required: &[], extensible: true }
 }
 
 /// Adds required keys.
 pub(super) const fn with_required(base: Object, required: &'static [&'static str]) -> Object {
-    Object { what: base.what, parts: base.parts, required, extensible: base.extensible }
+    Object { name: base.name, parts: base.parts, required, extensible: base.extensible }
 }
 
 /// Rejects `x-` keys.
 pub(super) const fn closed(base: Object) -> Object {
-    Object { what: base.what, parts: base.parts, required: base.required, extensible: false }
+    Object { name: base.name, parts: base.parts, required: base.required, extensible: false }
 }
 
 impl Object {
@@ -147,9 +147,9 @@ impl Shape {
             Self::Any
             | Self::Text
             | Self::TextOrNumber
-            | Self::Plain
+            | Self::Scalar
             | Self::Inheritable
-            | Self::Flag
+            | Self::Bool
             | Self::Int { .. }
             | Self::Number
             | Self::Bytes { .. }
@@ -177,9 +177,9 @@ impl Shape {
             Self::Any
             | Self::Text
             | Self::TextOrNumber
-            | Self::Plain
+            | Self::Scalar
             | Self::Inheritable
-            | Self::Flag
+            | Self::Bool
             | Self::Int { .. }
             | Self::Number
             | Self::Bytes { .. }
@@ -228,7 +228,7 @@ pub(crate) enum Expand {
     /// `a b` is `[CMD-SHELL, a b]`.
     HealthTest,
     /// `a` is `[a]`, also for numbers and booleans.
-    PlainToList,
+    ScalarToList,
     /// Only text. Docker Compose rejects numbers here.
     OnlyText,
     /// No text, not even from a variable.

@@ -42,7 +42,7 @@ static FILE: Object = object(
 );
 
 static INCLUDE: Object = Object {
-    what: "include",
+    name: "include",
     parts: &[&[
         key("env_file", STRING_OR_LIST),
         key("path", STRING_OR_LIST),
@@ -55,13 +55,13 @@ static INCLUDE: Object = Object {
 static NETWORK: Object = object(
     "network",
     &[&[
-        key("attachable", Shape::Flag),
+        key("attachable", Shape::Bool),
         key("driver", Shape::Text),
         key("driver_opts", OPTIONS),
-        key("enable_ipv4", Shape::Flag),
-        key("enable_ipv6", Shape::Flag),
-        key("external", Shape::Flag),
-        key("internal", Shape::Flag),
+        key("enable_ipv4", Shape::Bool),
+        key("enable_ipv6", Shape::Bool),
+        key("external", Shape::Bool),
+        key("internal", Shape::Bool),
         key("ipam", Shape::Object(&IPAM)),
         key("labels", PAIRS),
         key("name", Shape::Text),
@@ -92,7 +92,7 @@ static VOLUME: Object = object(
     &[&[
         key("driver", Shape::Text),
         key("driver_opts", OPTIONS),
-        key("external", Shape::Flag),
+        key("external", Shape::Bool),
         key("labels", PAIRS),
         key("name", Shape::Text),
     ]],
@@ -104,7 +104,7 @@ static SECRET: Object = object(
         key("driver", Shape::Text),
         key("driver_opts", OPTIONS),
         key("environment", Shape::Text),
-        key("external", Shape::Flag),
+        key("external", Shape::Bool),
         key("file", Shape::Text),
         key("labels", PAIRS),
         key("name", Shape::Text),
@@ -117,7 +117,7 @@ static CONFIG: Object = object(
     &[&[
         key("content", Shape::Text),
         key("environment", Shape::Text),
-        key("external", Shape::Flag),
+        key("external", Shape::Bool),
         key("file", Shape::Text),
         key("labels", PAIRS),
         key("name", Shape::Text),
@@ -126,7 +126,7 @@ static CONFIG: Object = object(
 );
 
 static MODEL: Object = Object {
-    what: "model",
+    name: "model",
     parts: &[&[
         key("context_size", LITERAL_INT),
         key("model", Shape::Text),

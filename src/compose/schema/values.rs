@@ -14,12 +14,12 @@ pub(super) const STRINGS: Shape = Shape::List(&Shape::Text);
 /// A string or a list of strings.
 pub(super) const STRING_OR_LIST: Shape = Shape::Short(Expand::TextToList, &STRINGS);
 /// `KEY: value` or `KEY=value`; a key without a value has an empty one.
-pub(super) const PAIRS: Shape = Shape::Short(Expand::PairsToMap, &Shape::Map(&Shape::Plain));
+pub(super) const PAIRS: Shape = Shape::Short(Expand::PairsToMap, &Shape::Map(&Shape::Scalar));
 /// `KEY: value` or `KEY=value`; a key without a value is inherited.
 pub(super) const VARIABLES: Shape =
     Shape::Short(Expand::PairsToMap, &Shape::Map(&Shape::Inheritable));
 /// Options of a driver.
-pub(super) const OPTIONS: Shape = Shape::Map(&Shape::Plain);
+pub(super) const OPTIONS: Shape = Shape::Map(&Shape::Scalar);
 /// A list of strings without duplicates.
 pub(super) const STRING_SET: Shape = Shape::Short(Expand::Distinct, &STRINGS);
 /// A string or a list of strings without duplicates.

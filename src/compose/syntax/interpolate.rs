@@ -176,7 +176,7 @@ impl<'a> Interpolator<'a> {
             Value::Scalar(scalar) => {
                 if scalar.kind == Kind::Text
                     && scalar.text.contains('$')
-                    && let Some(text) = self.text(&scalar.text, node.at, report)
+                    && let Some(text) = self.text(&scalar.text, node.span, report)
                 {
                     scalar.text = text;
                 }
@@ -196,7 +196,7 @@ impl<'a> Interpolator<'a> {
 
     /// Interpolates a text. Returns `None` after reporting an error.
     pub(crate) fn text(&mut self, template: &str, at: Span, report: &mut Report) -> Option<String> {
-        if report.budgets.filled.is_exhausted() {
+        if report.budgets.interpolated.is_exhausted() {
             return None;
         }
         let mut fresh = Vec::new();
@@ -214,7 +214,7 @@ impl<'a> Interpolator<'a> {
             }
         }
         match result {
-            Ok(text) if report.budgets.filled.take(text.len()) => Some(text),
+            Ok(text) if report.budgets.interpolated.take(text.len()) => Some(text),
             Ok(_) => {
                 let most = INTERPOLATED_BYTES_MAX / 1024 / 1024;
                 let message =

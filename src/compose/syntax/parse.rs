@@ -68,7 +68,7 @@ struct AnchoredNode {
 /// A collection that is still being parsed.
 #[derive(Debug)]
 struct OpenCollection {
-    at: Span,
+    span: Span,
     tag: Tag,
     anchor: usize,
     items: Items,
@@ -123,7 +123,7 @@ impl<'r> Builder<'r> {
                     (_, None) => Kind::Text,
                 };
                 let value = Value::Scalar(Scalar { text: text.into_owned(), kind });
-                let node = Node { value, at, tag };
+                let node = Node { value, span: at, tag };
                 self.add_node(AnchoredNode { node, n_nodes: 1, height: 0 }, anchor)
             }
             Event::SequenceStart(_, anchor, tag) => {
@@ -148,11 +148,11 @@ impl<'r> Builder<'r> {
         }
     }
 
-    fn begin(&mut self, at: Span, tag: Tag, anchor: usize, items: Items) -> Flow {
+    fn begin(&mut self, span: Span, tag: Tag, anchor: usize, items: Items) -> Flow {
         self.n_written += 1;
-        self.open.push(OpenCollection { at, tag, anchor, items, n_nodes: 1, height: 0 });
+        self.open.push(OpenCollection { span, tag, anchor, items, n_nodes: 1, height: 0 });
         if self.open.len() > DEPTH_MAX {
-            return self.too_deep(at);
+            return self.too_deep(span);
         }
         Flow::Continue(())
     }
@@ -168,7 +168,7 @@ impl<'r> Builder<'r> {
                 Value::Map(map)
             }
         };
-        let node = Node { value, at: open.at, tag: open.tag };
+        let node = Node { value, span: open.span, tag: open.tag };
         let (n_nodes, height) = (open.n_nodes, open.height);
         self.add_node(AnchoredNode { node, n_nodes, height }, open.anchor)
     }
@@ -205,7 +205,9 @@ impl<'r> Builder<'r> {
         if self.n_written > NODES_MAX {
             let message = format!("more than {NODES_MAX} values in one file");
             drop(
-                self.report.error(node.at, message).hint("split the file, and `include` its parts"),
+                self.report
+                    .error(node.span, message)
+                    .hint("split the file, and `include` its parts"),
             );
             return Flow::Break(());
         }
@@ -214,9 +216,9 @@ impl<'r> Builder<'r> {
             self.n_anchored += n_nodes;
             let limit = EXPANSION_FLOOR.max(self.n_written * ANCHORED_FACTOR_MAX);
             if self.n_anchored > limit {
-                return self.too_expanded(limit, node.at);
+                return self.too_expanded(limit, node.span);
             }
-            if !self.report.may_copy(node.n_bytes(), node.at) {
+            if !self.report.may_copy(node.n_bytes(), node.span) {
                 return Flow::Break(());
             }
             let node = node.clone();
@@ -234,7 +236,7 @@ impl<'r> Builder<'r> {
             && let Some(space) = node.as_text().and_then(pasted::leading_odd_space)
         {
             // Everything after it is misplaced as well.
-            pasted::refuse_odd_space(node.at, space, self.report);
+            pasted::refuse_odd_space(node.span, space, self.report);
             return Flow::Break(());
         }
         match &mut parent.items {
@@ -315,7 +317,7 @@ fn merge_tag(tag: Option<&granit_parser::Tag>) -> Tag {
 }
 
 fn key_text(node: Node, report: &mut Report) -> (String, Span) {
-    let at = node.at;
+    let at = node.span;
     match node.value {
         Value::Scalar(scalar) => {
             if scalar.kind != Kind::Text {
@@ -372,7 +374,7 @@ fn merge_keys(map: &mut Map, at: Span, merged: Node, report: &mut Report) {
     };
     for source in sources {
         let Value::Map(source_map) = source.value else {
-            drop(report.error(source.at, "`<<` needs a mapping or a list of mappings"));
+            drop(report.error(source.span, "`<<` needs a mapping or a list of mappings"));
             continue;
         };
         for (key, entry) in source_map {
@@ -389,14 +391,14 @@ mod tests {
         let mut report = Report::default();
         let (file, text) = report.add_source("f", text.as_bytes().to_vec()).unwrap();
         let documents = parse(file, &text, &mut report);
-        (documents, report.finish().iter().map(|one| one.render(false)).collect())
+        (documents, report.finish().iter().map(|diagnostic| diagnostic.render(false)).collect())
     }
 
     #[track_caller]
     fn check(text: &str, expected: &str) {
         let (documents, errors) = load(text);
         assert_eq!(errors, [""; 0], "{text}");
-        let json: Vec<String> = documents.iter().map(|one| one.to_json().to_string()).collect();
+        let json: Vec<String> = documents.iter().map(|node| node.to_json().to_string()).collect();
         assert_eq!(json.join(" "), expected, "{text}");
     }
 
@@ -468,7 +470,7 @@ mod tests {
 
     #[test]
     fn pasted_markdown_fence_yields_one_error() {
-        for (text, place, hint) in [
+        for (text, location, hint) in [
             ("```yaml\na: 1\n```\n", "f:1:1", "lines 1 (```yaml) and 3 (```)"),
             ("~~~\na: 1\nb: 2\n~~~", "f:1:1", "lines 1 (~~~) and 4 (~~~)"),
             ("Use this file:\n\n```yml\na: 1\n```\nIt works.\n", "f:3:1", "lines 3 (```yml) and 5"),
@@ -478,7 +480,7 @@ mod tests {
         ] {
             let (documents, errors) = load(text);
             assert_eq!((documents.len(), errors.len()), (0, 1), "{text}{errors:?}");
-            assert!(errors[0].contains(place) && errors[0].contains(hint), "{}", errors[0]);
+            assert!(errors[0].contains(location) && errors[0].contains(hint), "{}", errors[0]);
         }
         check("a: |\n  ```\n  x\n  ```\n", r#"{"a":"```\nx\n```\n"}"#);
         // The fence belongs to the text of a value: something else is wrong.
@@ -487,7 +489,7 @@ mod tests {
 
     #[test]
     fn lookalike_space_is_reported_once() {
-        for (text, place) in [
+        for (text, location) in [
             ("a:\n\u{a0}\u{a0}b:\n\u{a0}\u{a0}\u{a0}\u{a0}c: 1\n", "f:2:1"),
             ("a:\u{a0}\n  b: 1\n", "f:1:3"),
             ("a:\n  -\u{3000}b: 1\n    c: 2\n", "f:2:4"),
@@ -495,7 +497,7 @@ mod tests {
             let (_, errors) = load(text);
             assert_eq!(errors.len(), 1, "{text}{errors:?}");
             assert!(
-                errors[0].contains(place) && errors[0].contains("looks like a space"),
+                errors[0].contains(location) && errors[0].contains("looks like a space"),
                 "{errors:?}"
             );
         }

@@ -41,7 +41,7 @@ pub(crate) struct Node {
     /// The value.
     pub(crate) value: Value,
     /// Location of the value.
-    pub(crate) at: Span,
+    pub(crate) span: Span,
     /// `!reset` or `!override`.
     pub(crate) tag: Tag,
 }
@@ -68,8 +68,8 @@ pub(crate) struct Scalar {
 
 impl Node {
     /// Creates a node that is not from a file, with the location of what caused it.
-    pub(crate) fn new(value: Value, at: Span) -> Self {
-        Self { value, at, tag: Tag::None }
+    pub(crate) fn new(value: Value, span: Span) -> Self {
+        Self { value, span, tag: Tag::None }
     }
 
     /// Creates a text.
@@ -132,7 +132,9 @@ impl Node {
 
     /// Returns the text of a text scalar.
     pub(crate) fn as_text(&self) -> Option<&str> {
-        self.as_scalar().filter(|scalar| scalar.kind == Kind::Text).map(|one| one.text.as_str())
+        self.as_scalar()
+            .filter(|scalar| scalar.kind == Kind::Text)
+            .map(|scalar| scalar.text.as_str())
     }
 
     /// Returns the value of a key if this is a mapping.

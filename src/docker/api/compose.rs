@@ -45,15 +45,15 @@ async fn list(link: &Daemon) -> Result<Vec<ComposeContainer>, EngineError> {
     let listed = link.list_containers("list containers of Docker Compose", filters).await?;
     let mut containers = Vec::new();
     // Docker returns the newest first.
-    for id in listed.into_iter().rev().filter_map(|one| one.id) {
+    for id in listed.into_iter().rev().filter_map(|container| container.id) {
         containers.extend(inspect(link, &id).await?.and_then(convert));
     }
     Ok(containers)
 }
 
 /// Returns `None` for one-off containers, and without the labels of a service.
-pub(super) fn convert(told: ContainerInspectResponse) -> Option<ComposeContainer> {
-    let config = told.config.unwrap_or_default();
+pub(super) fn convert(info: ContainerInspectResponse) -> Option<ComposeContainer> {
+    let config = info.config.unwrap_or_default();
     let labels = config.labels.unwrap_or_default();
     let text = |key: &str| labels.get(&format!("com.docker.compose.{key}")).cloned();
     let list = |key: &str| -> Vec<String> {
@@ -63,23 +63,23 @@ pub(super) fn convert(told: ContainerInspectResponse) -> Option<ComposeContainer
     if text("oneoff").is_some_and(|value| value.eq_ignore_ascii_case("true")) {
         return None;
     }
-    let host_config = told.host_config.unwrap_or_default();
+    let host_config = info.host_config.unwrap_or_default();
     let restart = host_config.restart_policy.unwrap_or_default();
-    let actual = told.network_settings.and_then(|settings| settings.ports);
-    let volumes = told.mounts.into_iter().flatten();
+    let actual = info.network_settings.and_then(|settings| settings.ports);
+    let volumes = info.mounts.into_iter().flatten();
     let volumes = volumes.filter(|mount| mount.typ.as_deref() == Some("volume"));
     let volumes = volumes.filter_map(|mount| {
         Some(ComposeVolume { name: mount.name?, target: mount.destination.unwrap_or_default() })
     });
     Some(ComposeContainer {
-        id: told.id.unwrap_or_default(),
-        name: told.name.unwrap_or_default().trim_start_matches('/').to_owned(),
+        id: info.id.unwrap_or_default(),
+        name: info.name.unwrap_or_default().trim_start_matches('/').to_owned(),
         project: text("project")?,
         service: text("service")?,
         number: text("container-number").and_then(|text| text.parse().ok()).unwrap_or(1),
-        running: told.state.and_then(|state| state.running).unwrap_or_default(),
+        running: info.state.and_then(|state| state.running).unwrap_or_default(),
         image: config.image.unwrap_or_default(),
-        image_id: told.image.unwrap_or_default(),
+        image_id: info.image.unwrap_or_default(),
         restart: DockerRestart {
             name: restart.name.map(|name| name.to_string()).unwrap_or_default(),
             attempts: restart.maximum_retry_count.unwrap_or_default(),
@@ -100,8 +100,8 @@ fn ports(map: &Option<PortMap>) -> impl Iterator<Item = (u16, Protocol)> {
         .flatten()
         .flat_map(|(target, places)| {
             let name = target.split_once('/').map_or("tcp", |(_, name)| name);
-            let protocol = Protocol::ALL.into_iter().find(|one| one.as_str() == name);
-            let places = places.iter().flatten().filter_map(|place| place.host_port.as_ref());
+            let protocol = Protocol::ALL.into_iter().find(|protocol| protocol.as_str() == name);
+            let places = places.iter().flatten().filter_map(|binding| binding.host_port.as_ref());
             let numbers = places.filter_map(|port| port.parse::<u16>().ok()).filter(|n| *n > 0);
             numbers.filter_map(move |port| Some((port, protocol?)))
         })
@@ -162,7 +162,7 @@ mod tests {
 
     #[test]
     fn container_is_parsed_from_its_labels() {
-        let told = |oneoff: &str| {
+        let response = |oneoff: &str| {
             serde_json::from_value(serde_json::json!({
                 "Id": "c1", "Name": "/shop-web-2", "Image": "sha256:1", "State": {"Running": true},
                 "Config": {"Image": "shop-web", "Labels": {
@@ -182,12 +182,12 @@ mod tests {
             }))
             .expect("it is Docker's format")
         };
-        let found = convert(told("False")).expect("it belongs to a service");
+        let found = convert(response("False")).expect("it belongs to a service");
         assert_eq!((found.name.as_str(), found.number, found.running), ("shop-web-2", 2, true));
         assert_eq!(found.files, ["/srv/a.yaml", "/srv/b.yaml"]);
         assert_eq!(found.restart, DockerRestart { name: "on-failure".to_owned(), attempts: 3 });
         assert_eq!(found.ports, BTreeSet::from([(8080, Protocol::Tcp)]));
         assert_eq!(found.volumes.len(), 1);
-        assert_eq!(convert(told("True")), None);
+        assert_eq!(convert(response("True")), None);
     }
 }

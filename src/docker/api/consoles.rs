@@ -48,20 +48,20 @@ pub(super) async fn open(
         detach_keys: terminal.then(|| DETACH_KEYS.to_owned()),
         ..options(&program.hook)
     };
-    let made = create(link, &action, id, options).await?;
+    let exec_id = create(link, &action, id, options).await?;
     // Before API 1.42, the initial size cannot be passed.
     let size = program.terminal.map(|size| [size.rows, size.columns]);
     let body = json!({ "Detach": false, "Tty": terminal, "ConsoleSize": size });
-    let path = format!("/exec/{made}/start");
-    let way = hijack(link, &action, &path, body.to_string().into()).await?;
+    let path = format!("/exec/{exec_id}/start");
+    let connection = hijack(link, &action, &path, body.to_string().into()).await?;
     // Docker responds before it starts the command, and fails it if the container is paused in between.
-    await_start(link, &action, &made).await;
-    let of = ConsoleTarget::Command { container: id.to_owned(), exec: made.clone() };
+    await_start(link, &action, &exec_id).await;
+    let target = ConsoleTarget::Command { container: id.to_owned(), exec: exec_id.clone() };
     let link = Arc::clone(link);
-    Ok(console(of, terminal, way, move |from, sender| async move {
+    Ok(console(target, terminal, connection, move |from, sender| async move {
         if forward_output(&link, OutputDecoder::new(from, terminal), &sender).await {
-            let ended = wait_for_exec(&link, &action, &made).await.map(ExecOutput::Ended);
-            drop(sender.send(ended).await);
+            let exit = wait_for_exec(&link, &action, &exec_id).await.map(ExecOutput::Ended);
+            drop(sender.send(exit).await);
         }
     }))
 }
@@ -70,10 +70,10 @@ pub(super) async fn open(
 pub(super) async fn launch(link: &Daemon, id: &str, hook: &Hook) -> Result<(), EngineError> {
     let action = action(id, hook);
     let options = CreateExecOptions { attach_stdout: None, attach_stderr: None, ..options(hook) };
-    let made = create(link, &action, id, options).await?;
+    let exec_id = create(link, &action, id, options).await?;
     let start = StartExecOptions { detach: true, ..StartExecOptions::default() };
     link.call(&action, START_TIMEOUT, |docker| async move {
-        docker.start_exec(&made, Some(start)).await
+        docker.start_exec(&exec_id, Some(start)).await
     })
     .await
     .map(|_| ())
@@ -90,16 +90,16 @@ pub(super) async fn attach_before_start(link: &Daemon, id: &str) -> Result<Hijac
 /// Returns the streams of a container after `sit_down`.
 pub(super) fn attach(link: &Arc<Daemon>, held: &PendingAttaches, id: &str) -> Option<Console> {
     held.sweep();
-    let PendingAttach { way, terminal, .. } = held.take(id)?;
-    let (link, of) = (Arc::clone(link), id.to_owned());
+    let PendingAttach { connection, terminal, .. } = held.take(id)?;
+    let (link, container_id) = (Arc::clone(link), id.to_owned());
     Some(console(
         ConsoleTarget::Container(id.to_owned()),
         terminal,
-        way,
+        connection,
         move |from, sender| async move {
             if forward_output(&link, OutputDecoder::new(from, terminal), &sender).await {
-                let ended = wait_for_container(&link, &of).await.map(ExecOutput::Ended);
-                drop(sender.send(ended).await);
+                let exit = wait_for_container(&link, &container_id).await.map(ExecOutput::Ended);
+                drop(sender.send(exit).await);
             }
         },
     ))
@@ -108,13 +108,13 @@ pub(super) fn attach(link: &Arc<Daemon>, held: &PendingAttaches, id: &str) -> Op
 fn console<F>(
     of: ConsoleTarget,
     terminal: bool,
-    way: Hijacked,
+    connection: Hijacked,
     body: impl FnOnce(ReadHalf<Hijacked>, Sender) -> F,
 ) -> Console
 where
     F: Future<Output = ()> + Send + 'static,
 {
-    let (from, to) = split(way);
+    let (from, to) = split(connection);
     let output: BoxStream<Result<ExecOutput, EngineError>> = generate(|sender| body(from, sender));
     Console { of, terminal, input: Box::pin(to), output }
 }
@@ -144,9 +144,9 @@ async fn forward_output(
 async fn wait_for_exec(link: &Daemon, action: &str, exec: &str) -> Result<i64, EngineError> {
     let mut pause = POLL_BACKOFF.0;
     loop {
-        let told = inspect_exec(link, action, exec).await?;
-        if told.running != Some(true) {
-            return Ok(told.exit_code.unwrap_or_default());
+        let info = inspect_exec(link, action, exec).await?;
+        if info.running != Some(true) {
+            return Ok(info.exit_code.unwrap_or_default());
         }
         sleep(pause).await;
         pause = (pause * 2).min(POLL_BACKOFF.1);
@@ -161,10 +161,10 @@ async fn wait_for_container(link: &Daemon, id: &str) -> Result<i64, EngineError>
     };
     let (mut pause, mut waited) = (POLL_BACKOFF.0, Duration::ZERO);
     loop {
-        let told = inspect(link, id).await?.and_then(|told| told.state);
-        let told = told.ok_or_else(|| refused("the container was removed"))?;
-        if told.running != Some(true) {
-            return Ok(told.exit_code.unwrap_or_default());
+        let state = inspect(link, id).await?.and_then(|state| state.state);
+        let state = state.ok_or_else(|| refused("the container was removed"))?;
+        if state.running != Some(true) {
+            return Ok(state.exit_code.unwrap_or_default());
         }
         if waited > EXIT_TIMEOUT {
             return Err(refused("the connection was closed"));
@@ -177,12 +177,12 @@ async fn wait_for_container(link: &Daemon, id: &str) -> Result<i64, EngineError>
 
 pub(super) async fn resize(
     link: &Daemon,
-    of: &ConsoleTarget,
+    target: &ConsoleTarget,
     size: TerminalSize,
 ) -> Result<(), EngineError> {
     let action = "resize a terminal";
     let TerminalSize { columns, rows } = size;
-    match of {
+    match target {
         ConsoleTarget::Command { container: _, exec } => {
             let size = ResizeExecOptions { height: rows, width: columns };
             link.call(action, QUERY_TIMEOUT, |docker| async move {
@@ -202,22 +202,22 @@ pub(super) async fn resize(
 
 /// Docker does nothing when the connection of an exec terminal closes, and has no API to signal the command, so its
 /// process is signalled directly.
-pub(super) async fn hang_up(link: &Daemon, of: &ConsoleTarget) -> Result<(), EngineError> {
+pub(super) async fn hang_up(link: &Daemon, target: &ConsoleTarget) -> Result<(), EngineError> {
     let action = "hang up a terminal";
-    match of {
+    match target {
         ConsoleTarget::Command { container, exec } => {
-            let Some(told) = not_found_as_none(inspect_exec(link, action, exec).await)? else {
+            let Some(info) = not_found_as_none(inspect_exec(link, action, exec).await)? else {
                 return Ok(());
             };
-            signal(&told, container, &[Signal::HUP, Signal::CONT]);
+            signal(&info, container, &[Signal::HUP, Signal::CONT]);
             Ok(())
         }
         ConsoleTarget::Container(id) => {
             let options = KillContainerOptions { signal: "SIGHUP".to_owned() };
-            let told = link.call(action, QUERY_TIMEOUT, |docker| async move {
+            let info = link.call(action, QUERY_TIMEOUT, |docker| async move {
                 docker.kill_container(id, Some(options)).await
             });
-            match told.await {
+            match info.await {
                 // The process has exited.
                 Err(EngineError::Refused { status: 404 | 409, .. }) => Ok(()),
                 answer => answer,

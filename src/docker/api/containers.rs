@@ -80,9 +80,9 @@ pub(super) async fn list(
     let mut listed = Vec::new();
     for summary in &summaries {
         let id = summary.id.clone().unwrap_or_default();
-        let glance = observe::listed_state(summary);
-        let cached = known.remove(&id).filter(|(old, _)| Some(old) == glance.as_ref());
-        listed.push((id, glance, cached.map(|(_, container)| container)));
+        let listed_state = observe::listed_state(summary);
+        let cached = known.remove(&id).filter(|(old, _)| Some(old) == listed_state.as_ref());
+        listed.push((id, listed_state, cached.map(|(_, container)| container)));
     }
     let inspected: Vec<_> = stream::iter(listed)
         .map(|(id, glance, cached)| async move {
@@ -97,12 +97,12 @@ pub(super) async fn list(
         .await?;
     let mut remembered = BTreeMap::new();
     let mut containers = Vec::new();
-    for (glance, container) in inspected {
+    for (listed_state, container) in inspected {
         let Some(container) = container else { continue };
-        if let Some(glance) = glance
+        if let Some(listed_state) = listed_state
             && container.state == ContainerState::Running
         {
-            remembered.insert(container.id.clone(), (glance, container.clone()));
+            remembered.insert(container.id.clone(), (listed_state, container.clone()));
         }
         containers.push(container);
     }
@@ -112,8 +112,8 @@ pub(super) async fn list(
 
 /// Inspects a container. Returns `None` if it was removed or its labels are not valid.
 async fn inspect_managed(link: &Daemon, id: &str) -> Result<Option<Container>, EngineError> {
-    let Some(told) = inspect(link, id).await? else { return Ok(None) };
-    match observe::container(told) {
+    let Some(info) = inspect(link, id).await? else { return Ok(None) };
+    match observe::container(info) {
         Ok(container) => Ok(Some(container)),
         Err(reason) => {
             tracing::warn!(id, reason, "ignoring a container with invalid muster labels");
@@ -142,9 +142,9 @@ pub(super) async fn run(
     starts: bool,
 ) -> Result<String, EngineError> {
     secrets.write(container)?;
-    let made = provision(link, (seen, held, secrets), container, starts).await;
+    let result = provision(link, (seen, held, secrets), container, starts).await;
     // If the container exists anyway, its files are written again before it starts.
-    made.inspect_err(|_| secrets.discard(container))
+    result.inspect_err(|_| secrets.discard(container))
 }
 
 async fn provision(
@@ -155,9 +155,11 @@ async fn provision(
 ) -> Result<String, EngineError> {
     let id = match get_or_create(link, secrets, container).await? {
         ExistingContainer::Created(id) => id,
-        ExistingContainer::Runs(id) => return Ok(id),
-        ExistingContainer::Ended(id) if starts => return start(link, seen, &id).await.map(|()| id),
-        ExistingContainer::Ended(id) => return Ok(id),
+        ExistingContainer::Running(id) => return Ok(id),
+        ExistingContainer::Exited(id) if starts => {
+            return start(link, seen, &id).await.map(|()| id);
+        }
+        ExistingContainer::Exited(id) => return Ok(id),
         ExistingContainer::Removed => {
             secrets.write(container)?;
             create(link, container).await.map_err(names::explain_conflict)?
@@ -216,7 +218,7 @@ async fn create(link: &Daemon, container: &CreateContainer) -> Result<String, En
         docker.create_container(Some(options), body).await
     })
     .await
-    .map(|made| made.id)
+    .map(|created| created.id)
     .map_err(|error| or_no_image(error, &container.spec.image))
 }
 
@@ -225,9 +227,9 @@ enum ExistingContainer {
     /// Nothing.
     Created(String),
     /// It is ours and running.
-    Runs(String),
+    Running(String),
     /// It is ours and has exited.
-    Ended(String),
+    Exited(String),
     /// It was ours but never started, so it may lack files or networks. It was removed.
     Removed,
 }
@@ -239,10 +241,10 @@ async fn take_over(
     container: &CreateContainer,
     refusal: EngineError,
 ) -> Result<ExistingContainer, EngineError> {
-    let Some(told) = inspect(link, &container.name).await? else {
+    let Some(info) = inspect(link, &container.name).await? else {
         return Ok(ExistingContainer::Removed);
     };
-    let Ok(found) = observe::container(told) else { return Err(refusal) };
+    let Ok(found) = observe::container(info) else { return Err(refusal) };
     if found.replica != container.replica || found.generation != container.generation {
         return Err(refusal);
     }
@@ -256,9 +258,9 @@ async fn reuse(
 ) -> Result<ExistingContainer, EngineError> {
     match found.state {
         ContainerState::Running | ContainerState::Paused | ContainerState::Changing => {
-            Ok(ExistingContainer::Runs(found.id))
+            Ok(ExistingContainer::Running(found.id))
         }
-        ContainerState::Exited { .. } => Ok(ExistingContainer::Ended(found.id)),
+        ContainerState::Exited { .. } => Ok(ExistingContainer::Exited(found.id)),
         ContainerState::Created | ContainerState::Dead | ContainerState::Lost => {
             remove(link, secrets, &found.id).await.map(|()| ExistingContainer::Removed)
         }
@@ -289,9 +291,9 @@ async fn finish_setup(
         return start_named(link, id, &container.name).await;
     }
     // Attach before the start, so that no output is lost.
-    let way = consoles::attach_before_start(link, id).await?;
+    let connection = consoles::attach_before_start(link, id).await?;
     start_named(link, id, &container.name).await?;
-    held.put(id, way, container.spec.tty);
+    held.put(id, connection, container.spec.tty);
     Ok(())
 }
 
@@ -330,7 +332,8 @@ pub(super) async fn upload_files(
             }
         }
         let tar = upload.archive(&missing).map_err(|error| refused(error.to_string()))?;
-        let options = UploadToContainerOptions { path: upload.place.clone(), ..Default::default() };
+        let options =
+            UploadToContainerOptions { path: upload.target.clone(), ..Default::default() };
         link.call(&action, CREATE_TIMEOUT, |docker| async move {
             let body = bollard::body_full(Bytes::from(tar));
             docker.upload_to_container(id, Some(options), body).await
@@ -349,10 +352,10 @@ pub(super) async fn write_secrets(
     if secrets.is_empty() {
         return Ok(());
     }
-    let Some(told) = inspect(link, id).await? else { return Ok(()) };
+    let Some(info) = inspect(link, id).await? else { return Ok(()) };
     // Docker prefixes the name with a slash.
-    let name = told.name.as_deref().unwrap_or(id).trim_start_matches('/');
-    folder.rewrite(name, told.mounts.as_deref().unwrap_or_default(), secrets)
+    let name = info.name.as_deref().unwrap_or(id).trim_start_matches('/');
+    folder.rewrite(name, info.mounts.as_deref().unwrap_or_default(), secrets)
 }
 
 pub(super) async fn start(link: &Daemon, seen: &InspectCache, id: &str) -> Result<(), EngineError> {
@@ -394,10 +397,10 @@ pub(super) async fn remove(
     secrets: &SecretFolder,
     id: &str,
 ) -> Result<(), EngineError> {
-    let Some(told) = inspect(link, id).await? else { return Ok(()) };
+    let Some(info) = inspect(link, id).await? else { return Ok(()) };
     // Delete the files before the name becomes available for another container of the same generation.
-    secrets.remove(told.mounts.as_deref().unwrap_or_default());
-    if let Ok(container) = observe::container(told) {
+    secrets.remove(info.mounts.as_deref().unwrap_or_default());
+    if let Ok(container) = observe::container(info) {
         secrets.remove_spec(&container);
     }
     let options = RemoveContainerOptions { v: true, force: true, link: false };

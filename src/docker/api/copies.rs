@@ -47,8 +47,8 @@ pub(super) async fn path_stat(
 }
 
 /// Converts Docker's file information.
-pub(super) fn stat(told: PathStatResponse) -> PathStat {
-    let PathStatResponse { name: _, size, file_mode, modification_time: _, link_target } = told;
+pub(super) fn stat(response: PathStatResponse) -> PathStat {
+    let PathStatResponse { name: _, size, file_mode, modification_time: _, link_target } = response;
     let has = |bits: u32| file_mode & bits != 0;
     let kind = if has(MODE_DIR) {
         PathKind::Folder
@@ -105,13 +105,13 @@ pub(super) async fn write(
 ) -> Result<(), EngineError> {
     let action = format!("copy into `{folder}` of container `{}`", short_id(id));
     let tar: BoxStream<io::Result<Bytes>> = match read_prefix(&action, tar).await? {
-        ArchivePrefix::All(tar) => {
+        ArchivePrefix::Complete(tar) => {
             if write_directly(link, id, folder, &tar).await {
                 return Ok(());
             }
             Box::pin(stream::iter([Ok(tar)]))
         }
-        ArchivePrefix::More(tar) => tar,
+        ArchivePrefix::Partial(tar) => tar,
     };
     let session = link.session().await?;
     let options = UploadToContainerOptions {
@@ -133,9 +133,9 @@ pub(super) async fn write(
 /// The beginning of an archive.
 enum ArchivePrefix {
     /// It is small, and complete.
-    All(Bytes),
+    Complete(Bytes),
     /// It is larger than [`direct::SIZE_MAX`], or incomplete.
-    More(BoxStream<io::Result<Bytes>>),
+    Partial(BoxStream<io::Result<Bytes>>),
 }
 
 async fn read_prefix(
@@ -151,12 +151,14 @@ async fn read_prefix(
             }
             Some(Err(error)) => {
                 let pieces = pieces.into_iter().map(Ok).chain([Err(error)]);
-                return Ok(ArchivePrefix::More(Box::pin(stream::iter(pieces.collect::<Vec<_>>()))));
+                return Ok(ArchivePrefix::Partial(Box::pin(stream::iter(
+                    pieces.collect::<Vec<_>>(),
+                ))));
             }
-            None => return Ok(ArchivePrefix::All(pieces.concat().into())),
+            None => return Ok(ArchivePrefix::Complete(pieces.concat().into())),
         }
     }
-    Ok(ArchivePrefix::More(Box::pin(stream::iter(pieces.into_iter().map(Ok)).chain(tar))))
+    Ok(ArchivePrefix::Partial(Box::pin(stream::iter(pieces.into_iter().map(Ok)).chain(tar))))
 }
 
 /// Writes a small archive without Docker, if possible.

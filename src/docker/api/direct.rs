@@ -140,7 +140,7 @@ mod tests {
         put("above/two").unwrap();
         put("srv/three").unwrap();
         let names = |path: &Path| {
-            let names = fs::read_dir(path).unwrap().map(|one| one.unwrap().file_name());
+            let names = fs::read_dir(path).unwrap().map(|result| result.unwrap().file_name());
             let mut names: Vec<_> = names.map(|name| name.into_string().unwrap()).collect();
             names.sort();
             names

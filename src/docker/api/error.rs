@@ -106,7 +106,7 @@ pub(super) fn or_no_image(error: EngineError, reference: &str) -> EngineError {
 /// 200 means that the error was reported within a stream.
 fn is_image_not_found(status: u16, detail: &str) -> bool {
     let detail = detail.to_ascii_lowercase();
-    let said = [
+    let phrases = [
         "no such image",
         "manifest unknown",
         "name unknown",
@@ -115,5 +115,5 @@ fn is_image_not_found(status: u16, detail: &str) -> bool {
         "not found: manifest",
     ];
     (status == 404 || status == 200 || status == 500)
-        && said.iter().any(|word| detail.contains(word))
+        && phrases.iter().any(|word| detail.contains(word))
 }

@@ -19,21 +19,21 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 pub(super) async fn run(link: &Daemon, id: &str, exec: &Exec) -> Result<ExecEnd, EngineError> {
     let program = exec.hook.command.first().map(String::as_str).unwrap_or_default();
     let action = format!("run `{program}` in container `{id}`");
-    let made = create(link, &action, id, options(&exec.hook)).await?;
+    let exec_id = create(link, &action, id, options(&exec.hook)).await?;
     let deadline = Instant::now() + exec.limit;
-    let output = match timeout_at(deadline, read(link, &action, &made)).await {
+    let output = match timeout_at(deadline, read(link, &action, &exec_id)).await {
         Ok(output) => output?,
-        Err(_) => return Err(kill_timed_out(link, &action, (id, &made), exec.limit).await),
+        Err(_) => return Err(kill_timed_out(link, &action, (id, &exec_id), exec.limit).await),
     };
     // The command may close its outputs before it exits.
     loop {
-        let told = inspect_exec(link, &action, &made).await?;
-        if told.running != Some(true) {
-            let code = told.exit_code.unwrap_or_default();
+        let info = inspect_exec(link, &action, &exec_id).await?;
+        if info.running != Some(true) {
+            let code = info.exit_code.unwrap_or_default();
             return Ok(ExecEnd { code, output: String::from_utf8_lossy(&output).into_owned() });
         }
         if Instant::now() >= deadline {
-            return Err(kill_timed_out(link, &action, (id, &made), exec.limit).await);
+            return Err(kill_timed_out(link, &action, (id, &exec_id), exec.limit).await);
         }
         sleep(POLL_INTERVAL).await;
     }
@@ -46,10 +46,10 @@ pub(super) async fn create(
     id: &str,
     options: CreateExecOptions<String>,
 ) -> Result<String, EngineError> {
-    let made = link
+    let created = link
         .call(action, QUERY_TIMEOUT, |docker| async move { docker.create_exec(id, options).await })
         .await?;
-    Ok(made.id)
+    Ok(created.id)
 }
 
 pub(super) fn options(hook: &Hook) -> CreateExecOptions<String> {
@@ -103,9 +103,9 @@ pub(super) async fn await_start(
 ) -> Option<ExecInspectResponse> {
     let deadline = Instant::now() + QUERY_TIMEOUT;
     while Instant::now() < deadline {
-        let told = inspect_exec(link, action, exec).await.ok()?;
-        if told.exit_code.is_some() || told.pid.is_some_and(|pid| pid != 0) {
-            return Some(told);
+        let info = inspect_exec(link, action, exec).await.ok()?;
+        if info.exit_code.is_some() || info.pid.is_some_and(|pid| pid != 0) {
+            return Some(info);
         }
         sleep(POLL_INTERVAL).await;
     }
@@ -120,15 +120,15 @@ async fn kill_timed_out(
     limit: Duration,
 ) -> EngineError {
     // A busy engine may still be starting it. Until then, it has no process to kill.
-    if let Some(told) = await_start(link, action, exec).await {
-        signal(&told, id, &[Signal::KILL]);
+    if let Some(info) = await_start(link, action, exec).await {
+        signal(&info, id, &[Signal::KILL]);
     }
     EngineError::TimedOut { action: action.to_owned(), limit }
 }
 
 /// Sends signals to the process of a command in a container.
-pub(super) fn signal(told: &ExecInspectResponse, container: &str, signals: &[Signal]) {
-    let pid = told.pid.filter(|_| told.running == Some(true));
+pub(super) fn signal(info: &ExecInspectResponse, container: &str, signals: &[Signal]) {
+    let pid = info.pid.filter(|_| info.running == Some(true));
     if let Some(pid) = pid.and_then(|pid| i32::try_from(pid).ok())
         && is_in_container(pid, container)
         && let Some(pid) = Pid::from_raw(pid)

@@ -83,7 +83,7 @@ fn innermost_mount<'a>(spec: &'a ContainerSpec, path: &str) -> Option<&'a Mount>
 pub(super) struct Upload<'a> {
     /// Target folder: a mount point, or else `/`. Docker uses it to decide whether it may write to a container with a
     /// read-only root.
-    pub(super) place: String,
+    pub(super) target: String,
     pub(super) files: Vec<&'a FileSpec>,
 }
 
@@ -93,11 +93,11 @@ pub(super) fn uploads(spec: &ContainerSpec) -> Result<Vec<Upload<'_>>, String> {
     places.extend(spec.mounts.iter().map(|mount| mount.target.trim_end_matches('/').to_owned()));
     let mut uploads: Vec<Upload<'_>> = Vec::new();
     for file in to_copy(spec) {
-        let around = places.iter().filter(|place| is_within(parent(&file.target), place));
-        let place = around.max_by_key(|place| place.len()).map_or("/", String::as_str);
-        match uploads.iter_mut().find(|upload| upload.place == place) {
+        let around = places.iter().filter(|root| is_within(parent(&file.target), root));
+        let root = around.max_by_key(|root| root.len()).map_or("/", String::as_str);
+        match uploads.iter_mut().find(|upload| upload.target == root) {
             Some(upload) => upload.files.push(file),
-            None => uploads.push(Upload { place: place.to_owned(), files: vec![file] }),
+            None => uploads.push(Upload { target: root.to_owned(), files: vec![file] }),
         }
     }
     Ok(uploads)
@@ -107,12 +107,12 @@ impl Upload<'_> {
     /// Returns every folder between the target folder and a file, outermost first.
     pub(super) fn folders(&self) -> BTreeSet<String> {
         let above = self.files.iter().flat_map(|file| ancestors(&file.target));
-        above.filter(|folder| !is_within(&self.place, folder)).map(str::to_owned).collect()
+        above.filter(|folder| !is_within(&self.target, folder)).map(str::to_owned).collect()
     }
 
     /// Returns the name in the archive for a path below the target folder.
     fn name<'p>(&self, path: &'p str) -> &'p str {
-        path.strip_prefix(self.place.as_str()).unwrap_or(path).trim_start_matches('/')
+        path.strip_prefix(self.target.as_str()).unwrap_or(path).trim_start_matches('/')
     }
 
     /// Returns a tar archive with the files, preceded by the `missing` folders. Existing folders are omitted, because

@@ -42,7 +42,7 @@ struct ErrorBody {
 }
 
 enum RawResponse {
-    Ours(Upgraded),
+    Upgraded(Upgraded),
     Plain(Box<Parts>, Bytes),
 }
 
@@ -72,7 +72,7 @@ pub(super) async fn http2(
 
 fn upgraded(action: &str, answer: RawResponse) -> Result<Hijacked, EngineError> {
     match answer {
-        RawResponse::Ours(upgraded) => Ok(TokioIo::new(upgraded)),
+        RawResponse::Upgraded(upgraded) => Ok(TokioIo::new(upgraded)),
         RawResponse::Plain(parts, body) => Err(response_error(action, parts.status, &body)),
     }
 }
@@ -82,7 +82,7 @@ pub(super) async fn builder_version(link: &Daemon) -> Result<Option<String>, Eng
     let request = Request::get("/_ping").header(HOST, "docker");
     let answer = send(link, "query Docker's builder", request, Bytes::new()).await?;
     Ok(match answer {
-        RawResponse::Ours(_) => None,
+        RawResponse::Upgraded(_) => None,
         RawResponse::Plain(parts, _) => {
             let version =
                 parts.headers.get("builder-version").and_then(|value| value.to_str().ok());
@@ -107,7 +107,7 @@ pub(super) async fn post(
         RawResponse::Plain(parts, body) if !parts.status.is_success() => {
             Err(response_error(action, parts.status, &body))
         }
-        RawResponse::Ours(_) | RawResponse::Plain(..) => Ok(()),
+        RawResponse::Upgraded(_) | RawResponse::Plain(..) => Ok(()),
     }
 }
 
@@ -117,7 +117,7 @@ async fn get(link: &Daemon, action: &str, path: &str) -> Result<Bytes, EngineErr
     match send(link, action, request, Bytes::new()).await? {
         RawResponse::Plain(parts, body) if parts.status.is_success() => Ok(body),
         RawResponse::Plain(parts, body) => Err(response_error(action, parts.status, &body)),
-        RawResponse::Ours(_) => Ok(Bytes::new()),
+        RawResponse::Upgraded(_) => Ok(Bytes::new()),
     }
 }
 
@@ -168,7 +168,7 @@ async fn round_trip(
     let exchange = async {
         let response = sender.send_request(request).await?;
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
-            return hyper::upgrade::on(response).await.map(RawResponse::Ours);
+            return hyper::upgrade::on(response).await.map(RawResponse::Upgraded);
         }
         let (parts, body) = response.into_parts();
         Ok(RawResponse::Plain(Box::new(parts), body.collect().await?.to_bytes()))
@@ -185,15 +185,15 @@ async fn round_trip(
 /// Decodes the output of a program from a connection.
 #[derive(Debug)]
 pub(super) struct OutputDecoder<R> {
-    from: R,
+    reader: R,
     terminal: bool,
     /// Stream type and remaining bytes of the current chunk.
-    piece: (u8, usize),
+    chunk: (u8, usize),
 }
 
 impl<R: AsyncRead + Unpin> OutputDecoder<R> {
-    pub(super) fn new(from: R, terminal: bool) -> Self {
-        Self { from, terminal, piece: (0, 0) }
+    pub(super) fn new(reader: R, terminal: bool) -> Self {
+        Self { reader, terminal, chunk: (0, 0) }
     }
 
     /// Returns the next chunk, or `None` at the end.
@@ -203,24 +203,24 @@ impl<R: AsyncRead + Unpin> OutputDecoder<R> {
     /// If the connection broke.
     pub(super) async fn next(&mut self) -> io::Result<Option<ExecOutput>> {
         if !self.terminal {
-            while self.piece.1 == 0 {
+            while self.chunk.1 == 0 {
                 let Some(head) = self.read_header().await? else { return Ok(None) };
                 let [kind, _, _, _, length @ ..] = head;
-                self.piece = (kind, u32::from_be_bytes(length) as usize);
+                self.chunk = (kind, u32::from_be_bytes(length) as usize);
             }
         }
-        let most = if self.terminal { BUFFER_SIZE } else { BUFFER_SIZE.min(self.piece.1) };
+        let most = if self.terminal { BUFFER_SIZE } else { BUFFER_SIZE.min(self.chunk.1) };
         let mut bytes = vec![0; most];
-        let length = self.from.read(&mut bytes).await?;
+        let length = self.reader.read(&mut bytes).await?;
         match (length, self.terminal) {
             (0, true) => return Ok(None),
             (0, false) => return Err(io::ErrorKind::UnexpectedEof.into()),
             (_, true) => {}
-            (length, false) => self.piece.1 -= length,
+            (length, false) => self.chunk.1 -= length,
         }
         bytes.truncate(length);
         let bytes = Bytes::from(bytes);
-        let is_output = self.terminal || self.piece.0 <= STDOUT;
+        let is_output = self.terminal || self.chunk.0 <= STDOUT;
         Ok(Some(if is_output { ExecOutput::Output(bytes) } else { ExecOutput::Errors(bytes) }))
     }
 
@@ -228,7 +228,7 @@ impl<R: AsyncRead + Unpin> OutputDecoder<R> {
         let mut head = [0; HEADER_LEN];
         let mut n_read = 0;
         while n_read < HEADER_LEN {
-            match self.from.read(&mut head[n_read..]).await? {
+            match self.reader.read(&mut head[n_read..]).await? {
                 0 if n_read == 0 => return Ok(None),
                 0 => return Err(io::ErrorKind::UnexpectedEof.into()),
                 length => n_read += length,
@@ -241,7 +241,7 @@ impl<R: AsyncRead + Unpin> OutputDecoder<R> {
 /// A connection to a started container, before a user requests it.
 #[derive(Debug)]
 pub(super) struct PendingAttach {
-    pub(super) way: Hijacked,
+    pub(super) connection: Hijacked,
     pub(super) terminal: bool,
     since: Instant,
 }
@@ -256,7 +256,7 @@ impl PendingAttaches {
     }
 
     /// Stores a connection until it is requested.
-    pub(super) fn put(&self, id: &str, way: Hijacked, terminal: bool) {
+    pub(super) fn put(&self, id: &str, connection: Hijacked, terminal: bool) {
         let mut all = self.lock();
         let oldest = all.iter().min_by_key(|(_, held)| held.since).map(|(id, _)| id.clone());
         if let Some(oldest) = oldest.filter(|_| all.len() >= PENDING_MAX) {
@@ -266,7 +266,7 @@ impl PendingAttaches {
             );
             all.remove(&oldest);
         }
-        all.insert(id.to_owned(), PendingAttach { way, terminal, since: Instant::now() });
+        all.insert(id.to_owned(), PendingAttach { connection, terminal, since: Instant::now() });
     }
 
     /// Returns a connection and removes it.

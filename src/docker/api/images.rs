@@ -146,8 +146,8 @@ pub(super) async fn pull(
     };
     let credentials = registries::credentials(reference, login).await;
     let session = link.session().await?;
-    let told = session.docker.create_image(Some(options), None, credentials);
-    drain(link, &action, told, &Progress::default())
+    let stream = session.docker.create_image(Some(options), None, credentials);
+    drain(link, &action, stream, &Progress::default())
         .await
         .map_err(|error| or_no_image(registries::or_denied(error, reference), reference))
 }
@@ -165,8 +165,8 @@ pub(super) async fn registry_image(
         |docker| async move { docker.inspect_registry_image(reference, credentials).await },
     )
     .await
-    .map(|told| {
-        let platforms = told.platforms.into_iter().filter_map(|platform| {
+    .map(|info| {
+        let platforms = info.platforms.into_iter().filter_map(|platform| {
             let (os, arch) = (platform.os?, platform.architecture?);
             // Attestations are listed with an unknown platform.
             let is_known = os != "unknown";
@@ -175,7 +175,7 @@ pub(super) async fn registry_image(
             is_known.then(|| format!("{os}/{arch}{variant}"))
         });
         let platforms = platforms.collect();
-        RegistryImage { digest: told.descriptor.digest.unwrap_or_default(), platforms }
+        RegistryImage { digest: info.descriptor.digest.unwrap_or_default(), platforms }
     })
     .map_err(|error| match registries::or_denied(error, reference) {
         // An unreachable registry cannot provide the image.
@@ -223,19 +223,19 @@ pub(super) async fn load(link: &Daemon, tar: BoxStream<Bytes>) -> Result<(), Eng
     let session = link.session().await?;
     let progress = Progress::default();
     let body = bollard::body_stream(progress.watch(tar));
-    let told = session.docker.import_image(ImportImageOptions::default(), body, None);
-    drain(link, "load an image", told, &progress).await
+    let stream = session.docker.import_image(ImportImageOptions::default(), body, None);
+    drain(link, "load an image", stream, &progress).await
 }
 
 /// Reads a progress stream to its end.
 pub(super) async fn drain<T>(
     link: &Daemon,
     action: &str,
-    told: impl Stream<Item = Result<T, bollard::errors::Error>>,
+    stream: impl Stream<Item = Result<T, bollard::errors::Error>>,
     progress: &Progress,
 ) -> Result<(), EngineError> {
-    let mut told = pin!(told);
-    while let Some(item) = progress.next(action, &mut told).await? {
+    let mut stream = pin!(stream);
+    while let Some(item) = progress.next(action, &mut stream).await? {
         item.map_err(|error| link.map_error(action, error))?;
     }
     Ok(())
@@ -264,11 +264,11 @@ impl Progress {
     pub(super) async fn next<S: Stream + Unpin>(
         &self,
         action: &str,
-        told: &mut S,
+        stream: &mut S,
     ) -> Result<Option<S::Item>, EngineError> {
         loop {
             let before = self.0.load(Ordering::Relaxed);
-            match timeout(STALL_TIMEOUT, told.next()).await {
+            match timeout(STALL_TIMEOUT, stream.next()).await {
                 Ok(item) => return Ok(item),
                 Err(_) if self.0.load(Ordering::Relaxed) == before => return Err(stalled(action)),
                 Err(_) => {}

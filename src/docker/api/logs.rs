@@ -41,13 +41,13 @@ pub(super) fn logs(
             Ok(session) => session,
             Err(error) => return drop(sender.send(Err(error)).await),
         };
-        let mut told = pin!(session.docker.logs(&id, Some(log_options(options))));
+        let mut stream = pin!(session.docker.logs(&id, Some(log_options(options))));
         loop {
             // A followed container may be silent for days, so there is no timeout.
             let next = if options.follow {
-                told.next().await
+                stream.next().await
             } else {
-                match timeout(CREATE_TIMEOUT, told.next()).await {
+                match timeout(CREATE_TIMEOUT, stream.next()).await {
                     Ok(next) => next,
                     Err(_) => {
                         let error = EngineError::TimedOut { action, limit: CREATE_TIMEOUT };
@@ -145,7 +145,7 @@ async fn follow_events(link: &Daemon, stops: &StopRequests, sender: &mpsc::Sende
             events.next().await
         }
     };
-    let mut ends = FuturesUnordered::new();
+    let mut exits = FuturesUnordered::new();
     loop {
         let Some(Ok(event)) = next else { return true };
         stops.record(&event);
@@ -155,13 +155,13 @@ async fn follow_events(link: &Daemon, stops: &StopRequests, sender: &mpsc::Sende
         }
         if action == "die" {
             let id = event.actor.and_then(|actor| actor.id).unwrap_or_default();
-            ends.push(wait_for_exit(&session, id));
+            exits.push(wait_for_exit(&session, id));
         }
         next = loop {
             // Both branches are cancel-safe.
             tokio::select! {
                 next = events.next() => break next,
-                Some(()) = ends.next() => hint(sender),
+                Some(()) = exits.next() => hint(sender),
             }
         };
     }
@@ -171,8 +171,8 @@ async fn follow_events(link: &Daemon, stops: &StopRequests, sender: &mpsc::Sende
 /// network, and only then updates its state. It holds the container's lock in the meantime, which blocks this request
 /// but not a listing.
 async fn wait_for_exit(session: &Session, id: String) {
-    let asked = session.docker.inspect_container(&id, None);
-    if let Ok(Err(error)) = timeout(QUERY_TIMEOUT, asked).await {
+    let inspection = session.docker.inspect_container(&id, None);
+    if let Ok(Err(error)) = timeout(QUERY_TIMEOUT, inspection).await {
         tracing::trace!(%error, id, "an exited container is removed automatically");
     }
 }

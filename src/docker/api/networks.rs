@@ -100,8 +100,8 @@ pub(super) fn request_like(found: &NetworkInspect, api: ApiVersion) -> NetworkCr
 }
 
 /// Returns the labels from the Compose file and muster's own, which take precedence.
-fn labels(given: &BTreeMap<String, String>, app: &str, key: &str) -> HashMap<String, String> {
-    let mut labels = hash_map(given);
+fn labels(user_labels: &BTreeMap<String, String>, app: &str, key: &str) -> HashMap<String, String> {
+    let mut labels = hash_map(user_labels);
     labels.insert(label::APP.to_owned(), app.to_owned());
     labels.insert(label::KEY.to_owned(), key.to_owned());
     labels
@@ -114,23 +114,23 @@ pub(super) enum Difference {
     /// It has other options. Docker has to recreate it, but its containers can be reconnected.
     Options,
     /// It has another subnet or bridge.
-    Place,
+    SubnetOrBridge,
 }
 
-pub(super) fn difference(found: &NetworkInspect, asked: &NetworkCreateRequest) -> Difference {
+pub(super) fn difference(found: &NetworkInspect, requested: &NetworkCreateRequest) -> Difference {
     // Podman does not return options.
-    let told = found.options.as_ref().filter(|options| !options.is_empty());
+    let actual = found.options.as_ref().filter(|options| !options.is_empty());
     let has = |key: &str| {
-        let asked = asked.options.as_ref().and_then(|options| options.get(key));
-        told.is_none_or(|told| told.get(key) == asked)
+        let expected = requested.options.as_ref().and_then(|options| options.get(key));
+        actual.is_none_or(|actual| actual.get(key) == expected)
     };
-    if ipv4_subnet(&found.ipam) != ipv4_subnet(&asked.ipam) || !has(BRIDGE_NAME) {
-        return Difference::Place;
+    if ipv4_subnet(&found.ipam) != ipv4_subnet(&requested.ipam) || !has(BRIDGE_NAME) {
+        return Difference::SubnetOrBridge;
     }
-    let mut options = asked.options.iter().flatten();
+    let mut options = requested.options.iter().flatten();
     let is_on = |flag: Option<bool>| flag.unwrap_or_default();
-    match is_on(found.internal) == is_on(asked.internal)
-        && is_on(found.enable_ipv6) == is_on(asked.enable_ipv6)
+    match is_on(found.internal) == is_on(requested.internal)
+        && is_on(found.enable_ipv6) == is_on(requested.enable_ipv6)
         && options.all(|(key, _)| has(key))
     {
         true => Difference::None,
@@ -165,7 +165,7 @@ pub(super) async fn ensure(link: &Daemon, network: &CreateNetwork) -> Result<(),
         match difference(&found, &request) {
             Difference::None => return Ok(()),
             Difference::Options => return replace(link, request).await,
-            Difference::Place => remove(link, &request.name).await?,
+            Difference::SubnetOrBridge => remove(link, &request.name).await?,
         }
     }
     create(link, request).await
@@ -173,17 +173,17 @@ pub(super) async fn ensure(link: &Daemon, network: &CreateNetwork) -> Result<(),
 
 async fn create(link: &Daemon, request: NetworkCreateRequest) -> Result<(), EngineError> {
     let action = format!("create network `{}`", request.name);
-    let made = link
+    let created = link
         .call(&action, CREATE_TIMEOUT, |docker| async move { docker.create_network(request).await })
         .await;
-    made.map(|_| ())
+    created.map(|_| ())
 }
 
 /// Returns the request with an address block in the current subnet of this host.
 fn renumbered(mut request: NetworkCreateRequest, subnets: &Subnets) -> NetworkCreateRequest {
-    let place = ipv4_subnet(&request.ipam).map(|block| subnets.place(block));
-    let place = place.filter(|place| Some(*place) != ipv4_subnet(&request.ipam));
-    if let (Some(place), Some(ipam)) = (place, &mut request.ipam) {
+    let relocated = ipv4_subnet(&request.ipam).map(|block| subnets.place(block));
+    let relocated = relocated.filter(|relocated| Some(*relocated) != ipv4_subnet(&request.ipam));
+    if let (Some(place), Some(ipam)) = (relocated, &mut request.ipam) {
         ipam.config = Some(ipam_configs(place, request.enable_ipv6 == Some(true)));
     }
     request
@@ -259,7 +259,7 @@ async fn members(
         let networks = found.and_then(|found| found.network_settings?.networks);
         let Some(endpoint) = networks.and_then(|mut all| all.remove(network)) else { continue };
         let address = endpoint.ip_address.as_ref().and_then(|text| text.parse::<Ipv4Addr>().ok());
-        let asked = EndpointSettings {
+        let settings = EndpointSettings {
             ipam_config: endpoint.ipam_config,
             links: endpoint.links,
             aliases: endpoint.aliases,
@@ -267,7 +267,7 @@ async fn members(
             gw_priority: endpoint.gw_priority,
             ..EndpointSettings::default()
         };
-        members.push((address, id, asked));
+        members.push((address, id, settings));
     }
     members.sort_by_key(|(address, ..)| *address);
     Ok(members.into_iter().map(|(_, id, asked)| (id, asked)).collect())

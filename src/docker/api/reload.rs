@@ -20,9 +20,9 @@ pub(super) async fn reload(
     id: &str,
     new: &NewFiles,
 ) -> Result<(), EngineError> {
-    let Some(told) = inspect(link, id).await? else { return Ok(()) };
-    let mounts = told.mounts.clone().unwrap_or_default();
-    let Ok(container) = observe::container(told) else { return Ok(()) };
+    let Some(info) = inspect(link, id).await? else { return Ok(()) };
+    let mounts = info.mounts.clone().unwrap_or_default();
+    let Ok(container) = observe::container(info) else { return Ok(()) };
     let name = &container.name;
     // Clear the recorded spec first: if this is interrupted, it starts over.
     folder.record_spec(&container, "")?;

@@ -34,8 +34,8 @@ fn name_of(replica: &ReplicaId, generation: Generation, step: Option<u32>) -> St
     format!("{}{step}.{generation}", replica.unique_name(generation))
 }
 
-fn name_for(made: &CreateContainer) -> String {
-    name_of(&made.replica, made.generation, made.step)
+fn name_for(request: &CreateContainer) -> String {
+    name_of(&request.replica, request.generation, request.step)
 }
 
 fn name_from(container: &Container) -> String {
@@ -58,16 +58,16 @@ impl<'f> SecretMount<'f> {
         let mut all: Vec<Self> = Vec::new();
         for file in secret_files(&container.spec) {
             let target = file.mounted_at();
-            match all.iter_mut().find(|one| one.target == target && file.mount.is_some()) {
-                Some(one) => one.files.push(file),
+            match all.iter_mut().find(|mount| mount.target == target && file.mount.is_some()) {
+                Some(mount) => mount.files.push(file),
                 None => all.push(Self { source: PathBuf::new(), target, files: vec![file] }),
             }
         }
         let name = name_for(container);
-        for (index, one) in all.iter_mut().enumerate() {
+        for (index, mount) in all.iter_mut().enumerate() {
             let is_program = |file: &&FileSpec| file.mount.is_some() && file.mode & 0o111 != 0;
-            let place = if one.files.iter().any(is_program) { EXEC_FOLDER } else { FOLDER };
-            one.source = Path::new(place).join(&name).join(index.to_string());
+            let root = if mount.files.iter().any(is_program) { EXEC_FOLDER } else { FOLDER };
+            mount.source = Path::new(root).join(&name).join(index.to_string());
         }
         all
     }
@@ -95,11 +95,11 @@ pub(super) struct SecretMounts {
 
 /// Returns the mounts of the secret files of `container`.
 pub(super) fn mounts(container: &CreateContainer) -> SecretMounts {
-    let mut made = SecretMounts::default();
+    let mut mounts = SecretMounts::default();
     for SecretMount { source, target, .. } in SecretMount::plan_mounts(container) {
         let source = source.to_string_lossy().into_owned();
         if target.contains(':') {
-            made.mounts.push(Mount {
+            mounts.mounts.push(Mount {
                 typ: Some(MountType::BIND),
                 source: Some(source),
                 target: Some(target.to_owned()),
@@ -108,10 +108,10 @@ pub(super) fn mounts(container: &CreateContainer) -> SecretMounts {
             });
         } else {
             // `z` allows the container to read it if SELinux is enforced. Only this format supports it.
-            made.binds.push(format!("{source}:{target}:ro,z"));
+            mounts.binds.push(format!("{source}:{target}:ro,z"));
         }
     }
-    made
+    mounts
 }
 
 /// Where secret files are written.
@@ -135,7 +135,7 @@ impl SecretFolder {
         let mounts = SecretMount::plan_mounts(container);
         let files = mounts
             .iter()
-            .flat_map(|one| one.files.iter().map(|file| (path_in(&one.source, file), *file)));
+            .flat_map(|mount| mount.files.iter().map(|file| (path_in(&mount.source, file), *file)));
         self.write_all(files).map_err(|error| refused(&container.name, &error))
     }
 
@@ -201,7 +201,7 @@ impl SecretFolder {
 
     /// Deletes the subfolders of a container.
     fn delete(&self, name: &str) {
-        for folder in [FOLDER, EXEC_FOLDER].map(|place| Path::new(place).join(name)) {
+        for folder in [FOLDER, EXEC_FOLDER].map(|root| Path::new(root).join(name)) {
             if let Err(error) = std::fs::remove_dir_all(self.local_path(&folder))
                 && error.kind() != io::ErrorKind::NotFound
             {
@@ -249,8 +249,8 @@ impl SecretFolder {
 
 /// Returns true for the path of a secret file.
 fn is_secret_path(source: &Path) -> bool {
-    [FOLDER, EXEC_FOLDER].iter().any(|place| {
-        let below = source.strip_prefix(place).map(|below| below.components().collect::<Vec<_>>());
+    [FOLDER, EXEC_FOLDER].iter().any(|root| {
+        let below = source.strip_prefix(root).map(|below| below.components().collect::<Vec<_>>());
         matches!(below.as_deref(), Ok([Component::Normal(_), Component::Normal(_)]))
     })
 }
@@ -335,13 +335,13 @@ mod tests {
                 folder.write_all([(Path::new(FOLDER).join("web/0"), file)].into_iter()).unwrap();
             }
             let mounts = std::fs::read_to_string("/proc/self/mounts").unwrap();
-            let place = folder.local_path(Path::new(FOLDER));
-            let ours = mounts.lines().filter(|line| line.contains(place.to_str().unwrap()));
+            let base = folder.local_path(Path::new(FOLDER));
+            let ours = mounts.lines().filter(|line| line.contains(base.to_str().unwrap()));
             let [line] = ours.collect::<Vec<_>>()[..] else {
                 panic!("it is mounted once: {mounts}")
             };
-            let words = ["tmpfs", "nosuid", "nodev", "noexec", "mode=700"];
-            assert!(words.iter().all(|word| line.contains(word)), "{line}");
+            let options = ["tmpfs", "nosuid", "nodev", "noexec", "mode=700"];
+            assert!(options.iter().all(|word| line.contains(word)), "{line}");
             return;
         }
         let root = rustix::process::geteuid().is_root();

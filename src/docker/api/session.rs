@@ -99,13 +99,13 @@ pub(super) struct Daemon {
     socket: String,
     session: RwLock<Option<Arc<Session>>>,
     /// A single permit, held while a network is created.
-    network_turn: Semaphore,
+    network_lock: Semaphore,
 }
 
 impl Daemon {
     pub(super) fn new(path: &str) -> Self {
-        let network_turn = Semaphore::new(1);
-        Self { socket: path.to_owned(), session: RwLock::new(None), network_turn }
+        let network_lock = Semaphore::new(1);
+        Self { socket: path.to_owned(), session: RwLock::new(None), network_lock }
     }
 
     /// Returns the path of the daemon's socket.
@@ -115,7 +115,7 @@ impl Daemon {
 
     /// Waits for exclusive permission to create a network.
     pub(super) async fn lock_networks(&self) -> SemaphorePermit<'_> {
-        self.network_turn.acquire().await.expect("the semaphore is never closed")
+        self.network_lock.acquire().await.expect("the semaphore is never closed")
     }
 
     /// Returns the current session, or negotiates a new one.
@@ -246,11 +246,12 @@ fn engine_features(info: &SystemInfo) -> Offers {
     let cdi = info.discovered_devices.iter().flatten();
     let cdi = cdi.filter(|device| device.source.as_deref() == Some("cdi"));
     let mut resources: BTreeMap<String, u64> = BTreeMap::new();
-    for one in info.generic_resources.iter().flatten() {
-        let discrete = one.discrete_resource_spec.as_ref();
+    for inner in info.generic_resources.iter().flatten() {
+        let discrete = inner.discrete_resource_spec.as_ref();
         let discrete = discrete.and_then(|spec| Some((spec.kind.clone()?, spec.value?)));
         // A named resource counts as one unit of its kind.
-        let named = one.named_resource_spec.as_ref().and_then(|spec| Some((spec.kind.clone()?, 1)));
+        let named =
+            inner.named_resource_spec.as_ref().and_then(|spec| Some((spec.kind.clone()?, 1)));
         for (kind, amount) in discrete.into_iter().chain(named) {
             *resources.entry(kind).or_default() += u64::try_from(amount).unwrap_or_default();
         }

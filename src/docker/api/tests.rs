@@ -289,19 +289,19 @@ fn check_uploads(
         files: targets.iter().map(|target| file(target)).collect(),
         ..spec()
     };
-    let told = match files::volume_folders(&spec) {
+    let actual = match files::volume_folders(&spec) {
         Err(reason) => reason,
         Ok(carriers) => {
             let places: Vec<_> = files::uploads(&spec).unwrap().iter().map(show).collect();
             format!("{} | {}", Vec::from_iter(carriers).join(" "), places.join(", "))
         }
     };
-    assert_eq!(told, expected);
+    assert_eq!(actual, expected);
 }
 
 fn show(upload: &files::Upload<'_>) -> String {
     let names: Vec<_> = upload.files.iter().map(|file| file.target.as_str()).collect();
-    format!("{}: {}", upload.place, names.join(" "))
+    format!("{}: {}", upload.target, names.join(" "))
 }
 
 #[test]
@@ -410,9 +410,9 @@ fn check_after_upgrade(internal: bool, before: u16, now: u16, expected: Differen
         bridge: "mst-1".to_owned(),
         beside: false,
     };
-    let made = networks::create_request(&network, ApiVersion::minor(before));
+    let create = networks::create_request(&network, ApiVersion::minor(before));
     let found: NetworkInspect =
-        serde_json::from_value(serde_json::to_value(made).unwrap()).unwrap();
+        serde_json::from_value(serde_json::to_value(create).unwrap()).unwrap();
     let request = networks::request_like(&found, ApiVersion::minor(now));
     assert_eq!(networks::difference(&found, &request), expected, "{before} to {now}");
     let again = serde_json::from_value(serde_json::to_value(&request).unwrap()).unwrap();
@@ -560,20 +560,20 @@ fn logins_are_found_by_registry() {
         "bad.example": { "auth": "*" },
         "helped.example": {},
     }, "credHelpers": { "helped.example": "ecr-login" } });
-    let look = |registry| logins::lookup(&config.to_string(), registry);
+    let lookup = |registry| logins::lookup(&config.to_string(), registry);
     let login = |registry: &str, username: &str, password: &str| RegistryLogin {
         registry: registry.to_owned(),
         username: username.to_owned(),
         password: password.to_owned(),
         identity_token: None,
     };
-    assert_eq!(look("docker.io"), Ok(LoginSource::Here(login("docker.io", "hub", "pw"))));
-    let expected = LoginSource::Here(login("registry.example:5000", "me", "p:w"));
-    assert_eq!(look("registry.example:5000"), Ok(expected));
-    assert_eq!(look("other.example"), Ok(LoginSource::Nowhere));
-    assert_eq!(look("helped.example"), Ok(LoginSource::Helper("ecr-login".to_owned())));
+    assert_eq!(lookup("docker.io"), Ok(LoginSource::Inline(login("docker.io", "hub", "pw"))));
+    let expected = LoginSource::Inline(login("registry.example:5000", "me", "p:w"));
+    assert_eq!(lookup("registry.example:5000"), Ok(expected));
+    assert_eq!(lookup("other.example"), Ok(LoginSource::Missing));
+    assert_eq!(lookup("helped.example"), Ok(LoginSource::Helper("ecr-login".to_owned())));
     let message = "`auth` of `bad.example` in Docker's config.json is not valid base64";
-    assert_eq!(look("bad.example"), Err(message.to_owned()));
+    assert_eq!(lookup("bad.example"), Err(message.to_owned()));
     // With a keychain, `docker login` leaves an empty entry.
     let kept = json!({ "auths": { "ghcr.io": {} }, "credsStore": "pass" }).to_string();
     assert_eq!(logins::lookup(&kept, "ghcr.io"), Ok(LoginSource::Helper("pass".to_owned())));
@@ -638,12 +638,12 @@ fn summary(state: &str, status: &str, address: &str) -> ContainerSummary {
 
 #[test]
 fn listed_state_detects_all_changes_except_uptime() {
-    let glance = |status, address| observe::listed_state(&summary("running", status, address));
-    let before = glance("Up 5 seconds (healthy)", "10.0.0.2");
+    let listed = |status, address| observe::listed_state(&summary("running", status, address));
+    let before = listed("Up 5 seconds (healthy)", "10.0.0.2");
     assert!(before.is_some());
-    assert_eq!(before, glance("Up 6 minutes (healthy)", "10.0.0.2"));
-    assert_ne!(before, glance("Up 6 minutes (unhealthy)", "10.0.0.2"));
-    assert_ne!(before, glance("Up 5 seconds (healthy)", "10.0.0.3"));
+    assert_eq!(before, listed("Up 6 minutes (healthy)", "10.0.0.2"));
+    assert_ne!(before, listed("Up 6 minutes (unhealthy)", "10.0.0.2"));
+    assert_ne!(before, listed("Up 5 seconds (healthy)", "10.0.0.3"));
     assert_eq!(observe::listed_state(&summary("exited", "Exited (0) 1 second ago", "")), None);
 }
 

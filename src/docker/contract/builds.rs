@@ -102,9 +102,9 @@ async fn build_and_run(
     let (text, result) = build(engine, image, dockerfile, &tar(&[("page", "hello\n")])?).await?;
     result.map_err(|error| CheckFailure(format!("{error}\n{text}")))?;
     ensure(text.contains("RUN") || text.contains("COPY"), || format!("no steps: {text}"))?;
-    let mut made = base.container("built", &[]);
-    made.spec.image = reference;
-    run_script(engine, made, script).await
+    let mut request = base.container("built", &[]);
+    request.spec.image = reference;
+    run_script(engine, request, script).await
 }
 
 fn image(base: &Base, tag: &str, kit: BuildKitOptions) -> BuildImage {

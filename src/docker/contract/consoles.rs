@@ -28,8 +28,8 @@ pub(super) async fn run_all(engine: &impl Engine, base: &Base) -> Vec<Outcome> {
 
 #[derive(Debug, Default, PartialEq)]
 struct CapturedOutput {
-    output: Vec<u8>,
-    errors: Vec<u8>,
+    stdout: Vec<u8>,
+    stderr: Vec<u8>,
     code: Option<i64>,
 }
 
@@ -37,15 +37,15 @@ struct CapturedOutput {
 async fn read_output(
     mut output: BoxStream<Result<ExecOutput, EngineError>>,
 ) -> Result<CapturedOutput, CheckFailure> {
-    let mut heard = CapturedOutput::default();
-    while let Some(said) = next(&mut output).await? {
-        match said {
-            ExecOutput::Output(bytes) => heard.output.extend_from_slice(&bytes),
-            ExecOutput::Errors(bytes) => heard.errors.extend_from_slice(&bytes),
-            ExecOutput::Ended(code) => heard.code = Some(code),
+    let mut captured = CapturedOutput::default();
+    while let Some(chunk) = next(&mut output).await? {
+        match chunk {
+            ExecOutput::Output(bytes) => captured.stdout.extend_from_slice(&bytes),
+            ExecOutput::Errors(bytes) => captured.stderr.extend_from_slice(&bytes),
+            ExecOutput::Ended(code) => captured.code = Some(code),
         }
     }
-    Ok(heard)
+    Ok(captured)
 }
 
 async fn next(
@@ -60,12 +60,12 @@ async fn send_input(
     mut input: impl tokio::io::AsyncWrite + Unpin,
     bytes: &[u8],
 ) -> Result<(), CheckFailure> {
-    let typed = async {
+    let writing = async {
         input.write_all(bytes).await?;
         input.shutdown().await?;
         Ok::<_, std::io::Error>(())
     };
-    typed.await.map_err(|error| CheckFailure(error.to_string()))
+    writing.await.map_err(|error| CheckFailure(error.to_string()))
 }
 
 fn program(command: &[&str], terminal: Option<TerminalSize>) -> Program {
@@ -75,17 +75,17 @@ fn program(command: &[&str], terminal: Option<TerminalSize>) -> Program {
 async fn separates_streams(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let id = engine.run(&base.container("apart", &SLEEP_FOREVER)).await?;
     let Console { output, input: _input, .. } = engine.open(&id, &program(&FAILING, None)).await?;
-    let heard = read_output(output).await?;
-    let (output, errors) = (b"out\n".to_vec(), b"err\n".to_vec());
-    let expected = CapturedOutput { output, errors, code: Some(3) };
-    ensure(heard == expected, || format!("{heard:?}"))?;
+    let captured = read_output(output).await?;
+    let (output, stderr) = (b"out\n".to_vec(), b"err\n".to_vec());
+    let expected = CapturedOutput { stdout: output, stderr, code: Some(3) };
+    ensure(captured == expected, || format!("{captured:?}"))?;
     engine.launch(&id, &program(&["true"], None).hook).await?;
     engine.remove(&id).await?;
     let refusals = [
         engine.open(&id, &program(&["cat"], None)).await.map(drop),
         engine.launch(&id, &program(&["true"], None).hook).await,
     ];
-    let all = refusals.iter().all(|one| matches!(one, Err(EngineError::Refused { .. })));
+    let all = refusals.iter().all(|result| matches!(result, Err(EngineError::Refused { .. })));
     ensure(all, || format!("{refusals:?}"))
 }
 
@@ -93,12 +93,12 @@ async fn forwards_input(engine: &impl Engine, base: &Base) -> Result<(), CheckFa
     let id = engine.run(&base.container("input", &SLEEP_FOREVER)).await?;
     let Console { output, input, .. } = engine.open(&id, &program(&["cat"], None)).await?;
     // All byte values, including unusual sequences.
-    let typed: Vec<u8> = (0..LARGE_SIZE).map(|at| (at ^ (at >> 9)) as u8).collect();
-    let (heard, typed_in) = tokio::join!(read_output(output), send_input(input, &typed));
+    let payload: Vec<u8> = (0..LARGE_SIZE).map(|at| (at ^ (at >> 9)) as u8).collect();
+    let (captured, typed_in) = tokio::join!(read_output(output), send_input(input, &payload));
     typed_in?;
-    let heard = heard?;
-    ensure(heard.output == typed && heard.code == Some(0), || {
-        format!("{} bytes of {LARGE_SIZE}, then {:?}", heard.output.len(), heard.code)
+    let captured = captured?;
+    ensure(captured.stdout == payload && captured.code == Some(0), || {
+        format!("{} bytes of {LARGE_SIZE}, then {:?}", captured.stdout.len(), captured.code)
     })?;
     Ok(engine.remove(&id).await?)
 }
@@ -107,11 +107,11 @@ async fn reports_missing_program(engine: &impl Engine, base: &Base) -> Result<()
     let id = engine.run(&base.container("nothing", &SLEEP_FOREVER)).await?;
     let Console { output, input: _input, .. } =
         engine.open(&id, &program(&MISSING_PROGRAM, None)).await?;
-    let heard = read_output(output).await?;
-    let said = [&heard.output[..], &heard.errors[..]].concat();
-    let said = String::from_utf8_lossy(&said);
-    let is_told = matches!(heard.code, Some(126 | 127)) && said.contains("nosuch");
-    ensure(is_told, || format!("{said}, then {:?}", heard.code))?;
+    let captured = read_output(output).await?;
+    let text = [&captured.stdout[..], &captured.stderr[..]].concat();
+    let text = String::from_utf8_lossy(&text);
+    let is_told = matches!(captured.code, Some(126 | 127)) && text.contains("nosuch");
+    ensure(is_told, || format!("{text}, then {:?}", captured.code))?;
     Ok(engine.remove(&id).await?)
 }
 
@@ -121,23 +121,23 @@ async fn sets_terminal_size(engine: &impl Engine, base: &Base) -> Result<(), Che
     let console = engine.open(&id, &program(&PRINT_TTY_SIZE, Some(first))).await?;
     ensure(console.terminal, || "it has no terminal".to_owned())?;
     let Console { of, output, mut input, .. } = console;
-    let typed = async {
+    let writing = async {
         let size = TerminalSize { columns: 97, rows: 31 };
         engine.resize_terminal(&of, size).await?;
         input.write_all(b"go\r").await.map_err(|error| CheckFailure(error.to_string()))
     };
-    let (heard, typed) = tokio::join!(read_output(output), typed);
-    typed?;
+    let (heard, sent) = tokio::join!(read_output(output), writing);
+    sent?;
     let heard = heard?;
-    let said = String::from_utf8_lossy(&heard.output);
-    ensure(said.ends_with("31 97\r\n") && heard.code == Some(0), || format!("{heard:?}"))?;
+    let text = String::from_utf8_lossy(&heard.stdout);
+    ensure(text.ends_with("31 97\r\n") && heard.code == Some(0), || format!("{heard:?}"))?;
     Ok(engine.remove(&id).await?)
 }
 
 async fn loses_no_data(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
-    let mut made = base.container("attended", &ECHO_INPUT);
-    (made.spec.stdin_open, made.spec.stdin_once) = (true, true);
-    let id = engine.run(&made).await?;
+    let mut request = base.container("attended", &ECHO_INPUT);
+    (request.spec.stdin_open, request.spec.stdin_once) = (true, true);
+    let id = engine.run(&request).await?;
     wait_until(engine, &id, |found| found.state == ContainerState::Running).await?;
     let Some(console) = engine.attach(&id).await? else {
         return Err(CheckFailure("nobody can sit in front of it".to_owned()));
@@ -145,11 +145,11 @@ async fn loses_no_data(engine: &impl Engine, base: &Base) -> Result<(), CheckFai
     let again = engine.attach(&id).await?;
     ensure(again.is_none() && !console.terminal, || format!("{again:?}"))?;
     let Console { output, input, .. } = console;
-    let (heard, typed) = tokio::join!(read_output(output), send_input(input, b"second\n"));
-    typed?;
+    let (heard, sent) = tokio::join!(read_output(output), send_input(input, b"second\n"));
+    sent?;
     let heard = heard?;
     let expected =
-        CapturedOutput { output: b"first\nsecond\n".to_vec(), errors: Vec::new(), code: Some(4) };
+        CapturedOutput { stdout: b"first\nsecond\n".to_vec(), stderr: Vec::new(), code: Some(4) };
     ensure(heard == expected, || format!("{heard:?}"))?;
     engine.remove(&id).await?;
     let id = engine.run(&base.container("alone", &ECHO_INPUT)).await?;
@@ -159,9 +159,9 @@ async fn loses_no_data(engine: &impl Engine, base: &Base) -> Result<(), CheckFai
 }
 
 async fn hangs_up(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
-    let mut made = base.container("hangs-up", &EXIT_ON_SIGHUP);
-    (made.spec.stdin_open, made.spec.stdin_once, made.spec.tty) = (true, true, true);
-    let id = engine.run(&made).await?;
+    let mut request = base.container("hangs-up", &EXIT_ON_SIGHUP);
+    (request.spec.stdin_open, request.spec.stdin_once, request.spec.tty) = (true, true, true);
+    let id = engine.run(&request).await?;
     let Some(console) = engine.attach(&id).await? else {
         return Err(CheckFailure("nobody can sit in front of it".to_owned()));
     };
@@ -169,8 +169,8 @@ async fn hangs_up(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure>
     let first = next(&mut output).await?;
     ensure(matches!(&first, Some(ExecOutput::Output(_))), || format!("{first:?}"))?;
     engine.hang_up(&of).await?;
-    let heard = read_output(output).await?;
-    ensure(heard.code == Some(7), || format!("{heard:?}"))?;
+    let captured = read_output(output).await?;
+    ensure(captured.code == Some(7), || format!("{captured:?}"))?;
     engine.remove(&id).await?;
     Ok(engine.hang_up(&of).await?)
 }

@@ -99,22 +99,22 @@ fn chunk_stream(tar: &[u8]) -> BoxStream<io::Result<Bytes>> {
 }
 
 async fn read(engine: &impl Engine, id: &str, path: &str) -> Result<Vec<Item>, CheckFailure> {
-    let mut came = Vec::new();
+    let mut received = Vec::new();
     let mut pieces = engine.read_path(id, path);
     while let Some(piece) = pieces.next().await {
-        came.extend_from_slice(&piece?);
+        received.extend_from_slice(&piece?);
     }
-    unpack(&came)
+    unpack(&received)
 }
 
-fn compare(came: &[Item], expected: &[Item]) -> Result<(), CheckFailure> {
+fn compare(actual: &[Item], expected: &[Item]) -> Result<(), CheckFailure> {
     let short = |items: &[Item]| -> Vec<String> {
         let show = |(name, kind, mode, owner, content): &Item| {
             format!("{name} {kind:?} {mode:o} {owner:?} {} bytes", content.len())
         };
         items.iter().map(show).collect()
     };
-    ensure(came == expected, || format!("{:?}, not {:?}", short(came), short(expected)))
+    ensure(actual == expected, || format!("{:?}, not {:?}", short(actual), short(expected)))
 }
 
 async fn round_trips(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {

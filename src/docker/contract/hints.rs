@@ -25,8 +25,8 @@ async fn reports_stops(engine: &impl Engine, base: &Base) -> Result<(), CheckFai
     let exits = engine.run(&base.container("alone", &SHORT_LIVED)).await?;
     wait_until(engine, &exits, |found| found.state.exit_code().is_some() && !found.was_stopped)
         .await?;
-    let made = base.container("asked", &SLEEP_FOREVER);
-    let id = engine.run(&made).await?;
+    let request = base.container("asked", &SLEEP_FOREVER);
+    let id = engine.run(&request).await?;
     let runs = wait_until(engine, &id, |found| found.state == ContainerState::Running).await?;
     ensure(runs.created > 0 && runs.created <= runs.started, || format!("{runs:?}"))?;
     engine.stop_within(&id, Some(0)).await?;
@@ -59,9 +59,9 @@ async fn reports_exits(engine: &impl Engine, base: &Base) -> Result<(), CheckFai
     let mut changes = engine.changes();
     let late = || CheckFailure("no hint came after which it is listed as ended".to_owned());
     timeout(WAIT_TIMEOUT, changes.next()).await.map_err(|_| late())?.ok_or_else(late)?;
-    let mut made = base.container("brief", &SHORT_LIVED);
-    made.networks = vec![network.spec.name.clone()];
-    let id = engine.run(&made).await?;
+    let mut request = base.container("brief", &SHORT_LIVED);
+    request.networks = vec![network.spec.name.clone()];
+    let id = engine.run(&request).await?;
     let deadline = Instant::now() + WAIT_TIMEOUT;
     loop {
         timeout_at(deadline, changes.next()).await.map_err(|_| late())?.ok_or_else(late)?;

@@ -32,9 +32,9 @@ async fn lists_images(engine: &impl Engine, base: &Base) -> Result<(), CheckFail
 async fn reports_missing_image(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let found = engine.image(MISSING).await?;
     ensure(found.is_none(), || format!("{found:?}"))?;
-    let mut made = base.container("missing", &SLEEP_FOREVER);
-    made.spec.image = MISSING.to_owned();
-    let refusal = engine.run(&made).await;
+    let mut request = base.container("missing", &SLEEP_FOREVER);
+    request.spec.image = MISSING.to_owned();
+    let refusal = engine.run(&request).await;
     ensure(matches!(refusal, Err(EngineError::NoImage { .. })), || format!("run: {refusal:?}"))?;
     let saved = engine.save_image(MISSING).next().await;
     ensure(matches!(saved, Some(Err(EngineError::NoImage { .. }))), || format!("save: {saved:?}"))?;

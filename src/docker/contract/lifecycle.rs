@@ -42,10 +42,10 @@ pub(super) async fn run_all(engine: &impl Engine, base: &Base) -> Vec<Outcome> {
 
 async fn resizes(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     const MIB: u64 = 1 << 20;
-    let mut made = base.container("resizes", &SLEEP_FOREVER);
-    (made.spec.resources.cpu_limit_millis, made.spec.resources.memory_limit) =
+    let mut request = base.container("resizes", &SLEEP_FOREVER);
+    (request.spec.resources.cpu_limit_millis, request.spec.resources.memory_limit) =
         (Some(500), Some(64 * MIB));
-    let id = engine.run(&made).await?;
+    let id = engine.run(&request).await?;
     let before = wait_until(engine, &id, |found| found.state == ContainerState::Running).await?;
     let limits = |cpu_millis, mib: u64| Limits { cpu_millis, memory: Some(mib * MIB) };
     ensure(before.limits == limits(Some(500), 64), || format!("{before:?}"))?;
@@ -105,17 +105,17 @@ async fn reports_info(engine: &impl Engine) -> Result<(), CheckFailure> {
 }
 
 async fn reports_exit(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
-    let made = base.container("ends", &FAILING);
-    let id = engine.run(&made).await?;
-    let ended = wait_until(engine, &id, |found| found.state.exit_code().is_some()).await?;
-    ensure(ended.state.exit_code() == Some(3), || format!("{ended:?}"))?;
+    let request = base.container("ends", &FAILING);
+    let id = engine.run(&request).await?;
+    let exited = wait_until(engine, &id, |found| found.state.exit_code().is_some()).await?;
+    ensure(exited.state.exit_code() == Some(3), || format!("{exited:?}"))?;
     ensure(
-        ended.name == made.name
-            && ended.replica == made.replica
-            && ended.generation == made.generation
-            && ended.spec_hash == made.spec_hash
-            && ended.image == made.spec.image,
-        || format!("{ended:?} is not as made: {made:?}"),
+        exited.name == request.name
+            && exited.replica == request.replica
+            && exited.generation == request.generation
+            && exited.spec_hash == request.spec_hash
+            && exited.image == request.spec.image,
+        || format!("{exited:?} is not as made: {request:?}"),
     )?;
     let texts = output(engine, &id).await?;
     ensure(texts == ("out\n".into(), "err\n".into()), || format!("wrote {texts:?}"))?;
@@ -133,20 +133,20 @@ async fn stops(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
         sleep(POLL_INTERVAL).await;
     }
     engine.stop(&id).await?;
-    let ended = wait_until(engine, &id, |found| found.state.exit_code().is_some()).await?;
+    let exited = wait_until(engine, &id, |found| found.state.exit_code().is_some()).await?;
     engine.remove(&id).await?;
-    ensure(ended.state.exit_code() == Some(0), || format!("{ended:?}"))
+    ensure(exited.state.exit_code() == Some(0), || format!("{exited:?}"))
 }
 
 async fn overrides_grace_period(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
-    let mut made = base.container("sooner", &SLEEP_FOREVER);
-    made.spec.stop_grace_ms = Some(600_000);
-    let id = engine.run(&made).await?;
+    let mut request = base.container("sooner", &SLEEP_FOREVER);
+    request.spec.stop_grace_ms = Some(600_000);
+    let id = engine.run(&request).await?;
     wait_until(engine, &id, |found| found.state == ContainerState::Running).await?;
     engine.stop_within(&id, Some(1)).await?;
-    let ended = wait_until(engine, &id, |found| found.state.exit_code().is_some()).await?;
+    let exited = wait_until(engine, &id, |found| found.state.exit_code().is_some()).await?;
     engine.remove(&id).await?;
-    ensure(ended.state.exit_code() == Some(137), || format!("{ended:?}"))
+    ensure(exited.state.exit_code() == Some(137), || format!("{exited:?}"))
 }
 
 async fn pauses(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
@@ -181,8 +181,8 @@ async fn signals(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> 
     let runs = after.as_ref().is_some_and(|found| found.state == ContainerState::Running);
     ensure(runs, || format!("{after:?}"))?;
     engine.signal(&id, "SIGKILL").await?;
-    let ended = wait_until(engine, &id, |found| found.state.exit_code().is_some()).await?;
-    ensure(ended.state.exit_code() == Some(137), || format!("{ended:?}"))?;
+    let exited = wait_until(engine, &id, |found| found.state.exit_code().is_some()).await?;
+    ensure(exited.state.exit_code() == Some(137), || format!("{exited:?}"))?;
     engine.signal(&id, "SIGHUP").await?;
     engine.remove(&id).await?;
     engine.signal(&id, "SIGHUP").await?;
@@ -190,13 +190,13 @@ async fn signals(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> 
 }
 
 async fn kills(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
-    let mut made = base.container("kills", &SLEEP_FOREVER);
-    made.spec.stop_grace_ms = Some(1000);
-    let id = engine.run(&made).await?;
+    let mut request = base.container("kills", &SLEEP_FOREVER);
+    request.spec.stop_grace_ms = Some(1000);
+    let id = engine.run(&request).await?;
     wait_until(engine, &id, |found| found.state == ContainerState::Running).await?;
     engine.stop(&id).await?;
-    let ended = wait_until(engine, &id, |found| found.state.exit_code().is_some()).await?;
-    ensure(ended.state.exit_code() == Some(137), || format!("{ended:?}"))?;
+    let exited = wait_until(engine, &id, |found| found.state.exit_code().is_some()).await?;
+    ensure(exited.state.exit_code() == Some(137), || format!("{exited:?}"))?;
     // Stopping it twice has no further effect.
     engine.stop(&id).await?;
     engine.remove(&id).await?;
@@ -235,23 +235,23 @@ fn health(test: &str) -> HealthSpec {
 }
 
 async fn becomes_healthy(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
-    let mut made = base.container("passes", &SLEEP_FOREVER);
-    made.spec.health = Some(health("true"));
-    check_health(engine, made, Health::Healthy).await
+    let mut request = base.container("passes", &SLEEP_FOREVER);
+    request.spec.health = Some(health("true"));
+    check_health(engine, request, Health::Healthy).await
 }
 
 async fn becomes_unhealthy(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
-    let mut made = base.container("fails", &SLEEP_FOREVER);
-    made.spec.health = Some(health("false"));
-    check_health(engine, made, Health::Unhealthy).await
+    let mut request = base.container("fails", &SLEEP_FOREVER);
+    request.spec.health = Some(health("false"));
+    check_health(engine, request, Health::Unhealthy).await
 }
 
 async fn check_health(
     engine: &impl Engine,
-    made: crate::CreateContainer,
+    request: crate::CreateContainer,
     verdict: Health,
 ) -> Result<(), CheckFailure> {
-    let id = engine.run(&made).await?;
+    let id = engine.run(&request).await?;
     wait_until(engine, &id, |found| found.health == Health::Starting).await?;
     wait_until(engine, &id, |found| found.health == verdict).await?;
     Ok(engine.remove(&id).await?)
@@ -288,13 +288,13 @@ async fn volume_has_users(
     base: &Base,
     volume: &str,
 ) -> Result<(), CheckFailure> {
-    let mut made = base.container("user", &SLEEP_FOREVER);
-    made.volumes = BTreeMap::from([("data".to_owned(), volume.to_owned())]);
+    let mut request = base.container("user", &SLEEP_FOREVER);
+    request.volumes = BTreeMap::from([("data".to_owned(), volume.to_owned())]);
     let source = MountSource::Volume { name: "data".to_owned(), nocopy: false, subpath: None };
-    made.spec.mounts = vec![Mount { target: "/data".to_owned(), read_only: false, source }];
-    let id = engine.run(&made).await?;
+    request.spec.mounts = vec![Mount { target: "/data".to_owned(), read_only: false, source }];
+    let id = engine.run(&request).await?;
     let users = engine.volume_users(volume).await?;
-    ensure(users.iter().eq([&made.name]), || format!("{users:?} while it runs"))?;
+    ensure(users.iter().eq([&request.name]), || format!("{users:?} while it runs"))?;
     let writers = engine.volume_writers(volume).await?;
     ensure(writers == users, || format!("{writers:?} write while it runs"))?;
     engine.pause(&id, true).await?;
@@ -314,13 +314,15 @@ async fn volume_has_users(
     }
     let all = engine.local_volumes(false).await?;
     let found = all.iter().find(|one| one.name == volume);
-    ensure(found.is_some_and(|one| one.containers.contains(&made.name)), || format!("{found:?}"))?;
+    ensure(found.is_some_and(|volume| volume.containers.contains(&request.name)), || {
+        format!("{found:?}")
+    })?;
     Ok(engine.remove(&id).await?)
 }
 
 async fn bad_command(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
-    let made = base.container("bad", &MISSING_PROGRAM);
-    let refusal = engine.run(&made).await;
+    let request = base.container("bad", &MISSING_PROGRAM);
+    let refusal = engine.run(&request).await;
     let Err(EngineError::Refused { detail, .. }) = &refusal else {
         return Err(CheckFailure(format!("{refusal:?}")));
     };
@@ -328,18 +330,18 @@ async fn bad_command(engine: &impl Engine, base: &Base) -> Result<(), CheckFailu
         format!("said {detail:?}")
     })?;
     let left = engine.containers().await?;
-    ensure(left.iter().all(|found| found.name != made.name), || "a container is left".to_owned())
+    ensure(left.iter().all(|found| found.name != request.name), || "a container is left".to_owned())
 }
 
 async fn takes_over(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
-    let mut made = base.container("again", &SLEEP_FOREVER);
-    made.spec.stop_grace_ms = Some(0);
-    let id = engine.run(&made).await?;
+    let mut request = base.container("again", &SLEEP_FOREVER);
+    request.spec.stop_grace_ms = Some(0);
+    let id = engine.run(&request).await?;
     wait_until(engine, &id, |found| found.state == ContainerState::Running).await?;
-    ensure(engine.run(&made).await? == id, || "running: made a second one".to_owned())?;
+    ensure(engine.run(&request).await? == id, || "running: made a second one".to_owned())?;
     engine.stop(&id).await?;
     wait_until(engine, &id, |found| found.state.exit_code().is_some()).await?;
-    ensure(engine.run(&made).await? == id, || "ended: made a second one".to_owned())?;
+    ensure(engine.run(&request).await? == id, || "ended: made a second one".to_owned())?;
     wait_until(engine, &id, |found| found.state == ContainerState::Running).await?;
     engine.stop(&id).await?;
     engine.start(&id).await?;
@@ -348,9 +350,9 @@ async fn takes_over(engine: &impl Engine, base: &Base) -> Result<(), CheckFailur
 }
 
 async fn keeps_name(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
-    let made = base.container("name", &SLEEP_FOREVER);
-    let id = engine.run(&made).await?;
-    let mut newer = made.clone();
+    let request = base.container("name", &SLEEP_FOREVER);
+    let id = engine.run(&request).await?;
+    let mut newer = request.clone();
     newer.generation = Generation(2);
     let refusal = engine.run(&newer).await;
     engine.remove(&id).await?;
@@ -361,26 +363,26 @@ async fn keeps_name(engine: &impl Engine, base: &Base) -> Result<(), CheckFailur
 
 async fn renames(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let usual = base.name("usual");
-    let made = CreateContainer {
+    let request = CreateContainer {
         usual_name: Some(usual.clone()),
         ..base.container("old", &SLEEP_FOREVER)
     };
-    let old = engine.run(&made).await?;
+    let old = engine.run(&request).await?;
     wait_until(engine, &old, |found| found.name == usual).await?;
-    ensure(engine.run(&made).await? == old, || "renamed: made a second one".to_owned())?;
+    ensure(engine.run(&request).await? == old, || "renamed: made a second one".to_owned())?;
     let newer =
-        CreateContainer { name: base.name("new"), generation: Generation(2), ..made.clone() };
+        CreateContainer { name: base.name("new"), generation: Generation(2), ..request.clone() };
     let new = engine.run(&newer).await?;
     wait_until(engine, &new, |found| found.name == newer.name).await?;
     let refusal = engine.rename(&new, &usual).await;
     ensure(matches!(refusal, Err(EngineError::Refused { .. })), || format!("{refusal:?}"))?;
-    engine.rename(&old, &made.name).await?;
+    engine.rename(&old, &request.name).await?;
     engine.rename(&new, &usual).await?;
     wait_until(engine, &new, |found| found.name == usual).await?;
-    wait_until(engine, &old, |found| found.name == made.name).await?;
+    wait_until(engine, &old, |found| found.name == request.name).await?;
     engine.remove(&old).await?;
     engine.remove(&new).await?;
-    Ok(engine.rename(&old, &made.name).await?)
+    Ok(engine.rename(&old, &request.name).await?)
 }
 
 async fn handles_missing_container(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {

@@ -45,9 +45,9 @@ async fn has_timestamps(engine: &impl Engine, base: &Base) -> Result<(), CheckFa
 }
 
 async fn long_line(engine: &impl Engine, base: &Base, tty: bool) -> Result<(), CheckFailure> {
-    let mut made = base.container(if tty { "long-tty" } else { "long" }, &PRINT_LONG_LINE);
-    made.spec.tty = tty;
-    let id = engine.run(&made).await?;
+    let mut request = base.container(if tty { "long-tty" } else { "long" }, &PRINT_LONG_LINE);
+    request.spec.tty = tty;
+    let id = engine.run(&request).await?;
     wait_until(engine, &id, |found| found.state.exit_code().is_some()).await?;
     let line: Vec<u8> =
         chunks(engine, &id, None).await?.into_iter().flat_map(|chunk| chunk.bytes).collect();
@@ -65,9 +65,9 @@ async fn chunks(
     since: Option<u64>,
 ) -> Result<Vec<LogChunk>, CheckFailure> {
     let options = LogOptions { timestamps: true, since, ..LogOptions::default() };
-    let mut told = engine.logs(id, options);
+    let mut stream = engine.logs(id, options);
     let mut chunks = Vec::new();
-    while let Some(chunk) = told.next().await {
+    while let Some(chunk) = stream.next().await {
         chunks.push(chunk?);
     }
     Ok(chunks)

@@ -26,9 +26,9 @@ async fn joins_network(engine: &impl Engine, base: &Base) -> Result<(), CheckFai
         engine.ensure_network(network).await?;
         engine.ensure_network(network).await?;
     }
-    let mut made = base.container("joins", &SLEEP_FOREVER);
-    made.networks = networks.iter().map(|network| network.spec.name.clone()).collect();
-    let id = engine.run(&made).await?;
+    let mut request = base.container("joins", &SLEEP_FOREVER);
+    request.networks = networks.iter().map(|network| network.spec.name.clone()).collect();
+    let id = engine.run(&request).await?;
     let found = wait_until(engine, &id, |found| found.addresses.len() == 2).await?;
     let listed = engine.networks().await?;
     for network in &networks {
@@ -78,8 +78,8 @@ async fn shares_network(engine: &impl Engine, base: &Base) -> Result<(), CheckFa
     wait_until(engine, &led, |found| found.state.exit_code().is_some()).await?;
     engine.stop(&own).await?;
     wait_until(engine, &own, |found| found.state.exit_code().is_some()).await?;
-    let alone = engine.start(&own).await;
-    ensure(matches!(alone, Err(EngineError::Refused { .. })), || format!("{alone:?}"))?;
+    let result = engine.start(&own).await;
+    ensure(matches!(result, Err(EngineError::Refused { .. })), || format!("{result:?}"))?;
     engine.start(&led).await?;
     let after = wait_until(engine, &led, |found| found.state == ContainerState::Running).await?;
     ensure(after.started > running.started, || format!("{after:?} is not after {running:?}"))?;
@@ -96,15 +96,15 @@ async fn keeps_subnet(engine: &impl Engine, base: &Base) -> Result<(), CheckFail
     let before = base.network("net", 2)?;
     let after = base.network("net", 3)?;
     engine.ensure_network(&before).await?;
-    let mut made = base.container("uses", &SLEEP_FOREVER);
-    made.networks = vec![before.spec.name.clone()];
-    let id = engine.run(&made).await?;
+    let mut request = base.container("uses", &SLEEP_FOREVER);
+    request.networks = vec![before.spec.name.clone()];
+    let id = engine.run(&request).await?;
     wait_until(engine, &id, |found| found.addresses.len() == 1).await?;
     let refusal = engine.ensure_network(&after).await;
     ensure(matches!(refusal, Err(EngineError::Refused { .. })), || format!("{refusal:?}"))?;
     engine.remove(&id).await?;
     engine.ensure_network(&after).await?;
-    let id = engine.run(&made).await?;
+    let id = engine.run(&request).await?;
     let found = wait_until(engine, &id, |found| found.addresses.len() == 1).await?;
     ensure(found.addresses.values().all(|ip| after.subnet.contains(ip)), || format!("{found:?}"))?;
     engine.remove(&id).await?;
@@ -117,9 +117,9 @@ async fn keeps_containers(engine: &impl Engine, base: &Base) -> Result<(), Check
     engine.ensure_network(&network).await?;
     let mut ids = Vec::new();
     for name in ["runs", "stopped"] {
-        let mut made = base.container(name, &EXIT_ON_SIGTERM);
-        made.networks = vec![network.spec.name.clone()];
-        ids.push(engine.run(&made).await?);
+        let mut request = base.container(name, &EXIT_ON_SIGTERM);
+        request.networks = vec![network.spec.name.clone()];
+        ids.push(engine.run(&request).await?);
     }
     let subnet = network.subnet;
     let has_address = |found: &Container| found.addresses.values().any(|ip| subnet.contains(ip));
@@ -147,9 +147,9 @@ async fn moves_subnet(engine: &impl Engine, base: &Base) -> Result<(), CheckFail
     let network = base.network("moves", 6)?;
     let now = base.network("moves", 7)?.subnet;
     engine.ensure_network(&network).await?;
-    let mut made = base.container("mover", &SLEEP_FOREVER);
-    made.networks = vec![network.spec.name.clone()];
-    let id = engine.run(&made).await?;
+    let mut request = base.container("mover", &SLEEP_FOREVER);
+    request.networks = vec![network.spec.name.clone()];
+    let id = engine.run(&request).await?;
     let before = wait_until(engine, &id, |found| !found.addresses.is_empty()).await?;
     let subnets = Subnets { now, former: vec![network.subnet] };
     // The second call has nothing to do.

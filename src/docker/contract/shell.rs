@@ -34,20 +34,20 @@ pub(super) async fn run_all(engine: &impl Engine, base: &Base) -> Vec<Outcome> {
 /// Runs `script` in a temporary container and returns its output.
 pub(super) async fn run_script(
     engine: &impl Engine,
-    mut made: CreateContainer,
+    mut request: CreateContainer,
     script: &str,
 ) -> Result<String, CheckFailure> {
-    made.spec.command =
+    request.spec.command =
         Some(vec!["sh".to_owned(), "-c".to_owned(), format!("exec 2>&1; {script}")]);
-    let id = engine.run(&made).await?;
+    let id = engine.run(&request).await?;
     wait_until(engine, &id, |found| matches!(found.state, ContainerState::Exited { .. })).await?;
     let (text, errors) = output(engine, &id).await?;
     engine.remove(&id).await?;
     Ok(text + &errors)
 }
 
-pub(super) fn expect(said: &str, expected: &str) -> Result<(), CheckFailure> {
-    ensure(said == expected, || format!("said {said:?}, not {expected:?}"))
+pub(super) fn expect(actual: &str, expected: &str) -> Result<(), CheckFailure> {
+    ensure(actual == expected, || format!("said {actual:?}, not {expected:?}"))
 }
 
 fn token() -> FileSpec {
@@ -66,41 +66,41 @@ fn token() -> FileSpec {
 const SHOW: &str = "cat /run/secrets/deep/token; stat -c '%u:%g %a' /run/secrets/deep/token";
 
 async fn files(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
-    let mut made = base.container("files", &[]);
+    let mut request = base.container("files", &[]);
     let top = FileSpec { target: "/top".to_owned(), ..token() };
     let shared = FileSpec { target: "/tmp/x".to_owned(), ..token() };
-    made.spec.files = vec![token(), top, shared];
+    request.spec.files = vec![token(), top, shared];
     let script = format!("{SHOW}; stat -c '%u:%g %a' /run/secrets /run/secrets/deep /tmp /top");
     let expected = "s3cret\n12:34 440\n0:0 755\n0:0 755\n0:0 1777\n12:34 440\n";
-    expect(&run_script(engine, made, &script).await?, expected)
+    expect(&run_script(engine, request, &script).await?, expected)
 }
 
 async fn files_read_only(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
-    let mut made = base.container("files-ro", &[]);
-    made.spec.files = vec![token()];
-    made.spec.read_only = true;
+    let mut request = base.container("files-ro", &[]);
+    request.spec.files = vec![token()];
+    request.spec.read_only = true;
     let script = format!("{SHOW}; touch /new 2>/dev/null || echo refused");
-    expect(&run_script(engine, made.clone(), &script).await?, "s3cret\n12:34 440\nrefused\n")?;
-    made.spec.files = vec![FileSpec { target: "/top".to_owned(), ..token() }];
-    let refusal = engine.run(&made).await;
+    expect(&run_script(engine, request.clone(), &script).await?, "s3cret\n12:34 440\nrefused\n")?;
+    request.spec.files = vec![FileSpec { target: "/top".to_owned(), ..token() }];
+    let refusal = engine.run(&request).await;
     ensure(matches!(refusal, Err(EngineError::Refused { .. })), || format!("{refusal:?}"))
 }
 
 /// Tests locations where other files cannot be copied: below a folder that the image lacks, in a read-only root, and in
 /// memory.
 async fn secrets(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
-    let mut made = base.container("secrets", &[]);
+    let mut request = base.container("secrets", &[]);
     let at = |target: &str| FileSpec { target: target.to_owned(), secret: true, ..token() };
     let targets = ["/run/secrets/deep/token", "/top", "/memory/token", "/a:b"];
-    made.spec.files = targets.map(at).to_vec();
-    made.spec.read_only = true;
-    made.spec.user = Some("12:1".to_owned());
+    request.spec.files = targets.map(at).to_vec();
+    request.spec.read_only = true;
+    request.spec.user = Some("12:1".to_owned());
     let source = MountSource::Tmpfs { size: Some(1 << 20), mode: None, options: vec![] };
-    made.spec.mounts = vec![mount("/memory", source)];
+    request.spec.mounts = vec![mount("/memory", source)];
     let script = "for f in /run/secrets/deep/token /top /memory/token /a:b; do cat $f; stat -c '%u:%g %a' $f; done; \
                   { echo x > /top; } 2>/dev/null || echo refused";
     let expected = format!("{}refused\n", "s3cret\n12:34 440\n".repeat(4));
-    expect(&run_script(engine, made, script).await?, &expected)
+    expect(&run_script(engine, request, script).await?, &expected)
 }
 
 async fn rewrites_secrets(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
@@ -110,9 +110,9 @@ async fn rewrites_secrets(engine: &impl Engine, base: &Base) -> Result<(), Check
         secret: true,
         ..token()
     };
-    let mut made = base.container("secrets-again", &SLEEP_FOREVER);
-    made.spec.files = vec![secret("first\n")];
-    let id = engine.run(&made).await?;
+    let mut request = base.container("secrets-again", &SLEEP_FOREVER);
+    request.spec.files = vec![secret("first\n")];
+    let id = engine.run(&request).await?;
     for text in ["longer than before\n", "short\n"] {
         // It has no file at the other target.
         let files = [secret(text), FileSpec { target: "/other".to_owned(), ..secret(text) }];
@@ -121,7 +121,7 @@ async fn rewrites_secrets(engine: &impl Engine, base: &Base) -> Result<(), Check
         ensure(end.code == 0 && end.output == text, || format!("{end:?}"))?;
     }
     engine.remove(&id).await?;
-    Ok(engine.write_secrets(&id, &made.spec.files).await?)
+    Ok(engine.write_secrets(&id, &request.spec.files).await?)
 }
 
 async fn reloads(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
@@ -136,17 +136,19 @@ async fn reloads(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> 
     };
     let script = "look() { cat /run/secrets/key /conf/one > /tmp/seen; }; trap look USR1; look; \
                   while :; do sleep 0.1; done";
-    let mut made = base.container("reloads", &["sh", "-c", script]);
-    made.spec.files = files("old\n");
-    let id = engine.run(&made).await?;
+    let mut request = base.container("reloads", &["sh", "-c", script]);
+    request.spec.files = files("old\n");
+    let id = engine.run(&request).await?;
     wait_for_content(engine, &id, "old\nold").await?;
-    made.spec.files = files("new\n");
+    request.spec.files = files("new\n");
     let signal = Some("SIGUSR1".to_owned());
-    let new = NewFiles { spec: made.spec.clone(), spec_hash: "new".to_owned(), signal };
+    let new = NewFiles { spec: request.spec.clone(), spec_hash: "new".to_owned(), signal };
     engine.reload(&id, &new).await?;
     wait_for_content(engine, &id, "new\nnew").await?;
     let found = engine.containers().await?.into_iter().find(|container| container.id == id);
-    ensure(found.as_ref().is_some_and(|one| one.files_of() == "new"), || format!("{found:?}"))?;
+    ensure(found.as_ref().is_some_and(|container| container.files_of() == "new"), || {
+        format!("{found:?}")
+    })?;
     engine.remove(&id).await?;
     Ok(engine.reload(&id, &new).await?)
 }
@@ -159,13 +161,13 @@ async fn wait_for_content(engine: &impl Engine, id: &str, text: &str) -> Result<
 }
 
 async fn files_tmpfs(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
-    let mut made = base.container("files-tmpfs", &[]);
-    made.spec.files = vec![token()];
-    made.spec.mounts = vec![mount(
+    let mut request = base.container("files-tmpfs", &[]);
+    request.spec.files = vec![token()];
+    request.spec.mounts = vec![mount(
         "/run",
         MountSource::Tmpfs { size: Some(1 << 20), mode: None, options: vec![] },
     )];
-    expect(&run_script(engine, made, SHOW).await?, "s3cret\n12:34 440\n")
+    expect(&run_script(engine, request, SHOW).await?, "s3cret\n12:34 440\n")
 }
 
 fn mount(target: &str, source: MountSource) -> Mount {
@@ -176,23 +178,24 @@ async fn volume_persists(engine: &impl Engine, base: &Base) -> Result<(), CheckF
     let spec = VolumeSpec { name: base.name("kept"), ..VolumeSpec::default() };
     let volume = CreateVolume { app: base.prefix.clone(), key: "kept".to_owned(), spec };
     engine.ensure_volume(&volume).await?;
-    let mut made = base.container("keeps", &[]);
-    made.volumes = BTreeMap::from([("kept".to_owned(), volume.spec.name.clone())]);
+    let mut request = base.container("keeps", &[]);
+    request.volumes = BTreeMap::from([("kept".to_owned(), volume.spec.name.clone())]);
     let source = MountSource::Volume { name: "kept".to_owned(), nocopy: false, subpath: None };
-    made.spec.mounts = vec![mount("/data", source)];
-    expect(&run_script(engine, made.clone(), "echo kept > /data/file").await?, "")?;
-    expect(&run_script(engine, made, "cat /data/file").await?, "kept\n")?;
+    request.spec.mounts = vec![mount("/data", source)];
+    expect(&run_script(engine, request.clone(), "echo kept > /data/file").await?, "")?;
+    expect(&run_script(engine, request, "cat /data/file").await?, "kept\n")?;
     let name = &volume.spec.name;
     let all = engine.local_volumes(true).await?;
-    let found = all.iter().find(|one| one.name == *name);
-    let is_there = found.is_some_and(|one| one.size > Some(0) && one.containers.is_empty());
+    let found = all.iter().find(|volume| volume.name == *name);
+    let is_there =
+        found.is_some_and(|volume| volume.size > Some(0) && volume.containers.is_empty());
     ensure(is_there, || format!("{found:?} is listed"))?;
     Ok(engine.remove_volume(name).await?)
 }
 
 async fn settings(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
-    let mut made = base.container("settings", &[]);
-    let spec = &mut made.spec;
+    let mut request = base.container("settings", &[]);
+    let spec = &mut request.spec;
     spec.environment = BTreeMap::from([("WORD".to_owned(), "a b=c".to_owned())]);
     spec.user = Some("5:6".to_owned());
     spec.working_dir = Some("/tmp".to_owned());
@@ -207,13 +210,13 @@ async fn settings(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure>
     let script = "echo \"$WORD\"; id -u; id -g; pwd; ulimit -n; hostname; grep -c 192.0.2.7 /etc/hosts; \
                   grep -c ' /memory tmpfs' /proc/mounts; test $$ = 1 || echo init";
     let expected = "a b=c\n5\n6\n/tmp\n100\nsettings-1\n1\n1\ninit\n";
-    expect(&run_script(engine, made, script).await?, expected)
+    expect(&run_script(engine, request, script).await?, expected)
 }
 
 async fn terminal(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
-    let mut made = base.container("terminal", &[]);
-    made.spec.tty = true;
-    expect(&run_script(engine, made, "echo one; printf two").await?, "one\r\ntwo")
+    let mut request = base.container("terminal", &[]);
+    request.spec.tty = true;
+    expect(&run_script(engine, request, "echo one; printf two").await?, "one\r\ntwo")
 }
 
 fn command(script: &str, limit: Duration) -> Exec {
@@ -246,24 +249,25 @@ async fn runs_commands(engine: &impl Engine, base: &Base) -> Result<(), CheckFai
 /// Whether it is also killed depends on the environment: see the cluster tests.
 async fn exec_times_out(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let id = engine.run(&base.container("late", &SLEEP_FOREVER)).await?;
-    let began = Instant::now();
+    let start = Instant::now();
     let late = engine.exec(&id, &command("exec sleep 3600", Duration::from_millis(500))).await;
-    let told = matches!(late, Err(EngineError::TimedOut { .. })) && began.elapsed() < WAIT_TIMEOUT;
-    ensure(told, || format!("{late:?} after {:?}", began.elapsed()))?;
+    let timed_out =
+        matches!(late, Err(EngineError::TimedOut { .. })) && start.elapsed() < WAIT_TIMEOUT;
+    ensure(timed_out, || format!("{late:?} after {:?}", start.elapsed()))?;
     Ok(engine.remove(&id).await?)
 }
 
 async fn labels(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
-    let mut made = base.container("labels", &SLEEP_FOREVER);
-    made.spec.hooks.pre_stop = vec![command("true", WAIT_TIMEOUT).hook];
-    let id = engine.run(&made).await?;
+    let mut request = base.container("labels", &SLEEP_FOREVER);
+    request.spec.hooks.pre_stop = vec![command("true", WAIT_TIMEOUT).hook];
+    let id = engine.run(&request).await?;
     let found = wait_until(engine, &id, |found| found.state == ContainerState::Running).await?;
-    ensure(found.farewell == PreStopHooks::of(&made.spec) && found.step.is_none(), || {
+    ensure(found.farewell == PreStopHooks::of(&request.spec) && found.step.is_none(), || {
         format!("{found:?}")
     })?;
     engine.remove(&id).await?;
-    made.step = Some(4);
-    let id = engine.run(&made).await?;
+    request.step = Some(4);
+    let id = engine.run(&request).await?;
     let found = wait_until(engine, &id, |found| found.state == ContainerState::Running).await?;
     ensure(found.step == Some(4) && found.farewell.is_none(), || format!("{found:?}"))?;
     Ok(engine.remove(&id).await?)

@@ -68,11 +68,11 @@ impl FakeEngine {
         let output = generate(|sender| async move {
             let _gone = gone;
             let mut hung_up = seen.clone();
-            let ended = tokio::select! {
+            let result = tokio::select! {
                 ended = simulate(&message, script, theirs, seen, &sender) => ended,
                 _ = hung_up.wait_for(|(_, hung_up)| *hung_up) => EXIT_SIGHUP,
             };
-            drop(sender.send(Ok(ExecOutput::Ended(ended))).await);
+            drop(sender.send(Ok(ExecOutput::Ended(result))).await);
         });
         let of = ConsoleTarget::Command { container: id.to_owned(), exec };
         let terminal = program.terminal.is_some();
@@ -86,7 +86,7 @@ impl FakeEngine {
     /// Writes the image's output, returns its input, and exits at the end of the input.
     pub(super) fn attach_once(&self, id: &str) -> Result<Option<Console>, EngineError> {
         let (written, _) = self.with(|host| host.output(id))?;
-        let spec = self.with(|host| host.made(id).map(|made| made.spec.clone()));
+        let spec = self.with(|host| host.made(id).map(|request| request.spec.clone()));
         let Some(spec) = spec.filter(|spec| spec.stdin_once) else { return Ok(None) };
         if !self.with_consoles(|consoles| consoles.attached.insert(id.to_owned())) {
             return Ok(None);
@@ -95,7 +95,7 @@ impl FakeEngine {
         let (engine, container) = (self.clone(), id.to_owned());
         let output = generate(|sender| async move {
             drop(sender.send(Ok(ExecOutput::Output(written.into()))).await);
-            let ends = async {
+            let exited = async {
                 let mut changes = super::Engine::changes(&engine);
                 while engine.with(|host| super::is_running(host, &container)) {
                     futures_util::StreamExt::next(&mut changes).await;
@@ -103,7 +103,7 @@ impl FakeEngine {
             };
             tokio::select! {
                 () = echo(theirs, &sender) => engine.end(&container).await,
-                () = ends => {}
+                () = exited => {}
             }
             let code = engine.with(|host| host.exit_code(&container)).unwrap_or_default();
             drop(sender.send(Ok(ExecOutput::Ended(code))).await);
@@ -119,10 +119,10 @@ impl FakeEngine {
         }
     }
 
-    pub(super) fn record_size(&self, of: &ConsoleTarget, size: TerminalSize) {
+    pub(super) fn record_size(&self, target: &ConsoleTarget, size: TerminalSize) {
         self.with_consoles(|consoles| {
-            consoles.resized.push((of.clone(), size));
-            let exec = match of {
+            consoles.resized.push((target.clone(), size));
+            let exec = match target {
                 ConsoleTarget::Command { exec, .. } => exec,
                 ConsoleTarget::Container(id) => id,
             };
@@ -132,9 +132,9 @@ impl FakeEngine {
         });
     }
 
-    pub(super) async fn record_hang_up(&self, of: &ConsoleTarget) {
-        self.with_consoles(|consoles| consoles.hung_up.push(of.clone()));
-        match of {
+    pub(super) async fn record_hang_up(&self, target: &ConsoleTarget) {
+        self.with_consoles(|consoles| consoles.hung_up.push(target.clone()));
+        match target {
             ConsoleTarget::Command { exec, .. } => self.with_consoles(|consoles| {
                 if let Some(live) = consoles.live.get(exec) {
                     live.send_modify(|state| state.1 = true);
@@ -148,18 +148,18 @@ impl FakeEngine {
 async fn simulate(
     message: &str,
     script: FakeExec,
-    mut typed: DuplexStream,
+    mut stdin: DuplexStream,
     seen: watch::Receiver<(Option<TerminalSize>, bool)>,
     sender: &Sender,
 ) -> i64 {
     if message == "cat" {
-        echo(typed, sender).await;
+        echo(stdin, sender).await;
         return 0;
     }
     if message.ends_with("stty size") {
         let mut line = [0; 256];
         // Either a line or the end of the input.
-        let _ = typed.read(&mut line).await;
+        let _ = stdin.read(&mut line).await;
         let size = seen.borrow().0;
         let text = size.map(|size| format!("{} {}\r\n", size.rows, size.columns));
         emit(sender, ExecOutput::Output(text.unwrap_or_default().into())).await;
@@ -172,14 +172,14 @@ async fn simulate(
     code
 }
 
-async fn echo(mut typed: DuplexStream, sender: &Sender) {
+async fn echo(mut stdin: DuplexStream, sender: &Sender) {
     let mut piece = vec![0; INPUT_BUFFER_SIZE];
-    while let Ok(length @ 1..) = typed.read(&mut piece).await {
+    while let Ok(length @ 1..) = stdin.read(&mut piece).await {
         emit(sender, ExecOutput::Output(Bytes::copy_from_slice(&piece[..length]))).await;
     }
 }
 
-async fn emit(sender: &Sender, said: ExecOutput) {
+async fn emit(sender: &Sender, chunk: ExecOutput) {
     // The user may have disconnected.
-    drop(sender.send(Ok(said)).await);
+    drop(sender.send(Ok(chunk)).await);
 }

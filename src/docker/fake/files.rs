@@ -107,42 +107,46 @@ impl FakeTree {
         }
         let mut archive = tar::Archive::new(tar);
         for entry in archive.entries().map_err(|error| error.to_string())? {
-            let words = |error: io::Error| error.to_string();
-            let mut entry = entry.map_err(words)?;
-            let path = entry.path().map_err(words)?.to_string_lossy().into_owned();
-            let place = clean_path(&format!("{folder}/{path}"));
+            let to_message = |error: io::Error| error.to_string();
+            let mut entry = entry.map_err(to_message)?;
+            let path = entry.path().map_err(to_message)?.to_string_lossy().into_owned();
+            let full_path = clean_path(&format!("{folder}/{path}"));
             let node = match entry.header().entry_type() {
                 tar::EntryType::Directory => FakeNode::Folder,
                 tar::EntryType::Symlink => {
-                    let target = entry.link_name().map_err(words)?.unwrap_or_default();
+                    let target = entry.link_name().map_err(to_message)?.unwrap_or_default();
                     FakeNode::Link(target.to_string_lossy().into_owned())
                 }
                 tar::EntryType::Link => {
-                    let source = entry.link_name().map_err(words)?.unwrap_or_default();
+                    let source = entry.link_name().map_err(to_message)?.unwrap_or_default();
                     let source = clean_path(&format!("{folder}/{}", source.to_string_lossy()));
                     self.0.get(&source).ok_or("no such file")?.node.clone()
                 }
                 _ => {
                     let mut bytes = Vec::new();
-                    entry.read_to_end(&mut bytes).map_err(words)?;
+                    entry.read_to_end(&mut bytes).map_err(to_message)?;
                     FakeNode::File(bytes.into())
                 }
             };
-            let (is_folder, before) = (node == FakeNode::Folder, self.0.get(&place));
+            let (is_folder, before) = (node == FakeNode::Folder, self.0.get(&full_path));
             match before.map(|file| file.node == FakeNode::Folder) {
                 Some(true) if !is_folder => {
-                    return Err(format!("cannot overwrite directory {place} with non-directory"));
+                    return Err(format!(
+                        "cannot overwrite directory {full_path} with non-directory"
+                    ));
                 }
                 Some(false) if is_folder => {
-                    return Err(format!("cannot overwrite non-directory {place} with directory"));
+                    return Err(format!(
+                        "cannot overwrite non-directory {full_path} with directory"
+                    ));
                 }
-                Some(true) if place == folder => continue,
+                Some(true) if full_path == folder => continue,
                 Some(_) | None => {}
             }
             let header = entry.header();
-            let mode = header.mode().map_err(words)?;
-            let owner = (header.uid().map_err(words)?, header.gid().map_err(words)?);
-            self.0.insert(place, FakeFile { node, mode, owner });
+            let mode = header.mode().map_err(to_message)?;
+            let owner = (header.uid().map_err(to_message)?, header.gid().map_err(to_message)?);
+            self.0.insert(full_path, FakeFile { node, mode, owner });
         }
         Ok(())
     }
@@ -308,7 +312,7 @@ mod tests {
             let packed = tree().read(path).unwrap();
             let mut archive = tar::Archive::new(packed.as_slice());
             let entries = archive.entries().unwrap();
-            entries.map(|one| one.unwrap().path().unwrap().display().to_string()).collect()
+            entries.map(|result| result.unwrap().path().unwrap().display().to_string()).collect()
         };
         assert_eq!(names("/tmp/real"), ["real/", "real/file"]);
         assert_eq!(names("/tmp/real/."), ["./", "file"]);

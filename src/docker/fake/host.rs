@@ -30,7 +30,7 @@ use muster_model::{ComposeContainer, Container, ContainerState, Limits, Moment, 
 /// A container of a [`FakeHost`].
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct FakeContainer {
-    pub(super) made: CreateContainer,
+    pub(super) request: CreateContainer,
     pub(super) addresses: BTreeMap<String, Ipv4Addr>,
     pub(super) process: Process,
     pub(super) limits: Limits,
@@ -212,7 +212,7 @@ impl FakeHost {
         self.check()?;
         let name = &network.spec.name;
         let found = self.networks.get(name).map(|found| (found.subnet, &found.bridge));
-        if found.is_some_and(|place| place != (network.subnet, &network.bridge)) {
+        if found.is_some_and(|existing| existing != (network.subnet, &network.bridge)) {
             self.remove_network(name)?;
         }
         self.networks.insert(name.clone(), network.clone());
@@ -247,28 +247,28 @@ impl FakeHost {
     }
 
     fn observe(&self, id: &str, container: &FakeContainer, now: Moment) -> Container {
-        let made = &container.made;
+        let request = &container.request;
         let is_running = container.process.is_running(now);
         Container {
             id: id.to_owned(),
             name: container.name.clone(),
-            replica: made.replica.clone(),
-            generation: made.generation,
-            spec_hash: made.spec_hash.clone(),
+            replica: request.replica.clone(),
+            generation: request.generation,
+            spec_hash: request.spec_hash.clone(),
             files: container.files.clone(),
             state: container.process.state(now),
             health: container.process.health(now),
             addresses: if is_running { container.addresses.clone() } else { BTreeMap::new() },
-            image: made.spec.image.clone(),
+            image: request.spec.image.clone(),
             started: container.process.started(now),
             created: nanos(container.created),
             ended: container.process.ended(now).map_or(0, nanos),
             was_stopped: container.was_stopped
                 && container.process.state(now).exit_code().is_some(),
-            joins: made.joins.clone(),
-            devices: made.device_ids(),
-            step: made.step,
-            farewell: PreStopHooks::of(&made.spec).filter(|_| made.step.is_none()),
+            joins: request.joins.clone(),
+            devices: request.device_ids(),
+            step: request.step,
+            farewell: PreStopHooks::of(&request.spec).filter(|_| request.step.is_none()),
             limits: container.limits,
             exposes: None,
             ipv6: BTreeMap::new(),
@@ -276,43 +276,44 @@ impl FakeHost {
     }
 
     /// Like [`Engine::run`](crate::Engine::run). The process starts after its start delay.
-    pub fn run(&mut self, made: &CreateContainer) -> Result<String, EngineError> {
-        let id = self.create(made)?;
+    pub fn run(&mut self, request: &CreateContainer) -> Result<String, EngineError> {
+        let id = self.create(request)?;
         self.start(&id).map(|()| id)
     }
 
     /// Implements [`ComposeEngine::create`](crate::ComposeEngine::create).
-    pub fn create(&mut self, made: &CreateContainer) -> Result<String, EngineError> {
+    pub fn create(&mut self, request: &CreateContainer) -> Result<String, EngineError> {
         self.check()?;
-        if let Some(id) = self.find_existing(made)? {
+        if let Some(id) = self.find_existing(request)? {
             return Ok(id);
         }
-        let image = self.images.get(&made.spec.image).ok_or_else(|| no_image(&made.spec.image))?;
-        let behaviour = image.behaviour(made.spec.command.as_deref()).clone();
-        let action = format!("start container `{}`", made.name);
-        self.check_joined(made.joins.as_deref(), &action)?;
+        let image =
+            self.images.get(&request.spec.image).ok_or_else(|| no_image(&request.spec.image))?;
+        let behaviour = image.behaviour(request.spec.command.as_deref()).clone();
+        let action = format!("start container `{}`", request.name);
+        self.check_joined(request.joins.as_deref(), &action)?;
         if let Some(message) = &behaviour.fail_start {
             return Err(refused(&action, 400, message));
         }
         let mut addresses = BTreeMap::new();
-        for network in &made.networks {
+        for network in &request.networks {
             addresses.insert(network.clone(), self.free_address(network, &action)?);
         }
         self.n_made += 1;
-        self.n_steps += u64::from(made.step.is_some());
+        self.n_steps += u64::from(request.step.is_some());
         // As with real engines, the first characters are unique.
         let id = format!("{:012x}{:052}", self.n_made, 0);
-        let process = Process::new(behaviour, made.spec.health.as_ref());
-        let resources = &made.spec.resources;
+        let process = Process::new(behaviour, request.spec.health.as_ref());
+        let resources = &request.spec.resources;
         let limits =
             Limits { cpu_millis: resources.cpu_limit_millis, memory: resources.memory_limit };
         let container = FakeContainer {
-            made: made.clone(),
+            request: request.clone(),
             addresses,
             process,
             limits,
             files: None,
-            name: self.name_for(made),
+            name: self.name_for(request),
             created: self.now,
             was_stopped: false,
         };
@@ -354,7 +355,7 @@ impl FakeHost {
         }
         let now = self.now;
         let action = format!("start container `{id}`");
-        let joined = self.container_mut(id, &action)?.made.joins.clone();
+        let joined = self.container_mut(id, &action)?.request.joins.clone();
         self.check_joined(joined.as_deref(), &action)?;
         self.n_started += 1;
         let nth = self.n_started;
@@ -404,7 +405,7 @@ impl FakeHost {
 
     /// Returns the request with which a container was created.
     pub fn made(&self, id: &str) -> Option<&CreateContainer> {
-        self.containers.get(id).map(|container| &container.made)
+        self.containers.get(id).map(|container| &container.request)
     }
 
     /// Returns the current time.

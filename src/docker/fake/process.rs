@@ -20,7 +20,7 @@ pub(super) struct Process {
     /// Start time, and how it ends.
     run: Option<Run>,
     /// Whether its health check fails until it is restarted.
-    sick: bool,
+    unhealthy: bool,
     paused: bool,
     n_starts: u32,
 }
@@ -36,7 +36,7 @@ struct Run {
 impl Process {
     pub(super) fn new(behaviour: Behaviour, health: Option<&HealthSpec>) -> Self {
         let health = health_result(behaviour.health, health);
-        Self { behaviour, health, run: None, sick: false, paused: false, n_starts: 0 }
+        Self { behaviour, health, run: None, unhealthy: false, paused: false, n_starts: 0 }
     }
 
     pub(super) fn behaviour(&self) -> &Behaviour {
@@ -65,12 +65,12 @@ impl Process {
             .map(|FakeExit { after, code, oom_killed }| (since + after, code, oom_killed));
         self.run = Some(Run { since, nth, end });
         self.n_starts += 1;
-        (self.sick, self.paused) = (false, false);
+        (self.unhealthy, self.paused) = (false, false);
     }
 
     /// Makes its health check fail from now on.
     pub(super) fn make_unhealthy(&mut self) {
-        self.sick = true;
+        self.unhealthy = true;
     }
 
     /// Pauses or unpauses the process.
@@ -154,7 +154,7 @@ impl Process {
     pub(super) fn health(&self, now: Moment) -> Health {
         let Some(health) = self.health else { return Health::None };
         match self.run {
-            Some(_) if self.sick => Health::Unhealthy,
+            Some(_) if self.unhealthy => Health::Unhealthy,
             Some(run) if run.since + health.after <= now => health.verdict,
             Some(_) | None => Health::Starting,
         }
@@ -183,9 +183,9 @@ impl Process {
 fn health_result(image: Option<FakeHealth>, spec: Option<&HealthSpec>) -> Option<FakeHealth> {
     let Some(spec) = spec else { return image };
     let interval = Duration::from_millis(spec.interval_ms.unwrap_or(HEALTH_INTERVAL_MS));
-    let words: Option<Vec<&str>> =
+    let args: Option<Vec<&str>> =
         spec.test.as_ref().map(|test| test.iter().map(String::as_str).collect());
-    match words.as_deref() {
+    match args.as_deref() {
         None => image,
         Some(["NONE"]) => None,
         Some(["CMD", "false"]) => Some(FakeHealth {

@@ -41,7 +41,7 @@ fn host(behaviour: Behaviour) -> FakeHost {
 /// Checks the state of a single container at the given milliseconds.
 #[track_caller]
 fn check_lifecycle(host: &mut FakeHost, moments: &[u64], expected: &str) {
-    let told: Vec<_> = moments
+    let actual: Vec<_> = moments
         .iter()
         .map(|at| {
             host.tick(Moment(*at));
@@ -56,7 +56,7 @@ fn check_lifecycle(host: &mut FakeHost, moments: &[u64], expected: &str) {
             }
         })
         .collect();
-    assert_eq!(told.join(", "), expected);
+    assert_eq!(actual.join(", "), expected);
 }
 
 #[test]
@@ -128,9 +128,9 @@ async fn build_returns_the_scripted_result() {
     engine.script_build("bad:1", Err("step 2 failed".to_owned()));
     for (reference, expected) in [("good:1", true), ("bad:1", false)] {
         let build = BuildImage { reference: reference.to_owned(), ..BuildImage::default() };
-        let told: Vec<_> =
+        let events: Vec<_> =
             engine.build_image(build, Vec::new(), Box::pin(stream::empty())).collect().await;
-        assert_eq!(told.last().map(Result::is_ok), Some(expected), "{told:?}");
+        assert_eq!(events.last().map(Result::is_ok), Some(expected), "{events:?}");
         assert_eq!(engine.image(reference).await.unwrap().is_some(), expected);
     }
 }

@@ -100,21 +100,21 @@ fn append(
     size: u64,
     data: impl Read,
 ) -> io::Result<()> {
-    let mut exact = ExactReader { data, left: size };
+    let mut exact = ExactReader { data, remaining: size };
     archive.append_data(&mut header(size, 0o644), path, &mut exact)?;
-    if exact.left > 0 { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(()) }
+    if exact.remaining > 0 { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(()) }
 }
 
 /// Limits a file to `left` bytes, because a longer one would corrupt the archive.
 struct ExactReader<R> {
     data: R,
-    left: u64,
+    remaining: u64,
 }
 
 impl<R: Read> Read for ExactReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let n_read = (&mut self.data).take(self.left).read(buffer)?;
-        self.left -= n_read as u64;
+        let n_read = (&mut self.data).take(self.remaining).read(buffer)?;
+        self.remaining -= n_read as u64;
         Ok(n_read)
     }
 }

@@ -37,10 +37,10 @@ impl ClassicStore {
         let config = Blob::new(CONFIG, fs::read(config)?);
         let layers = image.diff_ids.iter().zip(chain_ids(&image.diff_ids));
         let layers = layers.map(|(diff_id, chain_id)| {
-            let about = self.layer(&chain_id)?;
-            let cache_id = fs::read_to_string(about.join("cache-id"))?;
+            let layer_dir = self.layer(&chain_id)?;
+            let cache_id = fs::read_to_string(layer_dir.join("cache-id"))?;
             let files = self.files.join(cache_id.trim()).join("diff");
-            let split = SplitLayer::open(about.join("tar-split.json.gz"), files)?;
+            let split = SplitLayer::open(layer_dir.join("tar-split.json.gz"), files)?;
             let layer =
                 Layer { diff_id: diff_id.clone(), blob: diff_id.clone(), size: split.size() };
             Ok((layer, LayerData::Split(split)))
@@ -53,7 +53,7 @@ impl ClassicStore {
     pub(super) fn missing(&self, layers: &[Layer]) -> BTreeSet<usize> {
         let diff_ids: Vec<String> = layers.iter().map(|layer| layer.diff_id.clone()).collect();
         let chains = chain_ids(&diff_ids).into_iter().enumerate();
-        let is_missing = |chain: &str| !self.layer(chain).is_ok_and(|about| about.exists());
+        let is_missing = |chain: &str| !self.layer(chain).is_ok_and(|layer_dir| layer_dir.exists());
         chains.filter(|(_, chain)| is_missing(chain)).map(|(index, _)| index).collect()
     }
 }

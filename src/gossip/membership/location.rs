@@ -67,10 +67,10 @@ impl Addresses {
         // A user may have forwarded the agent's port by hand.
         let ports = [Some(self.original.port()), self.mapped].into_iter().flatten();
         let forwarded = ports.flat_map(|port| outside().map(move |at| (at.ip(), port).into()));
-        let given = std::iter::once(self.main()).chain(self.advertised.iter().copied());
+        let configured = std::iter::once(self.main()).chain(self.advertised.iter().copied());
         let local = self.local.iter().copied().take(LOCAL_MAX);
         let mut known = BTreeSet::new();
-        given
+        configured
             .chain(forwarded)
             .chain(outside())
             .chain(local)
@@ -146,8 +146,8 @@ mod tests {
             assert_eq!([found], *list::<Vec<_>>(expected), "{original}, {local}, {seen}");
         }
         let advertised = list("203.0.113.9:1 10.8.0.2");
-        let given = Addresses { advertised, ..addresses("192.168.1.5", "192.168.1.5", "") };
-        assert_eq!(given.all(), list::<Vec<_>>("203.0.113.9:1 10.8.0.2 192.168.1.5"));
+        let configured = Addresses { advertised, ..addresses("192.168.1.5", "192.168.1.5", "") };
+        assert_eq!(configured.all(), list::<Vec<_>>("203.0.113.9:1 10.8.0.2 192.168.1.5"));
     }
 
     #[test]

@@ -21,50 +21,55 @@ const LIVE_PROBE_INTERVALS: (Duration, Duration) =
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Silence {
     since: Moment,
-    patience: Duration,
+    timeout: Duration,
     /// When its kernel last responded; `None` if it is not known to respond.
-    answered: Option<Moment>,
-    next_knock: Moment,
+    last_response: Option<Moment>,
+    next_tcp_probe: Moment,
 }
 
 impl Silence {
     /// Creates the state for a member that has not been heard from yet.
     pub(super) fn never_seen(now: Moment, timing: &Timing) -> Self {
-        Self { since: now, patience: timing.first_eviction, answered: None, next_knock: now }
+        Self {
+            since: now,
+            timeout: timing.first_eviction,
+            last_response: None,
+            next_tcp_probe: now,
+        }
     }
 
     /// Starts a period of silence.
     pub(super) fn begin(&mut self, now: Moment, timing: &Timing) {
         self.since = now;
-        self.patience = timing.eviction;
-        self.next_knock = now;
+        self.timeout = timing.eviction;
+        self.next_tcp_probe = now;
     }
 
     /// This host was paused for this long, which does not count as silence.
     pub(super) fn discount_stall(&mut self, now: Moment, late: Duration) {
         self.since = (self.since + late).min(now);
-        self.answered = self.answered.map(|answered| (answered + late).min(now));
+        self.last_response = self.last_response.map(|answered| (answered + late).min(now));
     }
 
     /// Processes the result of a test.
     pub(super) fn handle_tcp_probe(&mut self, now: Moment, answered: bool, alive: bool) {
         if answered {
-            self.answered = Some(now);
+            self.last_response = Some(now);
         } else if alive {
-            self.answered = None;
+            self.last_response = None;
         }
     }
 
     /// Returns since when neither the member nor its kernel has responded. Returns `None` if its kernel is not known to
     /// respond.
     pub(super) fn lost_since(&self) -> Option<Moment> {
-        self.answered.map(|answered| answered.max(self.since))
+        self.last_response.map(|answered| answered.max(self.since))
     }
 
     /// Returns when the member is given up.
     pub(super) fn gone_at(&self, timing: &Timing) -> Moment {
-        let patient = self.since + self.patience;
-        match self.answered {
+        let patient = self.since + self.timeout;
+        match self.last_response {
             Some(answered) => patient.min(answered.max(self.since) + timing.silence),
             None => patient,
         }
@@ -72,18 +77,18 @@ impl Silence {
 
     /// Returns the time of the next test of a silent member, or `None` if its kernel is not known to respond.
     pub(super) fn next_tcp_probe(&self) -> Option<Moment> {
-        self.answered.map(|_| self.next_knock)
+        self.last_response.map(|_| self.next_tcp_probe)
     }
 
     /// Returns true if a test is due now, and schedules the next one.
     pub(super) fn poll_tcp_probe(&mut self, now: Moment, alive: bool) -> bool {
         // A missing response is only meaningful if the kernel responded before.
-        if now < self.next_knock || (!alive && self.answered.is_none()) {
+        if now < self.next_tcp_probe || (!alive && self.last_response.is_none()) {
             return false;
         }
         let (answers, unknown) = LIVE_PROBE_INTERVALS;
-        self.next_knock = now
-            + match (alive, self.answered) {
+        self.next_tcp_probe = now
+            + match (alive, self.last_response) {
                 (false, _) => TCP_PROBE_INTERVAL,
                 (true, Some(_)) => answers,
                 (true, None) => unknown,

@@ -10,7 +10,7 @@ use muster_model::HostId;
 #[derive(Debug, Clone, Default)]
 pub(super) struct GossipQueue {
     /// How often each update still has to be sent.
-    rides: BTreeMap<HostId, u32>,
+    transmits_left: BTreeMap<HostId, u32>,
     /// The same in sending order.
     order: BTreeSet<(Reverse<u32>, HostId)>,
 }
@@ -20,32 +20,34 @@ impl GossipQueue {
     pub(super) fn insert(&mut self, host: &HostId, rides: u32) {
         self.remove(host);
         if rides > 0 {
-            self.rides.insert(host.clone(), rides);
+            self.transmits_left.insert(host.clone(), rides);
             self.order.insert((Reverse(rides), host.clone()));
         }
     }
 
     /// Returns true if there is an update about `host` to send.
     pub(super) fn contains(&self, host: &HostId) -> bool {
-        self.rides.contains_key(host)
+        self.transmits_left.contains_key(host)
     }
 
     pub(super) fn remove(&mut self, host: &HostId) {
-        if let Some(rides) = self.rides.remove(host) {
+        if let Some(rides) = self.transmits_left.remove(host) {
             self.order.remove(&(Reverse(rides), host.clone()));
         }
     }
 
     /// Only keeps updates about these hosts.
     pub(super) fn retain(&mut self, keep: impl Fn(&HostId) -> bool) {
-        self.rides.retain(|host, _| keep(host));
+        self.transmits_left.retain(|host, _| keep(host));
         self.order.retain(|(_, host)| keep(host));
     }
 
     /// Returns at most this many updates for a probe, starting with the one about its recipient.
     pub(super) fn take(&mut self, to: &HostId, max: usize) -> Vec<HostId> {
-        let first =
-            self.rides.get_key_value(to).map(|(host, rides)| (Reverse(*rides), host.clone()));
+        let first = self
+            .transmits_left
+            .get_key_value(to)
+            .map(|(host, rides)| (Reverse(*rides), host.clone()));
         let others = self.order.iter().filter(|(_, host)| host != to);
         let taken: Vec<_> = first.into_iter().chain(others.cloned()).take(max).collect();
         for (Reverse(rides), host) in &taken {

@@ -84,8 +84,8 @@ impl Net {
     }
 
     fn is_reachable(&self, from: usize, to: usize) -> bool {
-        let there = self.members.contains_key(&to) || self.stopped.contains_key(&to);
-        there
+        let exists = self.members.contains_key(&to) || self.stopped.contains_key(&to);
+        exists
             && !self.firewalled
             && !self.cut.contains(&(from, to))
             && !self.cut.contains(&(to, from))
@@ -97,12 +97,12 @@ impl Net {
     }
 
     /// Returns true if all others consider it gone.
-    fn all_gave_up(&self, of: usize) -> bool {
-        self.members.values().all(|member| member.is_gone(&id(of)))
+    fn all_gave_up(&self, target: usize) -> bool {
+        self.members.values().all(|member| member.is_gone(&id(target)))
     }
 
-    fn nobody_gave_up(&self, of: usize) -> bool {
-        self.members.values().all(|member| !member.is_gone(&id(of)))
+    fn nobody_gave_up(&self, target: usize) -> bool {
+        self.members.values().all(|member| !member.is_gone(&id(target)))
     }
 
     fn run(&mut self, millis: u64) {
@@ -128,35 +128,40 @@ impl Net {
         }
     }
 
-    fn liveness(&self, by: usize, of: usize) -> Liveness {
-        self.members[&by].liveness(&id(of))
+    fn liveness(&self, by: usize, target: usize) -> Liveness {
+        self.members[&by].liveness(&id(target))
     }
 
     #[track_caller]
-    fn assert_liveness(&self, of: usize, expected: Liveness) {
-        for by in self.members.keys().filter(|by| **by != of) {
-            assert_eq!(self.liveness(*by, of), expected, "m{by} of m{of} at {:?}", self.now);
+    fn assert_liveness(&self, target: usize, expected: Liveness) {
+        for by in self.members.keys().filter(|by| **by != target) {
+            assert_eq!(
+                self.liveness(*by, target),
+                expected,
+                "m{by} of m{target} at {:?}",
+                self.now
+            );
         }
     }
 
-    fn incarnation(&self, by: usize, of: usize) -> u64 {
-        self.members[&by].members()[&id(of)].incarnation
+    fn incarnation(&self, by: usize, target: usize) -> u64 {
+        self.members[&by].members()[&id(target)].incarnation
     }
 }
 
 /// Member 2 reports it.
-fn gossip(member: &mut Membership, now: Moment, news: &MemberUpdate) -> Vec<Outgoing> {
+fn gossip(member: &mut Membership, now: Moment, update: &MemberUpdate) -> Vec<Outgoing> {
     let mut out = Vec::new();
     member.hear_from(now, &id(2), address(2));
-    member.handle_members(now, &id(2), address(2), std::slice::from_ref(news), &mut out);
+    member.handle_members(now, &id(2), address(2), std::slice::from_ref(update), &mut out);
     out
 }
 
 #[test]
 fn members_find_each_other() {
     let net = Net::new(5);
-    for of in 1..=5 {
-        net.assert_liveness(of, Liveness::Alive);
+    for target in 1..=5 {
+        net.assert_liveness(target, Liveness::Alive);
     }
 }
 
@@ -210,7 +215,10 @@ fn three_second_outage_causes_no_failover() {
                 net.cut.clear();
             }
             net.run(50);
-            assert!((1..=3).all(|of| net.nobody_gave_up(of)), "{elapsed} ms after {offset} ms");
+            assert!(
+                (1..=3).all(|target| net.nobody_gave_up(target)),
+                "{elapsed} ms after {offset} ms"
+            );
         }
         net.assert_liveness(3, Liveness::Alive);
     }
@@ -220,24 +228,24 @@ fn three_second_outage_causes_no_failover() {
 fn false_suspicion_is_refuted() {
     let mut net = Net::new(3);
     let before = net.incarnation(1, 3);
-    let news = MemberUpdate {
+    let update = MemberUpdate {
         host: id(3),
         address: address(3),
         incarnation: before,
         liveness: Liveness::Suspect,
     };
     let now = net.now;
-    gossip(net.members.get_mut(&1).unwrap(), now, &news);
+    gossip(net.members.get_mut(&1).unwrap(), now, &update);
     assert_eq!(net.liveness(1, 3), Liveness::Suspect);
     net.run(1_500);
     net.assert_liveness(3, Liveness::Alive);
-    let told = net.members.get_mut(&3).unwrap();
-    let said = gossip(told, now, &news);
-    let me = |news: &MemberUpdate| news.host == id(3) && news.incarnation > before;
+    let member = net.members.get_mut(&3).unwrap();
+    let messages = gossip(member, now, &update);
+    let me = |update: &MemberUpdate| update.host == id(3) && update.incarnation > before;
     let objects =
         |o: &Outgoing| matches!(o, Outgoing::Probe { probe, .. } if probe.news.iter().any(me));
-    assert!(said.iter().any(|o| is_probe_to(o, 2) && objects(o)), "it contradicts at once");
-    net.deliver(3, said);
+    assert!(messages.iter().any(|o| is_probe_to(o, 2) && objects(o)), "it contradicts at once");
+    net.deliver(3, messages);
     net.run(4_000);
     assert!(net.incarnation(1, 3) > before, "it contradicts with a higher incarnation");
 }
@@ -245,14 +253,14 @@ fn false_suspicion_is_refuted() {
 #[test]
 fn gossip_alone_does_not_mark_a_member_dead() {
     let mut net = Net::new(3);
-    let news = MemberUpdate {
+    let update = MemberUpdate {
         host: id(3),
         address: address(3),
         incarnation: net.incarnation(1, 3),
         liveness: Liveness::Dead,
     };
     let now = net.now;
-    gossip(net.members.get_mut(&1).unwrap(), now, &news);
+    gossip(net.members.get_mut(&1).unwrap(), now, &update);
     assert_eq!(net.liveness(1, 3), Liveness::Suspect);
     net.run(1_000);
     net.assert_liveness(3, Liveness::Alive);
@@ -332,14 +340,14 @@ fn paused_member_does_not_suspect_others() {
     let mut net = Net::new(3);
     // Member 1 was paused for half a minute just after it started to suspect another one.
     let now = net.now;
-    let news = MemberUpdate {
+    let update = MemberUpdate {
         host: id(3),
         address: address(3),
         incarnation: net.incarnation(1, 3),
         liveness: Liveness::Suspect,
     };
     let member = net.members.get_mut(&1).unwrap();
-    gossip(member, now, &news);
+    gossip(member, now, &update);
     net.now = now + Duration::from_secs(30);
     let mut out = Vec::new();
     net.members.get_mut(&1).unwrap().handle_timer(net.now, &mut out);
@@ -359,27 +367,27 @@ fn partition_heals_after_both_sides_are_declared_dead() {
     assert_eq!((net.liveness(1, 3), net.liveness(1, 2)), (Liveness::Dead, Liveness::Alive));
     net.cut.clear();
     net.run(4_000);
-    for of in 1..=4 {
-        net.assert_liveness(of, Liveness::Alive);
+    for target in 1..=4 {
+        net.assert_liveness(target, Liveness::Alive);
     }
 }
 
 #[test]
 fn only_suspect_and_dead_members_are_gossiped_after_convergence() {
     let mut member = Membership::new(id(1), address(1), Timing::default(), Rng::new(1));
-    let news =
+    let update =
         |n, liveness| MemberUpdate { host: id(n), address: address(n), incarnation: 1, liveness };
     for n in 2..9 {
-        gossip(&mut member, Moment(1), &news(n, Liveness::Alive));
+        gossip(&mut member, Moment(1), &update(n, Liveness::Alive));
     }
-    gossip(&mut member, Moment(1), &news(9, Liveness::Suspect));
-    let told = |member: &Membership| member.clone().pick_updates(&id(9));
+    gossip(&mut member, Moment(1), &update(9, Liveness::Suspect));
+    let updates_of = |member: &Membership| member.clone().pick_updates(&id(9));
     let summary = member.summary();
     // The second one has different information, so the count starts again.
     for (n, known) in [summary, !summary, summary, summary].into_iter().enumerate() {
         member.handle_agreement(known);
-        assert_eq!(told(&member).len(), UPDATES_MAX, "after {} members", n + 1);
+        assert_eq!(updates_of(&member).len(), UPDATES_MAX, "after {} members", n + 1);
     }
     member.handle_agreement(summary);
-    assert_eq!(told(&member), [news(9, Liveness::Suspect)]);
+    assert_eq!(updates_of(&member), [update(9, Liveness::Suspect)]);
 }

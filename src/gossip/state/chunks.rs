@@ -143,12 +143,12 @@ impl Partial {
 
     /// Adds a missing chunk. Returns false if it is not missing or does not match the outline.
     pub fn take(&mut self, index: usize, text: String) -> bool {
-        let Some(place) = self.texts.get_mut(index).filter(|place| place.is_none()) else {
+        let Some(slot) = self.texts.get_mut(index).filter(|slot| slot.is_none()) else {
             return false;
         };
         let is_promised = self.chunks[index].hash == sha256_hex(text.as_bytes());
         if is_promised {
-            *place = Some(text);
+            *slot = Some(text);
         }
         is_promised
     }
@@ -187,9 +187,9 @@ fn find(text: &str, from: usize, byte: u8) -> Option<usize> {
 fn end_of_string(text: &str, begin: usize) -> usize {
     let mut escaped = false;
     let end = text.as_bytes()[begin..].iter().position(|byte| {
-        let ends = *byte == b'"' && !escaped;
+        let is_closing = *byte == b'"' && !escaped;
         escaped = *byte == b'\\' && !escaped;
-        ends
+        is_closing
     });
     end.map_or(text.len(), |end| begin + end)
 }
@@ -260,7 +260,8 @@ mod tests {
         let large = |letter| with_configs(1, &[(letter, CACHE_MAX / 3)]);
         let [a, b, c] = ['a', 'b', 'c'].map(large);
         let mut cutter = ChunkCache::default();
-        let kept = |cutter: &ChunkCache| [&a, &b, &c].map(|one| cutter.0.contains_key(one.id()));
+        let kept =
+            |cutter: &ChunkCache| [&a, &b, &c].map(|revision| cutter.0.contains_key(revision.id()));
         for (at, revision) in [(1, &a), (2, &b), (3, &a), (4, &c)] {
             cutter.cut(Moment(at), revision);
         }

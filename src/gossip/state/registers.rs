@@ -78,23 +78,23 @@ impl State {
 
     /// Returns the apps for which this host has reported replicas.
     pub fn apps_told_of(&self) -> Vec<AppName> {
-        let mine = self.records.get(&self.me).into_iter().flat_map(|owned| &owned.records);
+        let own = self.records.get(&self.me).into_iter().flat_map(|owned| &owned.records);
         // Includes records that this version cannot parse. The body of a withdrawn record is null.
-        let told = mine.filter(|(_, record)| !record.body.is_null());
-        let told = told.filter_map(|(key, _)| match key {
+        let reported = own.filter(|(_, record)| !record.body.is_null());
+        let reported = reported.filter_map(|(key, _)| match key {
             RecordKey::Replicas(app) => Some(app.clone()),
             _ => None,
         });
-        told.collect()
+        reported.collect()
     }
 
     /// Returns the apps for which this host has reported measurements.
     pub fn apps_measured(&self) -> Vec<AppName> {
-        let mine = self.facts_of(&self.me);
-        let told = mine.filter_map(|(key, _)| match key {
+        let own = self.facts_of(&self.me);
+        let reported = own.filter_map(|(key, _)| match key {
             RecordKey::Measured(app) => Some(app.clone()),
             _ => None,
         });
-        told.collect()
+        reported.collect()
     }
 }

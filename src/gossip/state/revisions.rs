@@ -7,13 +7,13 @@ use muster_model::{AppName, RevisionId, SealedRevision, StoreWrite, stable_hash}
 impl AppRevisions {
     pub(super) fn insert(&mut self, revision: SealedRevision) {
         let id = revision.id().clone();
-        self.sum ^= stable_hash(&[id.as_str()]);
+        self.checksum ^= stable_hash(&[id.as_str()]);
         self.revisions.insert(id, revision);
     }
 
     pub(super) fn remove(&mut self, id: &RevisionId) {
         if self.revisions.remove(id).is_some() {
-            self.sum ^= stable_hash(&[id.as_str()]);
+            self.checksum ^= stable_hash(&[id.as_str()]);
         }
     }
 

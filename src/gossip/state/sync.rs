@@ -46,29 +46,29 @@ impl State {
 
     /// Returns a single hash of this host's state.
     pub fn summary(&self) -> u64 {
-        let revisions = self.revisions.values().fold(0, |sum, known| sum ^ known.sum);
+        let revisions = self.revisions.values().fold(0, |sum, known| sum ^ known.checksum);
         self.sum ^ u64::rotate_left(revisions, 1)
     }
 
     /// Returns the hashes of all records and revisions, by owner and app.
     pub fn hashes(&self) -> impl Iterator<Item = (&str, u64)> {
-        let records = self.records.iter().map(|(owner, owned)| (owner.as_str(), owned.sum));
+        let records = self.records.iter().map(|(owner, owned)| (owner.as_str(), owned.checksum));
         // An app may have the name of a host.
         let revisions = self.revisions.iter();
-        records.chain(revisions.map(|(app, known)| (app.as_str(), known.sum.rotate_left(1))))
+        records.chain(revisions.map(|(app, known)| (app.as_str(), known.checksum.rotate_left(1))))
     }
 
     /// Returns the hash of each app's revisions.
     pub fn revision_hashes(&self) -> impl Iterator<Item = (&AppName, u64)> {
-        self.revisions.iter().map(|(app, known)| (app, known.sum))
+        self.revisions.iter().map(|(app, known)| (app, known.checksum))
     }
 
     fn owner_hashes(&self) -> BTreeMap<HostId, u64> {
-        self.records.iter().map(|(owner, owned)| (owner.clone(), owned.sum)).collect()
+        self.records.iter().map(|(owner, owned)| (owner.clone(), owned.checksum)).collect()
     }
 
     fn app_hashes(&self) -> BTreeMap<AppName, u64> {
-        self.revisions.iter().map(|(app, known)| (app.clone(), known.sum)).collect()
+        self.revisions.iter().map(|(app, known)| (app.clone(), known.checksum)).collect()
     }
 
     /// Returns the response to a host with this digest, or `None` if both have the same state.

@@ -75,13 +75,13 @@ proptest! {
     fn merging_is_commutative_associative_and_idempotent(
         a in deltas(), b in deltas(), c in deltas()
     ) {
-        let one = merged(&[&a, &b, &c]);
-        prop_assert!(same_state(&one, &merged(&[&c, &b, &a])));
+        let state = merged(&[&a, &b, &c]);
+        prop_assert!(same_state(&state, &merged(&[&c, &b, &a])));
         let mut both = b.clone();
         both.records.extend(c.records.clone());
         both.revisions.extend(c.revisions.clone());
-        prop_assert!(same_state(&one, &merged(&[&a, &both])));
-        prop_assert!(same_state(&one, &merged(&[&a, &b, &a, &c, &b, &a])));
+        prop_assert!(same_state(&state, &merged(&[&a, &both])));
+        prop_assert!(same_state(&state, &merged(&[&a, &b, &a, &c, &b, &a])));
     }
 
     #[test]
@@ -206,11 +206,11 @@ fn plan_waits_for_its_revision_unless_superseded() {
     };
     let early = state.merge(Delta { records: vec![plan(2, 7)], revisions: Vec::new() });
     assert!(early.is_empty() && early.writes.is_empty() && state.plan(&app()).is_none());
-    let lacks = Want {
+    let want = Want {
         records: [(host(2), RecordKey::Plan(app()))].into(),
         revisions: [(app(), revision.id().clone())].into(),
     };
-    assert_eq!(early.early, lacks);
+    assert_eq!(early.early, want);
     let both = Delta { records: vec![plan(2, 7)], revisions: vec![revision.clone()] };
     assert_eq!(state.merge(both).early, Want::default());
     assert_eq!(state.plan(&app()).map(|plan| plan.number), Some(7));

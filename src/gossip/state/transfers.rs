@@ -26,18 +26,18 @@ type RevisionName = (AppName, RevisionId);
 struct PendingRequest {
     host: HostId,
     names: Want,
-    until: Moment,
+    deadline: Moment,
 }
 
 /// See the module documentation.
 #[derive(Debug, Clone, Default)]
 pub struct Transfers {
     /// Whether hosts support pages, as far as known. Older agents do not.
-    take_pages: BTreeMap<HostId, bool>,
+    supports_paging: BTreeMap<HostId, bool>,
     /// State that other hosts have and this one lacks.
-    lacking: BTreeMap<HostId, Want>,
+    missing: BTreeMap<HostId, Want>,
     /// Pending requests by number.
-    asked: BTreeMap<u64, PendingRequest>,
+    pending: BTreeMap<u64, PendingRequest>,
     /// Number of the last request.
     last: u64,
     partial: BTreeMap<RevisionName, Partial>,
@@ -46,49 +46,49 @@ pub struct Transfers {
 impl Transfers {
     /// Records whether a host supports pages.
     pub fn set_paging(&mut self, host: &HostId, takes_pages: bool) {
-        self.take_pages.insert(host.clone(), takes_pages);
+        self.supports_paging.insert(host.clone(), takes_pages);
     }
 
     /// Returns whether a host supports pages, if known.
     pub fn supports_paging(&self, host: &HostId) -> Option<bool> {
-        self.take_pages.get(host).copied()
+        self.supports_paging.get(host).copied()
     }
 
     /// Records everything that a host has and this one lacks.
     pub fn offer(&mut self, host: &HostId, want: Want) {
-        if self.lacking.len() < SOURCES_MAX || self.lacking.contains_key(host) {
-            self.lacking.insert(host.clone(), want);
+        if self.missing.len() < SOURCES_MAX || self.missing.contains_key(host) {
+            self.missing.insert(host.clone(), want);
         }
     }
 
     /// Records that a host has nothing that this one lacks.
     pub fn mark_synced(&mut self, host: &HostId) {
-        self.lacking.remove(host);
+        self.missing.remove(host);
     }
 
     /// Records more state that a host has and this one lacks.
     pub fn add(&mut self, host: &HostId, want: Want) {
         if !want.is_empty() {
-            self.lacking.entry(host.clone()).or_default().extend(want);
+            self.missing.entry(host.clone()).or_default().extend(want);
         }
     }
 
     /// Drops hosts that are dead or removed.
     pub fn retain_hosts(&mut self, alive: &BTreeSet<HostId>) {
-        self.take_pages.retain(|host, _| alive.contains(host));
-        self.lacking.retain(|host, _| alive.contains(host));
-        self.asked.retain(|_, asked| alive.contains(&asked.host));
+        self.supports_paging.retain(|host, _| alive.contains(host));
+        self.missing.retain(|host, _| alive.contains(host));
+        self.pending.retain(|_, asked| alive.contains(&asked.host));
     }
 
     /// Returns when the next request times out.
     pub fn next_deadline(&self) -> Option<Moment> {
-        self.asked.values().map(|asked| asked.until).min()
+        self.pending.values().map(|request| request.deadline).min()
     }
 
     /// Starts to receive a large revision. Chunks that are also in `similar` are reused.
     pub fn begin(&mut self, host: &HostId, outline: Outline, similar: Option<&ChunkedRevision>) {
         let name = (outline.app.clone(), outline.id.clone());
-        self.lacking.entry(host.clone()).or_default().revisions.insert(name.clone());
+        self.missing.entry(host.clone()).or_default().revisions.insert(name.clone());
         self.partial.entry(name).or_insert_with(|| Partial::new(outline, similar));
     }
 
@@ -105,7 +105,7 @@ impl Transfers {
         let read = complete.into_iter().filter_map(|(name, text)| {
             self.partial.remove(&name);
             // If only a newer version can read it, do not request it again.
-            self.lacking.values_mut().for_each(|lacking| _ = lacking.revisions.remove(&name));
+            self.missing.values_mut().for_each(|missing| _ = missing.revisions.remove(&name));
             SealedRevision::read(&text).filter(|revision| *revision.id() == name.1)
         });
         read.collect()
@@ -113,12 +113,13 @@ impl Transfers {
 
     /// Completes a [`Fetch`], given the useful items of the answer. Returns the revisions that the host does not have.
     pub fn handle_response(&mut self, number: u64, used: Want) -> BTreeSet<RevisionName> {
-        let Some(PendingRequest { host, names: mut gone, .. }) = self.asked.remove(&number) else {
+        let Some(PendingRequest { host, names: mut gone, .. }) = self.pending.remove(&number)
+        else {
             return BTreeSet::new();
         };
         gone.remove(&used);
-        if let Some(lacking) = self.lacking.get_mut(&host) {
-            lacking.remove(&gone);
+        if let Some(missing) = self.missing.get_mut(&host) {
+            missing.remove(&gone);
         }
         gone.revisions
     }
@@ -130,28 +131,30 @@ impl Transfers {
             self.partial.remove(revision);
         }
         // Another host may have a later plan.
-        let mut elsewhere = names.clone();
-        elsewhere.records.retain(|(_, key)| !key.is_plan());
-        let came = |host: &HostId| if host == from { &names } else { &elsewhere };
-        self.lacking.iter_mut().for_each(|(host, lacking)| lacking.remove(came(host)));
-        self.asked.values_mut().for_each(|asked| asked.names.remove(came(&asked.host)));
-        self.asked.retain(|_, asked| !asked.names.is_empty());
-        let done = self.lacking.iter().filter(|(_, lacking)| lacking.is_empty());
+        let mut others = names.clone();
+        others.records.retain(|(_, key)| !key.is_plan());
+        let received_from = |host: &HostId| if host == from { &names } else { &others };
+        self.missing.iter_mut().for_each(|(host, lacking)| lacking.remove(received_from(host)));
+        self.pending
+            .values_mut()
+            .for_each(|request| request.names.remove(received_from(&request.host)));
+        self.pending.retain(|_, asked| !asked.names.is_empty());
+        let done = self.missing.iter().filter(|(_, lacking)| lacking.is_empty());
         let done: Vec<HostId> = done.map(|(host, _)| host.clone()).collect();
-        self.lacking.retain(|_, lacking| !lacking.is_empty());
+        self.missing.retain(|_, lacking| !lacking.is_empty());
         done
     }
 
     /// Returns the requests to send now.
     pub fn next(&mut self, now: Moment) -> Vec<(HostId, Message)> {
-        self.asked.retain(|_, asked| asked.until > now);
-        if self.lacking.is_empty() {
+        self.pending.retain(|_, asked| asked.deadline > now);
+        if self.missing.is_empty() {
             self.partial.clear();
             return Vec::new();
         }
         let n_asked =
-            |host: &HostId| self.asked.values().filter(|asked| asked.host == *host).count();
-        let free = self.lacking.keys().filter(|host| n_asked(host) < REQUESTS_MAX);
+            |host: &HostId| self.pending.values().filter(|request| request.host == *host).count();
+        let free = self.missing.keys().filter(|host| n_asked(host) < REQUESTS_MAX);
         let free: Vec<HostId> = free.cloned().collect();
         free.into_iter()
             .filter_map(|host| Some((host.clone(), self.request(now, &host)?)))
@@ -159,22 +162,25 @@ impl Transfers {
     }
 
     fn request(&mut self, now: Moment, host: &HostId) -> Option<Message> {
-        let lacking = self.lacking.get(host)?;
-        let is_asked = |is: &dyn Fn(&Want) -> bool| self.asked.values().any(|one| is(&one.names));
+        let missing = self.missing.get(host)?;
+        let is_asked =
+            |is: &dyn Fn(&Want) -> bool| self.pending.values().any(|request| is(&request.names));
         let is_asked_here = |record: &RecordName| {
-            self.asked.values().any(|one| one.host == *host && one.names.records.contains(record))
+            self.pending
+                .values()
+                .any(|request| request.host == *host && request.names.records.contains(record))
         };
-        let records = lacking.records.iter().filter(|record| match record.1.is_plan() {
+        let records = missing.records.iter().filter(|record| match record.1.is_plan() {
             true => !is_asked_here(record),
             false => !is_asked(&|names| names.records.contains(*record)),
         });
-        let revisions = lacking.revisions.iter();
+        let revisions = missing.revisions.iter();
         let revisions = revisions.filter(|one| !is_asked(&|names| names.revisions.contains(*one)));
         let number = self.last + 1;
         let (names, message) = if self.supports_paging(host) == Some(true) {
             // A plan is rejected without its revisions. Small ones arrive with it.
             let awaits_revisions =
-                lacking.revisions.iter().any(|one| self.partial.contains_key(one));
+                missing.revisions.iter().any(|one| self.partial.contains_key(one));
             let records = records.filter(|(_, key)| !(awaits_revisions && key.is_plan()));
             let records: BTreeSet<RecordName> = records.take(NAMES_MAX).cloned().collect();
             let revisions: BTreeSet<RevisionName> =
@@ -184,8 +190,8 @@ impl Transfers {
             let mut names =
                 Want { records, revisions: revisions.into_iter().filter(is_new).collect() };
             let want = names.clone();
-            let begun = chunks.iter().map(|chunk| (chunk.app.clone(), chunk.revision.clone()));
-            names.revisions.extend(begun);
+            let start = chunks.iter().map(|chunk| (chunk.app.clone(), chunk.revision.clone()));
+            names.revisions.extend(start);
             (names, Message::Fetch(Fetch { want, chunks, number }))
         } else {
             let names = Want {
@@ -198,24 +204,24 @@ impl Transfers {
             return None;
         }
         self.last = number;
-        self.asked.insert(
+        self.pending.insert(
             number,
-            PendingRequest { host: host.clone(), names, until: now + PAGE_TIMEOUT },
+            PendingRequest { host: host.clone(), names, deadline: now + PAGE_TIMEOUT },
         );
         Some(message)
     }
 
     /// Returns the next missing chunks of partially received revisions, up to a page.
     fn chunks(&self, revisions: &BTreeSet<RevisionName>) -> Vec<ChunkId> {
-        let mut room = PAGE_BYTES;
+        let mut budget = PAGE_BYTES;
         let partial = revisions.iter().filter_map(|name| Some((name, self.partial.get(name)?)));
         let missing = partial.flat_map(|((app, revision), partial)| {
             let id = |index| ChunkId { app: app.clone(), revision: revision.clone(), index };
             partial.missing().map(move |(index, size)| (id(index), size))
         });
         let fitting = missing.take_while(|(_, size)| {
-            let fits = room > 0;
-            room = room.saturating_sub(*size);
+            let fits = budget > 0;
+            budget = budget.saturating_sub(*size);
             fits
         });
         fitting.map(|(id, _)| id).collect()

@@ -99,8 +99,8 @@ mod tests {
         check(&unwritten, slice::from_ref(&decided), None);
         let page = |records| Message::Page(Page { delta: delta(records), ..Page::default() });
         assert_eq!(unwritten.strip(&me, page(&all)), Some(page(&told)));
-        let question = Message::Want(Want::record("h2".into(), RecordKey::Host));
-        assert_eq!(unwritten.strip(&me, question.clone()), Some(question));
+        let want = Message::Want(Want::record("h2".into(), RecordKey::Host));
+        assert_eq!(unwritten.strip(&me, want.clone()), Some(want));
         unwritten.clear();
         check(&unwritten, &all, Some(&all));
     }

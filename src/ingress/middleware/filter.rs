@@ -65,8 +65,8 @@ pub(crate) async fn admit(
             return Err(response.into());
         }
     }
-    if let Some(of) = &filters.forward_auth {
-        forward_auth(worker, site, of, request).await?;
+    if let Some(auth) = &filters.forward_auth {
+        forward_auth(worker, site, auth, request).await?;
     }
     if let Some(path) = rewrite(&site.route, request.uri.path()) {
         let invalid = || plain(StatusCode::BAD_REQUEST, &TargetError::Path.to_string());
@@ -91,22 +91,22 @@ fn redirect_to(to: &Redirect, uri: &Uri) -> Response<ResponseBody> {
 
 /// Returns the user if the password is right.
 async fn basic_auth(worker: &Rc<Worker>, lines: &[String], headers: &HeaderMap) -> Option<String> {
-    let told = headers.get(AUTHORIZATION)?.to_str().ok()?;
-    let (scheme, encoded) = told.split_once(' ')?;
+    let header = headers.get(AUTHORIZATION)?.to_str().ok()?;
+    let (scheme, encoded) = header.split_once(' ')?;
     if !scheme.eq_ignore_ascii_case("basic") {
         return None;
     }
     let pair = String::from_utf8(BASE64.decode(encoded.trim().as_bytes()).ok()?).ok()?;
-    let (user, given) = pair.split_once(':')?;
+    let (user, password) = pair.split_once(':')?;
     let line = lines.iter().find(|line| line.split(':').next() == Some(user))?.clone();
-    let (user, given) = (user.to_owned(), given.to_owned());
-    let seen = worker.passwords.hash(&(&line, &given));
+    let (user, password) = (user.to_owned(), password.to_owned());
+    let seen = worker.passwords.hash(&(&line, &password));
     if worker.passwords.contains(seen) {
         return Some(user);
     }
     // Password hashes are slow by design, so other requests must not wait for the check.
     let name = user.clone();
-    let check = move || password::verify(&line, &name, &given);
+    let check = move || password::verify(&line, &name, &password);
     let is_right = tokio::task::spawn_blocking(check).await.unwrap_or(false);
     is_right.then(|| {
         worker.passwords.insert(seen);
@@ -119,40 +119,40 @@ async fn basic_auth(worker: &Rc<Worker>, lines: &[String], headers: &HeaderMap) 
 async fn forward_auth(
     worker: &Rc<Worker>,
     site: &Site,
-    of: &ForwardAuth,
+    auth: &ForwardAuth,
     request: &mut Parts,
 ) -> Result<(), Rejection> {
     let failed = |reason: &str| {
-        tracing::warn!(server = of.address, reason, "forward authentication failed");
+        tracing::warn!(server = auth.address, reason, "forward authentication failed");
         let text = "The authentication server does not respond.";
         Rejection::from(plain(StatusCode::BAD_GATEWAY, text))
     };
-    let url = HttpUrl::parse(&of.address).map_err(failed)?;
-    let ask = auth_request(&url, request);
-    let place = format!("{}:{}", url.host, url.port);
-    let address = match site.others.get(&place) {
+    let url = HttpUrl::parse(&auth.address).map_err(failed)?;
+    let subrequest = auth_request(&url, request);
+    let authority = format!("{}:{}", url.host, url.port);
+    let address = match site.others.get(&authority) {
         Some(replicas) => *replicas.first().ok_or_else(|| failed("no replica is ready"))?,
         // The host's resolver knows other things by the name of a service, such as `localhost`.
         None if !url.host.contains(['.', ':']) => return Err(failed("there is no such service")),
         None => {
             let mut found =
-                tokio::net::lookup_host(&place).await.map_err(|_| failed("no address"))?;
+                tokio::net::lookup_host(&authority).await.map_err(|_| failed("no address"))?;
             found.next().ok_or_else(|| failed("no address"))?
         }
     };
     let answer = async {
-        let connected = worker.pool.connect(address, Upstream::Http, Purpose::Once).await;
+        let connected = worker.pool.connect(address, Upstream::Http, Purpose::NonIdempotent).await;
         let (sender, busy) = connected.map_err(|error| error.to_string())?;
-        let Sender::One(mut sender) = sender else { return Err("wrong protocol".to_owned()) };
-        let response = sender.send_request(ask).await.map_err(|error| error.to_string())?;
-        worker.pool.release(address, Sender::One(sender));
+        let Sender::Http1(mut sender) = sender else { return Err("wrong protocol".to_owned()) };
+        let response = sender.send_request(subrequest).await.map_err(|error| error.to_string())?;
+        worker.pool.release(address, Sender::Http1(sender));
         Ok(response.map(|body| ResponseBody::replica(body, busy)))
     };
     let response =
         timeout(AUTH_TIMEOUT, answer).await.map_err(|_| failed("it does not respond"))?;
     let mut response = response.map_err(|reason| failed(&reason))?;
     if response.status().is_success() {
-        for name in &of.headers {
+        for name in &auth.headers {
             let Ok(name) = HeaderName::from_bytes(name.as_bytes()) else { continue };
             request.headers.remove(&name);
             if let Some(value) = response.headers().get(&name) {
@@ -167,27 +167,27 @@ async fn forward_auth(
 
 /// Returns the request for [`forward_auth`].
 fn auth_request(url: &HttpUrl, request: &Parts) -> Request<RequestBody> {
-    let mut ask = Request::new(RequestBody::Empty);
-    *ask.method_mut() = Method::GET;
-    *ask.version_mut() = Version::HTTP_11;
-    *ask.uri_mut() = url.path.parse().unwrap_or_default();
-    let headers = ask.headers_mut();
+    let mut subrequest = Request::new(RequestBody::Empty);
+    *subrequest.method_mut() = Method::GET;
+    *subrequest.version_mut() = Version::HTTP_11;
+    *subrequest.uri_mut() = url.path.parse().unwrap_or_default();
+    let headers = subrequest.headers_mut();
     headers.clone_from(&request.headers);
     for name in [CONTENT_LENGTH, CONTENT_TYPE] {
         headers.remove(name);
     }
     let path = request.uri.path_and_query().map_or("/", PathAndQuery::as_str);
-    let told = [
+    let forwarded = [
         (HOST, format!("{}:{}", url.host, url.port)),
         (HeaderName::from_static("x-forwarded-method"), request.method.to_string()),
         (HeaderName::from_static("x-forwarded-uri"), path.to_owned()),
     ];
-    for (name, value) in told {
+    for (name, value) in forwarded {
         if let Ok(value) = HeaderValue::from_str(&value) {
             headers.insert(name, value);
         }
     }
-    ask
+    subrequest
 }
 
 #[cfg(test)]

@@ -115,8 +115,8 @@ impl Client {
 
     /// Returns the address of the person behind a trusted proxy, or of the client itself.
     pub(crate) fn origin(&self, headers: &HeaderMap, is_trusted: bool) -> IpAddr {
-        let told = headers.get_all(X_FORWARDED_FOR).iter().next_back().filter(|_| is_trusted);
-        let last = told.and_then(|told| told.to_str().ok()?.rsplit(',').next());
+        let header = headers.get_all(X_FORWARDED_FOR).iter().next_back().filter(|_| is_trusted);
+        let last = header.and_then(|header| header.to_str().ok()?.rsplit(',').next());
         last.and_then(|last| last.trim().parse().ok()).unwrap_or(self.address)
     }
 

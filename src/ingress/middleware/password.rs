@@ -22,23 +22,23 @@ const CACHE_SIZE_MAX: usize = 1024;
 #[derive(Debug, Default)]
 pub(crate) struct PasswordCache {
     keys: [RandomState; 2],
-    known: RefCell<BTreeSet<[u64; 2]>>,
+    verified: RefCell<BTreeSet<[u64; 2]>>,
 }
 
 impl PasswordCache {
     /// Returns the hash of a line with a password.
-    pub(crate) fn hash(&self, of: &(&String, &String)) -> [u64; 2] {
-        self.keys.each_ref().map(|key| key.hash_one(of))
+    pub(crate) fn hash(&self, credentials: &(&String, &String)) -> [u64; 2] {
+        self.keys.each_ref().map(|key| key.hash_one(credentials))
     }
 
     /// Returns true if the password was accepted before.
     pub(crate) fn contains(&self, hash: [u64; 2]) -> bool {
-        self.known.borrow().contains(&hash)
+        self.verified.borrow().contains(&hash)
     }
 
     /// Remembers that the password was accepted.
     pub(crate) fn insert(&self, hash: [u64; 2]) {
-        let mut known = self.known.borrow_mut();
+        let mut known = self.verified.borrow_mut();
         if known.len() >= CACHE_SIZE_MAX {
             known.clear();
         }

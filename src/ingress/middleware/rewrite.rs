@@ -60,7 +60,7 @@ mod tests {
             (&["/api"], "", "/apis", None),
         ] {
             let filters = Filters {
-                strip_prefixes: strip.iter().map(|it| (*it).to_owned()).collect(),
+                strip_prefixes: strip.iter().map(|prefix| (*prefix).to_owned()).collect(),
                 add_prefix: add.to_owned(),
                 ..Filters::default()
             };

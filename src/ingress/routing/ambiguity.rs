@@ -25,7 +25,7 @@ pub(crate) fn is_ambiguous(
     }
     let differs = |path: &str, spelling| match table.find(Lookup { path, ..lookup }, spelling) {
         RouteMatch::Site(other) => other.route.is_protected() && !other.route.protects_like(route),
-        RouteMatch::OnlyHttps | RouteMatch::Nothing => true,
+        RouteMatch::HttpsRequired | RouteMatch::NotFound => true,
     };
     // Without the string prefix `/api`, the backend reads `/apiadmin` as it reads `/api/admin`.
     let is_joined = !removed.is_empty() && !rest.is_empty() && !rest.starts_with('/');

@@ -138,8 +138,8 @@ fn decode_if(text: &str, is_decoded: fn(u8) -> bool) -> Cow<'_, str> {
     Cow::Owned(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-fn before<'t>(text: &'t str, ends: &[char]) -> &'t str {
-    text.find(ends).map_or(text, |at| &text[..at])
+fn before<'t>(text: &'t str, delimiters: &[char]) -> &'t str {
+    text.find(delimiters).map_or(text, |at| &text[..at])
 }
 
 fn map_segments(path: &str, change: fn(&str) -> &str) -> String {

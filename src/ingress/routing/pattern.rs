@@ -20,9 +20,9 @@ pub(crate) struct Pattern {
 /// What may follow the text of a pattern.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Extent {
-    Nothing,
-    Segments,
-    Anything,
+    Exact,
+    SegmentPrefix,
+    Prefix,
 }
 
 /// Returns true if the prefix `/api` of a route includes `/apis`. Earlier releases stored both `/api/*` and `/api*` of
@@ -35,16 +35,17 @@ impl Pattern {
     /// Prepares a path of a route.
     pub(crate) fn new(path: &PathMatch, route: &Route) -> Self {
         let extent = match path {
-            PathMatch::Exact(_) => Extent::Nothing,
-            PathMatch::Prefix(_) if has_string_prefixes(route) => Extent::Anything,
-            PathMatch::Prefix(_) => Extent::Segments,
+            PathMatch::Exact(_) => Extent::Exact,
+            PathMatch::Prefix(_) if has_string_prefixes(route) => Extent::Prefix,
+            PathMatch::Prefix(_) => Extent::SegmentPrefix,
         };
         // The string prefix `/.` stands for all hidden files, not for `/`.
-        let normal = (extent != Extent::Anything).then(|| normalize(path.text())).flatten();
+        let normal = (extent != Extent::Prefix).then(|| normalize(path.text())).flatten();
         let normal = normal.as_deref().unwrap_or(path.text());
         let bare = normal.trim_end_matches('/');
         Self {
-            text: for_routing(if extent == Extent::Segments { bare } else { normal }).into_owned(),
+            text: for_routing(if extent == Extent::SegmentPrefix { bare } else { normal })
+                .into_owned(),
             lenient: (route.origin == RouteOrigin::Extension).then(|| decode(bare).into_owned()),
             extent,
             ignores_case: route.origin == RouteOrigin::Caddy,
@@ -54,9 +55,9 @@ impl Pattern {
     /// Returns true if a path in the form of [`for_routing`] matches.
     pub(crate) fn matches(&self, path: &str, spelling: PathComparison) -> bool {
         let may_follow = |rest: &str| match self.extent {
-            Extent::Nothing => rest.is_empty(),
-            Extent::Segments => rest.is_empty() || rest.starts_with('/'),
-            Extent::Anything => true,
+            Extent::Exact => rest.is_empty(),
+            Extent::SegmentPrefix => rest.is_empty() || rest.starts_with('/'),
+            Extent::Prefix => true,
         };
         let lenient = self.lenient.as_ref().filter(|_| spelling == PathComparison::Lenient);
         let lenient = lenient.and_then(|text| strip_prefix(path, text, true));

@@ -22,7 +22,7 @@ pub(crate) struct Table {
     /// The routes of each host name, with those of the highest priority first.
     exact: HashMap<String, Vec<Rule>>,
     /// The same for `*.example.org`, by `example.org`. All other names are below an empty one.
-    below: HashMap<String, Vec<Rule>>,
+    wildcard: HashMap<String, Vec<Rule>>,
     /// Whether containers terminate TLS for some names.
     pub(crate) has_passthrough: bool,
     /// Whether some routes have a rank.
@@ -70,9 +70,9 @@ pub(crate) enum RouteMatch<'t> {
     /// The site serves it.
     Site(&'t Arc<Site>),
     /// The client has to use HTTPS.
-    OnlyHttps,
+    HttpsRequired,
     /// No site has this host name, or this path.
-    Nothing,
+    NotFound,
 }
 
 impl Table {
@@ -85,7 +85,7 @@ impl Table {
             table.has_ranks |= site.route.rule.is_some();
             for host in &site.route.hosts {
                 let (map, key) = match host.strip_prefix('*') {
-                    Some(parent) => (&mut table.below, parent.trim_start_matches('.')),
+                    Some(parent) => (&mut table.wildcard, parent.trim_start_matches('.')),
                     None => (&mut table.exact, host.as_str()),
                 };
                 let rules = map.entry(key.to_owned()).or_default();
@@ -97,13 +97,13 @@ impl Table {
                 match &site.route.paths[..] {
                     [] => add(None),
                     paths if site.matcher.is_some() => {
-                        add(paths.iter().max_by_key(|it| it.text().len()))
+                        add(paths.iter().max_by_key(|path| path.text().len()))
                     }
                     paths => paths.iter().for_each(|path| add(Some(path))),
                 }
             }
         }
-        for rules in table.exact.values_mut().chain(table.below.values_mut()) {
+        for rules in table.exact.values_mut().chain(table.wildcard.values_mut()) {
             rules.sort_by_key(|rule| Reverse((rule.priority, rule.site.route.is_protected())));
         }
         (table, problems)
@@ -141,14 +141,14 @@ impl Table {
                 return match guard {
                     None => RouteMatch::Site(&rule.site),
                     Some((_, guard)) if is_secure => RouteMatch::Site(&guard.site),
-                    Some(_) => RouteMatch::OnlyHttps,
+                    Some(_) => RouteMatch::HttpsRequired,
                 };
             }
             if only_https {
-                return RouteMatch::OnlyHttps;
+                return RouteMatch::HttpsRequired;
             }
         }
-        RouteMatch::Nothing
+        RouteMatch::NotFound
     }
 
     /// Returns the routes that Traefik and Caddy would choose among those from their labels. Only these compete with
@@ -197,7 +197,7 @@ impl Table {
     /// Returns the rules for a name, the most specific ones first.
     fn rules(&self, host: &str) -> impl Iterator<Item = &Vec<Rule>> {
         let parent = host.split_once('.').map(|(_, parent)| parent);
-        let below = parent.into_iter().chain([""]).filter_map(|parent| self.below.get(parent));
+        let below = parent.into_iter().chain([""]).filter_map(|parent| self.wildcard.get(parent));
         self.exact.get(host).into_iter().chain(below)
     }
 
@@ -210,16 +210,16 @@ impl Table {
 
     /// Returns the addresses of all replicas.
     pub(crate) fn addresses(&self) -> BTreeSet<SocketAddr> {
-        let of = |site: &Arc<Site>| {
+        let addresses_of = |site: &Arc<Site>| {
             let replicas = site.replicas.iter().map(|(_, address)| *address);
             replicas.chain(site.others.values().flatten().copied()).collect::<Vec<_>>()
         };
-        self.sites().flat_map(of).collect()
+        self.sites().flat_map(addresses_of).collect()
     }
 
     /// Returns all sites. One with several names appears several times.
     pub(crate) fn sites(&self) -> impl Iterator<Item = &Arc<Site>> + Clone {
-        self.exact.values().chain(self.below.values()).flatten().map(|rule| &rule.site)
+        self.exact.values().chain(self.wildcard.values()).flatten().map(|rule| &rule.site)
     }
 }
 
@@ -336,8 +336,8 @@ mod tests {
         let lookup = Lookup { host, path: &format!("/{path}"), request, client };
         match table.find(lookup, PathComparison::Exact) {
             RouteMatch::Site(site) => site.service.to_string(),
-            RouteMatch::OnlyHttps => "https".to_owned(),
-            RouteMatch::Nothing => "-".to_owned(),
+            RouteMatch::HttpsRequired => "https".to_owned(),
+            RouteMatch::NotFound => "-".to_owned(),
         }
     }
 

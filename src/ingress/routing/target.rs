@@ -23,14 +23,14 @@ pub(crate) struct Target {
     /// The host name in lower case, without the port.
     pub(crate) host: String,
     /// Whether the path has more than one normal form, of which the request now has one.
-    pub(crate) is_guess: bool,
+    pub(crate) is_ambiguous: bool,
 }
 
 /// Normalizes the `Host` header and the URI, which ends up without a scheme and authority.
 pub(crate) fn normalize(request: &mut Parts) -> Result<Target, TargetError> {
     let host = normalize_host(request).ok_or(TargetError::Host)?;
-    let is_guess = normalize_uri(request).ok_or(TargetError::Path)?;
-    Ok(Target { host, is_guess })
+    let is_ambiguous = normalize_uri(request).ok_or(TargetError::Path)?;
+    Ok(Target { host, is_ambiguous })
 }
 
 /// The authority of the URI replaces the header (RFC 9112, section 3.2.2; RFC 9113, section 8.3.1).

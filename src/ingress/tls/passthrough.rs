@@ -16,22 +16,22 @@ const READ_SIZE: usize = 4 << 10;
 /// A connection that replays the bytes that were already read from it.
 #[derive(Debug)]
 pub(crate) struct ReplayStream<T> {
-    read: Vec<u8>,
-    at: usize,
+    buffer: Vec<u8>,
+    position: usize,
     inner: T,
 }
 
 impl<T: AsyncRead + Unpin> ReplayStream<T> {
     /// Reads the client's first message. Returns the name of the server that it asks for.
     pub(crate) async fn read_server_name(mut inner: T) -> io::Result<(Option<String>, Self)> {
-        let mut read = Vec::with_capacity(READ_SIZE);
+        let mut buffer = Vec::with_capacity(READ_SIZE);
         let mut acceptor = Acceptor::default();
         loop {
-            let before = read.len();
-            if before > HELLO_MAX || inner.read_buf(&mut read).await? == 0 {
+            let before = buffer.len();
+            if before > HELLO_MAX || inner.read_buf(&mut buffer).await? == 0 {
                 return Err(ErrorKind::InvalidData.into());
             }
-            let mut new = &read[before..];
+            let mut new = &buffer[before..];
             while !new.is_empty() {
                 acceptor.read_tls(&mut new)?;
                 let name = match acceptor.accept() {
@@ -42,7 +42,7 @@ impl<T: AsyncRead + Unpin> ReplayStream<T> {
                     // The usual server sends the alert.
                     Err(_) => None,
                 };
-                return Ok((name, Self { read, at: 0, inner }));
+                return Ok((name, Self { buffer, position: 0, inner }));
             }
         }
     }
@@ -54,13 +54,13 @@ impl<T: AsyncRead + Unpin> AsyncRead for ReplayStream<T> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if self.at < self.read.len() {
-            let n = buffer.remaining().min(self.read.len() - self.at);
-            let at = self.at;
-            buffer.put_slice(&self.read[at..at + n]);
-            self.at += n;
-            if self.at == self.read.len() {
-                (self.read, self.at) = (Vec::new(), 0);
+        if self.position < self.buffer.len() {
+            let n = buffer.remaining().min(self.buffer.len() - self.position);
+            let at = self.position;
+            buffer.put_slice(&self.buffer[at..at + n]);
+            self.position += n;
+            if self.position == self.buffer.len() {
+                (self.buffer, self.position) = (Vec::new(), 0);
             }
             return Poll::Ready(Ok(()));
         }

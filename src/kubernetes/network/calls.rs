@@ -39,10 +39,11 @@ pub(crate) fn find(project: &Project, units: &Units, disk: &dyn Disk) -> Service
         let mut read = |text: &str| scan_text(text, &unit.key, &owners, &mut calls);
         let service = &unit.service;
         service.environment.values().flatten().for_each(|text| read(text));
-        let words = service.command.iter().chain(&service.entrypoint).flatten();
-        words.for_each(|text| read(text));
+        let args = service.command.iter().chain(&service.entrypoint).flatten();
+        args.for_each(|text| read(text));
         service.labels.values().for_each(|text| read(text));
-        for file in service.configs.iter().filter_map(|it| project.configs.get(&it.source)) {
+        for file in service.configs.iter().filter_map(|config| project.configs.get(&config.source))
+        {
             file.content.iter().for_each(|text| read(text));
             if let Some(path) = &file.file {
                 scan_files(disk, path, &mut read);

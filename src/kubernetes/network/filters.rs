@@ -19,7 +19,10 @@ pub(crate) fn blocking_setting(route: &Route, has_gateway: bool) -> Option<&'sta
         Some("a server that decides on requests")
     } else if route.tls == RouteTls::Passthrough {
         Some("TLS that the container terminates")
-    } else if route.matcher().is_some_and(|it| !it.is_host_only() || route.hosts.contains("*")) {
+    } else if route
+        .matcher()
+        .is_some_and(|matcher| !matcher.is_host_only() || route.hosts.contains("*"))
+    {
         Some("the conditions of its rule")
     } else if redirect.as_ref().is_some_and(|to| !redirects(to)) {
         Some("its redirect")
@@ -121,10 +124,10 @@ fn rewrite(strip: &[String], add: &str, path: &PathMatch) -> Option<RouteFilter>
 /// Returns the filter for a redirect. `None` if it adds the path of the request to another one.
 fn redirect_filter(redirect: &Redirect) -> Option<RouteFilter> {
     let (scheme, rest) = redirect.to.split_once("://")?;
-    let (place, path) = rest.find('/').map_or((rest, ""), |at| rest.split_at(at));
-    let (host, port) = match place.split_once(':') {
+    let (authority, path) = rest.find('/').map_or((rest, ""), |at| rest.split_at(at));
+    let (host, port) = match authority.split_once(':') {
         Some((host, port)) => (host, Some(port.parse().ok()?)),
-        None => (place, None),
+        None => (authority, None),
     };
     let path = match (redirect.keep_path, path) {
         (true, "" | "/") => None,

@@ -61,12 +61,12 @@ pub(crate) fn add(draft: &mut Draft<'_>, unit: &Unit, gateway: &Gateway, rules: 
         let spec = RouteSpec { parent_refs: vec![parent], hostnames, rules: route_rules(rule) };
         draft.add(unit, &name, Body::HttpRoute { spec });
     }
-    let there = match &gateway.namespace {
+    let gateway_ref = match &gateway.namespace {
         Some(namespace) => format!("Gateway/{namespace}/{}", gateway.name),
         None => format!("Gateway/{}", gateway.name),
     };
-    for what in [REQUIRED_CRD.to_owned(), there] {
-        draft.expected.insert(what);
+    for resource in [REQUIRED_CRD.to_owned(), gateway_ref] {
+        draft.expected.insert(resource);
     }
 }
 
@@ -81,7 +81,8 @@ fn route_rules(rule: &IngressRule) -> Vec<RouteRule> {
                 },
             }],
             filters: path.filters.clone(),
-            backend_refs: match path.filters.iter().any(|it| it.request_redirect.is_some()) {
+            backend_refs: match path.filters.iter().any(|filter| filter.request_redirect.is_some())
+            {
                 true => Vec::new(),
                 false => {
                     vec![RouteBackend { name: service.name.clone(), port: service.port.number }]

@@ -68,7 +68,7 @@ fn policy(draft: &Draft<'_>, unit: &Unit, pod_selector: LabelSelector) -> Policy
     let mut ingress = vec![PolicyIngress { from: peers.clone(), ports: Vec::new() }];
     let ports: Vec<PolicyPort> = super::services::ports(draft, unit)
         .into_iter()
-        .filter(|port| unit.service.ports.iter().any(|it| it.target == port.port))
+        .filter(|port| unit.service.ports.iter().any(|other| other.target == port.port))
         .map(|port| PolicyPort { port: port.port, protocol: port.protocol })
         .collect();
     if !ports.is_empty() {

@@ -36,19 +36,19 @@ impl std::str::FromStr for RouteArg {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let words =
+        let invalid =
             || format!("invalid route `{text}`: use one such as `shop.example.org=web:8080`");
-        let (from, to) = text.split_once('=').ok_or_else(words)?;
+        let (from, to) = text.split_once('=').ok_or_else(invalid)?;
         let (host, path) = match from.find('/') {
             Some(at) => from.split_at(at),
             None => (from, "/"),
         };
         let (service, port) = match to.split_once(':') {
-            Some((service, port)) => (service, Some(port.parse().map_err(|_| words())?)),
+            Some((service, port)) => (service, Some(port.parse().map_err(|_| invalid())?)),
             None => (to, None),
         };
         if host == "*" || !is_host(host) || service.is_empty() {
-            return Err(words());
+            return Err(invalid());
         }
         Ok(Self { host: host.to_owned(), path: path.to_owned(), service: service.to_owned(), port })
     }
@@ -56,7 +56,7 @@ impl std::str::FromStr for RouteArg {
 
 /// Adds the Ingress of a unit that has addresses.
 pub(crate) fn add(draft: &mut Draft<'_>, unit: &Unit, reader: &Reader<'_>) {
-    if unit.task != Task::Keep {
+    if unit.task != Task::LongRunning {
         return;
     }
     let mut found = from_file(draft, unit, reader);
@@ -117,7 +117,8 @@ fn add_address(
     (Address { route, asks_for_tls }, ports): (&Address, &[ServicePort]),
     spec: &mut IngressSpec,
 ) {
-    let known = |port: u16| ports.iter().any(|it| it.port == port && it.protocol.is_none());
+    let known =
+        |port: u16| ports.iter().any(|other| other.port == port && other.protocol.is_none());
     let first = ports.iter().find(|port| port.protocol.is_none()).map(|port| port.port);
     let port = route.port.filter(|port| known(*port)).or(first);
     let Some(number) = port else {
@@ -163,7 +164,8 @@ fn add_address(
         match spec.rules.iter_mut().find(|rule| rule.host.as_ref() == Some(host)) {
             Some(rule) => {
                 let taken = rule.http.paths.clone();
-                let new = paths.iter().filter(|path| taken.iter().all(|it| it.path != path.path));
+                let new =
+                    paths.iter().filter(|path| taken.iter().all(|other| other.path != path.path));
                 rule.http.paths.extend(new.cloned());
             }
             None => {
@@ -186,7 +188,7 @@ fn add_tls(draft: &mut Draft<'_>, unit: &Unit, hosts: Vec<String>, spec: &mut In
     }
     let secret_name = format!("{}-tls", unit.name);
     draft.expected.insert(format!("Secret/{secret_name}"));
-    let same = spec.tls.iter_mut().find(|it| it.secret_name.as_ref() == Some(&secret_name));
+    let same = spec.tls.iter_mut().find(|other| other.secret_name.as_ref() == Some(&secret_name));
     match same {
         Some(tls) => {
             tls.hosts.extend(hosts);

@@ -65,11 +65,11 @@ fn is_headless(draft: &Draft<'_>, unit: &Unit) -> bool {
 
 /// Adds the Services of a unit.
 pub(crate) fn add(draft: &mut Draft<'_>, units: &Units, unit: &Unit) {
-    if unit.task != Task::Keep {
+    if unit.task != Task::LongRunning {
         return;
     }
     let ports = ports(draft, unit);
-    let call = draft.calls.get(&unit.key).cloned().unwrap_or_default();
+    let call = draft.references.get(&unit.key).cloned().unwrap_or_default();
     let is_called = !call.names.is_empty();
     let is_stateful = draft.templates.contains_key(&unit.key);
     let is_named = unit.service.networks.values().any(|network| !network.aliases.is_empty())
@@ -106,14 +106,14 @@ pub(crate) fn add(draft: &mut Draft<'_>, units: &Units, unit: &Unit) {
 
 /// Adds Services for aliases and links, and for other names that are called.
 fn aliases(draft: &mut Draft<'_>, units: &Units, unit: &Unit, spec: &ServiceSpec) {
-    let called = draft.calls.get(&unit.key).map(|call| call.names.clone()).unwrap_or_default();
+    let called = draft.references.get(&unit.key).map(|call| call.names.clone()).unwrap_or_default();
     let optional = [&unit.service.container_name, &unit.service.hostname];
     let mut seen = BTreeSet::from([unit.name.clone(), unit.key.clone()]);
     for name in calls::names_of(units, unit) {
         if !seen.insert(name.clone()) {
             continue;
         }
-        let is_optional = optional.iter().any(|it| it.as_deref() == Some(name.as_str()));
+        let is_optional = optional.iter().any(|other| other.as_deref() == Some(name.as_str()));
         if is_optional && !called.contains(&name) {
             continue;
         }
@@ -135,12 +135,13 @@ fn aliases(draft: &mut Draft<'_>, units: &Units, unit: &Unit, spec: &ServiceSpec
 pub(crate) fn ports(draft: &Draft<'_>, unit: &Unit) -> Vec<ServicePort> {
     let mut found: Vec<ServicePort> = Vec::new();
     let mut add = |name: Option<String>, port: u16, kind: Option<String>, app: Option<String>| {
-        if port == 0 || found.iter().any(|it| it.port == port && it.protocol == kind) {
+        if port == 0 || found.iter().any(|other| other.port == port && other.protocol == kind) {
             return;
         }
-        let name = name.filter(|name| found.iter().all(|it| it.name.as_ref() != Some(name)));
+        let name = name.filter(|name| found.iter().all(|other| other.name.as_ref() != Some(name)));
         let name = name.unwrap_or_else(|| port_name(port, kind.as_deref()));
-        let name = Some(name).filter(|name| found.iter().all(|it| it.name.as_ref() != Some(name)));
+        let name =
+            Some(name).filter(|name| found.iter().all(|other| other.name.as_ref() != Some(name)));
         let name = name.or_else(|| Some(format!("p-{port}")));
         found.push(ServicePort {
             name,
@@ -158,9 +159,9 @@ pub(crate) fn ports(draft: &Draft<'_>, unit: &Unit) -> Vec<ServicePort> {
     for (port, kind) in unit.service.expose.iter().flat_map(|text| exposed(text)) {
         add(None, port, kind, None);
     }
-    let called = draft.calls.get(&unit.key).map(|call| call.ports.clone()).unwrap_or_default();
+    let called = draft.references.get(&unit.key).map(|call| call.ports.clone()).unwrap_or_default();
     for port in called {
-        let is_udp = found.iter().any(|it| it.port == port);
+        let is_udp = found.iter().any(|other| other.port == port);
         if !is_udp {
             found.push(ServicePort {
                 name: Some(port_name(port, None)),
@@ -212,7 +213,7 @@ fn published(draft: &mut Draft<'_>, unit: &Unit, spec: &ServiceSpec) {
         let published = published.and_then(|text| text.parse().ok()).filter(|port: &u16| *port > 0);
         let number = published.unwrap_or(port.target);
         let kind = protocol(port.protocol.as_deref());
-        if ports.iter().any(|it| it.port == number && it.protocol == kind) {
+        if ports.iter().any(|other| other.port == number && other.protocol == kind) {
             continue;
         }
         let name = Some(port_name(number, kind.as_deref()));

@@ -31,7 +31,7 @@ const SECRET_VALUES: &str = "secrets/values.yaml";
 pub(crate) struct ChartSource<'a> {
     pub(crate) project: &'a Project,
     pub(crate) objects: &'a Objects,
-    pub(crate) places: &'a LocationIndex<'a>,
+    pub(crate) locations: &'a LocationIndex<'a>,
     /// The file before variables are filled in.
     pub(crate) raw: Option<&'a Value>,
     /// Profiles that are on from the start.
@@ -48,8 +48,8 @@ pub(crate) fn files(source: &ChartSource<'_>, report: &Report) -> Vec<File> {
         files.extend(extra);
         let (_, kind) = entry.object.body.kind();
         let name = format!("{}-{}.yaml", entry.object.metadata.name, kind.to_ascii_lowercase());
-        let head = plain::header_comment(entry, source.places).replace("{{", "{ {");
-        let text = format!("{head}{}", values.guarded((&entry.owners, &entry.unless), &text));
+        let head = plain::header_comment(entry, source.locations).replace("{{", "{ {");
+        let text = format!("{head}{}", values.guarded((&entry.owners, &entry.replaced_by), &text));
         files.push(File { path: format!("templates/{name}"), text });
     }
     files.extend(optional_templates(source, &values));
@@ -62,7 +62,7 @@ pub(crate) fn files(source: &ChartSource<'_>, report: &Report) -> Vec<File> {
     add("templates/tests/connection.yaml", texts::test(source, &chart, &values));
     add(".helmignore", texts::HELMIGNORE.to_owned());
     add(".gitignore", plain::GITIGNORE.to_owned());
-    add("values.schema.json", schema::generate(&values.whole));
+    add("values.schema.json", schema::generate(&values.plain));
     let secrets = values.secret_text();
     add("values.yaml", values.text());
     let mut apply = format!("helm upgrade --install {chart} .");
@@ -85,7 +85,8 @@ fn optional_templates(source: &ChartSource<'_>, values: &Values) -> Vec<File> {
         let text = values.guarded((&entry.owners, &[]), &text);
         files.push(File { path: format!("templates/{name}-{kind}.yaml"), text });
     };
-    for entry in entries.iter().filter(|it| matches!(it.object.body, Body::Deployment { .. })) {
+    for entry in entries.iter().filter(|entry| matches!(entry.object.body, Body::Deployment { .. }))
+    {
         let name = &entry.object.metadata.name;
         let key = values::key(name);
         if !has(source, "HorizontalPodAutoscaler", name) {
@@ -113,16 +114,20 @@ fn has(source: &ChartSource<'_>, kind: &str, name: &str) -> bool {
 fn reachable<'a>(source: &ChartSource<'a>) -> Vec<(&'a str, u16)> {
     let entries = &source.objects.entries;
     // With a Gateway, routes take the place of Ingresses.
-    let has_routes = entries.iter().any(|it| matches!(it.object.body, Body::HttpRoute { .. }));
-    let deployments = entries.iter().filter(|it| matches!(it.object.body, Body::Deployment { .. }));
-    let deployments: BTreeMap<&str, &str> =
-        deployments.map(|it| (it.path.as_str(), it.object.metadata.name.as_str())).collect();
+    let has_routes =
+        entries.iter().any(|entry| matches!(entry.object.body, Body::HttpRoute { .. }));
+    let deployments =
+        entries.iter().filter(|entry| matches!(entry.object.body, Body::Deployment { .. }));
+    let deployments: BTreeMap<&str, &str> = deployments
+        .map(|entry| (entry.path.as_str(), entry.object.metadata.name.as_str()))
+        .collect();
     let mut found = Vec::new();
     for (key, service) in source.project.services.iter().filter(|_| !has_routes) {
         let path = format!("services.{key}");
         let Some(name) = deployments.get(path.as_str()).copied() else { continue };
         let mut ports = service.ports.iter().filter(|port| {
-            port.published.is_some() && port.protocol.as_deref().is_none_or(|it| it == "tcp")
+            port.published.is_some()
+                && port.protocol.as_deref().is_none_or(|protocol| protocol == "tcp")
         });
         if let Some(port) = ports.next()
             && has(source, "Service", name)

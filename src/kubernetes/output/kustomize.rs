@@ -22,7 +22,7 @@ const LINE_MAX: usize = 60_000;
 pub(crate) struct Variant<'a> {
     pub(crate) name: String,
     pub(crate) objects: Objects,
-    pub(crate) places: LocationIndex<'a>,
+    pub(crate) locations: LocationIndex<'a>,
 }
 
 /// The whole tree.
@@ -68,9 +68,9 @@ fn overlay(base: &Objects, variant: &Variant<'_>) -> Vec<File> {
         variant.objects.entries.iter().map(|entry| (key(entry), entry)).collect();
     for (key, entry) in &new {
         match old.get(key) {
-            None => folder.add(entry, &variant.places, None),
+            None => folder.add(entry, &variant.locations, None),
             Some(before) if before.object == entry.object => {}
-            Some(before) => folder.add(entry, &variant.places, Some(before)),
+            Some(before) => folder.add(entry, &variant.locations, Some(before)),
         }
     }
     for ((kind, name), entry) in &old {

@@ -14,8 +14,12 @@ pub(crate) fn strip(draft: &mut Draft<'_>, unit: &Unit, spec: &mut PodSpec) {
     let is_volume = |volume: &crate::object::Volume| {
         volume.secret.as_ref().is_some_and(|secret| omitted.contains(&secret.secret_name))
     };
-    let volumes: Vec<String> =
-        spec.volumes.iter().filter(|it| is_volume(it)).map(|it| it.name.clone()).collect();
+    let volumes: Vec<String> = spec
+        .volumes
+        .iter()
+        .filter(|volume| is_volume(volume))
+        .map(|volume| volume.name.clone())
+        .collect();
     spec.volumes.retain(|volume| !volumes.contains(&volume.name));
     let mut steps = Vec::new();
     for container in spec.init_containers.iter_mut().chain(&mut spec.containers) {
@@ -26,10 +30,10 @@ pub(crate) fn strip(draft: &mut Draft<'_>, unit: &Unit, spec: &mut PodSpec) {
             !is_gone
         });
         if !gone.is_empty() {
-            let place = format!("the container `{}` of `{}`", container.name, unit.name);
+            let location = format!("the container `{}` of `{}`", container.name, unit.name);
             steps.push(ManualStep {
                 title: "Secrets to inject",
-                words: format!("into {place}: {}", draft::list(&gone)),
+                description: format!("into {location}: {}", draft::list(&gone)),
                 command: None,
             });
         }

@@ -72,7 +72,8 @@ fn add_hash_suffixes(entries: &[Entry]) -> Vec<Entry> {
         }
         for container in spec.init_containers.iter_mut().chain(&mut spec.containers) {
             let from = container.env_from.iter_mut();
-            from.filter_map(|it| it.config_map_ref.as_mut()).for_each(|it| rename(&mut it.name));
+            from.filter_map(|reference| reference.config_map_ref.as_mut())
+                .for_each(|reference| rename(&mut reference.name));
         }
     }
     entries
@@ -87,9 +88,9 @@ fn file(entry: &Entry, places: &LocationIndex<'_>) -> File {
 
 /// The origin of an object, as comments.
 pub(crate) fn header_comment(entry: &Entry, places: &LocationIndex<'_>) -> String {
-    let place = places.find(&entry.path);
-    let place = place.map(|at| format!(" ({}:{})", report::base_name(&at.file), at.line));
-    let from = format!("From `{}`{}.", entry.path, place.unwrap_or_default());
+    let location = places.find(&entry.path);
+    let location = location.map(|at| format!(" ({}:{})", report::base_name(&at.file), at.line));
+    let from = format!("From `{}`{}.", entry.path, location.unwrap_or_default());
     std::iter::once(&from).chain(&entry.comments).map(|message| comment(message)).collect()
 }
 

@@ -27,13 +27,13 @@ const SYSTEM_PATHS: &[&str] = &[
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum BindKind {
     /// The time zone of the host.
-    Time,
+    Timezone,
     /// A file of the host, with its type in the API.
     Host(Option<&'static str>),
     /// One file.
     File,
     /// A folder of settings.
-    Settings,
+    Config,
     /// Everything else.
     Data,
 }
@@ -42,7 +42,7 @@ pub(crate) enum BindKind {
 pub(crate) fn bind_kind(disk: &dyn Disk, mount: &VolumeMount) -> BindKind {
     let source = mount.source.as_deref().unwrap_or_default();
     if matches!(source, "/etc/localtime" | "/etc/timezone" | "/usr/share/zoneinfo") {
-        return BindKind::Time;
+        return BindKind::Timezone;
     }
     if source.ends_with(".sock") {
         return BindKind::Host(Some("Socket"));
@@ -53,7 +53,7 @@ pub(crate) fn bind_kind(disk: &dyn Disk, mount: &VolumeMount) -> BindKind {
     let target = mount.target.as_str();
     match disk.look(Path::new(source)) {
         Found::File(_) => BindKind::File,
-        Found::Folder(files) if !files.is_empty() && is_config(mount, &files) => BindKind::Settings,
+        Found::Folder(files) if !files.is_empty() && is_config(mount, &files) => BindKind::Config,
         Found::Missing if has_extension(source) && has_extension(target) => BindKind::File,
         Found::Special => BindKind::Host(None),
         Found::Folder(_) | Found::LargeFile | Found::LargeFolder | Found::Missing => BindKind::Data,

@@ -18,7 +18,7 @@ use muster_translate::extensions::standby;
 /// Volumes that become claim templates. If there are any, the workload is a StatefulSet.
 pub(crate) fn templates(draft: &mut Draft<'_>, units: &[&Unit]) -> Vec<String> {
     let Some(leader) = units.first() else { return Vec::new() };
-    let is_one = leader.task == Task::Keep && !is_global(&leader.service);
+    let is_one = leader.task == Task::LongRunning && !is_global(&leader.service);
     if !is_one {
         return Vec::new();
     }

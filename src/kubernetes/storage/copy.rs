@@ -37,7 +37,7 @@ pub(crate) fn add_folder_steps(
 /// Adds the commands for named volumes.
 pub(crate) fn add_volume_steps(draft: &mut Draft<'_>, units: &Units) {
     let mut seen = BTreeSet::new();
-    for unit in units.iter().filter(|unit| unit.task == Task::Keep) {
+    for unit in units.iter().filter(|unit| unit.task == Task::LongRunning) {
         for mount in &unit.service.volumes {
             let Some(key) = mount.source.as_ref().filter(|_| mount.kind == MountType::Volume)
             else {
@@ -84,7 +84,7 @@ fn leader(draft: &mut Draft<'_>, unit: &Unit) -> String {
 
 fn add(
     draft: &mut Draft<'_>,
-    (words, from): (String, &str),
+    (description, from): (String, &str),
     (unit, leader): (&Unit, &str),
     (claim, to): (&str, &str),
 ) {
@@ -94,7 +94,7 @@ fn add(
     };
     let (name, claim) = (names::label(&format!("copy-{claim}")), yaml::text(claim));
     // A DaemonSet cannot be scaled, and a job ends by itself.
-    let can_stop = unit.task == Task::Keep && !is_global(&unit.service);
+    let can_stop = unit.task == Task::LongRunning && !is_global(&unit.service);
     let scale = |replicas: u32| {
         let which = format!("deployment,statefulset -l app.kubernetes.io/name={leader}");
         can_stop.then(|| format!("{kubectl} scale {which} --replicas={replicas}"))
@@ -128,6 +128,6 @@ fn add(
         scale(replicas(&unit.service)),
     ];
     let command = Some(lines.into_iter().flatten().collect::<Vec<_>>().join("\n"));
-    let step = ManualStep { title: "Data to copy", words, command };
+    let step = ManualStep { title: "Data to copy", description, command };
     draft.steps.insert(step);
 }

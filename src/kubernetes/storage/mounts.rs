@@ -177,7 +177,7 @@ fn bind(
         draft.ignored(unit, "volumes.bind.propagation", reason, "");
     }
     match kind {
-        BindKind::Time => {
+        BindKind::Timezone => {
             let reason = format!("`{source}` of the node is not mounted: the time zone is UTC");
             draft.approximated(unit, "volumes", reason, "set `TZ` in `environment`");
             None
@@ -200,7 +200,7 @@ fn bind(
             Some(VolumeMount { name, mount_propagation, ..base })
         }
         BindKind::File => Some(file(draft, unit, pod, (mount, source), base)),
-        BindKind::Settings => config_folder(draft, unit, pod, (mount, source), base),
+        BindKind::Config => config_folder(draft, unit, pod, (mount, source), base),
         BindKind::Data => {
             let name = claims::bind_claim(draft, unit, source);
             let reason = format!(

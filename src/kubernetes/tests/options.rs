@@ -27,11 +27,11 @@ fn omitted_secrets_leave_no_dangling_references() {
         assert!(!pod.contains(gone), "{gone}: {pod}");
     }
     assert!(pod.contains("\"mountPath\":\"/c\"") && pod.contains("\"name\":\"A\""), "{pod}");
-    let said = |path: &str, message: &str| {
+    let has_note = |path: &str, message: &str| {
         notes.iter().any(|note| note.path == path && note.reason.contains(message))
     };
-    assert!(said("services.web.environment", "`DB_PASSWORD`"), "{notes:?}");
-    assert!(said("secrets.token", "`token`"), "{notes:?}");
+    assert!(has_note("services.web.environment", "`DB_PASSWORD`"), "{notes:?}");
+    assert!(has_note("secrets.token", "`token`"), "{notes:?}");
     let page = export(&loaded(&project), &files, &options).files;
     let page = &page.iter().find(|file| file.path == "MIGRATION.md").unwrap().text;
     assert!(
@@ -191,12 +191,15 @@ fn cron_job_without_an_equivalent_schedule_is_suspended() {
         let spec = &object(&objects, name)["spec"];
         assert_eq!((&spec["suspend"], &spec["timeZone"]), (&json!(true), &Value::Null), "{name}");
     }
-    let said = |message: &str| {
+    let has_note = |message: &str| {
         let at_key = notes.iter().filter(|note| note.path == "jobs.tidy.triggers.schedule.cron");
         at_key.filter(|note| note.reason.contains(message)).count()
     };
-    assert_eq!(said("no equivalent of `0 3 L * *`"), 1, "{notes:?}");
-    assert_eq!((said("`every day` is invalid"), said("no time zone `Mars/Olympus`")), (1, 1));
+    assert_eq!(has_note("no equivalent of `0 3 L * *`"), 1, "{notes:?}");
+    assert_eq!(
+        (has_note("`every day` is invalid"), has_note("no time zone `Mars/Olympus`")),
+        (1, 1)
+    );
     assert_valid(&project, &FakeDisk::default(), &Options::default());
 }
 
@@ -220,14 +223,18 @@ fn file_group_is_set_only_when_safe() {
         pod.pointer("/spec/template/spec/securityContext/fsGroup").and_then(Value::as_u64)
     };
     assert_eq!((group("a"), group("b"), group("c")), (Some(70), Some(999), None));
-    let said = |path: &str| {
+    let has_note = |path: &str| {
         let note = notes.iter().find(|note| note.path == path);
         note.map_or("", |note| note.reason.as_str())
     };
-    assert_eq!(said("services.a.secrets"), "", "root's, and the group may read it: as in the file");
-    assert!(said("services.b.secrets").contains("group 999"), "{notes:?}");
-    assert!(said("services.c.secrets").contains("belongs to root"), "{notes:?}");
-    assert!(said("services.d.secrets.uid").contains("`postgres` is a name"), "{notes:?}");
+    assert_eq!(
+        has_note("services.a.secrets"),
+        "",
+        "root's, and the group may read it: as in the file"
+    );
+    assert!(has_note("services.b.secrets").contains("group 999"), "{notes:?}");
+    assert!(has_note("services.c.secrets").contains("belongs to root"), "{notes:?}");
+    assert!(has_note("services.d.secrets.uid").contains("`postgres` is a name"), "{notes:?}");
     let mode = object(&objects, "Deployment/a")
         .pointer("/spec/template/spec/volumes/0/secret/defaultMode");
     assert_eq!(mode, Some(&json!(0o440)));
@@ -248,7 +255,7 @@ fn second_secret_file_is_not_read_from_the_config_map() {
     let pod = object(&objects, "Deployment/web").pointer("/spec/template/spec").unwrap();
     let volume_of = |path: &str| {
         let mounts = pod["containers"][0]["volumeMounts"].as_array().unwrap();
-        mounts.iter().find(|it| it["mountPath"] == path).unwrap()["name"].clone()
+        mounts.iter().find(|mount| mount["mountPath"] == path).unwrap()["name"].clone()
     };
     assert_eq!(volume_of("/a.key"), volume_of("/b.key"));
     assert_ne!(volume_of("/a.conf"), volume_of("/b.key"));

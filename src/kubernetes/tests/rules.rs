@@ -75,10 +75,11 @@ fn stateful_replicas_keep_ordinals_names_and_volumes() {
     let claim = set.pointer("/spec/volumeClaimTemplates/0/metadata/name");
     assert_eq!(claim, Some(&json!("data")));
     let env = set.pointer(&format!("{POD}/containers/0/env")).and_then(Value::as_array).unwrap();
-    let names: Vec<&str> = env.iter().filter_map(|it| it["name"].as_str()).collect();
+    let names: Vec<&str> = env.iter().filter_map(|entry| entry["name"].as_str()).collect();
     let fields = ["MUSTER_TASK_SLOT", "MUSTER_NODE_NAME"];
     assert_eq!(names, [&fields[..], &["FIRST", "NAME", "ON", "SERVICE"]].concat());
-    let value = |name: &str| env.iter().find(|it| it["name"] == name).unwrap()["value"].clone();
+    let value =
+        |name: &str| env.iter().find(|entry| entry["name"] == name).unwrap()["value"].clone();
     assert_eq!(value("NAME"), json!("kv-$(MUSTER_TASK_SLOT)"));
     assert_eq!(value("ON"), json!("$(MUSTER_NODE_NAME) for $$5"));
     assert_eq!(value("SERVICE"), json!("app_kv"));
@@ -105,9 +106,11 @@ fn depends_on_conditions_need_no_extra_images() {
     let (objects, notes) = objects(&project);
     let inits = object(&objects, "Deployment/web").pointer(&format!("{POD}/initContainers"));
     let inits = inits.and_then(Value::as_array).unwrap();
-    let names: Vec<&str> = inits.iter().filter_map(|it| it["name"].as_str()).collect();
+    let names: Vec<&str> =
+        inits.iter().filter_map(|container| container["name"].as_str()).collect();
     assert_eq!(names, ["wait-for-api", "wait-for-db", "migrate"]);
-    let images: Vec<&str> = inits.iter().filter_map(|it| it["image"].as_str()).collect();
+    let images: Vec<&str> =
+        inits.iter().filter_map(|container| container["image"].as_str()).collect();
     assert_eq!(images, ["api:1", "postgres:16", "api:1"]);
     assert_eq!(text(&objects, "Service/api-ready", "/spec/clusterIP"), "None");
     assert!(!objects.contains_key("Job/migrate") && !objects.contains_key("Role/web"));
@@ -136,7 +139,7 @@ fn secrets_are_separated_and_dollar_signs_preserved() {
     let (objects, _) = objects(&project);
     let env = object(&objects, "Deployment/web").pointer(&format!("{POD}/containers/0/env"));
     let env = env.and_then(Value::as_array).unwrap();
-    let value = |name: &str| env.iter().find(|it| it["name"] == name).unwrap().clone();
+    let value = |name: &str| env.iter().find(|entry| entry["name"] == name).unwrap().clone();
     assert_eq!(value("GREETING")["value"], json!("$$(date) $$$$"));
     assert_eq!(value("PLAIN")["value"], json!("$HOME"));
     assert_eq!(value("DB_PASSWORD")["valueFrom"]["secretKeyRef"]["key"], json!("DB_PASSWORD"));
@@ -288,10 +291,13 @@ fn routes_that_an_ingress_cannot_protect_are_omitted() {
     let backend = json!({"service": {"name": "web", "port": {"number": 80}}});
     let path = json!({"path": "/b", "pathType": "Exact", "backend": backend});
     assert_eq!(*rules, json!([{"host": "b.example.org", "http": {"paths": [path]}}]));
-    let said = |message: &str| notes.iter().any(|note| note.reason.contains(message));
-    assert!(said("`a.example.org`: left out") && said("`c.example.org`: left out"), "{notes:?}");
+    let has_note = |message: &str| notes.iter().any(|note| note.reason.contains(message));
     assert!(
-        said("no equivalent of the maximum size") && said("no valid password hash"),
+        has_note("`a.example.org`: left out") && has_note("`c.example.org`: left out"),
+        "{notes:?}"
+    );
+    assert!(
+        has_note("no equivalent of the maximum size") && has_note("no valid password hash"),
         "{notes:?}"
     );
     assert_valid(&project, &FakeDisk::default(), &Options::default());
@@ -331,13 +337,13 @@ fn autoscaler_uses_only_supported_metrics() {
     let scaler = object(&found, "HorizontalPodAutoscaler/web");
     assert_eq!(scaler.pointer("/spec/minReplicas"), Some(&json!(1)));
     assert_eq!(scaler.pointer("/spec/metrics/1"), None);
-    let said: Vec<&str> = notes
+    let reasons: Vec<&str> = notes
         .iter()
         .filter(|note| note.path == "services.web.x-autoscale")
         .map(|note| note.reason.as_str())
         .collect();
     for message in ["cannot read `jobs`", "windows and steps", "keeps one pod"] {
-        assert!(said.iter().any(|reason| reason.contains(message)), "{message}: {said:?}");
+        assert!(reasons.iter().any(|reason| reason.contains(message)), "{message}: {reasons:?}");
     }
     // Without anything that pods use there is none, and the number of the file stays.
     for rules in [json!({"max": 6, "metrics": [queue]}), json!({"min": 7, "max": 6})] {
@@ -424,8 +430,9 @@ fn replica_settings_of_an_init_step_are_reported() {
     let (_, notes) = objects(&project(json!({"services": {"web": web, "migrate": migrate}})));
     for key in ["scale", "deploy.mode", "deploy.replicas"] {
         let path = format!("services.migrate.{key}");
-        let said = notes.iter().any(|note| note.path == path && note.reason.contains("runs once"));
-        assert!(said, "{path} in {notes:?}");
+        let has_note =
+            notes.iter().any(|note| note.path == path && note.reason.contains("runs once"));
+        assert!(has_note, "{path} in {notes:?}");
     }
 }
 
@@ -459,9 +466,9 @@ fn host_mode_port_without_published_is_reported() {
         object(&objects, "Deployment/web").pointer(&at).and_then(Value::as_u64)
     };
     assert_eq!((port(0), port(1)), (None, Some(8081)));
-    let said = notes.iter().filter(|note| note.path == "services.web.ports.mode");
-    let said: Vec<&str> = said.map(|note| note.reason.as_str()).collect();
-    assert_eq!(said, ["port 80 is not opened on the node, as there is no `published` port"]);
+    let matching = notes.iter().filter(|note| note.path == "services.web.ports.mode");
+    let reasons: Vec<&str> = matching.map(|note| note.reason.as_str()).collect();
+    assert_eq!(reasons, ["port 80 is not opened on the node, as there is no `published` port"]);
 }
 
 #[test]

@@ -11,7 +11,7 @@ use muster_compose::print::yaml_documents;
 fn read(export: Export) -> BTreeMap<String, Value> {
     let documents =
         manifests(export).into_iter().flat_map(|(_, text)| yaml_documents(&text).unwrap());
-    documents.map(|it| (it["kind"].as_str().unwrap().to_owned(), it)).collect()
+    documents.map(|document| (document["kind"].as_str().unwrap().to_owned(), document)).collect()
 }
 
 proptest! {

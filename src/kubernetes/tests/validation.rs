@@ -14,11 +14,11 @@ fn deployment(container: &str, pod: &str) -> String {
 #[track_caller]
 fn check(text: &str, expected: &str) {
     let found = validate(&[("a.yaml".to_owned(), text.to_owned())]);
-    let words: Vec<&str> = found.iter().map(|finding| finding.message.as_str()).collect();
+    let messages: Vec<&str> = found.iter().map(|finding| finding.message.as_str()).collect();
     if expected.is_empty() {
-        assert_eq!(words, [""; 0], "{text}");
+        assert_eq!(messages, [""; 0], "{text}");
     } else {
-        assert!(words.iter().any(|word| word.contains(expected)), "{words:?}\n{text}");
+        assert!(messages.iter().any(|word| word.contains(expected)), "{messages:?}\n{text}");
     }
 }
 

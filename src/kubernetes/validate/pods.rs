@@ -92,7 +92,9 @@ fn volumes(manifest: &Manifest, spec: &Value, findings: &mut Findings) -> BTreeS
             let source = volume.get(key);
             for item in items(source.and_then(|source| source.get("items"))) {
                 let path = text(item, "path").unwrap_or_default();
-                if path.is_empty() || path.starts_with('/') || path.split('/').any(|it| it == "..")
+                if path.is_empty()
+                    || path.starts_with('/')
+                    || path.split('/').any(|segment| segment == "..")
                 {
                     findings.add(manifest, format!("`{path}` is not a relative path"));
                 }
@@ -248,9 +250,10 @@ fn check_privileges(manifest: &Manifest, container: &Value, findings: &mut Findi
 
 fn check_probe(manifest: &Manifest, probe: Option<&Value>, key: &str, findings: &mut Findings) {
     let Some(probe) = probe else { return };
-    let ways =
-        ["exec", "httpGet", "tcpSocket", "grpc"].iter().filter(|way| probe.get(way).is_some());
-    if ways.count() != 1 {
+    let handlers = ["exec", "httpGet", "tcpSocket", "grpc"]
+        .iter()
+        .filter(|handler| probe.get(handler).is_some());
+    if handlers.count() != 1 {
         findings.add(
             manifest,
             format!("a {key} needs exactly one of `exec`, `httpGet`, `tcpSocket` and `grpc`"),

@@ -158,7 +158,9 @@ fn check_sub_paths(manifest: &Manifest, known: &ManifestIndex<'_>, findings: &mu
             let text = |key: &str| mount.get(key).and_then(Value::as_str);
             let (Some(volume), Some(path)) = (text("name"), text("subPath")) else { continue };
             let mut volumes = items(spec.get("volumes"));
-            let Some(volume) = volumes.find(|it| it.get("name") == Some(&volume.into())) else {
+            let Some(volume) =
+                volumes.find(|candidate| candidate.get("name") == Some(&volume.into()))
+            else {
                 continue;
             };
             for (kind, key, name) in
@@ -167,11 +169,11 @@ fn check_sub_paths(manifest: &Manifest, known: &ManifestIndex<'_>, findings: &mu
                 let Some(source) = volume.get(key) else { continue };
                 let name = source.get(name).and_then(Value::as_str).unwrap_or_default();
                 let target = known.find(kind, name);
-                let is_there = |it: &Manifest| {
+                let is_there = |object: &Manifest| {
                     source.get("items").is_some()
-                        || has_key(it, path.split('/').next().unwrap_or(path))
+                        || has_key(object, path.split('/').next().unwrap_or(path))
                 };
-                if target.is_some_and(|it| !is_there(it)) {
+                if target.is_some_and(|manifest| !is_there(manifest)) {
                     findings.add(manifest, format!("the {kind} `{name}` has no key `{path}`"));
                 }
             }
@@ -203,7 +205,7 @@ fn check_disruption_budget(
         findings.add(manifest, "it finds no pods");
         return;
     };
-    let number = |it: &Manifest, pointer: &str| it.at(pointer).and_then(Value::as_u64);
+    let number = |object: &Manifest, pointer: &str| object.at(pointer).and_then(Value::as_u64);
     let replicas = number(workload, "/spec/replicas");
     let least = number(manifest, "/spec/minAvailable");
     if least.zip(replicas).is_some_and(|(least, replicas)| least >= replicas) {
@@ -239,8 +241,9 @@ fn check_hpa(manifest: &Manifest, known: &ManifestIndex<'_>, findings: &mut Find
             let amounts = container.pointer(&format!("/resources/{section}"));
             amounts.is_some_and(|amounts| amounts.get(resource).is_some())
         };
-        let mut lacking = containers.filter(|it| !has(it, "requests") && !has(it, "limits"));
-        if lacking.next().is_some() {
+        let mut missing =
+            containers.filter(|container| !has(container, "requests") && !has(container, "limits"));
+        if missing.next().is_some() {
             findings.add(manifest, format!("a container of `{name}` requests no `{resource}`"));
         }
     }
@@ -260,7 +263,9 @@ fn check_vpa(manifest: &Manifest, known: &ManifestIndex<'_>, findings: &mut Find
         let text = |key: &str| policy.get(key).and_then(Value::as_str).unwrap_or_default();
         let wanted = text("containerName");
         let mut containers = items(spec.and_then(|spec| spec.get("containers")));
-        if wanted != "*" && !containers.any(|it| it.get("name") == Some(&wanted.into())) {
+        if wanted != "*"
+            && !containers.any(|container| container.get("name") == Some(&wanted.into()))
+        {
             findings.add(manifest, format!("`{name}` has no container `{wanted}`"));
         }
         match policy.get("controlledResources") {
@@ -331,10 +336,12 @@ fn check_ingress(manifest: &Manifest, known: &ManifestIndex<'_>, findings: &mut 
     for rule in items(manifest.at("/spec/rules")) {
         for path in items(rule.pointer("/http/paths")) {
             let service = path.pointer("/backend/service");
-            let Some(name) = service.and_then(|it| it.get("name")).and_then(Value::as_str) else {
+            let Some(name) =
+                service.and_then(|service| service.get("name")).and_then(Value::as_str)
+            else {
                 continue;
             };
-            let number = service.and_then(|it| it.pointer("/port/number"));
+            let number = service.and_then(|service| service.pointer("/port/number"));
             check_backend_port(manifest, known, (name, number), findings);
             self::check_path(manifest, path.get("path"), findings);
         }

@@ -55,9 +55,9 @@ pub(crate) fn convert(draft: &mut Draft<'_>, unit: &Unit, pod: &mut Pod) -> Cont
         let reason = "it has no `test`, and Kubernetes ignores the health check of an image";
         draft.ignored(unit, "healthcheck", reason, "set `test`");
     }
-    if let (Some(check), Task::Keep) = (&service.healthcheck, &unit.task) {
+    if let (Some(check), Task::LongRunning) = (&service.healthcheck, &unit.task) {
         let probes = probes::convert(check);
-        if probes.is_asked_from_outside {
+        if probes.is_network_probe {
             let reason = "the kubelet asks in place of the program, at the pod's own address: what \
                           listens on 127.0.0.1 alone does not answer it";
             draft.approximated(unit, "healthcheck.test", reason, "");
@@ -69,7 +69,7 @@ pub(crate) fn convert(draft: &mut Draft<'_>, unit: &Unit, pod: &mut Pod) -> Cont
         let reason = "Kubernetes does not probe containers that run to completion";
         draft.ignored(unit, "healthcheck", reason, "");
     }
-    if unit.task == Task::Keep {
+    if unit.task == Task::LongRunning {
         set_custom_probes(draft, unit, &mut container);
     }
     if service.other.contains_key(reload::KEY) {
@@ -176,16 +176,16 @@ pub(crate) fn command(
     unit: &Unit,
 ) -> (Option<Vec<String>>, Option<Vec<String>>) {
     let changed = |draft: &mut Draft<'_>, key: &str, words: &[String]| {
-        let words: Vec<String> =
+        let args: Vec<String> =
             words.iter().map(|word| rename::in_arg(draft, unit, key, word)).collect();
-        literals(&words)
+        literals(&args)
     };
     let service = &unit.service;
-    let entrypoint = service.entrypoint.as_ref().map(|words| changed(draft, "entrypoint", words));
-    let command = service.command.as_ref().map(|words| changed(draft, "command", words));
+    let entrypoint = service.entrypoint.as_ref().map(|args| changed(draft, "entrypoint", args));
+    let command = service.command.as_ref().map(|args| changed(draft, "command", args));
     match (entrypoint, command) {
         (Some(entrypoint), command) if entrypoint.is_empty() => {
-            match command.filter(|words| !words.is_empty()) {
+            match command.filter(|args| !args.is_empty()) {
                 // Without an entry point, the first word of the command is the program.
                 Some(words) => (Some(words), None),
                 None => {
@@ -270,10 +270,10 @@ fn hook(draft: &mut Draft<'_>, unit: &Unit, key: &str) -> Option<Hook> {
                 draft.ignored(unit, &format!("{key}.{part}"), reason, "set it within the command");
             }
         }
-        let words = hook.get("command").and_then(Value::as_array);
-        let words = words.into_iter().flatten().filter_map(Value::as_str).map(str::to_owned);
-        let words: Vec<String> = words.collect();
-        lines.extend((!words.is_empty()).then_some(words));
+        let args = hook.get("command").and_then(Value::as_array);
+        let args = args.into_iter().flatten().filter_map(Value::as_str).map(str::to_owned);
+        let args: Vec<String> = args.collect();
+        lines.extend((!args.is_empty()).then_some(args));
     }
     let command = match lines.as_slice() {
         [] => return None,

@@ -17,13 +17,13 @@ const PLACEHOLDER_SCHEDULE: &str = "0 0 1 1 *";
 pub(crate) fn convert(draft: &mut Draft<'_>, unit: &Unit, job: &JobSpec) -> Vec<(String, Body)> {
     let triggers = match &unit.task {
         Task::Job(triggers) => triggers.clone(),
-        Task::Keep | Task::Once => Value::Null,
+        Task::LongRunning | Task::Once => Value::Null,
     };
     let times = triggers.get("schedule").and_then(Value::as_array).cloned().unwrap_or_default();
     if times.is_empty() {
         draft.steps.insert(crate::draft::ManualStep {
             title: "Jobs to start manually",
-            words: format!("`{}`", unit.key),
+            description: format!("`{}`", unit.key),
             command: Some(format!("kubectl create job --from=cronjob/{0} {0}-1", unit.name)),
         });
         return vec![(unit.name.clone(), cron_job(draft, unit, &Value::Null, job))];

@@ -31,7 +31,7 @@ pub(crate) fn convert(draft: &mut Draft<'_>, unit: &Unit) -> (Vec<EnvFrom>, Vec<
         }
         let path = format!("{}.environment.{name}", unit.path);
         let is_of_file = !unit.service.env_file.is_empty()
-            && !draft.places.is_written(&path)
+            && !draft.locations.is_written(&path)
             && names::is_key(name);
         let is_secret = names::is_key(name)
             && (secret_like::is_variable(name, &value) || draft.secret_values.occur_in(&value));

@@ -33,27 +33,27 @@ const WITH_SHELL: [&str; 9] =
 pub(crate) fn convert(
     draft: &mut Draft<'_>,
     units: &Units,
-    own: &[&Unit],
+    members: &[&Unit],
     pod: &mut Pod,
 ) -> Vec<Container> {
     let mut work = InitBuilder {
         units,
-        own,
-        made: BTreeMap::new(),
-        passed: BTreeSet::new(),
+        members,
+        created: BTreeMap::new(),
+        visited: BTreeSet::new(),
         owner: String::new(),
         containers: Vec::new(),
     };
-    for unit in own {
+    for unit in members {
         work.owner.clone_from(&unit.key);
-        work.passed.clear();
+        work.visited.clear();
         work.add_dependencies(draft, unit, pod);
     }
-    for unit in own {
+    for unit in members {
         let first = work.containers.len();
         steps(draft, unit, pod, &mut work.containers);
         for container in &work.containers[first..] {
-            pod.parts.entry(container.name.clone()).or_default().push(unit.key.clone());
+            pod.container_owners.entry(container.name.clone()).or_default().push(unit.key.clone());
         }
     }
     work.containers
@@ -61,11 +61,11 @@ pub(crate) fn convert(
 
 struct InitBuilder<'a> {
     units: &'a Units,
-    own: &'a [&'a Unit],
+    members: &'a [&'a Unit],
     /// Names of the containers that wait for a unit, or run it, by its key.
-    made: BTreeMap<String, Vec<String>>,
+    created: BTreeMap<String, Vec<String>>,
     /// Units that were visited for the current one.
-    passed: BTreeSet<String>,
+    visited: BTreeSet<String>,
     /// The key of the current unit.
     owner: String,
     containers: Vec<Container>,
@@ -84,7 +84,7 @@ impl InitBuilder<'_> {
                 );
                 continue;
             };
-            let is_own = self.own.iter().any(|own| own.key == *key);
+            let is_own = self.members.iter().any(|own| own.key == *key);
             match wanted.condition {
                 // Containers of a pod start together.
                 DependsOnCondition::Started if is_own => {}
@@ -103,19 +103,19 @@ impl InitBuilder<'_> {
 
     /// Returns true if another unit has no containers yet. If it has some, the current unit becomes their owner too.
     fn is_new(&self, other: &Unit, pod: &mut Pod) -> bool {
-        for name in self.made.get(&other.key).into_iter().flatten() {
-            let owners = pod.parts.entry(name.clone()).or_default();
+        for name in self.created.get(&other.key).into_iter().flatten() {
+            let owners = pod.container_owners.entry(name.clone()).or_default();
             if !owners.contains(&self.owner) {
                 owners.push(self.owner.clone());
             }
         }
-        !self.made.contains_key(&other.key)
+        !self.created.contains_key(&other.key)
     }
 
     /// Records that the containers from `first` on belong to another unit.
     fn record_containers(&mut self, other: &Unit, first: usize, pod: &mut Pod) {
-        let names = self.containers[first..].iter().map(|it| it.name.clone());
-        self.made.insert(other.key.clone(), names.collect());
+        let names = self.containers[first..].iter().map(|container| container.name.clone());
+        self.created.insert(other.key.clone(), names.collect());
         self.is_new(other, pod);
     }
 
@@ -126,7 +126,7 @@ impl InitBuilder<'_> {
         other: &Unit,
         pod: &mut Pod,
     ) {
-        if !self.passed.insert(other.key.clone()) || !self.is_new(other, pod) {
+        if !self.visited.insert(other.key.clone()) || !self.is_new(other, pod) {
             return;
         }
         let image = if has_shell(other) {
@@ -150,7 +150,7 @@ impl InitBuilder<'_> {
             );
             return;
         };
-        let waiting = self.own.iter().map(|unit| unit.key.clone());
+        let waiting = self.members.iter().map(|unit| unit.key.clone());
         let name = services::ready_name(draft, self.units, other, waiting);
         let script = format!(
             "if command -v getent >/dev/null; then look='getent hosts'\n\
@@ -182,7 +182,7 @@ impl InitBuilder<'_> {
             draft.ignored(unit, &format!("depends_on.{}.condition", other.key), reason, "");
             return;
         }
-        if !self.passed.insert(other.key.clone()) {
+        if !self.visited.insert(other.key.clone()) {
             return;
         }
         self.add_dependencies(draft, other, pod);
@@ -195,8 +195,12 @@ impl InitBuilder<'_> {
         container.ports.clear();
         self.containers.push(container);
         self.record_containers(other, first, pod);
-        let waiting: Vec<String> =
-            self.units.completion_dependents(&other.key).iter().map(|it| it.key.clone()).collect();
+        let waiting: Vec<String> = self
+            .units
+            .completion_dependents(&other.key)
+            .iter()
+            .map(|unit| unit.key.clone())
+            .collect();
         let reason = format!(
             "it runs as an init container before every start of {}, so it must be safe to repeat{}",
             crate::draft::list(&waiting),
@@ -209,10 +213,14 @@ impl InitBuilder<'_> {
         const RESTART_REASON: &str = "it is repeated until it succeeds";
         const REPLICAS_REASON: &str = "it runs once before every start of a pod that waits for it";
         for (is_said, key, reason) in [
-            (of_deploy(|it| it.restart_policy.is_some()), "deploy.restart_policy", RESTART_REASON),
+            (
+                of_deploy(|deploy| deploy.restart_policy.is_some()),
+                "deploy.restart_policy",
+                RESTART_REASON,
+            ),
             (other.service.restart.is_some(), "restart", RESTART_REASON),
-            (of_deploy(|it| it.mode.is_some()), "deploy.mode", REPLICAS_REASON),
-            (of_deploy(|it| it.replicas.is_some()), "deploy.replicas", REPLICAS_REASON),
+            (of_deploy(|deploy| deploy.mode.is_some()), "deploy.mode", REPLICAS_REASON),
+            (of_deploy(|deploy| deploy.replicas.is_some()), "deploy.replicas", REPLICAS_REASON),
             (other.service.scale.is_some(), "scale", REPLICAS_REASON),
         ] {
             if is_said {
@@ -249,8 +257,8 @@ fn truncate_name(name: &str) -> String {
     crate::names::label(name)
 }
 
-fn is_shell(words: Option<&Vec<String>>) -> bool {
-    let program = words.and_then(|words| words.first()).map(|word| word.rsplit('/').next());
+fn is_shell(args: Option<&Vec<String>>) -> bool {
+    let program = args.and_then(|args| args.first()).map(|word| word.rsplit('/').next());
     matches!(program, Some(Some("sh" | "bash" | "ash")))
 }
 

@@ -19,7 +19,7 @@ pub(crate) struct Pod {
     /// Files that should not belong to root.
     pub(crate) owned: Vec<OwnedFile>,
     /// Keys of the units that need a container, by its name.
-    pub(crate) parts: BTreeMap<String, Vec<String>>,
+    pub(crate) container_owners: BTreeMap<String, Vec<String>>,
 }
 
 /// A file with an owner or group other than root.
@@ -119,7 +119,8 @@ impl Pod {
             return contents.volume.clone();
         }
         let kind = if secret { "Secret" } else { "ConfigMap" };
-        let n_same = self.contents.iter().filter(|it| it.owner == unit.key && it.secret == secret);
+        let n_same =
+            self.contents.iter().filter(|entry| entry.owner == unit.key && entry.secret == secret);
         let word = if mode.is_some() { "scripts" } else { "files" };
         let number = match n_same.count() {
             0 => String::new(),

@@ -30,7 +30,7 @@ pub(crate) struct Probes {
     pub(crate) readiness: Option<Probe>,
     pub(crate) liveness: Option<Probe>,
     /// Whether the kubelet sends requests instead of running a program in the container.
-    pub(crate) is_asked_from_outside: bool,
+    pub(crate) is_network_probe: bool,
 }
 
 /// The probes of a health check; none where there is no test, or it is switched off.
@@ -58,9 +58,9 @@ pub(crate) fn convert(check: &Healthcheck) -> Probes {
     let start_interval = check.start_interval.filter(|time| !time.is_zero());
     let start_period = start_interval.map_or(period.min(5), seconds);
     // Time until the first success: the start period, and that until it is unready.
-    let patience = seconds_or_zero(start) + (period * retries).max(STARTUP_SECONDS_MIN);
+    let startup_seconds = seconds_or_zero(start) + (period * retries).max(STARTUP_SECONDS_MIN);
     Probes {
-        startup: probe(start_period, patience.div_ceil(start_period)),
+        startup: probe(start_period, startup_seconds.div_ceil(start_period)),
         readiness: probe(period, retries),
         liveness: how.database_port().map_or_else(
             || probe(period, retries * LIVENESS_FACTOR),
@@ -70,7 +70,7 @@ pub(crate) fn convert(check: &Healthcheck) -> Probes {
                 Some(light)
             },
         ),
-        is_asked_from_outside: !matches!(how, ProbeHandler::Run(_)),
+        is_network_probe: !matches!(how, ProbeHandler::Exec(_)),
     }
 }
 
@@ -93,13 +93,13 @@ pub(crate) fn startup_probe(check: &Check) -> Probe {
     let probe = from_check(check);
     let period = seconds(Duration::from_millis(check.start_interval_ms));
     let tries = probe.period_seconds.unwrap_or(1) * u64::from(check.retries);
-    let patience = seconds(Duration::from_millis(check.start_period_ms)) + tries;
-    let failures = patience.div_ceil(period).clamp(1, FAILURES_MAX);
+    let startup_seconds = seconds(Duration::from_millis(check.start_period_ms)) + tries;
+    let failures = startup_seconds.div_ceil(period).clamp(1, FAILURES_MAX);
     Probe { period_seconds: Some(period), failure_threshold: Some(failures), ..probe }
 }
 
-fn from_action(ask: &ProbeAction) -> Probe {
-    let (exec, http_get, tcp_socket) = match ask {
+fn from_action(action: &ProbeAction) -> Probe {
+    let (exec, http_get, tcp_socket) = match action {
         ProbeAction::Exec { command } => (Some(Exec { command: command.clone() }), None, None),
         ProbeAction::Tcp { port } => (None, None, Some(TcpSocket { port: *port })),
         ProbeAction::Http { port, path, tls, status: _, headers } => {
@@ -138,9 +138,9 @@ fn seconds_or_zero(time: Duration) -> u64 {
 /// What a probe does.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum ProbeHandler {
-    Run(Vec<String>),
-    Get(HttpGet),
-    Connect(u16),
+    Exec(Vec<String>),
+    HttpGet(HttpGet),
+    TcpSocket(u16),
 }
 
 impl ProbeHandler {
@@ -152,11 +152,11 @@ impl ProbeHandler {
             ("CMD-SHELL", words) => {
                 let line = words.join(" ");
                 Some(Self::from_shell(&line).unwrap_or_else(|| {
-                    Self::Run(vec!["/bin/sh".to_owned(), "-c".to_owned(), line.clone()])
+                    Self::Exec(vec!["/bin/sh".to_owned(), "-c".to_owned(), line.clone()])
                 }))
             }
             ("CMD", words) => {
-                Some(Self::from_args(words).unwrap_or_else(|| Self::Run(words.to_vec())))
+                Some(Self::from_args(words).unwrap_or_else(|| Self::Exec(words.to_vec())))
             }
             _ => None,
         }
@@ -189,13 +189,13 @@ impl ProbeHandler {
         Self::from_args(&words)
     }
 
-    fn from_args(words: &[String]) -> Option<Self> {
-        let (program, rest) = words.split_first()?;
+    fn from_args(args: &[String]) -> Option<Self> {
+        let (program, rest) = args.split_first()?;
         match program.rsplit('/').next()? {
-            "curl" => parse_curl(rest).map(Self::Get),
-            "wget" => parse_wget(rest).map(Self::Get),
-            "nc" => parse_netcat(rest).map(Self::Connect),
-            _ if is_python(program) => parse_urlopen(rest).map(Self::Get),
+            "curl" => parse_curl(rest).map(Self::HttpGet),
+            "wget" => parse_wget(rest).map(Self::HttpGet),
+            "nc" => parse_netcat(rest).map(Self::TcpSocket),
+            _ if is_python(program) => parse_urlopen(rest).map(Self::HttpGet),
             _ => None,
         }
     }
@@ -205,7 +205,7 @@ impl ProbeHandler {
     fn database_port(&self) -> Option<u16> {
         const CLIENTS: [(&str, u16); 4] =
             [("pg_isready", 5432), ("redis-cli", 6379), ("valkey-cli", 6379), ("mysqladmin", 3306)];
-        let Self::Run(words) = self else { return None };
+        let Self::Exec(words) = self else { return None };
         let line = words.join(" ");
         let line = line.strip_prefix("/bin/sh -c ").unwrap_or(&line);
         let mut words = line.split_whitespace();
@@ -222,26 +222,26 @@ impl ProbeHandler {
 
     fn fields(self) -> (Option<Exec>, Option<HttpGet>, Option<TcpSocket>) {
         match self {
-            Self::Run(command) => (Some(Exec { command }), None, None),
-            Self::Get(get) => (None, Some(get), None),
-            Self::Connect(port) => (None, None, Some(TcpSocket { port })),
+            Self::Exec(command) => (Some(Exec { command }), None, None),
+            Self::HttpGet(get) => (None, Some(get), None),
+            Self::TcpSocket(port) => (None, None, Some(TcpSocket { port })),
         }
     }
 }
 
 /// Only with `--fail`, as other requests succeed with any status.
-fn parse_curl(words: &[String]) -> Option<HttpGet> {
+fn parse_curl(args: &[String]) -> Option<HttpGet> {
     let (mut fails, mut url) = (false, None);
-    let mut words = words.iter();
-    while let Some(word) = words.next() {
+    let mut args = args.iter();
+    while let Some(word) = args.next() {
         match word.as_str() {
             "--fail" | "--fail-with-body" => fails = true,
             "--silent" | "--show-error" | "--location" | "--insecure" | "--no-progress-meter" => {}
             "-o" | "--output" | "-m" | "--max-time" | "--connect-timeout" | "--retry"
             | "--retry-delay" | "-w" | "--write-out" => {
-                words.next()?;
+                args.next()?;
             }
-            "-X" | "--request" if words.next()? == "GET" => {}
+            "-X" | "--request" if args.next()? == "GET" => {}
             flags if flags.starts_with('-') && !flags.starts_with("--") => {
                 let known =
                     flags[1..].chars().all(|c| matches!(c, 'f' | 's' | 'S' | 'L' | 'k' | '4'));
@@ -258,10 +258,10 @@ fn parse_curl(words: &[String]) -> Option<HttpGet> {
     parse_url(url?)
 }
 
-fn parse_wget(words: &[String]) -> Option<HttpGet> {
+fn parse_wget(args: &[String]) -> Option<HttpGet> {
     let mut url = None;
-    let mut words = words.iter();
-    while let Some(word) = words.next() {
+    let mut args = args.iter();
+    while let Some(word) = args.next() {
         match word.as_str() {
             "-q"
             | "--quiet"
@@ -276,7 +276,7 @@ fn parse_wget(words: &[String]) -> Option<HttpGet> {
             | "-S"
             | "-4" => {}
             "-O" | "-qO" | "-T" | "-t" | "--output-document" => {
-                words.next()?;
+                args.next()?;
             }
             word if ["--tries=", "--timeout=", "-T", "-t", "--output-document="]
                 .iter()
@@ -294,8 +294,8 @@ fn is_python(program: &str) -> bool {
 
 /// `-c "import urllib.request; urllib.request.urlopen('http://localhost:8000/health')"`, which fails
 /// with a status that is no good one. What does more than that is left alone.
-fn parse_urlopen(words: &[String]) -> Option<HttpGet> {
-    let [flag, code] = words else { return None };
+fn parse_urlopen(args: &[String]) -> Option<HttpGet> {
+    let [flag, code] = args else { return None };
     let (import, call) = code.split_once(';').filter(|_| flag == "-c")?;
     let name = match import.trim() {
         "import urllib.request" => "urllib.request.urlopen".to_owned(),
@@ -313,14 +313,14 @@ fn parse_urlopen(words: &[String]) -> Option<HttpGet> {
 }
 
 /// `nc -z localhost 5432`.
-fn parse_netcat(words: &[String]) -> Option<u16> {
+fn parse_netcat(args: &[String]) -> Option<u16> {
     let mut plain = Vec::new();
-    let mut words = words.iter();
-    while let Some(word) = words.next() {
+    let mut args = args.iter();
+    while let Some(word) = args.next() {
         match word.as_str() {
             "-z" | "-v" | "-vz" | "-zv" | "-n" => {}
             "-w" => {
-                words.next()?;
+                args.next()?;
             }
             word if word.starts_with("-w") => {}
             word if word.starts_with('-') => return None,
@@ -367,9 +367,9 @@ mod tests {
         let test: Vec<String> = test.iter().map(|word| (*word).to_owned()).collect();
         let found = match ProbeHandler::from_test(&test) {
             None => "none".to_owned(),
-            Some(ProbeHandler::Run(words)) => format!("run {}", words.join(" ")),
-            Some(ProbeHandler::Connect(port)) => format!("connect {port}"),
-            Some(ProbeHandler::Get(get)) => {
+            Some(ProbeHandler::Exec(words)) => format!("run {}", words.join(" ")),
+            Some(ProbeHandler::TcpSocket(port)) => format!("connect {port}"),
+            Some(ProbeHandler::HttpGet(get)) => {
                 let scheme = get.scheme.unwrap_or_else(|| "HTTP".to_owned());
                 format!("{scheme} {}{}", get.port, get.path)
             }
@@ -444,7 +444,11 @@ mod tests {
         for (line, port) in cases {
             let test = Some(vec!["CMD-SHELL".to_owned(), line.to_owned()]);
             let probes = convert(&Healthcheck { test, ..Healthcheck::default() });
-            assert_eq!(probes.liveness.unwrap().tcp_socket.map(|it| it.port), port, "{line}");
+            assert_eq!(
+                probes.liveness.unwrap().tcp_socket.map(|socket| socket.port),
+                port,
+                "{line}"
+            );
             assert!(probes.readiness.unwrap().exec.is_some(), "{line}");
         }
     }

@@ -28,7 +28,7 @@ pub(crate) fn need_ordinals(draft: &Draft<'_>, units: &[&Unit]) -> bool {
         texts.any(|text| uses_ordinal(text))
             || named_volumes(&unit.service).any(|key| is_per_replica(draft, key))
     };
-    leader.task == Task::Keep && !is_global(&leader.service) && units.iter().any(is_numbered)
+    leader.task == Task::LongRunning && !is_global(&leader.service) && units.iter().any(is_numbered)
 }
 
 fn named_volumes(service: &Service) -> impl Iterator<Item = &String> {

@@ -92,7 +92,8 @@ fn devices(draft: &mut Draft<'_>, unit: &Unit, resources: &mut Resources) {
     let deploy = unit.service.deploy.as_ref();
     let kept = deploy.and_then(|deploy| deploy.resources.reservations.as_ref());
     let key = "deploy.resources.reservations.devices";
-    wanted.extend(kept.into_iter().flat_map(|kept| kept.devices.clone()).map(|it| (key, it)));
+    wanted
+        .extend(kept.into_iter().flat_map(|kept| kept.devices.clone()).map(|device| (key, device)));
     for (key, request) in wanted {
         let driver = request.driver.as_deref().unwrap_or("nvidia");
         let is_gpu = key == "gpus" || request.capabilities.iter().any(|word| word == "gpu");

@@ -67,7 +67,7 @@ pub(crate) fn container(draft: &mut Draft<'_>, unit: &Unit) -> Option<SecurityCo
     let is_admin = context
         .capabilities
         .as_ref()
-        .is_some_and(|it| it.add.iter().any(|name| name == "SYS_ADMIN"));
+        .is_some_and(|capabilities| capabilities.add.iter().any(|name| name == "SYS_ADMIN"));
     if context.allow_privilege_escalation == Some(false) && (service.privileged || is_admin) {
         // The API refuses the two together.
         context.allow_privilege_escalation = None;
@@ -297,11 +297,9 @@ pub(crate) fn level(spec: &PodSpec) -> SecurityLevel {
         if own.privileged == Some(true) {
             privileged(format!("`{name}` is privileged"));
         }
-        for capability in added
-            .add
-            .iter()
-            .filter(|it| !BASELINE_CAPABILITIES.contains(&it.as_str()) || *it == "NET_RAW")
-        {
+        for capability in added.add.iter().filter(|capability| {
+            !BASELINE_CAPABILITIES.contains(&capability.as_str()) || *capability == "NET_RAW"
+        }) {
             privileged(format!("`{name}` has `{capability}`"));
         }
         for port in container.ports.iter().filter_map(|port| port.host_port) {
@@ -318,7 +316,7 @@ pub(crate) fn level(spec: &PodSpec) -> SecurityLevel {
         if own.allow_privilege_escalation != Some(false) {
             baseline("may gain privileges");
         }
-        if !added.drop.iter().any(|it| it == "ALL") {
+        if !added.drop.iter().any(|capability| capability == "ALL") {
             baseline("keeps capabilities");
         }
     }

@@ -35,8 +35,8 @@ pub(crate) fn set(draft: &mut Draft<'_>, units: &[&Unit], spec: &mut PodSpec, po
         }
         networks(draft, unit, pod);
     }
-    let has_signal = |it: &crate::object::Container| {
-        it.lifecycle.as_ref().is_some_and(|lifecycle| lifecycle.stop_signal.is_some())
+    let has_signal = |container: &crate::object::Container| {
+        container.lifecycle.as_ref().is_some_and(|lifecycle| lifecycle.stop_signal.is_some())
     };
     if spec.containers.iter().any(has_signal) {
         // The API requires the operating system for a stop signal.

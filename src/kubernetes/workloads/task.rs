@@ -31,7 +31,7 @@ const ONE_SHOT_PROGRAMS: [&str; 11] =
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Task {
     /// It is kept running.
-    Keep,
+    LongRunning,
     /// To completion, once.
     Once,
     /// To completion, manually or on a schedule: the value of `triggers`.
@@ -42,7 +42,7 @@ pub(crate) enum Task {
 #[derive(Debug, Default)]
 pub(crate) struct Dependencies<'a> {
     /// Services that others wait for to complete.
-    ends: BTreeSet<&'a str>,
+    awaited: BTreeSet<&'a str>,
     /// Services that others need, or share a network with.
     serving: BTreeSet<&'a str>,
 }
@@ -56,10 +56,10 @@ impl<'a> Dependencies<'a> {
         }
         // Disabled services tell as well.
         for service in project.services.values().chain(project.disabled_services.values()) {
-            let ends = service.depends_on.iter().filter(|(_, wanted)| {
+            let awaited = service.depends_on.iter().filter(|(_, wanted)| {
                 wanted.condition == DependsOnCondition::CompletedSuccessfully
             });
-            wanted.ends.extend(ends.map(|(key, _)| key.as_str()));
+            wanted.awaited.extend(awaited.map(|(key, _)| key.as_str()));
         }
         wanted
     }
@@ -68,11 +68,11 @@ impl<'a> Dependencies<'a> {
     /// restarted, or only after a failure and its command exits, unless others use it.
     pub(crate) fn task(&self, key: &str, service: &Service) -> Task {
         let mode = service.deploy.as_ref().and_then(|deploy| deploy.mode.as_deref());
-        if self.ends.contains(key) || matches!(mode, Some("replicated-job" | "global-job")) {
+        if self.awaited.contains(key) || matches!(mode, Some("replicated-job" | "global-job")) {
             return Task::Once;
         }
         if let Some(is_job) = workload::is_job(service) {
-            return if is_job { Task::Once } else { Task::Keep };
+            return if is_job { Task::Once } else { Task::LongRunning };
         }
         let serves = !service.ports.is_empty()
             || !service.expose.is_empty()
@@ -80,12 +80,12 @@ impl<'a> Dependencies<'a> {
             || self.serving.contains(key)
             || namespace_owner(service).is_some()
             || mode == Some("global");
-        let ends = match RestartMode::from_service(service) {
+        let exits = match RestartMode::from_service(service) {
             RestartMode::Always => false,
-            RestartMode::AfterFailure => has_job_keyword(key) || is_one_shot(service),
+            RestartMode::OnFailure => has_job_keyword(key) || is_one_shot(service),
             RestartMode::Never => true,
         };
-        if ends && !serves { Task::Once } else { Task::Keep }
+        if exits && !serves { Task::Once } else { Task::LongRunning }
     }
 }
 
@@ -94,7 +94,7 @@ impl<'a> Dependencies<'a> {
 pub(crate) enum RestartMode {
     /// Includes services without a policy. The default of Compose is never, but few mean that.
     Always,
-    AfterFailure,
+    OnFailure,
     Never,
 }
 
@@ -104,7 +104,7 @@ impl RestartMode {
         let condition = policy.and_then(|policy| policy.condition.as_deref());
         match condition.or(service.restart.as_deref()) {
             Some("none" | "no") => Self::Never,
-            Some(word) if word.starts_with("on-failure") => Self::AfterFailure,
+            Some(word) if word.starts_with("on-failure") => Self::OnFailure,
             Some(_) | None => Self::Always,
         }
     }
@@ -117,23 +117,23 @@ fn has_job_keyword(text: &str) -> bool {
 
 /// Returns true if the last command of a container is known to exit.
 fn is_one_shot(service: &Service) -> bool {
-    let words = service.entrypoint.iter().chain(&service.command).flatten();
-    let words: Vec<&str> = words.map(String::as_str).collect();
+    let args = service.entrypoint.iter().chain(&service.command).flatten();
+    let args: Vec<&str> = args.map(String::as_str).collect();
     let name = |word: &str| word.rsplit('/').next().unwrap_or_default().to_owned();
     let is_shell = |word: &str| matches!(name(word).as_str(), "sh" | "bash" | "ash");
-    let script = words.iter().position(|word| matches!(*word, "-c" | "-ec" | "-lc"));
-    let words: Vec<&str> = match (words.first(), script.and_then(|at| words.get(at + 1))) {
+    let script = args.iter().position(|word| matches!(*word, "-c" | "-ec" | "-lc"));
+    let args: Vec<&str> = match (args.first(), script.and_then(|at| args.get(at + 1))) {
         (Some(first), Some(script)) if is_shell(first) => {
             let mut commands = script.split(['\n', ';', '&', '|']).map(str::trim);
             let last = commands.rfind(|command| !command.is_empty()).unwrap_or_default();
             last.split_whitespace().collect()
         }
-        _ => words,
+        _ => args,
     };
     let is_flag = |word: &&str| word.starts_with('-');
     // A flag may have a value, as in `celery -A setup worker`.
     let mut before = None;
-    let mut plain = words.into_iter().filter(|word| {
+    let mut plain = args.into_iter().filter(|word| {
         let is_value = before.replace(*word).as_ref().is_some_and(is_flag);
         !is_value && !is_flag(word)
     });
@@ -170,7 +170,7 @@ mod tests {
             &["--config.file=/etc/init/prometheus.yml"],
             &[],
         ] {
-            check("worker", on_failure(command), Task::Keep);
+            check("worker", on_failure(command), Task::LongRunning);
         }
         for command in [
             &["./manage.py", "migrate"][..],
@@ -183,17 +183,17 @@ mod tests {
         }
         check("minio-init", json!({"restart": "on-failure:3"}), Task::Once);
         check("a", json!({"restart": "no"}), Task::Once);
-        check("a", json!({"restart": "no", "expose": ["80"]}), Task::Keep);
-        check("migrate", json!({}), Task::Keep);
+        check("a", json!({"restart": "no", "expose": ["80"]}), Task::LongRunning);
+        check("migrate", json!({}), Task::LongRunning);
         let policy = json!({"restart_policy": {"condition": "on-failure"}});
-        check("prometheus", json!({"deploy": policy}), Task::Keep);
+        check("prometheus", json!({"deploy": policy}), Task::LongRunning);
     }
 
     #[test]
     fn explicit_key_selects_job_or_service() {
         check("a", json!({"restart": "on-failure", workload::KEY: "job"}), Task::Once);
         check("a", json!({workload::KEY: "job"}), Task::Once);
-        check("a", json!({"restart": "no", workload::KEY: "service"}), Task::Keep);
+        check("a", json!({"restart": "no", workload::KEY: "service"}), Task::LongRunning);
         check("a", json!({"restart": "no", workload::KEY: "pod"}), Task::Once);
     }
 }

@@ -22,14 +22,15 @@ const RESOURCES: [&str; 2] = ["cpu", "memory"];
 pub(crate) fn add(draft: &mut Draft<'_>, unit: &Unit) {
     let Some(wanted) = draft.options.vpa else { return };
     let scaled = hpa_resources(draft, unit);
-    let asked = autoscale::read(&unit.key, &unit.service).vertical;
-    let wanted = if asked.is_none() && is_recommend_only(unit) { Vpa::Recommend } else { wanted };
-    if asked.is_some() {
+    let requested = autoscale::read(&unit.key, &unit.service).vertical;
+    let wanted =
+        if requested.is_none() && is_recommend_only(unit) { Vpa::Recommend } else { wanted };
+    if requested.is_some() {
         let reason = "the autoscaler ignores `window`: it decides itself when to change requests";
         draft.approximated(unit, vertical::PATH, reason, "");
     }
     let free: Vec<&str> =
-        RESOURCES.into_iter().filter(|name| scaled.iter().all(|it| it != name)).collect();
+        RESOURCES.into_iter().filter(|name| scaled.iter().all(|other| other != name)).collect();
     let wanted = if free.is_empty() && wanted != Vpa::Recommend {
         let reason =
             "CPU and memory already control the number of pods, so requests are only recommended";
@@ -45,12 +46,12 @@ pub(crate) fn add(draft: &mut Draft<'_>, unit: &Unit) {
     };
     let mut controlled = if free.is_empty() { RESOURCES.to_vec() } else { free };
     // Resources without bounds in the file stay unchanged.
-    controlled.retain(|name| asked.is_none_or(|asked| bounds(&asked, name).is_some()));
+    controlled.retain(|name| requested.is_none_or(|requested| bounds(&requested, name).is_some()));
     if controlled.is_empty() {
         return;
     }
-    let wish = (controlled.as_slice(), asked.as_ref());
-    let Some((target_ref, container_policies)) = target(draft, unit, wish) else { return };
+    let policy = (controlled.as_slice(), requested.as_ref());
+    let Some((target_ref, container_policies)) = target(draft, unit, policy) else { return };
     let (mode, min_replicas) = match wanted {
         Vpa::Recommend => ("Off", None),
         Vpa::Initial => ("Initial", None),
@@ -78,13 +79,13 @@ fn hpa_resources(draft: &Draft<'_>, unit: &Unit) -> Vec<String> {
 
 /// Returns true for `vertical` without `apply: true`.
 fn is_recommend_only(unit: &Unit) -> bool {
-    let said = unit.service.other.get(autoscale::KEY);
-    said.is_some_and(|said| said.get("vertical").is_some())
+    let value = unit.service.other.get(autoscale::KEY);
+    value.is_some_and(|value| value.get("vertical").is_some())
 }
 
 /// The bounds of a resource.
-fn bounds(asked: &Vertical, name: &str) -> Option<Bounds> {
-    if name == "cpu" { asked.cpu_millis } else { asked.memory }
+fn bounds(requested: &Vertical, name: &str) -> Option<Bounds> {
+    if name == "cpu" { requested.cpu_millis } else { requested.memory }
 }
 
 /// An amount in the notation of Kubernetes.
@@ -103,8 +104,9 @@ fn target(
     let (api_version, kind) = entry.object.body.kind();
     let template = entry.object.body.template()?;
     let side = |get: fn(Bounds) -> u64| -> Map {
-        let of = |name: &&str| Some((name.to_string(), amount(name, get(bounds(asked?, name)?))));
-        controlled.iter().filter_map(of).collect()
+        let entry_for =
+            |name: &&str| Some((name.to_string(), amount(name, get(bounds(asked?, name)?))));
+        controlled.iter().filter_map(entry_for).collect()
     };
     let (least, most) = (side(|bounds| bounds.min), side(|bounds| bounds.max));
     let policy = |container: &crate::object::Container| ContainerPolicy {

@@ -38,7 +38,7 @@ pub(crate) fn add(draft: &mut Draft<'_>, units: &Units, own: &[&Unit]) {
     spec.init_containers = init_containers::convert(draft, units, own, &mut pod);
     for unit in own {
         let container = container::convert(draft, unit, &mut pod);
-        pod.parts.entry(container.name.clone()).or_default().push(unit.key.clone());
+        pod.container_owners.entry(container.name.clone()).or_default().push(unit.key.clone());
         spec.containers.push(container);
     }
     settings::set(draft, own, &mut spec, &mut pod);
@@ -48,7 +48,8 @@ pub(crate) fn add(draft: &mut Draft<'_>, units: &Units, own: &[&Unit]) {
         container::labels(unit, &mut pod);
     }
     let mut metadata = pod.metadata.clone();
-    let (owned, parts) = (std::mem::take(&mut pod.owned), std::mem::take(&mut pod.parts));
+    let (owned, parts) =
+        (std::mem::take(&mut pod.owned), std::mem::take(&mut pod.container_owners));
     spec.volumes = pod.finish(draft);
     omit::strip(draft, leader, &mut spec);
     spec.security_context = Some(security::pod(draft, own, &spec, &owned));
@@ -67,7 +68,7 @@ pub(crate) fn add(draft: &mut Draft<'_>, units: &Units, own: &[&Unit]) {
         draft.add(leader, &name, body);
         finish(draft, units, own);
         if let Some(entry) = draft.entries.last_mut() {
-            entry.parts.clone_from(&parts);
+            entry.container_owners.clone_from(&parts);
         }
     }
     for unit in own {
@@ -87,7 +88,7 @@ pub(crate) fn add(draft: &mut Draft<'_>, units: &Units, own: &[&Unit]) {
         add_disruption_budget(draft, leader, selector);
         autoscale::add(draft, leader);
     }
-    if leader.task == Task::Keep {
+    if leader.task == Task::LongRunning {
         vertical::add(draft, leader);
     }
 }
@@ -102,7 +103,7 @@ fn finish(draft: &mut Draft<'_>, units: &Units, own: &[&Unit]) {
     }
     if units.also_has_workload(&leader.key) {
         let waiting = units.completion_dependents(&leader.key);
-        entry.unless = waiting.iter().map(|unit| unit.key.clone()).collect();
+        entry.replaced_by = waiting.iter().map(|unit| unit.key.clone()).collect();
     }
     own.iter().for_each(|unit| draft.add_owner(unit));
 }
@@ -123,9 +124,9 @@ impl Kind {
         match &unit.task {
             Task::Once => Self::Job,
             Task::Job(_) => Self::CronJob,
-            Task::Keep if mode == Some("global") => Self::DaemonSet,
-            Task::Keep if is_stateful => Self::StatefulSet,
-            Task::Keep => Self::Deployment,
+            Task::LongRunning if mode == Some("global") => Self::DaemonSet,
+            Task::LongRunning if is_stateful => Self::StatefulSet,
+            Task::LongRunning => Self::Deployment,
         }
     }
 }
@@ -143,7 +144,8 @@ fn body(
         Kind::Deployment => {
             let shared = has_single_writer(draft, &template.spec);
             let strategy = update.strategy(shared);
-            if shared && strategy.as_ref().is_some_and(|it| it.rolling_update.is_none()) {
+            if shared && strategy.as_ref().is_some_and(|strategy| strategy.rolling_update.is_none())
+            {
                 update.report_ignored(draft, unit);
             }
             let min_ready_seconds = update.min_ready_seconds();
@@ -224,7 +226,11 @@ fn has_single_writer(draft: &Draft<'_>, spec: &PodSpec) -> bool {
     let claims = spec.volumes.iter().filter_map(|volume| volume.persistent_volume_claim.as_ref());
     let mut names = claims.map(|claim| claim.claim_name.as_str());
     names.any(|name| draft.is_single_writer(name))
-        || spec.containers.iter().flat_map(|it| &it.ports).any(|port| port.host_port.is_some())
+        || spec
+            .containers
+            .iter()
+            .flat_map(|container| &container.ports)
+            .any(|port| port.host_port.is_some())
 }
 
 /// How pods are replaced.
@@ -237,11 +243,12 @@ impl<'a> UpdatePolicy<'a> {
 
     /// `is_alone`: two pods cannot share the volume or port.
     fn strategy(&self, is_alone: bool) -> Option<Strategy> {
-        let starts_first = self.0.and_then(|it| it.order.as_deref()) == Some("start-first");
+        let starts_first = self.0.and_then(|config| config.order.as_deref()) == Some("start-first");
         if is_alone && !starts_first {
             return Some(Strategy { kind: "Recreate".to_owned(), rolling_update: None });
         }
-        let config = self.0.filter(|it| it.parallelism.is_some() || it.order.is_some())?;
+        let config =
+            self.0.filter(|config| config.parallelism.is_some() || config.order.is_some())?;
         let amount = amount(config);
         let none = Some(Amount::Count(0));
         let (max_surge, max_unavailable) =
@@ -252,7 +259,7 @@ impl<'a> UpdatePolicy<'a> {
 
     /// Notes that `update_config` has no effect if only one pod can use the volume.
     fn report_ignored(&self, draft: &mut Draft<'_>, unit: &Unit) {
-        if self.0.is_some_and(|it| it.parallelism.is_some() || it.order.is_some()) {
+        if self.0.is_some_and(|config| config.parallelism.is_some() || config.order.is_some()) {
             let reason = "only one pod can use its volume or port: the old pod stops before \
                           the new one starts";
             draft.approximated(unit, "deploy.update_config", reason, "");
@@ -260,7 +267,7 @@ impl<'a> UpdatePolicy<'a> {
     }
 
     fn daemon_set_strategy(&self) -> Option<Strategy> {
-        let config = self.0.filter(|it| it.parallelism.is_some())?;
+        let config = self.0.filter(|config| config.parallelism.is_some())?;
         let max_unavailable = Some(amount(config));
         let rolling_update = Some(RollingUpdate { max_surge: None, max_unavailable });
         Some(Strategy { kind: "RollingUpdate".to_owned(), rolling_update })
@@ -296,11 +303,11 @@ fn add_disruption_budget(draft: &mut Draft<'_>, unit: &Unit, labels: Map) {
 
 fn report_restart(draft: &mut Draft<'_>, unit: &Unit, kind: Kind) {
     let is_kept = matches!(kind, Kind::Deployment | Kind::StatefulSet | Kind::DaemonSet);
-    let wish = unit.service.other.get(KEY);
-    if let Some(wish) = wish.filter(|it| !matches!(it.as_str(), Some("job" | "service"))) {
-        let reason = format!("invalid value `{wish}`");
+    let value = unit.service.other.get(KEY);
+    if let Some(value) = value.filter(|it| !matches!(it.as_str(), Some("job" | "service"))) {
+        let reason = format!("invalid value `{value}`");
         draft.ignored(unit, KEY, reason, "use `job` or `service`");
-    } else if wish.is_some_and(|it| it == "service") && !is_kept {
+    } else if value.is_some_and(|it| it == "service") && !is_kept {
         draft.ignored(
             unit,
             KEY,
@@ -309,7 +316,7 @@ fn report_restart(draft: &mut Draft<'_>, unit: &Unit, kind: Kind) {
         );
     }
     let again = RestartMode::from_service(&unit.service);
-    if is_kept && again != RestartMode::Always && wish.is_none() {
+    if is_kept && again != RestartMode::Always && value.is_none() {
         let key = if unit.service.restart.is_some() { "restart" } else { "deploy.restart_policy" };
         let reason = match again {
             RestartMode::Never => "other services use it, so it is always restarted",
@@ -322,7 +329,7 @@ fn report_restart(draft: &mut Draft<'_>, unit: &Unit, kind: Kind) {
             .service
             .restart
             .as_deref()
-            .is_some_and(|it| matches!(it, "always" | "unless-stopped"))
+            .is_some_and(|policy| matches!(policy, "always" | "unless-stopped"))
     {
         let reason = "it runs to completion, so it is not restarted after success";
         draft.approximated(unit, "restart", reason, "");

@@ -80,13 +80,14 @@ fn check_group(
 
 /// Returns since when the copies have been wanted without interruption. A takeover uses one up.
 fn wanted_since(view: &ClusterView<'_>, plan: &Plan, group: &Group) -> WallSeconds {
-    let mut history: Vec<_> = view.state.revisions(&group.app).map(|(_, one)| one).collect();
-    history.sort_by_key(|one| Reverse(one.sequence()));
+    let mut history: Vec<_> =
+        view.state.revisions(&group.app).map(|(_, revision)| revision).collect();
+    history.sort_by_key(|revision| Reverse(revision.sequence()));
     let same = history
         .into_iter()
-        .take_while(|one| one.intent == Intent::Run && groups(one).contains(group));
+        .take_while(|revision| revision.intent == Intent::Run && groups(revision).contains(group));
     let takeovers = group.volumes.keys().filter_map(|volume| plan.takeovers.get(volume));
-    let first = same.last().map(|one| one.origin.at);
+    let first = same.last().map(|revision| revision.origin.at);
     takeovers.map(|takeover| takeover.at).chain(first).max().unwrap_or_default()
 }
 
@@ -118,7 +119,7 @@ mod tests {
     /// Returns the hosts and the age of each overdue copy.
     fn overdue_copies(cluster: &Cluster, now: u64) -> Vec<(String, Option<u64>)> {
         let all = cluster.look(|view| overdue(view, WallSeconds(now)));
-        all.into_iter().map(|one| (one.hosts.join(" "), one.age)).collect()
+        all.into_iter().map(|overdue| (overdue.hosts.join(" "), overdue.age)).collect()
     }
 
     #[test]

@@ -60,14 +60,14 @@ pub fn decider<'a>(
             && host.availability() == Availability::Active
             && host.facts.inventory.provider.as_ref() == Some(command)
     };
-    let able = view.hosts.iter().filter(|(_, host)| can(host));
+    let eligible = view.hosts.iter().filter(|(_, host)| can(host));
     let last = fleet.and_then(|fleet| fleet.by.as_ref());
     let goes_on = fleet.is_some_and(|fleet| fleet.step.is_some());
     let rank = |id: &'a HostId, host: &HostView<'_>| {
         let (was, own) = (Some(id) == last, machine(host).is_none());
         (was && goes_on, own, was, weight("provider", id), id)
     };
-    able.map(|(id, host)| rank(id, host)).max().map(|(.., id)| id)
+    eligible.map(|(id, host)| rank(id, host)).max().map(|(.., id)| id)
 }
 
 /// Returns the unschedulable replicas (`app/service/1`) for which the provider is going to add a host.
@@ -112,9 +112,9 @@ pub struct HostAutoscaler {
 
 impl HostAutoscaler {
     /// Processes a response of the program on this host.
-    pub fn answered(&mut self, ask: &ProviderRequest, reply: Reply) {
+    pub fn answered(&mut self, request: &ProviderRequest, reply: Reply) {
         // Ignore responses to requests that another host has taken over.
-        if self.asked.as_ref() == Some(ask) {
+        if self.asked.as_ref() == Some(request) {
             self.answer = Some(reply);
         }
     }
@@ -133,20 +133,20 @@ impl HostAutoscaler {
         }
         let before = fleet.cloned().unwrap_or_default();
         self.resume_from(&before, now.0);
-        let sight = ClusterSnapshot::new(view, provider, &before);
-        self.track_conditions(&sight, now.0);
+        let snapshot = ClusterSnapshot::new(view, provider, &before);
+        self.track_conditions(&snapshot, now.0);
         let mut deciding = DecisionContext {
-            keeper: self,
-            sight: &sight,
+            autoscaler: self,
+            snapshot: &snapshot,
             provider,
             now: now.0,
             wall: now.1,
             fleet: before.clone(),
-            follow: Vec::new(),
-            again: None,
+            actions: Vec::new(),
+            wake_at: None,
         };
         deciding.decide();
-        let DecisionContext { mut fleet, follow, again, .. } = deciding;
+        let DecisionContext { mut fleet, actions: follow, wake_at: again, .. } = deciding;
         if fleet == before {
             return Outcome { fleet: None, follow, again };
         }
@@ -159,21 +159,21 @@ impl HostAutoscaler {
 
     /// Another host made decisions in the meantime, so continue from its state.
     fn resume_from(&mut self, fleet: &Fleet, now: Moment) {
-        let what = Some((fleet.number, fleet.by.clone()));
-        if self.follows == what {
+        let version = Some((fleet.number, fleet.by.clone()));
+        if self.follows == version {
             return;
         }
-        self.follows = what;
+        self.follows = version;
         (self.asked, self.answer, self.step_since) = (None, None, now);
         self.pause_until = now + Duration::from_millis(fleet.pause_ms).min(BACKOFF_MAX);
     }
 
     /// Records since when each condition applies.
-    fn track_conditions(&mut self, sight: &ClusterSnapshot<'_>, now: Moment) {
-        track_since(&mut self.pending, sight.pending.keys().cloned(), now);
-        track_since(&mut self.empty, sight.empty.iter().map(|host| (*host).clone()), now);
-        track_since(&mut self.dead, sight.dead.values().map(|host| (*host).clone()), now);
-        self.few = sight.too_few.then(|| self.few.unwrap_or(now));
+    fn track_conditions(&mut self, snapshot: &ClusterSnapshot<'_>, now: Moment) {
+        track_since(&mut self.pending, snapshot.pending.keys().cloned(), now);
+        track_since(&mut self.empty, snapshot.empty.iter().map(|host| (*host).clone()), now);
+        track_since(&mut self.dead, snapshot.dead.values().map(|host| (*host).clone()), now);
+        self.few = snapshot.too_few.then(|| self.few.unwrap_or(now));
     }
 }
 
@@ -184,8 +184,8 @@ fn track_since<K: Ord>(
 ) {
     let mut before = std::mem::take(since);
     since.extend(now_there.map(|key| {
-        let began = before.remove(&key).unwrap_or(now);
-        (key, began)
+        let start = before.remove(&key).unwrap_or(now);
+        (key, start)
     }));
 }
 
@@ -195,14 +195,14 @@ fn millis(time: Duration) -> u64 {
 
 /// Data of one decision.
 struct DecisionContext<'k, 'v> {
-    keeper: &'k mut HostAutoscaler,
-    sight: &'k ClusterSnapshot<'v>,
+    autoscaler: &'k mut HostAutoscaler,
+    snapshot: &'k ClusterSnapshot<'v>,
     provider: &'k Provider,
     now: Moment,
     wall: WallSeconds,
     fleet: Fleet,
-    follow: Vec<FleetAction>,
-    again: Option<Moment>,
+    actions: Vec<FleetAction>,
+    wake_at: Option<Moment>,
 }
 
 impl DecisionContext<'_, '_> {
@@ -212,18 +212,18 @@ impl DecisionContext<'_, '_> {
             self.fleet.setting = self.provider.number;
             (self.fleet.failures, self.fleet.problem) = (0, None);
             self.fleet.futile.clear();
-            self.keeper.pause_until = self.now;
+            self.autoscaler.pause_until = self.now;
         }
         // It exists, whatever the records say.
-        let joined = &self.sight.machines;
+        let joined = &self.snapshot.machines;
         self.fleet.open.retain(|machine| !joined.contains_key(machine));
-        let sight = self.sight;
+        let snapshot = self.snapshot;
         self.fleet.unused.retain(|machine, _| {
-            sight.machines.get(machine).is_some_and(|host| sight.is_empty(host))
+            snapshot.machines.get(machine).is_some_and(|host| snapshot.is_empty(host))
         });
-        self.fleet.futile.retain(|place, tried| sight.revision_of(place) == Some(&*tried));
-        if let Some(reply) = self.keeper.answer.take() {
-            self.keeper.asked = None;
+        self.fleet.futile.retain(|key, tried| snapshot.revision_of(key) == Some(&*tried));
+        if let Some(reply) = self.autoscaler.answer.take() {
+            self.autoscaler.asked = None;
             self.handle_reply(reply);
         }
         if self.fleet.step.is_some() {
@@ -240,23 +240,23 @@ impl DecisionContext<'_, '_> {
             return;
         }
         // A machine that cannot be removed must not block a new one, and must not be forgotten either.
-        let goes_first = !std::mem::take(&mut self.keeper.kept);
+        let goes_first = !std::mem::take(&mut self.autoscaler.kept);
         let add = self.scale_up_reason();
         if let Some(machine) = self.fleet.open.first().copied()
-            && self.sight.all_alive
+            && self.snapshot.all_alive
             && (goes_first || !matches!(add, Some(Ok(_))))
         {
             let reason = format!("machine {machine} did not join");
             return self.start(FleetStage::Remove, Some(machine), None, reason);
         }
         match add {
-            Some(Ok((need, _))) if !self.sight.too_few && self.has_unused() => {
+            Some(Ok((need, _))) if !self.snapshot.too_few && self.has_unused() => {
                 // A replica that does not fit onto an empty machine would not fit onto another one either.
                 let services = need.services.iter().map(need_key).collect();
                 self.mark_unsatisfiable(services, "it does not even fit onto an empty machine");
             }
             Some(Ok((need, reason))) => {
-                let machine = self.fleet.machines.max(self.sight.highest).saturating_add(1);
+                let machine = self.fleet.machines.max(self.snapshot.highest).saturating_add(1);
                 self.fleet.problem = None;
                 self.start(FleetStage::Add, Some(machine), None, reason);
                 if let Some(step) = &mut self.fleet.step {
@@ -269,11 +269,11 @@ impl DecisionContext<'_, '_> {
             None => {}
         }
         if let Some(host) = self.surplus_host() {
-            let name = self.sight.name(&host);
+            let name = self.snapshot.name(&host);
             let empty = Duration::from_millis(self.provider.empty_ms).as_secs();
             let reason = format!("`{name}` has been empty for {empty} s");
-            let machine = self.sight.machine_of(&host);
-            self.follow.push(FleetAction::Want(host.clone(), Availability::Drain));
+            let machine = self.snapshot.machine_of(&host);
+            self.actions.push(FleetAction::Want(host.clone(), Availability::Drain));
             return self.start(FleetStage::Drain, machine, Some(host), reason);
         }
         self.check_dead_hosts();
@@ -282,14 +282,15 @@ impl DecisionContext<'_, '_> {
     /// Returns true if a machine of the provider has not run any replica since it joined.
     fn has_unused(&self) -> bool {
         self.fleet.unused.keys().any(|machine| {
-            let host = self.sight.machines.get(machine).and_then(|host| self.sight.host(host));
+            let host =
+                self.snapshot.machines.get(machine).and_then(|host| self.snapshot.host(host));
             host.is_some_and(|host| host.liveness == Liveness::Alive)
         })
     }
 
     /// Returns until when to wait, if it is too early for another operation.
     fn cooldown_until(&mut self) -> bool {
-        let until = self.keeper.pause_until;
+        let until = self.autoscaler.pause_until;
         if self.now < until {
             self.wake_at(until);
         }
@@ -298,58 +299,63 @@ impl DecisionContext<'_, '_> {
 
     /// Returns why a host should be added, or why it is not possible although it is necessary.
     fn scale_up_reason(&mut self) -> Option<Result<(HostNeed, String), String>> {
-        let (provider, sight) = (self.provider, self.sight);
+        let (provider, snapshot) = (self.provider, self.snapshot);
         let wait = Duration::from_millis(provider.pending_ms);
-        let due: Vec<Moment> = self.keeper.pending.values().map(|since| *since + wait).collect();
-        let few = self.keeper.few.map(|since| since + wait);
+        let due: Vec<Moment> =
+            self.autoscaler.pending.values().map(|since| *since + wait).collect();
+        let few = self.autoscaler.few.map(|since| since + wait);
         due.iter().chain(&few).filter(|due| **due > self.now).for_each(|due| {
-            self.again = Some(self.again.map_or(*due, |again| again.min(*due)));
+            self.wake_at = Some(self.wake_at.map_or(*due, |again| again.min(*due)));
         });
         let reason = if due.iter().any(|due| *due <= self.now) {
-            let (first, why) = sight.pending.first_key_value()?;
-            match sight.pending.len() {
+            let (first, why) = snapshot.pending.first_key_value()?;
+            match snapshot.pending.len() {
                 1 => format!("`{first}` cannot be scheduled: {why}"),
                 n => format!("{n} replicas cannot be scheduled, such as `{first}`: {why}"),
             }
         } else if few.is_some_and(|due| due <= self.now) {
             format!(
                 "{} hosts are alive, but at least {} are required",
-                sight.alive, provider.hosts_min
+                snapshot.alive, provider.hosts_min
             )
         } else {
             return None;
         };
-        let there = sight.known + self.fleet.open.len();
+        let n_hosts = snapshot.known + self.fleet.open.len();
         let most = provider.hosts_max as usize;
-        if there >= most {
+        if n_hosts >= most {
             return Some(Err(format!(
-                "{reason}; but there are already {there} hosts, and the maximum is {most}"
+                "{reason}; but there are already {n_hosts} hosts, and the maximum is {most}"
             )));
         }
         if self.fleet.open.len() >= PENDING_MACHINES_MAX {
             let open = self.fleet.open.len();
             return Some(Err(format!("{reason}; but {open} machines have not joined yet")));
         }
-        if sight.dead_or_silent * 2 >= sight.known && sight.dead_or_silent > 0 {
-            let (dead, known) = (sight.dead_or_silent, sight.known);
+        if snapshot.dead_or_suspect * 2 >= snapshot.known && snapshot.dead_or_suspect > 0 {
+            let (dead, known) = (snapshot.dead_or_suspect, snapshot.known);
             let message = format!(
                 "{dead} of {known} hosts do not respond, possibly because of a network failure"
             );
             return Some(Err(format!("{reason}; but {message}")));
         }
-        Some(Ok((sight.need.clone(), reason)))
+        Some(Ok((snapshot.need.clone(), reason)))
     }
 
     /// Returns a host that has been empty for long enough while no replica is waiting.
     fn surplus_host(&mut self) -> Option<HostId> {
-        let sight = self.sight;
-        let spare = sight.alive > self.provider.hosts_min as usize;
-        if !sight.pending.is_empty() || !sight.all_alive || !spare {
+        let snapshot = self.snapshot;
+        let spare = snapshot.alive > self.provider.hosts_min as usize;
+        if !snapshot.pending.is_empty() || !snapshot.all_alive || !spare {
             return None;
         }
         let wait = Duration::from_millis(self.provider.empty_ms);
-        let due: Vec<(Moment, HostId)> =
-            self.keeper.empty.iter().map(|(host, since)| (*since + wait, host.clone())).collect();
+        let due: Vec<(Moment, HostId)> = self
+            .autoscaler
+            .empty
+            .iter()
+            .map(|(host, since)| (*since + wait, host.clone()))
+            .collect();
         let (first, host) = due.into_iter().min()?;
         if first > self.now {
             self.wake_at(first);
@@ -359,12 +365,12 @@ impl DecisionContext<'_, '_> {
 
     /// Asks whether the provider still has the hosts that are dead.
     fn check_dead_hosts(&mut self) {
-        let Some(since) = self.keeper.dead.values().min().copied() else { return };
-        let due = (since + DEAD_HOST_GRACE_PERIOD).max(self.keeper.list_at);
+        let Some(since) = self.autoscaler.dead.values().min().copied() else { return };
+        let due = (since + DEAD_HOST_GRACE_PERIOD).max(self.autoscaler.list_at);
         if due > self.now {
             return self.wake_at(due);
         }
-        self.keeper.list_at = self.now + LIST_INTERVAL;
+        self.autoscaler.list_at = self.now + LIST_INTERVAL;
         let reason = "a host of the provider is dead".to_owned();
         self.start(FleetStage::List, None, None, reason);
     }
@@ -378,13 +384,13 @@ impl DecisionContext<'_, '_> {
     ) {
         if stage != FleetStage::List {
             let subject = match (&host, machine) {
-                (Some(host), _) => format!("`{}`", self.sight.name(host)),
+                (Some(host), _) => format!("`{}`", self.snapshot.name(host)),
                 (None, Some(machine)) => machine.to_string(),
                 (None, None) => String::new(),
             };
             self.log_decision(format!("{stage} {subject}: {reason}"));
         }
-        self.keeper.step_since = self.now;
+        self.autoscaler.step_since = self.now;
         self.fleet.step = Some(FleetStep { stage, machine, host, need: None, reason });
         if stage != FleetStage::Add {
             self.advance();
@@ -399,7 +405,7 @@ impl DecisionContext<'_, '_> {
     }
 
     fn wake_at(&mut self, at: Moment) {
-        self.again = Some(self.again.map_or(at, |again| again.min(at)));
+        self.wake_at = Some(self.wake_at.map_or(at, |again| again.min(at)));
     }
 }
 

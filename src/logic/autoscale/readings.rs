@@ -36,10 +36,11 @@ pub fn serving<'p>(
     plan: &'p Plan,
     service: &ServiceName,
 ) -> Vec<&'p Assignment> {
-    let mine = service_replicas(Some(plan), service);
-    let mut mine: Vec<_> = mine.filter(|assignment| view.serves(assignment)).collect();
-    mine.sort_by_key(|assignment| assignment.replica.index);
-    mine
+    let assignments = service_replicas(Some(plan), service);
+    let mut assignments: Vec<_> =
+        assignments.filter(|assignment| view.serves(assignment)).collect();
+    assignments.sort_by_key(|assignment| assignment.replica.index);
+    assignments
 }
 
 /// Returns the replicas of a service, except for those that are being replaced or have completed.
@@ -59,7 +60,7 @@ pub fn readings(
     rules: &Autoscale,
     basis: Basis,
 ) -> Vec<Reading> {
-    let known = MetricReader { view, app, service, basis, told: live_reports(view, app) };
+    let known = MetricReader { view, app, service, basis, reports: live_reports(view, app) };
     rules.rules.iter().map(|rule| known.reading(rule)).collect()
 }
 
@@ -69,8 +70,8 @@ pub fn peaks(view: &ClusterView<'_>, app: &AppName, service: &ServiceName) -> Ve
 }
 
 /// Returns them from the given reports.
-pub(crate) fn peaks_of(told: &BTreeMap<&HostId, &Measured>, service: &ServiceName) -> Vec<Peak> {
-    told.values().filter_map(|measured| measured.peaks.get(service).copied()).collect()
+pub(crate) fn peaks_of(reports: &BTreeMap<&HostId, &Measured>, service: &ServiceName) -> Vec<Peak> {
+    reports.values().filter_map(|measured| measured.peaks.get(service).copied()).collect()
 }
 
 /// Returns the reports of live hosts about an app.
@@ -87,7 +88,7 @@ pub(crate) fn live_reports<'v>(
 
 /// Returns true if requests on a live host wait for a service without replicas.
 pub fn is_awaited(view: &ClusterView<'_>, app: &AppName, service: &ServiceName) -> bool {
-    live_reports(view, app).values().any(|told| told.awaited.contains(service))
+    live_reports(view, app).values().any(|report| report.awaited.contains(service))
 }
 
 struct MetricReader<'k, 'v> {
@@ -95,20 +96,24 @@ struct MetricReader<'k, 'v> {
     app: &'k AppName,
     service: &'k ServiceName,
     basis: Basis,
-    told: BTreeMap<&'v HostId, &'v Measured>,
+    reports: BTreeMap<&'v HostId, &'v Measured>,
 }
 
 impl MetricReader<'_, '_> {
     fn reading(&self, rule: &ScaleRule) -> Reading {
         match &rule.metric {
-            ScaleMetric::Cpu => self.per_replica(rule, self.basis.cpus, |one| one.cpus),
-            ScaleMetric::Memory => self.per_replica(rule, self.basis.memory, |one| one.memory),
+            ScaleMetric::Cpu => self.per_replica(rule, self.basis.cpus, |replica| replica.cpus),
+            ScaleMetric::Memory => {
+                self.per_replica(rule, self.basis.memory, |replica| replica.memory)
+            }
             ScaleMetric::Connections => {
-                self.sum_over_hosts("connections", |_| true, |told| &told.connections)
+                self.sum_over_hosts("connections", |_| true, |report| &report.connections)
             }
-            ScaleMetric::Requests => {
-                self.sum_over_hosts("requests", |host| host.facts.ingress, |told| &told.requests)
-            }
+            ScaleMetric::Requests => self.sum_over_hosts(
+                "requests",
+                |host| host.facts.ingress,
+                |report| &report.requests,
+            ),
             ScaleMetric::Prometheus { .. }
             | ScaleMetric::Json { .. }
             | ScaleMetric::Exec { .. } => self.fetched(&rule.metric),
@@ -135,12 +140,12 @@ impl MetricReader<'_, '_> {
                 unready += 1;
                 continue;
             }
-            let is_it = |one: &&MeasuredReplica| {
-                one.replica == assignment.replica && one.generation == assignment.generation
+            let is_it = |replica: &&MeasuredReplica| {
+                replica.replica == assignment.replica && replica.generation == assignment.generation
             };
-            let told = self.told.get(&assignment.host);
-            let told = told.and_then(|measured| measured.replicas.iter().find(is_it));
-            match told.and_then(part) {
+            let report = self.reports.get(&assignment.host);
+            let report = report.and_then(|measured| measured.replicas.iter().find(is_it));
+            match report.and_then(part) {
                 Some(value) => values.push(value / unit),
                 None => missing += 1,
             }
@@ -158,7 +163,7 @@ impl MetricReader<'_, '_> {
         let alive = self.view.hosts.iter().filter(|(_, host)| host.liveness == Liveness::Alive);
         let mut total = 0.0;
         for (host, _) in alive.filter(|(_, host)| counts(host)) {
-            match self.told.get(host).and_then(|told| part(told).get(self.service)) {
+            match self.reports.get(host).and_then(|report| part(report).get(self.service)) {
                 Some(counted) => total += counted,
                 None => {
                     let name = self.view.host_name(host);
@@ -172,9 +177,10 @@ impl MetricReader<'_, '_> {
     /// This host's own value takes precedence, then that of any host that has one.
     fn fetched(&self, metric: &ScaleMetric) -> Reading {
         let key = metric.key();
-        let of = |measured: &&Measured| measured.numbers.get(self.service)?.get(&key).cloned();
-        let own = self.told.get(self.view.me).and_then(of);
-        let mut others: Vec<Fetched> = self.told.values().filter_map(of).collect();
+        let value_of =
+            |measured: &&Measured| measured.numbers.get(self.service)?.get(&key).cloned();
+        let own = self.reports.get(self.view.me).and_then(value_of);
+        let mut others: Vec<Fetched> = self.reports.values().filter_map(value_of).collect();
         others.sort_by_key(|fetched| matches!(fetched, Fetched::Failed(_)));
         match own.or_else(|| others.into_iter().next()) {
             Some(Fetched::Number(number)) => Reading::Total(number),

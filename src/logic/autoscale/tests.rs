@@ -225,7 +225,7 @@ fn manual_scale_holds_for_the_window_and_bounds_apply_immediately() {
     run.scaler.heed(&run.rules, (run.now, WallSeconds(9)));
     assert_eq!(run.scaler.target(), 4);
     let decisions = run.scaler.scaling(run.now).decisions;
-    let reasons: Vec<&str> = decisions.iter().map(|one| one.reason.as_str()).collect();
+    let reasons: Vec<&str> = decisions.iter().map(|decision| decision.reason.as_str()).collect();
     assert_eq!(reasons[0], "set with `muster scale`");
     assert_eq!(reasons.last(), Some(&"`min` is 2 and `max` is 4"));
 }
@@ -340,8 +340,8 @@ fn sine_load_reverses_at_most_twice_per_cycle() {
     let load = |at: f64| 500.0 + 400.0 * (at / cycle * std::f64::consts::TAU).sin();
     let rules = rules(1, 50, &[cpu(50.0)]);
     let targets = simulate_load(&rules, 10, load, 4 * 1_200);
-    let turns = reversals(&targets);
-    assert!(turns <= 8, "{turns} turns in 4 cycles: {targets:?}");
+    let n_reversals = reversals(&targets);
+    assert!(n_reversals <= 8, "{n_reversals} turns in 4 cycles: {targets:?}");
     // There are always enough replicas, except for the period in which the load increases.
     for (period, target) in targets.iter().enumerate() {
         let at = (period + 1) as f64 * 15.0;
@@ -412,9 +412,9 @@ proptest! {
         let (min, max) = (min.min(max), min.max(max));
         let rules = Autoscale { up, down, ..rules(min, max, &[queue(10.0), cpu(50.0)]) };
         let mut run = Harness::new(rules, start);
-        for (one, other) in read {
+        for (reading, other) in read {
             let before = run.scaler.target();
-            let target = run.step_each(&[one.clone(), other.clone()]);
+            let target = run.step_each(&[reading.clone(), other.clone()]);
             prop_assert!((min..=max).contains(&target), "{}", target);
             if run.scaler.hold().is_some() {
                 prop_assert_eq!(target, before, "nothing is decided while it is held");
@@ -429,8 +429,8 @@ proptest! {
             let mut next = Scaler::resume(&run.rules, &read, run.now);
             let mut same = run.scaler.clone();
             let then = (run.now + run.rules.interval(), WallSeconds(0));
-            next.decide(&run.rules, &[one.clone(), other.clone()], then);
-            same.decide(&run.rules, &[one, other], then);
+            next.decide(&run.rules, &[reading.clone(), other.clone()], then);
+            same.decide(&run.rules, &[reading, other], then);
             prop_assert_eq!(next.target(), same.target());
         }
     }
@@ -617,8 +617,8 @@ mod of_a_cluster {
         cluster.submit(revision(2, &[("web", web.clone())]));
         assert_eq!(cluster.settle().assignments.len(), 4);
         // A manually chosen number does.
-        let asked = muster_model::ManualReplicas { replicas: 3, number: 1 };
-        web.autoscale.as_mut().expect("it has rules").asked = Some(asked);
+        let manual = muster_model::ManualReplicas { replicas: 3, number: 1 };
+        web.autoscale.as_mut().expect("it has rules").asked = Some(manual);
         cluster.submit(revision(3, &[("web", web.clone())]));
         assert_eq!(cluster.settle().assignments.len(), 3);
         // Without rules, the number in the file applies.

@@ -170,28 +170,29 @@ impl Tally {
         &mut self,
         now: Moment,
         counted: &[(Ipv4Addr, Ipv4Addr, u64)],
-        whose: &AddressOwners,
+        owners: &AddressOwners,
     ) {
         let mut more: BTreeMap<ServiceEntrypoint, u64> = BTreeMap::new();
-        for (address, replica) in &whose.replicas {
+        for (address, replica) in &owners.replicas {
             self.had.insert(*address, replica.clone());
         }
         let mut seen = BTreeMap::new();
-        for (asked, endpoint, connections) in counted {
-            let pair = (*asked, *endpoint);
+        for (destination, endpoint, connections) in counted {
+            let pair = (*destination, *endpoint);
             let before = self.seen.get(&pair).copied().unwrap_or_default();
             let replica = self.had.get(endpoint);
-            let by_address = whose.range.is_some_and(|range| range.contains(asked));
-            let way = if by_address { AddressKind::Address } else { AddressKind::Port };
-            let by_replica = replica.map(|one| (one.app.clone(), one.service.clone()));
-            let Some((app, service)) = whose.services.get(asked).cloned().or(by_replica) else {
+            let by_address = owners.range.is_some_and(|range| range.contains(destination));
+            let kind = if by_address { AddressKind::Address } else { AddressKind::Port };
+            let by_replica = replica.map(|id| (id.app.clone(), id.service.clone()));
+            let Some((app, service)) = owners.services.get(destination).cloned().or(by_replica)
+            else {
                 // The owner is not known yet. Count the connections once it is.
                 seen.insert(pair, before.min(*connections));
                 continue;
             };
             let new = if *connections >= before { connections - before } else { *connections };
             seen.insert(pair, *connections);
-            *more.entry((app, service, way)).or_default() += new;
+            *more.entry((app, service, kind)).or_default() += new;
             if let Some(replica) = replica.filter(|_| new > 0) {
                 *self.replicas.entry(replica.clone()).or_default() += new;
             }
@@ -208,7 +209,7 @@ impl Tally {
                 history.add(now, total);
             }
         }
-        self.prune(counted, whose);
+        self.prune(counted, owners);
     }
 
     fn total(&self, door: &ServiceEntrypoint) -> u64 {
@@ -217,11 +218,11 @@ impl Tally {
     }
 
     /// Removes deleted apps, and former owners of addresses that are no longer relevant.
-    fn prune(&mut self, counted: &[(Ipv4Addr, Ipv4Addr, u64)], whose: &AddressOwners) {
-        self.services.retain(|(app, ..), _| whose.apps.contains(app));
-        self.replicas.retain(|replica, _| whose.apps.contains(&replica.app));
+    fn prune(&mut self, counted: &[(Ipv4Addr, Ipv4Addr, u64)], owners: &AddressOwners) {
+        self.services.retain(|(app, ..), _| owners.apps.contains(app));
+        self.replicas.retain(|replica, _| owners.apps.contains(&replica.app));
         let used: BTreeSet<Ipv4Addr> = counted.iter().map(|(_, endpoint, _)| *endpoint).collect();
-        self.had.retain(|at, _| used.contains(at) || whose.replicas.contains_key(at));
+        self.had.retain(|at, _| used.contains(at) || owners.replicas.contains_key(at));
     }
 
     /// Returns the total connections and the rate of each service, by how it was addressed.
@@ -235,7 +236,7 @@ impl Tally {
     /// `None` if the history is too short.
     pub fn rate_of(&self, app: &AppName, service: &ServiceName, least: Duration) -> Option<f64> {
         let doors = [AddressKind::Address, AddressKind::Port]
-            .map(|way| (app.clone(), service.clone(), way));
+            .map(|kind| (app.clone(), service.clone(), kind));
         let known = doors.iter().filter_map(|door| self.services.get(door));
         known.map(|history| history.per_second_over(least)).sum()
     }

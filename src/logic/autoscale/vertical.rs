@@ -146,7 +146,7 @@ impl Sizer {
             }
         };
         self.hold = None;
-        let given = self.given();
+        let current = self.given();
         let window = vertical.window();
         let one = |need, grain, given, bounds: Option<Bounds>, less: &mut Option<PendingShrink>| {
             let aim = target_amount(need, grain, given, bounds?);
@@ -155,14 +155,14 @@ impl Sizer {
         let cpu = one(
             needs.cpu_millis,
             CPU_GRANULARITY,
-            given.cpu_millis,
+            current.cpu_millis,
             vertical.cpu_millis,
             &mut self.less_cpu,
         );
         let memory = one(
             needs.memory,
             MEMORY_GRANULARITY,
-            given.memory,
+            current.memory,
             vertical.memory,
             &mut self.less_memory,
         );
@@ -201,38 +201,38 @@ impl Need {
     }
 }
 
-/// Returns true if `narrowed` has a lower maximum than `vertical`, and leaves no room for a step up from `given`.
-pub fn is_capped(vertical: &Vertical, narrowed: &Vertical, given: Size) -> bool {
+/// Returns true if `narrowed` has a lower maximum than `vertical`, and leaves no room for a step up from `current`.
+pub fn is_capped(vertical: &Vertical, narrowed: &Vertical, current: Size) -> bool {
     let one = |own: Option<Bounds>, narrowed: Option<Bounds>, given: Option<u64>| {
         let both = narrowed.filter(|_| narrowed != own).zip(given);
         both.is_some_and(|(narrowed, given)| !exceeds_tolerance(given, narrowed.max))
     };
-    one(vertical.cpu_millis, narrowed.cpu_millis, given.cpu_millis)
-        || one(vertical.memory, narrowed.memory, given.memory)
+    one(vertical.cpu_millis, narrowed.cpu_millis, current.cpu_millis)
+        || one(vertical.memory, narrowed.memory, current.memory)
 }
 
 /// Returns the target amount within the bounds. Treats NaN as 0, and limits large values.
-fn target_amount(need: Need, grain: u64, given: Option<u64>, bounds: Bounds) -> u64 {
+fn target_amount(need: Need, grain: u64, current: Option<u64>, bounds: Bounds) -> u64 {
     let Need { recommended, now } = need;
-    let is_pressed = |given: &u64| now >= *given as f64 * PRESSURE_THRESHOLD;
-    let pressed = given.filter(is_pressed).map_or(0.0, |given| given as f64 * GROWTH_FACTOR);
+    let is_pressed = |current: &u64| now >= *current as f64 * PRESSURE_THRESHOLD;
+    let pressed = current.filter(is_pressed).map_or(0.0, |current| current as f64 * GROWTH_FACTOR);
     let needed = recommended.max(now * SAFETY_FACTOR).max(pressed).ceil() as u64;
     bounds.clamp(needed.div_ceil(grain).saturating_mul(grain))
 }
 
 /// Returns the next limit if it changes. Records since when less would be sufficient.
 fn step(
-    given: Option<u64>,
+    current: Option<u64>,
     aim: u64,
     less: &mut Option<PendingShrink>,
     is_long: impl Fn(Moment) -> bool,
     now: Moment,
 ) -> Option<u64> {
-    if let Some(given) = given.filter(|given| aim >= *given) {
+    if let Some(current) = current.filter(|current| aim >= *current) {
         *less = None;
-        return exceeds_tolerance(given, aim).then_some(aim);
+        return exceeds_tolerance(current, aim).then_some(aim);
     }
-    if given.is_some_and(|given| !exceeds_tolerance(given, aim)) {
+    if current.is_some_and(|current| !exceeds_tolerance(current, aim)) {
         *less = None;
         return None;
     }
@@ -241,8 +241,8 @@ fn step(
     is_long(since).then_some(most)
 }
 
-fn exceeds_tolerance(given: u64, aim: u64) -> bool {
-    aim != given && given.abs_diff(aim) as f64 >= given as f64 * TOLERANCE
+fn exceeds_tolerance(current: u64, aim: u64) -> bool {
+    aim != current && current.abs_diff(aim) as f64 >= current as f64 * TOLERANCE
 }
 
 /// Returns the vertically scaled services of a revision.
@@ -262,8 +262,8 @@ pub fn carried_on(
 ) -> BTreeMap<ServiceName, Sizing> {
     let (moment, wall) = (Moment::default(), WallSeconds::default());
     let all = with_sizes(revision).map(|(service, vertical, deployment)| {
-        let began = Size::of(&deployment.container.resources);
-        let mut sizer = Sizer::resume(began, before.get(service), moment);
+        let start = Size::of(&deployment.container.resources);
+        let mut sizer = Sizer::resume(start, before.get(service), moment);
         sizer.heed(vertical, (moment, wall));
         (service.clone(), sizer.sizing(moment))
     });
@@ -280,7 +280,7 @@ pub fn needs(
     app: &AppName,
     service: &ServiceName,
 ) -> Result<Needs, String> {
-    let told = live_reports(view, app);
+    let reports = live_reports(view, app);
     let mut now = Peak { cpus: 0.0, memory: 0.0 };
     let mut n_ready = 0;
     for assignment in service_replicas(view.plans.get(app).copied(), service) {
@@ -288,13 +288,13 @@ pub fn needs(
             continue;
         }
         n_ready += 1;
-        let by_host = told.get(&assignment.host);
-        let measured = by_host.and_then(|told| {
-            let all = told.replicas.iter();
-            let mut mine = all.filter(|one| one.replica == assignment.replica);
-            mine.find(|one| one.generation == assignment.generation)
+        let by_host = reports.get(&assignment.host);
+        let measured = by_host.and_then(|report| {
+            let all = report.replicas.iter();
+            let mut own = all.filter(|replica| replica.replica == assignment.replica);
+            own.find(|replica| replica.generation == assignment.generation)
         });
-        let both = measured.and_then(|one| one.cpus.zip(one.memory));
+        let both = measured.and_then(|replica| replica.cpus.zip(replica.memory));
         let Some((cpus, memory)) = both.filter(|(cpus, memory)| is_valid_amount(*cpus, *memory))
         else {
             let index = assignment.replica.index;
@@ -305,7 +305,7 @@ pub fn needs(
     if n_ready == 0 {
         return Err("no replica is ready".to_owned());
     }
-    let peaks = peaks_of(&told, service);
+    let peaks = peaks_of(&reports, service);
     let peak = recommended(peaks.iter()).filter(|peak| is_valid_amount(peak.cpus, peak.memory));
     let Some(peak) = peak else {
         return Err("there are not enough measurements yet".to_owned());

@@ -15,19 +15,19 @@ const ENTRIES_MAX: usize = 16;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Window {
     /// How a relevant recommendation compares to later ones.
-    counts: Ordering,
-    kept: VecDeque<(Moment, u32)>,
+    ordering: Ordering,
+    samples: VecDeque<(Moment, u32)>,
 }
 
 impl Window {
     /// Returns the highest recommendation.
     pub(super) fn highest() -> Self {
-        Self { counts: Ordering::Greater, kept: VecDeque::new() }
+        Self { ordering: Ordering::Greater, samples: VecDeque::new() }
     }
 
     /// Returns the lowest recommendation.
     pub(super) fn lowest() -> Self {
-        Self { counts: Ordering::Less, kept: VecDeque::new() }
+        Self { ordering: Ordering::Less, samples: VecDeque::new() }
     }
 
     /// Restores stored recommendations.
@@ -41,27 +41,27 @@ impl Window {
 
     /// Adds a recommendation, and returns the one that applies within the last `window`.
     pub(super) fn push(&mut self, now: Moment, replicas: u32, window: Duration) -> u32 {
-        while self.kept.front().is_some_and(|(at, _)| now.since(*at) >= window) {
-            self.kept.pop_front();
+        while self.samples.front().is_some_and(|(at, _)| now.since(*at) >= window) {
+            self.samples.pop_front();
         }
         self.add(now, replicas);
-        self.kept.front().map_or(replicas, |(_, kept)| *kept)
+        self.samples.front().map_or(replicas, |(_, kept)| *kept)
     }
 
     /// Ignores everything before this point.
     pub(super) fn restart(&mut self, now: Moment, replicas: u32) {
-        self.kept.clear();
+        self.samples.clear();
         self.add(now, replicas);
     }
 
     fn add(&mut self, at: Moment, replicas: u32) {
-        while self.kept.back().is_some_and(|(_, kept)| kept.cmp(&replicas) != self.counts) {
-            self.kept.pop_back();
+        while self.samples.back().is_some_and(|(_, kept)| kept.cmp(&replicas) != self.ordering) {
+            self.samples.pop_back();
         }
-        self.kept.push_back((at, replicas));
-        if self.kept.len() > ENTRIES_MAX {
-            let most = self.kept.pop_front().map(|(_, replicas)| replicas);
-            if let (Some(next), Some(most)) = (self.kept.front_mut(), most) {
+        self.samples.push_back((at, replicas));
+        if self.samples.len() > ENTRIES_MAX {
+            let most = self.samples.pop_front().map(|(_, replicas)| replicas);
+            if let (Some(next), Some(most)) = (self.samples.front_mut(), most) {
                 next.1 = most;
             }
         }
@@ -70,7 +70,7 @@ impl Window {
     /// Returns the recommendations to store.
     pub(super) fn recommendations(&self, now: Moment) -> Vec<Advised> {
         let age = |at: Moment| u64::try_from(now.since(at).as_millis()).unwrap_or(u64::MAX);
-        let kept = self.kept.iter();
+        let kept = self.samples.iter();
         kept.map(|(at, replicas)| Advised { replicas: *replicas, age_ms: age(*at) }).collect()
     }
 }

@@ -14,11 +14,11 @@ use muster_model::{AppName, HostId, Moment};
 #[derive(Debug, Clone, Default)]
 pub(super) struct Acknowledgements {
     /// The latest applied plan by app and host, as far as reported.
-    told: BTreeMap<AppName, BTreeMap<HostId, u64>>,
+    applied: BTreeMap<AppName, BTreeMap<HostId, u64>>,
     /// Requests by other hosts.
-    wanted: BTreeMap<(AppName, HostId), (u64, SocketAddr)>,
+    requests: BTreeMap<(AppName, HostId), (u64, SocketAddr)>,
     /// The last request to the others and its time, by app.
-    asked: BTreeMap<AppName, (u64, Moment)>,
+    last_requested: BTreeMap<AppName, (u64, Moment)>,
     /// Increases with every confirmation.
     changes: u64,
 }
@@ -30,9 +30,9 @@ impl Acknowledgements {
     }
 
     fn record(&mut self, app: &AppName, host: &HostId, plan: u64) -> bool {
-        let told = self.told.entry(app.clone()).or_default().entry(host.clone()).or_default();
-        let is_news = *told < plan;
-        *told = plan.max(*told);
+        let acked = self.applied.entry(app.clone()).or_default().entry(host.clone()).or_default();
+        let is_news = *acked < plan;
+        *acked = plan.max(*acked);
         self.changes += u64::from(is_news);
         is_news
     }
@@ -40,9 +40,9 @@ impl Acknowledgements {
     /// Returns the latest plan that all `hosts` have applied, or 0 if one of them has not reported any.
     pub(super) fn lowest<'h>(&self, app: &AppName, hosts: impl Iterator<Item = &'h HostId>) -> u64 {
         // For most apps, no container is being stopped and there are no confirmations.
-        let Some(told) = self.told.get(app) else { return 0 };
-        let of = |host: &HostId| told.get(host).copied().unwrap_or_default();
-        hosts.map(of).min().unwrap_or_default()
+        let Some(acked) = self.applied.get(app) else { return 0 };
+        let acked_by = |host: &HostId| acked.get(host).copied().unwrap_or_default();
+        hosts.map(acked_by).min().unwrap_or_default()
     }
 }
 
@@ -56,8 +56,13 @@ impl Core {
     }
 
     /// Processes a host's request to be notified when our kernel has applied a plan.
-    pub(super) fn handle_ask_applied(&mut self, from: &HostId, address: SocketAddr, of: Applied) {
-        self.acknowledgements.wanted.insert((of.app, from.clone()), (of.plan, address));
+    pub(super) fn handle_ask_applied(
+        &mut self,
+        from: &HostId,
+        address: SocketAddr,
+        applied: Applied,
+    ) {
+        self.acknowledgements.requests.insert((applied.app, from.clone()), (applied.plan, address));
     }
 
     /// Returns true if the kernel's configuration is up to date.
@@ -82,31 +87,33 @@ impl Core {
     /// Asks all other hosts to confirm the plans for which stopping containers wait.
     pub(super) fn request_acks(&mut self, now: Now, out: &mut Vec<Effect>) {
         let leaving = self.machine.leaving();
-        self.acknowledgements.told.retain(|app, _| leaving.contains_key(app));
-        self.acknowledgements.asked.retain(|app, _| leaving.contains_key(app));
+        self.acknowledgements.applied.retain(|app, _| leaving.contains_key(app));
+        self.acknowledgements.last_requested.retain(|app, _| leaving.contains_key(app));
         for (app, plan) in leaving {
-            let asked = self.acknowledgements.asked.get(&app);
-            if asked.is_some_and(|(n, at)| *n >= plan && now.moment < *at + ACK_RETRY_INTERVAL) {
+            let requested = self.acknowledgements.last_requested.get(&app);
+            if requested.is_some_and(|(n, at)| *n >= plan && now.moment < *at + ACK_RETRY_INTERVAL)
+            {
                 continue;
             }
-            let told = self.acknowledgements.told.get(&app);
-            let has =
-                |host: &HostId| told.and_then(|told| told.get(host)).is_some_and(|n| *n >= plan);
-            let silent: Vec<HostId> = self.alive().filter(|host| !has(host)).cloned().collect();
+            let acked = self.acknowledgements.applied.get(&app);
+            let has_acked =
+                |host: &HostId| acked.and_then(|acked| acked.get(host)).is_some_and(|n| *n >= plan);
+            let silent: Vec<HostId> =
+                self.alive().filter(|host| !has_acked(host)).cloned().collect();
             for host in silent {
-                let of = Applied { app: app.clone(), plan };
-                self.send(&host, Message::AskApplied(of), out);
+                let applied = Applied { app: app.clone(), plan };
+                self.send(&host, Message::AskApplied(applied), out);
             }
-            self.acknowledgements.asked.insert(app, (plan, now.moment));
+            self.acknowledgements.last_requested.insert(app, (plan, now.moment));
         }
     }
 
     /// Notifies the hosts that wait for our kernel to apply a plan.
     pub(super) fn send_acks(&mut self, out: &mut Vec<Effect>) {
-        if self.acknowledgements.wanted.is_empty() || !self.is_network_applied() {
+        if self.acknowledgements.requests.is_empty() || !self.is_network_applied() {
             return;
         }
-        let wanted = std::mem::take(&mut self.acknowledgements.wanted);
+        let wanted = std::mem::take(&mut self.acknowledgements.requests);
         for ((app, host), (plan, address)) in wanted {
             match self.state.plan(&app).map(|ours| ours.number) {
                 Some(ours) if ours >= plan => {
@@ -114,7 +121,7 @@ impl Core {
                     out.push(Effect::Send { to: host, address, message });
                 }
                 Some(_) | None => {
-                    self.acknowledgements.wanted.insert((app, host), (plan, address));
+                    self.acknowledgements.requests.insert((app, host), (plan, address));
                 }
             }
         }

@@ -24,11 +24,11 @@ impl Core {
     }
 
     /// Asks a host to compare its state with this one's.
-    pub(super) fn begin_exchange(&self, to: &HostId, news: MemberDetail, out: &mut Vec<Effect>) {
+    pub(super) fn begin_exchange(&self, to: &HostId, detail: MemberDetail, out: &mut Vec<Effect>) {
         if self.is_large() {
             self.send(to, Message::Summary(self.summary_with_parts()), out);
         } else {
-            self.send_digest(to, news, &Parts::default(), true, out);
+            self.send_digest(to, detail, &Parts::default(), true, out);
         }
     }
 
@@ -58,9 +58,9 @@ impl Core {
         } else if self.is_large() {
             self.send(from, Message::Summary(self.summary_with_parts()), out);
         } else {
-            let news =
+            let detail =
                 if theirs.members == ours.members { MemberDetail::None } else { MemberDetail::All };
-            self.send_digest(from, news, &Parts::default(), true, out);
+            self.send_digest(from, detail, &Parts::default(), true, out);
         }
     }
 
@@ -76,7 +76,7 @@ impl Core {
         let parts = &digest.parts;
         let differs = self.member_hash(parts) != digest.members;
         let untold = digest.news.is_empty();
-        let news = if differs { MemberDetail::All } else { MemberDetail::None };
+        let detail = if differs { MemberDetail::All } else { MemberDetail::None };
         match self.state.differences(digest) {
             Some(have) => {
                 self.send(from, Message::Have(have), out);
@@ -87,7 +87,7 @@ impl Core {
             None => {
                 self.mark_synced(now, from);
                 if digest.answer || (differs && untold) {
-                    self.send_digest(from, news, parts, differs && untold, out);
+                    self.send_digest(from, detail, parts, differs && untold, out);
                 }
             }
         }
@@ -125,16 +125,16 @@ impl Core {
     fn send_digest(
         &self,
         to: &HostId,
-        news: MemberDetail,
+        detail: MemberDetail,
         parts: &Parts,
         answer: bool,
         out: &mut Vec<Effect>,
     ) {
-        let news = match news {
+        let updates = match detail {
             MemberDetail::All => self.membership.news(),
             MemberDetail::None => Vec::new(),
         };
-        let digest = self.state.digest(self.member_hash(parts), news, answer);
+        let digest = self.state.digest(self.member_hash(parts), updates, answer);
         self.send(to, Message::Digest(digest.restricted_to(parts)), out);
     }
 }

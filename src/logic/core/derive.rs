@@ -49,8 +49,8 @@ impl Core {
     fn planners(&self) -> Vec<&HostId> {
         let live = || self.not_dead().chain([&self.me]);
         let aside = self.state.stepped_aside();
-        let able: Vec<&HostId> = live().filter(|host| !aside.contains(*host)).collect();
-        if able.is_empty() { live().collect() } else { able }
+        let eligible: Vec<&HostId> = live().filter(|host| !aside.contains(*host)).collect();
+        if eligible.is_empty() { live().collect() } else { eligible }
     }
 
     /// Derives everything that follows from the current state.
@@ -222,13 +222,13 @@ impl Core {
             return apps.clone();
         }
         let planners = self.planners();
-        let mine = self
+        let own = self
             .state
             .apps()
             .filter(|app| coordinator(app, planners.iter().copied()) == Some(&self.me));
-        let mine: Vec<AppName> = mine.cloned().collect();
-        self.coordinators = Some((stamp, mine.clone()));
-        mine
+        let own: Vec<AppName> = own.cloned().collect();
+        self.coordinators = Some((stamp, own.clone()));
+        own
     }
 
     /// Derives the operations that bring this host to the state in the plans.
@@ -259,7 +259,7 @@ impl Core {
         let around = (&view, &self.membership, settled);
         let voters = self.fence.apply(now.moment, around, machine.seen(), &mut desired);
         let kept_out = desired.iter().filter(|item| item.kept_out.is_some());
-        self.fence.kept_out = kept_out.map(|item| item.assignment.replica.clone()).collect();
+        self.fence.fenced = kept_out.map(|item| item.assignment.replica.clone()).collect();
         let mut spared = None;
         if settled {
             let mut known = known_apps(&view, machine.seen());
@@ -313,9 +313,9 @@ impl Core {
         statuses: BTreeMap<AppName, Vec<ReplicaStatus>>,
         out: &mut Vec<Effect>,
     ) {
-        let told = self.state.apps_told_of();
+        let reported = self.state.apps_told_of();
         let is_over = |app: &AppName| !statuses.contains_key(app) && !self.state.is_ignored(app);
-        for app in told.into_iter().filter(is_over).collect::<Vec<_>>() {
+        for app in reported.into_iter().filter(is_over).collect::<Vec<_>>() {
             let record = self.state.withdraw(RecordKey::Replicas(app));
             self.write_record(record, out);
         }

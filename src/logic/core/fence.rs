@@ -44,15 +44,15 @@ pub(super) struct Fence {
     /// Whether it was ever open.
     was_open: bool,
     /// Since when a majority has answered.
-    contact: Option<Moment>,
+    quorum_since: Option<Moment>,
     /// All members, including this host.
     members: BTreeSet<HostId>,
     /// Earlier sets of members, and when they were replaced.
     former: Vec<(Moment, BTreeSet<HostId>)>,
     /// Time of the next check.
-    again: Option<Moment>,
+    next_check: Option<Moment>,
     /// Replicas that may not start, because another host may write to their data.
-    pub(super) kept_out: BTreeSet<ReplicaId>,
+    pub(super) fenced: BTreeSet<ReplicaId>,
 }
 
 /// What is known about a volume that a replica writes to.
@@ -74,7 +74,7 @@ impl Fence {
 
     /// Returns the time of the next check, if this host has such services.
     pub(super) fn next_deadline(&self) -> Option<Moment> {
-        self.again
+        self.next_check
     }
 
     /// Stops replicas that may not write. Returns the members to report, whose majority can decide on a takeover.
@@ -87,7 +87,7 @@ impl Fence {
     ) -> BTreeSet<HostId> {
         let guards: Vec<Option<Guard>> =
             desired.iter().map(|item| guard(view, seen, item)).collect();
-        self.again = None;
+        self.next_check = None;
         if guards.iter().all(Option::is_none) {
             return BTreeSet::new();
         }
@@ -114,12 +114,12 @@ impl Fence {
                 "another host has taken over its volume"
             } else if self.is_open || self.was_open && !is_auto || may_go_on {
                 continue;
-            } else if guard.is_shared && self.contact.is_some() {
+            } else if guard.is_shared && self.quorum_since.is_some() {
                 "checking that no other host has taken over"
             } else if guard.is_shared {
                 "waiting for contact to more than half of the hosts, as another one may write to its \
                  files; bring them back, or remove lost ones with `muster node rm --force`"
-            } else if self.contact.is_some() {
+            } else if self.quorum_since.is_some() {
                 "checking that no other host has taken over its volume"
             } else {
                 "waiting for contact to more than half of the hosts: one may have taken over its \
@@ -181,9 +181,10 @@ impl Fence {
     fn evaluate(&mut self, now: Moment, membership: &Membership, settled: bool, any_runs: bool) {
         let last = self.last_contact(now, membership);
         let is_there = last.is_some_and(|last| now.since(last) < CONTACT_TIMEOUT);
-        self.contact = self.contact.filter(|_| is_there).or(is_there.then_some(now));
+        self.quorum_since = self.quorum_since.filter(|_| is_there).or(is_there.then_some(now));
         let is_alone = self.members.len() == 1;
-        let is_steady = self.contact.is_some_and(|since| now.since(since) >= STABLE_CONTACT_PERIOD);
+        let is_steady =
+            self.quorum_since.is_some_and(|since| now.since(since) >= STABLE_CONTACT_PERIOD);
         self.is_open = match self.is_open {
             true => !self.has_lost_quorum(now, membership),
             false => settled && (is_alone || is_steady),
@@ -195,7 +196,7 @@ impl Fence {
         // A container that survived the agent shows that the host was not off.
         self.was_open |= self.is_open || any_runs || settled && was_there;
         let lost = last.filter(|_| self.is_open).map(|last| last + ISOLATION_TIMEOUT);
-        self.again = Some(lost.unwrap_or_default().max(now + POLL_INTERVAL));
+        self.next_check = Some(lost.unwrap_or_default().max(now + POLL_INTERVAL));
     }
 }
 

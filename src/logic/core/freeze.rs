@@ -31,7 +31,7 @@ pub(super) fn freeze(
     if frozen.is_empty() {
         return;
     }
-    let here = view.hosts.get(view.me).map(|host| (view.me, host.facts));
+    let local_host = view.hosts.get(view.me).map(|host| (view.me, host.facts));
     for item in desired {
         let replica = &item.assignment.replica;
         let revision = view.state.revision(&replica.app, &item.assignment.revision);
@@ -39,7 +39,7 @@ pub(super) fn freeze(
         let runs = seen.containers.iter().any(|container| {
             container.replica == *replica && container.state == ContainerState::Running
         });
-        let values = revision.volume_values(replica, &item.deployment, here);
+        let values = revision.volume_values(replica, &item.deployment, local_host);
         let is_frozen = item.deployment.mounts().any(|mount| {
             let MountSource::Volume { name, .. } = &mount.source else { return false };
             let volume = revision.volumes.get(name).and_then(|spec| match &values {
@@ -53,13 +53,13 @@ pub(super) fn freeze(
             })
         });
         let is_run = view.plans.get(&replica.app).is_some_and(|plan| plan.run(replica).is_some());
-        let ends = is_run || item.deployment.is_one_shot();
+        let exits = is_run || item.deployment.is_one_shot();
         let has_begun = seen.containers.iter().any(|container| {
             let is_retried =
                 matches!(container.state, ContainerState::Exited { code, .. } if code != 0);
             container.replica == *replica && !is_retried
         });
-        if is_frozen && !(ends && has_begun) {
+        if is_frozen && !(exits && has_begun) {
             item.keep_stopped(None);
         }
     }
@@ -93,7 +93,7 @@ mod tests {
             freeze(&mut all, view, &seen, &frozen);
             let held = all.iter().filter(|one| one.hold.is_some());
             let replicas = held.map(|one| &one.assignment.replica);
-            replicas.map(|one| format!("{}/{}", one.service, one.index)).collect()
+            replicas.map(|id| format!("{}/{}", id.service, id.index)).collect()
         })
     }
 

@@ -48,7 +48,7 @@ impl Core {
             |(replica, _)| {
                 let plan = view.plans.get(&replica.app);
                 let mut assigned = plan.into_iter().flat_map(|plan| plan.of_replica(replica));
-                assigned.next().is_none_or(|one| may_mount(&view, one, volume))
+                assigned.next().is_none_or(|assignment| may_mount(&view, assignment, volume))
             },
         )
     }
@@ -59,15 +59,15 @@ impl Core {
         let own = self.state.standbys_of(&self.me);
         let back = self.state.plans().flat_map(|plan| {
             let all = plan.takeovers.iter();
-            all.filter(|(volume, one)| {
-                one.supersedes(&self.me) && plan.pins.get(*volume) == Some(&self.me)
+            all.filter(|(volume, takeover)| {
+                takeover.supersedes(&self.me) && plan.pins.get(*volume) == Some(&self.me)
             })
         });
-        let open = back.filter(|(volume, one)| {
-            own.and_then(|own| own.done.get(*volume)).is_none_or(|done| *done < one.number)
+        let open = back.filter(|(volume, takeover)| {
+            own.and_then(|own| own.done.get(*volume)).is_none_or(|done| *done < takeover.number)
         });
         let open: Vec<(String, u64)> =
-            open.map(|(volume, one)| (volume.clone(), one.number)).collect();
+            open.map(|(volume, takeover)| (volume.clone(), takeover.number)).collect();
         self.update_standbys(out, |report| report.done.extend(open));
     }
 

@@ -21,8 +21,8 @@ impl Core {
         if let Some(fleet) = fleet {
             self.publish_record(RecordKey::Fleet, &Fact::Fleet(Box::new(fleet)), out);
         }
-        for one in follow {
-            match one {
+        for action in follow {
+            match action {
                 FleetAction::Ask(ask) => out.push(Effect::Provide(ask)),
                 FleetAction::Want(host, availability) => self.set_desired(host, availability, out),
                 FleetAction::Remove(host) => {

@@ -39,8 +39,8 @@ impl Core {
                 None => true,
                 Some(from) => !only_own && *from != host,
             };
-            for (_, news) in outbox.iter().filter(|(from, _)| is_for_it(from)) {
-                all.extend(news.clone());
+            for (_, pending) in outbox.iter().filter(|(from, _)| is_for_it(from)) {
+                all.extend(pending.clone());
             }
             if all.is_empty() {
                 continue;

@@ -81,16 +81,16 @@ fn undecided<'a>(view: &ClusterView<'a>, plan: &'a Plan) -> Vec<&'a Assignment> 
     if plan.intent != Intent::Run {
         return Vec::new();
     }
-    let place = |a: &'a Assignment| (&a.replica, a.generation, &a.spec_hash);
-    let mine = |a: &&'a Assignment| a.host == *view.me;
-    let mut known: BTreeSet<_> = plan.assignments.iter().filter(mine).map(place).collect();
+    let key_of = |a: &'a Assignment| (&a.replica, a.generation, &a.spec_hash);
+    let is_local = |a: &&'a Assignment| a.host == *view.me;
+    let mut known: BTreeSet<_> = plan.assignments.iter().filter(is_local).map(key_of).collect();
     // While our disk rejects writes, other hosts do not know the plans made here, and their plans ignore them.
     let keeps_plans_back = view.state.stepped_aside().contains(view.me);
     let theirs = view.rivals(plan).filter(|theirs| theirs.intent == Intent::Run);
     let theirs = theirs.filter(|theirs| !(keeps_plans_back && theirs.coordinator == *view.me));
     let theirs = theirs.flat_map(|theirs| theirs.assignments.iter().chain(&theirs.away));
-    let all = plan.away.iter().chain(theirs).filter(mine);
-    all.filter(|assignment| known.insert(place(assignment))).collect()
+    let all = plan.away.iter().chain(theirs).filter(is_local);
+    all.filter(|assignment| known.insert(key_of(assignment))).collect()
 }
 
 /// Returns what the plans say about every app and about the replicas whose containers exist on this host.
@@ -98,11 +98,11 @@ pub(super) fn known_apps(
     view: &ClusterView<'_>,
     seen: &Observation,
 ) -> BTreeMap<AppName, KnownApp> {
-    let here = seen.containers.iter().chain(&seen.steps).map(|container| &container.replica);
-    let here: BTreeSet<&ReplicaId> = here.collect();
+    let local = seen.containers.iter().chain(&seen.steps).map(|container| &container.replica);
+    let local: BTreeSet<&ReplicaId> = local.collect();
     let known = view.plans.iter().map(|(app, plan)| {
         let mut generations = BTreeMap::new();
-        for replica in here.iter().filter(|replica| replica.app == **app) {
+        for replica in local.iter().filter(|replica| replica.app == **app) {
             let planned = plan.of_replica(replica).iter().map(|assignment| assignment.generation);
             // They are removed like those of an older plan.
             let given_up = plan.given_up.get(&replica.service);
@@ -205,8 +205,8 @@ impl ReplicaBuilder<'_, '_> {
         if step.is_none() {
             size_spec(&mut container, desired.size, desired.capacity);
         }
-        let here = self.view.hosts.get(self.view.me).map(|host| (self.view.me, host.facts));
-        if let Some(values) = desired.deployment.template_values(app, replica.index, here) {
+        let local_host = self.view.hosts.get(self.view.me).map(|host| (self.view.me, host.facts));
+        if let Some(values) = desired.deployment.template_values(app, replica.index, local_host) {
             values.fill_container(&mut container);
         }
         let first = replica_name(app, &replica.service, 1);
@@ -249,8 +249,8 @@ impl ReplicaBuilder<'_, '_> {
     ) -> BTreeMap<String, VolumeSpec> {
         let wanted = deployment.volumes();
         let wanted = revision.volumes.iter().filter(|(key, _)| wanted.contains(key.as_str()));
-        let here = self.view.hosts.get(self.view.me).map(|host| (self.view.me, host.facts));
-        let values = revision.volume_values(replica, deployment, here);
+        let local_host = self.view.hosts.get(self.view.me).map(|host| (self.view.me, host.facts));
+        let values = revision.volume_values(replica, deployment, local_host);
         let fill = |spec: &VolumeSpec| match &values {
             Some(values) => values.fill_volume(spec),
             None => spec.clone(),
@@ -285,13 +285,13 @@ impl ReplicaBuilder<'_, '_> {
     ) -> Result<Vec<(DeviceRequest, Vec<HostDevice>)>, Failure> {
         let requests = &desired.deployment.container.device_requests;
         // A coordinator with an older version made the plan. The next plan of a newer one assigns them.
-        let given = desired.devices.ok_or_else(|| "no device was assigned to it".to_owned())?;
+        let granted = desired.devices.ok_or_else(|| "no device was assigned to it".to_owned())?;
         let ours = self.view.hosts.get(self.view.me).map(|host| &host.facts.inventory.devices);
         let find = |id: &String| {
             let device = ours.and_then(|ours| ours.iter().find(|device| device.id == *id));
             device.cloned().ok_or_else(|| Failure::from(format!("device `{id}` no longer exists")))
         };
-        let both = requests.iter().zip(given).map(|(request, ids)| {
+        let both = requests.iter().zip(granted).map(|(request, ids)| {
             let devices: Result<Vec<HostDevice>, Failure> = ids.iter().map(find).collect();
             Ok((request.clone(), devices?))
         });
@@ -310,8 +310,8 @@ impl ReplicaBuilder<'_, '_> {
     }
 
     fn block(&mut self, app: &AppName, network: &NetworkName) -> Result<Ipv4Net, Failure> {
-        let place = (app.clone(), network.clone());
-        if let Some(subnet) = self.blocks.get(&place) {
+        let key = (app.clone(), network.clone());
+        if let Some(subnet) = self.blocks.get(&key) {
             return Ok(*subnet);
         }
         let used: BTreeSet<Ipv4Net> = self.blocks.values().copied().collect();
@@ -319,7 +319,7 @@ impl ReplicaBuilder<'_, '_> {
             free_block(self.subnet, &used, self.n_containers(app, network)).ok_or_else(|| {
                 format!("this host has no free addresses: it has {} networks", used.len())
             })?;
-        self.blocks.insert(place, subnet);
+        self.blocks.insert(key, subnet);
         let write =
             StoreWrite::Block(NetworkBlock { app: app.clone(), network: network.clone(), subnet });
         self.out.push(Effect::Persist { write, durable: true });

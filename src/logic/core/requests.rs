@@ -37,15 +37,15 @@ impl Core {
             let plan = self.state.plan(app)?;
             plan.asked.get(&self.me).copied()
         };
-        let mine = self.state.facts_of(&self.me).filter_map(|(key, fact)| match (key, fact) {
+        let own = self.state.facts_of(&self.me).filter_map(|(key, fact)| match (key, fact) {
             (RecordKey::Asked(app), Fact::Asked(requests)) => Some((app, requests)),
             (_, _) => None,
         });
-        let left: Vec<(AppName, Vec<RunRequest>)> = mine
+        let left: Vec<(AppName, Vec<RunRequest>)> = own
             .filter_map(|(app, requests)| {
                 let answered = answered(app)?;
                 let left: Vec<RunRequest> =
-                    requests.iter().filter(|one| one.number > answered).cloned().collect();
+                    requests.iter().filter(|request| request.number > answered).cloned().collect();
                 (left.len() < requests.len()).then(|| (app.clone(), left))
             })
             .collect();

@@ -19,10 +19,10 @@ const AT_LIMIT_REASON: &str = "the limits of the project leave no room to grow";
 /// State of the coordinator between decisions.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Scalers {
-    of: BTreeMap<(AppName, ServiceName), Scaler>,
-    sizers: BTreeMap<(AppName, ServiceName), Sizer>,
+    horizontal: BTreeMap<(AppName, ServiceName), Scaler>,
+    vertical: BTreeMap<(AppName, ServiceName), Sizer>,
     /// The last plan of another coordinator from which the state was restored, by app.
-    heard: BTreeMap<AppName, (HostId, u64)>,
+    restored_from: BTreeMap<AppName, (HostId, u64)>,
 }
 
 impl Core {
@@ -61,23 +61,23 @@ impl Core {
         // Another coordinator made decisions in the meantime, so continue from its results.
         let foreign = previous.filter(|plan| plan.coordinator != self.me);
         if let Some(foreign) = foreign.map(|plan| (plan.coordinator.clone(), plan.number))
-            && scalers.heard.get(app) != Some(&foreign)
+            && scalers.restored_from.get(app) != Some(&foreign)
         {
             scalers.forget(app);
-            scalers.heard.insert(app.clone(), foreign);
+            scalers.restored_from.insert(app.clone(), foreign);
         }
-        let is_there = |of: &AppName, service: &ServiceName| {
-            of != app || with_rules(revision).any(|(known, ..)| known == service)
+        let is_there = |name: &AppName, service: &ServiceName| {
+            name != app || with_rules(revision).any(|(known, ..)| known == service)
         };
-        scalers.of.retain(|(of, service), _| is_there(of, service));
+        scalers.horizontal.retain(|(of, service), _| is_there(of, service));
         let both = (now.moment, now.wall);
         let (mut scalings, mut again) = (BTreeMap::new(), self.plan_again);
         for (service, rules, replicas) in with_rules(revision) {
-            let place = (app.clone(), service.clone());
+            let key = (app.clone(), service.clone());
             let before = previous.and_then(|plan| plan.scalings.get(service));
             let scaler = scalers
-                .of
-                .entry(place)
+                .horizontal
+                .entry(key)
                 .or_insert_with(|| scaler(rules, replicas, before, now.moment));
             scaler.heed(rules, both);
             if scaler.target() == 0 && is_awaited(&view, app, service) {
@@ -103,8 +103,8 @@ impl Core {
 
 impl Scalers {
     fn forget(&mut self, app: &AppName) {
-        self.of.retain(|(of, _), _| of != app);
-        self.sizers.retain(|(of, _), _| of != app);
+        self.horizontal.retain(|(of, _), _| of != app);
+        self.vertical.retain(|(of, _), _| of != app);
     }
 
     /// Makes pending vertical scaling decisions. `again` is the time of the next one.
@@ -116,27 +116,27 @@ impl Scalers {
         previous: Option<&Plan>,
         again: &mut Option<Moment>,
     ) -> BTreeMap<ServiceName, Sizing> {
-        let is_there = |of: &AppName, service: &ServiceName| {
-            of != app || with_sizes(revision).any(|(known, ..)| known == service)
+        let is_there = |name: &AppName, service: &ServiceName| {
+            name != app || with_sizes(revision).any(|(known, ..)| known == service)
         };
-        self.sizers.retain(|(of, service), _| is_there(of, service));
+        self.vertical.retain(|(of, service), _| is_there(of, service));
         let both = (now.moment, now.wall);
         let mut sizes = BTreeMap::new();
         let mut limited = previous.and_then(|plan| {
             Some((Quota::of(view.state, app)?, quota::used(view.state, plan), plan))
         });
         for (service, vertical, deployment) in with_sizes(revision) {
-            let began = Size::of(&deployment.container.resources);
+            let start = Size::of(&deployment.container.resources);
             let before = previous.and_then(|plan| plan.sizes.get(service));
-            let resumed = || Sizer::resume(began, before, now.moment);
-            let place = (app.clone(), service.clone());
-            let sizer = self.sizers.entry(place).or_insert_with(resumed);
-            if sizer.began() != began {
+            let resumed = || Sizer::resume(start, before, now.moment);
+            let key = (app.clone(), service.clone());
+            let sizer = self.vertical.entry(key).or_insert_with(resumed);
+            if sizer.began() != start {
                 *sizer = resumed();
             }
-            let given = sizer.given();
+            let current = sizer.given();
             let narrowed = limited.map_or(*vertical, |(quota, used, plan)| {
-                quota.narrow(used, *vertical, given, quota::assigned(plan, service))
+                quota.narrow(used, *vertical, current, quota::assigned(plan, service))
             });
             sizer.heed(&narrowed, both);
             if sizer.next() <= now.moment {
@@ -144,7 +144,8 @@ impl Scalers {
             }
             if let Some((_, used, plan)) = &mut limited {
                 // The next service only gets what this one has left.
-                let [before, after] = [given, sizer.given()].map(|size| Cost::of(deployment, size));
+                let [before, after] =
+                    [current, sizer.given()].map(|size| Cost::of(deployment, size));
                 let growth = after.zip_with(before, u64::saturating_sub);
                 *used = [*used, growth.times(quota::assigned(plan, service))].into_iter().sum();
             }

@@ -26,7 +26,7 @@ pub(super) fn writer(
         && item.deployment.is_one_shot()
         && states(seen, item).any(|state| state.exit_code() == Some(0));
     // Standby copies decide where such a service continues.
-    let has_copies = groups(revision).iter().any(|one| writes(revision, &item.deployment, one));
+    let has_copies = groups(revision).iter().any(|group| writes(revision, &item.deployment, group));
     (!item.assignment.is_over() && !has_completed && !has_copies).then_some(writer)
 }
 
@@ -34,8 +34,9 @@ fn states<'s>(
     seen: &'s Observation,
     item: &'s Desired<'_>,
 ) -> impl Iterator<Item = &'s ContainerState> {
-    let own = seen.containers.iter().filter(|one| {
-        one.replica == item.assignment.replica && one.generation == item.assignment.generation
+    let own = seen.containers.iter().filter(|container| {
+        container.replica == item.assignment.replica
+            && container.generation == item.assignment.generation
     });
     own.map(|container| &container.state)
 }
@@ -78,7 +79,9 @@ impl Core {
         let (state, app) = (&self.state, &replica.app);
         let assigned = state.plan(app).and_then(|plan| {
             let mut all = plan.of_replica(replica).iter();
-            let own = all.find(|one| one.host == self.me && one.generation == generation)?;
+            let own = all.find(|assignment| {
+                assignment.host == self.me && assignment.generation == generation
+            })?;
             Some((state.revision(app, &own.revision)?, spec_of(state, plan, own)?))
         });
         // A rollout can go back to a revision from before the share was known.
@@ -91,7 +94,7 @@ impl Core {
             return Ok(BTreeSet::new());
         }
         let Some((revision, deployment)) =
-            assigned.filter(|_| !self.fence.kept_out.contains(replica))
+            assigned.filter(|_| !self.fence.fenced.contains(replica))
         else {
             return Err(Failure::waiting("it may not start on this host now".to_owned()));
         };

@@ -26,9 +26,9 @@ pub enum StandbyEvent {
 }
 
 impl Core {
-    pub(super) fn handle_standby(&mut self, news: StandbyEvent, out: &mut Vec<Effect>) {
+    pub(super) fn handle_standby(&mut self, event: StandbyEvent, out: &mut Vec<Effect>) {
         let mut report = self.state.standbys_of(&self.me).cloned().unwrap_or_default();
-        match news {
+        match event {
             StandbyEvent::Copied(name, copy) => _ = report.copies.insert(name, copy),
             StandbyEvent::Removed(name) => _ = report.copies.remove(&name),
             StandbyEvent::TookOver(volumes, number) => {
@@ -48,8 +48,10 @@ impl Core {
                 report.handed_over.remove(&volume);
                 // Earlier takeovers concern the copy that this one replaces.
                 let takeovers = self.state.plans().filter_map(|plan| plan.takeovers.get(&volume));
-                let last =
-                    takeovers.map(|one| one.number).chain(report.done.get(&volume).copied()).max();
+                let last = takeovers
+                    .map(|takeover| takeover.number)
+                    .chain(report.done.get(&volume).copied())
+                    .max();
                 report.done.extend(last.map(|number| (volume, number)));
             }
         }

@@ -14,10 +14,10 @@ impl Core {
     /// Returns the subnet to which this host has to move, because another live host has the same one and keeps it. The
     /// host with the higher id keeps it: packets of all other hosts already go there.
     pub fn next_subnet(&self) -> Option<Ipv4Net> {
-        let mine = self.facts.subnet;
+        let own_subnet = self.facts.subnet;
         let others = || self.state.hosts().filter(|(host, _)| **host != self.me);
         let keeps = |(host, facts): (&HostId, &HostFacts)| {
-            facts.subnet == mine
+            facts.subnet == own_subnet
                 && self.membership.liveness(host) == Liveness::Alive
                 && (!facts.yields_subnet || *host > self.me)
         };

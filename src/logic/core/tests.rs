@@ -242,12 +242,12 @@ fn removed_host_is_ignored_and_notified() {
     assert!(core.membership.members().is_empty());
     let out = handle(&mut core, 11, from(2, ping(Vec::new())));
     assert!(core.membership.members().is_empty());
-    let told = out.iter().any(|effect| {
+    let was_sent = out.iter().any(|effect| {
         let Effect::Send { to, message: Message::Delta(delta), .. } = effect else { return false };
         *to == host(2)
             && delta.records.iter().any(|record| record.key == RecordKey::Removed(host(2)))
     });
-    assert!(told, "{out:?}");
+    assert!(was_sent, "{out:?}");
 }
 
 #[test]
@@ -302,7 +302,7 @@ fn operator_is_persisted_gossiped_and_revocable_from_any_host() {
         }
         _ => false,
     };
-    let told = |effect: &Effect| match effect {
+    let is_sent = |effect: &Effect| match effect {
         Effect::Send { to, message: Message::Delta(delta), .. } => {
             *to == host(2)
                 && delta.records.iter().any(|record| record.key == RecordKey::Operator(id.clone()))
@@ -310,7 +310,7 @@ fn operator_is_persisted_gossiped_and_revocable_from_any_host() {
         _ => false,
     };
     let position = |is: &dyn Fn(&Effect) -> bool| out.iter().position(is);
-    assert!(position(&kept).unwrap() < position(&told).unwrap(), "{out:?}");
+    assert!(position(&kept).unwrap() < position(&is_sent).unwrap(), "{out:?}");
     // An operator admitted by the other host remains after that host is removed.
     let record = Record {
         owner: host(2),
@@ -345,22 +345,22 @@ fn row_32_plan_is_acknowledged_only_after_the_kernel_applies_it() {
     });
     let network = network.expect("a new App is news to the kernel");
     let plan = core.state().plan(&app).expect("it is planned").number;
-    let told = |out: &[Effect]| {
+    let has_ack = |out: &[Effect]| {
         let answer = |effect: &Effect| {
             matches!(effect, Effect::Send { to, message: Message::Applied(applied), .. }
                 if *to == host(2) && applied.plan >= plan && applied.app == app)
         };
         out.iter().any(answer)
     };
-    let ask = |plan| from(2, Message::AskApplied(Applied { app: app.clone(), plan }));
-    assert!(!told(&handle(&mut core, 7, ask(plan))), "the rules are not in place yet");
+    let ack_request = |plan| from(2, Message::AskApplied(Applied { app: app.clone(), plan }));
+    assert!(!has_ack(&handle(&mut core, 7, ack_request(plan))), "the rules are not in place yet");
     let in_place = |network: &NetworkIntent| Event::InPlace(Box::new(network.clone()));
     let old = NetworkIntent { services: BTreeMap::new(), ..network.clone() };
-    assert!(!told(&handle(&mut core, 8, in_place(&old))), "these are older ones");
-    assert!(told(&handle(&mut core, 9, in_place(&network))));
-    assert!(!told(&handle(&mut core, 10, Event::Timer)), "once is enough");
-    assert!(told(&handle(&mut core, 11, ask(plan))), "whoever asks again is told again");
-    assert!(!told(&handle(&mut core, 12, ask(plan + 1))), "that Plan has not come");
+    assert!(!has_ack(&handle(&mut core, 8, in_place(&old))), "these are older ones");
+    assert!(has_ack(&handle(&mut core, 9, in_place(&network))));
+    assert!(!has_ack(&handle(&mut core, 10, Event::Timer)), "once is enough");
+    assert!(has_ack(&handle(&mut core, 11, ack_request(plan))), "whoever asks again is told again");
+    assert!(!has_ack(&handle(&mut core, 12, ack_request(plan + 1))), "that Plan has not come");
 }
 
 #[test]
@@ -384,24 +384,24 @@ fn host_fits_more_networks_than_equal_sized_blocks_allow() {
 
 #[test]
 fn restarted_agent_accepts_clients_as_before_until_synced() {
-    let said = |core: &Core| {
+    let reported = |core: &Core| {
         let mut facts = core.state.facts_of(&core.me);
         facts.find_map(|(_, fact)| Some(fact.as_host()?.own_addresses.clone()))
     };
     let mut core = start(&[]);
     handle(&mut core, 2, Event::Observed(Observation::default()));
-    assert_eq!(said(&core), Some(None));
+    assert_eq!(reported(&core), Some(None));
     let own = Some(BTreeSet::from([Ipv4Addr::new(192, 0, 2, 1)]));
     handle(&mut core, 3, Event::OwnAddresses(own.clone()));
-    assert_eq!(said(&core), Some(own.clone()));
+    assert_eq!(reported(&core), Some(own.clone()));
     let records = core.state.records().cloned().collect();
     let pool = "10.208.0.0/12".parse().unwrap();
     let start = Start { epoch: 2, records, ..Start::new(host(1), pool, facts(1)) };
     let mut core = Core::new(at(1), start);
     handle(&mut core, 2, Event::Observed(Observation::default()));
-    assert_eq!(said(&core), Some(own));
+    assert_eq!(reported(&core), Some(own));
     handle(&mut core, 3, Event::OwnAddresses(None));
-    assert_eq!(said(&core), Some(None));
+    assert_eq!(reported(&core), Some(None));
 }
 
 #[test]

@@ -23,13 +23,13 @@ impl Core {
             for (_, fact) in self.state.facts_of(owner) {
                 let Fact::Replicas(statuses) = fact else { continue };
                 for status in statuses.iter().filter(|status| status.ready) {
-                    let place = (status.replica.clone(), status.generation);
+                    let key = (status.replica.clone(), status.generation);
                     let mut spec = DefaultHasher::new();
                     status.spec_hash.hash(&mut spec);
                     let spec = spec.finish();
-                    let since = known.get(&place).filter(|(_, known)| *known == spec);
+                    let since = known.get(&key).filter(|(_, known)| *known == spec);
                     let since = since.map_or(now, |(since, _)| *since);
-                    ready.since.insert(place, (since, spec));
+                    ready.since.insert(key, (since, spec));
                 }
             }
         }
@@ -42,17 +42,17 @@ impl Core {
         let mut after = Watched { ready, engine_away, ..Watched::default() };
         for plan in self.state.plans() {
             for (new, _) in plan.moves() {
-                let place = (new.replica.clone(), new.generation);
-                let since = before.moving.get(&place).copied().unwrap_or(now);
-                after.moving.insert(place, since);
+                let key = (new.replica.clone(), new.generation);
+                let since = before.moving.get(&key).copied().unwrap_or(now);
+                after.moving.insert(key, since);
             }
             let all = plan.setbacks.iter().flat_map(|(service, hosts)| {
                 hosts.iter().map(move |(host, setback)| (service, host, setback.times))
             });
             for (service, host, times) in all {
-                let place = (plan.app.clone(), service.clone(), host.clone(), times);
-                let since = before.set_back.get(&place).copied().unwrap_or(now);
-                after.set_back.insert(place, since);
+                let key = (plan.app.clone(), service.clone(), host.clone(), times);
+                let since = before.set_back.get(&key).copied().unwrap_or(now);
+                after.set_back.insert(key, since);
             }
         }
         self.watched = after;

@@ -63,14 +63,14 @@ pub fn needed_with(sites: &Sites, account: Option<&AcmeAccount>) -> BTreeMap<Str
     };
     let mut all: BTreeMap<String, Visibility> = BTreeMap::new();
     for route in sites.routes.iter().map(|site| &site.route) {
-        let asked = match route.tls {
+        let requested = match route.tls {
             RouteTls::Https => Visibility::Public,
             RouteTls::Local => Visibility::Local,
             RouteTls::Http | RouteTls::Passthrough => continue,
         };
         // A route for all names uses the certificates of other routes.
         for host in route.hosts.iter().filter(|host| *host != "*") {
-            let visibility = if is_known(host) { asked } else { Visibility::Local };
+            let visibility = if is_known(host) { requested } else { Visibility::Local };
             // If routes of the same name differ, the explicit setting wins.
             let known = all.entry(host.clone()).or_insert(visibility);
             *known = visibility.max(*known);
@@ -117,11 +117,11 @@ pub fn chosen<'e>(
     now: WallSeconds,
 ) -> Option<&'e Certificate> {
     let all = entries.values().filter_map(|entry| entry.certificate.as_ref());
-    let usable = all.filter(|one| {
-        let may = one.ordered.is_none() || visibility == Visibility::Public;
-        may && one.ends > now && one.names.iter().any(|name| covers(name, host))
+    let usable = all.filter(|cert| {
+        let may = cert.ordered.is_none() || visibility == Visibility::Public;
+        may && cert.ends > now && cert.names.iter().any(|name| covers(name, host))
     });
-    usable.max_by_key(|one| (one.ordered.is_none(), one.names.contains(host), one.ends))
+    usable.max_by_key(|cert| (cert.ordered.is_none(), cert.names.contains(host), cert.ends))
 }
 
 /// Returns true if a host name relies on the cluster's own CA: it has no other certificate, and none is ordered.
@@ -139,12 +139,12 @@ pub fn relies_on_local(
 /// Returns the host that orders certificates and creates the local CA: the first live one in rendezvous order
 /// that serves sites.
 pub fn orderer<'v>(view: &ClusterView<'v>) -> Option<&'v HostId> {
-    let able = view
+    let eligible = view
         .hosts
         .iter()
         .filter(|(_, host)| host.liveness != Liveness::Dead && host.facts.ingress)
         .map(|(id, _)| *id);
-    coordinator(&AppName::from(RENDEZVOUS_KEY), able)
+    coordinator(&AppName::from(RENDEZVOUS_KEY), eligible)
 }
 
 /// Why a name has no certificate that everybody trusts, or will soon have none.
@@ -188,7 +188,7 @@ pub fn problem(
 ) -> Option<Problem> {
     let visibility = *needed.get(host)?;
     let current = chosen(entries, host, visibility, now);
-    if let Some(own) = current.filter(|one| one.ordered.is_none()) {
+    if let Some(own) = current.filter(|cert| cert.ordered.is_none()) {
         return expires_soon(own.ends, now).then_some(Problem::Expires);
     }
     let account = account.filter(|_| visibility == Visibility::Public);
@@ -202,14 +202,14 @@ pub fn problem(
         }
     }
     let all = entries.values().filter_map(|entry| entry.certificate.as_ref());
-    let mut own = all.filter(|one| one.ordered.is_none());
-    let has_expired = own.any(|one| one.names.iter().any(|name| covers(name, host)));
+    let mut own = all.filter(|cert| cert.ordered.is_none());
+    let has_expired = own.any(|cert| cert.names.iter().any(|name| covers(name, host)));
     (has_expired && current.is_none()).then_some(Problem::Expired)
 }
 
 /// Returns true if users should be warned that a certificate they added expires soon.
-pub fn expires_soon(ends: WallSeconds, now: WallSeconds) -> bool {
-    ends.0.saturating_sub(now.0) < EXPIRY_WARNING_PERIOD.as_secs()
+pub fn expires_soon(not_after: WallSeconds, now: WallSeconds) -> bool {
+    not_after.0.saturating_sub(now.0) < EXPIRY_WARNING_PERIOD.as_secs()
 }
 
 /// Returns the names of entries that can be deleted: ordered certificates that have expired, and failed orders, of names
@@ -220,7 +220,7 @@ pub fn obsolete(
     now: WallSeconds,
 ) -> Vec<String> {
     let is_kept = |(host, entry): &(&String, &CertificateEntry)| {
-        let of_use = |one: &Certificate| one.ordered.is_none() || one.ends > now;
+        let of_use = |cert: &Certificate| cert.ordered.is_none() || cert.ends > now;
         needed.get(*host) == Some(&Visibility::Public)
             || entry.certificate.as_ref().is_some_and(of_use)
     };
@@ -230,8 +230,8 @@ pub fn obsolete(
 /// Returns true if a certificate of the cluster's own CA has to be renewed: half of its time is over, or it was
 /// created by a clock that was wrong.
 pub fn is_local_due(certificate: &Certificate, now: WallSeconds) -> bool {
-    let (begins, ends) = (certificate.begins.0, certificate.ends.0);
-    now.0 < begins || now.0 >= begins + ends.saturating_sub(begins) / 2
+    let (begins, not_after) = (certificate.begins.0, certificate.ends.0);
+    now.0 < begins || now.0 >= begins + not_after.saturating_sub(begins) / 2
 }
 
 #[cfg(test)]

@@ -96,7 +96,7 @@ pub fn explanation(view: &ClusterView<'_>, app: &AppName) -> Option<String> {
         return None;
     }
     let hosts = plan.behind_proxy.hosts.iter().map(|host| format!("`{}`", view.host_name(host)));
-    let place = match plan.behind_proxy.everywhere {
+    let location = match plan.behind_proxy.everywhere {
         true => String::new(),
         false => format!(" on {}", hosts.collect::<Vec<_>>().join(", ")),
     };
@@ -107,7 +107,9 @@ pub fn explanation(view: &ClusterView<'_>, app: &AppName) -> Option<String> {
              without that proxy, run `muster {HANDOVER_COMMAND} {app}`"
         ),
     };
-    Some(format!("muster does not serve the addresses in the labels of `{app}`{place}: {reason}"))
+    Some(format!(
+        "muster does not serve the addresses in the labels of `{app}`{location}: {reason}"
+    ))
 }
 
 #[cfg(test)]

@@ -37,7 +37,8 @@ fn replicas(
 ) -> BTreeMap<u32, SocketAddrV4> {
     // As for published ports, any network works.
     let Some(network) = deployment.networks.keys().next() else { return BTreeMap::new() };
-    let listens = |of: &Assignment| port.or_else(|| view.last_status(of)?.past.exposes);
+    let listens =
+        |assignment: &Assignment| port.or_else(|| view.last_status(assignment)?.past.exposes);
     let is_sticky = deployment.routes.iter().any(|route| route.filters.sticky.is_some());
     let affinity = if is_sticky { Affinity::Client } else { deployment.affinity };
     let all = endpoints(view, app, service, network, affinity).into_iter();
@@ -59,8 +60,8 @@ fn referenced_services(
     (app, deployments): (&AppName, &BTreeMap<&ServiceName, &Deployment>),
     route: &Route,
 ) -> BTreeMap<String, Vec<SocketAddrV4>> {
-    let asked = route.filters.forward_auth.as_ref();
-    let Some(url) = asked.and_then(|asked| HttpUrl::parse(&asked.address).ok()) else {
+    let auth = route.filters.forward_auth.as_ref();
+    let Some(url) = auth.and_then(|auth| HttpUrl::parse(&auth.address).ok()) else {
         return BTreeMap::new();
     };
     let is_named = |(service, deployment): &(&&ServiceName, &&Deployment)| {
@@ -150,6 +151,6 @@ mod tests {
         let filters = Filters { forward_auth: Some(forward_auth), ..Filters::default() };
         let found = served(&cluster(Route { filters, ..Route::default() }));
         let addresses = &found[0].others["login:9091"];
-        assert!(matches!(&addresses[..], [one] if one.port() == 9091), "{addresses:?}");
+        assert!(matches!(&addresses[..], [addr] if addr.port() == 9091), "{addresses:?}");
     }
 }

@@ -74,8 +74,8 @@ pub(crate) fn ipv6_addresses(view: &ClusterView<'_>) -> BTreeMap<Ipv4Addr, Ipv6A
 
 /// Returns the addresses of each container of this host.
 fn containers(view: &ClusterView<'_>) -> BTreeSet<BTreeSet<Ipv4Addr>> {
-    let here = view.statuses_of(view.me);
-    let addresses = here.map(|status| status.addresses.values().copied().collect());
+    let local = view.statuses_of(view.me);
+    let addresses = local.map(|status| status.addresses.values().copied().collect());
     addresses.filter(|addresses: &BTreeSet<_>| !addresses.is_empty()).collect()
 }
 
@@ -89,10 +89,12 @@ fn egress_addresses(
     let mut all: BTreeSet<Ipv4Net> = open.collect();
     // Docker may use an internal network for a container's default route.
     let is_open = |address: &Ipv4Addr| all.iter().any(|block| block.contains(address));
-    let beside = containers.iter().filter(|addresses| addresses.iter().any(is_open)).flatten();
-    let beside: Vec<Ipv4Net> =
-        beside.filter(|address| !is_open(address)).map(|address| Ipv4Net::from(*address)).collect();
-    all.extend(beside);
+    let siblings = containers.iter().filter(|addresses| addresses.iter().any(is_open)).flatten();
+    let siblings: Vec<Ipv4Net> = siblings
+        .filter(|address| !is_open(address))
+        .map(|address| Ipv4Net::from(*address))
+        .collect();
+    all.extend(siblings);
     all
 }
 
@@ -112,7 +114,7 @@ pub(crate) type App<'v> = (&'v AppName, &'v Plan, BTreeMap<&'v ServiceName, &'v 
 /// The networks of all apps.
 struct Networks<'v> {
     /// The cluster-wide name of each network that several apps share.
-    common: BTreeMap<AppNetwork<'v>, &'v str>,
+    shared: BTreeMap<AppNetwork<'v>, &'v str>,
     /// The address blocks of each network on all hosts.
     blocks: BTreeMap<NetworkId<'v>, BTreeSet<Ipv4Net>>,
 }
@@ -122,11 +124,11 @@ type NetworkId<'v> = (Option<&'v str>, Option<AppNetwork<'v>>);
 
 impl<'v> Networks<'v> {
     fn of(view: &ClusterView<'v>) -> Self {
-        let common = common_networks(view).into_iter();
-        let common = common
-            .flat_map(|(name, places)| places.into_iter().map(move |place| (place, name)))
+        let shared = common_networks(view).into_iter();
+        let shared = shared
+            .flat_map(|(name, places)| places.into_iter().map(move |network| (network, name)))
             .collect();
-        let mut networks = Self { common, blocks: BTreeMap::new() };
+        let mut networks = Self { shared, blocks: BTreeMap::new() };
         for block in view.hosts.values().flat_map(|host| &host.facts.blocks) {
             let part = networks.network_id((&block.app, &block.network));
             networks.blocks.entry(part).or_default().insert(block.subnet);
@@ -134,11 +136,11 @@ impl<'v> Networks<'v> {
         networks
     }
 
-    fn network_id<'p>(&self, place: AppNetwork<'p>) -> NetworkId<'p>
+    fn network_id<'p>(&self, network: AppNetwork<'p>) -> NetworkId<'p>
     where
         'v: 'p,
     {
-        self.common.get(&place).map_or((None, Some(place)), |name| (Some(*name), None))
+        self.shared.get(&network).map_or((None, Some(network)), |name| (Some(*name), None))
     }
 }
 
@@ -185,9 +187,9 @@ pub(crate) fn common_networks<'v>(
     let all: Vec<_> = revisions
         .flat_map(|(app, revision)| revision.networks.iter().map(move |one| (app, one)))
         .collect();
-    let asked = all.iter().filter_map(|(_, (_, spec))| spec.shared.as_deref());
+    let requested = all.iter().filter_map(|(_, (_, spec))| spec.shared.as_deref());
     let mut common: BTreeMap<&str, BTreeSet<AppNetwork<'_>>> =
-        asked.map(|name| (name, BTreeSet::new())).collect();
+        requested.map(|name| (name, BTreeSet::new())).collect();
     for (app, (network, spec)) in all {
         if let Some(places) = common.get_mut(spec.common_name()) {
             places.insert((app, network));
@@ -203,9 +205,9 @@ pub fn ready<'v>(
     service: &'v ServiceName,
     network: &'v NetworkName,
 ) -> impl Iterator<Item = (&'v Assignment, Ipv4Addr)> {
-    let mine = view.plans.get(app).into_iter().flat_map(|plan| plan.copies_of(service));
-    let mine = mine.filter(move |a| view.accepts_connections(a));
-    mine.filter_map(move |a| Some((a, *view.status(a)?.addresses.get(network)?)))
+    let assignments = view.plans.get(app).into_iter().flat_map(|plan| plan.copies_of(service));
+    let assignments = assignments.filter(move |a| view.accepts_connections(a));
+    assignments.filter_map(move |a| Some((a, *view.status(a)?.addresses.get(network)?)))
 }
 
 /// Returns the endpoints for connections to a service: its ready replicas on hosts that this one can reach. If there
@@ -240,8 +242,8 @@ fn services(
     let mut services = BTreeMap::new();
     for (app, plan) in &view.plans {
         for item in &plan.addresses {
-            let stays = by_client.contains(&item.address);
-            let affinity = if stays { Affinity::Client } else { Affinity::None };
+            let sticky = by_client.contains(&item.address);
+            let affinity = if sticky { Affinity::Client } else { Affinity::None };
             let endpoints =
                 endpoints(view, app, &item.service, &item.network, affinity).into_iter();
             services.insert(item.address, endpoints.map(|(_, address)| address).collect());
@@ -253,18 +255,23 @@ fn services(
 fn sticky_addresses(apps: &[App<'_>]) -> BTreeSet<Ipv4Addr> {
     let mut addresses = BTreeSet::new();
     for (_, plan, deployments) in apps {
-        let stays = plan.addresses.iter().filter(|item| {
+        let sticky = plan.addresses.iter().filter(|item| {
             let deployment = deployments.get(&item.service);
             deployment.is_some_and(|deployment| deployment.affinity == Affinity::Client)
         });
-        addresses.extend(stays.map(|item| item.address));
+        addresses.extend(sticky.map(|item| item.address));
     }
     addresses
 }
 
 /// Returns where a replica listens for a published port. During an update, replicas may have different specs.
-fn target(view: &ClusterView<'_>, plan: &Plan, of: &Assignment, port: &PublishedPort) -> u16 {
-    let own = deployment_of(view.state, plan, of).map(|own| own.ports.as_slice());
+fn target(
+    view: &ClusterView<'_>,
+    plan: &Plan,
+    assignment: &Assignment,
+    port: &PublishedPort,
+) -> u16 {
+    let own = deployment_of(view.state, plan, assignment).map(|own| own.ports.as_slice());
     let same = |own: &&PublishedPort| {
         (own.published, own.protocol, own.host_ip) == (port.published, port.protocol, port.host_ip)
     };

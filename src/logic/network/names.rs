@@ -33,14 +33,14 @@ pub fn name_table(view: &ClusterView<'_>) -> NameTable {
     let mut table = NameTable { ipv6: ipv6_addresses(view), ..NameTable::default() };
     table.suffixes.insert(SYSTEM_SUFFIX.to_owned());
     let common = common_networks(view);
-    let here: BTreeMap<&AppName, &Vec<ReplicaStatus>> =
+    let local: BTreeMap<&AppName, &Vec<ReplicaStatus>> =
         view.state.facts_of(view.me).filter_map(replicas).collect();
     for (app, plan) in &view.plans {
         let deployments = deployments_of(view.state, plan);
         table.suffixes.extend(suffixes(app, &deployments));
         add_clients(view, app, plan, &deployments, &mut table);
-        let here = here.get(*app).into_iter().flat_map(|statuses| statuses.iter());
-        add_terminating(here, app, plan, &deployments, &mut table);
+        let local = local.get(*app).into_iter().flat_map(|statuses| statuses.iter());
+        add_terminating(local, app, plan, &deployments, &mut table);
         let scopes: Vec<Scope> = table.views.keys().filter(|s| s.app == **app).cloned().collect();
         for scope in scopes {
             let mut own = names(view, &scope, plan, &deployments);
@@ -128,13 +128,13 @@ fn add_clients(
 
 /// Replicas that are no longer in the plan finish pending work before they are stopped, and need DNS in the meantime.
 fn add_terminating<'s>(
-    here: impl Iterator<Item = &'s ReplicaStatus>,
+    local: impl Iterator<Item = &'s ReplicaStatus>,
     app: &AppName,
     plan: &Plan,
     deployments: &Deployments<'_>,
     table: &mut NameTable,
 ) {
-    for status in here {
+    for status in local {
         let is_known = status.addresses.values().any(|address| table.askers.contains_key(address));
         let deployment = deployments.get(&status.replica.service);
         if let Some(deployment) = deployment.filter(|_| !is_known) {
@@ -198,7 +198,10 @@ fn names(
 ) -> BTreeMap<String, BTreeSet<Ipv4Addr>> {
     let mut names: BTreeMap<String, BTreeSet<Ipv4Addr>> = BTreeMap::new();
     let app = &scope.app;
-    let stable = plan.addresses.iter().map(|one| ((&one.service, &one.network), one.address));
+    let stable = plan
+        .addresses
+        .iter()
+        .map(|address| ((&address.service, &address.network), address.address));
     let stable: BTreeMap<(&ServiceName, &NetworkName), Ipv4Addr> = stable.collect();
     let host_forms = host_forms(deployments.iter().map(|(name, deployment)| (*name, *deployment)));
     // Adds names of individual containers. A name from the Compose file takes precedence.
@@ -212,7 +215,7 @@ fn names(
             let stable = stable.get(&(service, network));
             stable.map_or_else(|| all(network), |address| BTreeSet::from([*address]))
         };
-        let mut say = |name: &str, addresses: &BTreeSet<Ipv4Addr>| {
+        let mut add_name = |name: &str, addresses: &BTreeSet<Ipv4Addr>| {
             // A name that cannot be resolved was already reported to the user.
             if unresolvable(name).is_some() {
                 return;
@@ -225,15 +228,15 @@ fn names(
         let host_form = host_forms.get(service);
         let further = host_form.into_iter().chain(&deployment.container.hostname);
         for name in [service.as_str()].into_iter().chain(further.map(String::as_str)) {
-            say(name, &main);
+            add_name(name, &main);
         }
-        let mut said = BTreeSet::new();
+        let mut seen = BTreeSet::new();
         for (network, attachment) in shared_networks(scope, deployment) {
             let new: Vec<&String> =
-                attachment.aliases.iter().filter(|alias| said.insert(*alias)).collect();
+                attachment.aliases.iter().filter(|alias| seen.insert(*alias)).collect();
             if !new.is_empty() {
-                let here = answer(network);
-                new.into_iter().for_each(|alias| say(alias, &here));
+                let network_addresses = answer(network);
+                new.into_iter().for_each(|alias| add_name(alias, &network_addresses));
             }
         }
         let spoken = dns_safe_name(service);
@@ -241,17 +244,17 @@ fn names(
         if deployment.container.templates.is_some() {
             // Databases whose replicas have an identity often need one another to become ready.
             let tasks = running.values().map(|(address, _)| *address).collect();
-            say(&["tasks.", &spoken].concat(), &tasks);
+            add_name(&["tasks.", &spoken].concat(), &tasks);
             // The value of `{{.Service.Name}}`.
             let full = format!("{app}_{service}");
-            say(&full, &main);
-            say(&["tasks.", &full].concat(), &tasks);
+            add_name(&full, &main);
+            add_name(&["tasks.", &full].concat(), &tasks);
         } else {
-            say(&["tasks.", &spoken].concat(), &all(network));
+            add_name(&["tasks.", &spoken].concat(), &all(network));
         }
         for (replica, (address, host)) in running {
             let address = BTreeSet::from([address]);
-            say(&format!("{}.{spoken}", replica.index), &address);
+            add_name(&format!("{}.{spoken}", replica.index), &address);
             for name in templated_names(view, deployment, replica, host) {
                 containers.entry(name).or_default().extend(&address);
             }
@@ -284,8 +287,8 @@ fn one_offs(
         let Some((_, address)) = addresses.find(|(name, _)| scope.networks.contains(*name)) else {
             continue;
         };
-        let given = run.variant.extras.name.clone();
-        let name = given.unwrap_or_else(|| assignment.replica.one_off_name());
+        let custom_name = run.variant.extras.name.clone();
+        let name = custom_name.unwrap_or_else(|| assignment.replica.one_off_name());
         if unresolvable(&name).is_none() {
             names.insert(name.to_ascii_lowercase(), BTreeSet::from([*address]));
         }
@@ -321,9 +324,9 @@ fn running<'v>(
     service: &ServiceName,
     network: &NetworkName,
 ) -> BTreeMap<&'v ReplicaId, (Ipv4Addr, &'v HostId)> {
-    let mine = view.plans.get(app).map(|plan| plan.of_service(service)).unwrap_or_default();
+    let assignments = view.plans.get(app).map(|plan| plan.of_service(service)).unwrap_or_default();
     let mut found: BTreeMap<&ReplicaId, (bool, Ipv4Addr, &HostId)> = BTreeMap::new();
-    for assignment in mine.iter().filter(|a| view.liveness(&a.host) == Liveness::Alive) {
+    for assignment in assignments.iter().filter(|a| view.liveness(&a.host) == Liveness::Alive) {
         let status = view.status(assignment).filter(|status| status.phase == Phase::Running);
         let address = status.and_then(|status| status.addresses.get(network));
         let Some(address) = address else { continue };

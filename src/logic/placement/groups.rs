@@ -34,7 +34,7 @@ pub(crate) fn groups<'a>(
         }
     }
     for (index, (_, data)) in services.iter().enumerate() {
-        for path in data.iter().filter_map(|one| one.path.as_deref()) {
+        for path in data.iter().filter_map(|data| data.path.as_deref()) {
             // Mounting a folder includes everything that others mount below it.
             let folders = path.match_indices('/').map(|(end, _)| &path[..end]);
             for other in folders.filter_map(|folder| first.get(folder)) {

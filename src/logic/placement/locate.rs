@@ -92,21 +92,21 @@ pub fn names(view: &ClusterView<'_>, revision: &SealedRevision) -> BTreeSet<Stri
 }
 
 /// Locates everything that services mount.
-pub fn locate(question: LocateInput<'_>) -> Located {
-    let mut units = units(question.revision);
-    let arriving = pending_moves(&question, &units);
+pub fn locate(input: LocateInput<'_>) -> Located {
+    let mut units = units(input.revision);
+    let arriving = pending_moves(&input, &units);
     let n_services = units.len();
-    units.extend(replicas::units(question.revision));
+    units.extend(replicas::units(input.revision));
     let from = |(service, (from, _)): (&&ServiceName, &(HostId, HostId))| {
         ((*service).clone(), from.clone())
     };
     let mut located =
         Located { arriving: arriving.iter().map(from).collect(), ..Located::default() };
     let mut finder = Finder {
-        question,
+        input,
         arriving: arriving.into_iter().map(|(service, (_, to))| (service.clone(), to)).collect(),
         units,
-        last: last_locations(question.view, question.revision),
+        last_used: last_locations(input.view, input.revision),
     };
     located.shared = finder.shared().collect();
     // A share of only one host draws the other data of its services there, like a local path.
@@ -123,20 +123,20 @@ pub fn locate(question: LocateInput<'_>) -> Located {
                     let (services, name) = (services.collect(), name.clone());
                     Note::Waits { services, name, host: finder.name_of(&host) }
                 }));
-                let moves = group.services.iter().any(|one| located.arriving.contains_key(*one));
+                let moves = group.services.iter().any(|name| located.arriving.contains_key(*name));
                 let left = group.data.iter().filter(|_| !moves);
                 located.notes.extend(left.filter_map(|data| finder.stale_copy_note(data, &host)));
                 let data = group.data.iter().map(|data| (data.clone(), host.clone()));
                 located.data.extend(data);
                 let users = group.services.iter().flat_map(|service| {
-                    question.revision.companions(service).iter().chain([*service])
+                    input.revision.companions(service).iter().chain([*service])
                 });
                 located.bound.extend(
                     reason.iter().flat_map(|name| {
                         users.clone().map(|service| (service.clone(), name.clone()))
                     }),
                 );
-                if !question.found.contains_key(&host) {
+                if !input.found.contains_key(&host) {
                     // It may have any data.
                     continue;
                 }
@@ -152,7 +152,7 @@ pub fn locate(question: LocateInput<'_>) -> Located {
     }
     fresh.extend(replicas::locate(&finder, single, &mut located));
     let silent = finder.unreachable_hosts();
-    if !question.found.is_empty() && !fresh.is_empty() && !silent.is_empty() {
+    if !input.found.is_empty() && !fresh.is_empty() && !silent.is_empty() {
         located.notes.push(Note::MayBeElsewhere { names: fresh, hosts: silent });
     }
     located.notes.extend(left::notes(&finder));
@@ -162,8 +162,8 @@ pub fn locate(question: LocateInput<'_>) -> Located {
 impl Located {
     /// Returns the revision with the locations of its data. Omits locations that follow from the plan or from where
     /// most files are, so that older versions can plan it.
-    pub fn settle(&self, question: LocateInput<'_>, mut revision: Revision) -> Revision {
-        let LocateInput { view, here, found, .. } = question;
+    pub fn settle(&self, input: LocateInput<'_>, mut revision: Revision) -> Revision {
+        let LocateInput { view, here, found, .. } = input;
         let winner = view.state.winner(&revision.app);
         let pins = view.plans.get(&revision.app).map(|plan| &plan.pins);
         let files = self.data.iter().filter(|(data, _)| data.begins == DataOrigin::Before);
@@ -177,7 +177,7 @@ impl Located {
             revision.origin.host = host.clone();
         }
         let origin = revision.origin.host.clone();
-        let has = |host: &HostId, data: &LocalData| {
+        let has_data = |host: &HostId, data: &LocalData| {
             found.get(host).is_some_and(|all| all.contains_key(key(data)))
         };
         let is_implied = |data: &LocalData, host: &HostId| {
@@ -186,33 +186,33 @@ impl Located {
                 DataOrigin::Before => pinned.unwrap_or(&origin) == host,
                 DataOrigin::Anywhere => match pinned.or(view.volume_host(&data.name)) {
                     Some(known) => known == host,
-                    None => !has(host, data),
+                    None => !has_data(host, data),
                 },
                 DataOrigin::InMemory => true,
             }
         };
-        for unit in units(question.revision) {
+        for unit in units(input.revision) {
             let hosts = unit.data.iter().filter_map(|data| Some((data, self.data.get(data)?)));
             let hosts: Vec<(&LocalData, &HostId)> = hosts.collect();
             let follows = hosts.iter().all(|(data, host)| is_implied(data, host));
             let host = hosts.first().map(|(_, host)| *host);
             let shared = unit.data.iter().filter_map(|data| self.shared.get_key_value(key(data)));
             let shared = shared.map(|(path, hosts)| (path.clone(), hosts.clone()));
-            for member in question.revision.companions(unit.name).iter().chain([unit.name]) {
+            for member in input.revision.companions(unit.name).iter().chain([unit.name]) {
                 let before = winner.and_then(|winner| winner.deployment(member));
                 let before = before.and_then(|before| before.placement.data_host.as_ref());
                 // The plan may not have arrived yet for the revision that named a host.
-                let said = host.filter(|_| !follows || before.is_some()).cloned();
+                let data_host = host.filter(|_| !follows || before.is_some()).cloned();
                 let service = revision.deployments.get_mut(member);
                 let job = revision.jobs.get_mut(member).map(|job| &mut job.deployment);
                 if let Some(deployment) = service.or(job) {
-                    deployment.placement.data_host = said;
+                    deployment.placement.data_host = data_host;
                     deployment.placement.data_from = self.arriving.get(unit.name).cloned();
                     deployment.placement.shared.extend(shared.clone());
                 }
             }
         }
-        replicas::apply_locations(self, question, &mut revision);
+        replicas::apply_locations(self, input, &mut revision);
         revision
     }
 }
@@ -263,7 +263,7 @@ fn all_units(revision: &SealedRevision) -> Vec<PlacementUnit<'_>> {
     let jobs = revision.jobs.iter().map(|(name, job)| (name, Cow::Borrowed(&job.deployment)));
     let units = services.chain(jobs).map(|(name, deployment)| {
         let mut data = revision.local_data(&deployment);
-        data.retain(|one| one.begins != DataOrigin::InMemory);
+        data.retain(|data| data.begins != DataOrigin::InMemory);
         PlacementUnit { name, deployment, index: None, data }
     });
     units.filter(|unit| !unit.data.is_empty()).collect()
@@ -272,10 +272,10 @@ fn all_units(revision: &SealedRevision) -> Vec<PlacementUnit<'_>> {
 /// Returns the services whose volumes move to another host, with both hosts: as requested by this revision, or by an
 /// earlier one whose move is not complete.
 fn pending_moves<'a>(
-    question: &LocateInput<'_>,
+    input: &LocateInput<'_>,
     units: &[PlacementUnit<'a>],
 ) -> BTreeMap<&'a ServiceName, (HostId, HostId)> {
-    let LocateInput { view, revision, .. } = question;
+    let LocateInput { view, revision, .. } = input;
     let winner = view.state.winner(&revision.app);
     let hosts = |deployment: &Deployment| {
         let placement = &deployment.placement;
@@ -292,26 +292,27 @@ fn pending_moves<'a>(
         let (from, to) = hosts(before)?;
         // A volume that this revision adds was never part of the move.
         let moved = &winner?.local_data(before) & &unit.data;
-        is_in_flight(question, &moved, &to).then_some((unit.name, (from, to)))
+        is_in_flight(input, &moved, &to).then_some((unit.name, (from, to)))
     });
     moving.collect()
 }
 
 /// Returns true if data that was sent to a host may not be complete there.
-fn is_in_flight(question: &LocateInput<'_>, data: &BTreeSet<LocalData>, to: &HostId) -> bool {
-    let facts = question.view.hosts.get(to).map(|host| host.facts);
-    let has = |name: &str| match question.found.get(to) {
+fn is_in_flight(input: &LocateInput<'_>, data: &BTreeSet<LocalData>, to: &HostId) -> bool {
+    let facts = input.view.hosts.get(to).map(|host| host.facts);
+    let has_data = |name: &str| match input.found.get(to) {
         Some(all) => all.contains_key(name),
         None => facts.is_some_and(|facts| facts.volumes.contains(name)),
     };
-    let has_all = data.iter().all(|one| has(key(one)) && !has(&moves::incoming(&one.name)));
-    !has_all && !question.view.state.is_removed(to)
+    let has_all =
+        data.iter().all(|data| has_data(key(data)) && !has_data(&moves::incoming(&data.name)));
+    !has_all && !input.view.state.is_removed(to)
 }
 
 /// Returns true if data has continued from a standby copy since a revision was accepted.
 fn has_failed_over(view: &ClusterView<'_>, winner: &Revision, data: &BTreeSet<LocalData>) -> bool {
     let takeovers = view.plans.get(&winner.app).map(|plan| &plan.takeovers);
-    let mut found = data.iter().filter_map(|one| takeovers?.get(&one.name));
+    let mut found = data.iter().filter_map(|data| takeovers?.get(&data.name));
     found.any(|takeover| winner.sequence <= takeover.sequence)
 }
 
@@ -334,12 +335,14 @@ fn last_locations(view: &ClusterView<'_>, revision: &SealedRevision) -> BTreeMap
 /// Returns the host on which an app last used each volume and path.
 fn locations_of(view: &ClusterView<'_>, app: &AppName) -> BTreeMap<String, HostId> {
     let (state, plan) = (view.state, view.plans.get(app).copied());
-    let mut before: Vec<&SealedRevision> = state.revisions(app).map(|(_, one)| one).collect();
-    before.sort_by_key(|one| (one.sequence, one.id()));
+    let mut before: Vec<&SealedRevision> =
+        state.revisions(app).map(|(_, revision)| revision).collect();
+    before.sort_by_key(|revision| (revision.sequence, revision.id()));
     let mut last = BTreeMap::new();
-    for one in before.iter().filter(|one| one.intent == Intent::Run) {
-        for unit in units(one) {
-            let host = unit.deployment.placement.data_host.as_ref().unwrap_or(&one.origin.host);
+    for revision in before.iter().filter(|revision| revision.intent == Intent::Run) {
+        for unit in units(revision) {
+            let host =
+                unit.deployment.placement.data_host.as_ref().unwrap_or(&revision.origin.host);
             let files = unit.data.iter().filter(|data| data.begins == DataOrigin::Before);
             last.extend(files.map(|data| (data.name.clone(), host.clone())));
         }
@@ -349,9 +352,9 @@ fn locations_of(view: &ClusterView<'_>, app: &AppName) -> BTreeMap<String, HostI
     let assignments = plan.into_iter().flat_map(|plan| &plan.assignments).filter(|a| !a.outgoing);
     let running: BTreeMap<(&RevisionId, &ServiceName), &HostId> =
         assignments.map(|a| ((&a.revision, &a.replica.service), &a.host)).collect();
-    for one in before {
-        for unit in units(one) {
-            if let Some(host) = running.get(&(one.id(), unit.name)) {
+    for revision in before {
+        for unit in units(revision) {
+            if let Some(host) = running.get(&(revision.id(), unit.name)) {
                 last.extend(unit.data.into_iter().map(|data| (data.name, (*host).clone())));
             }
         }

@@ -49,8 +49,9 @@ impl Cost {
             largest.filter(|_| bounds.is_none_or(|bounds| bounds.max > 0))
         };
         let vertical = deployment.vertical;
-        let cpu = largest(|size| size.cpu_millis, vertical.and_then(|one| one.cpu_millis));
-        let memory = largest(|size| size.memory, vertical.and_then(|one| one.memory));
+        let cpu =
+            largest(|size| size.cpu_millis, vertical.and_then(|vertical| vertical.cpu_millis));
+        let memory = largest(|size| size.memory, vertical.and_then(|vertical| vertical.memory));
         Self {
             cpu_millis: cpu.unwrap_or(0),
             memory: memory.unwrap_or(0),
@@ -164,9 +165,9 @@ impl Quota {
         all.into_iter().flatten()
     }
 
-    /// Lowers the maximum sizes of a service with `n` replicas of the size `given`, so that the project stays within
-    /// its limits. Never lowers them below `given`.
-    pub fn narrow(&self, used: Cost, vertical: Vertical, given: Size, n: u32) -> Vertical {
+    /// Lowers the maximum sizes of a service with `n` replicas of the size `current`, so that the project stays within
+    /// its limits. Never lowers them below `current`.
+    pub fn narrow(&self, used: Cost, vertical: Vertical, current: Size, n: u32) -> Vertical {
         let narrow = |bounds: Option<Bounds>, given: Option<u64>, limit: Option<u64>, used| {
             let (Some(Bounds { min, max }), Some(given), Some(limit)) = (bounds, given, limit)
             else {
@@ -177,8 +178,13 @@ impl Quota {
         };
         let ProjectAmounts { cpu_millis, memory, .. } = self.limits;
         Vertical {
-            cpu_millis: narrow(vertical.cpu_millis, given.cpu_millis, cpu_millis, used.cpu_millis),
-            memory: narrow(vertical.memory, given.memory, memory, used.memory),
+            cpu_millis: narrow(
+                vertical.cpu_millis,
+                current.cpu_millis,
+                cpu_millis,
+                used.cpu_millis,
+            ),
+            memory: narrow(vertical.memory, current.memory, memory, used.memory),
             ..vertical
         }
     }
@@ -224,10 +230,10 @@ fn desired_replicas(
     };
     let Some(rules) = &deployment.autoscale else { return count };
     // A number from `muster scale` that the coordinator has not seen yet.
-    let asked = rules.asked.filter(|asked| asked.number == 0).map(|asked| asked.replicas);
+    let manual = rules.asked.filter(|manual| manual.number == 0).map(|manual| manual.replicas);
     let scaled = plan.filter(|plan| plan.scalings.contains_key(service));
     let scaled = scaled.map(|plan| assigned(plan, service));
-    rules.clamp(asked.or(scaled).unwrap_or(count))
+    rules.clamp(manual.or(scaled).unwrap_or(count))
 }
 
 /// Returns the number of replicas of a service that have a host.

@@ -222,7 +222,7 @@ pub(crate) fn reject_static(
 /// Returns the highest CPU limit among the containers of a replica, in thousandths. Docker rejects containers with a
 /// higher limit than the host's number of CPUs.
 fn cpu_limit(deployment: &Deployment) -> Option<u64> {
-    deployment.containers().filter_map(|one| one.resources.cpu_limit_millis).max()
+    deployment.containers().filter_map(|spec| spec.resources.cpu_limit_millis).max()
 }
 
 /// Returns a host port of a replica that is used by a program outside of muster.

@@ -38,7 +38,7 @@ pub(crate) fn may_move(
 
 fn has_anonymous_data(view: &ClusterView<'_>, assignment: &Assignment) -> bool {
     let has_data = |one: &Assignment| view.status(one).is_some_and(|status| status.own_data);
-    has_data(assignment) || view.companions(assignment).any(|one| has_data(&one))
+    has_data(assignment) || view.companions(assignment).any(|assignment| has_data(&assignment))
 }
 
 /// Drops the endpoints on other hosts that are shutting down, unless no other endpoint is left.
@@ -46,9 +46,9 @@ pub(crate) fn filter_endpoints<'a, T>(
     view: &ClusterView<'_>,
     mut endpoints: Vec<(&'a Assignment, T)>,
 ) -> Vec<(&'a Assignment, T)> {
-    let stays = |(one, _): &(&Assignment, T)| {
-        one.host == *view.me
-            || view.hosts.get(&one.host).is_none_or(|host| !host.facts.boot.shutting_down)
+    let stays = |(assignment, _): &(&Assignment, T)| {
+        assignment.host == *view.me
+            || view.hosts.get(&assignment.host).is_none_or(|host| !host.facts.boot.shutting_down)
     };
     if endpoints.iter().any(stays) {
         endpoints.retain(stays);
@@ -65,7 +65,8 @@ pub fn outcomes(view: &ClusterView<'_>, host: &HostId) -> Vec<(ReplicaId, Outcom
     }
     let outcome = |(replica, fate): (ReplicaId, DrainOutcome)| {
         let (plan, revision) = (view.plans.get(&replica.app)?, view.state.winner(&replica.app)?);
-        let assignment = plan.of_replica(&replica).iter().find(|one| !one.outgoing)?;
+        let assignment =
+            plan.of_replica(&replica).iter().find(|assignment| !assignment.outgoing)?;
         let deployment = revision.deployments.get(&replica.service)?;
         let fails_over = |group: &standby::Group| {
             group.rules.auto
@@ -99,7 +100,7 @@ pub fn is_drained(view: &ClusterView<'_>) -> bool {
         let plan = view.plans.get(&status.replica.app);
         let copies = plan.map(|plan| plan.of_replica(&status.replica)).unwrap_or_default();
         matches!(status.phase, Phase::Running | Phase::Stopping)
-            && copies.iter().any(|one| !one.outgoing && one.host != *me)
+            && copies.iter().any(|assignment| !assignment.outgoing && assignment.host != *me)
     });
     !is_leaving && outcomes(view, me).iter().all(|(_, outcome)| *outcome != Outcome::Moves)
 }
@@ -137,11 +138,16 @@ mod tests {
             shutting_down(&[("db", db), ("every", global()), ("web", deployment("web", 2))]);
         assert!(!may_stop(&cluster));
         let moving = cluster.plan().expect("`web` moves");
-        assert!(moving.assignments.iter().any(|one| one.outgoing && one.host == host(1)));
+        assert!(
+            moving
+                .assignments
+                .iter()
+                .any(|assignment| assignment.outgoing && assignment.host == host(1))
+        );
         assert!(!may_stop(&cluster), "the old copy is still serving");
         let plan = cluster.settle();
-        let left = plan.assignments.iter().filter(|one| one.host == host(1));
-        let left: Vec<&str> = left.map(|one| one.replica.service.as_str()).collect();
+        let left = plan.assignments.iter().filter(|assignment| assignment.host == host(1));
+        let left: Vec<&str> = left.map(|assignment| assignment.replica.service.as_str()).collect();
         assert_eq!(left, ["db", "every"]);
         assert!(may_stop(&cluster));
     }
@@ -170,7 +176,7 @@ mod tests {
         let (app, service, network) = (app(), "every".into(), "default".into());
         let hosts: Vec<HostId> = cluster.look(|view| {
             let all = endpoints(view, &app, &service, &network, Affinity::Client);
-            all.iter().map(|(one, _)| one.host.clone()).collect()
+            all.iter().map(|(assignment, _)| assignment.host.clone()).collect()
         });
         assert_eq!(hosts, [host(1)]);
     }

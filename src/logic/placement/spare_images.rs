@@ -43,10 +43,10 @@ pub struct Schedule {
 impl Schedule {
     /// Returns the images to copy now. `singles` is the result of [`unreplicated`].
     pub fn due(&mut self, now: Moment, mut singles: Vec<Single>) -> Vec<Single> {
-        self.next.retain(|image, _| singles.iter().any(|one| one.image == *image));
-        singles.retain(|one| {
-            let first = if one.may_be_pulled { now + REGISTRY_DELAY } else { now };
-            let (at, pause) = self.next.entry(one.image.clone()).or_insert((first, BACKOFF_MIN));
+        self.next.retain(|image, _| singles.iter().any(|single| single.image == *image));
+        singles.retain(|single| {
+            let first = if single.may_be_pulled { now + REGISTRY_DELAY } else { now };
+            let (at, pause) = self.next.entry(single.image.clone()).or_insert((first, BACKOFF_MIN));
             let is_due = *at <= now;
             if is_due {
                 (*at, *pause) = (now + *pause, (*pause * 2).min(BACKOFF_MAX));
@@ -65,7 +65,7 @@ pub(crate) fn is_local(container: &ContainerSpec) -> bool {
 
 /// Returns the images of running apps that only this host has, and that another one can keep.
 pub fn unreplicated(view: &ClusterView<'_>) -> Vec<Single> {
-    let Some(here) = view.hosts.get(view.me) else { return Vec::new() };
+    let Some(local_host) = view.hosts.get(view.me) else { return Vec::new() };
     // A host that has just failed may only be restarting.
     let is_elsewhere = |image: &String| {
         let mut others = view.hosts.iter().filter(|(host, _)| **host != view.me);
@@ -77,17 +77,17 @@ pub fn unreplicated(view: &ClusterView<'_>) -> Vec<Single> {
     for (_, deployment) in running.flat_map(|revision| revision.all_deployments()) {
         for container in deployment.containers() {
             let image = normal_reference(&container.image);
-            if !here.facts.images.contains(&image) || is_elsewhere(&image) {
+            if !local_host.facts.images.contains(&image) || is_elsewhere(&image) {
                 continue;
             }
             found.entry(image).or_insert_with_key(|image| Single {
                 image: container.image.clone(),
                 may_be_pulled: !is_local(container),
-                hosts: candidate_hosts(view, image, deployment, &here.facts.platform),
+                hosts: candidate_hosts(view, image, deployment, &local_host.facts.platform),
             });
         }
     }
-    found.into_values().filter(|one| !one.hosts.is_empty()).collect()
+    found.into_values().filter(|single| !single.hosts.is_empty()).collect()
 }
 
 /// Returns the other hosts that can keep an image, first those on which its service can run.
@@ -97,18 +97,18 @@ fn candidate_hosts(
     deployment: &Deployment,
     platform: &str,
 ) -> Vec<HostId> {
-    let able = view.hosts.iter().filter(|(host, found)| {
+    let eligible = view.hosts.iter().filter(|(host, found)| {
         **host != view.me
             && found.liveness == Liveness::Alive
             && found.facts.platform == platform
             && !found.facts.disk_full
     });
-    let mut able: Vec<_> = able.collect();
-    able.sort_by_cached_key(|(host, found)| {
+    let mut eligible: Vec<_> = eligible.collect();
+    eligible.sort_by_cached_key(|(host, found)| {
         let is_drained = found.availability() == Availability::Drain;
         (is_drained, unfit(deployment, host, found).is_some(), Reverse(weight(image, host)))
     });
-    able.into_iter().map(|(host, _)| HostId::clone(host)).collect()
+    eligible.into_iter().map(|(host, _)| HostId::clone(host)).collect()
 }
 
 #[cfg(test)]

@@ -36,8 +36,8 @@ pub(super) fn allocate(
                 addresses.push(known.clone());
                 continue;
             }
-            let words = [app.as_str(), network.as_str(), service.as_str()];
-            if let Some(address) = service_address(view.pool, &words, &used) {
+            let parts = [app.as_str(), network.as_str(), service.as_str()];
+            if let Some(address) = service_address(view.pool, &parts, &used) {
                 used.insert(address);
                 addresses.push(ServiceAddress {
                     network: network.clone(),

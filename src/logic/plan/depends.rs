@@ -135,9 +135,9 @@ impl<'a> Planner<'a> {
         if specs.is_empty() {
             return;
         }
-        let mine = self.assignments.values_mut().filter(|a| a.replica.service == *service);
+        let assignments = self.assignments.values_mut().filter(|a| a.replica.service == *service);
         // A replica with an outdated spec is replaced anyway.
-        for assignment in mine.filter(|a| !a.done && a.spec_hash == target.spec_hash) {
+        for assignment in assignments.filter(|a| !a.done && a.spec_hash == target.spec_hash) {
             for (followed, spec) in &specs {
                 let known = assignment.follows.entry(followed.clone());
                 if known.or_insert_with(|| spec.clone()) != spec {

@@ -23,9 +23,9 @@ impl<'a> Planner<'a> {
             }
             match target.deployment.replicas {
                 Replicas::Count(count) => {
-                    let there: BTreeSet<u32> =
+                    let existing: BTreeSet<u32> =
                         self.of_service(service).map(|a| a.replica.index).collect();
-                    let missing = (1..=count).filter(|index| !there.contains(index));
+                    let missing = (1..=count).filter(|index| !existing.contains(index));
                     let mut unmet = Unmet::default();
                     for index in missing {
                         let replica = self.replica(service, index);
@@ -58,14 +58,14 @@ impl<'a> Planner<'a> {
                 return;
             }
         }
-        if let Some(left) = self.brake {
+        if let Some(left) = self.failover_budget {
             let braked = self.previous.and_then(|plan| plan.waiting.get(&replica.to_string()));
             let braked = matches!(braked, Some(Waiting::MassFailure { .. }));
             if left == 0 && (ran_before || braked) {
                 self.waiting.insert(replica.to_string(), mass_failure(self.view));
                 return;
             }
-            self.brake = Some(left.saturating_sub(1));
+            self.failover_budget = Some(left.saturating_sub(1));
         }
         self.assign(replica, target, None);
     }
@@ -73,7 +73,7 @@ impl<'a> Planner<'a> {
     fn fill_global(&mut self, service: &ServiceName) {
         let covered: BTreeSet<HostId> =
             self.of_service(service).map(|assignment| assignment.host.clone()).collect();
-        let away = self.away.iter().filter(|away| away.replica.service == *service);
+        let away = self.stranded.iter().filter(|away| away.replica.service == *service);
         let mut taken: BTreeSet<u32> =
             self.of_service(service).chain(away).map(|a| a.replica.index).collect();
         let mut indices = 1..;

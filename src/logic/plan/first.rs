@@ -30,7 +30,7 @@ impl Planner<'_> {
         let mut pod = companions.chain([&replica.service]);
         let has_common_steps = |service: &ServiceName| {
             let deployment = target.revision.deployments.get(service);
-            deployment.is_some_and(|one| one.container.hooks.has_common_steps())
+            deployment.is_some_and(|deployment| deployment.container.hooks.has_common_steps())
         };
         if !pod.any(has_common_steps) {
             return OneTimeInit::Done;

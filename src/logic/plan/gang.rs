@@ -52,8 +52,8 @@ pub fn environment(
 
 /// State of a member.
 enum MemberState {
-    Well,
-    Over,
+    Healthy,
+    Finished,
     /// It has failed, with the reason.
     Failed(String),
     /// It was lost for external reasons.
@@ -110,13 +110,13 @@ impl Planner<'_> {
             members.iter().map(|member| self.member_state(member)).collect();
         let failed = fates.iter().find_map(|fate| match fate {
             MemberState::Failed(message) => Some(message.clone()),
-            MemberState::Well | MemberState::Over | MemberState::Lost(_) => None,
+            MemberState::Healthy | MemberState::Finished | MemberState::Lost(_) => None,
         });
         let lost = fates.iter().find_map(|fate| match fate {
             MemberState::Lost(message) => Some(message.clone()),
-            MemberState::Well | MemberState::Over | MemberState::Failed(_) => None,
+            MemberState::Healthy | MemberState::Finished | MemberState::Failed(_) => None,
         });
-        let n_over = fates.iter().filter(|fate| matches!(fate, MemberState::Over)).count();
+        let n_over = fates.iter().filter(|fate| matches!(fate, MemberState::Finished)).count();
         if let Some(message) = failed {
             state.failures += 1;
             state.reason = Some(message);
@@ -133,7 +133,7 @@ impl Planner<'_> {
             for (member, fate) in members.into_iter().zip(&fates) {
                 // A completed member is kept for its logs; the others cannot continue without it.
                 let (done, failed) =
-                    (matches!(fate, MemberState::Over), matches!(fate, MemberState::Failed(_)));
+                    (matches!(fate, MemberState::Finished), matches!(fate, MemberState::Failed(_)));
                 if done || failed {
                     self.keep_member(Assignment { done, failed, ..member }, target);
                 }
@@ -158,16 +158,16 @@ impl Planner<'_> {
         let name = format!("rank {}", member.replica.index.saturating_sub(1));
         let status = self.view.last_status(member);
         if member.done || status.is_some_and(|status| status.phase == Phase::Completed) {
-            return MemberState::Over;
+            return MemberState::Finished;
         }
-        let words = |status: &ReplicaStatus, otherwise: &str| {
+        let describe = |status: &ReplicaStatus, otherwise: &str| {
             let why = status.reason.as_deref().unwrap_or(otherwise);
             format!("{name} failed: {why}")
         };
         if let Some(status) = status {
             let cannot = status.failures >= CREATE_ATTEMPTS_MAX;
             if status.phase == Phase::Failed && (status.exit_code.is_some() || cannot) {
-                return MemberState::Failed(words(status, "it ended"));
+                return MemberState::Failed(describe(status, "it ended"));
             }
         }
         if self.view.is_gone(&member.host) {
@@ -179,7 +179,7 @@ impl Planner<'_> {
                 "{name} was started on the other side of a partition"
             ));
         }
-        MemberState::Well
+        MemberState::Healthy
     }
 
     fn keep_member(&mut self, mut member: Assignment, target: &Target<'_>) {
@@ -249,7 +249,7 @@ impl Planner<'_> {
     }
 
     fn mark_all_waiting(&mut self, replicas: &[ReplicaId], waiting: &Waiting) {
-        for replica in replicas.iter().filter(|one| !self.assignments.contains_key(*one)) {
+        for replica in replicas.iter().filter(|id| !self.assignments.contains_key(*id)) {
             self.waiting.insert(replica.to_string(), waiting.clone());
         }
     }
@@ -262,7 +262,7 @@ impl Planner<'_> {
         replicas: &[ReplicaId],
         target: &Target<'_>,
     ) -> Result<(), (u32, BTreeMap<Filter, u32>)> {
-        let (load, pins, ledger) = (self.load.clone(), self.pins.clone(), self.ledger.clone());
+        let (load, pins, quota_usage) = (self.load.clone(), self.pins.clone(), self.quota.clone());
         for (placed, replica) in replicas.iter().enumerate() {
             if self.assign(replica, target, None) {
                 continue;
@@ -274,7 +274,7 @@ impl Planner<'_> {
             for placed in &replicas[..placed] {
                 self.assignments.remove(placed);
             }
-            (self.load, self.pins, self.ledger) = (load, pins, ledger);
+            (self.load, self.pins, self.quota) = (load, pins, quota_usage);
             // The cached ranking includes the load that was just reverted.
             self.ranking = None;
             return Err((placed as u32, rejected));

@@ -18,7 +18,7 @@ impl Planner<'_> {
     /// Keeps replicas on their host if they may stay there.
     pub(super) fn keep(&mut self) {
         self.load_move_backoffs();
-        let stays = self.cancel_failed_moves();
+        let cancelled = self.cancel_failed_moves();
         let survivors = self.survivors();
         for assignment in self.previous.map(|plan| plan.assignments.as_slice()).unwrap_or_default()
         {
@@ -39,7 +39,7 @@ impl Planner<'_> {
                     None => continue,
                 },
             };
-            let stays = stays.contains(&assignment.replica);
+            let stays = cancelled.contains(&assignment.replica);
             if stays && !assignment.outgoing {
                 // The copy that failed to start.
                 continue;
@@ -58,7 +58,7 @@ impl Planner<'_> {
             let mut kept = self.resolve_conflict(assignment, survivor, target);
             self.record_exit(&mut kept, target);
             if self.must_evict(&kept, target) {
-                self.away.push(kept);
+                self.stranded.push(kept);
                 continue;
             }
             // A retry may have to wait for a dependency. Only the old revision shows that it is still due.
@@ -117,7 +117,7 @@ impl Planner<'_> {
             return survivor.clone();
         }
         let theirs = self
-            .rivals
+            .concurrent_plans
             .iter()
             .flat_map(|plan| &plan.assignments)
             .filter(|theirs| theirs.replica == ours.replica && !theirs.outgoing)
@@ -129,10 +129,10 @@ impl Planner<'_> {
         }
         if let Some(theirs) = theirs.filter(|theirs| theirs.generation > ours.generation) {
             let wanted = target.spec_hash == theirs.spec_hash;
-            let there = self.view.liveness(&theirs.host) != Liveness::Dead;
+            let is_alive = self.view.liveness(&theirs.host) != Liveness::Dead;
             let pins = self.pins_for(&ours.replica, target);
             let data = pins.iter().all(|(_, host)| *host == theirs.host);
-            if wanted && there && data && theirs.generation >= highest {
+            if wanted && is_alive && data && theirs.generation >= highest {
                 return theirs.clone();
             }
         }

@@ -57,24 +57,24 @@ impl Planner<'_> {
         let state = self.view.state;
         let Some(quota) = Quota::of(state, self.app) else { return };
         let sizes = sizes.iter().map(|(service, sizing)| (service.clone(), sizing.size)).collect();
-        let mut ledger =
+        let mut quota_usage =
             QuotaUsage { quota, sizes, costs: BTreeMap::new(), total: Cost::default() };
-        for copy in self.assignments.values().chain(&self.outgoing).chain(&self.away) {
+        for copy in self.assignments.values().chain(&self.outgoing).chain(&self.stranded) {
             let service = &copy.replica.service;
             let revision = state.revision(self.app, &copy.revision);
             let revision = revision.filter(|revision| revision.leader(service) == service);
-            if let Some(cost) = revision.and_then(|revision| ledger.pod(revision, service)) {
-                ledger.add(&copy.replica, cost);
+            if let Some(cost) = revision.and_then(|revision| quota_usage.pod(revision, service)) {
+                quota_usage.add(&copy.replica, cost);
             }
         }
         if let Some(plan) = self.previous {
             for (run, _) in plan.open_runs() {
                 if let Some(spec) = spec_of(state, plan, run) {
-                    ledger.add(&run.replica, Cost::of(&spec, Size::default()));
+                    quota_usage.add(&run.replica, Cost::of(&spec, Size::default()));
                 }
             }
         }
-        self.ledger = Some(ledger);
+        self.quota = Some(quota_usage);
     }
 
     /// Returns why these replicas of one service have to wait, if they would exceed a limit together.
@@ -83,12 +83,12 @@ impl Planner<'_> {
         replicas: &[ReplicaId],
         target: &Target<'_>,
     ) -> Option<Waiting> {
-        let (ledger, first) = (self.ledger.as_ref()?, replicas.first()?);
-        let cost = ledger.cost(first, target);
-        let growth = replicas.iter().map(|replica| ledger.growth(replica, cost));
-        let after = growth.chain([ledger.total]).sum();
+        let (quota_usage, first) = (self.quota.as_ref()?, replicas.first()?);
+        let cost = quota_usage.cost(first, target);
+        let growth = replicas.iter().map(|replica| quota_usage.growth(replica, cost));
+        let after = growth.chain([quota_usage.total]).sum();
         // The text has no current amounts, which would cause a new plan whenever they change.
-        let until = match ledger.quota.excesses(ledger.total, after).next()? {
+        let until = match quota_usage.quota.excesses(quota_usage.total, after).next()? {
             Excess::Above { resource, limit, needed: _ } => {
                 format!("fits into the project's limit of {}", resource.amount(limit))
             }

@@ -23,8 +23,8 @@ impl<'a> Planner<'a> {
         for (service, hosts) in &previous.setbacks {
             let Some(target) = self.targets.get(service) else { continue };
             let runs_on = |host: &HostId| {
-                let mut there = previous.of_service(service).iter();
-                there.any(|a| a.host == *host && !a.outgoing && self.view.is_up(a))
+                let mut existing = previous.of_service(service).iter();
+                existing.any(|a| a.host == *host && !a.outgoing && self.view.is_up(a))
             };
             let mut kept = hosts.clone();
             kept.retain(|host, setback| {
@@ -32,10 +32,10 @@ impl<'a> Planner<'a> {
                 is_there && setback.spec_hash == target.spec_hash && !runs_on(host)
             });
             if !kept.is_empty() {
-                self.setbacks.insert(service.clone(), kept);
+                self.move_backoffs.insert(service.clone(), kept);
             }
         }
-        self.given_up = previous.given_up.clone();
+        self.abandoned = previous.given_up.clone();
     }
 
     /// Removes the copies of failed moves. Returns their replicas.
@@ -49,19 +49,20 @@ impl<'a> Planner<'a> {
             }
             let Some(reason) = self.move_failure(new) else { continue };
             let companions: Vec<Assignment> = self.view.companions(new).collect();
-            for one in companions.iter().chain([new]) {
-                let of_service = self.given_up.entry(one.replica.service.clone()).or_default();
-                of_service.insert(one.replica.index, one.generation);
+            for assignment in companions.iter().chain([new]) {
+                let of_service =
+                    self.abandoned.entry(assignment.replica.service.clone()).or_default();
+                of_service.insert(assignment.replica.index, assignment.generation);
             }
-            let hosts = self.setbacks.entry(new.replica.service.clone()).or_default();
-            let before = hosts.get(&new.host).map_or(0, |setback| setback.times);
-            let setback = MoveBackoff {
+            let hosts = self.move_backoffs.entry(new.replica.service.clone()).or_default();
+            let before = hosts.get(&new.host).map_or(0, |backoff| backoff.times);
+            let backoff = MoveBackoff {
                 index: new.replica.index,
                 spec_hash: new.spec_hash.clone(),
                 times: before.saturating_add(1),
                 reason,
             };
-            hosts.insert(new.host.clone(), setback);
+            hosts.insert(new.host.clone(), backoff);
             given_up.insert(&new.replica);
         }
         self.apply_move_backoffs();
@@ -75,7 +76,8 @@ impl<'a> Planner<'a> {
             return None;
         }
         let companions = self.view.companions(new);
-        let statuses: Vec<_> = companions.filter_map(|one| self.view.status(&one)).collect();
+        let statuses: Vec<_> =
+            companions.filter_map(|assignment| self.view.status(&assignment)).collect();
         let mut statuses = self.view.status(new).into_iter().chain(statuses);
         if let Some(reason) = statuses.find_map(failure) {
             return Some(reason);
@@ -91,10 +93,10 @@ impl<'a> Planner<'a> {
     /// Makes hosts with a failed move the last choice for the duration of their pause.
     fn apply_move_backoffs(&mut self) {
         let mut soonest: Option<Duration> = None;
-        for (service, hosts) in &self.setbacks {
-            for (host, setback) in hosts {
-                let since = self.view.set_back_for(self.app, service, host, setback.times);
-                let left = setback.pause().saturating_sub(since);
+        for (service, hosts) in &self.move_backoffs {
+            for (host, backoff) in hosts {
+                let since = self.view.set_back_for(self.app, service, host, backoff.times);
+                let left = backoff.pause().saturating_sub(since);
                 if left.is_zero() {
                     continue;
                 }
@@ -122,8 +124,8 @@ impl<'a> Planner<'a> {
             return false;
         }
         let new = new.clone();
-        let setback = self.setbacks.get(service).and_then(|hosts| hosts.get(&new.host));
-        let reason = setback.map(|setback| setback.reason.clone()).unwrap_or_default();
+        let backoff = self.move_backoffs.get(service).and_then(|hosts| hosts.get(&new.host));
+        let reason = backoff.map(|backoff| backoff.reason.clone()).unwrap_or_default();
         let host = self.view.host_name(&new.host);
         self.load.remove(&new.host, &new.replica, &target.deployment, &new.devices);
         self.assignments.remove(&new.replica);
@@ -134,7 +136,7 @@ impl<'a> Planner<'a> {
 
     /// Returns the generation of a cancelled move if it is higher than the current one.
     pub(super) fn cancelled_generation(&self, replica: &ReplicaId) -> Generation {
-        let of_service = self.given_up.get(&replica.service);
+        let of_service = self.abandoned.get(&replica.service);
         let generation = of_service.and_then(|of_service| of_service.get(&replica.index));
         generation.copied().unwrap_or_default()
     }
@@ -143,11 +145,11 @@ impl<'a> Planner<'a> {
 /// Drops the generations of cancelled moves once their replicas have higher ones or were removed.
 pub(super) fn prune_cancelled(
     given_up: &mut BTreeMap<ServiceName, BTreeMap<u32, Generation>>,
-    there: &[Assignment],
+    existing: &[Assignment],
 ) {
     let now = |service: &ServiceName, index: u32| {
-        let mut mine = there.iter().filter(|a| !a.outgoing);
-        mine.find(|a| a.replica.service == *service && a.replica.index == index)
+        let mut active = existing.iter().filter(|a| !a.outgoing);
+        active.find(|a| a.replica.service == *service && a.replica.index == index)
     };
     for (service, of_service) in given_up.iter_mut() {
         of_service.retain(|index, generation| {

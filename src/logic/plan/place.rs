@@ -32,9 +32,9 @@ impl<'a> Planner<'a> {
             (Replicas::Global, None) => Vec::new(),
             (Replicas::Count(_), current) => {
                 let pins = self.pins_for(replica, target);
-                let stays = current
+                let sticky_host = current
                     .filter(|host| pins.is_empty() && self.stays_on_host(replica, target, host));
-                stays.map_or(pins, |host| vec![(String::new(), host.clone())])
+                sticky_host.map_or(pins, |host| vec![(String::new(), host.clone())])
             }
         };
         pins.dedup_by(|a, b| a.1 == b.1);
@@ -72,10 +72,10 @@ impl<'a> Planner<'a> {
 
     /// Returns true if a replica has anonymous volumes on a host, and its successor can run there.
     fn stays_on_host(&self, replica: &ReplicaId, target: &Target<'_>, host: &HostId) -> bool {
-        let mut there = self.view.statuses_of(host).filter(|status| status.replica == *replica);
+        let mut existing = self.view.statuses_of(host).filter(|status| status.replica == *replica);
         let deployment = &*target.deployment;
         let request = Request { replica, deployment, pinned: Some(host), current: Some(host) };
-        there.any(|status| status.own_data)
+        existing.any(|status| status.own_data)
             && self
                 .view
                 .hosts
@@ -112,8 +112,8 @@ impl<'a> Planner<'a> {
     /// Assigns a replica to a suitable host.
     pub(super) fn assign_to(&mut self, replica: &ReplicaId, target: &Target<'_>, host: HostId) {
         self.n_placed += 1;
-        if let Some(ledger) = &mut self.ledger {
-            ledger.count(replica, target);
+        if let Some(quota_usage) = &mut self.quota {
+            quota_usage.count(replica, target);
         }
         let deployment = &*target.deployment;
         let view = self.view.hosts.get(&host);
@@ -146,7 +146,7 @@ impl<'a> Planner<'a> {
             .map(|companion| self.highest.get(&companion))
             .chain([self.highest.get(replica)]);
         let highest = all.flatten().copied().max().unwrap_or_default();
-        let plans = self.previous.into_iter().chain(self.rivals.iter().copied());
+        let plans = self.previous.into_iter().chain(self.concurrent_plans.iter().copied());
         let retired = plans.map(|plan| plan.retired).max().unwrap_or_default();
         highest.max(retired).next()
     }

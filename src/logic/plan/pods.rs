@@ -9,18 +9,20 @@ use muster_model::{Assignment, Phase, ServiceName, Waiting};
 
 impl<'a> ClusterView<'a> {
     /// Returns the assignments of a leader's companions.
-    pub fn companions(&self, of: &Assignment) -> impl Iterator<Item = Assignment> + use<'a> {
-        let revision = self.state.revision(&of.replica.app, &of.revision);
-        let companions = revision.map(|r| r.companions(&of.replica.service)).unwrap_or_default();
-        let of = (!companions.is_empty()).then(|| of.clone());
-        of.into_iter()
-            .flat_map(move |of| companions.iter().map(move |service| companion(&of, service)))
+    pub fn companions(&self, leader: &Assignment) -> impl Iterator<Item = Assignment> + use<'a> {
+        let revision = self.state.revision(&leader.replica.app, &leader.revision);
+        let companions =
+            revision.map(|r| r.companions(&leader.replica.service)).unwrap_or_default();
+        let leader = (!companions.is_empty()).then(|| leader.clone());
+        leader.into_iter().flat_map(move |leader| {
+            companions.iter().map(move |service| companion(&leader, service))
+        })
     }
 }
 
 /// Returns the assignment of a companion: that of its leader, under its own name.
-fn companion(of: &Assignment, service: &ServiceName) -> Assignment {
-    let mut own = Assignment { done: false, failed: false, ..of.clone() };
+fn companion(leader: &Assignment, service: &ServiceName) -> Assignment {
+    let mut own = Assignment { done: false, failed: false, ..leader.clone() };
     own.replica.service = service.clone();
     own
 }
@@ -28,7 +30,7 @@ fn companion(of: &Assignment, service: &ServiceName) -> Assignment {
 impl Planner<'_> {
     /// Returns the assignments of all companions, except for those with unmet dependencies.
     pub(super) fn companions(&mut self) -> Vec<Assignment> {
-        let leads = |one: &&Assignment| self.view.companions(one).next().is_some();
+        let leads = |assignment: &&Assignment| self.view.companions(assignment).next().is_some();
         let leaders = self.assignments.values().chain(&self.outgoing).filter(leads);
         let leaders: Vec<Assignment> = leaders.cloned().collect();
         let mut all = Vec::new();
@@ -53,7 +55,7 @@ impl Planner<'_> {
     /// Returns former replicas on dead hosts, with their companions.
     pub(super) fn away_with_companions(&self) -> Vec<Assignment> {
         let mut all = Vec::new();
-        for leader in &self.away {
+        for leader in &self.stranded {
             all.push(leader.clone());
             for mut own in self.view.companions(leader) {
                 own.done = self.planned_before(&own).is_some_and(|before| before.done);
@@ -65,7 +67,7 @@ impl Planner<'_> {
 
     /// Returns what the last plan, or one from another side of a partition, contains for this generation.
     fn planned_before(&self, own: &Assignment) -> Option<&Assignment> {
-        let plans = self.previous.into_iter().chain(self.rivals.iter().copied());
+        let plans = self.previous.into_iter().chain(self.concurrent_plans.iter().copied());
         plans.flat_map(|plan| plan.of_replica(&own.replica).iter().chain(&plan.away)).find(
             |before| {
                 before.replica == own.replica
@@ -81,11 +83,11 @@ impl Planner<'_> {
         let revision = self.view.state.revision(self.app, &own.revision)?;
         let mut depends_on = revision.deployments.get(&own.replica.service)?.depends_on.clone();
         let ran_before = self.highest.contains_key(&own.replica);
-        let mine = |service: &ServiceName| {
+        let assignments_of = |service: &ServiceName| {
             *service == leader.replica.service
                 || revision.companions(&leader.replica.service).contains(service)
         };
-        depends_on.retain(|service, _| mine(service) || !ran_before);
+        depends_on.retain(|service, _| assignments_of(service) || !ran_before);
         self.unmet(&depends_on, Some(leader))
     }
 

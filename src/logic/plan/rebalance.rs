@@ -66,13 +66,17 @@ impl<'a> Planner<'a> {
             Liveness::Suspect => true,
             Liveness::Dead => !self.view.is_gone(id),
         });
-        let unchanged = self.n_placed == 0 && self.rivals.is_empty() && self.stale.is_empty();
+        let unchanged =
+            self.n_placed == 0 && self.concurrent_plans.is_empty() && self.stale.is_empty();
         unchanged
             && !moving
-            && self.brake.is_none()
+            && self.failover_budget.is_none()
             && self.outgoing.is_empty()
             && self.waiting.is_empty()
-            && !self.away.iter().any(|one| self.view.liveness(&one.host) == Liveness::Alive)
+            && !self
+                .stranded
+                .iter()
+                .any(|assignment| self.view.liveness(&assignment.host) == Liveness::Alive)
             && doubtful.next().is_none()
             && self.assignments.values().all(|assignment| self.view.is_up(assignment))
     }
@@ -88,7 +92,9 @@ impl<'a> Planner<'a> {
                 && self.pins_of(target).is_empty()
                 && !target.is_single_writer(1)
                 && target.revision.replica_data(&target.deployment, 1).is_empty()
-                && !self.of_service(service).any(|one| one.done || self.has_anonymous_volumes(one))
+                && !self
+                    .of_service(service)
+                    .any(|assignment| assignment.done || self.has_anonymous_volumes(assignment))
         });
         targets.collect()
     }
@@ -168,10 +174,12 @@ impl<'a> Planner<'a> {
                     continue;
                 }
                 let replica = &assignment.replica;
-                let of = |host| self.load.of_service(host, replica);
+                let load_on = |host| self.load.of_service(host, replica);
                 let request = Request { replica, deployment, pinned: None, current: None };
                 let view = &self.view.hosts[to];
-                if of(to) < of(&assignment.host) && schedule::fits(request, to, view, &self.load) {
+                if load_on(to) < load_on(&assignment.host)
+                    && schedule::fits(request, to, view, &self.load)
+                {
                     return Some(Move {
                         replica: replica.clone(),
                         target,

@@ -23,8 +23,8 @@ impl<'a> Planner<'a> {
     pub(super) fn reload(&mut self, old: &Assignment, target: &Target<'a>) -> bool {
         let Some(reload) = reload_of(self.view, self.revision, old) else { return false };
         let service = &old.replica.service;
-        let place = (service.clone(), old.revision.clone(), target.revision.id().clone());
-        let is_same = *self.reloadable.entry(place).or_insert_with(|| {
+        let key = (service.clone(), old.revision.clone(), target.revision.id().clone());
+        let is_same = *self.reloadable.entry(key).or_insert_with(|| {
             let from = self.view.state.revision(self.app, &old.revision);
             from.is_some_and(|from| differs_in_files(from, target.revision, service))
         });
@@ -114,8 +114,8 @@ pub(super) fn reload_monitor_period(
 /// Returns the time after which the checks of a deployment have detected a failure.
 fn detection_time(deployment: &Deployment) -> Duration {
     let Deployment { checks, container, .. } = deployment;
-    let asked = checks.ready.iter().chain(&checks.live);
-    let asked = asked.map(|Check { interval_ms, retries, .. }| (*interval_ms, *retries));
+    let probes = checks.ready.iter().chain(&checks.live);
+    let probes = probes.map(|Check { interval_ms, retries, .. }| (*interval_ms, *retries));
     let of_docker = |health: &HealthSpec| {
         (health.interval_ms.unwrap_or(INTERVAL_MS), health.retries.unwrap_or(RETRIES))
     };
@@ -124,7 +124,7 @@ fn detection_time(deployment: &Deployment) -> Duration {
         // The health check of the image.
         None => checks.is_empty().then_some((INTERVAL_MS, RETRIES)),
     };
-    let all = asked.chain(own).map(|(interval, retries)| interval.saturating_mul(retries.into()));
+    let all = probes.chain(own).map(|(interval, retries)| interval.saturating_mul(retries.into()));
     Duration::from_millis(all.max().unwrap_or_default())
 }
 

@@ -99,9 +99,9 @@ impl Planner<'_> {
         let copies: Vec<Assignment> =
             self.copies(service, None).into_iter().map(|copy| copy.into_owned()).collect();
         let all_at_once = !request.action.restarts() || deployment.gang.is_some();
-        let (asked, left): (Vec<_>, Vec<_>) =
+        let (due, left): (Vec<_>, Vec<_>) =
             copies.iter().partition(|copy| progress.due.contains(&copy.replica.index));
-        let under_way = asked.iter().filter(|copy| !self.has_executed(copy, request)).count();
+        let under_way = due.iter().filter(|copy| !self.has_executed(copy, request)).count();
         let (up, down): (Vec<_>, Vec<_>) =
             left.into_iter().partition(|copy| !copy.is_over() && self.view.is_up(copy));
         let budget = match deployment.update.parallelism {
@@ -122,7 +122,8 @@ impl Planner<'_> {
 
     /// Returns true if a dependency with `restart: true` has to carry out the same request first.
     fn follows_request(&self, deployment: &Deployment, request: &ContainerRequest) -> bool {
-        let mut followed = deployment.depends_on.iter().filter(|(_, one)| one.restart);
+        let mut followed =
+            deployment.depends_on.iter().filter(|(_, dependency)| dependency.restart);
         followed.any(|(on, _)| {
             let on_request = self.revision.deployments.get(on).and_then(|on| on.request.as_ref());
             let is_same = on_request.is_some_and(|on| on.number == request.number);
@@ -142,7 +143,11 @@ impl Planner<'_> {
 
     /// Returns true if a replica of a service still has to run again on request, so that its last result is outdated.
     pub(super) fn has_pending_rerun(&self, service: &ServiceName, copy: &Assignment) -> bool {
-        let request = self.revision.deployments.get(service).and_then(|one| one.request.as_ref());
+        let request = self
+            .revision
+            .deployments
+            .get(service)
+            .and_then(|deployment| deployment.request.as_ref());
         let Some(request) = request.filter(|request| request.action.restarts()) else {
             return false;
         };

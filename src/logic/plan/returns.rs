@@ -41,7 +41,8 @@ impl<'a> Planner<'a> {
     /// partition.
     fn unplanned_copies(&self) -> impl Iterator<Item = &'a Assignment> {
         let left = self.previous.into_iter().flat_map(|plan| &plan.away);
-        let theirs = self.rivals.iter().flat_map(|plan| plan.assignments.iter().chain(&plan.away));
+        let theirs =
+            self.concurrent_plans.iter().flat_map(|plan| plan.assignments.iter().chain(&plan.away));
         left.chain(theirs).filter(|copy| !copy.outgoing)
     }
 
@@ -93,7 +94,9 @@ impl<'a> Planner<'a> {
         for (replica, survivor) in survivors {
             let Some(target) = self.targets.get(&replica.service) else { continue };
             let is_covered = target.deployment.replicas == Replicas::Global
-                && self.of_service(&replica.service).any(|one| one.host == survivor.host);
+                && self
+                    .of_service(&replica.service)
+                    .any(|assignment| assignment.host == survivor.host);
             if is_covered || self.assignments.contains_key(*replica) {
                 continue;
             }
@@ -106,13 +109,14 @@ impl<'a> Planner<'a> {
     }
 
     /// Removes the copies of a replica that were started after one that stays.
-    pub(super) fn drop_newer_copies(&mut self, stays: &Assignment) {
-        let companions: Vec<Assignment> = self.view.companions(stays).collect();
-        for one in companions.iter().chain([stays]) {
-            let highest = self.highest.get(&one.replica).copied().unwrap_or_default();
-            if highest > one.generation.max(self.cancelled_generation(&one.replica)) {
-                let of_service = self.given_up.entry(one.replica.service.clone()).or_default();
-                of_service.insert(one.replica.index, highest);
+    pub(super) fn drop_newer_copies(&mut self, kept: &Assignment) {
+        let companions: Vec<Assignment> = self.view.companions(kept).collect();
+        for assignment in companions.iter().chain([kept]) {
+            let highest = self.highest.get(&assignment.replica).copied().unwrap_or_default();
+            if highest > assignment.generation.max(self.cancelled_generation(&assignment.replica)) {
+                let of_service =
+                    self.abandoned.entry(assignment.replica.service.clone()).or_default();
+                of_service.insert(assignment.replica.index, highest);
             }
         }
     }
@@ -122,24 +126,28 @@ impl<'a> Planner<'a> {
         &mut self,
         survivors: &BTreeMap<&'a ReplicaId, &'a Assignment>,
     ) {
-        let mut away = std::mem::take(&mut self.away);
+        let mut away = std::mem::take(&mut self.stranded);
         away.extend(self.unplanned_copies().cloned());
         away.retain_mut(|copy| {
             let Some(target) = self.targets.get(&copy.replica.service) else { return false };
             let Some(host) = self.view.hosts.get(&copy.host) else { return false };
             let counts = self.assignments.get(&copy.replica);
-            let is_there = counts
-                .is_some_and(|one| one.host == copy.host && one.generation >= copy.generation);
+            let is_there = counts.is_some_and(|assignment| {
+                assignment.host == copy.host && assignment.generation >= copy.generation
+            });
             // It replaces the later copy once it is confirmed.
-            let is_awaited = counts.is_some_and(|one| copy.generation < one.generation)
-                && survivors.get(&copy.replica).is_some_and(|one| copy_key(one) == copy_key(copy));
+            let is_awaited = counts
+                .is_some_and(|assignment| copy.generation < assignment.generation)
+                && survivors
+                    .get(&copy.replica)
+                    .is_some_and(|assignment| copy_key(assignment) == copy_key(copy));
             let may_run = host.liveness != Liveness::Alive || is_awaited;
             copy.revision = target.revision.id().clone();
             !is_there && may_run && self.is_desired(copy, target)
         });
         away.sort_by(|a, b| copy_key(a).cmp(&copy_key(b)));
         away.dedup_by(|a, b| copy_key(a) == copy_key(b));
-        self.away = away;
+        self.stranded = away;
     }
 }
 

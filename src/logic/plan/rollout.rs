@@ -27,8 +27,8 @@ impl<'a> Planner<'a> {
     pub(super) fn update(&mut self) {
         for (service, target) in self.targets {
             self.mark_outdated(service);
-            let mine = self.of_service(service);
-            let (current, old): (Vec<Assignment>, Vec<Assignment>) = mine
+            let assignments = self.of_service(service);
+            let (current, old): (Vec<Assignment>, Vec<Assignment>) = assignments
                 .cloned()
                 .partition(|a| a.spec_hash == target.spec_hash && !self.stale.contains(&a.replica));
             // The update of a stopped service continues once it is started.
@@ -78,7 +78,12 @@ impl<'a> Planner<'a> {
 
     /// Replaces a replica if another one with the new spec is allowed. A replica that only moves keeps its spec.
     /// Returns whether it was replaced.
-    fn try_replace(&mut self, old: &Assignment, target: &'a Target<'a>, room: &mut usize) -> bool {
+    fn try_replace(
+        &mut self,
+        old: &Assignment,
+        target: &'a Target<'a>,
+        budget: &mut usize,
+    ) -> bool {
         if self.stale.contains(&old.replica)
             && let Some(kept) = self.target_for(&old.replica)
             && kept.spec_hash == old.spec_hash
@@ -86,10 +91,10 @@ impl<'a> Planner<'a> {
             self.replace(old, kept);
             return true;
         }
-        if *room == 0 {
+        if *budget == 0 {
             return false;
         }
-        *room -= 1;
+        *budget -= 1;
         if self.stale.contains(&old.replica) || !self.reload(old, target) {
             self.replace(old, target);
         }
@@ -114,7 +119,7 @@ impl<'a> Planner<'a> {
     /// is the test for it.
     pub(super) fn target_for(&self, replica: &ReplicaId) -> Option<&'a Target<'a>> {
         let target = self.targets.get(&replica.service)?;
-        let Some(former) = self.formers.get(&replica.service) else { return Some(target) };
+        let Some(former) = self.old_targets.get(&replica.service) else { return Some(target) };
         let rollout = self.rollouts.get(&replica.service)?;
         let before = self.previous.into_iter().flat_map(|plan| plan.of_replica(replica));
         let mut before = before.filter(|a| a.replica == *replica && !a.outgoing);
@@ -127,9 +132,9 @@ impl<'a> Planner<'a> {
 
     /// Returns true if another replica may get the new spec.
     fn may_update(&self, replica: &ReplicaId, target: &Target<'_>) -> bool {
-        let mine = self.of_service(&replica.service);
+        let assignments = self.of_service(&replica.service);
         let (mut total, mut current) = (1, 0);
-        for assignment in mine.filter(|a| a.replica != *replica) {
+        for assignment in assignments.filter(|a| a.replica != *replica) {
             total += 1;
             current += usize::from(assignment.spec_hash == target.spec_hash);
         }
@@ -210,9 +215,9 @@ impl<'a> Planner<'a> {
     }
 
     /// Returns true if a replica with this spec exited and has not been stable since.
-    fn is_unstable(&mut self, of: &Assignment) -> bool {
-        let siblings = self.of_service(&of.replica.service);
-        let siblings = siblings.filter(|a| a.spec_hash == of.spec_hash && !a.done);
+    fn is_unstable(&mut self, copy: &Assignment) -> bool {
+        let siblings = self.of_service(&copy.replica.service);
+        let siblings = siblings.filter(|a| a.spec_hash == copy.spec_hash && !a.done);
         let siblings = siblings.filter(|a| !self.tolerates_failure(a));
         let pods = siblings.flat_map(|a| {
             std::iter::once(Cow::Borrowed(a)).chain(self.view.companions(a).map(Cow::Owned))
@@ -240,14 +245,14 @@ impl<'a> Planner<'a> {
     }
 
     pub(super) fn replan_after(&mut self, left: Duration) {
-        self.again = Some(self.again.map_or(left, |again| again.min(left)));
+        self.requeue_after = Some(self.requeue_after.map_or(left, |again| again.min(left)));
     }
 
     /// Returns true if a new replica and its companions have been healthy for at least `delay`.
     fn is_proven(&mut self, assignment: &Assignment, delay: Duration) -> bool {
         let companions = self.view.companions(assignment);
         self.is_replica_proven(assignment, delay)
-            && companions.into_iter().all(|one| self.is_replica_proven(&one, delay))
+            && companions.into_iter().all(|assignment| self.is_replica_proven(&assignment, delay))
     }
 
     fn is_replica_proven(&mut self, assignment: &Assignment, delay: Duration) -> bool {

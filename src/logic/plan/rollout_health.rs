@@ -28,7 +28,7 @@ pub(super) struct Evaluation {
     /// State of each rollout in progress.
     pub(super) rollouts: BTreeMap<ServiceName, Rollout>,
     /// Time after which the result may change without any other event.
-    pub(super) again: Option<Duration>,
+    pub(super) requeue_after: Option<Duration>,
 }
 
 /// Evaluates every rollout for `revision`, and starts the necessary ones.
@@ -38,7 +38,7 @@ pub(super) fn evaluate(
     previous: Option<&Plan>,
     rivals: &[&Plan],
 ) -> Evaluation {
-    let mut judge = Evaluator { view, revision, again: None };
+    let mut judge = Evaluator { view, revision, requeue_after: None };
     let mut rollouts = BTreeMap::new();
     let Some(previous) = previous else { return Evaluation::default() };
     for (service, deployment) in &revision.deployments {
@@ -46,13 +46,14 @@ pub(super) fn evaluate(
         if revision.leader(service) != service {
             continue;
         }
-        let Some(wanted) = revision.container_hash(service) else { continue };
+        let Some(desired_hash) = revision.container_hash(service) else { continue };
         let mut known = previous.rollouts.get(service).cloned();
         for rival in rivals.iter().filter_map(|plan| plan.rollouts.get(service)) {
             known = known.map(|known| merge_rollouts(known, rival));
         }
-        let scene = RolloutContext { deployment, wanted, service, plan: previous };
-        let is_known = |r: &Rollout| r.spec_hash == *wanted && r.attempt == deployment.attempt;
+        let context = RolloutContext { deployment, desired_hash, service, plan: previous };
+        let is_known =
+            |r: &Rollout| r.spec_hash == *desired_hash && r.attempt == deployment.attempt;
         let rollout = match known {
             // Stopped replicas say nothing about the new spec.
             known if deployment.held.is_some() => {
@@ -60,12 +61,12 @@ pub(super) fn evaluate(
                 continue;
             }
             Some(known) if is_known(&known) => Some(known),
-            before => scene.start_rollout(before),
+            before => context.start_rollout(before),
         };
-        let rollout = rollout.and_then(|rollout| judge.next(&scene, rollout));
+        let rollout = rollout.and_then(|rollout| judge.next(&context, rollout));
         rollouts.extend(rollout.map(|rollout| (service.clone(), rollout)));
     }
-    Evaluation { rollouts, again: judge.again }
+    Evaluation { rollouts, requeue_after: judge.requeue_after }
 }
 
 /// Merges the results of two coordinators that did not know about each other.
@@ -90,7 +91,7 @@ struct RolloutContext<'a> {
     service: &'a ServiceName,
     deployment: &'a Deployment,
     /// Hash of the desired spec.
-    wanted: &'a String,
+    desired_hash: &'a String,
     plan: &'a Plan,
 }
 
@@ -111,14 +112,14 @@ impl<'a> RolloutContext<'a> {
         if self.deployment.is_one_shot() {
             return None;
         }
-        let mut old = self.assignments().filter(|a| a.spec_hash != *self.wanted && !a.done);
+        let mut old = self.assignments().filter(|a| a.spec_hash != *self.desired_hash && !a.done);
         let oldest = old.next()?;
         let from = before.map(|before| before.from).unwrap_or_else(|| Former {
             revision: oldest.revision.clone(),
             spec_hash: oldest.spec_hash.clone(),
         });
         Some(Rollout {
-            spec_hash: self.wanted.clone(),
+            spec_hash: self.desired_hash.clone(),
             attempt: self.deployment.attempt,
             from,
             stage: Stage::Rolling,
@@ -149,26 +150,26 @@ enum Verdict {
     Passed,
     Failed(String),
     /// No result yet.
-    Open,
+    Pending,
 }
 
 struct Evaluator<'a> {
     view: &'a ClusterView<'a>,
     revision: &'a SealedRevision,
-    again: Option<Duration>,
+    requeue_after: Option<Duration>,
 }
 
 impl Evaluator<'_> {
     /// Returns the next state, or `None` if the rollout is complete.
-    fn next(&mut self, scene: &RolloutContext<'_>, mut rollout: Rollout) -> Option<Rollout> {
-        self.apply_command(scene, &mut rollout);
+    fn next(&mut self, context: &RolloutContext<'_>, mut rollout: Rollout) -> Option<Rollout> {
+        self.apply_command(context, &mut rollout);
         let policy = match rollout.stage {
-            Stage::Rolling | Stage::Canary => scene.deployment.update,
-            Stage::RollingBack => scene.deployment.rollback_policy(),
+            Stage::Rolling | Stage::Canary => context.deployment.update,
+            Stage::RollingBack => context.deployment.rollback_policy(),
             Stage::Paused | Stage::RollbackPaused | Stage::RolledBack => return Some(rollout),
         };
         let aim = target_hash(&rollout).to_owned();
-        for assignment in scene.assignments().filter(|a| a.spec_hash == aim) {
+        for assignment in context.assignments().filter(|a| a.spec_hash == aim) {
             let index = assignment.replica.index;
             if rollout.passed.contains(&index) {
                 continue;
@@ -181,24 +182,24 @@ impl Evaluator<'_> {
                 Verdict::Failed(reason) => {
                     rollout.failed.entry(index).or_insert(reason);
                 }
-                Verdict::Open => {}
+                Verdict::Pending => {}
             }
         }
-        let total = scene.assignments().count().max(1);
+        let total = context.assignments().count().max(1);
         if rollout.failed.len() as f64 / total as f64 > policy.max_failure_ratio {
-            self.handle_failure(scene, &policy, &mut rollout);
+            self.handle_failure(context, &policy, &mut rollout);
         }
-        self.check_completion(scene, rollout)
+        self.check_completion(context, rollout)
     }
 
     /// Applies a decision by a user.
-    fn apply_command(&self, scene: &RolloutContext<'_>, rollout: &mut Rollout) {
-        let order = scene.deployment.order;
+    fn apply_command(&self, context: &RolloutContext<'_>, rollout: &mut Rollout) {
+        let order = context.deployment.order;
         let waits = matches!(rollout.stage, Stage::Canary | Stage::Paused);
         match order {
             Some(RolloutOrder::Abort) if !rollout.stage.is_back() => {
                 let message = "it was aborted with `muster rollout abort`";
-                self.roll_back(scene, rollout, message.to_owned());
+                self.roll_back(context, rollout, message.to_owned());
             }
             Some(RolloutOrder::Promote) if rollout.stage == Stage::Canary => {
                 rollout.stage = Stage::Rolling;
@@ -207,7 +208,7 @@ impl Evaluator<'_> {
                 rollout.stage = Stage::Rolling;
                 rollout.reason = None;
             }
-            None if rollout.stage == Stage::Canary && scene.cap().is_none() => {
+            None if rollout.stage == Stage::Canary && context.cap().is_none() => {
                 rollout.stage = Stage::Rolling;
             }
             Some(RolloutOrder::Abort | RolloutOrder::Promote | RolloutOrder::Force) | None => {}
@@ -217,7 +218,7 @@ impl Evaluator<'_> {
     /// Handles more failures than allowed.
     fn handle_failure(
         &self,
-        scene: &RolloutContext<'_>,
+        context: &RolloutContext<'_>,
         policy: &UpdatePolicy,
         rollout: &mut Rollout,
     ) {
@@ -227,12 +228,12 @@ impl Evaluator<'_> {
             1 => String::new(),
             count => format!(" ({} more failed)", count - 1),
         };
-        let message = format!("replica `{}/{index}` {reason}{others}", scene.service);
-        let forced = scene.deployment.order == Some(RolloutOrder::Force);
+        let message = format!("replica `{}/{index}` {reason}{others}", context.service);
+        let forced = context.deployment.order == Some(RolloutOrder::Force);
         match (rollout.stage.is_back(), policy.failure_action) {
             (_, FailureAction::Continue) => {}
             (false, _) if forced => {}
-            (false, FailureAction::Rollback) => self.roll_back(scene, rollout, message),
+            (false, FailureAction::Rollback) => self.roll_back(context, rollout, message),
             (false, FailureAction::Pause) => {
                 rollout.stage = Stage::Paused;
                 rollout.reason = Some(message);
@@ -245,11 +246,11 @@ impl Evaluator<'_> {
         }
     }
 
-    fn roll_back(&self, scene: &RolloutContext<'_>, rollout: &mut Rollout, reason: String) {
+    fn roll_back(&self, context: &RolloutContext<'_>, rollout: &mut Rollout, reason: String) {
         let from = self.view.state.revision(&self.revision.app, &rollout.from.revision);
-        let is_there = from.is_some_and(|from| from.deployments.contains_key(scene.service));
+        let is_there = from.is_some_and(|from| from.deployments.contains_key(context.service));
         // There is nothing to roll back to if the desired spec is the last healthy one.
-        let is_other = rollout.from.spec_hash != *scene.wanted;
+        let is_other = rollout.from.spec_hash != *context.desired_hash;
         rollout.stage = if is_there && is_other { Stage::RollingBack } else { Stage::Paused };
         rollout.reason = Some(reason);
         if rollout.stage.is_back() {
@@ -261,7 +262,7 @@ impl Evaluator<'_> {
     /// Checks whether the rollout is complete, or needs a decision by a user.
     fn check_completion(
         &self,
-        scene: &RolloutContext<'_>,
+        context: &RolloutContext<'_>,
         mut rollout: Rollout,
     ) -> Option<Rollout> {
         let aim = target_hash(&rollout).to_owned();
@@ -269,12 +270,15 @@ impl Evaluator<'_> {
             rollout.passed.contains(&a.replica.index)
                 || self.view.liveness(&a.host) == Liveness::Dead
         };
-        let at_aim: Vec<&Assignment> = scene.assignments().filter(|a| a.spec_hash == aim).collect();
+        let at_aim: Vec<&Assignment> =
+            context.assignments().filter(|a| a.spec_hash == aim).collect();
         let all_passed = at_aim.iter().all(has_passed);
-        let is_left = scene.all().any(|a| a.outgoing || a.spec_hash != aim);
+        let is_left = context.all().any(|a| a.outgoing || a.spec_hash != aim);
         match rollout.stage {
             Stage::Rolling if all_passed && !is_left => return None,
-            Stage::Rolling if all_passed && scene.cap().is_some_and(|cap| at_aim.len() >= cap) => {
+            Stage::Rolling
+                if all_passed && context.cap().is_some_and(|cap| at_aim.len() >= cap) =>
+            {
                 rollout.stage = Stage::Canary;
             }
             Stage::RollingBack if all_passed && !is_left => {
@@ -303,7 +307,7 @@ impl Evaluator<'_> {
                     Verdict::Failed(format!("has a failed companion: `{service}` {reason}"))
                 }
                 (Verdict::Passed, Verdict::Passed) => Verdict::Passed,
-                (Verdict::Open, _) | (_, Verdict::Open) => Verdict::Open,
+                (Verdict::Pending, _) | (_, Verdict::Pending) => Verdict::Pending,
             };
         }
         verdict
@@ -319,7 +323,7 @@ impl Evaluator<'_> {
             host.liveness == Liveness::Alive && !host.facts.engine_version.is_empty()
         });
         let Some(status) = self.view.status(assignment).filter(|_| can) else {
-            return Verdict::Open;
+            return Verdict::Pending;
         };
         if status.phase == Phase::Completed {
             return Verdict::Passed;
@@ -329,14 +333,14 @@ impl Evaluator<'_> {
                 Some(reason) if status.failures >= EXIT_THRESHOLD => {
                     Verdict::Failed(reason.clone())
                 }
-                Some(_) | None => Verdict::Open,
+                Some(_) | None => Verdict::Pending,
             };
         }
         if let Some(reason) = failure(status) {
             return Verdict::Failed(reason);
         }
         if !status.ready {
-            return Verdict::Open;
+            return Verdict::Pending;
         }
         let needed = stable_period(monitor, status.restarts);
         let needed = needed.max(reload_monitor_period(self.view, assignment, status));
@@ -344,8 +348,8 @@ impl Evaluator<'_> {
         if left.is_zero() {
             return Verdict::Passed;
         }
-        self.again = Some(self.again.map_or(left, |again| again.min(left)));
-        Verdict::Open
+        self.requeue_after = Some(self.requeue_after.map_or(left, |again| again.min(left)));
+        Verdict::Pending
     }
 }
 

@@ -31,10 +31,16 @@ const ANNOUNCE_PERIOD: Duration = Duration::from_millis(500);
 /// Maximum interval between checks of the wall clock, which may be changed at any time.
 const CLOCK_POLL_SECS: u64 = 30;
 
-fn begin(runs: &mut Runs, of: &ServiceName, cause: Cause, state: RunState, at: WallSeconds) -> u32 {
+fn begin(
+    runs: &mut Runs,
+    service: &ServiceName,
+    cause: Cause,
+    state: RunState,
+    at: WallSeconds,
+) -> u32 {
     runs.latest += 1;
     let run = Run {
-        of: of.clone(),
+        of: service.clone(),
         cause,
         state,
         variant: Variant::default(),
@@ -71,7 +77,7 @@ fn merge_runs(runs: &mut Runs, theirs: &Runs) {
             Some(_) => renumber(runs, run),
         }
     }
-    let at = |left_out: &Option<SkippedRun>| left_out.as_ref().map(|one| one.at);
+    let at = |left_out: &Option<SkippedRun>| left_out.as_ref().map(|run| run.at);
     if at(&theirs.left_out) > at(&runs.left_out) {
         runs.left_out.clone_from(&theirs.left_out);
     }
@@ -104,9 +110,9 @@ fn trim(runs: &mut Runs) {
 impl<'a> Planner<'a> {
     /// Loads runs from the previous plan and those from other sides of a partition.
     pub(super) fn load_runs(&mut self) {
-        for plan in self.previous.into_iter().chain(self.rivals.iter().copied()) {
+        for plan in self.previous.into_iter().chain(self.concurrent_plans.iter().copied()) {
             for (host, number) in &plan.asked {
-                let known = self.asked.entry(host.clone()).or_default();
+                let known = self.handled_requests.entry(host.clone()).or_default();
                 *known = (*number).max(*known);
             }
             for (name, theirs) in &plan.runs {
@@ -129,7 +135,7 @@ impl<'a> Planner<'a> {
     }
 
     fn mark_handled(&mut self, host: &HostId, request: &RunRequest) {
-        let known = self.asked.entry(host.clone()).or_default();
+        let known = self.handled_requests.entry(host.clone()).or_default();
         *known = request.number.max(*known);
     }
 
@@ -212,7 +218,7 @@ impl<'a> Planner<'a> {
         let now = self.view.wall().unwrap_or_default();
         let requests: Vec<_> = self.view.requests(self.app).collect();
         for (host, request) in requests {
-            if self.asked.get(host).is_some_and(|answered| *answered >= request.number) {
+            if self.handled_requests.get(host).is_some_and(|answered| *answered >= request.number) {
                 continue;
             }
             self.mark_handled(host, request);
@@ -223,7 +229,7 @@ impl<'a> Planner<'a> {
                         None if self.revision.deployments.contains_key(of) => run_name(of),
                         Some(_) | None => continue,
                     };
-                    let joins = |one: &Deployment| one.joins.is_some();
+                    let joins = |deployment: &Deployment| deployment.joins.is_some();
                     let is_taken = self.revision.deployments.contains_key(&name)
                         || self.revision.deployments.get(of).is_some_and(joins);
                     let runs = self.runs.entry(name).or_default();
@@ -296,7 +302,7 @@ impl<'a> Planner<'a> {
 
     /// Returns the previous assignment of a run. After a partition, the higher generation takes precedence.
     fn prior(&self, replica: &ReplicaId) -> Option<Assignment> {
-        let plans = self.previous.into_iter().chain(self.rivals.iter().copied());
+        let plans = self.previous.into_iter().chain(self.concurrent_plans.iter().copied());
         let all = plans.flat_map(|plan| &plan.assignments);
         let mut found: Option<&Assignment> = None;
         for assignment in all.filter(|a| a.replica == *replica && !a.outgoing) {
@@ -379,7 +385,13 @@ impl<'a> Planner<'a> {
 }
 
 /// Processes a due time according to the job's settings.
-fn fire(runs: &mut Runs, of: &ServiceName, schedule: &Schedule, due: cron::Due, now: WallSeconds) {
+fn fire(
+    runs: &mut Runs,
+    service: &ServiceName,
+    schedule: &Schedule,
+    due: cron::Due,
+    now: WallSeconds,
+) {
     let busy = runs.open().last().map(|(number, _)| number);
     let queued = runs.open().find(|(_, run)| run.state == RunState::Queued);
     let queued = queued.map(|(number, _)| number);
@@ -392,7 +404,7 @@ fn fire(runs: &mut Runs, of: &ServiceName, schedule: &Schedule, due: cron::Due, 
     };
     match found {
         Ok(state) => {
-            begin(runs, of, Cause::Clock { due: due.at }, state, now);
+            begin(runs, service, Cause::Clock { due: due.at }, state, now);
         }
         Err(why) => runs.left_out = Some(SkippedRun { at: due.at, why }),
     }

@@ -16,7 +16,8 @@ impl ClusterView<'_> {
         };
         let status = self.status(assignment).filter(|status| status.restarts == 0);
         self.serves(assignment)
-            && status.is_some_and(|one| one.health == Health::Healthy || has_ports() == Some(true))
+            && status
+                .is_some_and(|status| status.health == Health::Healthy || has_ports() == Some(true))
     }
 
     /// Returns true if new connections may go to a replica.

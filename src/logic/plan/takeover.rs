@@ -20,7 +20,7 @@ use muster_model::{Assignment, HostId, Liveness, Takeover};
 impl<'a> Planner<'a> {
     /// Loads the takeovers of all plans, and the location of each volume after the last one.
     pub(super) fn load_takeovers(&mut self) {
-        let plans = self.previous.into_iter().chain(self.rivals.iter().copied());
+        let plans = self.previous.into_iter().chain(self.concurrent_plans.iter().copied());
         for (plan, (volume, takeover)) in
             plans.flat_map(|plan| plan.takeovers.iter().map(move |one| (plan, one)))
         {
@@ -47,14 +47,14 @@ impl<'a> Planner<'a> {
                 continue;
             }
             let promoted = self.view.promoted;
-            let asked = group.volumes.keys().find_map(|volume| promoted?.get(volume));
-            let asked = asked.map(|(host, _)| host);
-            if asked.is_none() && !(group.rules.auto && self.is_lost(&from)) {
+            let requested = group.volumes.keys().find_map(|volume| promoted?.get(volume));
+            let requested = requested.map(|(host, _)| host);
+            if requested.is_none() && !(group.rules.auto && self.is_lost(&from)) {
                 continue;
             }
             let number = group.number(&self.takeovers);
-            let of = (&**self.revision, &group);
-            if let Some((host, copy)) = successor(self.view, of, (&from, number), asked) {
+            let subject = (&**self.revision, &group);
+            if let Some((host, copy)) = successor(self.view, subject, (&from, number), requested) {
                 let takeover = Takeover {
                     number: number + 1,
                     host: host.clone(),
@@ -99,7 +99,8 @@ impl<'a> Planner<'a> {
         }
         let is_left = |(data, host): &(String, HostId)| {
             let takeover = self.takeovers.get(data);
-            *host != assignment.host && takeover.is_some_and(|one| one.supersedes(&assignment.host))
+            *host != assignment.host
+                && takeover.is_some_and(|takeover| takeover.supersedes(&assignment.host))
                 || self.moved_to(data, &assignment.host).is_some()
         };
         let pins = self.pins_for(&assignment.replica, target);
@@ -113,8 +114,8 @@ impl<'a> Planner<'a> {
         let takeover = self
             .takeovers
             .get(volume)
-            .filter(|one| Some(one.number) != known.map(|one| one.number));
-        if takeover.is_some_and(|one| one.host == *host) {
+            .filter(|takeover| Some(takeover.number) != known.map(|takeover| takeover.number));
+        if takeover.is_some_and(|takeover| takeover.host == *host) {
             return None;
         }
         let moves = || ordered(self.revision);
@@ -145,10 +146,12 @@ impl<'a> Planner<'a> {
         assignment: &Assignment,
         target: &Target<'_>,
     ) -> Option<&'a Assignment> {
-        let theirs = self.rivals.iter().flat_map(|plan| plan.of_replica(&assignment.replica));
-        let theirs = theirs.filter(|one| !one.outgoing && one.spec_hash == target.spec_hash);
-        let theirs = theirs.filter(|one| !self.is_superseded(one, target));
-        theirs.max_by_key(|one| one.generation)
+        let theirs =
+            self.concurrent_plans.iter().flat_map(|plan| plan.of_replica(&assignment.replica));
+        let theirs = theirs
+            .filter(|assignment| !assignment.outgoing && assignment.spec_hash == target.spec_hash);
+        let theirs = theirs.filter(|assignment| !self.is_superseded(assignment, target));
+        theirs.max_by_key(|assignment| assignment.generation)
     }
 
     /// Returns true if a revision can change the location of data. One that was accepted before a takeover cannot. Nor

@@ -99,14 +99,14 @@ fn former<'a>(
     service: &'a ServiceName,
     rollout: &Rollout,
 ) -> Option<Target<'a>> {
-    let asked = revision.deployments.get(service)?;
+    let requested = revision.deployments.get(service)?;
     let from = state.revision(&revision.app, &rollout.from.revision)?;
     let deployment = from.pod(service)?.into_owned();
     Some(Target {
-        deployment: Cow::Owned(Deployment { replicas: asked.replicas, ..deployment }),
+        deployment: Cow::Owned(Deployment { replicas: requested.replicas, ..deployment }),
         revision: from,
         spec_hash: from.container_hash(service).map_or("", String::as_str),
-        policy: asked.rollback_policy(),
+        policy: requested.rollback_policy(),
     })
 }
 
@@ -168,17 +168,17 @@ pub fn run_of<'a>(revision: &'a Revision, run: &Run) -> Option<Cow<'a, Deploymen
     }
     let Variant { command, entrypoint, environment, user, working_dir, attended, extras } =
         &run.variant;
-    let mut one = base.clone();
+    let mut deployment = base.clone();
     // A single container that serves no requests: the service's name does not resolve to it.
-    (one.replicas, one.restart, one.life) =
+    (deployment.replicas, deployment.restart, deployment.life) =
         (Replicas::Count(1), RestartPolicy::Never, Life::OneShot);
-    one.ports = run_ports(revision, &run.of, extras);
-    one.container_name.clone_from(&extras.name);
-    one.placement.max_replicas_per_host = None;
-    for attachment in one.networks.values_mut() {
+    deployment.ports = run_ports(revision, &run.of, extras);
+    deployment.container_name.clone_from(&extras.name);
+    deployment.placement.max_replicas_per_host = None;
+    for attachment in deployment.networks.values_mut() {
         attachment.aliases.clear();
     }
-    let container = &mut one.container;
+    let container = &mut deployment.container;
     if let Some(templates) = &mut container.templates {
         // It uses the data of the first replica, whatever its own number.
         templates.slot = Some(1);
@@ -197,12 +197,16 @@ pub fn run_of<'a>(revision: &'a Revision, run: &Run) -> Option<Cow<'a, Deploymen
         container.tty = *attended == Attended::Terminal;
     }
     extend(container, extras);
-    Some(Cow::Owned(one))
+    Some(Cow::Owned(deployment))
 }
 
 /// Returns the ports that a one-off container publishes.
-pub fn run_ports(revision: &Revision, of: &ServiceName, extras: &Extras) -> Vec<PublishedPort> {
-    let service = revision.deployment(of).filter(|_| extras.service_ports);
+pub fn run_ports(
+    revision: &Revision,
+    service_name: &ServiceName,
+    extras: &Extras,
+) -> Vec<PublishedPort> {
+    let service = revision.deployment(service_name).filter(|_| extras.service_ports);
     let ports = service.into_iter().flat_map(|service| &service.ports);
     ports.chain(&extras.ports).cloned().collect()
 }
@@ -224,7 +228,7 @@ fn extend(container: &mut ContainerSpec, extras: &Extras) {
         // It is in no registry.
         container.pull_policy = PullPolicy::Missing;
     }
-    container.mounts.retain(|own| mounts.iter().all(|one| one.target != own.target));
+    container.mounts.retain(|own| mounts.iter().all(|mount| mount.target != own.target));
     container.mounts.extend(mounts.iter().cloned());
     container.cap_add.extend(cap_add.iter().cloned());
     container.cap_drop.extend(cap_drop.iter().cloned());

@@ -128,11 +128,11 @@ fn replica_with_exclusive_resources_stops_first() {
     };
     let mut with_port = deployment("a", 1);
     with_port.ports.push(port);
-    let mut told = deployment("a", 1);
-    told.update.start_first = Some(false);
+    let mut stop_first = deployment("a", 1);
+    stop_first.update.start_first = Some(false);
     let mut with_data = deployment("a", 1);
     with_data.container.mounts.push(volume("data"));
-    for before in [with_port, told, with_data] {
+    for before in [with_port, stop_first, with_data] {
         let mut cluster = Cluster::new(1);
         cluster.submit(revision(1, &[("web", before.clone())]));
         cluster.settle();
@@ -550,7 +550,7 @@ fn partitioned_host_keeps_its_replicas() {
     cluster.kill(3);
     let without = cluster.settle();
     assert!(!hosts(&without.assignments).contains(&host(3)), "{:?}", short(&without));
-    assert!(without.away.iter().all(|one| one.host == host(3)), "{:?}", without.away);
+    assert!(without.away.iter().all(|assignment| assignment.host == host(3)), "{:?}", without.away);
     cluster.revive(3);
     let back = cluster.plan().expect("what it runs counts again");
     assert_eq!(short(&back), short(&before), "nothing that ran through it is replaced");
@@ -611,11 +611,11 @@ fn host_with_the_data_wins_a_conflict() {
     cluster.submit(with_volume(1));
     let before = cluster.settle();
     let holder = before.assignments[0].host.clone();
-    let elsewhere = (1..=3).map(host).find(|id| *id != holder).unwrap();
+    let other_host = (1..=3).map(host).find(|id| *id != holder).unwrap();
     let mut theirs = before.clone();
     theirs.number += 1;
     theirs.assignments[0].generation = Generation(4);
-    theirs.assignments[0].host = elsewhere;
+    theirs.assignments[0].host = other_host;
     let mut ours = before.clone();
     ours.number += 5;
     cluster.planned_by(2, theirs);
@@ -706,22 +706,22 @@ fn row_03_engine_failure_moves_only_stopped_replicas() {
     assert_eq!(short(&cluster.settle()), ["web/1@h1.g1", "web/2@h3.g1", "web/3@h2.g1"]);
     cluster.change(2, |facts| facts.engine_version.clear());
     assert_eq!(cluster.plan(), None, "it runs on");
-    let ended = |status: &mut ReplicaStatus| {
+    let exited = |status: &mut ReplicaStatus| {
         if status.replica.index == 3 {
             (status.phase, status.ready) = (Phase::Backoff, false);
         }
     };
-    cluster.report(ended);
+    cluster.report(exited);
     let moved = cluster.plan().unwrap();
     assert_eq!(short(&moved)[..2], ["web/1@h1.g1", "web/2@h3.g1"]);
     assert!(moved.assignments[2].host != host(2), "{:?}", short(&moved));
 
-    let mut alone = Cluster::new(1);
-    alone.submit(web(3, "a"));
-    alone.settle();
-    alone.change(1, |facts| facts.engine_version.clear());
-    alone.report(ended);
-    assert_eq!(alone.plan(), None, "there is no other host: its container is started again");
+    let mut single = Cluster::new(1);
+    single.submit(web(3, "a"));
+    single.settle();
+    single.change(1, |facts| facts.engine_version.clear());
+    single.report(exited);
+    assert_eq!(single.plan(), None, "there is no other host: its container is started again");
 }
 
 #[test]

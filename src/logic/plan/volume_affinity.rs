@@ -105,13 +105,18 @@ impl Planner<'_> {
                 Replicas::Count(_) if gang_of(&target.deployment).is_none() => self.pins_of(target),
                 Replicas::Count(_) | Replicas::Global => continue,
             };
-            let is_elsewhere = |one: &Assignment| {
-                let own = self.pins_of_replica(one.replica.index, target);
+            let is_elsewhere = |assignment: &Assignment| {
+                let own = self.pins_of_replica(assignment.replica.index, target);
                 let mut data = data.iter().chain(&own).peekable();
-                !one.is_over() && data.peek().is_some() && data.all(|(_, host)| *host != one.host)
+                !assignment.is_over()
+                    && data.peek().is_some()
+                    && data.all(|(_, host)| *host != assignment.host)
             };
-            let strays: Vec<Assignment> =
-                self.of_service(service).filter(|one| is_elsewhere(one)).cloned().collect();
+            let strays: Vec<Assignment> = self
+                .of_service(service)
+                .filter(|assignment| is_elsewhere(assignment))
+                .cloned()
+                .collect();
             for stray in strays {
                 self.move_with_data(stray, target);
             }
@@ -122,14 +127,14 @@ impl Planner<'_> {
     /// two plans during a partition, moves no replica.
     fn move_with_data(&mut self, mut stray: Assignment, target: &Target<'_>) {
         let before = self.previous.into_iter().flat_map(|plan| plan.of_replica(&stray.replica));
-        let mut before = before.filter(|one| one.generation == stray.generation);
-        let placed_by = before.next().map(|one| one.revision.clone());
+        let mut before = before.filter(|assignment| assignment.generation == stray.generation);
+        let placed_by = before.next().map(|assignment| assignment.revision.clone());
         // After a rollback, the target is from a revision before the move.
         let current = self.revision.pod(&stray.replica.service);
         let placement = &current.as_ref().unwrap_or(&target.deployment).placement;
         let own = self.pins_of_replica(stray.replica.index, target);
         let own = own.iter().filter_map(|(name, _)| placement.replica_data.get(name));
-        let mut sources = own.map(|place| &place.from).chain([&placement.data_from]);
+        let mut sources = own.map(|location| &location.from).chain([&placement.data_from]);
         // A move only completes once all replicas have left, so they cannot take turns.
         let data = self.pins_for(&stray.replica, target);
         let is_ordered = sources.any(|from| from.as_ref() == Some(&stray.host))
@@ -160,7 +165,7 @@ impl Planner<'_> {
     /// Assigns a host to the data of each group that has none yet.
     fn place_groups(&mut self, members: &Members<'_>, places: &mut Locations) {
         let is_open = |data: &BTreeSet<LocalData>, places: &Locations| {
-            data.iter().any(|one| !places.contains_key(&one.name))
+            data.iter().any(|data| !places.contains_key(&data.name))
         };
         if !members.values().any(|member| is_open(&member.data, places)) {
             return;
@@ -170,7 +175,7 @@ impl Planner<'_> {
                 continue;
             }
             let hosts: BTreeSet<&HostId> =
-                group.data.iter().filter_map(|one| places.get(&one.name)).collect();
+                group.data.iter().filter_map(|data| places.get(&data.name)).collect();
             // Data that already exists on several hosts does not tie services together; only those that share new data
             // are placed as a group.
             let parts = if hosts.len() < 2 {
@@ -180,15 +185,15 @@ impl Planner<'_> {
                 groups(&mounted(members, group.services, is_open))
             };
             for group in parts {
-                let open = group.data.iter().filter(|one| !places.contains_key(&one.name));
-                let open: BTreeSet<String> = open.map(|one| one.name.clone()).collect();
+                let open = group.data.iter().filter(|data| !places.contains_key(&data.name));
+                let open: BTreeSet<String> = open.map(|data| data.name.clone()).collect();
                 match self.place_group(&group.services, members, places) {
                     Ok(host) => places.extend(open.into_iter().map(|name| (name, host.clone()))),
                     Err(rejections) => {
                         for service in group.services {
                             // Running replicas are still updated if they do not need new data.
                             let mut data = members[service].data.iter();
-                            let updates = data.any(|one| open.contains(&one.name));
+                            let updates = data.any(|data| open.contains(&data.name));
                             let refusal = Refusal { updates, rejections: rejections.clone() };
                             for name in [service.clone(), run_name(service)] {
                                 self.load.refuse(&self.replica(&name, 1), refusal.clone());
@@ -208,7 +213,7 @@ impl Planner<'_> {
         places: &Locations,
     ) -> Result<HostId, Rejections> {
         let data = services.iter().flat_map(|service| &members[*service].data);
-        let hosts: BTreeSet<&HostId> = data.filter_map(|one| places.get(&one.name)).collect();
+        let hosts: BTreeSet<&HostId> = data.filter_map(|data| places.get(&data.name)).collect();
         let bound = match hosts.into_iter().collect::<Vec<_>>().as_slice() {
             [] => None,
             // The host may return soon.
@@ -228,17 +233,28 @@ impl Planner<'_> {
         });
         let parts: Vec<Part<'_>> = parts.collect();
         // Running replicas would be replaced.
-        let mine = services.iter().flat_map(|service| self.of_service(service));
-        let running: Vec<Assignment> = mine.cloned().collect();
-        let spec = |one: &Assignment| &*members[&one.replica.service].target.deployment;
+        let assignments = services.iter().flat_map(|service| self.of_service(service));
+        let running: Vec<Assignment> = assignments.cloned().collect();
+        let spec =
+            |assignment: &Assignment| &*members[&assignment.replica.service].target.deployment;
         let mut on: BTreeMap<&HostId, u32> = BTreeMap::new();
-        for one in &running {
-            self.load.remove(&one.host, &one.replica, spec(one), &one.devices);
-            *on.entry(&one.host).or_default() += 1;
+        for assignment in &running {
+            self.load.remove(
+                &assignment.host,
+                &assignment.replica,
+                spec(assignment),
+                &assignment.devices,
+            );
+            *on.entry(&assignment.host).or_default() += 1;
         }
         let placed = place_together(&parts, bound, &on, self.view, &self.load).cloned();
-        for one in &running {
-            self.load.add(&one.host, &one.replica, spec(one), &one.devices);
+        for assignment in &running {
+            self.load.add(
+                &assignment.host,
+                &assignment.replica,
+                spec(assignment),
+                &assignment.devices,
+            );
         }
         placed
     }
@@ -248,7 +264,7 @@ impl Planner<'_> {
     fn reserve_for_missing(&mut self, members: &Members<'_>, places: &Locations) {
         for (service, member) in members.iter().filter(|(_, member)| !member.is_job) {
             let deployment = &*member.target.deployment;
-            let hosts = member.data.iter().map(|one| places.get(&one.name));
+            let hosts = member.data.iter().map(|data| places.get(&data.name));
             let Some(hosts) = hosts.collect::<Option<BTreeSet<&HostId>>>() else { continue };
             let (Replicas::Count(count), Some(host), 1) =
                 (deployment.replicas, hosts.first().copied(), hosts.len())
@@ -279,8 +295,8 @@ impl Planner<'_> {
         deployment: &Deployment,
         promised: &mut Option<Arc<Deployment>>,
     ) -> bool {
-        let there = self.assignments.get(replica);
-        if there.is_some_and(|there| there.host == *host || there.is_over()) {
+        let existing = self.assignments.get(replica);
+        if existing.is_some_and(|existing| existing.host == *host || existing.is_over()) {
             return true;
         }
         let request = Request { replica, deployment, pinned: Some(host), current: None };
@@ -311,7 +327,7 @@ fn mounted<'m>(
     counts: impl Fn(&LocalData) -> bool,
 ) -> BTreeMap<&'m ServiceName, BTreeSet<LocalData>> {
     let one = |service: &'m ServiceName| {
-        let data = members[service].data.iter().filter(|one| counts(one));
+        let data = members[service].data.iter().filter(|data| counts(data));
         (service, data.cloned().collect())
     };
     services.into_iter().map(one).collect()

@@ -131,8 +131,10 @@ impl Contents {
             let pins = self.state.plan(app).map_or(&none, |plan| &plan.pins);
             let services = revision.all_deployments().map(|(_, deployment)| deployment);
             // Global services have separate data on each host.
-            let services = services.filter(|one| one.replicas != Replicas::Global);
-            for (data, host) in services.flat_map(|one| data_of_all(revision, pins, one)) {
+            let services = services.filter(|deployment| deployment.replicas != Replicas::Global);
+            for (data, host) in
+                services.flat_map(|deployment| data_of_all(revision, pins, deployment))
+            {
                 let name = names.get(&host).copied().unwrap_or(host.as_str()).to_owned();
                 left.insert(ExcludedData { app: app.clone(), data, host: name, id: host });
             }

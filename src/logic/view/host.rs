@@ -32,8 +32,8 @@ impl<'a> HostView<'a> {
 
     /// Returns its generic resources by kind: those configured in its engine, overridden by its labels.
     pub fn resources(&self) -> BTreeMap<&'a str, u64> {
-        let told = self.facts.inventory.resources.iter();
-        let mut all: BTreeMap<&str, u64> = told.map(|(kind, n)| (kind.as_str(), *n)).collect();
+        let reported = self.facts.inventory.resources.iter();
+        let mut all: BTreeMap<&str, u64> = reported.map(|(kind, n)| (kind.as_str(), *n)).collect();
         let labels = self.labels().range(RESOURCE_LABEL.to_owned()..);
         let labels = labels.take_while(|(key, _)| key.starts_with(RESOURCE_LABEL));
         // Invalid declarations are rejected when they are set. Treat others like ordinary labels.

@@ -42,10 +42,12 @@ pub(crate) fn prefer_nearby<T>(
     host: impl Fn(&T) -> &HostId,
 ) -> Vec<T> {
     let Some(zone) = view.hosts.get(view.me).and_then(|me| me.zone) else { return endpoints };
-    let of = |endpoint: &T| view.hosts.get(host(endpoint));
+    let host_view_of = |endpoint: &T| view.hosts.get(host(endpoint));
     // A host without a zone has just joined or runs an older version. Its replicas must not be left idle.
-    let is_near = |one: &T| of(one).is_none_or(|host| host.zone.is_none_or(|other| other == zone));
-    let has_room = |one: &T| of(one).is_some_and(|host| !is_strained(host.facts.inventory.busy));
+    let is_near =
+        |one: &T| host_view_of(one).is_none_or(|host| host.zone.is_none_or(|other| other == zone));
+    let has_room =
+        |one: &T| host_view_of(one).is_some_and(|host| !is_strained(host.facts.inventory.busy));
     let near = || endpoints.iter().filter(|one| is_near(one));
     if near().any(has_room) || near().next().is_some() && !endpoints.iter().any(has_room) {
         endpoints.retain(is_near);

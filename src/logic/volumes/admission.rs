@@ -28,21 +28,21 @@ impl Admitted {
 }
 
 /// Decides for the revision of a question. `opened` is a copy of it that can be changed.
-pub fn admit(question: LocateInput<'_>, mut opened: Revision) -> Admitted {
-    let LocateInput { view, found, .. } = question;
+pub fn admit(input: LocateInput<'_>, mut opened: Revision) -> Admitted {
+    let LocateInput { view, found, .. } = input;
     match opened.intent {
         Intent::Run => {
-            moves::drop_inherited_locations(view, question.revision, &mut opened);
+            moves::drop_inherited_locations(view, input.revision, &mut opened);
             let revision = SealedRevision::new(opened.clone());
             let mut current = found.clone();
             for (host, copies) in &mut current {
                 copies.retain(|name, _| moved_to(view, name, host).is_none());
             }
-            let question = LocateInput { revision: &revision, found: &current, ..question };
-            let located = locate(question);
+            let input = LocateInput { revision: &revision, found: &current, ..input };
+            let located = locate(input);
             Admitted {
                 conflicts: moves::conflicts(view, &revision, found),
-                revision: located.settle(question, opened).into(),
+                revision: located.settle(input, opened).into(),
                 located,
                 removal: Removal::default(),
             }

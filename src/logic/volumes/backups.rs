@@ -119,19 +119,19 @@ struct VolumeUse {
 struct Finder {
     volumes: BTreeMap<String, VolumeUse>,
     /// Volumes that belong together.
-    ties: Vec<BTreeSet<String>>,
+    groups: Vec<BTreeSet<String>>,
     /// Volumes of single replicas by service. They belong together, too.
-    own: BTreeMap<(AppName, ServiceName), BTreeSet<String>>,
+    per_replica: BTreeMap<(AppName, ServiceName), BTreeSet<String>>,
     /// With the volumes that each uses.
     callers: Vec<(Caller, BTreeSet<String>)>,
-    left_out: BTreeSet<NotBackedUp>,
+    excluded: BTreeSet<NotBackedUp>,
 }
 
 impl Finder {
     fn visit_app(&mut self, view: &ClusterView<'_>, plan: &Plan, revision: &SealedRevision) {
         // Volumes of jobs and of services without replicas.
-        let here = |spec: &&VolumeSpec| plan.pins.get(&spec.name) == Some(view.me);
-        for spec in revision.volumes.values().filter(here) {
+        let is_local = |spec: &&VolumeSpec| plan.pins.get(&spec.name) == Some(view.me);
+        for spec in revision.volumes.values().filter(is_local) {
             self.volume(&plan.app, spec);
         }
         // Volumes of replicas that are not needed at the moment.
@@ -140,7 +140,7 @@ impl Finder {
         for (spec, _) in own.filter(|(_, host)| host == view.me) {
             self.volume(&plan.app, &spec);
         }
-        for assignment in plan.assignments.iter().filter(|one| one.host == *view.me) {
+        for assignment in plan.assignments.iter().filter(|assignment| assignment.host == *view.me) {
             let revision = view.state.revision(&plan.app, &assignment.revision);
             let deployment = spec_of(view.state, plan, assignment);
             if let (Some(revision), Some(deployment)) = (revision, deployment) {
@@ -158,19 +158,20 @@ impl Finder {
     ) {
         let replica = &assignment.replica;
         let status = view.status(assignment);
-        let ends = plan.run(replica).is_some() || deployment.is_one_shot();
+        let exits = plan.run(replica).is_some() || deployment.is_one_shot();
         let runs = status.is_some_and(|status| {
             matches!(status.phase, Phase::Starting | Phase::Running | Phase::Stopping)
         });
         // A user may have stopped or paused it.
-        let is_active = !ends && !assignment.is_over() && !plan.held.contains_key(&replica.service);
+        let is_active =
+            !exits && !assignment.is_over() && !plan.held.contains_key(&replica.service);
         if status.is_some_and(|status| status.own_data) {
             let data = format!("volumes without a name of service `{}`", replica.service);
             self.exclude(&replica.app, data, "give them a name in the Compose file");
         }
         let rules = &deployment.backup;
-        let here = view.hosts.get(view.me).map(|host| (view.me, host.facts));
-        let values = revision.volume_values(replica, deployment, here);
+        let local_host = view.hosts.get(view.me).map(|host| (view.me, host.facts));
+        let values = revision.volume_values(replica, deployment, local_host);
         let (mut used, mut written) = (BTreeSet::new(), BTreeSet::new());
         let mut own = BTreeSet::new();
         for (spec, writes) in self.mounted(&replica.app, revision, deployment) {
@@ -194,13 +195,13 @@ impl Finder {
                     found.members.insert(replica.clone());
                     own.insert(spec.name.clone());
                 }
-            } else if ends && runs {
+            } else if exits && runs {
                 found.busy = Some(replica.clone());
             }
         }
-        self.ties.push(written);
+        self.groups.push(written);
         let service = (replica.app.clone(), replica.service.clone());
-        self.own.entry(service).or_default().extend(own);
+        self.per_replica.entry(service).or_default().extend(own);
         let has_commands = !rules.before.is_empty() || !rules.after.is_empty();
         // One of the replicas that share the same volumes is enough.
         let is_same = |(one, volumes): &(Caller, BTreeSet<String>)| {
@@ -214,7 +215,7 @@ impl Finder {
                 before: rules.before.clone(),
                 after: rules.after.clone(),
             };
-            self.ties.push(used.clone());
+            self.groups.push(used.clone());
             self.callers.push((caller, used));
         }
     }
@@ -258,15 +259,15 @@ impl Finder {
 
     fn exclude(&mut self, app: &AppName, data: String, reason: &str) {
         let reason = reason.to_owned();
-        self.left_out.insert(NotBackedUp { app: app.clone(), data, reason });
+        self.excluded.insert(NotBackedUp { app: app.clone(), data, reason });
     }
 
     fn finish(mut self, apps: &BTreeSet<AppName>) -> Work {
         let is_asked = |app: &AppName| apps.is_empty() || apps.contains(app);
-        self.left_out.retain(|one| is_asked(&one.app));
+        self.excluded.retain(|up| is_asked(&up.app));
         self.volumes.retain(|_, found| !found.rules.skip && found.apps.iter().any(is_asked));
-        self.ties.extend(std::mem::take(&mut self.own).into_values());
-        let groups = connected_groups(self.volumes.keys(), &self.ties).into_iter();
+        self.groups.extend(std::mem::take(&mut self.per_replica).into_values());
+        let groups = connected_groups(self.volumes.keys(), &self.groups).into_iter();
         let groups = groups.map(|names| {
             let callers = self.callers.iter().filter(|(_, used)| !used.is_disjoint(&names));
             let callers = callers.map(|(caller, _)| caller.clone()).collect();
@@ -291,10 +292,10 @@ impl Finder {
         let mut groups: Vec<Group> = groups.collect();
         // Hosts wait for each other, so these come first, in the same order everywhere.
         groups.sort_by_key(|group| {
-            let first = group.members.first().map(|one| (one.app.clone(), one.service.clone()));
+            let first = group.members.first().map(|id| (id.app.clone(), id.service.clone()));
             (first.is_none(), first)
         });
-        Work { groups, left_out: self.left_out }
+        Work { groups, left_out: self.excluded }
     }
 }
 

@@ -52,7 +52,8 @@ pub fn moved_to<'a>(view: &ClusterView<'a>, volume: &str, host: &HostId) -> Opti
 /// a takeover, the plan says so.
 fn recipient<'a>(view: &ClusterView<'a>, volume: &str, host: &HostId) -> Option<&'a HostId> {
     let recorded = view.state.standbys_of(host).and_then(|report| report.handed_over.get(volume));
-    let mut takeovers = new_takeovers(view, volume, host).filter(|(_, one)| one.supersedes(host));
+    let mut takeovers =
+        new_takeovers(view, volume, host).filter(|(_, takeover)| takeover.supersedes(host));
     let planned = takeovers.find_map(|(plan, _)| taken_over_by(view, plan, volume, host));
     let to = planned.or(recorded).filter(|to| view.hosts.contains_key(to))?;
     awaits_takeover(view, volume, host).is_none().then_some(to)
@@ -81,8 +82,9 @@ pub fn awaits_takeover<'a>(
     host: &HostId,
 ) -> Option<&'a AppName> {
     let mut takeovers = new_takeovers(view, volume, host);
-    let found = takeovers
-        .find(|(plan, one)| one.host == *host && !one.moved && plan.pins.get(volume) == Some(host));
+    let found = takeovers.find(|(plan, takeover)| {
+        takeover.host == *host && !takeover.moved && plan.pins.get(volume) == Some(host)
+    });
     found.map(|(plan, _)| &plan.app)
 }
 
@@ -124,7 +126,7 @@ fn new_takeovers<'a>(
     let done = view.state.standbys_of(host).and_then(|report| report.done.get(volume));
     let all =
         view.plans.values().filter_map(move |plan| Some((*plan, plan.takeovers.get(volume)?)));
-    all.filter(move |(_, one)| done.is_none_or(|done| *done < one.number))
+    all.filter(move |(_, takeover)| done.is_none_or(|done| *done < takeover.number))
 }
 
 /// Returns true if a host has all or part of a volume, or a standby copy that is about to become it.
@@ -158,7 +160,7 @@ pub fn never_arrived<'a>(
     let mut takeovers = view.plans.values().filter_map(|plan| plan.takeovers.get(volume));
     let is_partial = view.has_volume(host, &incoming(volume))
         && !view.has_volume(host, volume)
-        && !takeovers.any(|one| one.host == *host && !one.moved);
+        && !takeovers.any(|takeover| takeover.host == *host && !takeover.moved);
     let is_stuck =
         is_partial && !moves().iter().any(|one| one.spec.name == volume && one.to == *host);
     is_stuck.then(|| view.volume_host(volume)).flatten()
@@ -187,7 +189,7 @@ pub fn may_be_outdated(view: &ClusterView<'_>, host: &HostId) -> bool {
         || volumes.any(|name| destination(name).is_some())
         || taken_over.any(|volume| {
             new_takeovers(view, volume, host)
-                .any(|(_, one)| one.supersedes(host) || one.host == *host)
+                .any(|(_, takeover)| takeover.supersedes(host) || takeover.host == *host)
         })
 }
 

@@ -63,10 +63,10 @@ pub fn order(
         if group.as_ref().is_some_and(|group| group.services.contains(service)) {
             (placement.data_host, placement.data_from) = (Some(to.clone()), from.clone());
         } else if let Some(own) = own.as_ref().filter(|own| own.services.contains(service)) {
-            let place = ReplicaData { host: to.clone(), from: from.clone() };
+            let location = ReplicaData { host: to.clone(), from: from.clone() };
             placement
                 .replica_data
-                .extend(own.data.iter().map(|one| (one.name.clone(), place.clone())));
+                .extend(own.data.iter().map(|data| (data.name.clone(), location.clone())));
         }
     }
 }
@@ -81,10 +81,10 @@ pub fn ordered(revision: &SealedRevision) -> Vec<Move> {
             let common = revision.local_data(deployment).into_iter();
             places.extend(common.map(|data| (data.name, from, to, None)));
         }
-        for (name, place) in replica_data {
-            let Some(from) = &place.from else { continue };
+        for (name, location) in replica_data {
+            let Some(from) = &location.from else { continue };
             let index = own_data_of(revision, name).map(|own| own.replica.index);
-            places.push((name.clone(), from, &place.host, index));
+            places.push((name.clone(), from, &location.host, index));
         }
         for (name, from, to, replica) in places {
             if let Some(known) = moves.iter_mut().find(|known| known.spec.name == name) {
@@ -146,8 +146,8 @@ pub fn in_progress(view: &ClusterView<'_>) -> Vec<Move> {
 
 /// Returns the moves to this host that can end now, with the address of the old host unless it was removed.
 pub fn arrivals(view: &ClusterView<'_>) -> Vec<(Move, Option<SocketAddr>)> {
-    let mine = in_progress(view).into_iter().filter(|one| one.to == *view.me);
-    let ready = mine.filter_map(|one| {
+    let incoming = in_progress(view).into_iter().filter(|one| one.to == *view.me);
+    let ready = incoming.filter_map(|one| {
         if view.state.is_removed(&one.from) {
             return Some((one, None));
         }
@@ -168,16 +168,21 @@ impl Move {
                 && self.replica.is_none_or(|index| index == replica.index)
         };
         // A replica that has ended for good stays in the plan, and one with an earlier revision may not have the volume.
-        let there = plan.assignments.iter().chain(&plan.away).filter(|one| one.host == self.from);
-        let (active, others): (Vec<_>, Vec<_>) =
-            there.partition(|one| !one.is_over() && super::may_mount(view, one, &self.spec.name));
+        let assignments = plan
+            .assignments
+            .iter()
+            .chain(&plan.away)
+            .filter(|assignment| assignment.host == self.from);
+        let (active, others): (Vec<_>, Vec<_>) = assignments.partition(|assignment| {
+            !assignment.is_over() && super::may_mount(view, assignment, &self.spec.name)
+        });
         let mut reported = view.statuses_of(&self.from).filter(|status| {
-            !others
-                .iter()
-                .any(|one| one.replica == status.replica && one.generation == status.generation)
+            !others.iter().any(|assignment| {
+                assignment.replica == status.replica && assignment.generation == status.generation
+            })
         });
         view.liveness(&self.from) == Liveness::Alive
-            && !active.iter().any(|one| uses(&one.replica))
+            && !active.iter().any(|assignment| uses(&assignment.replica))
             && !reported.any(|status| uses(&status.replica))
     }
 }
@@ -191,15 +196,15 @@ pub fn drop_inherited_locations(
 ) {
     let stored: Vec<&SealedRevision> =
         view.state.revisions(&sealed.app).map(|(_, one)| one).collect();
-    let is_copy = stored.iter().any(|one| one.origin == sealed.origin);
+    let is_copy = stored.iter().any(|revision| revision.origin == sealed.origin);
     let moved = sealed.origin.command.strip_prefix(COMMAND_PREFIX).filter(|_| !is_copy);
     let moved = moved.and_then(|rest| rest.split(' ').next());
     let group = moved.and_then(|name| sharing(sealed, name)).map(|group| group.services);
     let own = moved.and_then(|name| own_data_of(sealed, name)).map(|own| own.data);
     let jobs = revision.jobs.iter_mut().map(|(name, job)| (name, &mut job.deployment));
     for (service, Deployment { placement, .. }) in revision.deployments.iter_mut().chain(jobs) {
-        let before = stored.iter().filter_map(|one| one.deployment(service));
-        let before: Vec<&Placement> = before.map(|one| &one.placement).collect();
+        let before = stored.iter().filter_map(|revision| revision.deployment(service));
+        let before: Vec<&Placement> = before.map(|deployment| &deployment.placement).collect();
         let is_known = before.iter().any(|one| {
             one.data_host == placement.data_host && one.data_from == placement.data_from
         });
@@ -208,7 +213,7 @@ pub fn drop_inherited_locations(
         }
         placement.replica_data.retain(|name, place| {
             own.iter().flatten().any(|data| data.name == *name)
-                || before.iter().all(|one| one.replica_data.get(name) != Some(place))
+                || before.iter().all(|placement| placement.replica_data.get(name) != Some(place))
         });
     }
 }
@@ -269,8 +274,8 @@ pub fn conflicts(
     let mut moving = in_progress(view);
     // Gossip may not have reported the end yet.
     moving.retain(|one| {
-        let there = found.get(&one.to).filter(|_| one.app == revision.app);
-        there.is_none_or(|all| all.contains_key(&incoming(&one.spec.name)))
+        let copies = found.get(&one.to).filter(|_| one.app == revision.app);
+        copies.is_none_or(|all| all.contains_key(&incoming(&one.spec.name)))
     });
     let mut conflicts = Vec::new();
     let pins = view.plans.get(&revision.app).map(|plan| &plan.pins);
@@ -291,14 +296,14 @@ pub fn conflicts(
     }
     let mounted = super::mounted(view, revision);
     for Move { app, spec, from, to, services, .. } in &moving {
-        let mut placements = services.iter().filter_map(|one| revision.deployment(one));
+        let mut placements = services.iter().filter_map(|name| revision.deployment(name));
         let is_redirected = *app == revision.app
             && placements.any(|Deployment { placement, .. }| {
                 placement.data_host.is_some() || placement.replica_data.contains_key(&spec.name)
             });
         // A move that waits for a host must not block the app. The next revision inherits it.
         let is_running =
-            completes(to) && [from, to].iter().all(|one| view.liveness(one) == Liveness::Alive);
+            completes(to) && [from, to].iter().all(|host| view.liveness(host) == Liveness::Alive);
         let is_affected = match *app == revision.app {
             true => is_running && !is_redirected,
             false => mounted.contains(&spec.name),

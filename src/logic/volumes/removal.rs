@@ -31,9 +31,10 @@ impl Removal {
     pub fn of(view: &ClusterView<'_>, app: &AppName) -> Self {
         let Some(last) = last_run(view, app) else {
             // A repeated command must not widen the first one.
-            let kept = view.state.winner(app).into_iter().flat_map(|one| one.volumes.values());
+            let kept =
+                view.state.winner(app).into_iter().flat_map(|revision| revision.volumes.values());
             return Self {
-                external: kept.map(|one| one.name.clone()).collect(),
+                external: kept.map(|spec| spec.name.clone()).collect(),
                 ..Self::default()
             };
         };
@@ -76,7 +77,8 @@ pub fn spared(
     let mut spared = BTreeMap::new();
     for (name, app) in volumes {
         let before = before.and_then(|before| before.get(name)).copied();
-        let removal = view.state.winner(app).filter(|one| one.intent == Intent::RemoveWithVolumes);
+        let removal =
+            view.state.winner(app).filter(|revision| revision.intent == Intent::RemoveWithVolumes);
         let removal = removal.filter(|removal| {
             before == Some(removal.sequence)
                 || failed.contains(name)
@@ -107,7 +109,8 @@ pub fn order(
     spared: &BTreeMap<String, u64>,
     now: WallSeconds,
 ) -> Option<RemovalOrder> {
-    let removal = view.state.winner(app).filter(|one| one.intent == Intent::RemoveWithVolumes)?;
+    let removal =
+        view.state.winner(app).filter(|revision| revision.intent == Intent::RemoveWithVolumes)?;
     let spared = spared.iter().filter(|(_, sequence)| **sequence == removal.sequence);
     Some(RemovalOrder {
         spared: spared.map(|(name, _)| name.clone()).collect(),

@@ -47,8 +47,8 @@ pub fn single_writer(revision: &Revision, pod: &Deployment, index: u32) -> Optio
     }
     let data = own.pop_first()?;
     let mut local = revision.local_data(pod).into_iter().chain(revision.replica_data(pod, index));
-    let names_host = |one: &Constraint| {
-        one.equal && matches!(one.attribute.as_str(), "node.hostname" | "node.id")
+    let names_host = |constraint: &Constraint| {
+        constraint.equal && matches!(constraint.attribute.as_str(), "node.hostname" | "node.id")
     };
     let is_tied = local.any(|data| data.begins != DataOrigin::InMemory)
         || pod.placement.shared.values().any(|hosts| hosts.len() < 2)
@@ -124,7 +124,7 @@ pub fn holder<'a>(view: &ClusterView<'a>, replica: &ReplicaId, on: &HostId) -> O
         let all = view.state.facts_of(host).filter(|(key, _)| key.app() == Some(&replica.app));
         let mut statuses = all.filter_map(|(_, fact)| fact.as_replicas()).flatten();
         is_fenced(view, host, replica)
-            || statuses.any(|one| one.replica == *replica && one.phase != Phase::Completed)
+            || statuses.any(|status| status.replica == *replica && status.phase != Phase::Completed)
     };
     let others = view.hosts.keys().copied().filter(|host| *host != on);
     others.filter(holds).find(|host| !has_stopped(view, host, replica))
@@ -133,8 +133,9 @@ pub fn holder<'a>(view: &ClusterView<'a>, replica: &ReplicaId, on: &HostId) -> O
 /// Returns the single writers that may still run on a host and would start elsewhere without it, each with its data.
 pub fn writers_on(view: &ClusterView<'_>, host: &HostId) -> Vec<(ReplicaId, String)> {
     let assignments = view.plans.values().flat_map(|plan| &plan.assignments);
-    let there = assignments.filter(|one| one.host == *host && !one.is_over());
-    let writers = there.filter_map(|Assignment { replica, revision, .. }| {
+    let on_host =
+        assignments.filter(|assignment| assignment.host == *host && !assignment.is_over());
+    let writers = on_host.filter_map(|Assignment { replica, revision, .. }| {
         let writer = writer_of(view.state.revision(&replica.app, revision)?, replica)?;
         let may_run = writer.is_movable && !has_stopped(view, host, replica);
         may_run.then(|| (replica.clone(), writer.data))

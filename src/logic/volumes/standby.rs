@@ -97,10 +97,10 @@ impl Group {
         let Some(found) = view.hosts.get(host).filter(|found| found.facts.standbys) else {
             return false;
         };
-        let mut services = self.services.iter().filter_map(|one| revision.deployment(one));
-        services.all(|one| {
-            let has_shares = one.placement.shared.values().all(|hosts| hosts.contains(host));
-            has_shares && unfit(one, host, found).is_none()
+        let mut services = self.services.iter().filter_map(|name| revision.deployment(name));
+        services.all(|deployment| {
+            let has_shares = deployment.placement.shared.values().all(|hosts| hosts.contains(host));
+            has_shares && unfit(deployment, host, found).is_none()
         })
     }
 }
@@ -140,7 +140,9 @@ fn group(revision: &SealedRevision, key: &str, spec: &VolumeSpec) -> Result<Grou
         return Err(no("each replica has a volume of its own".to_owned(), remove()));
     };
     let is_global = |service: &&ServiceName| {
-        revision.deployment(service).is_some_and(|one| one.replicas == Replicas::Global)
+        revision
+            .deployment(service)
+            .is_some_and(|deployment| deployment.replicas == Replicas::Global)
     };
     if let Some(service) = services.iter().find(is_global) {
         return Err(no(format!("service `{service}` has a volume on each host"), remove()));

@@ -41,9 +41,9 @@ fn blog(sequence: u64) -> Revision {
     Revision { app: "blog".into(), ..shop(sequence, &["data"]) }
 }
 
-fn down(of: &Revision, intent: Intent) -> Revision {
+fn down(base: &Revision, intent: Intent) -> Revision {
     let (deployments, volumes) = (BTreeMap::new(), BTreeMap::new());
-    Revision { sequence: of.sequence + 1, intent, deployments, volumes, ..of.clone() }
+    Revision { sequence: base.sequence + 1, intent, deployments, volumes, ..base.clone() }
 }
 
 fn names(names: &[&str]) -> BTreeSet<String> {
@@ -115,7 +115,7 @@ fn set_aside_data_expires_and_full_disk_evicts_oldest_redundant_copy() {
     });
     let due = |now: u64, is_disk_full| -> Vec<&str> {
         let due = aside::due(&all, WallSeconds(now), is_disk_full);
-        due.into_iter().map(|one| one.original.as_str()).collect()
+        due.into_iter().map(|volume| volume.original.as_str()).collect()
     };
     assert_eq!(due(JUNE + 7 * DAY - 1, false), [""; 0]);
     assert_eq!(due(JUNE + 7 * DAY - 1, true), ["older"]);
@@ -174,23 +174,23 @@ fn app_follows_a_shared_volume_that_another_app_has_moved() {
         BTreeMap::from([(DATA.to_owned(), copy)])
     };
     let found = BTreeMap::from([(host(1), copy("old")), (host(2), copy("new"))]);
-    let place = |cluster: &Cluster| -> Vec<HostId> {
+    let hosts_of = |cluster: &Cluster| -> Vec<HostId> {
         let revision = blog(9).into();
         cluster.look(|view| {
-            let question =
+            let input =
                 LocateInput { view, revision: &revision, here: None, folder: None, found: &found };
-            locate(question).data.into_values().collect()
+            locate(input).data.into_values().collect()
         })
     };
     let mut cluster = Cluster::new(2);
     cluster.submit(placed(1, None, 1));
     let plan = cluster.settle();
     cluster.planned_for("blog", plan, |_| {});
-    assert_eq!(place(&cluster), [host(1)]);
+    assert_eq!(hosts_of(&cluster), [host(1)]);
     let handed_over = [(DATA.to_owned(), host(2))].into();
     cluster.report_standbys(1, &HostStandbys { handed_over, ..HostStandbys::default() });
     cluster.change(2, |facts| facts.volumes = names(&[DATA]));
-    assert_eq!(place(&cluster), [host(2)]);
+    assert_eq!(hosts_of(&cluster), [host(2)]);
 }
 
 #[test]
@@ -198,14 +198,14 @@ fn volume_added_after_a_move_is_not_fetched_from_the_old_host() {
     let mut cluster = Cluster::new(2);
     cluster.submit(placed(1, Some(1), 2));
     cluster.settle();
-    let there = BTreeMap::from([(DATA.to_owned(), DataCopy::default())]);
-    let found = BTreeMap::from([(host(1), BTreeMap::new()), (host(2), there)]);
+    let copies = BTreeMap::from([(DATA.to_owned(), DataCopy::default())]);
+    let found = BTreeMap::from([(host(1), BTreeMap::new()), (host(2), copies)]);
     for keys in [&["data", "logs"][..], &["renamed"]] {
         let revision = shop(2, keys).into();
         let arriving = cluster.look(|view| {
-            let question =
+            let input =
                 LocateInput { view, revision: &revision, here: None, folder: None, found: &found };
-            locate(question).arriving
+            locate(input).arriving
         });
         assert_eq!(arriving, BTreeMap::new(), "{keys:?}");
     }

@@ -17,7 +17,7 @@ pub struct VolumeUsers {
     /// The host with the copy that they use.
     pub host: Option<HostId>,
     /// Whether it belongs to a replica that its service no longer has.
-    pub is_spare: bool,
+    pub is_orphaned: bool,
     /// Whether the copy on this host may have data that exists nowhere else, although apps do not use it.
     pub is_at_risk: bool,
 }
@@ -26,7 +26,7 @@ pub struct VolumeUsers {
 pub fn uses(view: &ClusterView<'_>) -> BTreeMap<String, VolumeUsers> {
     let state = view.state;
     let moving = moves::in_progress(view);
-    let here = view.hosts.get(view.me).map(|host| (view.me, host.facts));
+    let local_host = view.hosts.get(view.me).map(|host| (view.me, host.facts));
     let mut needed: BTreeMap<String, VolumeUsers> = BTreeMap::new();
     for one in &moving {
         let copy = needed.entry(moves::incoming(&one.spec.name)).or_default();
@@ -37,22 +37,22 @@ pub fn uses(view: &ClusterView<'_>) -> BTreeMap<String, VolumeUsers> {
         let winner = state.winner(app).filter(|winner| winner.intent == Intent::Run);
         let Some(winner) = winner else { continue };
         for key in winner.volumes.keys() {
-            let wanted = winner.volume_names(key, 0, here);
+            let wanted = winner.volume_names(key, 0, local_host);
             // Each replica with a volume of its own has an entry there, so none had a higher number.
             let most = pins.map_or(0, |pins| u32::try_from(pins.len()).unwrap_or(u32::MAX));
-            for name in winner.volume_names(key, most, here) {
+            for name in winner.volume_names(key, most, local_host) {
                 let pinned = pins.and_then(|pins| pins.get(&name));
                 let (is_current, is_known) = (wanted.contains(&name), pinned.is_some());
                 if !is_current && !is_known {
                     continue;
                 }
                 let current = current_host(view, &name, pinned, &moving).cloned();
-                let VolumeUsers { apps, host, is_spare, is_at_risk } =
+                let VolumeUsers { apps, host, is_orphaned, is_at_risk } =
                     needed.entry(name).or_default();
                 *is_at_risk |=
-                    current.as_ref().is_some_and(|one| view.liveness(one) != Liveness::Alive);
+                    current.as_ref().is_some_and(|host| view.liveness(host) != Liveness::Alive);
                 apps.extend(is_current.then(|| app.clone()));
-                *is_spare |= !is_current;
+                *is_orphaned |= !is_current;
                 *host = host.take().or(current);
             }
         }
@@ -66,10 +66,10 @@ pub fn local_uses(view: &ClusterView<'_>) -> BTreeMap<String, VolumeUsers> {
     let moved: BTreeMap<&String, &HostId> =
         own.filter_map(|name| Some((name, moved_to(view, name, view.me)?))).collect();
     let mut all = uses(view);
-    for (name, one) in &mut all {
+    for (name, users) in &mut all {
         // Unless it was handed over, a second copy may be the newer one, as on a removed host that has joined again.
-        let is_elsewhere = one.host.as_ref().is_some_and(|host| host != view.me);
-        one.is_at_risk |= is_elsewhere && !moved.contains_key(name);
+        let is_elsewhere = users.host.as_ref().is_some_and(|host| host != view.me);
+        users.is_at_risk |= is_elsewhere && !moved.contains_key(name);
     }
     for (name, host) in moved {
         let (is_at_risk, host) = (view.liveness(host) != Liveness::Alive, Some(host.clone()));
@@ -106,7 +106,7 @@ pub fn current_on(view: &ClusterView<'_>, plan: &Plan, host: &HostId) -> BTreeSe
     // An external volume has no pin while it is where `up` was run.
     let last = super::last_run(view, &plan.app).filter(|last| last.origin.host == *host);
     let external = last.into_iter().flat_map(|last| {
-        let data = last.all_deployments().flat_map(|(_, one)| last.local_data(one));
+        let data = last.all_deployments().flat_map(|(_, deployment)| last.local_data(deployment));
         data.filter(|data| data.begins == DataOrigin::Before && data.path.is_none())
     });
     let external = external.map(|data| data.name).filter(|name| !plan.pins.contains_key(name));
@@ -130,22 +130,25 @@ pub fn other_user<'a>(
 /// Picks the host for a new volume that several running apps share. The choice is deterministic, because each app has
 /// its own coordinator.
 pub fn common_host<'a>(view: &ClusterView<'a>, app: &AppName, volume: &str) -> Option<&'a HostId> {
-    let running = view.state.apps().filter_map(|one| view.state.winner(one));
+    let running = view.state.apps().filter_map(|name| view.state.winner(name));
     let running = running.filter(|revision| revision.intent == Intent::Run);
     let mut users = Vec::new();
-    for revision in running.filter(|one| one.volumes.values().any(|spec| spec.name == volume)) {
-        let all = revision.all_deployments().map(|(_, one)| one);
-        let all = all.filter(|one| one.replicas != Replicas::Global);
-        let mounting =
-            all.filter(|one| revision.local_data(one).iter().any(|it| it.name == volume));
-        users.extend(mounting.map(|one| (&revision.app, one)));
+    for revision in
+        running.filter(|revision| revision.volumes.values().any(|spec| spec.name == volume))
+    {
+        let all = revision.all_deployments().map(|(_, deployment)| deployment);
+        let all = all.filter(|deployment| deployment.replicas != Replicas::Global);
+        let mounting = all.filter(|deployment| {
+            revision.local_data(deployment).iter().any(|data| data.name == volume)
+        });
+        users.extend(mounting.map(|deployment| (&revision.app, deployment)));
     }
     users.iter().find(|(other, _)| *other != app)?;
     let pinned = users.iter().filter_map(|(other, _)| view.plans.get(*other)?.pins.get(volume));
     let mut pinned = pinned.filter_map(|host| view.hosts.get_key_value(host));
     let fit = view.hosts.iter().filter(|(host, found)| {
         found.liveness == Liveness::Alive
-            && users.iter().all(|(_, one)| unfit(one, host, found).is_none())
+            && users.iter().all(|(_, deployment)| unfit(deployment, host, found).is_none())
     });
     let best = || fit.max_by_key(|(host, found)| (!found.facts.disk_full, weight(volume, host)));
     pinned.next().or_else(best).map(|(host, _)| *host)

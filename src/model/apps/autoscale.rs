@@ -342,7 +342,7 @@ impl Scaling {
     pub fn is_same(&self, other: &Self) -> bool {
         let Self { target, asked, highest, lowest, changes, hold, decisions } = self;
         let advice = |all: &[Advised]| all.iter().map(|one| one.replicas).collect::<Vec<_>>();
-        let by = |all: &[TargetChange]| all.iter().map(|one| one.by).collect::<Vec<_>>();
+        let by = |all: &[TargetChange]| all.iter().map(|change| change.by).collect::<Vec<_>>();
         *target == other.target
             && *asked == other.asked
             && advice(highest) == advice(&other.highest)

@@ -127,8 +127,10 @@ impl Plan {
         self.runs.iter().flat_map(move |(name, runs)| {
             let open = runs.runs.iter().filter(|(_, run)| !run.state.is_over());
             open.flat_map(move |(number, run)| {
-                let mine = self.of_service(name).iter();
-                mine.filter(move |one| one.replica.index == *number).map(move |one| (one, run))
+                let assignments = self.of_service(name).iter();
+                assignments
+                    .filter(move |assignment| assignment.replica.index == *number)
+                    .map(move |assignment| (assignment, run))
             })
         })
     }

@@ -35,18 +35,18 @@ pub(crate) fn merge_pod<'a>(
         return Cow::Borrowed(leader);
     }
     let mut whole = leader.clone();
-    for one in companions.iter().filter_map(|service| revision.deployments.get(service)) {
-        whole.container.mounts.extend(one.mounts().cloned());
+    for deployment in companions.iter().filter_map(|service| revision.deployments.get(service)) {
+        whole.container.mounts.extend(deployment.mounts().cloned());
         let templates = &mut whole.container.templates;
-        *templates = templates.take().or_else(|| one.container.templates.clone());
-        let (all, more) = (&mut whole.container.resources, &one.container.resources);
+        *templates = templates.take().or_else(|| deployment.container.templates.clone());
+        let (all, more) = (&mut whole.container.resources, &deployment.container.resources);
         all.cpu_reserved_millis = all.cpu_reserved_millis.saturating_add(more.cpu_reserved_millis);
         all.memory_reserved = all.memory_reserved.saturating_add(more.memory_reserved);
         all.pids_limit = all.pids_limit.or(more.pids_limit);
         all.cpu_limit_millis = all.cpu_limit_millis.max(more.cpu_limit_millis);
-        let requests = one.container.device_requests.iter().cloned();
+        let requests = deployment.container.device_requests.iter().cloned();
         whole.container.device_requests.extend(requests);
-        let (all, more) = (&mut whole.placement, &one.placement);
+        let (all, more) = (&mut whole.placement, &deployment.placement);
         for (kind, amount) in &more.resources {
             let sum = all.resources.entry(kind.clone()).or_default();
             *sum = sum.saturating_add(*amount);
@@ -95,7 +95,7 @@ impl Revision {
         &self,
         service: &ServiceName,
         companions: &[ServiceName],
-        given: &'d [Vec<String>],
+        granted: &'d [Vec<String>],
     ) -> Option<&'d [Vec<String>]> {
         let requests = |service: &ServiceName| {
             let deployment = self.deployments.get(service);
@@ -106,7 +106,7 @@ impl Revision {
         let members = || std::iter::once(leader).chain(companions);
         let all: usize = members().map(requests).sum();
         let before: usize = members().take_while(|member| *member != service).map(requests).sum();
-        (given.len() == all).then(|| &given[before..before + requests(service)])
+        (granted.len() == all).then(|| &granted[before..before + requests(service)])
     }
 
     /// Returns [`SealedRevision::container_hash`](crate::SealedRevision::container_hash) for every deployment.
@@ -174,12 +174,12 @@ mod tests {
         let all = revision(1, &[("vpn", vpn.clone()), ("app", app), ("b", joining("vpn"))]);
         let names: Vec<ServiceName> = ["app", "b"].map(ServiceName::from).into();
         assert_eq!(merge_pod(&all, &vpn, &names).container.device_requests.len(), 3);
-        let given: Vec<Vec<String>> = ["0", "1", "2"].map(|id| vec![id.to_owned()]).into();
-        let own = |service: &str| all.own_devices(&ServiceName::from(service), &names, &given);
-        assert_eq!(own("vpn"), Some(&given[..1]));
-        assert_eq!(own("app"), Some(&given[1..]));
-        assert_eq!(own("b"), Some(&given[3..]));
-        assert_eq!(all.own_devices(&ServiceName::from("vpn"), &names, &given[..1]), None);
+        let granted: Vec<Vec<String>> = ["0", "1", "2"].map(|id| vec![id.to_owned()]).into();
+        let own = |service: &str| all.own_devices(&ServiceName::from(service), &names, &granted);
+        assert_eq!(own("vpn"), Some(&granted[..1]));
+        assert_eq!(own("app"), Some(&granted[1..]));
+        assert_eq!(own("b"), Some(&granted[3..]));
+        assert_eq!(all.own_devices(&ServiceName::from("vpn"), &names, &granted[..1]), None);
     }
 
     #[test]

@@ -37,7 +37,7 @@ pub(crate) struct Sealed {
     /// Whether each network is internal.
     networks: Vec<(NetworkName, bool)>,
     /// Whether this version would write the same JSON.
-    is_known: bool,
+    round_trips: bool,
     /// The JSON, if this version would write something different, or if `content` is omitted.
     text: Option<Text>,
     /// Size of the JSON in bytes.
@@ -51,18 +51,18 @@ pub(crate) struct Sealed {
 enum Text {
     Plain(Box<RawValue>),
     /// Compressed with DEFLATE.
-    Packed(Arc<[u8]>),
+    Compressed(Arc<[u8]>),
 }
 
 impl Text {
     fn packed(json: &[u8]) -> Self {
-        Self::Packed(compress_to_vec(json, COMPRESSION_LEVEL).into())
+        Self::Compressed(compress_to_vec(json, COMPRESSION_LEVEL).into())
     }
 
     fn get(&self) -> Cow<'_, RawValue> {
         match self {
             Self::Plain(text) => Cow::Borrowed(text),
-            Self::Packed(bytes) => {
+            Self::Compressed(bytes) => {
                 let json = decompress_to_vec(bytes).expect("`packed` wrote it");
                 let json = String::from_utf8(json).expect("JSON is UTF-8");
                 Cow::Owned(RawValue::from_string(json).expect("it was valid JSON before"))
@@ -124,7 +124,7 @@ impl SealedRevision {
             container_hashes,
             drains: drains.collect(),
             networks: networks.collect(),
-            is_known: text.is_none(),
+            round_trips: text.is_none(),
             text: text.map(Text::Plain),
             size,
             content: OnceLock::from(content),
@@ -149,7 +149,7 @@ impl SealedRevision {
     #[must_use]
     pub fn packed(&self) -> Self {
         let text = match &self.0.text {
-            Some(text @ Text::Packed(_)) => text.clone(),
+            Some(text @ Text::Compressed(_)) => text.clone(),
             _ => Text::packed(&json(self)),
         };
         Self(Arc::new(Sealed {
@@ -158,7 +158,7 @@ impl SealedRevision {
             container_hashes: self.0.container_hashes.clone(),
             drains: self.0.drains.clone(),
             networks: self.0.networks.clone(),
-            is_known: self.0.is_known,
+            round_trips: self.0.round_trips,
             text: Some(text),
             size: self.0.size,
             content: OnceLock::new(),
@@ -197,7 +197,7 @@ impl SealedRevision {
 
     /// Returns false if a newer version may have written fields that this one does not know.
     pub fn is_known(&self) -> bool {
-        self.0.is_known
+        self.0.round_trips
     }
 
     /// Returns the number of bytes of [`SealedRevision::text`].

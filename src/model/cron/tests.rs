@@ -63,8 +63,8 @@ fn days_are_numbers_unless_they_differ_between_months() {
 
 #[test]
 fn zone_names_are_canonical() {
-    for (given, expected) in [(None, "UTC"), (Some("europe/paris"), "Europe/Paris")] {
-        assert_eq!(Times::of(&schedule("0 3 * * *", given)).unwrap().zone(), expected);
+    for (input, expected) in [(None, "UTC"), (Some("europe/paris"), "Europe/Paris")] {
+        assert_eq!(Times::of(&schedule("0 3 * * *", input)).unwrap().zone(), expected);
     }
 }
 

@@ -49,8 +49,9 @@ impl Sites {
     pub fn without_idle_guards(mut self) -> Self {
         let routes = || self.routes.iter().map(|site| &site.route);
         let open: Vec<&Route> = routes().filter(|route| !route.is_closed()).collect();
-        let is_needed =
-            |route: &Route| !route.is_closed() || open.iter().any(|it| it.shares_host_with(route));
+        let is_needed = |route: &Route| {
+            !route.is_closed() || open.iter().any(|other| other.shares_host_with(route))
+        };
         let mut needed = routes().map(is_needed).collect::<Vec<_>>().into_iter();
         self.routes.retain(|_| needed.next() == Some(true));
         self

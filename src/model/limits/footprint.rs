@@ -23,7 +23,7 @@ impl Footprint {
     pub fn of_json(json: &[u8]) -> Self {
         let mut scanner = Scanner::default();
         scanner.scan(json);
-        scanner.found
+        scanner.footprint
     }
 
     /// Measures the JSON of a value.
@@ -34,7 +34,7 @@ impl Footprint {
     pub fn of(value: &impl Serialize) -> Self {
         let mut scanner = Scanner::default();
         serde_json::to_writer(&mut scanner, value).expect("it can be serialized");
-        scanner.found
+        scanner.footprint
     }
 
     /// Checks it against the limits for an app.
@@ -51,7 +51,7 @@ impl Footprint {
 
 #[derive(Default)]
 struct Scanner {
-    found: Footprint,
+    footprint: Footprint,
     is_in_string: bool,
     /// Whether the last token was an opening bracket.
     has_opened: bool,
@@ -60,10 +60,10 @@ struct Scanner {
 impl Scanner {
     /// Continues with a part of the text, which must not end within an escape sequence.
     fn scan(&mut self, mut rest: &[u8]) {
-        self.found.bytes += rest.len() as u64;
+        self.footprint.bytes += rest.len() as u64;
         while let [byte, after @ ..] = rest {
             // The exact size no longer matters.
-            if self.found.values > VALUES_MAX {
+            if self.footprint.values > VALUES_MAX {
                 return;
             }
             if self.is_in_string {
@@ -81,10 +81,10 @@ impl Scanner {
                 continue;
             }
             if self.has_opened && !matches!(byte, b'}' | b']') {
-                self.found.collections += 1;
-                self.found.values += 1;
+                self.footprint.collections += 1;
+                self.footprint.values += 1;
             }
-            self.found.values += u64::from(*byte == b',');
+            self.footprint.values += u64::from(*byte == b',');
             (self.has_opened, self.is_in_string) = (matches!(byte, b'{' | b'['), *byte == b'"');
         }
     }

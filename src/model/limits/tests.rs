@@ -15,30 +15,37 @@ fn exceeded(n_services: usize, change: impl Fn(&mut Deployment)) -> Option<Limit
 
 #[test]
 fn replica_limit_counts_services_hosts_and_pod_members() {
-    let count = |count| move |one: &mut Deployment| one.replicas = Replicas::Count(count);
+    let count =
+        |count| move |deployment: &mut Deployment| deployment.replicas = Replicas::Count(count);
     assert_eq!(exceeded(4, count(10_000)), None);
     assert_eq!(exceeded(1, count(10_001)), Some(Limit::Replicas));
     assert_eq!(exceeded(1, count(u32::MAX)), Some(Limit::Replicas));
     assert_eq!(exceeded(5, count(10_000)), Some(Limit::AppReplicas));
-    assert_eq!(exceeded(400, |one| one.replicas = Replicas::Global), None);
-    assert_eq!(exceeded(401, |one| one.replicas = Replicas::Global), Some(Limit::AppReplicas));
-    assert_eq!(exceeded(5, |one| one.joins = Some("leader".into())), Some(Limit::AppReplicas));
+    assert_eq!(exceeded(400, |deployment| deployment.replicas = Replicas::Global), None);
+    assert_eq!(
+        exceeded(401, |deployment| deployment.replicas = Replicas::Global),
+        Some(Limit::AppReplicas)
+    );
+    assert_eq!(
+        exceeded(5, |deployment| deployment.joins = Some("leader".into())),
+        Some(Limit::AppReplicas)
+    );
     assert_eq!(exceeded(10_000, |_| ()), Some(Limit::Services));
 }
 
 #[test]
 fn size_limits_count_every_replica() {
-    let settings = |one: &mut Deployment| {
-        one.replicas = Replicas::Count(2_000);
-        one.container.command = Some(vec!["x".repeat(100_000)]);
+    let settings = |deployment: &mut Deployment| {
+        deployment.replicas = Replicas::Count(2_000);
+        deployment.container.command = Some(vec!["x".repeat(100_000)]);
     };
     assert_eq!(exceeded(1, settings), Some(Limit::Expanded));
     let files = |count| {
-        move |one: &mut Deployment| {
-            one.replicas = Replicas::Count(count);
+        move |deployment: &mut Deployment| {
+            deployment.replicas = Replicas::Count(count);
             let file = serde_json::json!({"target": "/a", "content": "", "mode": 0});
             let file: FileSpec = serde_json::from_value(file).unwrap();
-            one.container.files.push(FileSpec { content: "x".repeat(1 << 20), ..file });
+            deployment.container.files.push(FileSpec { content: "x".repeat(1 << 20), ..file });
         }
     };
     assert_eq!(exceeded(1, files(8_192)), None);
@@ -47,18 +54,19 @@ fn size_limits_count_every_replica() {
 
 #[test]
 fn other_counts_and_intervals_are_limited() {
-    let mounts = |one: &mut Deployment| one.container.mounts = vec![bind("/a"); 1_001];
+    let mounts =
+        |deployment: &mut Deployment| deployment.container.mounts = vec![bind("/a"); 1_001];
     assert_eq!(exceeded(1, mounts), Some(Limit::Mounts));
-    let routes = |one: &mut Deployment| {
+    let routes = |deployment: &mut Deployment| {
         let hosts = (0..300).map(|n| format!("{n}.example.org")).collect();
         let paths = vec![PathMatch::Prefix("/a".to_owned()); 300];
-        one.routes = vec![Route { hosts, paths, ..Route::default() }];
+        deployment.routes = vec![Route { hosts, paths, ..Route::default() }];
     };
     assert_eq!(exceeded(1, routes), Some(Limit::Addresses));
-    let regexes = |one: &mut Deployment| {
+    let regexes = |deployment: &mut Deployment| {
         let matcher = Some(Matcher::Any(vec![Matcher::PathRegex("a".to_owned()); 1_001]));
         let rule = Some(ProxyRule { matcher, ..ProxyRule::default() });
-        one.routes = vec![Route { rule, ..Route::default() }];
+        deployment.routes = vec![Route { rule, ..Route::default() }];
     };
     assert_eq!((exceeded(1, regexes), exceeded(2, regexes)), (None, Some(Limit::Regexes)));
     for interval_ms in [0, u64::MAX] {
@@ -70,7 +78,7 @@ fn other_counts_and_intervals_are_limited() {
             start_period_ms: 0,
             start_interval_ms: 1_000,
         };
-        let found = exceeded(1, |one| one.checks.live = Some(check.clone()));
+        let found = exceeded(1, |deployment| deployment.checks.live = Some(check.clone()));
         assert_eq!(found, Some(Limit::CheckInterval));
     }
 }

@@ -81,7 +81,7 @@ impl BackupSettings {
     /// The problem and what to do about it.
     pub fn check(&self) -> Result<(), (String, &'static str)> {
         let backend = self.repository.split_once(':').map(|(backend, _)| backend);
-        if self.folder().is_none() && !backend.is_some_and(|it| BACKENDS.contains(&it)) {
+        if self.folder().is_none() && !backend.is_some_and(|name| BACKENDS.contains(&name)) {
             let message = format!("`{}` is not a repository", self.shown_repository());
             let hint = "use a folder that every host mounts, such as `/mnt/nas/backups`, or an \
                         address such as `sftp:user@host:/path`, `s3:https://host/bucket` or \
@@ -130,8 +130,8 @@ impl BackupSettings {
             }
             let lines = || key.lines().map(str::trim);
             let is_locked = key.contains("ENCRYPTED")
-                || lines().any(|it| {
-                    it.starts_with(KEY_PREFIX) && !it.starts_with(UNENCRYPTED_KEY_PREFIX)
+                || lines().any(|line| {
+                    line.starts_with(KEY_PREFIX) && !line.starts_with(UNENCRYPTED_KEY_PREFIX)
                 });
             if is_locked {
                 let hint = "create a key for the backups with `ssh-keygen -N '' -f FILE`";
@@ -168,8 +168,8 @@ fn has_pem_block(text: &str, kind: &str) -> bool {
 /// Returns the address of a repository without a password.
 pub fn shown_repository(repository: &str) -> String {
     let Some((scheme, rest)) = repository.split_once("://") else { return repository.to_owned() };
-    let (place, path) = rest.find('/').map_or((rest, ""), |at| rest.split_at(at));
-    let Some((user, server)) = place.rsplit_once('@') else { return repository.to_owned() };
+    let (authority, path) = rest.find('/').map_or((rest, ""), |at| rest.split_at(at));
+    let Some((user, server)) = authority.rsplit_once('@') else { return repository.to_owned() };
     // SSH has no passwords in addresses, and another user may have other folders.
     match scheme {
         "sftp" => format!("{scheme}://{}@{server}{path}", user.split(':').next().unwrap_or(user)),

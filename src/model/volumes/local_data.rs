@@ -281,9 +281,11 @@ impl Revision {
 
     /// Returns true if services in different pods mount a volume. Global services have separate copies on each host.
     fn is_shared(&self, key: &str) -> bool {
-        let all = self.all_deployments().filter(|(_, one)| one.replicas != Replicas::Global);
-        let users = all.filter(|(_, one)| one.volumes().contains(key));
-        let pods = users.map(|(name, one)| one.joins.as_ref().unwrap_or(name));
+        let all = self
+            .all_deployments()
+            .filter(|(_, deployment)| deployment.replicas != Replicas::Global);
+        let users = all.filter(|(_, deployment)| deployment.volumes().contains(key));
+        let pods = users.map(|(name, deployment)| deployment.joins.as_ref().unwrap_or(name));
         pods.collect::<BTreeSet<_>>().len() > 1
     }
 }
@@ -310,22 +312,22 @@ mod tests {
     fn volume_reach_depends_on_its_backing_store() {
         let nas = [("o", "addr=10.0.0.5,rw,nfsvers=4"), ("device", ":/export/media")];
         let own = [("o", "addr=127.0.0.1,rw"), ("device", ":/export/media")];
-        let typed =
+        let with_type =
             |kind, more: &[(&'static str, &'static str)]| [&[("type", kind)], more].concat();
         for (driver, options, expected) in [
             (None, vec![], Reach::Host),
-            (Some("local"), typed("nfs", &nas), Reach::Everywhere),
-            (None, typed("nfs4", &nas), Reach::Everywhere),
-            (None, typed("nfs", &own), Reach::Host),
-            (None, typed("cifs", &[("device", "//nas/media")]), Reach::Everywhere),
-            (None, typed("smb3", &[("device", "//localhost/media")]), Reach::Host),
-            (None, typed("tmpfs", &[("device", "tmpfs")]), Reach::Memory),
-            (None, typed("none", &[("o", "bind"), ("device", "/srv/nfs")]), Reach::Host),
-            (None, typed("ext4", &[("device", "/dev/sdb1")]), Reach::Host),
+            (Some("local"), with_type("nfs", &nas), Reach::Everywhere),
+            (None, with_type("nfs4", &nas), Reach::Everywhere),
+            (None, with_type("nfs", &own), Reach::Host),
+            (None, with_type("cifs", &[("device", "//nas/media")]), Reach::Everywhere),
+            (None, with_type("smb3", &[("device", "//localhost/media")]), Reach::Host),
+            (None, with_type("tmpfs", &[("device", "tmpfs")]), Reach::Memory),
+            (None, with_type("none", &[("o", "bind"), ("device", "/srv/nfs")]), Reach::Host),
+            (None, with_type("ext4", &[("device", "/dev/sdb1")]), Reach::Host),
             (Some("vieux/sshfs:latest"), vec![], Reach::Everywhere),
             (Some("trajano/glusterfs-volume-plugin"), vec![], Reach::Everywhere),
             (Some("rexray/ebs"), vec![], Reach::Host),
-            (Some("local-persist"), typed("nfs", &nas), Reach::Host),
+            (Some("local-persist"), with_type("nfs", &nas), Reach::Host),
         ] {
             assert_eq!(spec(driver, &options).reach(), expected, "{driver:?} {options:?}");
         }

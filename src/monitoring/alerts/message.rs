@@ -44,7 +44,7 @@ struct Item {
 impl Message {
     /// Formats the notices that `host` sends together.
     pub fn new(cluster: &str, host: &str, notices: &[Notice]) -> Self {
-        let lines: Vec<String> = notices.iter().map(|one| line(one, str::to_owned)).collect();
+        let lines: Vec<String> = notices.iter().map(|notice| line(notice, str::to_owned)).collect();
         let n_resolved = notices.iter().filter(|notice| notice.is_resolved).count();
         let title = match (lines.as_slice(), notices.len() - n_resolved) {
             ([only], _) => only.chars().take(TITLE_MAX).collect(),
@@ -58,7 +58,7 @@ impl Message {
             since: notice.since,
         };
         let escaped = |escape: fn(&str) -> String| {
-            join_lines(&notices.iter().map(|one| line(one, escape)).collect::<Vec<_>>())
+            join_lines(&notices.iter().map(|notice| line(notice, escape)).collect::<Vec<_>>())
         };
         Self {
             cluster: cluster.to_owned(),
@@ -73,7 +73,7 @@ impl Message {
 
     /// Returns true if it reports a new problem.
     pub(super) fn is_urgent(&self) -> bool {
-        self.alerts.iter().any(|one| one.status == "firing" && one.alert.kind != AlertKind::Test)
+        self.alerts.iter().any(|item| item.status == "firing" && item.alert.kind != AlertKind::Test)
     }
 
     /// Returns the JSON, with the options that turn off mentions and previews in Discord and Slack.

@@ -123,10 +123,10 @@ fn mail_server(url: &Url) -> Result<Smtp, lettre::transport::smtp::Error> {
 
 async fn run(program: &str, message: &Message) -> Result<(), String> {
     subprocess::check_executable(program)?;
-    let ended = subprocess::call(program, &[], &(message.json() + "\n"), DELIVERY_TIMEOUT).await?;
-    let stderr = String::from_utf8_lossy(&ended.stderr);
+    let output = subprocess::call(program, &[], &(message.json() + "\n"), DELIVERY_TIMEOUT).await?;
+    let stderr = String::from_utf8_lossy(&output.stderr);
     let last = stderr.lines().last().map(|line| format!(": {line}")).unwrap_or_default();
-    match ended.code {
+    match output.code {
         Some(0) => Ok(()),
         Some(code) => Err(format!("`{program}` exited with code {code}{last}")),
         None => Err(format!("`{program}` was killed by a signal{last}")),

@@ -28,7 +28,7 @@ async fn all(events: &Events, query: EventsQuery) -> Vec<String> {
     let mut lines = Vec::new();
     while let Ok(Ok(item)) = inbox.try_recv() {
         lines.push(match item {
-            Item::Happened(happening) => happening.message,
+            Item::Event(happening) => happening.message,
             Item::CaughtUp => "caught up".to_owned(),
             Item::Host(note) => panic!("a host tells of itself alone: {note:?}"),
         });
@@ -61,17 +61,17 @@ async fn past_events_are_sorted_and_precede_live_ones() {
     // The third host never responds.
     for item in [
         Item::Host(missing.clone()),
-        Item::Happened(ready(5)),
+        Item::Event(ready(5)),
         Item::CaughtUp,
-        Item::Happened(ready(2)),
-        Item::Happened(ready(7)),
+        Item::Event(ready(2)),
+        Item::Event(ready(7)),
         Item::CaughtUp,
     ] {
         items.send(Ok(item)).await.map_err(|_| ()).unwrap();
     }
     let live = async {
         tokio::time::sleep(HISTORY_TIMEOUT * 2).await;
-        items.send(Ok(Item::Happened(ready(1)))).await.map_err(|_| ()).unwrap();
+        items.send(Ok(Item::Event(ready(1)))).await.map_err(|_| ()).unwrap();
         drop(items);
     };
     tokio::join!(merge(4, from, lines, &follow), live);
@@ -88,13 +88,13 @@ async fn slow_reader_misses_no_retained_event() {
     let events = Events::default();
     let (items, mut inbox) = mpsc::channel(1);
     let follow = EventsQuery { follow: true, ..EventsQuery::default() };
-    let told = tokio::spawn(send_to(events.clone(), follow, items));
+    let sending = tokio::spawn(send_to(events.clone(), follow, items));
     assert!(matches!(inbox.recv().await, Some(Ok(Item::CaughtUp))));
     let n = HISTORY_SIZE as u64;
     events.add((0..n).map(ready).collect());
     for at in 0..n {
         let item = inbox.recv().await;
-        assert!(matches!(item, Some(Ok(Item::Happened(one))) if one.at == at), "{at}");
+        assert!(matches!(item, Some(Ok(Item::Event(event))) if event.at == at), "{at}");
     }
     // The limit is exceeded, so the first events are dropped.
     events.add((0..2 * n).map(ready).collect());
@@ -108,13 +108,13 @@ async fn slow_reader_misses_no_retained_event() {
         error.message.ends_with("events were lost because there were too many at once"),
         "{error:?}"
     );
-    told.await.unwrap();
+    sending.await.unwrap();
 }
 
 #[tokio::test]
 async fn cluster_wide_events_are_reported_by_one_host() {
     let (items, inbox) = mpsc::channel(4);
-    for item in [Item::Happened(at(1, ClusterEventKind::HostDead)), Item::Happened(ready(2))] {
+    for item in [Item::Event(at(1, ClusterEventKind::HostDead)), Item::Event(ready(2))] {
         items.send(Ok(item)).await.map_err(|_| ()).unwrap();
     }
     items.send(Ok(Item::CaughtUp)).await.map_err(|_| ()).unwrap();
@@ -122,10 +122,10 @@ async fn cluster_wide_events_are_reported_by_one_host() {
     let mut wire = Vec::new();
     serve(inbox, &mut wire).await;
     let wire = String::from_utf8(wire).unwrap();
-    let mut told = wire.lines().map(parse_line);
-    assert!(matches!(told.next(), Some(Some(Item::Happened(one))) if one == ready(2)));
-    assert!(matches!(told.next(), Some(Some(Item::CaughtUp))));
-    assert!(told.next().is_none());
+    let mut events = wire.lines().map(parse_line);
+    assert!(matches!(events.next(), Some(Some(Item::Event(event))) if event == ready(2)));
+    assert!(matches!(events.next(), Some(Some(Item::CaughtUp))));
+    assert!(events.next().is_none());
     assert!(parse_line(r#"{"kind":"of a later version"}"#).is_none());
 }
 
@@ -137,24 +137,24 @@ fn watcher_reports_changes_to_the_core() {
     let mut watcher = Watcher::default();
     let mut after = |millis, event| {
         core.handle(now(millis), event, &mut Vec::new());
-        let told = watcher.diff(&core, WallSeconds(millis));
-        told.into_iter().map(|one| one.message).collect::<Vec<_>>()
+        let events = watcher.diff(&core, WallSeconds(millis));
+        events.into_iter().map(|event| event.message).collect::<Vec<_>>()
     };
     assert_eq!(after(1, Event::Observed(Default::default())), ["the agent of `name1` started"]);
     assert_eq!(after(2, Event::Timer), [""; 0]);
     let web = SealedRevision::new(revision(1, &[("web", deployment("nginx", 1))]));
     let id = web.id().clone();
-    let told = after(3, Event::Submitted(Box::new(web)));
+    let events = after(3, Event::Submitted(Box::new(web)));
     let expected = [
         format!("app `shop` has revision 1 ({}): `up`", id.short()),
         "plan 1 of app `shop`: replicas 1, hosts 1".to_owned(),
     ];
-    assert_eq!(told[..2], expected, "{told:?}");
+    assert_eq!(events[..2], expected, "{events:?}");
     let wanted = HostWanted { number: 1, availability: Availability::Drain, labels: None };
-    let told = after(4, Event::Wanted(host(1), wanted));
+    let events = after(4, Event::Wanted(host(1), wanted));
     assert!(
-        told.contains(&"host `name1` is set to drained, with no labels".to_owned()),
-        "{told:?}"
+        events.contains(&"host `name1` is set to drained, with no labels".to_owned()),
+        "{events:?}"
     );
     assert_eq!(after(5, Event::Timer), [""; 0]);
 }

@@ -26,7 +26,7 @@ const MESSAGE_MAX: usize = 300;
 #[derive(Debug, Default)]
 pub(super) struct Watcher {
     /// Versions of state and membership; `None` before the first comparison, which produces no events.
-    seen: Option<(u64, u64)>,
+    last_versions: Option<(u64, u64)>,
     hosts: BTreeMap<HostId, (Liveness, bool)>,
     replicas: BTreeMap<(ReplicaId, Generation), ReplicaStatus>,
     revisions: BTreeMap<AppName, RevisionId>,
@@ -34,12 +34,12 @@ pub(super) struct Watcher {
     /// Stage of each update, whoever decided it.
     stages: BTreeMap<(AppName, ServiceName), Stage>,
     /// Last decision for each autoscaled service, and why no decision is possible.
-    scalings: BTreeMap<(AppName, ServiceName), (Option<ScaleDecision>, Option<String>)>,
+    scale_decisions: BTreeMap<(AppName, ServiceName), (Option<ScaleDecision>, Option<String>)>,
     /// Last change of each service's limits.
     sizes: BTreeMap<(AppName, ServiceName), Option<SizeDecision>>,
     /// Number of failed moves by service and target host.
-    setbacks: BTreeMap<(AppName, ServiceName, HostId), u32>,
-    wanted: BTreeMap<HostId, HostWanted>,
+    failed_moves: BTreeMap<(AppName, ServiceName, HostId), u32>,
+    desired: BTreeMap<HostId, HostWanted>,
     authority: Option<AuthorityId>,
     /// This host's decisions about adding and removing hosts.
     fleet: Vec<FleetDecision>,
@@ -60,38 +60,38 @@ impl Watcher {
     /// Returns the events since the last call.
     pub(super) fn diff(&mut self, core: &Core, wall: WallSeconds) -> Vec<ClusterEvent> {
         let stamp = (core.state().changes(), core.membership().changes());
-        let before = self.seen.replace(stamp);
+        let before = self.last_versions.replace(stamp);
         if before == Some(stamp) {
             return Vec::new();
         }
-        let mut news = Vec::new();
+        let mut events = Vec::new();
         if before.is_none_or(|(_, membership)| membership != stamp.1) {
-            self.diff_hosts(core, &mut news);
+            self.diff_hosts(core, &mut events);
         }
         if before.is_none_or(|(state, _)| state != stamp.0) {
-            self.diff_revisions(core, &mut news);
-            self.diff_records(core, &mut news);
-            self.diff_rollouts(core, &mut news);
-            self.diff_scaling(core, &mut news);
-            self.diff_failed_moves(core, &mut news);
-            self.diff_takeovers(core, &mut news);
+            self.diff_revisions(core, &mut events);
+            self.diff_records(core, &mut events);
+            self.diff_rollouts(core, &mut events);
+            self.diff_scaling(core, &mut events);
+            self.diff_failed_moves(core, &mut events);
+            self.diff_takeovers(core, &mut events);
         }
         if before.is_none() {
             let name = &core.facts().name;
-            let told = std::iter::once("started".to_owned()).chain(core.state_problems());
-            let told = told.map(|what| format!("the agent of `{name}` {what}"));
+            let drafts = std::iter::once("started".to_owned()).chain(core.state_problems());
+            let drafts = drafts.map(|what| format!("the agent of `{name}` {what}"));
             let (kind, subject) = (ClusterEventKind::AgentStarted, name);
-            let told = told.map(|message| EventDraft {
+            let drafts = drafts.map(|message| EventDraft {
                 kind,
                 subject: subject.clone(),
                 app: None,
                 message,
             });
-            news = told.collect();
+            events = drafts.collect();
         }
         let host = &core.facts().name;
-        let told =
-            news.into_iter().map(|EventDraft { kind, subject, app, message }| ClusterEvent {
+        let drafts =
+            events.into_iter().map(|EventDraft { kind, subject, app, message }| ClusterEvent {
                 at: wall.0,
                 host: host.clone(),
                 kind,
@@ -99,10 +99,10 @@ impl Watcher {
                 app,
                 message: message.chars().take(MESSAGE_MAX).collect(),
             });
-        told.collect()
+        drafts.collect()
     }
 
-    fn diff_hosts(&mut self, core: &Core, news: &mut Vec<EventDraft>) {
+    fn diff_hosts(&mut self, core: &Core, events: &mut Vec<EventDraft>) {
         let members = core.membership().members().iter();
         let now: BTreeMap<HostId, (Liveness, bool)> =
             members.map(|(host, member)| (host.clone(), (member.liveness, member.gone))).collect();
@@ -112,7 +112,7 @@ impl Watcher {
             if before == (*liveness, *gone) {
                 continue;
             }
-            let (kind, words) = match (liveness, gone) {
+            let (kind, text) = match (liveness, gone) {
                 (Liveness::Alive, _) => (ClusterEventKind::HostAlive, "is alive"),
                 (Liveness::Suspect, _) => (ClusterEventKind::HostSuspect, "does not respond"),
                 (Liveness::Dead, false) => (ClusterEventKind::HostDead, "is considered dead"),
@@ -121,14 +121,14 @@ impl Watcher {
                 }
             };
             let subject = core.view().host_name(host);
-            let message = format!("host `{subject}` {words}");
-            news.push(EventDraft { kind, subject, app: None, message });
+            let message = format!("host `{subject}` {text}");
+            events.push(EventDraft { kind, subject, app: None, message });
         }
         self.hosts = now;
     }
 
     /// A new revision is reported by the host that accepted it.
-    fn diff_revisions(&mut self, core: &Core, news: &mut Vec<EventDraft>) {
+    fn diff_revisions(&mut self, core: &Core, events: &mut Vec<EventDraft>) {
         let state = core.state();
         let mut now = BTreeMap::new();
         for app in state.apps() {
@@ -140,7 +140,7 @@ impl Watcher {
                 let sequence = revision.sequence;
                 let message = format!("app `{app}` has revision {sequence} ({short}): `{verb}`");
                 let kind = ClusterEventKind::RevisionTaken;
-                news.push(EventDraft {
+                events.push(EventDraft {
                     kind,
                     subject: app.to_string(),
                     app: Some(app.clone()),
@@ -153,22 +153,27 @@ impl Watcher {
     }
 
     /// Progress of updates, reported by the coordinator, which decides on them.
-    fn diff_rollouts(&mut self, core: &Core, news: &mut Vec<EventDraft>) {
+    fn diff_rollouts(&mut self, core: &Core, events: &mut Vec<EventDraft>) {
         let mut now = BTreeMap::new();
         for plan in core.state().plans() {
             for (service, rollout) in &plan.rollouts {
-                let place = (plan.app.clone(), service.clone());
-                let before = self.stages.remove(&place);
+                let key = (plan.app.clone(), service.clone());
+                let before = self.stages.remove(&key);
                 if before != Some(rollout.stage) && plan.coordinator == *core.me() {
-                    news.push(rollout_event(&plan.app, service, rollout));
+                    events.push(rollout_event(&plan.app, service, rollout));
                 }
-                now.insert(place, rollout.stage);
+                now.insert(key, rollout.stage);
             }
             let over = self.stages.iter().filter(|((app, _), _)| *app == plan.app);
             for ((app, service), stage) in over {
                 if plan.coordinator == *core.me() && *stage == Stage::Rolling {
                     let message = format!("service `{service}` of app `{app}` was updated");
-                    news.push(service_event(ClusterEventKind::RolloutDone, app, service, message));
+                    events.push(service_event(
+                        ClusterEventKind::RolloutDone,
+                        app,
+                        service,
+                        message,
+                    ));
                 }
             }
         }
@@ -176,71 +181,71 @@ impl Watcher {
     }
 
     /// Autoscaling decisions, reported by the coordinator, which makes them.
-    fn diff_scaling(&mut self, core: &Core, news: &mut Vec<EventDraft>) {
+    fn diff_scaling(&mut self, core: &Core, events: &mut Vec<EventDraft>) {
         let (mut now, mut sizes) = (BTreeMap::new(), BTreeMap::new());
         for plan in core.state().plans() {
             for (service, sizing) in &plan.sizes {
-                let place = (plan.app.clone(), service.clone());
+                let key = (plan.app.clone(), service.clone());
                 let last = sizing.decisions.last().cloned();
-                let before = self.sizes.remove(&place).flatten();
-                if let Some(made) = last.as_ref().filter(|_| plan.coordinator == *core.me())
-                    && before.as_ref() != Some(made)
+                let before = self.sizes.remove(&key).flatten();
+                if let Some(decision) = last.as_ref().filter(|_| plan.coordinator == *core.me())
+                    && before.as_ref() != Some(decision)
                 {
-                    news.push(resize_event(&plan.app, service, made));
+                    events.push(resize_event(&plan.app, service, decision));
                 }
-                sizes.insert(place, last);
+                sizes.insert(key, last);
             }
             for (service, scaling) in &plan.scalings {
-                let place = (plan.app.clone(), service.clone());
+                let key = (plan.app.clone(), service.clone());
                 let last = (scaling.decisions.last().cloned(), scaling.hold.clone());
-                let before = self.scalings.remove(&place);
+                let before = self.scale_decisions.remove(&key);
                 if plan.coordinator == *core.me() {
-                    scale_event(&plan.app, service, before, scaling, news);
+                    scale_event(&plan.app, service, before, scaling, events);
                 }
-                now.insert(place, last);
+                now.insert(key, last);
             }
         }
-        (self.scalings, self.sizes) = (now, sizes);
+        (self.scale_decisions, self.sizes) = (now, sizes);
     }
 
     /// Failed moves, reported by the coordinator, which cancels them.
-    fn diff_failed_moves(&mut self, core: &Core, news: &mut Vec<EventDraft>) {
+    fn diff_failed_moves(&mut self, core: &Core, events: &mut Vec<EventDraft>) {
         let mut now = BTreeMap::new();
         for plan in core.state().plans() {
             let all = plan.setbacks.iter();
-            for (service, host, setback) in all
+            for (service, host, backoff) in all
                 .flat_map(|(s, hosts)| hosts.iter().map(move |(host, setback)| (s, host, setback)))
             {
-                let place = (plan.app.clone(), service.clone(), host.clone());
-                let before = self.setbacks.get(&place).copied().unwrap_or_default();
-                if setback.times > before && plan.coordinator == *core.me() {
-                    let (app, service, index) = (plan.app.clone(), service.clone(), setback.index);
+                let key = (plan.app.clone(), service.clone(), host.clone());
+                let before = self.failed_moves.get(&key).copied().unwrap_or_default();
+                if backoff.times > before && plan.coordinator == *core.me() {
+                    let (app, service, index) = (plan.app.clone(), service.clone(), backoff.index);
                     let replica = ReplicaId { app, service, index };
-                    let (host, why) = (core.view().host_name(host), &setback.reason);
+                    let (host, why) = (core.view().host_name(host), &backoff.reason);
                     let message = format!("`{replica}` was not moved: on `{host}`, it {why}");
-                    news.push(replica_event(ClusterEventKind::ReplicaFailed, &replica, message));
+                    events.push(replica_event(ClusterEventKind::ReplicaFailed, &replica, message));
                 }
-                now.insert(place, setback.times);
+                now.insert(key, backoff.times);
             }
         }
-        self.setbacks = now;
+        self.failed_moves = now;
     }
 
     /// Volumes that continue from standby copies, reported by the coordinator.
-    fn diff_takeovers(&mut self, core: &Core, news: &mut Vec<EventDraft>) {
+    fn diff_takeovers(&mut self, core: &Core, events: &mut Vec<EventDraft>) {
         for plan in core.state().plans() {
             for (volume, takeover) in &plan.takeovers {
-                let place = (plan.app.clone(), volume.clone());
-                let before = self.takeovers.insert(place, takeover.number);
+                let key = (plan.app.clone(), volume.clone());
+                let before = self.takeovers.insert(key, takeover.number);
                 if before != Some(takeover.number) && plan.coordinator == *core.me() {
-                    news.push(takeover_event(&core.view(), &plan.app, volume, takeover));
+                    events.push(takeover_event(&core.view(), &plan.app, volume, takeover));
                 }
             }
         }
     }
 
     /// Changes to this host's own records.
-    fn diff_records(&mut self, core: &Core, news: &mut Vec<EventDraft>) {
+    fn diff_records(&mut self, core: &Core, events: &mut Vec<EventDraft>) {
         let mut replicas = BTreeMap::new();
         // Report requests before the plan, and its effects after it.
         let (mut planned, mut followed) = (Vec::new(), Vec::new());
@@ -252,15 +257,16 @@ impl Watcher {
                     }
                 }
                 (RecordKey::Wanted(host), Fact::Wanted(wanted)) => {
-                    if self.wanted.get(host) != Some(wanted) {
-                        self.wanted.insert(host.clone(), wanted.clone());
-                        news.push(host_change_event(core.view().host_name(host), wanted));
+                    if self.desired.get(host) != Some(wanted) {
+                        self.desired.insert(host.clone(), wanted.clone());
+                        events.push(host_change_event(core.view().host_name(host), wanted));
                     }
                 }
                 (RecordKey::Fleet, Fact::Fleet(fleet)) => {
-                    let told = std::mem::replace(&mut self.fleet, fleet.decisions.clone());
-                    let fresh = fleet.decisions.iter().filter(|one| !told.contains(one));
-                    news.extend(fresh.map(|FleetDecision { at: _, what }| EventDraft {
+                    let previous = std::mem::replace(&mut self.fleet, fleet.decisions.clone());
+                    let fresh =
+                        fleet.decisions.iter().filter(|decision| !previous.contains(decision));
+                    events.extend(fresh.map(|FleetDecision { at: _, what }| EventDraft {
                         kind: ClusterEventKind::FleetDecided,
                         subject: "provider".to_owned(),
                         app: None,
@@ -273,18 +279,18 @@ impl Watcher {
                         let (kind, subject) =
                             (ClusterEventKind::AuthorityChanged, facts.name.clone());
                         let message = format!("`{subject}` uses CA {number}");
-                        news.push(EventDraft { kind, subject, app: None, message });
+                        events.push(EventDraft { kind, subject, app: None, message });
                     }
                 }
                 (_, Fact::Backups(report)) => {
-                    news.extend(backup_events(&self.backups, report));
+                    events.extend(backup_events(&self.backups, report));
                     self.backups.clone_from(report);
                 }
                 (_, Fact::Replicas(statuses)) => {
                     for status in statuses {
-                        let place = (status.replica.clone(), status.generation);
-                        status_events(core, self.replicas.get(&place), status, &mut followed);
-                        replicas.insert(place, status.clone());
+                        let id = (status.replica.clone(), status.generation);
+                        status_events(core, self.replicas.get(&id), status, &mut followed);
+                        replicas.insert(id, status.clone());
                     }
                 }
                 (
@@ -303,12 +309,12 @@ impl Watcher {
                 ) => {}
             }
         }
-        news.append(&mut planned);
-        news.append(&mut followed);
+        events.append(&mut planned);
+        events.append(&mut followed);
         for (replica, generation) in self.replicas.keys() {
             if !replicas.contains_key(&(replica.clone(), *generation)) {
                 let message = format!("`{replica}` was removed from this host");
-                news.push(replica_event(ClusterEventKind::ReplicaGone, replica, message));
+                events.push(replica_event(ClusterEventKind::ReplicaGone, replica, message));
             }
         }
         self.replicas = replicas;
@@ -344,7 +350,7 @@ fn plan_event(app: &AppName, plan: &Plan) -> EventDraft {
 }
 
 fn host_change_event(host: String, wanted: &HostWanted) -> EventDraft {
-    let words = match wanted.availability {
+    let text = match wanted.availability {
         Availability::Drain => "drained",
         Availability::Active => "active",
     };
@@ -354,6 +360,6 @@ fn host_change_event(host: String, wanted: &HostWanted) -> EventDraft {
         [] => "no labels".to_owned(),
         labels => format!("labels {}", labels.join(" ")),
     };
-    let message = format!("host `{host}` is set to {words}, with {labels}");
+    let message = format!("host `{host}` is set to {text}, with {labels}");
     EventDraft { kind: ClusterEventKind::HostChanged, subject: host, app: None, message }
 }

@@ -40,7 +40,7 @@ impl Entry {
     pub(super) fn syslog(&self) -> String {
         let LogLine { replica, host, stderr, line, container: _ } = &self.line;
         let field = |text: &str, max| {
-            let letters = text.chars().map(|one| if one.is_ascii_graphic() { one } else { '_' });
+            let letters = text.chars().map(|c| if c.is_ascii_graphic() { c } else { '_' });
             letters.take(max).collect::<String>()
         };
         let priority = if *stderr { ERROR } else { INFO };

@@ -83,8 +83,8 @@ impl Target {
 
 /// Returns the tenant, which Loki requires by default. With a login, the gateway in front of Loki sets it.
 fn tenant(url: &Url) -> Option<String> {
-    let given = url.query_pairs().find(|(key, _)| key == "tenant").map(|(_, name)| name.into());
-    given.or_else(|| url.username().is_empty().then(|| DEFAULT_TENANT.to_owned()))
+    let tenant = url.query_pairs().find(|(key, _)| key == "tenant").map(|(_, name)| name.into());
+    tenant.or_else(|| url.username().is_empty().then(|| DEFAULT_TENANT.to_owned()))
 }
 
 /// Returns the URL of a sink without credentials.

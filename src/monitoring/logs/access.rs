@@ -24,11 +24,11 @@ const SOURCE: &str = "access";
 /// Streams the requests to the services of an app from the previous and the current log.
 pub async fn read(
     [old, new]: [PathBuf; 2],
-    (query, form): (LogsQuery, AccessForm),
+    (query, format): (LogsQuery, AccessForm),
     host: String,
     to: mpsc::Sender<LogLine>,
 ) {
-    let mut follower = Follower { path: new, query, form, host, open: None };
+    let mut follower = Follower { path: new, query, format, host, open: None };
     let first = move || {
         let mut lines = follower.lines_of(&old).unwrap_or_default();
         lines.extend(follower.new_lines());
@@ -64,7 +64,7 @@ pub async fn read(
 struct Follower {
     path: PathBuf,
     query: LogsQuery,
-    form: AccessForm,
+    format: AccessForm,
     host: String,
     /// The open file with its inode, and the start of a line that is not complete yet.
     open: Option<(BufReader<File>, u64, Vec<u8>)>,
@@ -75,18 +75,18 @@ impl Follower {
     fn new_lines(&mut self) -> VecDeque<LogLine> {
         let mut lines = VecDeque::new();
         let mut open = self.open.take();
-        if let Some((file, _, begun)) = &mut open {
+        if let Some((file, _, start)) = &mut open {
             // Without access to the file, there is nothing new.
-            _ = self.read_remaining(file, begun, &mut lines);
+            _ = self.read_remaining(file, start, &mut lines);
         }
         // The ingress may have started a new log.
         let now = File::open(&self.path).and_then(|file| Ok((file.metadata()?.ino(), file)));
         if let Ok((inode, file)) = now
             && open.as_ref().is_none_or(|(_, known, _)| *known != inode)
         {
-            let (mut file, mut begun) = (BufReader::new(file), Vec::new());
-            _ = self.read_remaining(&mut file, &mut begun, &mut lines);
-            open = Some((file, inode, begun));
+            let (mut file, mut start) = (BufReader::new(file), Vec::new());
+            _ = self.read_remaining(&mut file, &mut start, &mut lines);
+            open = Some((file, inode, start));
         }
         self.open = open;
         lines
@@ -101,15 +101,15 @@ impl Follower {
     fn read_remaining(
         &self,
         file: &mut BufReader<File>,
-        begun: &mut Vec<u8>,
+        start: &mut Vec<u8>,
         lines: &mut VecDeque<LogLine>,
     ) -> io::Result<()> {
         loop {
-            match file.read_until(b'\n', begun) {
+            match file.read_until(b'\n', start) {
                 Ok(0) => return Ok(()),
-                Ok(_) if begun.ends_with(b"\n") => {
-                    lines.extend(self.line(begun));
-                    begun.clear();
+                Ok(_) if start.ends_with(b"\n") => {
+                    lines.extend(self.line(start));
+                    start.clear();
                 }
                 Ok(_) => {}
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
@@ -131,7 +131,7 @@ impl Follower {
             return None;
         }
         let time = Timestamp::from_millisecond(i64::try_from(access.time).ok()?).ok()?;
-        let line = match self.form {
+        let line = match self.format {
             AccessForm::Common => format_combined(&access, time),
             AccessForm::Json => String::from_utf8_lossy(text.trim_ascii_end()).into_owned(),
         };
@@ -190,7 +190,7 @@ mod tests {
 
     fn follower(path: PathBuf) -> Follower {
         let query = LogsQuery { timestamps: true, ..LogsQuery::new("shop".into()) };
-        Follower { path, query, form: AccessForm::Common, host: "h1".to_owned(), open: None }
+        Follower { path, query, format: AccessForm::Common, host: "h1".to_owned(), open: None }
     }
 
     #[test]

@@ -39,11 +39,11 @@ pub struct Reader {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum StreamEnd {
     /// The reader disconnected.
-    Unread,
+    ReaderClosed,
     /// The container exited, or the log was read to its end.
-    Over,
+    Finished,
     /// The connection to Docker broke.
-    Broken,
+    ConnectionLost,
 }
 
 /// An incomplete line.
@@ -68,7 +68,7 @@ impl Reader {
                 since: query.since.max(resume),
             };
             let end = self.read(options).await;
-            if end == StreamEnd::Unread || !query.follow {
+            if end == StreamEnd::ReaderClosed || !query.follow {
                 return;
             }
             // Docker closes a followed log when the container exits, but the agent may restart the container.
@@ -81,7 +81,7 @@ impl Reader {
                 let runs = container.state == ContainerState::Running;
                 let is_new_start = container.started != self.container.started;
                 self.container = container;
-                if runs || is_new_start || end == StreamEnd::Broken {
+                if runs || is_new_start || end == StreamEnd::ConnectionLost {
                     break;
                 }
             }
@@ -94,7 +94,7 @@ impl Reader {
         let end = loop {
             // Both branches are cancel-safe.
             let chunk = tokio::select! {
-                () = self.lines.closed() => return StreamEnd::Unread,
+                () = self.lines.closed() => return StreamEnd::ReaderClosed,
                 chunk = stream.next() => chunk,
             };
             let chunk = match chunk {
@@ -106,7 +106,7 @@ impl Reader {
                     );
                     break classify_error(&error);
                 }
-                None => break StreamEnd::Over,
+                None => break StreamEnd::Finished,
             };
             let part = &mut parts[usize::from(chunk.stderr)];
             if part.bytes.is_empty() {
@@ -115,18 +115,18 @@ impl Reader {
             part.bytes.extend_from_slice(&chunk.bytes);
             while let Some(line) = take_line(&mut part.bytes) {
                 if !self.send(chunk.stderr, &part.time, line).await {
-                    return StreamEnd::Unread;
+                    return StreamEnd::ReaderClosed;
                 }
             }
         };
-        if end == StreamEnd::Broken {
+        if end == StreamEnd::ConnectionLost {
             // An incomplete line is sent again in full.
             return end;
         }
         for (stderr, part) in [false, true].into_iter().zip(parts) {
             let line = String::from_utf8_lossy(&part.bytes).into_owned();
             if !line.is_empty() && !self.send(stderr, &part.time, line).await {
-                return StreamEnd::Unread;
+                return StreamEnd::ReaderClosed;
             }
         }
         end
@@ -155,12 +155,12 @@ pub fn short_id(id: &str) -> &str {
 
 fn classify_error(error: &EngineError) -> StreamEnd {
     match error {
-        EngineError::Unreachable { .. } | EngineError::TimedOut { .. } => StreamEnd::Broken,
+        EngineError::Unreachable { .. } | EngineError::TimedOut { .. } => StreamEnd::ConnectionLost,
         // The container was removed, or its log driver does not support reading.
         EngineError::Refused { .. }
         | EngineError::NoImage { .. }
         | EngineError::Denied { .. }
-        | EngineError::Version { .. } => StreamEnd::Over,
+        | EngineError::Version { .. } => StreamEnd::Finished,
     }
 }
 
@@ -221,7 +221,7 @@ mod tests {
 
     impl Fixture {
         /// Starts to follow at this second.
-        async fn new(query: LogsQuery, began: u64, written: &[(i64, &str)]) -> Self {
+        async fn new(query: LogsQuery, start: u64, written: &[(i64, &str)]) -> Self {
             let engine = FakeEngine::default();
             engine.with(|host| host.add_image("web:1", FakeImage::new(Behaviour::default())));
             let id = engine.run(&web()).await.unwrap();
@@ -235,7 +235,7 @@ mod tests {
                 engine: Arc::new(engine.clone()),
                 container: container.clone(),
                 host: "alpha".to_owned(),
-                reader: LogsReader::new(query, began),
+                reader: LogsReader::new(query, start),
                 lines,
             };
             // While Docker is down, the last known state applies.

@@ -4,20 +4,21 @@ use super::text::{Kind, TextEncoder};
 use muster_api::HostBackupsView;
 
 pub(super) fn write_backups(text: &mut TextEncoder, hosts: &[HostBackupsView]) {
-    let all = || hosts.iter().flat_map(|host| host.volumes.iter().map(move |one| (host, one)));
+    let all =
+        || hosts.iter().flat_map(|host| host.volumes.iter().map(move |backup| (host, backup)));
     if all().next().is_none() {
         return;
     }
     let help = "Time of the last successful backup of a volume in seconds since 1970, or 0.";
     let mut metric = text.metric("muster_backup_last_success_timestamp_seconds", Kind::Gauge, help);
-    for (host, one) in all() {
-        let labels = [("host", host.host.as_str()), ("volume", one.volume.as_str())];
-        metric.sample(&labels, one.last.unwrap_or_default());
+    for (host, backup) in all() {
+        let labels = [("host", host.host.as_str()), ("volume", backup.volume.as_str())];
+        metric.sample(&labels, backup.last.unwrap_or_default());
     }
     let help = "Whether the last backup of a volume failed.";
     let mut metric = text.metric("muster_backup_failed", Kind::Gauge, help);
-    for (host, one) in all() {
-        let labels = [("host", host.host.as_str()), ("volume", one.volume.as_str())];
-        metric.sample(&labels, one.failure.is_some());
+    for (host, backup) in all() {
+        let labels = [("host", host.host.as_str()), ("volume", backup.volume.as_str())];
+        metric.sample(&labels, backup.failure.is_some());
     }
 }

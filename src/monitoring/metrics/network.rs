@@ -33,33 +33,33 @@ pub(super) fn write_resolver(text: &mut TextEncoder, counts: &muster_dns::Counts
 pub(super) fn write_tunnels(text: &mut TextEncoder, tunnels: &BTreeMap<String, PeerState>) {
     type Column = (&'static str, Kind, &'static str, fn(&PeerState) -> u64);
     let columns: [Column; 6] = [
-        ("muster_tunnel_up", Kind::Gauge, "Whether there is an open tunnel to a host.", |one| {
-            one.open.into()
+        ("muster_tunnel_up", Kind::Gauge, "Whether there is an open tunnel to a host.", |peer| {
+            peer.open.into()
         }),
         (
             "muster_tunnel_sent_packets_total",
             Kind::Counter,
             "Container packets sent to a host.",
-            |one| one.counts.sent,
+            |peer| peer.counts.sent,
         ),
-        ("muster_tunnel_sent_bytes_total", Kind::Counter, "Their bytes.", |one| {
-            one.counts.sent_bytes
+        ("muster_tunnel_sent_bytes_total", Kind::Counter, "Their bytes.", |peer| {
+            peer.counts.sent_bytes
         }),
         (
             "muster_tunnel_received_packets_total",
             Kind::Counter,
             "Container packets received from a host.",
-            |one| one.counts.received,
+            |peer| peer.counts.received,
         ),
-        ("muster_tunnel_received_bytes_total", Kind::Counter, "Their bytes.", |one| {
-            one.counts.received_bytes
+        ("muster_tunnel_received_bytes_total", Kind::Counter, "Their bytes.", |peer| {
+            peer.counts.received_bytes
         }),
         (
             "muster_tunnel_dropped_packets_total",
             Kind::Counter,
             "Packets to a host that were dropped because there was no tunnel, its buffer was full, \
              or they were too large.",
-            |one| one.counts.no_tunnel + one.counts.full + one.counts.too_large,
+            |peer| peer.counts.no_tunnel + peer.counts.full + peer.counts.too_large,
         ),
     ];
     for (name, kind, help, value) in columns {

@@ -8,10 +8,12 @@ use muster_model::AppName;
 type Gauge = (&'static str, &'static str, fn(&ScalingView) -> u32);
 
 pub(super) fn write_scalings(text: &mut TextEncoder, services: &[(AppName, Vec<ServiceView>)]) {
-    let scaled = |one: &'_ ServiceView| one.scaling.clone();
+    let scaled = |service: &'_ ServiceView| service.scaling.clone();
     let all: Vec<_> = services
         .iter()
-        .flat_map(|(app, all)| all.iter().filter_map(move |one| Some((app, one, scaled(one)?))))
+        .flat_map(|(app, all)| {
+            all.iter().filter_map(move |service| Some((app, service, scaled(service)?)))
+        })
         .collect();
     if all.is_empty() {
         return;
@@ -35,8 +37,8 @@ pub(super) fn write_scalings(text: &mut TextEncoder, services: &[(AppName, Vec<S
     ];
     for (name, help, value) in gauges {
         let mut metric = text.metric(name, Kind::Gauge, help);
-        for (app, one, scaling) in &all {
-            let labels = [("app", app.as_str()), ("service", one.service.as_str())];
+        for (app, service, scaling) in &all {
+            let labels = [("app", app.as_str()), ("service", service.service.as_str())];
             metric.sample(&labels, value(scaling));
         }
     }

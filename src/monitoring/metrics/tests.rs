@@ -63,7 +63,7 @@ fn facts() -> Snapshot {
         cluster: "c".to_owned(),
         host: HOST.to_owned(),
         id: "a".to_owned(),
-        seen: CoreSnapshot {
+        core: CoreSnapshot {
             hosts: vec![(HOST.to_owned(), Liveness::Alive), ("b\n".to_owned(), Liveness::Dead)],
             services: vec![(APP.into(), vec![service])],
             // The first one is being replaced.
@@ -84,7 +84,7 @@ fn facts() -> Snapshot {
             services: vec![handed(false, 5), handed(true, 7)],
             endpoints: vec![(replica(1), 12)],
         },
-        consoles: [2, 1],
+        exec_sessions: [2, 1],
         gossip: [(1, 2), (3, 4), (5, 6)],
         store: (8, 9, false),
         resolver: Some(muster_dns::Counts::default()),
@@ -92,7 +92,7 @@ fn facts() -> Snapshot {
         requests: None,
         certificates: [("example.org".to_owned(), 1_800_000_000)].into(),
     };
-    Snapshot { started: 1.8e9, memory: Some(1), files: Some(2), member: Some(member) }
+    Snapshot { started: 1.8e9, memory: Some(1), open_fds: Some(2), member: Some(member) }
 }
 
 #[track_caller]
@@ -105,8 +105,8 @@ fn check(samples: &prometheus::Samples, name: &str, labels: &[(&str, &str)], val
 #[test]
 fn strict_parser_accepts_all_metrics() {
     let samples = prometheus::read(&render(&facts())).unwrap();
-    let of = |index| [("app", APP), ("service", "web"), ("replica", index)];
-    let to = |way| [("app", APP), ("service", "web"), ("way", way)];
+    let labels_of = |index| [("app", APP), ("service", "web"), ("replica", index)];
+    let to = |kind| [("app", APP), ("service", "web"), ("way", kind)];
     check(&samples, "process_start_time_seconds", &[], 1.8e9);
     check(&samples, "muster_hosts", &[("liveness", "dead")], 1.0);
     check(&samples, "muster_state_problems", &[], 3.0);
@@ -114,10 +114,10 @@ fn strict_parser_accepts_all_metrics() {
     check(&samples, "muster_host_up", &[("host", "b\n")], 0.0);
     check(&samples, "muster_service_connections_total", &to("port"), 7.0);
     check(&samples, "muster_service_connections_total", &to("address"), 5.0);
-    check(&samples, "muster_replica_connections_total", &of("1"), 12.0);
-    check(&samples, "muster_replica_restarts_total", &of("1"), 0.0);
-    check(&samples, "muster_replica_restarts_total", &of("2"), 1.0);
-    let container = [&of("1")[..], &[("container", "new")]].concat();
+    check(&samples, "muster_replica_connections_total", &labels_of("1"), 12.0);
+    check(&samples, "muster_replica_restarts_total", &labels_of("1"), 0.0);
+    check(&samples, "muster_replica_restarts_total", &labels_of("2"), 1.0);
+    let container = [&labels_of("1")[..], &[("container", "new")]].concat();
     check(&samples, "muster_replica_cpu_seconds_total", &container, 1.5);
     check(&samples, "muster_tunnel_dropped_packets_total", &[("host", "b\n")], 3.0);
     check(&samples, "muster_consoles", &[("programs", "away")], 1.0);
@@ -132,7 +132,7 @@ fn strict_parser_accepts_all_metrics() {
 #[test]
 fn metrics_of_all_releases_keep_their_types_and_labels() {
     let mut facts = facts();
-    let services = &mut facts.member.as_mut().unwrap().seen.services;
+    let services = &mut facts.member.as_mut().unwrap().core.services;
     let scaling = muster_api::ScalingView { min: 1, max: 3, hold: None, last: None };
     services[0].1[0].scaling = Some(scaling);
     let site = muster_ingress::report::SiteReport {

@@ -17,38 +17,38 @@ pub(super) enum Kind {
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Value {
     /// An integer, always written without an exponent.
-    Whole(u64),
+    Integer(u64),
     /// Any number.
-    Real(f64),
+    Float(f64),
 }
 
 impl From<u64> for Value {
     fn from(value: u64) -> Self {
-        Self::Whole(value)
+        Self::Integer(value)
     }
 }
 
 impl From<u32> for Value {
     fn from(value: u32) -> Self {
-        Self::Whole(value.into())
+        Self::Integer(value.into())
     }
 }
 
 impl From<usize> for Value {
     fn from(value: usize) -> Self {
-        Self::Whole(value as u64)
+        Self::Integer(value as u64)
     }
 }
 
 impl From<bool> for Value {
     fn from(value: bool) -> Self {
-        Self::Whole(value.into())
+        Self::Integer(value.into())
     }
 }
 
 impl From<f64> for Value {
     fn from(value: f64) -> Self {
-        Self::Real(value)
+        Self::Float(value)
     }
 }
 
@@ -109,11 +109,11 @@ impl Metric<'_> {
             self.text.push_str(&format!("{{{}}}", all.join(",")));
         }
         let value = match value.into() {
-            Value::Whole(value) => value.to_string(),
-            Value::Real(value) if value.is_nan() => "NaN".to_owned(),
-            Value::Real(value) if value.is_infinite() && value > 0.0 => "+Inf".to_owned(),
-            Value::Real(value) if value.is_infinite() => "-Inf".to_owned(),
-            Value::Real(value) => value.to_string(),
+            Value::Integer(value) => value.to_string(),
+            Value::Float(value) if value.is_nan() => "NaN".to_owned(),
+            Value::Float(value) if value.is_infinite() && value > 0.0 => "+Inf".to_owned(),
+            Value::Float(value) if value.is_infinite() => "-Inf".to_owned(),
+            Value::Float(value) => value.to_string(),
         };
         self.text.push_str(&format!(" {value}\n"));
     }

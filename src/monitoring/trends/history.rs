@@ -112,10 +112,10 @@ impl History {
         let mut seen = Vec::new();
         for (app, services) in &mut self.services {
             for (service, metrics) in services {
-                let place = (app.clone(), service.clone());
-                let values = sample.services.get(&place).copied().unwrap_or_default();
+                let key = (app.clone(), service.clone());
+                let values = sample.services.get(&key).copied().unwrap_or_default();
                 metrics.add(slot, values, n_samples);
-                seen.push((metrics.last_seen(), place));
+                seen.push((metrics.last_seen(), key));
             }
         }
         seen.sort();

@@ -32,9 +32,9 @@ pub fn sample(
     });
     let requests =
         requests.into_iter().map(|(place, rate)| (place, [None, None, Some(rate), None]));
-    for (place, values) in replicas.chain(requests) {
+    for (key, values) in replicas.chain(requests) {
         accumulate(&mut sample.host, &values);
-        accumulate(sample.services.entry(place).or_default(), &values);
+        accumulate(sample.services.entry(key).or_default(), &values);
     }
     sample
 }

@@ -59,7 +59,7 @@ impl Family {
 #[derive(Debug, Default)]
 pub(crate) struct Chains {
     /// The text they were created from, and their rules as printed by `iptables -S`.
-    made: Option<(String, Vec<String>)>,
+    applied: Option<(String, Vec<String>)>,
     /// The generation of the firewall and the text at the last successful check. While both stay the same, iptables
     /// does not have to be run.
     checked: Option<(u32, String)>,
@@ -99,11 +99,11 @@ impl Chains {
         let input = filters_input.then_some((INPUT_CHAIN, MUSTER_INPUT));
         let found = filter.managed_rules();
         let is_right =
-            matches!(&self.made, Some((made, rules)) if *made == text && *rules == found);
+            matches!(&self.applied, Some((made, rules)) if *made == text && *rules == found);
         if !is_right && forward.or(input).is_some() {
             let arguments = [WAIT_ARGS.as_slice(), &["--noflush"]].concat();
             program::run(family.programs().1, &arguments, Some(&text)).await?;
-            self.made = Some((text, Filter::read(family).await?.managed_rules()));
+            self.applied = Some((text, Filter::read(family).await?.managed_rules()));
         }
         for (parent, chain) in forward.into_iter().chain(input) {
             if !filter.jumps(parent, chain) {

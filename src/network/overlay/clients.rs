@@ -117,7 +117,7 @@ impl Clients {
             client: (header.destination, destination),
             container: (header.source, source),
         })?;
-        if header.more_follow {
+        if header.more_fragments {
             self.fragmented.truncate(FRAGMENTED_MAX - 1);
             self.fragmented.push_front((datagram, origin));
         }
@@ -206,7 +206,7 @@ struct Header {
     id: u32,
     /// Fragment offset in units of 8 bytes.
     offset: u16,
-    more_follow: bool,
+    more_fragments: bool,
 }
 
 impl Header {
@@ -222,7 +222,7 @@ impl Header {
                 protocol,
                 id: 0,
                 offset: 0,
-                more_follow: false,
+                more_fragments: false,
             };
             return if protocol == IPV6_FRAGMENT { whole.fragment(packet) } else { Some(whole) };
         }
@@ -235,7 +235,7 @@ impl Header {
             protocol: fixed[9],
             id: u16::from_be_bytes([fixed[4], fixed[5]]).into(),
             offset: fragment & 0x1fff,
-            more_follow: fragment & 0x2000 != 0,
+            more_fragments: fragment & 0x2000 != 0,
         })
     }
 
@@ -244,7 +244,7 @@ impl Header {
         let [protocol, _, high, low, id @ ..] = *packet.get(self.length..)?.first_chunk::<8>()?;
         let (length, id) = (self.length + 8, u32::from_be_bytes(id));
         let offset = u16::from_be_bytes([high, low]) >> 3;
-        Some(Self { length, protocol, id, offset, more_follow: low & 1 != 0, ..self })
+        Some(Self { length, protocol, id, offset, more_fragments: low & 1 != 0, ..self })
     }
 
     fn is_icmp(&self) -> bool {

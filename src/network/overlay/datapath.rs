@@ -113,7 +113,7 @@ pub(super) async fn forward_outbound(
         let destination = |packet: &[u8]| packet_addresses(packet).map(|(_, to)| to);
         for packets in packets.chunk_by(|a, b| destination(a) == destination(b)) {
             let Some(to) = destination(packets[0]) else { continue };
-            match routing_address(to).and_then(|place| peers.find(place)) {
+            match routing_address(to).and_then(|routed| peers.find(routed)) {
                 Some(peer) => send(&peer, packets, &mut buffer).await,
                 None => gateway.reply(&peers, to, packets, &mut buffer).await,
             }
@@ -173,12 +173,12 @@ async fn send(peer: &Peer, packets: &[&[u8]], buffer: &mut Vec<u8>) {
 pub(super) struct Writer {
     device: Arc<AsyncDevice>,
     table: GROTable,
-    rooms: Vec<Vec<u8>>,
+    buffers: Vec<Vec<u8>>,
 }
 
 impl Writer {
     pub(super) fn new(device: Arc<AsyncDevice>) -> Self {
-        Self { device, table: GROTable::default(), rooms: Vec::new() }
+        Self { device, table: GROTable::default(), buffers: Vec::new() }
     }
 
     /// Passes packets to the kernel in order, merged where possible.
@@ -204,17 +204,17 @@ impl Writer {
             let parts = [IoSlice::new(&[0; VIRTIO_NET_HDR_LEN]), IoSlice::new(packet)];
             return log_rejection(self.device.send_vectored(&parts).await);
         }
-        if self.rooms.len() < packets.len() {
+        if self.buffers.len() < packets.len() {
             // The first of several packets is extended with the others, which requires preallocated space. The kernel
             // only allocates memory for the part that is used.
-            let room = || Vec::with_capacity(GSO_SEGMENT_MAX + VIRTIO_NET_HDR_LEN);
-            self.rooms.resize_with(packets.len(), room);
+            let new_buffer = || Vec::with_capacity(GSO_SEGMENT_MAX + VIRTIO_NET_HDR_LEN);
+            self.buffers.resize_with(packets.len(), new_buffer);
         }
-        let filled = &mut self.rooms[..packets.len()];
-        for (room, packet) in filled.iter_mut().zip(packets) {
-            room.clear();
-            room.resize(VIRTIO_NET_HDR_LEN, 0);
-            room.extend_from_slice(packet);
+        let filled = &mut self.buffers[..packets.len()];
+        for (buffer, packet) in filled.iter_mut().zip(packets) {
+            buffer.clear();
+            buffer.resize(VIRTIO_NET_HDR_LEN, 0);
+            buffer.extend_from_slice(packet);
         }
         log_rejection(self.device.send_multiple(&mut self.table, filled, VIRTIO_NET_HDR_LEN).await);
     }

@@ -34,10 +34,10 @@ pub fn packets_target(bytes: &[u8]) {
             let (source, destination) =
                 packet_addresses(packet).expect("it was accepted by its addresses");
             assert!(in_subnet(theirs, source) && in_subnet(ours, destination));
-            let mut room = Vec::with_capacity(VIRTIO_NET_HDR_LEN * 2 + 65_535);
-            room.resize(VIRTIO_NET_HDR_LEN, 0);
-            room.extend_from_slice(packet);
-            packets.push(room);
+            let mut buffer = Vec::with_capacity(VIRTIO_NET_HDR_LEN * 2 + 65_535);
+            buffer.resize(VIRTIO_NET_HDR_LEN, 0);
+            buffer.extend_from_slice(packet);
+            packets.push(buffer);
         } else if classify_external(pool, (theirs, ours), packet) == Some(ExternalPacket::Request) {
             let seen = clients.track(theirs, Bytes::copy_from_slice(packet));
             assert!(seen.is_none_or(|seen| seen.len() == packet.len()));
@@ -62,7 +62,7 @@ pub fn packets_target(bytes: &[u8]) {
 
 /// Merged TCP segments keep the addresses that were accepted, and gain no bytes.
 fn check_merged(rooms: &[Vec<u8>]) {
-    let packet = |room: &Vec<u8>| Bytes::copy_from_slice(&room[VIRTIO_NET_HDR_LEN..]);
+    let packet = |buffer: &Vec<u8>| Bytes::copy_from_slice(&buffer[VIRTIO_NET_HDR_LEN..]);
     let packets: Vec<Bytes> = rooms.iter().map(packet).collect();
     for at in 0..packets.len() {
         let Some(merged) = Merged::coalesce(&packets[at..]) else { continue };

@@ -37,7 +37,7 @@ pub(super) struct Merged<'p> {
     /// The virtio header, and those of IP and TCP.
     header: [u8; VIRTIO_NET_HDR_LEN + IP_HEADER_LEN + TCP_HEADER_MAX],
     /// Length of the IP and TCP headers.
-    headers: usize,
+    headers_len: usize,
     segments: &'p [Bytes],
 }
 
@@ -58,7 +58,11 @@ impl<'p> Merged<'p> {
         let (segments, length) = (&packets[..n], u16::try_from(length).ok()?);
         // The checksum is the expensive test, so it comes last.
         let merges = n > 1 && is_intact(first);
-        merges.then(|| Self { header: header(segments, headers, length), headers, segments })
+        merges.then(|| Self {
+            header: header(segments, headers, length),
+            headers_len: headers,
+            segments,
+        })
     }
 
     /// Returns the number of merged packets.
@@ -68,8 +72,8 @@ impl<'p> Merged<'p> {
 
     /// Returns what to write to the device, in order.
     pub(super) fn parts(&self) -> impl Iterator<Item = &[u8]> {
-        let payloads = self.segments.iter().map(|segment| &segment[self.headers..]);
-        std::iter::once(&self.header[..VIRTIO_NET_HDR_LEN + self.headers]).chain(payloads)
+        let payloads = self.segments.iter().map(|segment| &segment[self.headers_len..]);
+        std::iter::once(&self.header[..VIRTIO_NET_HDR_LEN + self.headers_len]).chain(payloads)
     }
 }
 

@@ -64,8 +64,8 @@ pub fn start(
     // Tasks spawned here run on that thread.
     let thread = transport.packet_thread().clone();
     let _on = thread.enter();
-    let keeper = TunnelManager::new(me, pool, transport, Arc::clone(&peers), supervisor.clone());
-    supervisor.spawn_essential("tunnels", keeper.run(intents, opened));
+    let manager = TunnelManager::new(me, pool, transport, Arc::clone(&peers), supervisor.clone());
+    supervisor.spawn_essential("tunnels", manager.run(intents, opened));
     Tunnels { peers }
 }
 

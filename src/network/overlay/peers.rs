@@ -101,7 +101,7 @@ pub(super) struct PeerTunnels {
     /// Tunnels in the order in which they were opened. The last open one is used for sending.
     pub(super) tunnels: Vec<TunnelEntry>,
     /// When there was last an open tunnel; initially, when the host became known.
-    pub(super) last: Instant,
+    pub(super) last_open: Instant,
 }
 
 /// Another host.
@@ -110,8 +110,8 @@ pub(super) struct Peer {
     pub(super) host: HostId,
     pub(super) subnet: Ipv4Net,
     address: Mutex<SocketAddr>,
-    keeps_clients: AtomicBool,
-    ways: RwLock<PeerTunnels>,
+    preserves_client_ip: AtomicBool,
+    tunnels: RwLock<PeerTunnels>,
     /// A connection attempt is in progress.
     pub(super) dialling: AtomicBool,
     pub(super) counters: Counters,
@@ -123,8 +123,8 @@ impl Peer {
             host,
             subnet,
             address: Mutex::new(address),
-            keeps_clients: AtomicBool::new(false),
-            ways: RwLock::new(PeerTunnels { tunnels: Vec::new(), last: Instant::now() }),
+            preserves_client_ip: AtomicBool::new(false),
+            tunnels: RwLock::new(PeerTunnels { tunnels: Vec::new(), last_open: Instant::now() }),
             dialling: AtomicBool::new(false),
             counters: Counters::default(),
         })
@@ -137,12 +137,12 @@ impl Peer {
     /// Updates the host's data.
     pub(super) fn update(&self, hop: &NextHop) {
         *self.lock_address() = hop.address;
-        self.keeps_clients.store(hop.own_addresses.is_some(), Ordering::Relaxed);
+        self.preserves_client_ip.store(hop.own_addresses.is_some(), Ordering::Relaxed);
     }
 
     /// Returns true if clients that connect through it may keep their address, because it accepts replies to them.
     pub(super) fn preserves_client_ip(&self) -> bool {
-        self.keeps_clients.load(Ordering::Relaxed)
+        self.preserves_client_ip.load(Ordering::Relaxed)
     }
 
     fn lock_address(&self) -> MutexGuard<'_, SocketAddr> {
@@ -152,25 +152,25 @@ impl Peer {
 
     /// Returns the tunnel to use for sending.
     pub(super) fn tunnel(&self) -> Option<Tunnel> {
-        let ways = self.tunnels();
-        let open = ways.tunnels.iter().rev().find(|known| known.tunnel.is_open());
+        let tunnels = self.tunnels();
+        let open = tunnels.tunnels.iter().rev().find(|known| known.tunnel.is_open());
         open.map(|known| known.tunnel.clone())
     }
 
     fn tunnels(&self) -> RwLockReadGuard<'_, PeerTunnels> {
-        self.ways.read().unwrap_or_else(PoisonError::into_inner)
+        self.tunnels.read().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Changes the list of tunnels.
     pub(super) fn update_tunnels<T>(&self, change: impl FnOnce(&mut PeerTunnels) -> T) -> T {
         // A panic leaves no partial entries.
-        change(&mut self.ways.write().unwrap_or_else(PoisonError::into_inner))
+        change(&mut self.tunnels.write().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Returns the maximum packet size of its tunnel once it is known.
     pub(super) fn packet_max(&self, now: Instant) -> Option<usize> {
-        let ways = self.tunnels();
-        let settled = ways.tunnels.iter().filter(|known| {
+        let tunnels = self.tunnels();
+        let settled = tunnels.tunnels.iter().filter(|known| {
             known.tunnel.is_open() && now.duration_since(known.since) >= MTU_DISCOVERY_PERIOD
         });
         settled.map(|known| known.tunnel.packet_max()).min()

@@ -33,7 +33,7 @@ pub(super) fn routing_address(address: IpAddr) -> Option<Ipv4Addr> {
 
 /// Returns true if an address belongs to a part of the pool.
 pub(super) fn in_subnet(part: Ipv4Net, address: IpAddr) -> bool {
-    routing_address(address).is_some_and(|place| part.contains(&place))
+    routing_address(address).is_some_and(|routed| part.contains(&routed))
 }
 
 /// Returns true if an address may be that of a client outside the cluster.

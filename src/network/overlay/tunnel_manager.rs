@@ -34,7 +34,7 @@ const PACKET_MIN: u16 = 576;
 const TX_QUEUE_LEN: u32 = 500;
 
 pub(super) struct TunnelManager {
-    me: HostId,
+    local_id: HostId,
     transport: Transport,
     peers: Arc<Peers>,
     gateway: Gateway,
@@ -42,7 +42,7 @@ pub(super) struct TunnelManager {
     device: Option<Device>,
     /// Time and error of the last failed attempt to create the device.
     failed: Option<(Instant, String)>,
-    ours: Option<Ipv4Net>,
+    local_subnet: Option<Ipv4Net>,
 }
 
 /// The current device.
@@ -51,19 +51,28 @@ struct Device {
     writer: Arc<Mutex<datapath::Writer>>,
     packet_max: u16,
     /// Set when another program has deleted it.
-    gone: Arc<AtomicBool>,
+    deleted: Arc<AtomicBool>,
 }
 
 impl TunnelManager {
     pub(super) fn new(
-        me: HostId,
+        local_id: HostId,
         pool: Ipv4Net,
         transport: Transport,
         peers: Arc<Peers>,
         supervisor: Supervisor,
     ) -> Self {
         let gateway = Gateway::new(pool);
-        Self { me, transport, peers, gateway, supervisor, device: None, failed: None, ours: None }
+        Self {
+            local_id,
+            transport,
+            peers,
+            gateway,
+            supervisor,
+            device: None,
+            failed: None,
+            local_subnet: None,
+        }
     }
 
     pub(super) async fn run(
@@ -74,8 +83,8 @@ impl TunnelManager {
         let (dialled, mut answers) = mpsc::channel(64);
         // Routes use this device and are added once its index is known.
         self.ensure_device();
-        let mut look = tokio::time::interval(RECONCILE_INTERVAL);
-        look.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut ticker = tokio::time::interval(RECONCILE_INTERVAL);
+        ticker.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             // All branches are cancel-safe.
             tokio::select! {
@@ -90,14 +99,14 @@ impl TunnelManager {
                 }
                 Some(tunnel) = opened.recv() => self.add_tunnel(tunnel, false),
                 Some(tunnel) = answers.recv() => self.add_tunnel(tunnel, true),
-                _ = look.tick() => self.reconcile(&dialled),
+                _ = ticker.tick() => self.reconcile(&dialled),
             }
         }
     }
 
     /// Updates the list of other hosts.
     fn update_peers(&mut self, intent: &NetworkIntent) {
-        self.ours = Some(intent.subnet);
+        self.local_subnet = Some(intent.subnet);
         let before = self.peers.table();
         let peers = intent.routes.iter().map(|(subnet, hop)| {
             let known = before.get(*subnet).filter(|peer| peer.host == hop.host);
@@ -109,10 +118,10 @@ impl TunnelManager {
         self.peers.set(peers.collect());
         let now = self.peers.table();
         for gone in before.iter() {
-            let stays = now.get(gone.subnet).is_some_and(|peer| Arc::ptr_eq(peer, gone));
-            if !stays {
-                gone.update_tunnels(|ways| {
-                    ways.tunnels.drain(..).for_each(|known| known.tunnel.close())
+            let keep = now.get(gone.subnet).is_some_and(|peer| Arc::ptr_eq(peer, gone));
+            if !keep {
+                gone.update_tunnels(|tunnels| {
+                    tunnels.tunnels.drain(..).for_each(|known| known.tunnel.close())
                 });
             }
         }
@@ -122,14 +131,14 @@ impl TunnelManager {
     fn add_tunnel(&mut self, tunnel: Tunnel, dialled: bool) {
         let table = self.peers.table();
         let peer = table.iter().find(|peer| peer.host == *tunnel.peer()).cloned();
-        let (Some(peer), Some(ours), Some(device)) = (peer, self.ours, &self.device) else {
+        let (Some(peer), Some(ours), Some(device)) = (peer, self.local_subnet, &self.device) else {
             // The tunnel is opened again once the host is known and the device exists.
             tunnel.close();
             return;
         };
         let since = Instant::now();
-        peer.update_tunnels(|ways| {
-            ways.tunnels.push(TunnelEntry { tunnel: tunnel.clone(), since, dialled })
+        peer.update_tunnels(|tunnels| {
+            tunnels.tunnels.push(TunnelEntry { tunnel: tunnel.clone(), since, dialled })
         });
         let (gateway, writer) = (self.gateway.clone(), Arc::clone(&device.writer));
         let task = datapath::forward_inbound(tunnel, peer, ours, gateway, writer);
@@ -138,7 +147,7 @@ impl TunnelManager {
 
     /// Creates whatever is missing: the device, and tunnels to other hosts.
     fn reconcile(&mut self, dialled: &mpsc::Sender<Tunnel>) {
-        if self.ours.is_none() {
+        if self.local_subnet.is_none() {
             return;
         }
         self.ensure_device();
@@ -174,17 +183,17 @@ impl TunnelManager {
     }
 
     fn reconcile_peer(&self, peer: &Arc<Peer>, now: Instant, dialled: &mpsc::Sender<Tunnel>) {
-        let lower_dials = self.me < peer.host;
-        let alone = peer.update_tunnels(|ways| {
-            ways.tunnels.retain(|known| known.tunnel.is_open());
-            close_duplicates(&mut ways.tunnels, now, lower_dials);
-            if !ways.tunnels.is_empty() {
-                ways.last = now;
+        let lower_dials = self.local_id < peer.host;
+        let is_only = peer.update_tunnels(|tunnels| {
+            tunnels.tunnels.retain(|known| known.tunnel.is_open());
+            close_duplicates(&mut tunnels.tunnels, now, lower_dials);
+            if !tunnels.tunnels.is_empty() {
+                tunnels.last_open = now;
             }
-            ways.tunnels.is_empty().then(|| now.duration_since(ways.last))
+            tunnels.tunnels.is_empty().then(|| now.duration_since(tunnels.last_open))
         });
-        let Some(alone) = alone else { return };
-        if !lower_dials && alone < DIAL_DELAY || peer.dialling.swap(true, Ordering::Relaxed) {
+        let Some(is_only) = is_only else { return };
+        if !lower_dials && is_only < DIAL_DELAY || peer.dialling.swap(true, Ordering::Relaxed) {
             return;
         }
         let (peer, transport, dialled) =
@@ -204,7 +213,7 @@ impl TunnelManager {
 
     /// Creates the device if there is none.
     fn ensure_device(&mut self) {
-        if self.device.as_ref().is_some_and(|device| device.gone.load(Ordering::Relaxed)) {
+        if self.device.as_ref().is_some_and(|device| device.deleted.load(Ordering::Relaxed)) {
             self.device = None;
         }
         let again = self.failed.as_ref().is_none_or(|(when, _)| when.elapsed() >= DIAL_DELAY);
@@ -216,15 +225,15 @@ impl TunnelManager {
                 let device = Arc::new(device);
                 let (peers, gateway) = (Arc::clone(&self.peers), self.gateway.clone());
                 let reading = datapath::forward_outbound(Arc::clone(&device), peers, gateway);
-                let gone = Arc::new(AtomicBool::new(false));
-                let is_gone = Arc::clone(&gone);
+                let deleted = Arc::new(AtomicBool::new(false));
+                let is_gone = Arc::clone(&deleted);
                 self.supervisor.spawn_until_stop("packets-out", async move {
                     let error = reading.await;
                     tracing::warn!(%error, "the device `{DEVICE}` was deleted");
                     is_gone.store(true, Ordering::Relaxed);
                 });
                 let writer = Arc::new(Mutex::new(datapath::Writer::new(Arc::clone(&device))));
-                self.device = Some(Device { device, writer, packet_max: PACKET_MAX, gone });
+                self.device = Some(Device { device, writer, packet_max: PACKET_MAX, deleted });
                 self.failed = None;
             }
             Err(error) => {

@@ -25,9 +25,9 @@ pub(super) struct Step {
 
 #[derive(Debug)]
 struct Failed {
-    words: String,
-    pause: Duration,
-    again: Instant,
+    message: String,
+    backoff: Duration,
+    retry_at: Instant,
 }
 
 impl Step {
@@ -36,9 +36,9 @@ impl Step {
         work: impl Future<Output = Result<T, NetworkError>>,
     ) -> Attempt<T> {
         if let Some(failed) = &self.failed
-            && Instant::now() < failed.again
+            && Instant::now() < failed.retry_at
         {
-            return Attempt::Failed(failed.words.clone());
+            return Attempt::Failed(failed.message.clone());
         }
         match work.await {
             Ok(done) => {
@@ -46,13 +46,13 @@ impl Step {
                 Attempt::Done(done)
             }
             Err(error) => {
-                let pause =
-                    self.failed.as_ref().map_or(RECONCILE_INTERVAL, |failed| failed.pause * 2);
-                let pause = pause.min(BACKOFF_MAX);
-                let words = error.describe();
-                let again = Instant::now() + pause;
-                self.failed = Some(Failed { words: words.clone(), pause, again });
-                Attempt::Failed(words)
+                let backoff =
+                    self.failed.as_ref().map_or(RECONCILE_INTERVAL, |failed| failed.backoff * 2);
+                let backoff = backoff.min(BACKOFF_MAX);
+                let message = error.describe();
+                let retry_at = Instant::now() + backoff;
+                self.failed = Some(Failed { message: message.clone(), backoff, retry_at });
+                Attempt::Failed(message)
             }
         }
     }

@@ -26,13 +26,13 @@ impl Targets {
         self.endpoints.contains(endpoint)
     }
 
-    /// Returns all endpoints in the order in which to try them: round-robin by `turn`, or always the same order for a
+    /// Returns all endpoints in the order in which to try them: round-robin by `rotation`, or always the same order for a
     /// client with session affinity.
-    pub(super) fn order(&self, client: IpAddr, turn: usize) -> Vec<SocketAddrV4> {
+    pub(super) fn order(&self, client: IpAddr, rotation: usize) -> Vec<SocketAddrV4> {
         let mut order = self.endpoints.clone();
         match self.affinity {
             Affinity::None if order.is_empty() => {}
-            Affinity::None => order.rotate_left(turn % self.endpoints.len()),
+            Affinity::None => order.rotate_left(rotation % self.endpoints.len()),
             Affinity::Client => order.sort_by_key(|endpoint| {
                 Reverse(stable_hash(&[client.to_string(), endpoint.to_string()]))
             }),
@@ -58,7 +58,7 @@ mod tests {
     fn endpoints_are_chosen_round_robin() {
         let targets = targets(Affinity::None, 3);
         let firsts: Vec<u8> =
-            (0..6).map(|turn| targets.order(client(1), turn)[0].ip().octets()[3]).collect();
+            (0..6).map(|rotation| targets.order(client(1), rotation)[0].ip().octets()[3]).collect();
         assert_eq!(firsts, [1, 2, 3, 1, 2, 3]);
         assert_eq!(Targets::default().order(client(1), 5), []);
     }

@@ -30,16 +30,16 @@ const ERROR_DELAY: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 pub(super) struct Port {
     socket: TcpListener,
-    room: PortContext,
+    context: PortContext,
     /// Sends endpoints to the accepting task; `None` if there is no such task.
     targets: Option<watch::Sender<Targets>>,
 }
 
 impl Port {
-    pub(super) fn open(place: BindAddress, room: PortContext) -> io::Result<Self> {
+    pub(super) fn open(bind_address: BindAddress, context: PortContext) -> io::Result<Self> {
         // Otherwise, connections in TIME_WAIT from an earlier use would prevent binding.
-        let socket = bind(place, ReuseMode::WithLikeMinded)?.into();
-        Ok(Self { socket, room, targets: None })
+        let socket = bind(bind_address, ReuseMode::ReuseAddr)?.into();
+        Ok(Self { socket, context, targets: None })
     }
 
     pub(super) fn set(&mut self, targets: Targets) -> io::Result<()> {
@@ -55,8 +55,8 @@ impl Port {
         let listener = tokio::net::TcpListener::from_std(self.socket.try_clone()?)?;
         let (sender, receiver) = watch::channel(targets);
         self.targets = Some(sender);
-        let taking = accept_loop(listener, receiver, self.room.clone());
-        self.room.supervisor.spawn_until_stop("relay", taking);
+        let taking = accept_loop(listener, receiver, self.context.clone());
+        self.context.supervisor.spawn_until_stop("relay", taking);
         Ok(())
     }
 
@@ -81,21 +81,21 @@ impl Drop for Port {
 async fn accept_loop(
     listener: tokio::net::TcpListener,
     mut targets: watch::Receiver<Targets>,
-    room: PortContext,
+    context: PortContext,
 ) {
-    let mut turn = 0;
+    let mut rotation = 0;
     let now = targets.clone();
     loop {
         let next = tokio::select! {
             // Both branches are cancel-safe: connections that are not accepted yet stay queued.
             () = wait_closed(&mut targets) => return,
-            next = accept_next(&listener, &room) => next,
+            next = accept_next(&listener, &context) => next,
         };
         match next {
             Ok((client, from, permits)) => {
-                turn += 1;
-                let order = now.borrow().order(from.ip(), turn);
-                room.supervisor.spawn_until_stop("relayed", async move {
+                rotation += 1;
+                let order = now.borrow().order(from.ip(), rotation);
+                context.supervisor.spawn_until_stop("relayed", async move {
                     let _permits = permits;
                     if let Err(error) = proxy(client, &order).await {
                         tracing::debug!(%from, %error, "a relayed connection failed");
@@ -113,11 +113,11 @@ async fn accept_loop(
 /// Accepts a connection once the limit allows it.
 async fn accept_next(
     listener: &tokio::net::TcpListener,
-    room: &PortContext,
+    context: &PortContext,
 ) -> io::Result<(TcpStream, SocketAddr, [OwnedSemaphorePermit; 2])> {
     let closed = |_| io::Error::other("the room is closed");
-    let own = room.own.clone().acquire_owned().await.map_err(closed)?;
-    let all = room.all.clone().acquire_owned().await.map_err(closed)?;
+    let own = context.port_permits.clone().acquire_owned().await.map_err(closed)?;
+    let all = context.global_permits.clone().acquire_owned().await.map_err(closed)?;
     let (client, from) = listener.accept().await?;
     Ok((client, from, [own, all]))
 }

@@ -95,7 +95,7 @@ fn connections_outlive_their_endpoint_and_their_port() {
     for stream in [&mut first, &mut second] {
         stream.write_all(b"1").unwrap();
     }
-    wait_for(|| host.relays.room.available_permits() <= CONNECTIONS_MAX - 3);
+    wait_for(|| host.relays.permits.available_permits() <= CONNECTIONS_MAX - 3);
     host.publish(&[published("::1", Protocol::Tcp, port, &[two])]);
     assert_eq!(read_response(connect(port).unwrap()).unwrap(), "two!");
     assert_eq!(read_response(first).unwrap(), "one1!");
@@ -103,7 +103,7 @@ fn connections_outlive_their_endpoint_and_their_port() {
     assert_eq!(read_response(second).unwrap(), "one1!");
     wait_for(|| connect(port).is_err());
     // Closed connections free their slots.
-    wait_for(|| host.relays.room.available_permits() == CONNECTIONS_MAX);
+    wait_for(|| host.relays.permits.available_permits() == CONNECTIONS_MAX);
 }
 
 #[test]
@@ -140,10 +140,14 @@ fn dead_endpoint_is_skipped_and_client_is_reset_if_none_remain() {
 fn connection_waits_at_the_connection_limit() {
     let (host, port) = (Host::new(), free_port());
     let _inside = host.runtime.enter();
-    let (all, own) = (Arc::new(Semaphore::new(5)), Arc::new(Semaphore::new(1)));
-    let room = PortContext { supervisor: Supervisor::new(), all: Arc::clone(&all), own };
-    let place = (Protocol::Tcp, (Ipv6Addr::LOCALHOST, port).into());
-    let mut relay = tcp::Port::open(place, room).unwrap();
+    let (all, port_permits) = (Arc::new(Semaphore::new(5)), Arc::new(Semaphore::new(1)));
+    let context = PortContext {
+        supervisor: Supervisor::new(),
+        global_permits: Arc::clone(&all),
+        port_permits,
+    };
+    let bind_address = (Protocol::Tcp, (Ipv6Addr::LOCALHOST, port).into());
+    let mut relay = tcp::Port::open(bind_address, context).unwrap();
     relay.set(Targets::new(&published("::1", Protocol::Tcp, port, &[endpoint("a")]))).unwrap();
     let [first, second] = [connect(port).unwrap(), connect(port).unwrap()];
     wait_for(|| all.available_permits() == 4);
@@ -188,7 +192,7 @@ fn udp_client_follows_an_endpoint_change() {
     let client = UdpSocket::bind("[::1]:0").unwrap();
     client.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
     client.connect((Ipv6Addr::LOCALHOST, port)).unwrap();
-    let ask = || {
+    let query = || {
         let mut buffer = [0; 16];
         client.send(b"?").unwrap();
         let length = client.recv(&mut buffer).unwrap();
@@ -196,8 +200,8 @@ fn udp_client_follows_an_endpoint_change() {
     };
     for name in ["one", "two"] {
         host.publish(&[published("::1", Protocol::Udp, port, &[udp_endpoint(name)])]);
-        assert_eq!(ask(), name);
-        assert_eq!(ask(), name);
+        assert_eq!(query(), name);
+        assert_eq!(query(), name);
     }
 }
 

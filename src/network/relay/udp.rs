@@ -30,11 +30,11 @@ pub(super) struct Port {
 }
 
 impl Port {
-    pub(super) fn open(place: BindAddress, room: PortContext) -> io::Result<Self> {
-        let socket = UdpSocket::from_std(bind(place, ReuseMode::Never)?.into())?;
+    pub(super) fn open(bind_address: BindAddress, context: PortContext) -> io::Result<Self> {
+        let socket = UdpSocket::from_std(bind(bind_address, ReuseMode::Exclusive)?.into())?;
         let (targets, receiver) = watch::channel(Targets::default());
-        let supervisor = room.supervisor.clone();
-        supervisor.spawn_until_stop("relay", receive_loop(Arc::new(socket), receiver, room));
+        let supervisor = context.supervisor.clone();
+        supervisor.spawn_until_stop("relay", receive_loop(Arc::new(socket), receiver, context));
         Ok(Self { targets })
     }
 
@@ -47,12 +47,12 @@ impl Port {
 async fn receive_loop(
     socket: Arc<UdpSocket>,
     mut targets: watch::Receiver<Targets>,
-    room: PortContext,
+    context: PortContext,
 ) {
     let mut clients: HashMap<SocketAddr, mpsc::Sender<Vec<u8>>> = HashMap::new();
     let now = targets.clone();
     let mut buffer = vec![0; DATAGRAM_MAX];
-    let mut turn = 0;
+    let mut round_robin = 0;
     loop {
         let received = tokio::select! {
             // Both branches are cancel-safe.
@@ -77,15 +77,16 @@ async fn receive_loop(
             clients.retain(|_, client| !client.is_closed());
         }
         // If the limit is reached, drop the datagram.
-        let Ok(all) = room.all.clone().try_acquire_owned() else { continue };
-        let Ok(own) = room.own.clone().try_acquire_owned() else { continue };
-        turn += 1;
+        let Ok(all) = context.global_permits.clone().try_acquire_owned() else { continue };
+        let Ok(own) = context.port_permits.clone().try_acquire_owned() else { continue };
+        round_robin += 1;
         let (sender, datagrams) = mpsc::channel(QUEUE_LEN);
         // The queue is empty, so there is space for the first datagram.
         let _ = sender.try_send(datagram);
         clients.insert(from, sender);
-        let client = Client { from, turn, outside: Arc::clone(&socket), targets: now.clone() };
-        room.supervisor.spawn_until_stop("relayed", async move {
+        let client =
+            Client { from, round_robin, listener: Arc::clone(&socket), targets: now.clone() };
+        context.supervisor.spawn_until_stop("relayed", async move {
             let _permits = [all, own];
             if let Err(error) = client.proxy(datagrams).await {
                 tracing::debug!(%from, %error, "stopped relaying datagrams");
@@ -97,8 +98,8 @@ async fn receive_loop(
 /// A client.
 struct Client {
     from: SocketAddr,
-    turn: usize,
-    outside: Arc<UdpSocket>,
+    round_robin: usize,
+    listener: Arc<UdpSocket>,
     targets: watch::Receiver<Targets>,
 }
 
@@ -127,7 +128,7 @@ impl Client {
                 }
                 answer = inside.recv(&mut buffer), if endpoint.is_some() => {
                     if let Ok(length) = answer {
-                        self.outside.send_to(&buffer[..length], self.from).await?;
+                        self.listener.send_to(&buffer[..length], self.from).await?;
                     }
                 }
                 () = tokio::time::sleep(IDLE_TIMEOUT) => return Ok(()),
@@ -139,6 +140,6 @@ impl Client {
     fn choose(&self, now: Option<SocketAddrV4>) -> Option<SocketAddrV4> {
         let targets = self.targets.borrow();
         now.filter(|endpoint| targets.contains(endpoint))
-            .or_else(|| targets.order(self.from.ip(), self.turn).into_iter().next())
+            .or_else(|| targets.order(self.from.ip(), self.round_robin).into_iter().next())
     }
 }

@@ -10,20 +10,20 @@ use muster_model::{Affinity, Published, stable_hash};
 /// Matches while the agent is alive. Every packet has the same IP version, so the set acts as a flag with a timeout.
 const AGENT_ALIVE: &str = "ip version @agent_alive";
 
-/// Returns the rules that choose the endpoint for a service. With tunnels, `here` is this host's subnet.
+/// Returns the rules that choose the endpoint for a service. With tunnels, `local_subnet` is this host's subnet.
 pub(crate) fn service_rules(
     endpoints: &BTreeSet<Ipv4Addr>,
     affinity: Affinity,
-    here: Option<Ipv4Net>,
+    local_subnet: Option<Ipv4Net>,
 ) -> Vec<String> {
     let to = |endpoints: &[&Ipv4Addr]| {
         format!("dnat to {}", spread(endpoints.iter().map(ToString::to_string), affinity, "ip"))
     };
-    choose(endpoints, here, |endpoint| *endpoint, to)
+    choose(endpoints, local_subnet, |endpoint| *endpoint, to)
 }
 
 /// Returns the rules that choose the endpoint for a published port.
-pub(crate) fn port_rules(item: &Published, here: Option<Ipv4Net>) -> Vec<String> {
+pub(crate) fn port_rules(item: &Published, local_subnet: Option<Ipv4Net>) -> Vec<String> {
     let to = |endpoints: &[&(Ipv4Addr, u16)]| {
         let endpoints = endpoints.iter().map(|(address, port)| format!("{address} . {port}"));
         let protocol = item.protocol.as_str();
@@ -33,18 +33,19 @@ pub(crate) fn port_rules(item: &Published, here: Option<Ipv4Net>) -> Vec<String>
             spread(endpoints, item.affinity, "ip")
         )
     };
-    choose(&item.endpoints, here, |(address, _)| *address, to)
+    choose(&item.endpoints, local_subnet, |(address, _)| *address, to)
 }
 
 /// Chooses among all `endpoints`, or among those on this host while the agent is down and cannot reach the others.
 fn choose<T>(
     endpoints: &BTreeSet<T>,
-    here: Option<Ipv4Net>,
+    local_subnet: Option<Ipv4Net>,
     address: impl Fn(&T) -> Ipv4Addr,
     to: impl Fn(&[&T]) -> String,
 ) -> Vec<String> {
     let all: Vec<&T> = endpoints.iter().collect();
-    let is_near = |endpoint: &&T| here.is_some_and(|subnet| subnet.contains(&address(endpoint)));
+    let is_near =
+        |endpoint: &&T| local_subnet.is_some_and(|subnet| subnet.contains(&address(endpoint)));
     let near: Vec<&T> = endpoints.iter().filter(is_near).collect();
     if near.is_empty() || near.len() == all.len() {
         return vec![to(&all)];

@@ -28,16 +28,16 @@ pub(crate) struct JoinedNetwork<'i> {
 pub(crate) fn joined_networks(intent: &NetworkIntent) -> Vec<JoinedNetwork<'_>> {
     let several: Vec<_> = intent.containers.iter().filter(|all| all.len() > 1).collect();
     let networks = intent.networks.iter().filter_map(|blocks| {
-        let here = blocks.iter().filter(|block| intent.subnet.contains(*block));
-        let here: Vec<&Ipv4Net> = here.collect();
-        let is_on = |address: &&Ipv4Addr| here.iter().any(|block| block.contains(*address));
+        let local = blocks.iter().filter(|block| intent.subnet.contains(*block));
+        let local: Vec<&Ipv4Net> = local.collect();
+        let is_on = |address: &&Ipv4Addr| local.iter().any(|block| block.contains(*address));
         let mut own = BTreeMap::new();
         for container in &several {
             let Some(address) = container.iter().find(is_on) else { continue };
             let others = container.iter().filter(|other| !is_on(other));
             own.extend(others.map(|other| (*other, *address)));
         }
-        let block = **here.first()?;
+        let block = **local.first()?;
         (!own.is_empty()).then_some(JoinedNetwork { blocks, block, own })
     });
     networks.collect()
@@ -47,8 +47,8 @@ pub(crate) fn joined_networks(intent: &NetworkIntent) -> Vec<JoinedNetwork<'_>> 
 pub(crate) fn block_pairs(intent: &NetworkIntent) -> BTreeSet<(Ipv4Net, Ipv4Net)> {
     let mut together = BTreeSet::new();
     for network in &intent.networks {
-        for here in network.iter().filter(|block| intent.subnet.contains(*block)) {
-            together.extend(network.iter().flat_map(|block| [(*here, *block), (*block, *here)]));
+        for local in network.iter().filter(|block| intent.subnet.contains(*block)) {
+            together.extend(network.iter().flat_map(|block| [(*local, *block), (*block, *local)]));
         }
     }
     together
@@ -172,8 +172,8 @@ mod tests {
     #[test]
     fn unknown_address_maps_only_to_itself() {
         let intent = intent(&[&["10.208.0.66", "10.208.0.130"]]);
-        let beside = |text: &str| container_addresses(&intent, text.parse().unwrap());
-        assert_eq!(beside("10.208.0.130"), set(&["10.208.0.66", "10.208.0.130"]));
-        assert_eq!(beside("10.208.0.70"), set(&["10.208.0.70"]));
+        let addresses_of = |text: &str| container_addresses(&intent, text.parse().unwrap());
+        assert_eq!(addresses_of("10.208.0.130"), set(&["10.208.0.66", "10.208.0.130"]));
+        assert_eq!(addresses_of("10.208.0.70"), set(&["10.208.0.70"]));
     }
 }

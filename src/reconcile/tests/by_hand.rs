@@ -72,10 +72,10 @@ fn container_stopped_by_the_agent_restarts() {
 }
 
 /// Returns what an agent does after a restart with a container that exited, whose last reported status is this.
-fn after_restart(status: &ReplicaStatus, there: &[Container]) -> Vec<String> {
+fn after_restart(status: &ReplicaStatus, containers: &[Container]) -> Vec<String> {
     let mut bench = Harness::new(&[assignment(1, 1)]);
     bench.machine.restore_status(std::iter::once(std::slice::from_ref(status)));
-    bench.observe(there);
+    bench.observe(containers);
     bench.wait(120_000);
     describe(&bench.step())
 }
@@ -104,8 +104,8 @@ fn engine_restart_starts_all_containers() {
         replica: ReplicaId { app: AppName::from("other"), ..replica(1) },
         ..running(started)
     };
-    let there = [forgotten.clone(), other(12)];
-    assert_eq!(after_restart(&stopped, &there), NOTHING, "only the agent restarted");
-    let there = [forgotten, other(60)];
-    assert_eq!(after_restart(&stopped, &there), ["start c1.1"]);
+    let containers = [forgotten.clone(), other(12)];
+    assert_eq!(after_restart(&stopped, &containers), NOTHING, "only the agent restarted");
+    let containers = [forgotten, other(60)];
+    assert_eq!(after_restart(&stopped, &containers), ["start c1.1"]);
 }

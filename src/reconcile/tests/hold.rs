@@ -25,12 +25,12 @@ fn running(bench: &mut Harness) {
 
 /// Runs a step with the container in this state, and completes the operation that begins. There must be exactly one.
 fn run_step(bench: &mut Harness, state: ContainerState, then: &[Container]) -> Vec<String> {
-    let began = bench.observe(&[container(1, 1, state)]);
+    let start = bench.observe(&[container(1, 1, state)]);
     let mut seen = Observation::default();
     seen.set_containers(then.to_vec());
     bench.machine.handle_observed(seen);
-    began.iter().for_each(|(id, _)| bench.finish(*id, Ok(())));
-    describe(&began)
+    start.iter().for_each(|(id, _)| bench.finish(*id, Ok(())));
+    describe(&start)
 }
 
 #[test]
@@ -40,11 +40,11 @@ fn hold_overrides_restart_policy_until_released() {
         bench.deployment.restart = policy;
         running(&mut bench);
         bench.hold = stopped(Some(3));
-        let ended = container(1, 1, EXITED);
-        let said = run_step(&mut bench, ContainerState::Running, std::slice::from_ref(&ended));
-        assert_eq!(said, ["stop c1.1 in 3 s"]);
+        let exited = container(1, 1, EXITED);
+        let actions = run_step(&mut bench, ContainerState::Running, std::slice::from_ref(&exited));
+        assert_eq!(actions, ["stop c1.1 in 3 s"]);
         bench.wait(600_000);
-        assert_eq!(describe(&bench.observe(std::slice::from_ref(&ended))), [""; 0], "{policy:?}");
+        assert_eq!(describe(&bench.observe(std::slice::from_ref(&exited))), [""; 0], "{policy:?}");
         let status = bench.status();
         assert_eq!((status.phase, status.held), (Phase::Pending, Some(Held::Stopped)));
 
@@ -59,10 +59,10 @@ fn container_stopped_before_agent_start_is_released() {
     bench.deployment.restart = RestartPolicy::Never;
     bench.hold = held(Held::Stopped);
     assert_eq!(describe(&bench.observe(&[container(1, 1, DONE)])), [""; 0]);
-    let said = bench.statuses();
+    let statuses = bench.statuses();
     let mut again = Harness::new(&[assignment(1, 1)]);
     again.deployment.restart = RestartPolicy::Never;
-    again.machine.restore_status(std::iter::once(said.as_slice()));
+    again.machine.restore_status(std::iter::once(statuses.as_slice()));
     assert_eq!(describe(&again.observe(&[container(1, 1, DONE)])), ["start c1.1"]);
 }
 
@@ -73,10 +73,10 @@ fn container_stopping_during_agent_crash_is_released() {
     running(&mut bench);
     bench.hold = held(Held::Stopped);
     assert_eq!(describe(&bench.step()), ["stop c1.1"]);
-    let said = bench.statuses();
+    let statuses = bench.statuses();
     let mut again = Harness::new(&[assignment(1, 1)]);
     again.deployment.restart = bench.deployment.restart;
-    again.machine.restore_status(std::iter::once(said.as_slice()));
+    again.machine.restore_status(std::iter::once(statuses.as_slice()));
     assert_eq!(describe(&again.observe(&[container(1, 1, DONE)])), ["start c1.1"]);
 }
 
@@ -109,9 +109,9 @@ fn removed_container_is_recreated_even_for_a_one_shot() {
     bench.deployment.restart = RestartPolicy::Never;
     running(&mut bench);
     bench.hold = held(Held::Removed);
-    let ended = container(1, 1, EXITED);
-    let said = run_step(&mut bench, ContainerState::Running, std::slice::from_ref(&ended));
-    assert_eq!(said, ["stop c1.1"]);
+    let exited = container(1, 1, EXITED);
+    let actions = run_step(&mut bench, ContainerState::Running, std::slice::from_ref(&exited));
+    assert_eq!(actions, ["stop c1.1"]);
     assert_eq!(run_step(&mut bench, EXITED, &[]), ["remove c1.1"]);
     assert_eq!(bench.status().held, Some(Held::Removed));
     bench.hold = None;
@@ -164,8 +164,8 @@ fn agent_unpauses_only_containers_it_paused() {
     running(&mut bench);
     bench.hold = held(Held::Paused);
     let paused = container(1, 1, ContainerState::Paused);
-    let said = run_step(&mut bench, ContainerState::Running, std::slice::from_ref(&paused));
-    assert_eq!(said, ["pause c1.1"]);
+    let actions = run_step(&mut bench, ContainerState::Running, std::slice::from_ref(&paused));
+    assert_eq!(actions, ["pause c1.1"]);
     assert_eq!(describe(&bench.step()), [""; 0]);
     let status = bench.status();
     assert_eq!((status.held, status.ready), (Some(Held::Paused), false));
@@ -187,10 +187,10 @@ fn restart_request_runs_once_and_in_turn() {
     assert_eq!(describe(&bench.step()), [""; 0]);
     assert_eq!(bench.status().request, 7);
 
-    let said = bench.statuses();
+    let statuses = bench.statuses();
     let mut again = Harness::new(&[assignment(1, 1)]);
     again.request = restart(7);
-    again.machine.restore_status(std::iter::once(said.as_slice()));
+    again.machine.restore_status(std::iter::once(statuses.as_slice()));
     running(&mut again);
     again.request = restart(8);
     assert_eq!(describe(&again.step()), ["restart c1.1"]);
@@ -222,9 +222,9 @@ fn failed_signal_is_not_retried() {
     let mut bench = Harness::new(&[assignment(1, 1)]);
     running(&mut bench);
     bench.request = request(3, ContainerAction::Signal("SIGHUP".to_owned()));
-    let began = bench.step();
-    assert_eq!(describe(&began), ["send SIGHUP to c1.1"]);
-    bench.finish(began[0].0, Err("refused"));
+    let start = bench.step();
+    assert_eq!(describe(&start), ["send SIGHUP to c1.1"]);
+    bench.finish(start[0].0, Err("refused"));
     assert_eq!(describe(&bench.step()), [""; 0]);
     assert_eq!(bench.status().phase, Phase::Running);
 }

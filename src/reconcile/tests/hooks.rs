@@ -44,8 +44,12 @@ fn init_containers_run_in_order_before_the_main_container() {
     let third = bench.observe(&[step(0, DONE), step(1, DONE)]);
     assert_eq!(describe(&third), ["run 1.1"]);
     bench.finish(third[0].0, Ok(()));
-    let there = [step(0, DONE), step(1, DONE), container(1, 1, RUNNING)];
-    assert_eq!(describe(&bench.observe(&there)), ["remove s0", "remove s1"], "they are not needed");
+    let containers = [step(0, DONE), step(1, DONE), container(1, 1, RUNNING)];
+    assert_eq!(
+        describe(&bench.observe(&containers)),
+        ["remove s0", "remove s1"],
+        "they are not needed"
+    );
     assert!(bench.status().ready);
     // Restarts do not run them again.
     bench.observe(&[container(1, 1, EXITED)]);
@@ -167,25 +171,25 @@ fn failed_post_start_fails_the_replica_regardless_of_exit_code() {
 fn restarted_agent_skips_post_start_if_reported_running() {
     let mut before = setup(post_start_hooks(), false);
     let run = before.observe(&[container(1, 1, RUNNING)]);
-    let mut said = before.status();
-    assert_eq!(said.phase, Phase::Starting, "the agent is killed while it greets");
+    let mut status = before.status();
+    assert_eq!(status.phase, Phase::Starting, "the agent is killed while it greets");
     let mut after = setup(post_start_hooks(), false);
-    after.machine.restore_status([std::slice::from_ref(&said)].into_iter());
+    after.machine.restore_status([std::slice::from_ref(&status)].into_iter());
     assert_eq!(describe(&after.observe(&[container(1, 1, RUNNING)])), ["greet c1.1 2"]);
     before.finish(run[0].0, Ok(()));
     before.step();
-    said = before.status();
-    assert_eq!(said.phase, Phase::Running, "the agent is killed when it has greeted");
+    status = before.status();
+    assert_eq!(status.phase, Phase::Running, "the agent is killed when it has greeted");
     let mut after = setup(post_start_hooks(), false);
-    after.machine.restore_status([std::slice::from_ref(&said)].into_iter());
+    after.machine.restore_status([std::slice::from_ref(&status)].into_iter());
     assert_eq!(describe(&after.observe(&[container(1, 1, RUNNING)])), NOTHING);
     assert!(after.status().ready);
 }
 
 #[test]
 fn pre_stop_runs_only_in_running_containers() {
-    let farewell = Some(PreStopHooks { hooks: vec![hook("bye")], limit_ms: 10_000 });
-    let with = |state| Container { farewell: farewell.clone(), ..container(1, 1, state) };
+    let pre_stop = Some(PreStopHooks { hooks: vec![hook("bye")], limit_ms: 10_000 });
+    let with = |state| Container { farewell: pre_stop.clone(), ..container(1, 1, state) };
     let mut bench = Harness::new(&[]);
     bench.known.insert(app(), KnownApp { intent: Intent::Remove, ..KnownApp::default() });
     assert_eq!(describe(&bench.observe(&[with(RUNNING)])), ["remove c1.1 after 1"]);
@@ -200,20 +204,20 @@ fn pre_stop_runs_only_in_running_containers() {
 fn terminating_replica_is_reported_until_gone_across_restarts() {
     let mut before = Harness::new(&[assignment(1, 1)]);
     before.observe(&[container(1, 1, RUNNING)]);
-    let said = before.status();
+    let status = before.status();
     // Its agent is killed, and the container is no longer wanted when the next one starts.
     let mut after = Harness::new(&[]);
-    after.machine.restore_status([std::slice::from_ref(&said)].into_iter());
+    after.machine.restore_status([std::slice::from_ref(&status)].into_iter());
     let mut seen = Observation::default();
     seen.set_containers(vec![container(1, 1, RUNNING)]);
     after.machine.handle_observed(seen);
-    let told = |bench: &mut Harness| {
+    let reported = |bench: &mut Harness| {
         let mut machine = bench.machine.clone();
         machine.statuses(WallSeconds(0), &[]).remove(&app()).unwrap_or_default()
     };
-    assert_eq!(told(&mut after).len(), 1, "before it decides anything");
+    assert_eq!(reported(&mut after).len(), 1, "before it decides anything");
     after.step();
-    assert_eq!(told(&mut after)[0].phase, Phase::Stopping);
+    assert_eq!(reported(&mut after)[0].phase, Phase::Stopping);
     after.observe(&[]);
-    assert_eq!(told(&mut after), []);
+    assert_eq!(reported(&mut after), []);
 }

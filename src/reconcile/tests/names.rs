@@ -40,12 +40,12 @@ fn successor_takes_the_name_of_a_stopping_container() {
     let old = Assignment { outgoing: true, ..assignment(1, 1) };
     let mut bench = Harness::new(&[old, assignment(1, 2)]);
     let starting = Container { health: Health::Starting, ..named(2, "shop-web-1.2") };
-    let there = [named(1, "shop-web-1"), starting];
-    assert_eq!(describe(&bench.observe(&there)), NOTHING, "the old one still serves");
+    let containers = [named(1, "shop-web-1"), starting];
+    assert_eq!(describe(&bench.observe(&containers)), NOTHING, "the old one still serves");
     bench.want(&[assignment(1, 2)]);
     assert_eq!(describe(&bench.step()), ["rename c1.1 to shop-web-1.1"]);
-    let there = [named(1, "shop-web-1.1"), named(2, "shop-web-1.2")];
-    assert_eq!(describe(&bench.observe(&there)), ["rename c1.2 to shop-web-1"]);
+    let containers = [named(1, "shop-web-1.1"), named(2, "shop-web-1.2")];
+    assert_eq!(describe(&bench.observe(&containers)), ["rename c1.2 to shop-web-1"]);
 }
 
 #[test]
@@ -54,9 +54,9 @@ fn ready_successor_keeps_the_name_until_it_exits() {
     let mut bench = Harness::new(&[old, assignment(1, 2)]);
     bench.deployment.restart = RestartPolicy::Never;
     let mut check = |names: [&str; 2], state: ContainerState, expected: &[&str]| {
-        let begun = bench.observe(&[named(1, names[0]), Container { state, ..named(2, names[1]) }]);
-        assert_eq!(describe(&begun), expected, "{names:?}");
-        for (operation, _) in begun {
+        let start = bench.observe(&[named(1, names[0]), Container { state, ..named(2, names[1]) }]);
+        assert_eq!(describe(&start), expected, "{names:?}");
+        for (operation, _) in start {
             bench.finish(operation, Ok(()));
         }
     };
@@ -91,24 +91,24 @@ fn new_container_gets_a_free_name_immediately() {
 fn two_replicas_swap_their_names() {
     let mut bench = Harness::new(&[assignment(1, 1), assignment(2, 1)]);
     let second = |name: &str| Container { name: name.to_owned(), ..container(2, 1, RUNNING) };
-    let there = [named(1, "shop-web-2"), second("shop-web-1")];
+    let containers = [named(1, "shop-web-2"), second("shop-web-1")];
     let both = ["rename c1.1 to shop-web-1.1", "rename c2.1 to shop-web-2.1"];
-    let begun = bench.observe(&there);
-    assert_eq!(describe(&begun), both);
-    for (operation, _) in begun {
+    let start = bench.observe(&containers);
+    assert_eq!(describe(&start), both);
+    for (operation, _) in start {
         bench.finish(operation, Ok(()));
     }
-    let there = [named(1, "shop-web-1.1"), second("shop-web-2.1")];
+    let containers = [named(1, "shop-web-1.1"), second("shop-web-2.1")];
     let both = ["rename c1.1 to shop-web-1", "rename c2.1 to shop-web-2"];
-    assert_eq!(describe(&bench.observe(&there)), both);
+    assert_eq!(describe(&bench.observe(&containers)), both);
 }
 
 #[test]
 fn container_referenced_by_name_is_not_renamed() {
     let mut bench = Harness::new(&[assignment(1, 1), assignment(2, 1)]);
     let joins = Some("shop-web-1.1".to_owned());
-    let there = [named(1, "shop-web-1.1"), Container { joins, ..container(2, 1, RUNNING) }];
-    assert_eq!(describe(&bench.observe(&there)), NOTHING);
+    let containers = [named(1, "shop-web-1.1"), Container { joins, ..container(2, 1, RUNNING) }];
+    assert_eq!(describe(&bench.observe(&containers)), NOTHING);
 }
 
 #[test]

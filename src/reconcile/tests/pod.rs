@@ -72,8 +72,8 @@ fn companion_restarts_after_its_leader() {
 fn exited_companion_waits_for_its_exited_leader() {
     let mut bench = setup();
     bench.observe(&[leader(RUNNING, 5), companion(RUNNING, 6)]);
-    let ended = [leader(EXITED, 5), companion(EXITED, 6)];
-    bench.observe(&ended);
+    let exited = [leader(EXITED, 5), companion(EXITED, 6)];
+    bench.observe(&exited);
     bench.wait(5_000);
     let first = bench.step();
     assert_eq!(summarize(&first), ["start c1.1"], "the leader alone");
@@ -88,8 +88,8 @@ fn exited_companion_waits_for_its_exited_leader() {
 fn companion_is_replaced_with_its_leader() {
     let mut bench = setup();
     let joined = |id: &str| Container { joins: Some(id.to_owned()), ..companion(RUNNING, 6) };
-    for there in ["c1.1", "shop-web-1"] {
-        assert_eq!(summarize(&bench.observe(&[leader(RUNNING, 5), joined(there)])), [""; 0]);
+    for name in ["c1.1", "shop-web-1"] {
+        assert_eq!(summarize(&bench.observe(&[leader(RUNNING, 5), joined(name)])), [""; 0]);
     }
     assert_eq!(summarize(&bench.observe(&[leader(RUNNING, 7), joined("gone")])), ["remove app"]);
 }

@@ -40,8 +40,8 @@ fn running_container_is_resized_once_and_stays_ready() {
 #[test]
 fn exited_container_is_resized_before_restart() {
     let mut bench = setup();
-    let ended = Container { state: EXITED, ..held(500, 100) };
-    let operations = describe(&bench.observe(&[ended]));
+    let exited = Container { state: EXITED, ..held(500, 100) };
+    let operations = describe(&bench.observe(&[exited]));
     assert!(operations[0].starts_with("resize c1.1"), "{operations:?}");
 }
 

@@ -31,7 +31,7 @@ pub(super) struct Authority {
     pub(super) number: u64,
     /// Cross-signed certificates: this CA's certificate signed by its predecessor, then the predecessor's signed
     /// by the one before, and so on. They let a host that only knows an older CA trust this one.
-    pub(super) crosses: Vec<CertificateDer<'static>>,
+    pub(super) cross_signed: Vec<CertificateDer<'static>>,
     /// Former CAs, newest first. Their signatures are only valid for the keys in `known`.
     pub(super) former: Vec<CertificateDer<'static>>,
     /// Hosts and operators that existed when the former CA was replaced.
@@ -44,13 +44,13 @@ pub(super) struct Subject<'a> {
     pub(super) role: &'a str,
     /// Name of an operator.
     pub(super) name: Option<&'a str>,
-    pub(super) life: Duration,
+    pub(super) lifetime: Duration,
 }
 
 impl<'a> Subject<'a> {
     /// Returns the subject of a host.
     pub(super) fn member(cluster: &'a str) -> Self {
-        Self { cluster, role: ROLE_MEMBER, name: None, life: HOST_CERTIFICATE_TTL }
+        Self { cluster, role: ROLE_MEMBER, name: None, lifetime: HOST_CERTIFICATE_TTL }
     }
 }
 
@@ -73,8 +73,8 @@ impl Authority {
         let mut params = Self::params();
         set_validity(&mut params, now, AUTHORITY_TTL);
         let certificate = params.self_signed(&key)?.der().clone();
-        let (crosses, former, known) = (Vec::new(), Vec::new(), BTreeSet::new());
-        Ok(Self { key, certificate, number: 1, crosses, former, known })
+        let (cross_signed, former, known) = (Vec::new(), Vec::new(), BTreeSet::new());
+        Ok(Self { key, certificate, number: 1, cross_signed, former, known })
     }
 
     /// Creates the next CA. Signatures of this one stay valid only for the keys in `known`.
@@ -83,22 +83,22 @@ impl Authority {
         known: BTreeSet<HostId>,
         now: WallSeconds,
     ) -> Result<Self, rcgen::Error> {
-        let made = Self::generate(now)?;
+        let generated = Self::generate(now)?;
         let mut params = Self::params();
         // The old CA signs the new one.
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         set_validity(&mut params, now, AUTHORITY_TTL);
         let issuer = Issuer::new(Self::params(), &self.key);
-        let cross = params.signed_by(&made.key, &issuer)?.der().clone();
+        let cross = params.signed_by(&generated.key, &issuer)?.der().clone();
         let before = |first: CertificateDer<'static>, rest: &[CertificateDer<'static>]| {
             std::iter::once(first).chain(rest.iter().cloned()).take(FORMER_MAX).collect()
         };
         Ok(Self {
             number: self.number + 1,
-            crosses: before(cross, &self.crosses),
+            cross_signed: before(cross, &self.cross_signed),
             former: before(self.certificate.clone(), &self.former),
             known,
-            ..made
+            ..generated
         })
     }
 
@@ -123,7 +123,7 @@ impl Authority {
         subject: &Subject<'_>,
         now: WallSeconds,
     ) -> Result<CertificateDer<'static>, rcgen::Error> {
-        let Subject { cluster, role, name, life } = *subject;
+        let Subject { cluster, role, name, lifetime } = *subject;
         let host = host_id_from_spki(&key.subject_public_key_info());
         let mut params = CertificateParams::default();
         params.distinguished_name = DistinguishedName::new();
@@ -139,15 +139,15 @@ impl Authority {
         if role == ROLE_MEMBER {
             params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
         }
-        set_validity(&mut params, now, life);
+        set_validity(&mut params, now, lifetime);
         let issuer = Issuer::new(Self::params(), &self.key);
         Ok(params.signed_by(key, &issuer)?.der().clone())
     }
 }
 
-fn set_validity(params: &mut CertificateParams, now: WallSeconds, life: Duration) {
+fn set_validity(params: &mut CertificateParams, now: WallSeconds, lifetime: Duration) {
     let now = Duration::from_secs(now.0);
     let epoch = rcgen::date_time_ymd(1970, 1, 1);
     params.not_before = epoch + now.saturating_sub(BACKDATE_PERIOD);
-    params.not_after = epoch + now + life;
+    params.not_after = epoch + now + lifetime;
 }

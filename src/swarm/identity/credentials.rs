@@ -44,7 +44,7 @@ impl Identity {
     ) -> Result<Grant, IdentityError> {
         let cluster = self.cluster();
         let subject =
-            Subject { cluster, role: unit_of(role), name: Some(name), life: CERTIFICATE_TTL };
+            Subject { cluster, role: unit_of(role), name: Some(name), lifetime: CERTIFICATE_TTL };
         let authority = &self.inner.authority;
         let certificate = authority.sign(&PublicKey(public_key), &subject, now)?;
         Ok(Grant {
@@ -114,7 +114,7 @@ impl Credentials {
     pub(crate) fn new(key: HostKey, grant: Grant) -> Result<Self, BoxError> {
         let certificate = CertificateDer::from(BASE64.decode(grant.certificate.as_bytes())?);
         let authority = BASE64.decode(grant.authority_certificate.as_bytes())?.into();
-        let Bearer { id, standing, public_key } = tls::bearer_of(&certificate, None)?;
+        let Bearer { id, role: standing, public_key } = tls::bearer_of(&certificate, None)?;
         let BearerRole::Operator { role, name } = standing else {
             return Err("the certificate does not belong to an operator".into());
         };

@@ -62,11 +62,11 @@ impl Identity {
         let (cluster, authority) = saved.authority.read().map_err(unusable)?;
         let key = HostKey::generate()?;
         let certificate = authority.sign(&key.0, &Subject::member(&cluster), now)?;
-        let made = Self::assemble(key, certificate, cluster, authority);
-        let made = made.with_former_hosts(saved.hosts.clone());
-        made.check_keys().map_err(unusable)?;
-        made.former_hosts()?;
-        Ok(made)
+        let identity = Self::assemble(key, certificate, cluster, authority);
+        let identity = identity.with_former_hosts(saved.hosts.clone());
+        identity.check_keys().map_err(unusable)?;
+        identity.former_hosts()?;
+        Ok(identity)
     }
 
     /// Returns true if this host restored the cluster.
@@ -84,11 +84,11 @@ impl Identity {
     pub(crate) fn former_hosts(&self) -> Result<Vec<FormerHost>, IdentityError> {
         let Inner { cluster, certificate, authority, former_hosts, .. } = &*self.inner;
         let (begins, _) = tls::validity(certificate).unwrap_or_default();
-        let made = WallSeconds(begins + BACKDATE_PERIOD.as_secs());
+        let issued_at = WallSeconds(begins + BACKDATE_PERIOD.as_secs());
         let [_, shown @ ..] = &self.chain()[..] else { return Ok(Vec::new()) };
         let hosts = former_hosts.iter().map(|text| {
             let key = read_key(text).map_err(unusable)?;
-            let own_certificate = authority.sign(&key, &Subject::member(cluster), made)?;
+            let own_certificate = authority.sign(&key, &Subject::member(cluster), issued_at)?;
             let id = host_id_from_spki(&key.subject_public_key_info());
             let chain = std::iter::once(own_certificate).chain(shown.iter().cloned()).collect();
             Ok(FormerHost { id, key: private(&key), chain })

@@ -63,7 +63,7 @@ impl Succession {
             key: read_key(&self.authority_key)?,
             certificate,
             number: self.number,
-            crosses: self.crosses.iter().map(der).collect::<Result<_, _>>()?,
+            cross_signed: self.crosses.iter().map(der).collect::<Result<_, _>>()?,
             former: self.former.iter().map(der).collect::<Result<_, _>>()?,
             known: self.known.clone(),
         };
@@ -85,16 +85,16 @@ impl Identity {
     /// Returns the CA with its key, to send to another member.
     pub fn succession(&self) -> Succession {
         let inner = &self.inner;
-        let Authority { key, certificate, number, crosses, former, known } = &inner.authority;
+        let Authority { key, certificate, number, cross_signed, former, known } = &inner.authority;
         let base64 = |all: &[CertificateDer<'static>]| {
-            all.iter().map(|one| BASE64.encode(one)).collect::<Vec<_>>()
+            all.iter().map(|der| BASE64.encode(der)).collect::<Vec<_>>()
         };
         Succession {
             authority_key: BASE64.encode(key.serialized_der()),
             authority_certificate: BASE64.encode(certificate),
             cluster: (*number > 1).then(|| inner.cluster.clone()),
             number: *number,
-            crosses: base64(crosses),
+            crosses: base64(cross_signed),
             former: base64(former),
             known: known.clone(),
         }
@@ -117,7 +117,7 @@ impl Identity {
     }
 
     /// Returns this host's identity under a CA received from another member, or `None` if its own takes
-    /// precedence. `here` are the keys known to this host. Does not write to disk.
+    /// precedence. `local_hosts` are the keys known to this host. Does not write to disk.
     ///
     /// # Errors
     ///
@@ -125,24 +125,24 @@ impl Identity {
     pub fn adopting(
         &self,
         succession: &Succession,
-        here: BTreeSet<HostId>,
+        local_hosts: BTreeSet<HostId>,
         now: WallSeconds,
     ) -> Result<Option<Self>, IdentityError> {
-        let mine = &self.inner.authority;
+        let own = &self.inner.authority;
         let (cluster, mut next) = succession.read().map_err(unexpected)?;
         if cluster != self.inner.cluster {
             return Err(unexpected("the CA belongs to another cluster".into()));
         }
-        if next.id() <= mine.id() {
+        if next.id() <= own.id() {
             return Ok(None);
         }
-        if next.number == mine.number {
+        if next.number == own.number {
             // Two CAs were created on the two sides of a partition. Keys that were admitted by ours in the
             // meantime stay valid.
-            next.known.extend(here);
+            next.known.extend(local_hosts);
         }
-        next.known.extend(mine.known.iter().cloned());
-        let ours = std::iter::once(&mine.certificate).chain(&mine.former);
+        next.known.extend(own.known.iter().cloned());
+        let ours = std::iter::once(&own.certificate).chain(&own.former);
         for certificate in ours {
             if !next.former.contains(certificate) && next.former.len() < FORMER_MAX {
                 next.former.push(certificate.clone());
@@ -158,8 +158,8 @@ impl Identity {
         let certificate = authority.sign(&inner.key, &subject, now)?;
         let key =
             HostKey(read_key(&BASE64.encode(inner.key.serialized_der())).map_err(unexpected)?);
-        let made = Self::assemble(key, certificate, inner.cluster.clone(), authority);
-        made.check_keys().map_err(unexpected)?;
-        Ok(made.with_former_hosts(inner.former_hosts.clone()))
+        let identity = Self::assemble(key, certificate, inner.cluster.clone(), authority);
+        identity.check_keys().map_err(unexpected)?;
+        Ok(identity.with_former_hosts(inner.former_hosts.clone()))
     }
 }

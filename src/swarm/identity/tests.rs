@@ -41,15 +41,15 @@ fn create_identity(dir: &Path) -> Result<Identity, IdentityError> {
 fn identity_round_trips_through_disk() {
     let dir = tempfile::tempdir().unwrap();
     assert!(Identity::load(dir.path(), &Encryption::default()).unwrap().is_none());
-    let made = create_identity(dir.path()).unwrap();
+    let created = create_identity(dir.path()).unwrap();
     let kept = Identity::load(dir.path(), &Encryption::default()).unwrap().unwrap();
-    assert_eq!(made.host(), kept.host());
-    assert_eq!(made.cluster(), kept.cluster());
-    assert_eq!(made.chain(), kept.chain());
-    assert_eq!(made.host().as_str().len(), 16);
-    assert_eq!(made.cluster().len(), 16);
-    assert_eq!(made.derived_secret("x"), kept.derived_secret("x"));
-    assert_ne!(made.derived_secret("x"), made.derived_secret("y"));
+    assert_eq!(created.host(), kept.host());
+    assert_eq!(created.cluster(), kept.cluster());
+    assert_eq!(created.chain(), kept.chain());
+    assert_eq!(created.host().as_str().len(), 16);
+    assert_eq!(created.cluster().len(), 16);
+    assert_eq!(created.derived_secret("x"), kept.derived_secret("x"));
+    assert_ne!(created.derived_secret("x"), created.derived_secret("y"));
 }
 
 #[test]
@@ -136,9 +136,9 @@ fn row_35_certificate_renews_at_half_lifetime_or_on_invalid_dates() {
         assert_eq!(renewed.host(), identity.host());
         assert_eq!(renewed.cluster(), identity.cluster());
         assert!(at(&renewed, days).is_none(), "{days}");
-        let (begins, ends) = crate::tls::validity(&renewed.inner.certificate).unwrap();
+        let (begins, not_after) = crate::tls::validity(&renewed.inner.certificate).unwrap();
         let now = NOW.0.checked_add_signed(days * DAY as i64).unwrap();
-        assert_eq!((now - begins, ends - now), (DAY, 30 * DAY));
+        assert_eq!((now - begins, not_after - now), (DAY, 30 * DAY));
     }
     assert!(identity.renewed(WallSeconds(3600)).unwrap().is_none(), "1970: no time to go by");
     let dir = tempfile::tempdir().unwrap();

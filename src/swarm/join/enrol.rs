@@ -44,11 +44,11 @@ pub struct Enrolled {
 pub async fn enrol(token: &Token) -> Result<Enrolled, JoinError> {
     let key = HostKey::generate()?;
     let (connection, address) = connect(token).await?;
-    let question = Proof::new(&connection, token, &key).map(|proof| {
-        let question = Enrolment { version: OPERATOR_VERSION, proof };
-        serde_json::to_vec(&question).expect("strings and numbers")
+    let request = Proof::new(&connection, token, &key).map(|proof| {
+        let request = Enrolment { version: OPERATOR_VERSION, proof };
+        serde_json::to_vec(&request).expect("strings and numbers")
     });
-    match exchange(&connection, address, question).await? {
+    match exchange(&connection, address, request).await? {
         JoinResponse::Granted(granted) => handle_response(token, key, address, *granted),
         JoinResponse::Version(_) => {
             let reason = "its muster version is too old to support operators".to_owned();

@@ -138,6 +138,6 @@ impl JoinError {
 }
 
 fn list(addresses: &[SocketAddr]) -> String {
-    let words: Vec<String> = addresses.iter().map(ToString::to_string).collect();
-    words.join(" or ")
+    let parts: Vec<String> = addresses.iter().map(ToString::to_string).collect();
+    parts.join(" or ")
 }

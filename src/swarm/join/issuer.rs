@@ -45,8 +45,8 @@ struct VerifiedRequest {
     secret: Secret,
     public_key: [u8; 32],
     /// Address of the client; for a host, with the port on which it will listen.
-    seen: SocketAddr,
-    asking: RequestKind,
+    observed_address: SocketAddr,
+    kind: RequestKind,
 }
 
 /// What the client requests.
@@ -93,12 +93,12 @@ impl Issuer {
     }
 
     async fn exchange(&self, connection: &Connection) {
-        let asked = tokio::time::timeout(READ_TIMEOUT, async {
+        let verified = tokio::time::timeout(READ_TIMEOUT, async {
             let (send, mut receive) = connection.accept_bi().await.ok()?;
-            let question = receive.read_to_end(REQUEST_SIZE_MAX).await.ok()?;
-            Some((send, question))
+            let bytes = receive.read_to_end(REQUEST_SIZE_MAX).await.ok()?;
+            Some((send, bytes))
         });
-        let Ok(Some((mut send, question))) = asked.await else { return };
+        let Ok(Some((mut send, question))) = verified.await else { return };
         let answer = match check(connection, &question) {
             Ok(asked) => self.respond(asked).await,
             Err(answer) => answer,
@@ -114,13 +114,13 @@ impl Issuer {
         let host = host_id_from_key(asked.public_key);
         let unable = |error: &dyn std::fmt::Display| JoinResponse::Unable(error.to_string());
         let (tokens, secret, joining) = (self.tokens.clone(), asked.secret.clone(), host.clone());
-        let (wish, from, now) = (asked.asking.claim(), asked.seen, self.clock.now());
-        let redeem = move || tokens.redeem(&secret, wish, &joining, from, now);
+        let (claim, from, now) = (asked.kind.claim(), asked.observed_address, self.clock.now());
+        let redeem = move || tokens.redeem(&secret, claim, &joining, from, now);
         let redeemed = tokio::task::spawn_blocking(redeem).await;
         let purpose = match redeemed {
             Ok(Ok(purpose)) => purpose,
             Ok(Err(error)) => {
-                tracing::warn!(%host, address = %asked.seen, %error, "token refused");
+                tracing::warn!(%host, address = %asked.observed_address, %error, "token refused");
                 return match error {
                     RedeemError::Unknown => JoinResponse::Unknown,
                     RedeemError::Used => JoinResponse::Used,
@@ -138,15 +138,15 @@ impl Issuer {
             }
             Err(error) => return unable(&error),
         };
-        tracing::info!(%host, address = %asked.seen, "token redeemed");
-        let VerifiedRequest { secret, public_key, seen, asking } = asked;
-        let answer = match (asking, purpose) {
+        tracing::info!(%host, address = %asked.observed_address, "token redeemed");
+        let VerifiedRequest { secret, public_key, observed_address, kind } = asked;
+        let answer = match (kind, purpose) {
             (RequestKind::Host { address, hello }, Purpose::Host) => {
                 let admitted = self.admit_host(public_key, address, hello).await;
                 admitted.map(|admitted| JoinResponse::Admitted(Box::new(admitted)))
             }
             (RequestKind::Operator, Purpose::Operator(invitation)) => {
-                let granted = self.admit_operator(public_key, seen, invitation).await;
+                let granted = self.admit_operator(public_key, observed_address, invitation).await;
                 granted.map(|granted| JoinResponse::Granted(Box::new(granted)))
             }
             (RequestKind::Host { .. }, Purpose::Operator(_))
@@ -222,36 +222,41 @@ impl Issuer {
     }
 }
 
-fn check(connection: &Connection, question: &[u8]) -> Result<VerifiedRequest, JoinResponse> {
+fn check(connection: &Connection, bytes: &[u8]) -> Result<VerifiedRequest, JoinResponse> {
     let unable = |reason: &str| JoinResponse::Unable(reason.to_owned());
     #[derive(serde::Deserialize)]
     struct Version {
         version: u32,
     }
     // The version is parsed first, so that requests of other versions can have another format.
-    let version: Version = serde_json::from_slice(question)
-        .map_err(|_| unable("the issuer cannot parse the request"))?;
+    let version: Version =
+        serde_json::from_slice(bytes).map_err(|_| unable("the issuer cannot parse the request"))?;
     let unread = |_| unable("the issuer cannot parse the request");
     let address = connection.remote_address();
     let address = SocketAddr::new(address.ip().to_canonical(), address.port());
     match version.version {
         VERSION => {
-            let question: JoinRequest = serde_json::from_slice(question).map_err(unread)?;
-            let (secret, public_key) = verify_proof(connection, &question.proof)?;
-            let seen = SocketAddr::new(address.ip(), question.port);
+            let request: JoinRequest = serde_json::from_slice(bytes).map_err(unread)?;
+            let (secret, public_key) = verify_proof(connection, &request.proof)?;
+            let observed_address = SocketAddr::new(address.ip(), request.port);
             let hello = JoinHello {
                 host: host_id_from_key(public_key),
-                name: question.name,
-                agent_version: question.agent_version,
+                name: request.name,
+                agent_version: request.agent_version,
             };
-            let asking = RequestKind::Host { address: question.advertise.unwrap_or(seen), hello };
-            Ok(VerifiedRequest { secret, public_key, seen, asking })
+            let kind =
+                RequestKind::Host { address: request.advertise.unwrap_or(observed_address), hello };
+            Ok(VerifiedRequest { secret, public_key, observed_address, kind })
         }
         OPERATOR_VERSION => {
-            let Enrolment { version: _, proof } =
-                serde_json::from_slice(question).map_err(unread)?;
+            let Enrolment { version: _, proof } = serde_json::from_slice(bytes).map_err(unread)?;
             let (secret, public_key) = verify_proof(connection, &proof)?;
-            Ok(VerifiedRequest { secret, public_key, seen: address, asking: RequestKind::Operator })
+            Ok(VerifiedRequest {
+                secret,
+                public_key,
+                observed_address: address,
+                kind: RequestKind::Operator,
+            })
         }
         _ => Err(JoinResponse::Version(VERSION)),
     }

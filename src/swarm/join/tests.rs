@@ -45,23 +45,23 @@ fn audit_results(host: &Host) -> Vec<String> {
 async fn join_with(
     host: &mut Host,
     token: &Token,
-    ask: JoinParams,
+    params: JoinParams,
     verdict: Result<Bytes, JoinRefused>,
 ) -> (Result<Joined, JoinError>, Option<(SocketAddr, JoinHello)>) {
-    let mut asked = None;
+    let mut received = None;
     let agent = async {
         while let Some(incoming) = host.inbox.recv().await {
             if let Incoming::Join { address, hello, reply } = incoming {
-                asked = Some((address, hello));
+                received = Some((address, hello));
                 reply.send(verdict.clone()).unwrap();
             }
         }
     };
     let joined = tokio::select! {
-        joined = with_timeout("an answer", join(token, ask)) => joined,
+        joined = with_timeout("an answer", join(token, params)) => joined,
         () = agent => panic!("the inbox ended"),
     };
-    (joined, asked)
+    (joined, received)
 }
 
 fn welcome() -> Result<Bytes, JoinRefused> {
@@ -72,14 +72,15 @@ fn welcome() -> Result<Bytes, JoinRefused> {
 async fn joined_host_is_a_full_member() {
     let mut a = founder();
     let text = token(&a).to_string();
-    let (joined, asked) = join_with(&mut a, &text.parse().unwrap(), join_params(), welcome()).await;
+    let (joined, received) =
+        join_with(&mut a, &text.parse().unwrap(), join_params(), welcome()).await;
     let joined = joined.unwrap();
     assert_eq!(joined.identity.cluster(), a.identity.cluster());
     assert_eq!(joined.issuer, *a.id());
     assert_eq!(joined.issuer_address, a.address());
     assert_eq!(joined.address, "127.0.0.1:7400".parse().unwrap());
     assert_eq!(joined.welcome, welcome().unwrap());
-    let (address, hello) = asked.unwrap();
+    let (address, hello) = received.unwrap();
     assert_eq!(address, joined.address);
     assert_eq!(hello.host, *joined.identity.host());
     assert_eq!(hello.name.as_deref(), Some("attic"));
@@ -113,10 +114,10 @@ async fn advertised_address_is_used() {
     let mut a = founder();
     let token = token(&a);
     let advertise: SocketAddr = "203.0.113.5:9000".parse().unwrap();
-    let ask = JoinParams { advertise: Some(advertise), ..join_params() };
-    let (joined, asked) = join_with(&mut a, &token, ask, welcome()).await;
+    let params = JoinParams { advertise: Some(advertise), ..join_params() };
+    let (joined, received) = join_with(&mut a, &token, params, welcome()).await;
     assert_eq!(joined.unwrap().address, advertise);
-    assert_eq!(asked.unwrap().0, advertise);
+    assert_eq!(received.unwrap().0, advertise);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -140,9 +141,9 @@ async fn row_34_single_use_token_admits_one_of_two_concurrent_joins() {
         other => panic!("not one of two: {other:?}"),
     };
     assert!(matches!(refused, JoinError::Used), "{refused:?}");
-    let (third, asked) = join_with(&mut a, &token, join_params(), welcome()).await;
+    let (third, received) = join_with(&mut a, &token, join_params(), welcome()).await;
     assert!(matches!(third, Err(JoinError::Used)), "{third:?}");
-    assert_eq!(asked, None, "the agent was asked for a spent token");
+    assert_eq!(received, None, "the agent was asked for a spent token");
     let mut tries = audit_results(&a);
     tries.sort();
     let used = "refused: this token was already used";
@@ -213,11 +214,11 @@ async fn token_is_valid_only_at_its_issuer() {
     let mut a = founder();
     let b = crate::testing::member(&a);
     let token = Token { addresses: vec![a.address()], ..token(&b) };
-    let (joined, asked) = join_with(&mut a, &token, join_params(), welcome()).await;
+    let (joined, received) = join_with(&mut a, &token, join_params(), welcome()).await;
     let error = joined.unwrap_err();
     assert!(matches!(error, JoinError::Unknown { .. }), "{error:?}");
     assert!(error.hint().unwrap().contains("only the host that created"));
-    assert_eq!(asked, None);
+    assert_eq!(received, None);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -225,10 +226,10 @@ async fn row_34_wrong_cluster_is_reported_without_sending_the_secret() {
     let mut a = founder();
     let other = founder();
     let stray = Token { addresses: vec![a.address()], ..token(&other) };
-    let (joined, asked) = join_with(&mut a, &stray, join_params(), welcome()).await;
+    let (joined, received) = join_with(&mut a, &stray, join_params(), welcome()).await;
     let error = joined.unwrap_err();
     assert!(matches!(error, JoinError::OtherCluster { .. }), "{error:?}");
-    assert_eq!(asked, None);
+    assert_eq!(received, None);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -300,7 +301,7 @@ async fn join_requires_proof_of_key_possession() {
     let token = token(&a);
     let (connection, _) = connect(&token).await.unwrap();
     let key = HostKey::generate().unwrap();
-    let question = JoinRequest {
+    let request = JoinRequest {
         version: VERSION,
         proof: Proof {
             secret: HEXLOWER.encode(&token.secret.0),
@@ -313,7 +314,7 @@ async fn join_requires_proof_of_key_possession() {
         advertise: None,
         agent_version: String::new(),
     };
-    let answer = raw_response(&connection, &serde_json::to_vec(&question).unwrap()).await;
+    let answer = raw_response(&connection, &serde_json::to_vec(&request).unwrap()).await;
     let JoinResponse::Unable(reason) = answer else { panic!("it was not refused") };
     assert_eq!(reason, "the client did not prove possession of its key");
 }
@@ -326,9 +327,9 @@ async fn version_mismatch_is_reported() {
     assert!(matches!(answer, JoinResponse::Version(VERSION)));
 }
 
-async fn raw_response(connection: &Connection, question: &[u8]) -> JoinResponse {
+async fn raw_response(connection: &Connection, bytes: &[u8]) -> JoinResponse {
     let (mut send, mut receive) = connection.open_bi().await.unwrap();
-    send.write_all(question).await.unwrap();
+    send.write_all(bytes).await.unwrap();
     send.finish().unwrap();
     let answer = with_timeout("an answer", receive.read_to_end(MESSAGE_MAX)).await.unwrap();
     serde_json::from_slice(&answer).unwrap()

@@ -53,14 +53,14 @@ pub(super) enum PathAddress {
 
 #[derive(Debug)]
 struct Candidate {
-    way: PathAddress,
+    address: PathAddress,
     /// Whether the member announces this address.
-    is_listed: bool,
+    is_advertised: bool,
     /// The address of this host that the member uses. Its firewall may reject packets from another one.
     local: Option<IpAddr>,
     pending: VecDeque<(u64, Instant)>,
     samples: VecDeque<Duration>,
-    answered: Option<Instant>,
+    last_response: Option<Instant>,
     /// Number of searches in a row without a response.
     n_missed: u32,
 }
@@ -76,7 +76,7 @@ impl Candidate {
     }
 
     fn has_answered(&self, now: Instant, within: Duration) -> bool {
-        self.answered.is_some_and(|at| now - at < within)
+        self.last_response.is_some_and(|at| now - at < within)
     }
 }
 
@@ -95,7 +95,7 @@ pub(super) struct Peer {
     next_search: Instant,
     n_searches: u32,
     /// This host's address as the member sees it.
-    seen: Option<SocketAddr>,
+    observed_address: Option<SocketAddr>,
 }
 
 impl Peer {
@@ -109,7 +109,7 @@ impl Peer {
             next_ping: now,
             next_search: now,
             n_searches: 0,
-            seen: None,
+            observed_address: None,
         }
     }
 
@@ -124,7 +124,7 @@ impl Peer {
     }
 
     pub(super) fn observed_address(&self) -> Option<SocketAddr> {
-        self.seen.filter(|_| matches!(self.working(), Some(PathAddress::Direct(_))))
+        self.observed_address.filter(|_| matches!(self.working(), Some(PathAddress::Direct(_))))
     }
 
     pub(super) fn round_trip(&self) -> Option<Duration> {
@@ -137,32 +137,37 @@ impl Peer {
     }
 
     /// Returns the source address for packets on a path, or `None` to let the kernel choose.
-    pub(super) fn local(&self, way: PathAddress) -> Option<IpAddr> {
-        self.find(way)?.local
+    pub(super) fn local(&self, path: PathAddress) -> Option<IpAddr> {
+        self.find(path)?.local
     }
 
     /// Returns true if packets from `address` belong to this member.
     pub(super) fn owns(&self, now: Instant, address: SocketAddr) -> bool {
-        let way = PathAddress::Direct(address);
-        self.active == Some(way)
-            || self.find(way).is_some_and(|one| one.has_answered(now, PATH_TTL))
+        let path = PathAddress::Direct(address);
+        self.active == Some(path)
+            || self.find(path).is_some_and(|candidate| candidate.has_answered(now, PATH_TTL))
     }
 
     pub(super) fn has_ipv6(&self) -> bool {
-        self.candidates.iter().any(|one| matches!(one.way, PathAddress::Direct(SocketAddr::V6(_))))
+        self.candidates
+            .iter()
+            .any(|candidate| matches!(candidate.address, PathAddress::Direct(SocketAddr::V6(_))))
     }
 
     /// Sets the addresses that the member announces.
     pub(super) fn set_announced(&mut self, now: Instant, addresses: &[SocketAddr]) {
-        let ways: Vec<PathAddress> = addresses.iter().copied().map(PathAddress::Direct).collect();
-        let is_new = ways.iter().any(|way| self.find(*way).is_none_or(|one| !one.is_listed));
+        let paths: Vec<PathAddress> = addresses.iter().copied().map(PathAddress::Direct).collect();
+        let is_new = paths
+            .iter()
+            .any(|path| self.find(*path).is_none_or(|candidate| !candidate.is_advertised));
         let active = self.active;
-        self.candidates.retain_mut(|one| {
-            let was_listed = std::mem::replace(&mut one.is_listed, ways.contains(&one.way));
-            one.is_listed || !was_listed || Some(one.way) == active
+        self.candidates.retain_mut(|candidate| {
+            let was_listed =
+                std::mem::replace(&mut candidate.is_advertised, paths.contains(&candidate.address));
+            candidate.is_advertised || !was_listed || Some(candidate.address) == active
         });
-        for way in ways {
-            self.entry(way).is_listed = true;
+        for path in paths {
+            self.entry(path).is_advertised = true;
         }
         if is_new {
             self.restart_search(now);
@@ -194,7 +199,7 @@ impl Peer {
     pub(super) fn fail(&mut self, now: Instant) {
         (self.is_up, self.checking) = (false, None);
         // This host may have lost the address.
-        self.candidates.iter_mut().for_each(|one| one.local = None);
+        self.candidates.iter_mut().for_each(|candidate| candidate.local = None);
         self.restart_search(now);
     }
 
@@ -216,23 +221,23 @@ impl Peer {
     }
 
     /// Records an outgoing ping.
-    pub(super) fn record_ping(&mut self, now: Instant, way: PathAddress, number: u64) {
-        let pending = &mut self.entry(way).pending;
+    pub(super) fn record_ping(&mut self, now: Instant, path: PathAddress, number: u64) {
+        let pending = &mut self.entry(path).pending;
         pending.truncate(PENDING_MAX - 1);
         pending.push_front((number, now));
     }
 
     /// Processes a ping. Returns true if its path has to be pinged too: anybody could have replayed the ping, so only a
     /// response proves that the member is there.
-    pub(super) fn handle_ping(&mut self, now: Instant, way: PathAddress) -> bool {
+    pub(super) fn handle_ping(&mut self, now: Instant, path: PathAddress) -> bool {
         let is_recent = self.active.and_then(|active| self.find(active));
         let is_recent = is_recent.is_some_and(|active| active.has_answered(now, RECHECK_INTERVAL));
         // The member is probing another path, so our packets may not be arriving.
-        if self.is_up && self.active != Some(way) && !is_recent {
+        if self.is_up && self.active != Some(path) && !is_recent {
             self.check(now);
         }
         let is_up = self.is_up;
-        let candidate = self.entry(way);
+        let candidate = self.entry(path);
         let is_proven = is_up && candidate.has_answered(now, PATH_TTL / 2);
         !is_proven
             && candidate.pending.front().is_none_or(|(_, at)| now - *at >= RETRY_INTERVAL / 4)
@@ -246,7 +251,8 @@ impl Peer {
         number: u64,
         seen: Option<SocketAddr>,
     ) -> bool {
-        let Some(candidate) = self.candidates.iter_mut().find(|one| one.way == way) else {
+        let Some(candidate) = self.candidates.iter_mut().find(|candidate| candidate.address == way)
+        else {
             return false;
         };
         let Some(at) = candidate.pending.iter().position(|(sent, _)| *sent == number) else {
@@ -256,9 +262,10 @@ impl Peer {
         candidate.samples.push_front(now - candidate.pending[at].1);
         // Older pings were lost.
         candidate.pending.truncate(at);
-        (candidate.answered, candidate.local, candidate.n_missed) = (Some(now), local, 0);
+        (candidate.last_response, candidate.local, candidate.n_missed) = (Some(now), local, 0);
         if !self.is_up || self.active == Some(way) || self.is_better(way) {
-            (self.active, self.is_up, self.checking, self.seen) = (Some(way), true, None, seen);
+            (self.active, self.is_up, self.checking, self.observed_address) =
+                (Some(way), true, None, seen);
             self.record_received();
         }
         true
@@ -283,21 +290,23 @@ impl Peer {
         let is_settled = pause_max == DIRECT_SEARCH_INTERVAL && self.n_searches >= SEARCHES_MIN;
         self.next_search = now + if is_settled { pause_max } else { backoff.min(pause_max) };
         let active = self.active;
-        self.candidates.retain_mut(|one| {
-            one.n_missed = one.n_missed.saturating_add(1);
-            one.is_listed || Some(one.way) == active || one.n_missed <= MISSED_MAX
+        self.candidates.retain_mut(|candidate| {
+            candidate.n_missed = candidate.n_missed.saturating_add(1);
+            candidate.is_advertised
+                || Some(candidate.address) == active
+                || candidate.n_missed <= MISSED_MAX
         });
-        let direct = self.candidates.iter().map(|one| one.way);
-        let mut ways: Vec<PathAddress> =
-            direct.filter(|way| matches!(way, PathAddress::Direct(_))).collect();
+        let direct = self.candidates.iter().map(|candidate| candidate.address);
+        let mut paths: Vec<PathAddress> =
+            direct.filter(|path| matches!(path, PathAddress::Direct(_))).collect();
         // The member may just be starting, so direct paths get a head start.
         let is_first = self.active.is_none() && self.n_searches == 0;
         if pause_max != DIRECT_SEARCH_INTERVAL && !is_first {
-            ways.extend(relays(self.n_searches).into_iter().map(PathAddress::Relay));
+            paths.extend(relays(self.n_searches).into_iter().map(PathAddress::Relay));
         }
         self.n_searches = self.n_searches.saturating_add(1);
-        ways.retain(|way| !due.contains(way));
-        due.extend(ways);
+        paths.retain(|path| !due.contains(path));
+        due.extend(paths);
         due
     }
 
@@ -309,13 +318,13 @@ impl Peer {
     /// Returns the active path if a ping is due. Marks it down if the check has timed out.
     fn poll_active(&mut self, now: Instant) -> Option<PathAddress> {
         let active = self.find(self.working()?)?;
-        let patience = RESPONSE_TIMEOUT + active.round_trip().unwrap_or_default() * 2;
-        let is_silent = self.unanswered_for(now) >= patience;
+        let timeout = RESPONSE_TIMEOUT + active.round_trip().unwrap_or_default() * 2;
+        let is_silent = self.unanswered_for(now) >= timeout;
         if is_silent || !active.has_answered(now, HEARTBEAT_INTERVAL) || active.distance().is_none()
         {
             self.check(now);
         }
-        if now - self.checking? >= patience * 2 {
+        if now - self.checking? >= timeout * 2 {
             self.fail(now);
             return None;
         }
@@ -331,42 +340,45 @@ impl Peer {
     }
 
     /// A direct path beats a relayed one. Among equals, a path must be clearly faster, so that noise causes no switch.
-    fn is_better(&self, way: PathAddress) -> bool {
-        let time = |way| self.find(way).and_then(Candidate::round_trip);
-        match (way, self.active) {
+    fn is_better(&self, path: PathAddress) -> bool {
+        let time = |path| self.find(path).and_then(Candidate::round_trip);
+        match (path, self.active) {
             (PathAddress::Direct(_), Some(PathAddress::Relay(_))) | (_, None) => true,
             (PathAddress::Relay(_), Some(PathAddress::Direct(_))) => false,
-            (_, Some(active)) => time(way)
+            (_, Some(active)) => time(path)
                 .zip(time(active))
                 .is_some_and(|(new, old)| new * 4 / 3 + Duration::from_millis(1) < old),
         }
     }
 
-    fn find(&self, way: PathAddress) -> Option<&Candidate> {
-        self.candidates.iter().find(|one| one.way == way)
+    fn find(&self, path: PathAddress) -> Option<&Candidate> {
+        self.candidates.iter().find(|candidate| candidate.address == path)
     }
 
-    /// Returns the candidate for `way`, inserting it if missing. At [`LEARNED_MAX`], evicts the learned path with the
+    /// Returns the candidate for `address`, inserting it if missing. At [`LEARNED_MAX`], evicts the learned path with the
     /// oldest response.
-    fn entry(&mut self, way: PathAddress) -> &mut Candidate {
-        if let Some(at) = self.candidates.iter().position(|one| one.way == way) {
+    fn entry(&mut self, address: PathAddress) -> &mut Candidate {
+        if let Some(at) = self.candidates.iter().position(|candidate| candidate.address == address)
+        {
             return &mut self.candidates[at];
         }
         let learned = self.candidates.iter().enumerate();
-        let learned = learned.filter(|(_, one)| !one.is_listed && Some(one.way) != self.active);
+        let learned = learned.filter(|(_, candidate)| {
+            !candidate.is_advertised && Some(candidate.address) != self.active
+        });
         if learned.clone().count() >= LEARNED_MAX
-            && let Some((at, _)) = learned.min_by_key(|(_, one)| one.answered)
+            && let Some((at, _)) = learned.min_by_key(|(_, candidate)| candidate.last_response)
         {
             self.candidates.remove(at);
         }
         let at = self.candidates.len();
         self.candidates.push(Candidate {
-            way,
-            is_listed: false,
+            address,
+            is_advertised: false,
             local: None,
             pending: VecDeque::new(),
             samples: VecDeque::new(),
-            answered: None,
+            last_response: None,
             n_missed: 0,
         });
         &mut self.candidates[at]

@@ -60,7 +60,7 @@ struct Member {
 
 /// The paths to all members.
 pub(super) struct Table {
-    me: Tag,
+    local_tag: Tag,
     key: LocalKey,
     /// Never shrinks, because aliases contain the index.
     members: Vec<Member>,
@@ -68,7 +68,7 @@ pub(super) struct Table {
     /// The member that has answered a ping at each address.
     owners: HashMap<SocketAddr, usize>,
     /// Number of the last ping.
-    number: u64,
+    last_ping: u64,
     /// Increases whenever a path or an owner changes.
     changes: u64,
 }
@@ -85,11 +85,11 @@ pub(super) fn index_of(address: SocketAddr) -> Option<usize> {
 }
 
 impl Table {
-    /// Creates an empty table. Pings are numbered from `number`, which must be random so that old pongs cannot be
+    /// Creates an empty table. Pings are numbered from `last_ping`, which must be random so that old pongs cannot be
     /// replayed.
-    pub(super) fn new(me: &HostId, key: LocalKey, number: u64) -> Self {
+    pub(super) fn new(me: &HostId, key: LocalKey, last_ping: u64) -> Self {
         let (members, by_tag, owners) = Default::default();
-        Self { me: Tag::from_host(me), key, members, by_tag, owners, number, changes: 0 }
+        Self { local_tag: Tag::from_host(me), key, members, by_tag, owners, last_ping, changes: 0 }
     }
 
     pub(super) fn changes(&self) -> u64 {
@@ -102,7 +102,8 @@ impl Table {
 
     /// Sets the members to maintain paths to.
     pub(super) fn set_contacts(&mut self, now: Instant, contacts: &BTreeMap<HostId, Contact>) {
-        for member in self.members.iter_mut().filter(|one| !contacts.contains_key(&one.host)) {
+        for member in self.members.iter_mut().filter(|member| !contacts.contains_key(&member.host))
+        {
             member.keys = None;
             member.peer.fail(now);
         }
@@ -139,7 +140,7 @@ impl Table {
     /// Returns the paths to all members with a key.
     pub(super) fn paths(&self) -> BTreeMap<HostId, Path> {
         let path = |peer: &Peer| Path {
-            route: peer.working().map(|way| match way {
+            route: peer.working().map(|path| match path {
                 PathAddress::Direct(address) => Route::Direct(address),
                 PathAddress::Relay(relay) => Route::Relayed(self.members[relay].host.clone()),
             }),
@@ -152,8 +153,8 @@ impl Table {
     }
 
     pub(super) fn uses_ipv6(&self) -> bool {
-        let mut ways = self.members.iter().filter_map(|member| member.peer.active());
-        ways.any(|way| matches!(way, PathAddress::Direct(SocketAddr::V6(_))))
+        let mut paths = self.members.iter().filter_map(|member| member.peer.active());
+        paths.any(|path| matches!(path, PathAddress::Direct(SocketAddr::V6(_))))
     }
 
     /// Returns true if a member has a key but no working path.
@@ -207,8 +208,8 @@ impl Table {
     pub(super) fn outgoing(&mut self, now: Instant, index: usize) -> Option<Hop> {
         let peer = &mut self.members.get_mut(index)?.peer;
         peer.record_sent(now);
-        let way = peer.active()?;
-        self.hop(index, way)
+        let path = peer.active()?;
+        self.hop(index, path)
     }
 
     /// Returns the address under which QUIC sees a packet from `from`.
@@ -268,11 +269,16 @@ impl Table {
                 if peer.handle_ping(now, way) {
                     self.ping(now, index, (way, local), out);
                 }
-                self.send(index, (way, local), Probe::Pong { number, seen: direct }, out);
+                self.send(
+                    index,
+                    (way, local),
+                    Probe::Pong { number, observed_address: direct },
+                    out,
+                );
             }
-            Probe::Pong { number, seen } => {
+            Probe::Pong { number, observed_address } => {
                 let before = peer.working();
-                peer.handle_pong(now, (way, local), number, seen).then_some(())?;
+                peer.handle_pong(now, (way, local), number, observed_address).then_some(())?;
                 let is_switch = peer.working() != before;
                 let is_new = direct.is_some_and(|at| self.owners.insert(at, index) != Some(index));
                 self.changes += u64::from(is_switch || is_new);
@@ -295,12 +301,12 @@ impl Table {
         for index in 0..self.members.len() {
             let Member { keys: Some(_), peer, .. } = &mut self.members[index] else { continue };
             let before = peer.working();
-            let due = peer.due_pings(now, |turn| relays(&direct, index, turn as usize));
+            let due = peer.due_pings(now, |rotation| relays(&direct, index, rotation as usize));
             self.changes += u64::from(peer.working() != before);
             is_busy |= peer.is_busy();
-            for way in due {
-                let local = self.members[index].peer.local(way);
-                self.ping(now, index, (way, local), out);
+            for path in due {
+                let local = self.members[index].peer.local(path);
+                self.ping(now, index, (path, local), out);
             }
         }
         let members = &self.members;
@@ -315,9 +321,9 @@ impl Table {
         path: (PathAddress, Option<IpAddr>),
         out: &mut Outbox,
     ) {
-        self.number = self.number.wrapping_add(1);
-        self.members[index].peer.record_ping(now, path.0, self.number);
-        self.send(index, path, Probe::Ping { number: self.number }, out);
+        self.last_ping = self.last_ping.wrapping_add(1);
+        self.members[index].peer.record_ping(now, path.0, self.last_ping);
+        self.send(index, path, Probe::Ping { number: self.last_ping }, out);
     }
 
     fn send(
@@ -332,18 +338,18 @@ impl Table {
             return;
         };
         let from = if hop.relayed_to.is_some() { hop.from } else { path.1 };
-        out.push((Hop { from, ..hop }, key.seal(self.me, probe)));
+        out.push((Hop { from, ..hop }, key.seal(self.local_tag, probe)));
     }
 
-    fn hop(&self, index: usize, way: PathAddress) -> Option<Hop> {
-        let (first, way, relayed_to) = match way {
-            PathAddress::Direct(_) => (index, way, None),
+    fn hop(&self, index: usize, path: PathAddress) -> Option<Hop> {
+        let (first, path, relayed_to) = match path {
+            PathAddress::Direct(_) => (index, path, None),
             PathAddress::Relay(relay) => {
                 (relay, self.members[relay].peer.active()?, Some(self.members[index].tag))
             }
         };
-        let PathAddress::Direct(to) = way else { return None };
-        Some(Hop { to, from: self.members[first].peer.local(way), relayed_to })
+        let PathAddress::Direct(to) = path else { return None };
+        Some(Hop { to, from: self.members[first].peer.local(path), relayed_to })
     }
 
     /// Returns the member that sent a packet from `from`, and notes that it was heard.
@@ -359,13 +365,13 @@ impl Table {
 }
 
 /// Returns the members to try as relays to `target`, given those with a direct path and their round-trip times.
-fn relays(direct: &[(Option<Duration>, usize)], target: usize, turn: usize) -> Vec<usize> {
+fn relays(direct: &[(Option<Duration>, usize)], target: usize, rotation: usize) -> Vec<usize> {
     let mut all: Vec<_> = direct.iter().filter(|(_, index)| *index != target).collect();
     all.sort_unstable();
     if let [_, others @ ..] = all.as_mut_slice()
         && !others.is_empty()
     {
-        others.rotate_left(turn.wrapping_mul(RELAYS_PER_SEARCH - 1) % others.len());
+        others.rotate_left(rotation.wrapping_mul(RELAYS_PER_SEARCH - 1) % others.len());
     }
     all.into_iter().take(RELAYS_PER_SEARCH).map(|(_, index)| *index).collect()
 }

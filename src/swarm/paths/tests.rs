@@ -30,7 +30,7 @@ struct Node {
     table: Table,
     router: Router,
     /// Last byte of its public address.
-    at: u8,
+    last_octet: u8,
     /// Port and destination of each mapping of its router.
     mappings: BTreeSet<(u16, SocketAddr)>,
 }
@@ -40,7 +40,7 @@ struct Network {
     now: Instant,
     nodes: Vec<Node>,
     blocked: BTreeSet<(usize, usize)>,
-    flying: Vec<(usize, Hop, Vec<u8>)>,
+    in_flight: Vec<(usize, Hop, Vec<u8>)>,
     n_bytes: usize,
 }
 
@@ -57,14 +57,14 @@ impl Network {
         let node = |(n, router): (usize, &Router)| Node {
             table: Table::new(&id(n), LocalKey::new([n as u8 + 1; 32]), (n as u64) << 32),
             router: *router,
-            at: n as u8,
+            last_octet: n as u8,
             mappings: BTreeSet::new(),
         };
         let nodes = routers.iter().enumerate().map(node).collect();
-        let (now, blocked, flying) = (Instant::now(), BTreeSet::new(), Vec::new());
-        let mut network = Self { now, nodes, blocked, flying, n_bytes: 0 };
+        let (now, blocked, in_flight) = (Instant::now(), BTreeSet::new(), Vec::new());
+        let mut network = Self { now, nodes, blocked, in_flight, n_bytes: 0 };
         let contact = |(n, node): (usize, &Node)| {
-            let (key, addresses) = (node.table.public_key(), vec![public(node.at, 7400)]);
+            let (key, addresses) = (node.table.public_key(), vec![public(node.last_octet, 7400)]);
             (id(n), Contact { key, addresses, names: Vec::new() })
         };
         let all: BTreeMap<HostId, Contact> =
@@ -83,7 +83,7 @@ impl Network {
         let end = self.now + time;
         while self.now < end {
             self.now += TICK_INTERVAL;
-            for (from, hop, packet) in std::mem::take(&mut self.flying) {
+            for (from, hop, packet) in std::mem::take(&mut self.in_flight) {
                 self.deliver(from, hop, packet);
             }
             for n in 0..self.nodes.len() {
@@ -102,7 +102,7 @@ impl Network {
         for (hop, packet) in out {
             let header = hop.relayed_to.map(|tag| wire::header(Kind::Forward, tag));
             let packet = header.into_iter().flatten().chain(packet).collect();
-            self.flying.push((from, hop, packet));
+            self.in_flight.push((from, hop, packet));
         }
     }
 
@@ -116,10 +116,10 @@ impl Network {
             Router::None | Router::Cone => 7400,
         };
         sender.mappings.insert((port, hop.to));
-        let source = public(sender.at, port);
+        let source = public(sender.last_octet, port);
         let accepts = |node: &Node| {
             let is_open = node.router == Router::None && hop.to.port() == 7400;
-            public(node.at, hop.to.port()) == hop.to
+            public(node.last_octet, hop.to.port()) == hop.to
                 && (is_open || node.mappings.contains(&(hop.to.port(), source)))
         };
         let Some(to) = self.nodes.iter().position(accepts) else { return };
@@ -203,7 +203,7 @@ fn roaming_host_stays_reachable_and_keeps_its_alias() {
     let mut network = Network::new(&[Router::None, Router::Cone]);
     let alias = network.nodes[0].table.incoming(public(1, 7400));
     assert!(index_of(alias).is_some());
-    network.nodes[1].at = 99;
+    network.nodes[1].last_octet = 99;
     network.nodes[1].mappings.clear();
     network.run(Duration::from_secs(2), true);
     let table = &mut network.nodes[0].table;
@@ -222,7 +222,7 @@ fn replayed_probes_and_unknown_hosts_get_no_path_or_relay() {
     let mut recorded = Vec::new();
     for _ in 0..5 {
         network.run(TICK_INTERVAL, false);
-        recorded.extend(network.flying.iter().map(|(.., packet)| packet.clone()));
+        recorded.extend(network.in_flight.iter().map(|(.., packet)| packet.clone()));
     }
     assert!(recorded.len() >= 4, "pings and pongs");
     let (now, stranger) = (network.now, public(66, 7400));

@@ -97,7 +97,7 @@ pub(super) enum Probe {
     Pong {
         number: u64,
         /// Source address of the ping, unless it was relayed.
-        seen: Option<SocketAddr>,
+        observed_address: Option<SocketAddr>,
     },
 }
 
@@ -129,15 +129,15 @@ impl SharedKey {
     /// Encodes a probe of the host `from`.
     pub(super) fn seal(&self, from: Tag, probe: Probe) -> Vec<u8> {
         let mut packet = header(Kind::Probe, from).to_vec();
-        let (is_pong, number, seen) = match probe {
+        let (is_pong, number, observed_address) = match probe {
             Probe::Ping { number } => (false, number, None),
-            Probe::Pong { number, seen } => (true, number, seen),
+            Probe::Pong { number, observed_address } => (true, number, observed_address),
         };
         packet.push(is_pong.into());
         packet.extend(number.to_be_bytes());
-        if let Some(seen) = seen {
-            packet.extend(seen.port().to_be_bytes());
-            match seen.ip() {
+        if let Some(observed_address) = observed_address {
+            packet.extend(observed_address.port().to_be_bytes());
+            match observed_address.ip() {
                 IpAddr::V4(ip) => packet.extend(ip.octets()),
                 IpAddr::V6(ip) => packet.extend(ip.octets()),
             }
@@ -160,7 +160,7 @@ impl SharedKey {
         let number = u64::from_be_bytes(*number);
         match kind {
             0 => Some(Probe::Ping { number }),
-            1 => Some(Probe::Pong { number, seen: address(rest) }),
+            1 => Some(Probe::Pong { number, observed_address: address(rest) }),
             _ => None,
         }
     }
@@ -181,7 +181,7 @@ mod tests {
     fn probes_are_authenticated_per_host_pair() {
         let [a, b, c] = [1, 2, 3].map(|n| LocalKey::new([n; 32]));
         let shared = |own: &LocalKey, other: &LocalKey| own.shared_key(other.public()).unwrap();
-        let pong = |seen: &str| Probe::Pong { number: 7, seen: seen.parse().ok() };
+        let pong = |seen: &str| Probe::Pong { number: 7, observed_address: seen.parse().ok() };
         let ping = Probe::Ping { number: u64::MAX };
         for probe in [ping, pong(""), pong("192.0.2.1:7400"), pong("[2001:db8::1]:9")] {
             let packet = shared(&a, &b).seal(Tag(5), probe);

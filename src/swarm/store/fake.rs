@@ -18,11 +18,11 @@ pub struct FakeFiles {
 #[derive(Debug, Default)]
 struct Disk {
     files: BTreeMap<u64, FakeFile>,
-    begun: Option<(u64, FakeFile)>,
+    staged: Option<(u64, FakeFile)>,
     /// Number of calls that succeed before the power fails.
-    power: Option<u64>,
+    calls_until_crash: Option<u64>,
     /// Free space in bytes.
-    room: Option<usize>,
+    free_bytes: Option<usize>,
     read_only: bool,
     /// Whether the next sync fails and loses its data.
     sync_fails: bool,
@@ -41,20 +41,20 @@ impl FakeFiles {
     /// Simulates a power failure after this many calls. The last one is partially executed. All calls fail until
     /// [`FakeFiles::restart`].
     pub fn power_for(&self, calls: u64) {
-        self.disk.borrow_mut().power = Some(calls);
+        self.disk.borrow_mut().calls_until_crash = Some(calls);
     }
 
     /// Returns true if the power is off.
     pub fn is_off(&self) -> bool {
-        self.disk.borrow().power == Some(0)
+        self.disk.borrow().calls_until_crash == Some(0)
     }
 
     /// Restarts the machine. `draw(n)` returns a number up to `n`, which determines how much unsynced data is on disk,
     /// and how much of that is torn.
     pub fn restart(&self, mut draw: impl FnMut(u64) -> u64) {
         let mut disk = self.disk.borrow_mut();
-        disk.power = None;
-        disk.begun = None;
+        disk.calls_until_crash = None;
+        disk.staged = None;
         disk.sync_fails = false;
         for file in disk.files.values_mut() {
             let unsynced = file.content.len() - file.synced;
@@ -73,8 +73,8 @@ impl FakeFiles {
     }
 
     /// Sets the free space in bytes; `None` means unlimited.
-    pub fn set_room(&self, room: Option<usize>) {
-        self.disk.borrow_mut().room = room;
+    pub fn set_room(&self, capacity: Option<usize>) {
+        self.disk.borrow_mut().free_bytes = capacity;
     }
 
     /// Makes all writes fail.
@@ -119,7 +119,7 @@ impl FakeFiles {
 impl Disk {
     /// Determines whether a call is executed completely, partially, or not at all.
     fn consume_power(&mut self) -> io::Result<bool> {
-        match &mut self.power {
+        match &mut self.calls_until_crash {
             None => Ok(true),
             Some(0) => Err(io::Error::other("the power is off")),
             Some(calls) => {
@@ -137,15 +137,15 @@ impl Disk {
     }
 
     fn file(&mut self, generation: u64) -> io::Result<&mut FakeFile> {
-        match &mut self.begun {
-            Some((begun, file)) if *begun == generation => Ok(file),
+        match &mut self.staged {
+            Some((start, file)) if *start == generation => Ok(file),
             _ => self.files.get_mut(&generation).ok_or_else(|| io::ErrorKind::NotFound.into()),
         }
     }
 
     fn used(&self) -> usize {
-        let begun = self.begun.iter().map(|(_, file)| file);
-        self.files.values().chain(begun).map(|file| file.content.len()).sum()
+        let start = self.staged.iter().map(|(_, file)| file);
+        self.files.values().chain(start).map(|file| file.content.len()).sum()
     }
 }
 
@@ -172,17 +172,17 @@ impl Files for FakeFiles {
     fn begin(&mut self, generation: u64) -> io::Result<()> {
         let mut disk = self.disk.borrow_mut();
         disk.write()?;
-        disk.begun = Some((generation, FakeFile::default()));
+        disk.staged = Some((generation, FakeFile::default()));
         Ok(())
     }
 
     fn append(&mut self, generation: u64, at: u64, bytes: &[u8]) -> io::Result<()> {
         let mut disk = self.disk.borrow_mut();
         let whole = disk.write()?;
-        let room = disk.room.map_or(usize::MAX, |room| room.saturating_sub(disk.used()));
+        let free = disk.free_bytes.map_or(usize::MAX, |free| free.saturating_sub(disk.used()));
         let content = &mut disk.file(generation)?.content;
         debug_assert_eq!(at, content.len() as u64, "it is not the end");
-        let fits = bytes.len().min(room);
+        let fits = bytes.len().min(free);
         let n = if whole { fits } else { fits / 2 };
         content.extend(&bytes[..n]);
         match (whole, fits < bytes.len()) {
@@ -196,7 +196,7 @@ impl Files for FakeFiles {
         self.sync(generation)?;
         let mut disk = self.disk.borrow_mut();
         let whole = disk.write()?;
-        let (number, file) = disk.begun.take().ok_or(io::ErrorKind::NotFound)?;
+        let (number, file) = disk.staged.take().ok_or(io::ErrorKind::NotFound)?;
         debug_assert_eq!(number, generation);
         disk.files.insert(number, file);
         if std::mem::take(&mut disk.publish_fails) {
@@ -236,7 +236,7 @@ impl Files for FakeFiles {
     }
 
     fn abandon(&mut self) -> io::Result<()> {
-        self.disk.borrow_mut().begun = None;
+        self.disk.borrow_mut().staged = None;
         Ok(())
     }
 }

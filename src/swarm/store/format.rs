@@ -39,14 +39,14 @@ impl Position {
 /// Returns the first frame of a file.
 pub(super) fn header_frame(is_encrypted: bool) -> FrameWriter {
     let format = if is_encrypted { ENCRYPTED } else { PLAIN };
-    let mut head = FrameWriter::new(Kind::Head);
+    let mut head = FrameWriter::new(Kind::Header);
     head.push(INTERNAL_KEY.0, INTERNAL_KEY.1, Some(&format.to_le_bytes()));
     head
 }
 
 /// Returns the format of a file, or `None` if its head cannot be read.
 pub(super) fn format_of(bytes: &[u8], read: &Frames) -> Option<u32> {
-    let head = read.frames.iter().find(|frame| frame.kind == Kind::Head)?;
+    let head = read.frames.iter().find(|frame| frame.kind == Kind::Header)?;
     internal_value(bytes, head).map(|own| u32::from_le_bytes(*own))
 }
 
@@ -74,7 +74,7 @@ pub(super) fn locate(
     entry: &Entry,
     key: Option<&StateKey>,
 ) -> Result<((u8, String), Option<Position>), WrongKey> {
-    let place = |range: &Range<usize>, is_encrypted| Position {
+    let position = |range: &Range<usize>, is_encrypted| Position {
         generation,
         range: range.start as u64..range.end as u64,
         checksum: crc32fast::hash(&bytes[range.clone()]),
@@ -82,11 +82,11 @@ pub(super) fn locate(
     };
     let Entry { table, key: name, value } = entry;
     let (INTERNAL_KEY, Some(range)) = ((*table, name.as_str()), value) else {
-        return Ok(((*table, name.clone()), value.as_ref().map(|range| place(range, false))));
+        return Ok(((*table, name.clone()), value.as_ref().map(|range| position(range, false))));
     };
     let (_, entry) = decrypt(&bytes[range.clone()], key).ok_or(WrongKey)?;
     let is_kept = entry.value.is_some();
-    Ok(((entry.table, entry.key), is_kept.then(|| place(range, true))))
+    Ok(((entry.table, entry.key), is_kept.then(|| position(range, true))))
 }
 
 /// Returns the value read from an encrypted position.

@@ -25,7 +25,7 @@ const SEARCH_FACTOR: usize = 16;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     /// Starts a generation. Its only entry is the format.
-    Head,
+    Header,
     /// Entries of the initial snapshot.
     Snapshot,
     /// Ends the snapshot. Its only entry is the number of entries in the snapshot.
@@ -37,7 +37,7 @@ pub(super) enum Kind {
 impl Kind {
     fn to_byte(self) -> u8 {
         match self {
-            Self::Head => 0,
+            Self::Header => 0,
             Self::Snapshot => 1,
             Self::SnapshotEnd => 2,
             Self::Change => 3,
@@ -45,7 +45,7 @@ impl Kind {
     }
 
     fn from_byte(byte: u8) -> Option<Self> {
-        [Self::Head, Self::Snapshot, Self::SnapshotEnd, Self::Change]
+        [Self::Header, Self::Snapshot, Self::SnapshotEnd, Self::Change]
             .get(usize::from(byte))
             .copied()
     }

@@ -183,23 +183,23 @@ impl<F: Files> Journal<F> {
             return Err(OpenError::Locked);
         }
         for frame in &read.frames {
-            if matches!(frame.kind, Kind::Head | Kind::SnapshotEnd) {
+            if matches!(frame.kind, Kind::Header | Kind::SnapshotEnd) {
                 continue;
             }
             for entry in &frame.entries {
                 let located = format::locate(generation, bytes, entry, key.as_ref());
-                let (key, place) = located.map_err(|WrongKey| OpenError::Locked)?;
-                self.update_index(key, place);
+                let (key, position) = located.map_err(|WrongKey| OpenError::Locked)?;
+                self.update_index(key, position);
             }
         }
         Ok(())
     }
 
-    fn update_index(&mut self, key: (u8, String), place: Option<Position>) {
-        if let Some(place) = &place {
-            self.live += place.cost(&key.1);
+    fn update_index(&mut self, key: (u8, String), position: Option<Position>) {
+        if let Some(position) = &position {
+            self.live += position.cost(&key.1);
         }
-        let before = match place {
+        let before = match position {
             Some(place) => self.places.insert(key.clone(), place),
             None => self.places.remove(&key),
         };
@@ -214,8 +214,8 @@ impl<F: Files> Journal<F> {
     ///
     /// If it cannot be read, or its checksum is wrong.
     pub fn get(&self, table: u8, key: &str) -> io::Result<Option<Vec<u8>>> {
-        let place = self.places.get(&(table, key.to_owned()));
-        place.map(|place| self.value(place)).transpose()
+        let position = self.places.get(&(table, key.to_owned()));
+        position.map(|position| self.value(position)).transpose()
     }
 
     /// Returns all keys and values of a table, sorted by key.
@@ -229,10 +229,10 @@ impl<F: Files> Journal<F> {
         places.map(|((_, key), place)| Ok((key.as_str(), self.value(place)?)))
     }
 
-    fn value(&self, place: &Position) -> io::Result<Vec<u8>> {
-        let bytes = self.files.read_at(place.generation, place.range.clone())?;
-        let is_same = crc32fast::hash(&bytes) == place.checksum;
-        let value = match place.is_encrypted {
+    fn value(&self, position: &Position) -> io::Result<Vec<u8>> {
+        let bytes = self.files.read_at(position.generation, position.range.clone())?;
+        let is_same = crc32fast::hash(&bytes) == position.checksum;
+        let value = match position.is_encrypted {
             true => format::value(&bytes, self.encryption.key()),
             false => Some(bytes),
         };
@@ -278,13 +278,13 @@ impl<F: Files> Journal<F> {
         for ((table, name), value) in &batch.changes {
             let (range, checksum) =
                 format::push(&mut writer, key, (*table, name), value.as_deref());
-            let place = value.is_some().then(|| Position {
+            let position = value.is_some().then(|| Position {
                 generation: self.generation,
                 range: self.end + range.start as u64..self.end + range.end as u64,
                 checksum,
                 is_encrypted: self.is_encrypted,
             });
-            places.push(((*table, name.clone()), place));
+            places.push(((*table, name.clone()), position));
         }
         let bytes = writer.finish(self.synced);
         let end = self.end + bytes.len() as u64;
@@ -303,8 +303,8 @@ impl<F: Files> Journal<F> {
             self.unsynced.add(batch.clone());
         }
         self.end = end;
-        for (key, place) in places {
-            self.update_index(key, place);
+        for (key, position) in places {
+            self.update_index(key, position);
         }
         Ok(())
     }
@@ -322,16 +322,16 @@ impl<F: Files> Journal<F> {
     fn write_generation(&mut self, generation: u64) -> io::Result<()> {
         self.files.begin(generation)?;
         let is_encrypted = self.encryption.is_on();
-        let mut file = NewFile { generation, is_encrypted, end: 0, places: BTreeMap::new() };
+        let mut file = NewFile { generation, is_encrypted, end: 0, positions: BTreeMap::new() };
         file.write(&mut self.files, format::header_frame(is_encrypted), Vec::new())?;
         let mut writer = FrameWriter::new(Kind::Snapshot);
         let mut entries = Vec::new();
         let mut n_entries = 0_u64;
-        for (of, place) in &self.places {
+        for (of, position) in &self.places {
             let (table, key) = of;
             let value = match self.unsynced.changes.get(of) {
                 Some(Some(value)) => value.clone(),
-                _ => match self.value(place) {
+                _ => match self.value(position) {
                     Err(error) if error.kind() == io::ErrorKind::InvalidData => {
                         // Skip it: aborting would lose all other entries too.
                         tracing::error!(table, key, "lost an entry of the store");
@@ -357,7 +357,7 @@ impl<F: Files> Journal<F> {
         self.files.sync(generation)?;
         // The file may already have its final name, and would take precedence over later changes to the current one.
         self.files.publish(generation).inspect_err(|_| self.spoiled = true)?;
-        self.places = file.places;
+        self.places = file.positions;
         self.unsynced = Batch::default();
         self.live = self.places.iter().map(|((_, key), place)| place.cost(key)).sum();
         self.generation = generation;
@@ -378,7 +378,7 @@ struct NewFile {
     generation: u64,
     is_encrypted: bool,
     end: u64,
-    places: BTreeMap<(u8, String), Position>,
+    positions: BTreeMap<(u8, String), Position>,
 }
 
 impl NewFile {
@@ -393,7 +393,7 @@ impl NewFile {
         for (key, range, checksum) in entries {
             let range = self.end + range.start as u64..self.end + range.end as u64;
             let (generation, is_encrypted) = (self.generation, self.is_encrypted);
-            self.places.insert(key, Position { generation, range, checksum, is_encrypted });
+            self.positions.insert(key, Position { generation, range, checksum, is_encrypted });
         }
         self.end += bytes.len() as u64;
         Ok(())

@@ -160,9 +160,9 @@ fn create(file: &Path) -> io::Result<StateKey> {
         }
     }
     let text = format!("{}\n", HEXLOWER_PERMISSIVE.encode(&bytes));
-    let mut beside = file.as_os_str().to_owned();
-    beside.push(".new");
-    write_private(Path::new(&beside), file, text.as_bytes())?;
+    let mut temp_path = file.as_os_str().to_owned();
+    temp_path.push(".new");
+    write_private(Path::new(&temp_path), file, text.as_bytes())?;
     Ok(StateKey::new(&bytes, file.to_owned()))
 }
 

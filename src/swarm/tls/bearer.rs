@@ -17,7 +17,7 @@ pub(crate) struct Bearer {
     /// The Ed25519 key.
     pub(crate) public_key: [u8; 32],
     /// Its role in the cluster.
-    pub(crate) standing: BearerRole,
+    pub(crate) role: BearerRole,
 }
 
 /// Role of a certificate holder.
@@ -75,7 +75,7 @@ pub(crate) fn bearer_of(
     };
     match (standing, key) {
         (Some(standing), Ok(public_key)) if named && inside => {
-            Ok(Bearer { id, public_key, standing })
+            Ok(Bearer { id, public_key, role: standing })
         }
         (_, _) => Err(Error::InvalidCertificate(CertificateError::InvalidPurpose)),
     }

@@ -3,8 +3,8 @@
 use super::*;
 use muster_model::Role;
 
-fn bearer(standing: BearerRole) -> Bearer {
-    Bearer { id: "00000000000000aa".into(), public_key: [7; 32], standing }
+fn bearer(role: BearerRole) -> Bearer {
+    Bearer { id: "00000000000000aa".into(), public_key: [7; 32], role }
 }
 
 #[test]
@@ -27,15 +27,15 @@ fn each_protocol_accepts_exactly_one_certificate_kind() {
             let spoken = protocol(alpn, bearer.clone());
             let expected = match (alpn, &bearer) {
                 (Some(ALPN_JOIN), _) => Some(Protocol::Join),
-                (Some(ALPN_MEMBER), Some(one)) if one.standing == BearerRole::Member => {
+                (Some(ALPN_MEMBER), Some(one)) if one.role == BearerRole::Member => {
                     Some(Protocol::Member(one.id.clone()))
                 }
                 (Some(ALPN_TUNNEL | ALPN_DATAGRAMS), Some(one))
-                    if one.standing == BearerRole::Member =>
+                    if one.role == BearerRole::Member =>
                 {
                     Some(Protocol::Tunnel(one.id.clone()))
                 }
-                (Some(ALPN_API), Some(one)) if one.standing != BearerRole::Member => {
+                (Some(ALPN_API), Some(one)) if one.role != BearerRole::Member => {
                     Some(Protocol::Api(one.clone()))
                 }
                 _ => None,

@@ -54,7 +54,7 @@ pub(crate) struct Members {
     /// Members, which are accepted whatever the dates of their certificates.
     pub(crate) known: BTreeSet<HostId>,
     /// Removed hosts and operators, which are rejected despite valid certificates.
-    pub(crate) refused: BTreeSet<HostId>,
+    pub(crate) revoked: BTreeSet<HostId>,
 }
 
 /// The CAs whose signatures are trusted.
@@ -128,26 +128,26 @@ pub(super) struct MemberVerifier {
 }
 
 impl MemberVerifier {
-    pub(super) fn new(ground: &TlsContext) -> Self {
-        let TlsContext { trust, shown: _, members, clock: _ } = ground;
+    pub(super) fn new(context: &TlsContext) -> Self {
+        let TlsContext { trust, certificates: _, members, clock: _ } = context;
         let hints = trust.borrow().current.clients.root_hint_subjects().to_vec();
         Self { trust: trust.clone(), members: members.clone(), hints }
     }
 
     /// Returns the time for checking a certificate; one within its validity period if its dates do not matter.
     fn time(&self, certificate: &CertificateDer<'_>, now: UnixTime) -> Result<UnixTime, Error> {
-        let (begins, ends) = validity(certificate).ok_or_else(bad_certificate)?;
-        let Bearer { id, standing, public_key: _ } = bearer_of(certificate, None)?;
+        let (begins, not_after) = validity(certificate).ok_or_else(bad_certificate)?;
+        let Bearer { id, role, public_key: _ } = bearer_of(certificate, None)?;
         let time = clock::plausible_time(WallSeconds(now.as_secs()));
-        if time.is_some_and(|now| begins <= now.0 && now.0 <= ends) {
+        if time.is_some_and(|now| begins <= now.0 && now.0 <= not_after) {
             return Ok(now);
         }
-        let is_known = standing == BearerRole::Member && self.members.borrow().known.contains(&id);
+        let is_known = role == BearerRole::Member && self.members.borrow().known.contains(&id);
         if time.is_some() && !is_known {
             return Ok(now);
         }
         tracing::warn!(
-            %id, now = now.as_secs(), begins, ends,
+            %id, now = now.as_secs(), begins, not_after,
             "the certificate is not valid at this time: the peer's clock or ours is wrong"
         );
         Ok(UnixTime::since_unix_epoch(Duration::from_secs(begins)))
@@ -160,7 +160,7 @@ impl MemberVerifier {
         cluster: &str,
     ) -> Result<Bearer, Error> {
         let bearer = bearer_of(certificate, Some(cluster))?;
-        if self.members.borrow().refused.contains(&bearer.id) {
+        if self.members.borrow().revoked.contains(&bearer.id) {
             return Err(Error::InvalidCertificate(CertificateError::Revoked));
         }
         Ok(bearer)
@@ -184,14 +184,14 @@ impl ServerCertVerifier for MemberVerifier {
             let roots = &roots.store;
             verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, at, all)
         })?;
-        let Bearer { id, standing, public_key: _ } =
+        let Bearer { id, role, public_key: _ } =
             self.check_membership(end_entity, &trust.cluster)?;
         let right = match server_name {
             ServerName::DnsName(name) => name.as_ref() == server_name_for(&id),
             // `ServerName` is non-exhaustive. Other variants never name a host.
             _ => false,
         };
-        if standing != BearerRole::Member {
+        if role != BearerRole::Member {
             return Err(Error::InvalidCertificate(CertificateError::InvalidPurpose));
         }
         if !right {
@@ -237,17 +237,17 @@ impl ClientCertVerifier for MemberVerifier {
 pub(crate) struct PinVerifier {
     pin: [u8; 32],
     /// A host with another CA answered.
-    other: AtomicBool,
+    mismatch: AtomicBool,
 }
 
 impl PinVerifier {
     pub(crate) fn new(pin: [u8; 32]) -> Self {
-        Self { pin, other: AtomicBool::new(false) }
+        Self { pin, mismatch: AtomicBool::new(false) }
     }
 
     /// Returns true if a host of another cluster answered.
     pub(crate) fn saw_other_cluster(&self) -> bool {
-        self.other.load(Ordering::Relaxed)
+        self.mismatch.load(Ordering::Relaxed)
     }
 }
 
@@ -263,7 +263,7 @@ impl ServerCertVerifier for PinVerifier {
         use sha2::Digest as _;
         let pinned = |shown: &&CertificateDer<'_>| sha2::Sha256::digest(shown)[..] == self.pin;
         let Some(authority) = intermediates.iter().find(pinned) else {
-            self.other.store(true, Ordering::Relaxed);
+            self.mismatch.store(true, Ordering::Relaxed);
             return Err(Error::InvalidCertificate(CertificateError::UnknownIssuer));
         };
         let mut roots = RootCertStore::empty();
@@ -273,7 +273,7 @@ impl ServerCertVerifier for PinVerifier {
         let at = UnixTime::since_unix_epoch(Duration::from_secs(begins));
         let parsed = ParsedCertificate::try_from(end_entity)?;
         verify_server_cert_signed_by_trust_anchor(&parsed, &roots, &[], at, algorithms().all)?;
-        match bearer_of(end_entity, None)?.standing {
+        match bearer_of(end_entity, None)?.role {
             BearerRole::Member => Ok(ServerCertVerified::assertion()),
             BearerRole::Operator { .. } => {
                 Err(Error::InvalidCertificate(CertificateError::InvalidPurpose))

@@ -43,8 +43,8 @@ pub struct Dependencies {
 
 impl Dependencies {
     /// Infers them for a token of an older version. The audit log names people as `NAME (ID)`.
-    pub(super) fn from_creator(who: &str) -> Self {
-        match who.strip_suffix(')').and_then(|who| who.rsplit_once(" (")) {
+    pub(super) fn from_creator(creator: &str) -> Self {
+        match creator.strip_suffix(')').and_then(|creator| creator.rsplit_once(" (")) {
             None => Self::default(),
             // The session is unknown, so it counts as ended.
             Some((_, DASHBOARD_ID)) => Self { session: Some(String::new()), ..Self::default() },

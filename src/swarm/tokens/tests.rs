@@ -5,8 +5,8 @@ use crate::testing::{founder, now};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-fn issue(tokens: &Tokens, identity: &Identity, uses: u32, who: &str) -> Token {
-    let by = Actor { who: who.to_owned(), from: "test".to_owned() };
+fn issue(tokens: &Tokens, identity: &Identity, uses: u32, creator: &str) -> Token {
+    let by = Actor { who: creator.to_owned(), from: "test".to_owned() };
     let terms = TokenLimits { now: now(), lifetime: HOUR, uses };
     tokens.issue(identity, Vec::new(), terms, &by).unwrap()
 }
@@ -45,18 +45,18 @@ async fn legacy_token_creator_is_found_in_the_audit_log() {
     let host = founder();
     let bob = Dependencies { operators: vec!["00aa".into()], ..Dependencies::default() };
     let browser = Dependencies { session: Some(String::new()), ..Dependencies::default() };
-    for (who, expected) in
+    for (creator, expected) in
         [("bob (00aa)", bob), ("bob (browser)", browser), ("local", Dependencies::default())]
     {
-        let token = issue(&host.tokens, &host.identity, 1, who);
-        let old = serde_json::json!({"expires": u64::MAX, "uses": 1, "users": [who]});
+        let token = issue(&host.tokens, &host.identity, 1, creator);
+        let old = serde_json::json!({"expires": u64::MAX, "uses": 1, "users": [creator]});
         let stored = host.tokens.store.transact(Durability::Synced, |change| {
             change.batch.put(TOKENS, &token.secret.hash(), json(&old));
             Ok(())
         });
         stored.unwrap();
-        let found = host.tokens.used_by(&who.into()).unwrap().remove(0);
-        assert_eq!((found.created_by.as_str(), found.dependencies), (who, expected));
+        let found = host.tokens.used_by(&creator.into()).unwrap().remove(0);
+        assert_eq!((found.created_by.as_str(), found.dependencies), (creator, expected));
         assert_eq!(found.is_since_start, None);
     }
 }

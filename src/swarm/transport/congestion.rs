@@ -35,24 +35,24 @@ impl ControllerFactory for LowDelay {
 struct WindowLimit {
     bytes: u64,
     /// Round trip with empty queues.
-    base: Duration,
+    base_rtt: Duration,
     next_change: Instant,
     at_floor_since: Option<Instant>,
 }
 
 impl WindowLimit {
     fn new(now: Instant) -> Self {
-        Self { bytes: u64::MAX, base: Duration::MAX, next_change: now, at_floor_since: None }
+        Self { bytes: u64::MAX, base_rtt: Duration::MAX, next_change: now, at_floor_since: None }
     }
 
     /// Processes the round trip of one packet and the smoothed one. Changes the limit once per round trip.
     fn update(&mut self, now: Instant, (sample, smoothed): (Duration, Duration), window: u64) {
-        self.base = self.base.min(sample);
+        self.base_rtt = self.base_rtt.min(sample);
         if now < self.next_change {
             return;
         }
         self.next_change = now + smoothed;
-        let allowed = self.base + TARGET_DELAY;
+        let allowed = self.base_rtt + TARGET_DELAY;
         if smoothed <= allowed || sample <= allowed {
             self.bytes = self.bytes.saturating_add(self.bytes / 8);
             self.at_floor_since = None;
@@ -63,7 +63,7 @@ impl WindowLimit {
         if self.bytes == WINDOW_MIN
             && now - *self.at_floor_since.get_or_insert(now) >= BASELINE_RESET_PERIOD
         {
-            self.base = smoothed;
+            self.base_rtt = smoothed;
         }
     }
 }

@@ -56,7 +56,7 @@ pub(crate) struct Link {
     streams: Arc<AtomicUsize>,
     used: AtomicBool,
     /// Packets sent and lost at the start of the previous and of the current period.
-    marks: Mutex<[(u64, u64); 2]>,
+    loss_samples: Mutex<[(u64, u64); 2]>,
 }
 
 /// Why sending on a connection failed.
@@ -65,7 +65,7 @@ pub(crate) enum LinkError {
     /// The connection is closed.
     Lost(ConnectionError),
     /// The peer rejected this stream.
-    NoAnswer,
+    Rejected,
     /// The response is larger than [`MESSAGE_MAX`].
     TooLarge,
 }
@@ -82,7 +82,7 @@ impl From<quinn::WriteError> for LinkError {
             quinn::WriteError::ConnectionLost(error) => Self::Lost(error),
             quinn::WriteError::Stopped(_)
             | quinn::WriteError::ClosedStream
-            | quinn::WriteError::ZeroRttRejected => Self::NoAnswer,
+            | quinn::WriteError::ZeroRttRejected => Self::Rejected,
         }
     }
 }
@@ -94,7 +94,7 @@ impl From<quinn::ReadToEndError> for LinkError {
             quinn::ReadToEndError::Read(quinn::ReadError::ConnectionLost(error)) => {
                 Self::Lost(error)
             }
-            quinn::ReadToEndError::Read(_) => Self::NoAnswer,
+            quinn::ReadToEndError::Read(_) => Self::Rejected,
         }
     }
 }
@@ -109,7 +109,7 @@ impl Link {
             opened: Arc::new(Semaphore::new(OPEN_STREAMS_MAX)),
             streams: Arc::new(AtomicUsize::new(0)),
             used: AtomicBool::new(false),
-            marks: Mutex::default(),
+            loss_samples: Mutex::default(),
         })
     }
 
@@ -133,14 +133,15 @@ impl Link {
 
     /// Returns the number of packets sent and lost in the current and the previous period.
     pub(crate) fn sent_and_lost(&self) -> (u64, u64) {
-        let (before, _) = (*self.marks.lock().unwrap_or_else(PoisonError::into_inner)).into();
+        let (before, _) =
+            (*self.loss_samples.lock().unwrap_or_else(PoisonError::into_inner)).into();
         let (sent, lost) = self.totals();
         (sent.saturating_sub(before.0), lost.saturating_sub(before.1))
     }
 
     /// Starts a new period for [`Link::sent_and_lost`].
     pub(crate) fn start_period(&self) {
-        let mut marks = self.marks.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut marks = self.loss_samples.lock().unwrap_or_else(PoisonError::into_inner);
         *marks = [marks[1], self.totals()];
     }
 
@@ -172,9 +173,9 @@ impl Link {
         let _ = stream.finish();
         match stream.stopped().await {
             Ok(None) => Ok(()),
-            Ok(Some(_)) => Err(LinkError::NoAnswer),
+            Ok(Some(_)) => Err(LinkError::Rejected),
             Err(quinn::StoppedError::ConnectionLost(error)) => Err(LinkError::Lost(error)),
-            Err(quinn::StoppedError::ZeroRttRejected) => Err(LinkError::NoAnswer),
+            Err(quinn::StoppedError::ZeroRttRejected) => Err(LinkError::Rejected),
         }
     }
 

@@ -27,18 +27,18 @@ impl ConnectionSet {
         let mut all = self.lock();
         all.retain(|(_, connection)| connection.close_reason().is_none());
         let of_one = all.iter().filter(|(other, _)| other == id).count();
-        let room = all.len() < most && of_one < most_of_one;
-        if room {
+        let has_capacity = all.len() < most && of_one < most_of_one;
+        if has_capacity {
             all.push((id.clone(), connection.clone()));
         }
-        room
+        has_capacity
     }
 
     /// Returns the connections of some clients.
-    pub(crate) fn connections(&self, of: impl Fn(&HostId) -> bool) -> Vec<Connection> {
+    pub(crate) fn connections(&self, matches: impl Fn(&HostId) -> bool) -> Vec<Connection> {
         self.lock()
             .iter()
-            .filter(|(id, _)| of(id))
+            .filter(|(id, _)| matches(id))
             .map(|(_, connection)| connection.clone())
             .collect()
     }

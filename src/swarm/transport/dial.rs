@@ -70,7 +70,11 @@ impl Shared {
 
     /// Returns the settings for a connection between agents.
     pub(crate) fn member_config(&self, address: SocketAddr) -> ClientConfig {
-        if is_alias(address) { endpoint::for_alias(&self.dial) } else { self.dial.clone() }
+        if is_alias(address) {
+            endpoint::for_alias(&self.client_config)
+        } else {
+            self.client_config.clone()
+        }
     }
 
     /// Describes the path of a tunnel to `address`. Its packets leave room for the headers of other paths, because QUIC

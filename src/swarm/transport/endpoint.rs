@@ -114,7 +114,7 @@ pub(crate) fn route_packet_max(address: SocketAddr) -> u16 {
         SocketAddr::V4(_) => (Ipv4Addr::UNSPECIFIED.into(), 20 + 8),
         SocketAddr::V6(_) => (Ipv6Addr::UNSPECIFIED.into(), 40 + 8),
     };
-    let ask = || -> std::io::Result<u32> {
+    let query = || -> std::io::Result<u32> {
         let socket = UdpSocket::bind((any, 0))?;
         // Only queries the kernel's routing table; no packet is sent.
         socket.connect(address)?;
@@ -123,7 +123,7 @@ pub(crate) fn route_packet_max(address: SocketAddr) -> u16 {
             SocketAddr::V6(_) => sockopt::ipv6_mtu(&socket)?,
         })
     };
-    let largest = ask().unwrap_or_default().max(ETHERNET_MTU) - headers;
+    let largest = query().unwrap_or_default().max(ETHERNET_MTU) - headers;
     largest.try_into().unwrap_or(u16::MAX).min(TUNNEL_MTU_MAX)
 }
 

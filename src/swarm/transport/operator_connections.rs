@@ -19,9 +19,10 @@ const CONNECTIONS_PER_OPERATOR_MAX: usize = 16;
 impl Shared {
     /// Passes the streams of an operator to the agent until the connection is closed. TLS has verified the certificate.
     pub(crate) async fn serve_operator(&self, connection: Connection, bearer: Bearer) {
-        let Bearer { id, public_key, standing } = bearer;
+        let Bearer { id, public_key, role: standing } = bearer;
         let BearerRole::Operator { role, name } = standing else { return };
-        if !self.people.try_add(&id, &connection, CONNECTIONS_MAX, CONNECTIONS_PER_OPERATOR_MAX) {
+        if !self.operators.try_add(&id, &connection, CONNECTIONS_MAX, CONNECTIONS_PER_OPERATOR_MAX)
+        {
             connection.close(BUSY, b"too many connections");
             return;
         }
@@ -39,7 +40,7 @@ impl Shared {
             // This only fails when the agent is stopping. Dropping the stream then resets it.
             let _ = self.send_to_agent(Incoming::Call { caller, stream }).await;
         }
-        self.people.remove(&connection);
+        self.operators.remove(&connection);
     }
 }
 

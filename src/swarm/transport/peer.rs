@@ -46,18 +46,18 @@ pub(crate) struct Outgoing {
     datagram: bool,
     since: Instant,
     /// It was already sent once, on a connection that broke.
-    again: bool,
+    is_retry: bool,
 }
 
 impl Outgoing {
     /// Creates an unreliable message.
     pub(crate) fn datagram(bytes: Bytes) -> Self {
-        Self { bytes, datagram: true, since: Instant::now(), again: false }
+        Self { bytes, datagram: true, since: Instant::now(), is_retry: false }
     }
 
     /// Creates a message that is resent if the connection breaks.
     pub(crate) fn message(bytes: Bytes) -> Self {
-        Self { bytes, datagram: false, since: Instant::now(), again: false }
+        Self { bytes, datagram: false, since: Instant::now(), is_retry: false }
     }
 }
 
@@ -65,7 +65,7 @@ impl Outgoing {
 pub(crate) struct Peer {
     host: HostId,
     state: Mutex<State>,
-    news: watch::Sender<DialStatus>,
+    dial_status: watch::Sender<DialStatus>,
 }
 
 #[derive(Default)]
@@ -76,7 +76,7 @@ struct State {
     /// All connections in the order in which they were created or first used. Some may be closed.
     links: Vec<Arc<Link>>,
     /// A rejection was already logged. Reset when the status changes.
-    refusal_said: bool,
+    refusal_logged: bool,
     /// Number of callers that wait in [`Shared::get_or_dial`].
     waiting: usize,
     /// Which tasks are running.
@@ -109,7 +109,7 @@ impl State {
 
 impl Peer {
     pub(crate) fn new(host: HostId) -> Self {
-        Self { host, state: Mutex::default(), news: watch::channel(DialStatus::default()).0 }
+        Self { host, state: Mutex::default(), dial_status: watch::channel(DialStatus::default()).0 }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -259,11 +259,11 @@ impl Shared {
             state.links.retain(|other| other.is_live() && !Arc::ptr_eq(other, link));
             state.links.push(Arc::clone(link));
             link.activate();
-            state.refusal_said = false;
+            state.refusal_logged = false;
             let several = state.links.len() > 1;
             several && !std::mem::replace(&mut state.retiring, several)
         };
-        peer.news.send_replace(DialStatus::default());
+        peer.dial_status.send_replace(DialStatus::default());
         if retire {
             let peer = Arc::clone(peer);
             self.supervisor.spawn_until_stop("retire", async move {
@@ -286,7 +286,7 @@ impl Shared {
         deadline: Instant,
     ) -> Result<Arc<Link>, TransportError> {
         let peer = self.peer(to);
-        let mut news = peer.news.subscribe();
+        let mut status = peer.dial_status.subscribe();
         peer.state().waiting += 1;
         let _waiting = WaiterGuard(&peer);
         loop {
@@ -302,11 +302,11 @@ impl Shared {
                 let task = Arc::clone(self).dial(Arc::clone(&peer));
                 self.supervisor.spawn_until_stop("dial", task);
             }
-            match tokio::time::timeout_at(deadline, news.changed()).await {
+            match tokio::time::timeout_at(deadline, status.changed()).await {
                 Ok(Ok(())) => {}
                 Ok(Err(_)) | Err(_) => return Err(TransportError::Unreachable { address }),
             }
-            let refusal = news.borrow_and_update().refusal.clone();
+            let refusal = status.borrow_and_update().refusal.clone();
             if let Some(cause) = refusal {
                 return Err(TransportError::Refused { address, cause: cause.into() });
             }
@@ -314,36 +314,36 @@ impl Shared {
     }
 
     async fn dial(self: Arc<Self>, peer: Arc<Peer>) {
-        let mut news = peer.news.subscribe();
+        let mut status = peer.dial_status.subscribe();
         let mut attempts = FuturesUnordered::new();
         let mut pause = BACKOFF_MIN;
         while let Some(address) = peer.dial_address() {
             attempts.push(self.connect(&peer.host, address, |at| self.member_config(at)).boxed());
-            match dial_round(&mut attempts, &mut news, Instant::now() + pause).await {
+            match dial_round(&mut attempts, &mut status, Instant::now() + pause).await {
                 DialOutcome::Connected(connection) => {
-                    let link = Link::new(connection, peer.host.clone(), self.me.clone());
+                    let link = Link::new(connection, peer.host.clone(), self.local_id.clone());
                     self.register(&link);
                 }
                 DialOutcome::Refused(error) => {
-                    let said = {
+                    let was_reported = {
                         let mut state = peer.state();
                         state.dialling = false;
-                        std::mem::replace(&mut state.refusal_said, true)
+                        std::mem::replace(&mut state.refusal_logged, true)
                     };
-                    if !said {
+                    if !was_reported {
                         tracing::warn!(peer = %peer.host, %address, %error, "host refused");
                     }
-                    peer.news.send_replace(DialStatus { refusal: Some(error) });
+                    peer.dial_status.send_replace(DialStatus { refusal: Some(error) });
                     return;
                 }
-                DialOutcome::Over => pause = (pause * 2).min(BACKOFF_MAX),
+                DialOutcome::Retry => pause = (pause * 2).min(BACKOFF_MAX),
             }
         }
     }
 
     /// Sends the queued messages of a peer until the queue is empty.
     async fn send_all(self: Arc<Self>, peer: Arc<Peer>) {
-        let mut news = peer.news.subscribe();
+        let mut status = peer.dial_status.subscribe();
         while let Some(address) = peer.pending() {
             let link =
                 match self.get_or_dial(&peer.host, address, Instant::now() + MESSAGE_TTL).await {
@@ -354,11 +354,11 @@ impl Shared {
                         continue;
                     }
                 };
-            news.mark_unchanged();
+            status.mark_unchanged();
             // Both branches are cancel-safe. A hanging connection must not delay a newer one.
             let permit = tokio::select! {
                 permit = Arc::clone(&link.messages).acquire_owned() => permit,
-                _ = news.changed() => continue,
+                _ = status.changed() => continue,
             };
             let permit = permit.expect("the semaphore is never closed");
             let Some(mut message) = peer.pop() else { continue };
@@ -383,11 +383,11 @@ impl Shared {
         match tokio::time::timeout(DELIVERY_TIMEOUT, link.send_message(message.bytes.clone())).await
         {
             Ok(Ok(())) => {}
-            Ok(Err(LinkError::Lost(_))) if !message.again => {
+            Ok(Err(LinkError::Lost(_))) if !message.is_retry => {
                 // Messages may be delivered twice. Receivers handle duplicates.
                 let address = peer.state().address;
                 if let Some(address) = address {
-                    self.enqueue(&peer, address, Outgoing { again: true, ..message });
+                    self.enqueue(&peer, address, Outgoing { is_retry: true, ..message });
                 }
             }
             Ok(Err(error)) => tracing::debug!(peer = %peer.host, ?error, "message lost"),
@@ -402,13 +402,13 @@ impl Shared {
 enum DialOutcome {
     Connected(Connection),
     Refused(ConnectionError),
-    Over,
+    Retry,
 }
 
 /// Waits until an attempt succeeds or is rejected, the peer connects by itself, or the timeout expires.
 async fn dial_round(
     attempts: &mut FuturesUnordered<BoxFuture<'_, Result<Connection, ConnectionError>>>,
-    news: &mut watch::Receiver<DialStatus>,
+    status: &mut watch::Receiver<DialStatus>,
     until: Instant,
 ) -> DialOutcome {
     loop {
@@ -419,8 +419,8 @@ async fn dial_round(
                 Err(error) if is_rejection(&error) => return DialOutcome::Refused(error),
                 Err(error) => tracing::trace!(%error, "attempt failed"),
             },
-            _ = news.changed() => return DialOutcome::Over,
-            () = tokio::time::sleep_until(until) => return DialOutcome::Over,
+            _ = status.changed() => return DialOutcome::Retry,
+            () = tokio::time::sleep_until(until) => return DialOutcome::Retry,
         }
     }
 }

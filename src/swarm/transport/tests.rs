@@ -30,10 +30,10 @@ async fn answer(inbox: &mut mpsc::Receiver<Incoming>) {
 /// disconnect, and arrive before the next one.
 async fn connect(from: &Host, to: &mut Host, address: SocketAddr) {
     let id = to.id().clone();
-    let asking =
+    let request =
         from.transport.request(&id, address, Bytes::from_static(b"before"), REQUEST_TIMEOUT);
     let answered = tokio::select! {
-        answered = asking => answered.unwrap(),
+        answered = request => answered.unwrap(),
         () = answer(&mut to.inbox) => panic!("the host stopped"),
     };
     assert_eq!(answered, "heard before");
@@ -122,7 +122,7 @@ async fn both_sides_close_the_same_duplicate_connection() {
 
 async fn dialled(from: &Host, to: &Host) -> Arc<Link> {
     let name = tls::server_name_for(to.id());
-    let dial = from.transport.shared.dial.clone();
+    let dial = from.transport.shared.client_config.clone();
     let connecting =
         from.transport.shared.endpoint.connect_with(dial, to.address(), &name).unwrap();
     let connection = with_timeout("a connection", connecting).await.unwrap();
@@ -134,7 +134,7 @@ async fn request_gets_a_response() {
     let a = founder();
     let mut b = member(&a);
     let (to, address) = (b.id().clone(), b.address());
-    let asking = async {
+    let request = async {
         for text in ["one", "two"] {
             let answer = a.transport.request(&to, address, text.into(), REQUEST_TIMEOUT).await;
             assert_eq!(answer.unwrap(), format!("heard {text}"));
@@ -145,7 +145,7 @@ async fn request_gets_a_response() {
     };
     let mut inbox = std::mem::replace(&mut b.inbox, mpsc::channel(1).1);
     tokio::select! {
-        () = asking => {}
+        () = request => {}
         () = answer(&mut inbox) => panic!("the inbox ended"),
     }
 }
@@ -156,8 +156,8 @@ async fn unanswered_request_fails_and_notifies_the_peer() {
     let mut b = member(&a);
     let limit = Duration::from_millis(300);
     let (to, address) = (b.id().clone(), b.address());
-    let asking = a.transport.request(&to, address, Bytes::new(), limit);
-    let (error, mut reply) = tokio::join!(asking, async {
+    let request = a.transport.request(&to, address, Bytes::new(), limit);
+    let (error, mut reply) = tokio::join!(request, async {
         match with_timeout("a request", b.inbox.recv()).await {
             Some(Incoming::Request { reply, .. }) => reply,
             other => panic!("{other:?}"),
@@ -166,8 +166,8 @@ async fn unanswered_request_fails_and_notifies_the_peer() {
     assert!(matches!(error, Err(TransportError::Late { .. })), "{error:?}");
     with_timeout("word that nobody waits", reply.closed()).await;
 
-    let asking = a.transport.request(&to, address, Bytes::new(), REQUEST_TIMEOUT);
-    let (error, ()) = tokio::join!(asking, async {
+    let request = a.transport.request(&to, address, Bytes::new(), REQUEST_TIMEOUT);
+    let (error, ()) = tokio::join!(request, async {
         // Drops the reply.
         with_timeout("a request", b.inbox.recv()).await.unwrap();
     });
@@ -192,8 +192,8 @@ async fn large_stream_arrives_intact_without_blocking_messages() {
     let (opened, accepted) =
         tokio::join!(a.transport.open(&to, address, header.clone()), stream(&mut b));
     let (_, mut receive) = opened.unwrap();
-    let (said, mut send, _) = accepted;
-    assert_eq!(said, header);
+    let (received, mut send, _) = accepted;
+    assert_eq!(received, header);
     let sending = b.supervisor.spawn("sending", async move {
         let piece: Vec<u8> = (0..MIB).map(|n| (n % 251) as u8).collect();
         for _ in 0..64 {
@@ -247,9 +247,9 @@ async fn excess_streams_wait_without_blocking_requests() {
         kept.push((opened.unwrap(), accepted));
     }
     let mut inbox = std::mem::replace(&mut b.inbox, mpsc::channel(1).1);
-    let asking = a.transport.request(&to, address, "?".into(), REQUEST_TIMEOUT);
+    let request = a.transport.request(&to, address, "?".into(), REQUEST_TIMEOUT);
     tokio::select! {
-        answer = asking => assert_eq!(answer.unwrap(), "heard ?"),
+        answer = request => assert_eq!(answer.unwrap(), "heard ?"),
         () = answer(&mut inbox) => panic!("the inbox ended"),
     }
     let more = a.transport.open(&to, address, Bytes::new());
@@ -386,9 +386,9 @@ const DAY: u64 = 24 * 3600;
 /// Returns true if `from` can reach `to`.
 async fn can_reach(from: &Host, to: &mut Host) -> Result<(), TransportError> {
     let (id, address) = (to.id().clone(), to.address());
-    let asking = from.transport.request(&id, address, Bytes::from_static(b"?"), REQUEST_TIMEOUT);
+    let request = from.transport.request(&id, address, Bytes::from_static(b"?"), REQUEST_TIMEOUT);
     tokio::select! {
-        answered = asking => answered.map(|_| ()),
+        answered = request => answered.map(|_| ()),
         () = answer(&mut to.inbox) => panic!("the host stopped"),
     }
 }
@@ -453,19 +453,19 @@ async fn row_35_invalid_certificates_are_rejected_in_both_directions() {
         ("removed, though known", admitted(&a, now())),
         ("removed and expired", admitted(&a, at(-31))),
     ];
-    for (what, identity) in strangers {
+    for (case, identity) in strangers {
         let mut b = Host::start(identity, WallClock::system());
         let id = b.id().clone();
         a.transport.set_known(BTreeSet::new());
-        if what.starts_with("removed") {
+        if case.starts_with("removed") {
             a.transport.set_known(BTreeSet::from([id.clone()]));
             a.transport.set_refused(BTreeSet::from([id.clone()]));
         }
         let error = can_reach(&b, &mut a).await.unwrap_err();
-        assert!(matches!(error, TransportError::Refused { .. }), "{what}: {error:?}");
+        assert!(matches!(error, TransportError::Refused { .. }), "{case}: {error:?}");
         let error = can_reach(&a, &mut b).await.unwrap_err();
-        assert!(matches!(error, TransportError::Refused { .. }), "{what}: {error:?}");
-        assert!(a.inbox.try_recv().is_err(), "{what}: something of it came through");
+        assert!(matches!(error, TransportError::Refused { .. }), "{case}: {error:?}");
+        assert!(a.inbox.try_recv().is_err(), "{case}: something of it came through");
     }
 }
 
@@ -525,10 +525,10 @@ async fn restarted_host_is_reachable_immediately() {
     let address = b.address();
     connect(&a, &mut b, address).await;
     b.restart(address).await;
-    let began = Instant::now();
+    let start = Instant::now();
     a.transport.send(b.id(), address, Bytes::from_static(b"after"));
     assert_eq!(b.message().await.1, "after");
-    assert!(began.elapsed() < Duration::from_secs(3), "{:?}", began.elapsed());
+    assert!(start.elapsed() < Duration::from_secs(3), "{:?}", start.elapsed());
     b.transport.send(a.id(), a.address(), Bytes::from_static(b"back"));
     assert_eq!(a.message().await.1, "back");
 }
@@ -546,10 +546,10 @@ async fn host_resets_stale_connections_after_power_loss() {
     b.restart(address).await;
     wire.reconnect();
     assert!(link.is_live());
-    let began = Instant::now();
+    let start = Instant::now();
     a.transport.send(b.id(), wire.address, Bytes::from_static(b"after"));
     assert_eq!(b.message().await.1, "after");
-    assert!(began.elapsed() < Duration::from_secs(3), "{:?}", began.elapsed());
+    assert!(start.elapsed() < Duration::from_secs(3), "{:?}", start.elapsed());
     assert!(matches!(link.connection.close_reason(), Some(quinn::ConnectionError::Reset)));
 }
 
@@ -559,7 +559,7 @@ async fn send_to_a_dead_address_never_blocks_and_its_queue_is_bounded() {
     let mut b = member(&a);
     let address = b.address();
     b.stop().await;
-    let began = Instant::now();
+    let start = Instant::now();
     for n in 0..10_000_u32 {
         let bytes = Bytes::from(n.to_string());
         a.transport.send_datagram(b.id(), address, bytes.clone());
@@ -569,7 +569,7 @@ async fn send_to_a_dead_address_never_blocks_and_its_queue_is_bounded() {
     for _ in 0..10 {
         a.transport.send(b.id(), address, megabytes.clone());
     }
-    assert!(began.elapsed() < Duration::from_secs(2), "{:?}", began.elapsed());
+    assert!(start.elapsed() < Duration::from_secs(2), "{:?}", start.elapsed());
     let limit = Duration::from_millis(700);
     let error = a.transport.request(b.id(), address, "?".into(), limit).await.unwrap_err();
     assert!(matches!(error, TransportError::Unreachable { .. }), "{error:?}");
@@ -606,7 +606,7 @@ async fn restored_link_is_used_within_a_second() {
     };
     with_timeout("the end of the connection", dead).await;
     wire.reconnect();
-    let began = Instant::now();
+    let start = Instant::now();
     let arrived = async {
         loop {
             pace.tick().await;
@@ -617,7 +617,7 @@ async fn restored_link_is_used_within_a_second() {
         }
     };
     with_timeout("a probe", arrived).await;
-    assert!(began.elapsed() < Duration::from_secs(2), "{:?}", began.elapsed());
+    assert!(start.elapsed() < Duration::from_secs(2), "{:?}", start.elapsed());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -27,9 +27,9 @@ impl PacketThread {
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let handle = runtime.handle().clone();
         let end = CancellationToken::new();
-        let ended = end.clone();
+        let shutdown = end.clone();
         std::thread::Builder::new().name("packets".to_owned()).spawn(move || {
-            runtime.block_on(ended.cancelled());
+            runtime.block_on(shutdown.cancelled());
             runtime.shutdown_background();
         })?;
         Ok(Self { handle, _end: end.drop_guard() })

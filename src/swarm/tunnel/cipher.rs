@@ -178,9 +178,14 @@ mod tests {
 
     #[test]
     fn reused_window_block_starts_empty() {
-        let turn = 64 * WINDOW_BLOCKS;
-        check(&[(1, true), (turn + 2, true), (turn + 1, true), (9 * turn + 3, true)]);
-        check(&[(65, true), (9 * turn + 200, true), (9 * turn + 65, true)]);
+        let window_size = 64 * WINDOW_BLOCKS;
+        check(&[
+            (1, true),
+            (window_size + 2, true),
+            (window_size + 1, true),
+            (9 * window_size + 3, true),
+        ]);
+        check(&[(65, true), (9 * window_size + 200, true), (9 * window_size + 65, true)]);
     }
 
     #[test]

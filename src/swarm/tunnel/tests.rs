@@ -13,13 +13,13 @@ use crate::tunnels::TUNNELS_PER_PEER_MAX;
 
 /// Opens a tunnel like an agent that only knows QUIC datagrams. Returns both ends.
 async fn legacy_tunnel_pair(from: &Host, to: &mut Host) -> (Tunnel, Tunnel) {
-    let ground = TlsContext {
+    let context = TlsContext {
         trust: watch::channel(from.identity.trust().unwrap()).1,
-        shown: watch::channel(tls::certified_keys(&from.identity).unwrap()).1,
+        certificates: watch::channel(tls::certified_keys(&from.identity).unwrap()).1,
         members: watch::channel(Members::default()).1,
         clock: from.clock.clone(),
     };
-    let client = endpoint::tunnel_client(tls::client(&ground, ALPN_DATAGRAMS).unwrap()).unwrap();
+    let client = endpoint::tunnel_client(tls::client(&context, ALPN_DATAGRAMS).unwrap()).unwrap();
     let opening = from.transport.shared.open_tunnel(&client, to.id(), to.address());
     let ours = with_timeout("a tunnel", opening).await.unwrap();
     assert!(matches!(ours.carrier, Carrier::Datagrams(_)));

@@ -18,10 +18,10 @@ pub(super) enum UpdateMode {
 pub(super) struct Fixture {
     pub(super) from: PathBuf,
     pub(super) to: PathBuf,
-    pub(super) way: UpdateMode,
+    pub(super) mode: UpdateMode,
     /// Whether the sender's messages lack the fields that older versions do not have.
     pub(super) is_old_sender: bool,
-    top: TempDir,
+    root: TempDir,
 }
 
 /// What an update cost.
@@ -30,17 +30,17 @@ pub(super) struct Cost {
     /// Paths of the requested files.
     pub(super) requested: Vec<String>,
     /// Size of the requests in bytes.
-    pub(super) requests: usize,
+    pub(super) request_bytes: usize,
     pub(super) received: u64,
     pub(super) total: u64,
 }
 
 impl Fixture {
-    pub(super) fn new(way: UpdateMode) -> Self {
-        let top = tempfile::tempdir_in("/var/tmp").unwrap();
-        let [from, to] = ["from", "to"].map(|name| top.path().join(name));
+    pub(super) fn new(mode: UpdateMode) -> Self {
+        let root = tempfile::tempdir_in("/var/tmp").unwrap();
+        let [from, to] = ["from", "to"].map(|name| root.path().join(name));
         [&from, &to].into_iter().for_each(|folder| fs::create_dir(folder).unwrap());
-        Self { from, to, way, is_old_sender: false, top }
+        Self { from, to, mode, is_old_sender: false, root }
     }
 
     pub(super) fn both() -> [Self; 2] {
@@ -48,7 +48,7 @@ impl Fixture {
     }
 
     pub(super) fn journal(&self) -> io::Result<Journal> {
-        Journal::begin(self.top.path(), &self.top.path().join("journal"))
+        Journal::begin(self.root.path(), &self.root.path().join("journal"))
     }
 
     /// Connects a receiver to the sender.
@@ -72,7 +72,7 @@ impl Fixture {
 
     /// Updates the copy. `tap` gets the requests as well.
     pub(super) fn run(&self, progress: &Progress, tap: impl Write) -> io::Result<()> {
-        if self.way == UpdateMode::Direct {
+        if self.mode == UpdateMode::Direct {
             return self.connect(|(from, to)| {
                 receive(&self.to, Pass::Early, (from, Tee(to, tap)), progress)
             });
@@ -86,7 +86,7 @@ impl Fixture {
 
     pub(super) fn commit(&self, journal: Journal) -> io::Result<()> {
         journal.commit("")?;
-        apply(self.top.path(), &self.top.path().join("journal")).map(drop)
+        apply(self.root.path(), &self.root.path().join("journal")).map(drop)
     }
 
     #[track_caller]
@@ -104,7 +104,7 @@ impl Fixture {
         let [received, total, done] =
             [progress.received, progress.total, progress.done].map(|bytes| bytes.into_inner());
         assert_eq!(done, total);
-        Cost { requested, requests: requests.len(), received, total }
+        Cost { requested, request_bytes: requests.len(), received, total }
     }
 
     #[track_caller]
@@ -114,7 +114,7 @@ impl Fixture {
 
     #[track_caller]
     pub(super) fn check(&self) {
-        assert_eq!(content(&self.to), content(&self.from), "{:?}", self.way);
+        assert_eq!(content(&self.to), content(&self.from), "{:?}", self.mode);
     }
 }
 

@@ -81,7 +81,7 @@ fn journal_reuses_the_initial_copy_index() {
     let mut bench = Fixture::new(UpdateMode::Direct);
     write(&bench.from.join("file"), b"one");
     bench.update();
-    bench.way = UpdateMode::Journal;
+    bench.mode = UpdateMode::Journal;
     assert_eq!(bench.update().requested, NOTHING);
 }
 

@@ -46,12 +46,14 @@ fn unreadable_destination_fails_the_copy() {
 /// Requests a path from a sender, and returns its messages.
 fn request_path(from: &Path, path: &str) -> Vec<Item> {
     let (mut asks, mut sent) = (Vec::new(), Vec::new());
-    let ask = ReceiverMessage::Content {
+    let request = ReceiverMessage::Content {
         path: RelativePath(path.into()),
         block: BLOCK_SIZE,
         runs: false,
     };
-    [ask, ReceiverMessage::End].iter().for_each(|ask| wire::write(&mut asks, ask, &[]).unwrap());
+    [request, ReceiverMessage::End]
+        .iter()
+        .for_each(|request| wire::write(&mut asks, request, &[]).unwrap());
     let result = send(from, Pass::Last, asks.as_slice(), &mut sent);
     let mut sent = sent.as_slice();
     let items: Vec<Item> = std::iter::from_fn(|| Some(wire::read(&mut sent).ok()?.0)).collect();

@@ -33,7 +33,7 @@ fn holes_are_not_read_sent_written_or_counted() {
             let [original, found] = [&file, &copy].map(|file| file.metadata().unwrap());
             assert_eq!(found.size(), SIZE);
             assert!(found.blocks() <= original.blocks() + 16, "{found:?}");
-            assert!(cost.requests < 1000 && cost.total < 100_000, "{cost:?}");
+            assert!(cost.request_bytes < 1000 && cost.total < 100_000, "{cost:?}");
             for (offset, bytes) in expected {
                 let mut found = [9; 3];
                 copy.read_exact_at(&mut found, *offset).unwrap();
@@ -104,12 +104,12 @@ fn very_deep_path_is_copied_and_deleted_with_few_descriptors() {
 /// Copies `MUSTER_TEST_FILES` new files in one folder, and then again without changes. Sender and receiver share the
 /// process, so each of them needs less than the peak.
 #[expect(clippy::print_stderr, reason = "it is also a benchmark")]
-fn check_memory(way: UpdateMode) {
+fn check_memory(mode: UpdateMode) {
     if !run_isolated(false) {
         return;
     }
     let n_files: u64 = std::env::var("MUSTER_TEST_FILES").map_or(5_000, |n| n.parse().unwrap());
-    let bench = Fixture::new(way);
+    let bench = Fixture::new(mode);
     // Code and buffers do not count as growth.
     write(&bench.from.join("photo-0000000.jpg"), b"first");
     bench.update();
@@ -123,7 +123,7 @@ fn check_memory(way: UpdateMode) {
         assert_eq!(progress.received.into_inner(), expected);
         let (time, peak) =
             (start.elapsed(), read_proc_value("status", "VmHWM:") * 1024 / 1_000_000);
-        eprintln!("{way:?}, {n_files} {pass} files: {time:.1?}, peak memory {peak} MB");
+        eprintln!("{mode:?}, {n_files} {pass} files: {time:.1?}, peak memory {peak} MB");
     }
     assert_eq!(fs::read_dir(&bench.to).unwrap().count() as u64, n_files);
     let used = (read_proc_value("status", "VmHWM:") - before) * 1024;

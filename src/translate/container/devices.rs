@@ -21,9 +21,9 @@ fn reserved(service: &Service) -> Option<&DeployResource> {
 pub(crate) fn requests(service: &Service) -> Vec<DeviceRequest> {
     let gpus = service.other.get("gpus").and_then(Value::as_array).into_iter().flatten();
     // The loader has validated the requests.
-    let gpus = gpus.filter_map(|asked| serde_json::from_value::<Asked>(asked.clone()).ok());
-    let gpus = gpus.map(|asked| {
-        let mut request = request(&asked);
+    let gpus = gpus.filter_map(|device| serde_json::from_value::<Asked>(device.clone()).ok());
+    let gpus = gpus.map(|device| {
+        let mut request = request(&device);
         request.capabilities.insert(GPU.to_owned());
         request
     });
@@ -31,21 +31,21 @@ pub(crate) fn requests(service: &Service) -> Vec<DeviceRequest> {
     gpus.chain(reserved.map(request)).collect()
 }
 
-fn request(asked: &Asked) -> DeviceRequest {
+fn request(device: &Asked) -> DeviceRequest {
     DeviceRequest {
-        share: share(asked),
-        capabilities: asked.capabilities.iter().cloned().collect::<BTreeSet<_>>(),
-        driver: asked.driver.clone().filter(|driver| !driver.is_empty()),
-        options: asked.options.clone(),
+        share: share(device),
+        capabilities: device.capabilities.iter().cloned().collect::<BTreeSet<_>>(),
+        driver: device.driver.clone().filter(|driver| !driver.is_empty()),
+        options: device.options.clone(),
     }
 }
 
 /// The loader sets the count to -1 if the file has none.
-fn share(asked: &Asked) -> DeviceShare {
+fn share(device: &Asked) -> DeviceShare {
     let is_all = |id: &String| id == "all" || id.ends_with("=all");
-    match asked.count {
-        _ if asked.device_ids.iter().any(is_all) => DeviceShare::All,
-        _ if !asked.device_ids.is_empty() => DeviceShare::These(asked.device_ids.clone()),
+    match device.count {
+        _ if device.device_ids.iter().any(is_all) => DeviceShare::All,
+        _ if !device.device_ids.is_empty() => DeviceShare::These(device.device_ids.clone()),
         // A number that no host has is reported by the plan.
         Some(count @ 0..) => DeviceShare::Count(u32::try_from(count).unwrap_or(u32::MAX)),
         Some(_) | None => DeviceShare::All,
@@ -56,8 +56,8 @@ fn share(asked: &Asked) -> DeviceShare {
 pub(crate) fn resources(scope: &mut Scope<'_>) -> BTreeMap<String, u64> {
     let mut all: BTreeMap<String, u64> = BTreeMap::new();
     let service = scope.service;
-    for one in reserved(service).into_iter().flat_map(|reserved| &reserved.generic_resources) {
-        let spec = &one["discrete_resource_spec"];
+    for value in reserved(service).into_iter().flat_map(|reserved| &reserved.generic_resources) {
+        let spec = &value["discrete_resource_spec"];
         let amount = spec["value"].as_u64().or_else(|| spec["value"].as_str()?.parse().ok());
         match (spec["kind"].as_str().filter(|kind| !kind.is_empty()), amount) {
             (Some(kind), Some(amount)) => {
@@ -65,7 +65,7 @@ pub(crate) fn resources(scope: &mut Scope<'_>) -> BTreeMap<String, u64> {
                 *sum = sum.saturating_add(amount);
             }
             _ => {
-                let reason = format!("`{one}` has no valid `kind` and `value`");
+                let reason = format!("`{value}` has no valid `kind` and `value`");
                 let remedy = "use for example `discrete_resource_spec: {kind: zigbee, value: 1}`";
                 scope.refused(GENERIC_RESOURCES_KEY, reason, remedy);
             }

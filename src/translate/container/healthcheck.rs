@@ -11,7 +11,7 @@ pub(crate) fn convert(service: &Service) -> Option<HealthSpec> {
         return Some(HealthSpec { test: Some(vec!["NONE".to_owned()]), ..HealthSpec::default() });
     }
     Some(HealthSpec {
-        test: check.test.clone().filter(|words| !words.is_empty()),
+        test: check.test.clone().filter(|args| !args.is_empty()),
         interval_ms: check.interval.map(millis),
         timeout_ms: check.timeout.map(millis),
         retries: check.retries,

@@ -126,13 +126,13 @@ fn source(scope: &mut Scope<'_>, volume: &VolumeMount) -> Option<MountSource> {
 fn bind(scope: &mut Scope<'_>, path: &str, options: Option<&BindOptions>) -> MountSource {
     const PROPAGATIONS: [&str; 6] = ["private", "rprivate", "shared", "rshared", "slave", "rslave"];
     const RECURSIVE_MODES: [&str; 3] = ["disabled", "writable", "readonly"];
-    let given = |value: Option<&String>| value.filter(|value| !value.is_empty()).cloned();
-    let propagation = given(options.and_then(|options| options.propagation.as_ref()));
+    let non_empty = |value: Option<&String>| value.filter(|value| !value.is_empty()).cloned();
+    let propagation = non_empty(options.and_then(|options| options.propagation.as_ref()));
     if let Some(word) = propagation.as_deref().filter(|word| !PROPAGATIONS.contains(word)) {
         let reason = format!("`{word}` is not a propagation");
         scope.refused("volumes.bind.propagation", reason, "use `rprivate`, `rshared` or `rslave`");
     }
-    let recursive = given(options.and_then(|options| options.recursive.as_ref()));
+    let recursive = non_empty(options.and_then(|options| options.recursive.as_ref()));
     let recursive = recursive.filter(|word| word != "enabled");
     if let Some(word) = recursive.as_deref().filter(|word| !RECURSIVE_MODES.contains(word)) {
         let reason = format!("`{word}` is not an option for submounts");
@@ -144,15 +144,15 @@ fn bind(scope: &mut Scope<'_>, path: &str, options: Option<&BindOptions>) -> Mou
         create: options.and_then(|options| options.create_host_path).unwrap_or(true),
         propagation,
         recursive,
-        selinux: given(options.and_then(|options| options.selinux.as_ref())),
+        selinux: non_empty(options.and_then(|options| options.selinux.as_ref())),
     }
 }
 
 /// Parses `/run` or `/run:size=64m,mode=1777,exec`.
 fn short_tmpfs(text: &str) -> Mount {
-    let (target, given) = text.split_once(':').unwrap_or((text, ""));
+    let (target, option_text) = text.split_once(':').unwrap_or((text, ""));
     let (mut size, mut mode, mut read_only, mut options) = (None, None, false, Vec::new());
-    for option in given.split(',').filter(|option| !option.is_empty()) {
+    for option in option_text.split(',').filter(|option| !option.is_empty()) {
         match option.split_once('=') {
             Some(("size", value)) if parse_bytes(value).is_some() => size = parse_bytes(value),
             Some(("mode", value)) if u32::from_str_radix(value, 8).is_ok() => {

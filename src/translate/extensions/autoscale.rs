@@ -152,13 +152,14 @@ impl Settings {
 }
 
 fn replicas(min: u64) -> Format<u32> {
-    let what = format!("a number of replicas from {min} to {REPLICAS_MAX}");
-    integer(min..=REPLICAS_MAX.into(), (&what, EXAMPLE))
+    let expected = format!("a number of replicas from {min} to {REPLICAS_MAX}");
+    integer(min..=REPLICAS_MAX.into(), (&expected, EXAMPLE))
 }
 
 fn time(min_ms: u64) -> Format<u64> {
-    let what = format!("a duration between {} and {} seconds", min_ms / 1000, WINDOW_MAX / 1000);
-    duration(min_ms..=WINDOW_MAX, &what)
+    let expected =
+        format!("a duration between {} and {} seconds", min_ms / 1000, WINDOW_MAX / 1000);
+    duration(min_ms..=WINDOW_MAX, &expected)
 }
 
 fn direction(default: fn() -> ScaleBehavior) -> Format<ScaleBehavior> {

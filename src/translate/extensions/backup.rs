@@ -78,7 +78,7 @@ pub(crate) fn volume_rules(project: &Project, key: &str, notes: &mut Notes) -> V
 
 fn hook() -> Format<Vec<Hook>> {
     scalar(strings_schema(), ("a command", REMEDY), |value| {
-        let command = as_command(value).filter(|words| !words.iter().any(String::is_empty))?;
+        let command = as_command(value).filter(|args| !args.iter().any(String::is_empty))?;
         Some(vec![Hook { command, ..Hook::default() }])
     })
 }
@@ -94,7 +94,7 @@ fn from_labels(labels: &BTreeMap<String, String>) -> Result<ServiceRules, String
     let label = |name: &str| labels.get(&format!("{LABEL_PREFIX}{name}"));
     let hook = |name: &str| {
         let Some(line) = label(name) else { return Ok(Vec::new()) };
-        let command = shell_words::split(line).ok().filter(|words| !words.is_empty());
+        let command = shell_words::split(line).ok().filter(|args| !args.is_empty());
         let command = command
             .ok_or_else(|| format!("`{LABEL_PREFIX}{name}` has an invalid command: `{line}`"))?;
         let user = label(&format!("{name}.user")).cloned();

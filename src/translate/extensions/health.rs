@@ -75,9 +75,9 @@ fields! {
 /// Returns the probes of a service.
 pub(crate) fn convert(scope: &mut Scope<'_>) -> Checks {
     let checks = FORMAT.of_service(KEY, scope).unwrap_or_default();
-    let alone = local_network_mode(scope.service).as_deref() == Some("none");
+    let isolated = local_network_mode(scope.service).as_deref() == Some("none");
     let from_outside = |check: &Check| !matches!(check.ask, ProbeAction::Exec { .. });
-    if alone && checks.ready.iter().chain(&checks.live).any(from_outside) {
+    if isolated && checks.ready.iter().chain(&checks.live).any(from_outside) {
         let reason = "a container without a network can only be probed with `exec`";
         scope.refused(KEY, reason, "use `exec`, which runs in the container");
     }

@@ -68,23 +68,26 @@ pub(super) fn port() -> Format<u16> {
 }
 
 /// A duration in milliseconds. Zero needs no unit.
-pub(super) fn duration(range: RangeInclusive<u64>, what: &str) -> Format<u64> {
+pub(super) fn duration(range: RangeInclusive<u64>, expected: &str) -> Format<u64> {
     let schema = schema(if range.contains(&0) { "integer" } else { "string" }, DURATION);
     let remedy = "use a number with a unit, such as `15s` or `5m`";
     let parse = move |value: &Value| {
         parse_duration(&display(value)).map(millis).filter(|time| range.contains(time))
     };
-    scalar(schema, (what, remedy), parse).keyword("minimum", 0).keyword("maximum", 0)
+    scalar(schema, (expected, remedy), parse).keyword("minimum", 0).keyword("maximum", 0)
 }
 
 /// One of at least two words.
-pub(super) fn choice<T: Clone + Shared>(what: &str, words: &'static [(&str, T)]) -> Format<T> {
-    let names: Vec<&str> = words.iter().map(|(name, _)| *name).collect();
+pub(super) fn choice<T: Clone + Shared>(
+    expected: &str,
+    choices: &'static [(&str, T)],
+) -> Format<T> {
+    let names: Vec<&str> = choices.iter().map(|(name, _)| *name).collect();
     let (last, others) = names.split_last().expect("there are words to choose from");
     let remedy = format!("use `{}` or `{last}`", others.join("`, `"));
     let schema = json!({"anyOf": [{"enum": names}, {"type": "string", "pattern": r"\$"}]});
-    scalar(schema, (what, &remedy), move |value| {
-        words.iter().find(|(name, _)| value == name).map(|(_, found)| found.clone())
+    scalar(schema, (expected, &remedy), move |value| {
+        choices.iter().find(|(name, _)| value == name).map(|(_, found)| found.clone())
     })
 }
 

@@ -27,11 +27,11 @@ pub(crate) struct ProjectFiles {
     remote: bool,
     /// Mounted paths that cannot be part of the revision, because they are outside the project folder or a service may
     /// write to them.
-    written: BTreeSet<String>,
+    excluded: BTreeSet<String>,
     /// Cache of the files at each local path; `None` if they cannot be part of the revision.
-    known: BTreeMap<String, Option<Vec<Entry>>>,
+    cache: BTreeMap<String, Option<Vec<Entry>>>,
     /// Number of bytes left for more files.
-    room: usize,
+    bytes_left: usize,
 }
 
 /// A file in a mounted folder, or the mounted file itself.
@@ -58,7 +58,8 @@ impl ProjectFiles {
         let mounts = containers.flat_map(|container| project.mounts_of(&container));
         // Thousands of services may mount the same file.
         let mut seen = BTreeSet::new();
-        let mounts = mounts.filter(|one| seen.insert((source(one), is_declared_read_only(one))));
+        let mounts =
+            mounts.filter(|mount| seen.insert((source(mount), is_declared_read_only(mount))));
         let written = mounts.filter_map(|mount| {
             let source = source(&mount)?;
             let is_inside = match checkout {
@@ -68,7 +69,12 @@ impl ProjectFiles {
             (project.is_sealed || !is_inside || !is_read_only(&mount, &source, remote))
                 .then_some(source)
         });
-        Self { remote, written: written.collect(), known: BTreeMap::new(), room: TOTAL_BYTES_MAX }
+        Self {
+            remote,
+            excluded: written.collect(),
+            cache: BTreeMap::new(),
+            bytes_left: TOTAL_BYTES_MAX,
+        }
     }
 
     /// Returns the files of a bind mount, or `None` if it has to stay a bind mount.
@@ -103,11 +109,11 @@ impl ProjectFiles {
         if self.is_writable(&source) {
             return None;
         }
-        if !self.known.contains_key(&source) {
+        if !self.cache.contains_key(&source) {
             let entries = self.read(Path::new(&source));
-            self.known.insert(source.clone(), entries);
+            self.cache.insert(source.clone(), entries);
         }
-        self.known.get(&source)?.as_deref()
+        self.cache.get(&source)?.as_deref()
     }
 
     /// Returns true if a service may write to a path.
@@ -115,18 +121,18 @@ impl ProjectFiles {
         // Each `up` from another machine sends such a file, but a folder that is written to only once.
         let is_apart = |other: &str| self.remote && source != other && Path::new(source).is_file();
         let overlaps = |other: &str| is_within(source, other) || is_within(other, source);
-        self.written.iter().any(|other| overlaps(other) && !is_apart(other))
+        self.excluded.iter().any(|other| overlaps(other) && !is_apart(other))
     }
 
     /// Reads a file or folder. Returns `None` if it is missing, empty or too large, or contains more than files.
     fn read(&mut self, source: &Path) -> Option<Vec<Entry>> {
-        let about = fs::metadata(source).ok()?;
-        let entries = match about.is_dir() {
+        let metadata = fs::metadata(source).ok()?;
+        let entries = match metadata.is_dir() {
             true => self.read_folder(&fs::canonicalize(source).ok()?)?,
-            false => vec![entry(source, String::new(), &about, self.remote)?],
+            false => vec![entry(source, String::new(), &metadata, self.remote)?],
         };
         let size = entries.iter().map(|entry| entry.content.len()).sum();
-        self.room = self.room.checked_sub(size)?;
+        self.bytes_left = self.bytes_left.checked_sub(size)?;
         (!entries.is_empty()).then_some(entries)
     }
 
@@ -140,18 +146,18 @@ impl ProjectFiles {
                 // A link to a path outside the folder has no target in the container.
                 let path = fs::canonicalize(item.path()).ok()?;
                 let is_link = item.file_type().ok()?.is_symlink();
-                let about = fs::metadata(&path).ok()?;
-                if is_link && (about.is_dir() || !path.starts_with(top)) {
+                let metadata = fs::metadata(&path).ok()?;
+                if is_link && (metadata.is_dir() || !path.starts_with(top)) {
                     return None;
                 }
-                if about.is_dir() {
+                if metadata.is_dir() {
                     folders.push((path, format!("{name}/")));
                     continue;
                 }
-                let entry = entry(&path, name, &about, self.remote)?;
+                let entry = entry(&path, name, &metadata, self.remote)?;
                 size += entry.content.len();
                 entries.push(entry);
-                if entries.len() > FILES_MAX || size > self.room {
+                if entries.len() > FILES_MAX || size > self.bytes_left {
                     return None;
                 }
             }
@@ -177,26 +183,26 @@ fn is_read_only(mount: &VolumeMount, source: &str, remote: bool) -> bool {
     if is_declared_read_only(mount) {
         return true;
     }
-    let Some(about) = fs::metadata(source).ok().filter(Metadata::is_file) else { return false };
+    let Some(metadata) = fs::metadata(source).ok().filter(Metadata::is_file) else { return false };
     let Ok(content) = read(Path::new(source)) else { return false };
     // A service may also write to its configuration, but no host has a file of another machine.
-    content.starts_with(b"#!") || remote && is_config(&about, content)
+    content.starts_with(b"#!") || remote && is_config(&metadata, content)
 }
 
 /// Returns true for a text file that other users may read. Programs keep their data in binary or private files, or in
 /// files that are empty at first.
-fn is_config(about: &Metadata, content: Vec<u8>) -> bool {
-    let is_private = about.mode() & 0o077 == 0;
+fn is_config(metadata: &Metadata, content: Vec<u8>) -> bool {
+    let is_private = metadata.mode() & 0o077 == 0;
     let text = String::from_utf8(content);
     !is_private && text.is_ok_and(|text| !text.is_empty() && !text.contains('\0'))
 }
 
-fn entry(path: &Path, name: String, about: &Metadata, remote: bool) -> Option<Entry> {
-    if !about.is_file() {
+fn entry(path: &Path, name: String, metadata: &Metadata, remote: bool) -> Option<Entry> {
+    if !metadata.is_file() {
         return None;
     }
     let content = BASE64.encode(&read(path).ok()?);
-    let mode = about.mode() & 0o777;
+    let mode = metadata.mode() & 0o777;
     // Accounts and default permissions differ between machines that share a project through version control.
     let is_public = remote && mode & 0o004 != 0;
     let mode = match (is_public, mode & 0o100) {
@@ -204,6 +210,6 @@ fn entry(path: &Path, name: String, about: &Metadata, remote: bool) -> Option<En
         (true, 0) => 0o644,
         (true, _) => 0o755,
     };
-    let (uid, gid) = if is_public { (0, 0) } else { (about.uid(), about.gid()) };
+    let (uid, gid) = if is_public { (0, 0) } else { (metadata.uid(), metadata.gid()) };
     Some(Entry { name, content, uid, gid, mode })
 }

@@ -101,8 +101,8 @@ fn invalid_address(
     let ipam = project.networks.get(network).and_then(|network| network.ipam.as_ref());
     let subnets = ipam.map(subnets).unwrap_or_default();
     let of_network = |subnet: &Ipv4Net| {
-        let ends = [subnet.network(), subnet.broadcast()];
-        subnet.contains(&fixed) && (subnet.prefix_len() > 30 || !ends.contains(&fixed))
+        let reserved = [subnet.network(), subnet.broadcast()];
+        subnet.contains(&fixed) && (subnet.prefix_len() > 30 || !reserved.contains(&fixed))
     };
     if !subnets.is_empty() && !subnets.iter().any(of_network) {
         let subnets: Vec<String> = subnets.iter().map(|subnet| format!("`{subnet}`")).collect();

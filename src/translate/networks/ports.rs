@@ -12,14 +12,14 @@ use muster_model::{Deployment, PortMode, Protocol, PublishedPort, ServiceName};
 /// Ports of a service.
 pub(crate) struct Ports {
     /// Reachable from outside the cluster.
-    pub(crate) outside: Vec<PublishedPort>,
+    pub(crate) published: Vec<PublishedPort>,
     /// Reachable only on the networks of the service, as `8080/tcp`.
-    pub(crate) inside_only: Vec<String>,
+    pub(crate) internal: Vec<String>,
 }
 
 /// Returns the ports of a service.
 pub(crate) fn convert(scope: &mut Scope<'_>) -> Ports {
-    let mut ports = Ports { outside: Vec::new(), inside_only: Vec::new() };
+    let mut ports = Ports { published: Vec::new(), internal: Vec::new() };
     if scope.service.ports.is_empty() {
         return ports;
     }
@@ -36,17 +36,17 @@ pub(crate) fn convert(scope: &mut Scope<'_>) -> Ports {
     for port in &scope.service.ports {
         let Some(protocol) = protocol(scope, port) else { continue };
         match port.published.as_deref().filter(|text| !text.is_empty() && *text != "0") {
-            Some(published) => ports.outside.extend(listen(scope, port, published, protocol)),
-            None => ports.inside_only.push(format!("{}/{}", port.target, protocol.as_str())),
+            Some(published) => ports.published.extend(listen(scope, port, published, protocol)),
+            None => ports.internal.push(format!("{}/{}", port.target, protocol.as_str())),
         }
     }
-    note_unpublished(scope, &ports.inside_only);
-    ports.outside.sort();
-    ports.outside.dedup();
+    note_unpublished(scope, &ports.internal);
+    ports.published.sort();
+    ports.published.dedup();
     // `80:80` includes `[::]:80:80`.
     let everywhere: BTreeSet<PublishedPort> =
-        ports.outside.iter().filter(|port| port.host_ip.is_none()).cloned().collect();
-    ports.outside.retain(|port| {
+        ports.published.iter().filter(|port| port.host_ip.is_none()).cloned().collect();
+    ports.published.retain(|port| {
         let same = PublishedPort { host_ip: None, ..port.clone() };
         port.host_ip.is_none_or(|address| !address.is_unspecified()) || !everywhere.contains(&same)
     });

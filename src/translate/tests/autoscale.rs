@@ -44,8 +44,11 @@ fn check_refused(rules: Value, more: Value, path: &str, reason: &str, remedy: &s
     };
     assert_eq!(refusal.path, format!("services.web.{path}"), "{rules}");
     assert!(refusal.reason.contains(reason), "{rules}: {}", refusal.reason);
-    let said = refusal.remedy.as_deref().unwrap_or_default();
-    assert!(said.contains(remedy) && (remedy.is_empty() == said.is_empty()), "{rules}: {said}");
+    let actual = refusal.remedy.as_deref().unwrap_or_default();
+    assert!(
+        actual.contains(remedy) && (remedy.is_empty() == actual.is_empty()),
+        "{rules}: {actual}"
+    );
 }
 
 #[test]
@@ -146,23 +149,23 @@ fn scaling_rate_limits_are_parsed() {
 
 #[test]
 fn errors_include_location_and_remedy() {
-    let say = "use for example `x-autoscale: {min: 1, max: 5, cpu: 80}`";
+    let hint = "use for example `x-autoscale: {min: 1, max: 5, cpu: 80}`";
     let behavior = |value: Value| json!({"max": 5, "behavior": value});
     let metrics = |value: Value| json!({"max": 5, "metrics": [value]});
     let up = |value: Value| behavior(json!({"up": value}));
     let fetch = |url: &str| json!({"json": url, "path": "b", "per_replica": 1});
-    let exec = |words: Value| metrics(json!({"exec": words, "service": "cache", "per_replica": 1}));
+    let exec = |args: Value| metrics(json!({"exec": args, "service": "cache", "per_replica": 1}));
     let p99 = json!({"prometheus": "http://a", "name": "b", "aggregate": "p99", "per_replica": 1});
     let own_load = json!({"max": 5, "min": 0, "metrics": [fetch("http://web/load")]});
     let not_http = "`https://a/` cannot be fetched: it does not begin with `http://`";
     let cases = [
-        (json!(5), "", "is not a mapping", say),
-        (json!({"min": 1}), "", "it has no `max`", say),
+        (json!(5), "", "is not a mapping", hint),
+        (json!({"min": 1}), "", "it has no `max`", hint),
         (json!({"min": 7, "max": 5}), ".min", "`min` is 7, but `max` is only 5", "increase `max`"),
-        (json!({"max": 0}), ".max", "from 1 to 10000", say),
-        (json!({"max": -1}), ".max", "from 1 to 10000", say),
-        (json!({"max": 20_000}), ".max", "from 1 to 10000", say),
-        (json!({"max": 5, "min": "few"}), ".min", "is not a number of replicas", say),
+        (json!({"max": 0}), ".max", "from 1 to 10000", hint),
+        (json!({"max": -1}), ".max", "from 1 to 10000", hint),
+        (json!({"max": 20_000}), ".max", "from 1 to 10000", hint),
+        (json!({"max": 5, "min": "few"}), ".min", "is not a number of replicas", hint),
         (json!({"max": 5, "cpus": 70}), ".cpus", "unknown key `cpus`", "use one of min, max"),
         (json!({"max": 5, "cpu": 0}), ".cpu", "not a valid target", "such as `cpu: 70`"),
         (json!({"max": 5, "cpu": "NaN"}), ".cpu", "not a valid target", "such as `cpu: 70`"),

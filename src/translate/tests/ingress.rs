@@ -197,12 +197,12 @@ fn https_redirect_needs_no_route() {
 
 #[test]
 fn router_protection_is_never_dropped() {
-    let (found, said) = lossy(traefik(json!({"routers.r.middlewares": "authelia@file"})));
+    let (found, notes) = lossy(traefik(json!({"routers.r.middlewares": "authelia@file"})));
     assert_eq!(found, [Value::Null; 0]);
     let expected = "ignored services.web.labels: router `r` is left out: its middleware \
                     `authelia@file` is not defined in this project, and could protect it; requests \
                     that it might match are refused";
-    assert_eq!(said, [expected]);
+    assert_eq!(notes, [expected]);
     for (key, value) in [
         ("basicauth.usersfile", "/users"),
         ("basicauth.users", "anna:secret"),
@@ -217,8 +217,8 @@ fn router_protection_is_never_dropped() {
     ] {
         let mut labels = json!({"routers.r.middlewares": "m"});
         labels[format!("middlewares.m.{key}")] = json!(value);
-        let (found, said) = lossy(traefik(labels.clone()));
-        assert_eq!((found.len(), said.len()), (0, 1), "{key}: {said:?}");
+        let (found, notes) = lossy(traefik(labels.clone()));
+        assert_eq!((found.len(), notes.len()), (0, 1), "{key}: {notes:?}");
         assert_eq!(closed(traefik(labels)), [json!({"hosts": ["a.de"]})], "{key}");
     }
 }
@@ -241,8 +241,8 @@ fn untranslatable_protected_router_fails_closed() {
         let mut labels = json!({"routers.admin.rule": rule, "routers.admin.tls": "true",
             "middlewares.pw.basicauth.users": ANNA});
         labels[format!("routers.admin.{option}")] = json!(value);
-        let (found, said) = lossy(traefik(labels.clone()));
-        assert_eq!((found.len(), said.len()), (1, 1), "{labels}: {said:?}");
+        let (found, notes) = lossy(traefik(labels.clone()));
+        assert_eq!((found.len(), notes.len()), (1, 1), "{labels}: {notes:?}");
         assert_eq!(closed(traefik(labels.clone())).first(), expected, "{labels}");
     }
 }
@@ -288,9 +288,9 @@ fn excessive_label_expansion_is_refused() {
             "middlewares.m.headers.customrequestheaders.A": large})),
         json!({"caddy": hosts.join(" "), "caddy.reverse_proxy": "{{upstreams}}", "caddy.header.A": large}),
     ] {
-        let (found, said) = lossy(labels);
+        let (found, notes) = lossy(labels);
         let refusal = "refused services: labels for proxies can expand to at most 16 MiB of routes";
-        assert!(found.is_empty() && said.contains(&refusal.to_owned()), "{said:?}");
+        assert!(found.is_empty() && notes.contains(&refusal.to_owned()), "{notes:?}");
     }
 }
 
@@ -306,26 +306,26 @@ fn removeheader_keeps_the_password_from_the_container() {
 fn caddy_guards_apply_to_the_requests_of_their_matcher() {
     let labels = json!({"caddy": "a.de", "caddy.reverse_proxy": "{{upstreams}}",
         "caddy.basic_auth": "/Admin/*", "caddy.basic_auth.anna": &ANNA[5..], "caddy.respond": "/internal* 403"});
-    let (found, said) = lossy(labels.clone());
+    let (found, notes) = lossy(labels.clone());
     let admin = json!({"hosts": ["a.de"], "paths": [{"prefix": "/admin/"}], "port": 80,
         "filters": {"users": [ANNA]}});
     assert_eq!(found, [admin, json!({"hosts": ["a.de"], "port": 80})]);
     assert_eq!(closed(labels), [json!({"hosts": ["a.de"], "paths": [{"prefix": "/internal"}]})]);
     let expected = "ignored services.web.labels: site `a.de` refuses some requests: `respond` is \
                     not supported here, and could protect it";
-    assert_eq!(said, [expected]);
+    assert_eq!(notes, [expected]);
 }
 
 #[test]
 fn dropped_optional_features_are_reported() {
-    let (found, said) = lossy(traefik(json!({
+    let (found, notes) = lossy(traefik(json!({
         "routers.r.middlewares": "retry,dav", "middlewares.retry.retry.attempts": "4",
         "middlewares.dav.replacepathregex.regex": "^/.well-known/ca(l|rd)dav",
     })));
     assert_eq!(found, [json!({"hosts": ["a.de"]})]);
     let expected = "approximated services.web.labels: router `r` works without \
                     `replacepathregex`, `retry`";
-    assert_eq!(said, [expected]);
+    assert_eq!(notes, [expected]);
     for labels in [
         json!({"traefik.enable": "true"}),
         json!({"traefik.frontend.rule": "Host:a.de"}),
@@ -337,9 +337,9 @@ fn dropped_optional_features_are_reported() {
         json!({"caddy": "a.de:8443", "caddy.reverse_proxy": "{{upstreams}}"}),
         json!({"caddy": "a.de", "caddy.reverse_proxy": "other:80"}),
     ] {
-        let (found, said) = lossy(labels.clone());
-        assert_eq!((found.len(), said.len()), (0, 1), "{labels}: {said:?}");
-        assert!(said[0].starts_with("ignored services.web.labels: "), "{said:?}");
+        let (found, notes) = lossy(labels.clone());
+        assert_eq!((found.len(), notes.len()), (0, 1), "{labels}: {notes:?}");
+        assert!(notes[0].starts_with("ignored services.web.labels: "), "{notes:?}");
     }
 }
 
@@ -428,22 +428,22 @@ fn project_proxy_replaces_the_ingress() {
         let note = &translation.notes[0];
         assert!(note.reason.contains("service `proxy`") && note.remedy.is_some(), "{note}");
     }
-    let asking = json!({"image": "x", "x-ingress": "a.de"});
+    let with_ingress = json!({"image": "x", "x-ingress": "a.de"});
     let translation =
-        translated(json!({"web": asking, "proxy": {"image": "nginx", "ports": port}}));
+        translated(json!({"web": with_ingress, "proxy": {"image": "nginx", "ports": port}}));
     let expected = "ignored services.web.x-ingress: service `proxy` publishes port 443, which the \
                     ingress of muster needs";
     assert_eq!(messages(&translation), [expected]);
     let other = json!([{"target": 80, "published": "8080"}]);
     let translation =
-        translated(json!({"web": asking, "proxy": {"image": "nginx", "ports": other}}));
+        translated(json!({"web": with_ingress, "proxy": {"image": "nginx", "ports": other}}));
     assert_eq!(messages(&translation), [""; 0]);
 }
 
 #[test]
 fn invalid_address_is_not_announced() {
-    let asking = json!({"x-ingress": {"host": "a.de", "port": "http"}});
-    let translation = translate(&web(asking), &context());
+    let with_ingress = json!({"x-ingress": {"host": "a.de", "port": "http"}});
+    let translation = translate(&web(with_ingress), &context());
     assert_eq!((translation.notes.len(), translation.refusals.len()), (0, 1));
 }
 
@@ -460,10 +460,10 @@ fn unreachable_services_get_no_route() {
             service[key] = value;
             let translation = translate(&web(service), &context());
             assert_eq!(translation.refusals, [], "{other}");
-            let said = messages(&translation);
+            let actual = messages(&translation);
             let expected = format!("ignored services.web.{key}: ");
             let is_it = |it: &String| it.starts_with(&expected) && it.ends_with("no site");
-            assert!(said.iter().any(is_it), "{said:?}");
+            assert!(actual.iter().any(is_it), "{actual:?}");
         }
     }
     let job = json!({"image": "x", "x-ingress": "a.de", "triggers": {"manual": true}});
@@ -474,15 +474,15 @@ fn unreachable_services_get_no_route() {
 
 #[test]
 fn two_services_cannot_have_the_same_address() {
-    let asking = |value: Value| json!({"image": "x", "x-ingress": value});
-    let a = asking(json!(["a.de/api", "b.de"]));
+    let with_ingress = |value: Value| json!({"image": "x", "x-ingress": value});
+    let a = with_ingress(json!(["a.de/api", "b.de"]));
     let found = |b: Value| messages(&translated(json!({"a": a, "b": b})));
     let expected =
         "refused services.b.x-ingress: `a` and `b` both have the address `https://a.de/api`";
-    assert_eq!(found(asking(json!("a.de/api/"))), [expected]);
-    assert_eq!(found(asking(json!(["a.de", "b.de/api"]))), [""; 0]);
-    assert_eq!(found(asking(json!({"host": "b.de", "tls": false}))), [""; 0]);
-    let twice = translated(json!({"a": asking(json!(["a.de", "a.de"]))}));
+    assert_eq!(found(with_ingress(json!("a.de/api/"))), [expected]);
+    assert_eq!(found(with_ingress(json!(["a.de", "b.de/api"]))), [""; 0]);
+    assert_eq!(found(with_ingress(json!({"host": "b.de", "tls": false}))), [""; 0]);
+    let twice = translated(json!({"a": with_ingress(json!(["a.de", "a.de"]))}));
     assert_eq!(
         messages(&twice),
         ["refused services.a.x-ingress: it has the address `https://a.de` twice"]

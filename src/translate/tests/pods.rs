@@ -39,11 +39,11 @@ fn pod_member_inherits_network_and_replica_count() {
         "ignored services.app.hostname",
         "approximated services.side.deploy.replicas",
     ];
-    let mut said = verdicts(&translation);
-    said.sort();
+    let mut actual = verdicts(&translation);
+    actual.sort();
     let mut notes = notes.map(str::to_owned).to_vec();
     notes.sort();
-    assert_eq!(said, notes);
+    assert_eq!(actual, notes);
 }
 
 #[test]

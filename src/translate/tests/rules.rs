@@ -217,34 +217,37 @@ fn reload_signal_must_be_catchable() {
 #[test]
 fn backup_rules_are_read_from_services_and_volumes() {
     let mounts = json!([{"type": "volume", "source": "data", "target": "/data"}]);
-    let of = |service: Value, volume: Value| {
+    let translate_with = |service: Value, volume: Value| {
         let mut web = json!({"image": "x", "volumes": mounts});
         web.as_object_mut().unwrap().extend(service.as_object().unwrap().clone());
         let file = json!({"name": "app", "services": {"web": web}, "volumes": {"data": volume}});
         translate(&project(file), &context())
     };
-    let found = of(json!({"x-backup": {"stop": false}}), json!({"x-backup": {"exclude": "tmp"}}));
+    let found = translate_with(
+        json!({"x-backup": {"stop": false}}),
+        json!({"x-backup": {"exclude": "tmp"}}),
+    );
     assert_eq!(found.refusals, []);
     assert_eq!(found.revision.volumes["data"].backup.exclude, ["tmp"]);
     let web = &found.revision.deployments[&ServiceName::new("web")];
     assert_eq!(web.backup.volumes.stop, Some(false));
     let labels = json!({"labels": {"docker-volume-backup.archive-pre": "dump"}});
-    let found = of(labels, json!({}));
+    let found = translate_with(labels, json!({}));
     assert_eq!(found.revision.deployments[&ServiceName::new("web")].backup.before.len(), 1);
     let refused = |service: Value, volume: Value| {
-        let refusals = of(service, volume).refusals;
+        let refusals = translate_with(service, volume).refusals;
         refusals.into_iter().map(|note| note.path).collect::<Vec<_>>()
     };
     assert_eq!(refused(json!({"x-backup": "no"}), json!({})), ["services.web.x-backup"]);
     let command = json!({"x-backup": {"before": "dump"}});
     assert_eq!(refused(json!({}), command), ["volumes.data.x-backup"]);
-    let ends = json!({"x-backup": {"before": "dump"}, "restart": "no"});
-    assert!(verdicts(ends).contains(&"ignored services.web.x-backup".to_owned()));
+    let one_shot = json!({"x-backup": {"before": "dump"}, "restart": "no"});
+    assert!(verdicts(one_shot).contains(&"ignored services.web.x-backup".to_owned()));
 }
 
 #[test]
 fn standby_copies_are_read_from_volumes() {
-    let of = |value: Value| {
+    let translate_with = |value: Value| {
         let mounts = json!([{"type": "volume", "source": "data", "target": "/data"}]);
         let file = json!({
             "name": "app",
@@ -253,8 +256,11 @@ fn standby_copies_are_read_from_volumes() {
         });
         translate(&project(file), &context())
     };
-    assert_eq!(of(json!({"copies": 2})).revision.volumes["data"].standby.unwrap().copies, 2);
-    let refused = of(json!({"copies": "two"})).refusals;
+    assert_eq!(
+        translate_with(json!({"copies": 2})).revision.volumes["data"].standby.unwrap().copies,
+        2
+    );
+    let refused = translate_with(json!({"copies": "two"})).refusals;
     assert_eq!(refused[0].path, "volumes.data.x-standby.copies");
 }
 
@@ -292,8 +298,8 @@ fn ports_are_published_as_configured() {
         ),
         (json!({"target": 80, "published": "8000-8010"}), port(8000, 80)),
     ];
-    for (given, expected) in cases {
-        assert_eq!(deployment(json!({"ports": [given]})).ports, [expected], "{given}");
+    for (input, expected) in cases {
+        assert_eq!(deployment(json!({"ports": [input]})).ports, [expected], "{input}");
     }
 }
 
@@ -361,10 +367,10 @@ fn service_joins_the_default_or_its_listed_networks() {
 fn aliases_never_shadow_another_service() {
     let aliases = |service| {
         let networks = translate(&web(service), &context()).revision.deployments;
-        let of = |name: &str| {
+        let aliases_of = |name: &str| {
             networks[&ServiceName::new(name)].networks[&NetworkName::new("default")].aliases.clone()
         };
-        (of("web"), of("db"))
+        (aliases_of("web"), aliases_of("db"))
     };
     let none: Vec<String> = Vec::new();
     let named = aliases(json!({"container_name": "front"}));
@@ -385,11 +391,11 @@ fn invalid_dns_names_are_reported() {
     });
     let translation = translate(&project(json!({"name": "app", "services": services})), &context());
     assert_eq!(translation.refusals, []);
-    let said = |note: &Note| format!("{} {}: {}", note.verdict, note.path, note.reason);
-    let said: Vec<String> = translation.notes.iter().map(said).collect();
+    let describe = |note: &Note| format!("{} {}: {}", note.verdict, note.path, note.reason);
+    let notes: Vec<String> = translation.notes.iter().map(describe).collect();
     let form = muster_model::hostnames::host_form(&long).unwrap();
     assert_eq!(
-        said,
+        notes,
         [
             "done services.my_web: resolves by its name, and as `my-web` for programs \
              that require host names (RFC 1123)"
@@ -449,7 +455,7 @@ fn unreachable_static_address_is_refused() {
     let plain = json!({"image": "x", "networks": {"back": {}}});
     let twin = json!({"image": "x", "networks": {"back": {"ipv4_address": "172.20.0.5"}}});
     let outside = json!({"image": "x", "extra_hosts": ["store=172.20.0.5"]});
-    let asks = json!({"image": "x", "dns": ["172.20.0.5"]});
+    let client = json!({"image": "x", "dns": ["172.20.0.5"]});
     for (address, web, reason) in [
         ("172.20.1.5", &plain, "not in `172.20.0.0/24`"),
         ("172.20.0.0", &plain, "not in `172.20.0.0/24`"),
@@ -458,7 +464,7 @@ fn unreachable_static_address_is_refused() {
         ("172.20.0", &plain, "not an IPv4 address"),
         ("172.20.0.5", &twin, "already the address of `web` on `back`"),
         ("172.20.0.5", &outside, "`services.web.extra_hosts` uses it from outside"),
-        ("172.20.0.5", &asks, "`services.web.dns` uses it from outside"),
+        ("172.20.0.5", &client, "`services.web.dns` uses it from outside"),
     ] {
         let (refusals, _) = with_address(address, subnet.clone(), web.clone());
         let [refusal] = refusals.as_slice() else { panic!("{address} {web}: {refusals:?}") };
@@ -653,10 +659,10 @@ fn built_image_can_be_renamed() {
 
 #[test]
 fn build_context_is_a_folder_or_a_git_repository() {
-    let of = |build: Value| translate(&web(json!({"build": build})), &context()).builds;
+    let builds_of = |build: Value| translate(&web(json!({"build": build})), &context()).builds;
     let git = "https://example.com/a.git#main:sub";
     let address = BuildContext::Address(git.to_owned());
-    assert_eq!(of(json!({"context": git}))[0].context, address);
+    assert_eq!(builds_of(json!({"context": git}))[0].context, address);
     for refused in [
         json!({"context": "https://example.com/a.tar"}),
         json!({"context": git, "dockerfile_inline": "FROM x"}),
@@ -893,12 +899,12 @@ fn hooks_are_translated_and_steps_share_service_mounts() {
 
 #[test]
 fn unsupported_step_keys_are_reported_on_the_step() {
-    let said = verdicts(json!({"pre_start": [
+    let notes = verdicts(json!({"pre_start": [
         {"image": "x", "use_api_socket": true, "networks": {"default": null}},
         {"image": "x", "networks": {"other": null}},
     ]}));
     assert_eq!(
-        said,
+        notes,
         ["refused services.web.pre_start.use_api_socket", "refused services.web.pre_start"]
     );
 }
@@ -978,10 +984,10 @@ fn invalid_probe_is_refused_at_the_offending_key() {
         let expected = format!("refused services.web.x-health{path}");
         assert_eq!(verdicts(json!({"x-health": value.clone()})), [expected], "{value}");
     }
-    let alone = json!({"network_mode": "none", "x-health": {"tcp": {"port": 1}}});
-    assert_eq!(verdicts(alone), ["refused services.web.x-health"]);
-    let alone = json!({"network_mode": "none", "x-health": {"exec": ["a"]}});
-    assert_eq!(verdicts(alone), [""; 0]);
+    let isolated = json!({"network_mode": "none", "x-health": {"tcp": {"port": 1}}});
+    assert_eq!(verdicts(isolated), ["refused services.web.x-health"]);
+    let isolated = json!({"network_mode": "none", "x-health": {"exec": ["a"]}});
+    assert_eq!(verdicts(isolated), [""; 0]);
 }
 
 fn with_job(job: Value) -> Translation {
@@ -1054,20 +1060,24 @@ fn gang_job_runs_its_replicas_together() {
     };
     assert_eq!(gang(json!(true)), Some(Gang { timeout_ms: None, port: 29_500 }));
     assert_eq!(gang(json!({})), gang(json!(true)));
-    let said = Some(Gang { timeout_ms: Some(600_000), port: 1234 });
-    assert_eq!(gang(json!({"timeout": "10m", "port": 1234})), said);
+    let expected = Some(Gang { timeout_ms: Some(600_000), port: 1234 });
+    assert_eq!(gang(json!({"timeout": "10m", "port": 1234})), expected);
     assert_eq!(gang(json!(false)), None);
-    let of = |mode: &str, gang: Value| verdicts(json!({"x-gang": gang, "deploy": {"mode": mode}}));
+    let verdicts_of =
+        |mode: &str, gang: Value| verdicts(json!({"x-gang": gang, "deploy": {"mode": mode}}));
     for (wrong, path) in [
         (json!("yes"), ""),
         (json!({"timeout": "soon"}), ".timeout"),
         (json!({"port": 0}), ".port"),
         (json!({"size": 3}), ".size"),
     ] {
-        assert_eq!(of("replicated-job", wrong), [format!("refused services.web.x-gang{path}")]);
+        assert_eq!(
+            verdicts_of("replicated-job", wrong),
+            [format!("refused services.web.x-gang{path}")]
+        );
     }
     for mode in ["replicated", "global", "global-job"] {
-        assert_eq!(of(mode, json!(true)), ["refused services.web.x-gang"], "{mode}");
+        assert_eq!(verdicts_of(mode, json!(true)), ["refused services.web.x-gang"], "{mode}");
     }
 }
 

@@ -110,13 +110,13 @@ fn keys_handled_by_the_loader_change_the_revision() {
         assert_eq!(with.notes, [], "`{key}`");
         assert_eq!(with.refusals, [], "`{key}`");
     }
-    let of = |text: &str| translated(text).revision.deployments;
+    let deployments_of = |text: &str| translated(text).revision.deployments;
     let web = ServiceName::new("web");
-    assert_eq!(of(cases[1].1)[&web].container.environment["FROM"], "file");
-    assert_eq!(of(cases[2].1)[&web].container.user.as_deref(), Some("root"));
-    assert_eq!(of(cases[3].1)[&web].container.labels["from"], "file");
-    assert!(!of(cases[4].1).contains_key(&web));
-    assert!(of(cases[0].1).contains_key(&ServiceName::new("base")));
+    assert_eq!(deployments_of(cases[1].1)[&web].container.environment["FROM"], "file");
+    assert_eq!(deployments_of(cases[2].1)[&web].container.user.as_deref(), Some("root"));
+    assert_eq!(deployments_of(cases[3].1)[&web].container.labels["from"], "file");
+    assert!(!deployments_of(cases[4].1).contains_key(&web));
+    assert!(deployments_of(cases[0].1).contains_key(&ServiceName::new("base")));
 }
 
 #[test]
@@ -139,14 +139,14 @@ fn every_row_matches_the_translation() {
             }
             AppliedBy::Loader | AppliedBy::Parts | AppliedBy::Informative | AppliedBy::Objects => {}
         }
-        let said = |translation: &Translation| {
+        let has_note = |translation: &Translation| {
             let notes = translation.notes.iter().chain(&translation.refusals);
             let mut notes = notes.filter(|note| note.reason == cell.reason);
             notes.any(|note| note.verdict == cell.verdict)
         };
         let is_done = cell.verdict == Verdict::Done;
-        assert_eq!(said(&with), !is_done, "`{}`: {:?}", row.key, with.notes);
-        assert!(!said(&without), "`{}` is noted when it is absent", row.key);
+        assert_eq!(has_note(&with), !is_done, "`{}`: {:?}", row.key, with.notes);
+        assert!(!has_note(&without), "`{}` is noted when it is absent", row.key);
         if cell.verdict != Verdict::Refused {
             assert_eq!(with.refusals, [], "`{}`", row.key);
         }

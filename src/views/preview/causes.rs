@@ -15,23 +15,25 @@ pub(super) struct Causes<'a> {
     state: &'a State,
     revision: &'a SealedRevision,
     /// Cache of the differences by earlier revision, as thousands of replicas may share one.
-    known: BTreeMap<&'a RevisionId, Vec<Difference>>,
+    cache: BTreeMap<&'a RevisionId, Vec<Difference>>,
 }
 
 impl<'a> Causes<'a> {
     pub(super) fn new(state: &'a State, revision: &'a SealedRevision) -> Self {
-        Self { state, revision, known: BTreeMap::new() }
+        Self { state, revision, cache: BTreeMap::new() }
     }
 
     /// Returns why a replica has to be replaced.
     pub(super) fn of(&mut self, then: &'a Assignment) -> String {
-        let all = self.known.entry(&then.revision).or_insert_with(|| {
+        let all = self.cache.entry(&then.revision).or_insert_with(|| {
             let from = self.state.revision(&self.revision.app, &then.revision);
             from.map(|from| differences(Some(from), self.revision)).unwrap_or_default()
         });
-        let own = all.iter().filter(|one| one.service.as_ref() == Some(&then.replica.service));
+        let own = all
+            .iter()
+            .filter(|difference| difference.service.as_ref() == Some(&then.replica.service));
         let keys: Vec<&str> =
-            own.map(|one| one.key.as_str()).filter(|key| !key.is_empty()).collect();
+            own.map(|difference| difference.key.as_str()).filter(|key| !key.is_empty()).collect();
         let named = keys.iter().take(NAMED_MAX).map(|key| format!("`{key}`"));
         let named = named.collect::<Vec<_>>().join(", ");
         match keys.len() {

@@ -14,9 +14,9 @@ use muster_model::{
 /// # Errors
 ///
 /// `User` when a newer muster submitted fields that this one does not know, since they would be lost.
-pub fn unseal(asked: &SealedRevision) -> Result<Revision, ApiError> {
-    asked.open().map_err(|error| {
-        let message = format!("cannot change app `{}` here: {error}", asked.app);
+pub fn unseal(sealed: &SealedRevision) -> Result<Revision, ApiError> {
+    sealed.open().map_err(|error| {
+        let message = format!("cannot change app `{}` here: {error}", sealed.app);
         ApiError::user(message).hint("upgrade muster on all hosts and try again")
     })
 }
@@ -58,78 +58,85 @@ impl<'a> SubmitOptions<'a> {
 /// `Conflict` when the app changed since the expected revision, `User` when there is no rollout to decide about.
 pub fn next_revision(
     state: &State,
-    mut asked: Revision,
-    wish: &SubmitOptions<'_>,
+    mut requested: Revision,
+    options: &SubmitOptions<'_>,
 ) -> Result<Option<Revision>, ApiError> {
-    let winner = state.winner(&asked.app);
-    if let Some(expected) = wish.expected
+    let winner = state.winner(&requested.app);
+    if let Some(expected) = options.expected
         && winner.is_none_or(|winner| winner.id() != expected)
     {
-        if winner.is_some_and(|winner| is_retry(winner, expected, &asked, wish)) {
+        if winner.is_some_and(|winner| is_retry(winner, expected, &requested, options)) {
             return Ok(None);
         }
         return Err(ApiError {
             kind: ErrorKind::Conflict,
-            message: format!("app `{}` was changed by somebody else in the meantime", asked.app),
+            message: format!(
+                "app `{}` was changed by somebody else in the meantime",
+                requested.app
+            ),
             hint: Some("review the current state with `muster plan`, then try again".to_owned()),
         });
     }
-    if asked.origin.host.as_str().is_empty() {
-        asked.origin.host = wish.host.clone();
+    if requested.origin.host.as_str().is_empty() {
+        requested.origin.host = options.host.clone();
     }
-    asked.origin.command = wish.command.to_owned();
-    asked.origin.at = wish.at;
-    asked.origin.by = wish.by.map(str::to_owned);
-    asked.origin.asked = wish.asked.filter(|asker| **asker != asked.origin.host).cloned();
+    requested.origin.command = options.command.to_owned();
+    requested.origin.at = options.at;
+    requested.origin.by = options.by.map(str::to_owned);
+    requested.origin.asked =
+        options.asked.filter(|asker| **asker != requested.origin.host).cloned();
     let Some(winner) = winner else {
-        if asked.intent != Intent::Run {
-            return Err(ApiError::unknown_app(&asked.app));
+        if requested.intent != Intent::Run {
+            return Err(ApiError::unknown_app(&requested.app));
         }
-        for rules in asked.deployments.values_mut().filter_map(|d| d.autoscale.as_mut()) {
+        for rules in requested.deployments.values_mut().filter_map(|d| d.autoscale.as_mut()) {
             rules.asked = rules.asked.map(|new| ManualReplicas { number: 1, ..new });
         }
-        for request in asked.deployments.values_mut().filter_map(|one| one.request.as_mut()) {
+        for request in
+            requested.deployments.values_mut().filter_map(|deployment| deployment.request.as_mut())
+        {
             request.number = 1;
         }
-        asked.sequence = 1;
-        asked.parents = Vec::new();
-        return Ok(Some(asked));
+        requested.sequence = 1;
+        requested.parents = Vec::new();
+        return Ok(Some(requested));
     };
-    carry_over_rollouts(state, winner, &mut asked, wish)?;
-    carry_over_scale(winner, &mut asked);
-    carry_over_requests(winner, &mut asked);
-    check_hold_support(state, winner, &asked)?;
-    let conflicts = state.conflicts(&asked.app);
-    asked.sequence = winner.sequence.saturating_add(1);
-    asked.parents = std::iter::once(winner.id().clone()).chain(conflicts.iter().cloned()).collect();
+    carry_over_rollouts(state, winner, &mut requested, options)?;
+    carry_over_scale(winner, &mut requested);
+    carry_over_requests(winner, &mut requested);
+    check_hold_support(state, winner, &requested)?;
+    let conflicts = state.conflicts(&requested.app);
+    requested.sequence = winner.sequence.saturating_add(1);
+    requested.parents =
+        std::iter::once(winner.id().clone()).chain(conflicts.iter().cloned()).collect();
     let same = Revision {
         sequence: winner.sequence,
         parents: winner.parents.clone(),
         origin: winner.origin.clone(),
-        ..asked.clone()
+        ..requested.clone()
     };
     // If files are mounted from the host, the same Compose file from another host is a change.
-    let moved = asked.origin.host != winner.origin.host
-        && asked.all_deployments().any(|(_, deployment)| deployment.has_binds());
+    let moved = requested.origin.host != winner.origin.host
+        && requested.all_deployments().any(|(_, deployment)| deployment.has_binds());
     // Fields of the winner that this version cannot read may differ.
     let same = winner.open().is_ok_and(|winner| winner == same);
-    let hands_over = wish.command == HANDOVER_COMMAND
-        && state.plan(&asked.app).is_some_and(|plan| !plan.behind_proxy.is_empty());
+    let hands_over = options.command == HANDOVER_COMMAND
+        && state.plan(&requested.app).is_some_and(|plan| !plan.behind_proxy.is_empty());
     if same && conflicts.is_empty() && !moved && !hands_over {
         return Ok(None);
     }
-    Ok(Some(asked))
+    Ok(Some(requested))
 }
 
 /// Returns true if the same request already turned `expected` into this Revision: a retry after a lost answer.
 fn is_retry(
     winner: &SealedRevision,
     expected: &RevisionId,
-    asked: &Revision,
-    wish: &SubmitOptions<'_>,
+    requested: &Revision,
+    options: &SubmitOptions<'_>,
 ) -> bool {
     let origin = &winner.origin;
-    let is_from_the_same = origin.command == wish.command && origin.by.as_deref() == wish.by;
+    let is_from_the_same = origin.command == options.command && origin.by.as_deref() == options.by;
     // Set by the coordinator, not by the request.
     let plain = |revision: &Revision| {
         let mut plain = Revision {
@@ -149,19 +156,19 @@ fn is_retry(
     };
     winner.parents.contains(expected)
         && is_from_the_same
-        && winner.open().is_ok_and(|winner| plain(&winner) == plain(asked))
+        && winner.open().is_ok_and(|winner| plain(&winner) == plain(requested))
 }
 
 /// Unchanged deployments keep their rollout and the decisions about it.
 fn carry_over_rollouts(
     state: &State,
     winner: &SealedRevision,
-    asked: &mut Revision,
-    wish: &SubmitOptions<'_>,
+    requested: &mut Revision,
+    options: &SubmitOptions<'_>,
 ) -> Result<(), ApiError> {
-    let plan = state.plan(&asked.app);
-    let hashes = asked.container_hashes();
-    for (service, deployment) in &mut asked.deployments {
+    let plan = state.plan(&requested.app);
+    let hashes = requested.container_hashes();
+    for (service, deployment) in &mut requested.deployments {
         let hash = &hashes[service];
         let before = winner.deployments.get(service);
         let before = before.filter(|_| winner.container_hash(service) == Some(hash));
@@ -173,22 +180,22 @@ fn carry_over_rollouts(
         deployment.order = before.and_then(|before| before.order);
         let rollout = plan.and_then(|plan| plan.rollouts.get(service));
         let rollout = rollout.filter(|r| r.spec_hash == *hash && r.attempt >= deployment.attempt);
-        if let Some(decided) = wish.order.filter(|decided| decided.service == *service) {
+        if let Some(decided) = options.order.filter(|decided| decided.service == *service) {
             let rollout = rollout.filter(|r| r.attempt == deployment.attempt);
             deployment.order = Some(decision(decided, rollout)?);
-        } else if wish.retry && rollout.is_some_and(|rollout| needs_retry(rollout.stage)) {
+        } else if options.retry && rollout.is_some_and(|rollout| needs_retry(rollout.stage)) {
             deployment.attempt = rollout.map_or(0, |rollout| rollout.attempt) + 1;
             deployment.order = None;
-        } else if wish.retry
+        } else if options.retry
             && (plan.is_some_and(|plan| has_failed(plan, service, hash))
-                || rollout.is_none() && is_out_of_restarts(state, &asked.app, service, hash))
+                || rollout.is_none() && is_out_of_restarts(state, &requested.app, service, hash))
         {
             deployment.attempt += 1;
         }
     }
-    match wish.order {
-        Some(decided) if !asked.deployments.contains_key(&decided.service) => {
-            let (app, service) = (&asked.app, &decided.service);
+    match options.order {
+        Some(decided) if !requested.deployments.contains_key(&decided.service) => {
+            let (app, service) = (&requested.app, &decided.service);
             Err(ApiError::user(format!("app `{app}` has no service `{service}`")))
         }
         Some(_) | None => Ok(()),
@@ -197,8 +204,8 @@ fn carry_over_rollouts(
 
 /// Keeps the manual replica count of an autoscaled service unless the submit has a newer one. Counts are numbered;
 /// 0 marks a new one without a number.
-fn carry_over_scale(winner: &SealedRevision, asked: &mut Revision) {
-    for (service, deployment) in &mut asked.deployments {
+fn carry_over_scale(winner: &SealedRevision, requested: &mut Revision) {
+    for (service, deployment) in &mut requested.deployments {
         let Some(rules) = &mut deployment.autoscale else { continue };
         let before = winner.deployments.get(service).and_then(|d| d.autoscale.as_ref());
         let before = before.and_then(|rules| rules.asked);
@@ -212,8 +219,8 @@ fn carry_over_scale(winner: &SealedRevision, asked: &mut Revision) {
 }
 
 /// Assigns numbers to new container requests. Services without a new request keep their last one.
-fn carry_over_requests(winner: &SealedRevision, asked: &mut Revision) {
-    for (service, deployment) in &mut asked.deployments {
+fn carry_over_requests(winner: &SealedRevision, requested: &mut Revision) {
+    for (service, deployment) in &mut requested.deployments {
         let before = winner.deployments.get(service).and_then(|before| before.request.clone());
         deployment.request = match deployment.request.take() {
             Some(new) if new.number == 0 => {
@@ -232,15 +239,17 @@ fn carry_over_requests(winner: &SealedRevision, asked: &mut Revision) {
 fn check_hold_support(
     state: &State,
     winner: &SealedRevision,
-    asked: &Revision,
+    requested: &Revision,
 ) -> Result<(), ApiError> {
     let is_new = |service: &ServiceName| {
-        let (before, now) = (winner.deployments.get(service), asked.deployments.get(service));
-        let wish = |one: Option<&Deployment>| one.map(|one| (one.held, one.request.clone()));
+        let (before, now) = (winner.deployments.get(service), requested.deployments.get(service));
+        let controls = |one: Option<&Deployment>| {
+            one.map(|deployment| (deployment.held, deployment.request.clone()))
+        };
         now.is_some_and(|now| now.held.is_some() || now.request.is_some())
-            && wish(before) != wish(now)
+            && controls(before) != controls(now)
     };
-    let assignments = state.plan(&asked.app).map(|plan| plan.assignments.as_slice());
+    let assignments = state.plan(&requested.app).map(|plan| plan.assignments.as_slice());
     let mut affected =
         assignments.unwrap_or_default().iter().filter(|a| is_new(&a.replica.service));
     let old = affected.find_map(|assignment| {
@@ -260,8 +269,8 @@ fn has_failed(plan: &Plan, service: &ServiceName, hash: &str) -> bool {
         GangStage::Failed | GangStage::TimedOut => true,
         GangStage::Waiting | GangStage::Running | GangStage::Done => false,
     });
-    let mut mine = plan.assignments.iter().filter(|a| a.replica.service == *service);
-    has_ended || mine.any(|a| a.failed && a.spec_hash == hash)
+    let mut assignments = plan.assignments.iter().filter(|a| a.replica.service == *service);
+    has_ended || assignments.any(|a| a.failed && a.spec_hash == hash)
 }
 
 /// Returns true if a replica has used up the attempts of its restart policy.

@@ -37,10 +37,10 @@ fn plain(me: &HostId) -> SubmitOptions<'_> {
 
 fn next(
     cluster: &Cluster,
-    asked: Revision,
-    wish: &SubmitOptions<'_>,
+    requested: Revision,
+    options: &SubmitOptions<'_>,
 ) -> Result<Option<Revision>, ApiError> {
-    next_revision(&cluster.state, asked, wish)
+    next_revision(&cluster.state, requested, options)
 }
 
 fn attempt(revision: &Revision) -> u32 {
@@ -89,7 +89,7 @@ fn web_with(change: impl FnOnce(&mut Deployment)) -> Revision {
 #[test]
 fn container_request_is_numbered_and_survives_later_changes() {
     let (mut cluster, me) = (Cluster::new(1), host(1));
-    let wish = plain(&me);
+    let options = plain(&me);
     cluster.submit(Revision { sequence: 1, ..web("a", 2) });
     cluster.settle();
     let restart = ContainerRequest { number: 0, action: ContainerAction::restart(None) };
@@ -97,11 +97,11 @@ fn container_request_is_numbered_and_survives_later_changes() {
     let number = |revision: &Revision| {
         revision.deployments[&"web".into()].request.as_ref().map(|request| request.number)
     };
-    let first = next(&cluster, again(), &wish).unwrap().unwrap();
+    let first = next(&cluster, again(), &options).unwrap().unwrap();
     assert_eq!(number(&first), Some(2));
     cluster.submit(first);
-    assert_eq!(next(&cluster, web("a", 2), &wish), Ok(None), "`up` changes nothing");
-    let second = next(&cluster, again(), &wish).unwrap().unwrap();
+    assert_eq!(next(&cluster, web("a", 2), &options), Ok(None), "`up` changes nothing");
+    let second = next(&cluster, again(), &options).unwrap().unwrap();
     assert_eq!(number(&second), Some(3), "each one counts");
 }
 
@@ -116,10 +116,10 @@ fn plan_shows_that_up_starts_a_stopped_service() {
     cluster.plan();
     let up = next(&cluster, web("a", 2), &plain(&me)).unwrap().unwrap();
     let changes = cluster.look(|view| changes_of(view, &up.clone().into()));
-    let told: Vec<(&str, &str)> =
-        changes.iter().map(|one| (one.subject.as_str(), one.reason.as_str())).collect();
+    let actual: Vec<(&str, &str)> =
+        changes.iter().map(|change| (change.subject.as_str(), change.reason.as_str())).collect();
     let reason = "it was stopped, and starts again";
-    assert_eq!(told, [("web/1", reason), ("web/2", reason)]);
+    assert_eq!(actual, [("web/1", reason), ("web/2", reason)]);
 }
 
 #[test]
@@ -135,15 +135,15 @@ fn older_host_cannot_stop_containers() {
 
 #[test]
 fn revision_records_its_author_and_host() {
-    let (cluster, me, elsewhere) = (rolled_back(), host(1), host(2));
-    let wish = SubmitOptions { by: Some("anna"), asked: Some(&elsewhere), ..plain(&me) };
-    let made = next(&cluster, web("c", 2), &wish);
-    let origin = made.unwrap().unwrap().origin;
+    let (cluster, me, other_host) = (rolled_back(), host(1), host(2));
+    let options = SubmitOptions { by: Some("anna"), asked: Some(&other_host), ..plain(&me) };
+    let created = next(&cluster, web("c", 2), &options);
+    let origin = created.unwrap().unwrap().origin;
     assert_eq!((origin.by.as_deref(), origin.asked), (Some("anna"), Some(host(2))));
     assert_eq!((origin.host, origin.at), (host(1), WallSeconds(7)));
-    let wish = SubmitOptions { asked: Some(&me), ..plain(&me) };
-    let made = next(&cluster, web("c", 2), &wish).unwrap().unwrap();
-    assert_eq!(made.origin.asked, None, "that is where its files are");
+    let options = SubmitOptions { asked: Some(&me), ..plain(&me) };
+    let created = next(&cluster, web("c", 2), &options).unwrap().unwrap();
+    assert_eq!(created.origin.asked, None, "that is where its files are");
 }
 
 #[test]
@@ -151,10 +151,10 @@ fn decision_requires_a_rollout_and_survives_unrelated_changes() {
     let decided = |order| RolloutDecision { service: "web".into(), order };
     let (me, promote) = (host(1), decided(RolloutOrder::Promote));
     let (plain, promoting) = (plain(&me), SubmitOptions { order: Some(&promote), ..plain(&me) });
-    let words = |result: Result<Option<Revision>, ApiError>| result.unwrap_err().message;
+    let error_message = |result: Result<Option<Revision>, ApiError>| result.unwrap_err().message;
     let cluster = rolled_back();
     let late = next(&cluster, web("b", 2), &promoting);
-    assert_eq!(words(late), "the update of service `web` is already being rolled back");
+    assert_eq!(error_message(late), "the update of service `web` is already being rolled back");
     let mut cluster = Cluster::new(1);
     let update = UpdatePolicy { failure_action: FailureAction::Pause, ..UpdatePolicy::default() };
     let with = |image: &str, replicas| {
@@ -165,10 +165,10 @@ fn decision_requires_a_rollout_and_survives_unrelated_changes() {
     cluster.submit(Revision { sequence: 1, ..with("a", 2) });
     cluster.settle();
     let none = next(&cluster, with("a", 2), &promoting);
-    assert_eq!(words(none), "service `web` is not being updated");
+    assert_eq!(error_message(none), "service `web` is not being updated");
     let unknown = RolloutDecision { service: "mail".into(), order: RolloutOrder::Abort };
     let unknown = next(&cluster, with("a", 2), &SubmitOptions { order: Some(&unknown), ..plain });
-    assert_eq!(words(unknown), format!("app `{}` has no service `mail`", app()));
+    assert_eq!(error_message(unknown), format!("app `{}` has no service `mail`", app()));
     cluster.submit(Revision { sequence: 2, ..with("b", 2) });
     cluster.plan().unwrap();
     cluster.report(|status| {
@@ -207,13 +207,13 @@ fn manual_scale_is_numbered_and_survives_an_update() {
         });
         revision
     };
-    let asked = |revision: &Revision| {
+    let manual_replicas = |revision: &Revision| {
         let rules = revision.deployments[&"web".into()].autoscale.as_ref();
-        rules.and_then(|rules| rules.asked).map(|asked| (asked.replicas, asked.number))
+        rules.and_then(|rules| rules.asked).map(|manual| (manual.replicas, manual.number))
     };
     let mut submit = |revision: Revision| {
         let next = next(&cluster, revision, &plain).expect("nothing is wrong with it");
-        let found = next.as_ref().map(asked);
+        let found = next.as_ref().map(manual_replicas);
         if let Some(next) = next {
             cluster.submit(next);
         }
@@ -236,9 +236,9 @@ fn preview_includes_deferred_removals() {
     cluster.submit(revision(1, &[("db", deployment("db:1", 1)), ("web", web)]));
     cluster.settle();
     cluster.report(|status| status.container = Some("c".to_owned()));
-    let shown = |asked: Revision| {
-        let changes = cluster.look(|view| changes_of(view, &asked.into()));
-        changes.into_iter().map(|one| (one.action, one.subject)).collect::<Vec<_>>()
+    let shown = |requested: Revision| {
+        let changes = cluster.look(|view| changes_of(view, &requested.into()));
+        changes.into_iter().map(|change| (change.action, change.subject)).collect::<Vec<_>>()
     };
     let gone = ["db/1", "web/1"].map(|subject| (Action::Remove, subject.to_owned()));
     for intent in [Intent::Remove, Intent::RemoveWithVolumes] {
@@ -254,21 +254,28 @@ fn retried_submit_does_not_conflict_with_itself() {
     let (mut cluster, me) = (Cluster::new(1), host(1));
     cluster.submit(Revision { sequence: 1, ..web("a", 2) });
     let seen = cluster.state.winner(&app()).unwrap().id().clone();
-    let wish = SubmitOptions { expected: Some(&seen), retry: true, ..plain(&me) };
-    let made = next(&cluster, web("b", 2), &wish).unwrap().unwrap();
-    cluster.submit(made);
-    assert_eq!(next(&cluster, web("b", 2), &wish), Ok(None));
-    let of = |wish: SubmitOptions<'_>, asked| next(&cluster, asked, &wish).unwrap_err().kind;
-    assert_eq!(of(wish, web("c", 2)), ErrorKind::Conflict);
-    assert_eq!(of(SubmitOptions { by: Some("anna"), ..wish }, web("b", 2)), ErrorKind::Conflict);
-    assert_eq!(of(SubmitOptions { command: "scale", ..wish }, web("b", 2)), ErrorKind::Conflict);
+    let options = SubmitOptions { expected: Some(&seen), retry: true, ..plain(&me) };
+    let created = next(&cluster, web("b", 2), &options).unwrap().unwrap();
+    cluster.submit(created);
+    assert_eq!(next(&cluster, web("b", 2), &options), Ok(None));
+    let error_kind =
+        |options: SubmitOptions<'_>, asked| next(&cluster, asked, &options).unwrap_err().kind;
+    assert_eq!(error_kind(options, web("c", 2)), ErrorKind::Conflict);
+    assert_eq!(
+        error_kind(SubmitOptions { by: Some("anna"), ..options }, web("b", 2)),
+        ErrorKind::Conflict
+    );
+    assert_eq!(
+        error_kind(SubmitOptions { command: "scale", ..options }, web("b", 2)),
+        ErrorKind::Conflict
+    );
 }
 
 #[test]
 fn replicas_that_only_get_new_secrets_are_reloaded() {
-    let asked = |secret: &str, signal: Option<&str>| {
-        let mut asked = web("a", 2);
-        let web = asked.deployments.get_mut(&"web".into()).unwrap();
+    let revision_with = |secret: &str, signal: Option<&str>| {
+        let mut requested = web("a", 2);
+        let web = requested.deployments.get_mut(&"web".into()).unwrap();
         web.reload = signal.map(str::to_owned);
         web.container.files = vec![FileSpec {
             target: "/run/secrets/key".to_owned(),
@@ -280,22 +287,22 @@ fn replicas_that_only_get_new_secrets_are_reloaded() {
             external: None,
             mount: None,
         }];
-        asked
+        requested
     };
     let mut cluster = Cluster::new(1);
-    cluster.submit(Revision { sequence: 1, ..asked("old", None) });
+    cluster.submit(Revision { sequence: 1, ..revision_with("old", None) });
     cluster.settle();
     let shown = |secret, signal| {
-        let next = SealedRevision::new(Revision { sequence: 2, ..asked(secret, signal) });
+        let next = SealedRevision::new(Revision { sequence: 2, ..revision_with(secret, signal) });
         let changes = cluster.look(|view| changes_of(view, &next)).into_iter();
         changes.map(|change| (change.action, change.reload, change.reason)).collect::<Vec<_>>()
     };
-    let what = "only its secrets or configs changed; it receives SIGHUP";
+    let reason = "only its secrets or configs changed; it receives SIGHUP";
     assert_eq!(
         shown("new", Some("SIGHUP")),
         [
-            (Action::Replace, true, what.to_owned()),
-            (Action::Replace, true, format!("{what} after other replicas")),
+            (Action::Replace, true, reason.to_owned()),
+            (Action::Replace, true, format!("{reason} after other replicas")),
         ]
     );
     assert!(shown("new", None).iter().all(|(_, reload, _)| !reload));
@@ -323,10 +330,10 @@ fn finished_run_is_kept_while_its_job_exists() {
         }
     });
     cluster.plan().expect("it is over");
-    let shown = |asked: Revision| {
-        let next = SealedRevision::new(Revision { sequence: 2, ..asked });
+    let shown = |requested: Revision| {
+        let next = SealedRevision::new(Revision { sequence: 2, ..requested });
         let changes = cluster.look(|view| changes_of(view, &next)).into_iter();
-        changes.map(|one| (one.action, one.subject)).collect::<Vec<_>>()
+        changes.map(|change| (change.action, change.subject)).collect::<Vec<_>>()
     };
     let job = |action| (action, "job tidy".to_owned());
     assert_eq!(shown(with("job:1", true)), []);

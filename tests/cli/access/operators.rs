@@ -86,9 +86,9 @@ impl Host {
 
     /// Starts its agent, once its port is free.
     pub(crate) fn start(&self) {
-        let begun = Instant::now();
+        let start = Instant::now();
         while let Err(error) = self.runtime.block_on(self.try_start()) {
-            assert!(begun.elapsed() < Duration::from_secs(30), "{error}");
+            assert!(start.elapsed() < Duration::from_secs(30), "{error}");
             std::thread::park_timeout(Duration::from_millis(10));
         }
     }
@@ -127,18 +127,18 @@ impl Host {
 
     /// Returns the invitation or token that a command prints.
     #[track_caller]
-    pub(crate) fn token(&self, message: &str) -> String {
-        let ended = self.succeeds(message);
+    pub(crate) fn token(&self, args: &str) -> String {
+        let ended = self.succeeds(args);
         ended.stdout.trim().to_owned()
     }
 
-    /// Returns the action and result of each audit entry for `who`.
-    fn audit_entries(&self, who: &str) -> Vec<(String, String)> {
+    /// Returns the action and result of each audit entry for `actor`.
+    fn audit_entries(&self, actor: &str) -> Vec<(String, String)> {
         let log = self.json("audit --json");
         let entries = log["entries"].as_array().unwrap().iter();
         let text = |value: &serde_json::Value| value.as_str().unwrap().to_owned();
-        let of = entries.filter(|one| text(&one["who"]).split(' ').next() == Some(who));
-        of.map(|one| (text(&one["what"]), text(&one["result"]))).collect()
+        let matching = entries.filter(|value| text(&value["who"]).split(' ').next() == Some(actor));
+        matching.map(|value| (text(&value["what"]), text(&value["result"]))).collect()
     }
 }
 
@@ -166,15 +166,15 @@ pub(crate) fn laptop() -> Sandbox {
 }
 
 #[track_caller]
-pub(crate) fn assert_ok(ended: &Ended) {
-    assert_eq!(ended.code, 0, "{}\n{}", ended.stdout, ended.stderr);
+pub(crate) fn assert_ok(output: &Ended) {
+    assert_eq!(output.code, 0, "{}\n{}", output.stdout, output.stderr);
 }
 
 #[track_caller]
-pub(crate) fn assert_refused(ended: &Ended, code: i32, message: &str) {
-    assert_eq!(ended.code, code, "{}\n{}", ended.stdout, ended.stderr);
-    assert!(ended.stderr.contains(message), "{}", ended.stderr);
-    assert!(ended.stderr.contains("hint: "), "{}", ended.stderr);
+pub(crate) fn assert_refused(output: &Ended, code: i32, message: &str) {
+    assert_eq!(output.code, code, "{}\n{}", output.stdout, output.stderr);
+    assert!(output.stderr.contains(message), "{}", output.stderr);
+    assert!(output.stderr.contains("hint: "), "{}", output.stderr);
 }
 
 #[test]
@@ -215,9 +215,9 @@ fn check_key_permissions(laptop: &Sandbox) {
 
 fn check_agent_selection(laptop: &Sandbox) {
     let socket = "using the agent on `/run/muster.sock` and no context";
-    let ended = laptop.run("context ls");
-    assert!(ended.stdout.contains("lab ") && !ended.stdout.contains('*'), "{}", ended.stdout);
-    assert!(ended.stderr.contains(socket), "{}", ended.stderr);
+    let output = laptop.run("context ls");
+    assert!(output.stdout.contains("lab ") && !output.stdout.contains('*'), "{}", output.stdout);
+    assert!(output.stderr.contains(socket), "{}", output.stderr);
     check(&laptop.run("--context lab nodes -q"), 0, "one\n", "");
     // Each command must release its connection slot on the host, which has fewer slots than this.
     for _ in 0..20 {
@@ -226,8 +226,8 @@ fn check_agent_selection(laptop: &Sandbox) {
     laptop.refuses("--context elsewhere nodes", "context `elsewhere`: no context");
     laptop.refuses("context use elsewhere", "no context `elsewhere`");
     laptop.succeeds("context use lab");
-    let ended = laptop.run("context ls");
-    assert!(ended.stdout.contains("lab *"), "{}", ended.stdout);
+    let output = laptop.run("context ls");
+    assert!(output.stdout.contains("lab *"), "{}", output.stdout);
     check(&laptop.run("nodes -q"), 0, "one\n", "");
     let shown = laptop.run("context show --json");
     let shown: serde_json::Value = serde_json::from_str(&shown.stdout).unwrap();
@@ -238,16 +238,16 @@ fn check_agent_selection(laptop: &Sandbox) {
 }
 
 fn check_remote_up(laptop: &Sandbox) {
-    let ended = laptop.run("up --no-monitor");
-    ended.assert_exit(0, "app `shop` is up after");
-    assert!(!ended.stderr.contains("started an agent"), "{}", ended.stderr);
-    let ended = laptop.run("ps -q");
-    check(&ended, 0, "api/1\nweb/1\nweb/2\n", "");
-    let ended = laptop.run("logs web --no-log-prefix");
-    check(&ended, 0, "served\nserved\n", "");
+    let output = laptop.run("up --no-monitor");
+    output.assert_exit(0, "app `shop` is up after");
+    assert!(!output.stderr.contains("started an agent"), "{}", output.stderr);
+    let output = laptop.run("ps -q");
+    check(&output, 0, "api/1\nweb/1\nweb/2\n", "");
+    let output = laptop.run("logs web --no-log-prefix");
+    check(&output, 0, "served\nserved\n", "");
     check(&laptop.run("ls -q"), 0, "shop\n", "");
-    let ended = laptop.run("events");
-    assert!(ended.stdout.contains("app `shop` has revision 1"), "{}", ended.stdout);
+    let output = laptop.run("events");
+    assert!(output.stdout.contains("app `shop` has revision 1"), "{}", output.stdout);
     laptop.succeeds("scale web=3");
     assert_eq!(laptop.run("ps -q web").stdout, "web/1\nweb/2\nweb/3\n");
     assert_eq!(laptop.run("plan").code, 2, "the file says two");
@@ -262,9 +262,9 @@ fn check_local_only_commands(laptop: &Sandbox) {
     laptop.refuses("join muster-x", "only available on the host itself");
     laptop.write("bound.yaml", "services:\n  web:\n    image: nginx:1.27\n    volumes: [./x:/x]\n");
     laptop.write("x", "");
-    let ended = laptop.run("-f bound.yaml up");
+    let output = laptop.run("-f bound.yaml up");
     let why = "`services.web.volumes` at bound.yaml:4 cannot be run: no host has the file `./x`";
-    assert_refused(&ended, 1, why);
+    assert_refused(&output, 1, why);
     laptop.refuses("operator rm anna", "an operator cannot remove itself");
 }
 
@@ -303,13 +303,13 @@ fn check_operator_removal(host: &Host, laptop: &Sandbox) {
         laptop.command("events -f").stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(follow.stdout.take().unwrap()).lines();
     lines.next().unwrap().unwrap();
-    let begun = Instant::now();
+    let start = Instant::now();
     host.succeeds("operator rm anna");
     // Its output ends when it exits.
     assert!(lines.all(|line| line.is_ok()));
-    let ended = laptop.end_of(follow);
-    assert!(begun.elapsed() < Duration::from_secs(5), "{:?}", begun.elapsed());
-    assert_ne!(ended.code, 0, "{}", ended.stderr);
+    let output = laptop.end_of(follow);
+    assert!(start.elapsed() < Duration::from_secs(5), "{:?}", start.elapsed());
+    assert_ne!(output.code, 0, "{}", output.stderr);
     let out = "context `lab`: this operator was removed from the cluster";
     for command in ["ps", "up", "operator ls"] {
         laptop.refuses(command, out);

@@ -119,8 +119,8 @@ fn grants_and_revocations_apply_immediately() {
         anna.succeeds("project revoke shop ben");
         ben.refuses("ps", "has no role in project `shop`");
         for stream in [logs, shell] {
-            let ended = ben.end_of(stream);
-            assert!(ended.stderr.contains("has no role in project `shop`"), "{ended:?}");
+            let output = ben.end_of(stream);
+            assert!(output.stderr.contains("has no role in project `shop`"), "{output:?}");
         }
 
         anna.succeeds("down");

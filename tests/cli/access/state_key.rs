@@ -27,14 +27,14 @@ fn missing_state_key_gives_a_hint() {
     sandbox.end_of(sandbox.isolated("up").spawn().unwrap());
     let key = sandbox.project().with_file_name("data.key");
     std::fs::remove_file(&key).unwrap();
-    let ended = sandbox.end_of(sandbox.isolated("agent").spawn().unwrap());
-    assert_eq!(ended.code, 3, "{}", ended.stderr);
+    let output = sandbox.end_of(sandbox.isolated("agent").spawn().unwrap());
+    assert_eq!(output.code, 3, "{}", output.stderr);
     let error = "error: cannot read the state of this host: the state in `[DIR]/data` is \
                  encrypted, but its key file `[DIR]/data.key` does not exist\n\x20 hint: restore \
                  the key file, or pass its path with `--state-key`; if the key is lost, move \
                  `[DIR]/data` away and start the agent, then join again or run `muster cluster \
                  restore`\n";
-    assert!(ended.stderr.ends_with(error), "{}", ended.stderr);
+    assert!(output.stderr.ends_with(error), "{}", output.stderr);
     assert!(!key.exists());
 }
 

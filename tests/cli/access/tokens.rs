@@ -10,25 +10,25 @@ use crate::harness::{Ended, Sandbox, check, isolated, wait_until};
 const CREATOR_REMOVED: &str = "the person who created it was removed";
 
 fn two_hosts() -> (Host, Host) {
-    let (one, two) = (Host::at(7400), Host::at(7401));
-    one.succeeds("init --name one --advertise 127.0.0.1:7400");
-    two.join(&one, "--name two --advertise 127.0.0.1:7401");
-    wait_until("both hosts", || one.run("nodes -q").stdout == "one\ntwo\n");
-    (one, two)
+    let (host, two) = (Host::at(7400), Host::at(7401));
+    host.succeeds("init --name one --advertise 127.0.0.1:7400");
+    two.join(&host, "--name two --advertise 127.0.0.1:7401");
+    wait_until("both hosts", || host.run("nodes -q").stdout == "one\ntwo\n");
+    (host, two)
 }
 
 /// Returns the laptop of a person whom a host has admitted.
-fn admit(host: &Host, person: &str) -> Sandbox {
-    let (laptop, invitation) = (laptop(), host.token(&format!("operator create {person}")));
+fn admit(host: &Host, user: &str) -> Sandbox {
+    let (laptop, invitation) = (laptop(), host.token(&format!("operator create {user}")));
     laptop.succeeds(&format!("context add lab {invitation}"));
     laptop.succeeds("context use lab");
     laptop
 }
 
 #[track_caller]
-fn secret(ended: &Ended) -> String {
-    assert_ok(ended);
-    ended.stdout.trim().to_owned()
+fn secret(output: &Ended) -> String {
+    assert_ok(output);
+    output.stdout.trim().to_owned()
 }
 
 fn accept(invitation: &str) -> Ended {
@@ -67,10 +67,10 @@ fn tokens_expire_with_their_creator_even_if_the_name_is_reused() {
 #[test]
 fn tokens_of_all_hosts_are_listed_and_revoked() {
     isolated(|| {
-        let (one, two) = two_hosts();
-        let viewer = admit(&one, "vera --role viewer");
-        let member = admit(&one, "max --role member");
-        let token = one.token("token create --reusable 3");
+        let (host, two) = two_hosts();
+        let viewer = admit(&host, "vera --role viewer");
+        let member = admit(&host, "max --role member");
+        let token = host.token("token create --reusable 3");
         let invitation = two.token("operator create anna --role viewer");
 
         let mut listed: Value =
@@ -85,25 +85,25 @@ fn tokens_of_all_hosts_are_listed_and_revoked() {
              "expires": null, "created_by": "local", "host": "two"},
         ]);
         assert_eq!(listed, expected);
-        let table = one.run("token ls").stdout;
+        let table = host.run("token ls").stdout;
         assert!(table.contains("3 hosts") && table.contains("anna (viewer)"), "{table}");
         // The harness masks ids.
-        let ids = String::from_utf8(one.sandbox.command("token ls -q").output().unwrap().stdout);
+        let ids = String::from_utf8(host.sandbox.command("token ls -q").output().unwrap().stdout);
         let remove = format!("token rm {}", ids.unwrap().lines().last().unwrap());
         member.refuses("token ls", "permission denied");
         viewer.refuses(&remove, "permission denied");
-        one.refuses("token rm anna", "invalid token id");
-        one.refuses("token rm 0123456789ab", "no token");
+        host.refuses("token rm anna", "invalid token id");
+        host.refuses("token rm 0123456789ab", "no token");
 
-        check(&one.run(&remove), 0, "", "revoked invitation `[ID]` for `anna` on host `two`\n");
+        check(&host.run(&remove), 0, "", "revoked invitation `[ID]` for `anna` on host `two`\n");
         assert_eq!(two.json(&format!("token rm {token} --json"))["host"], "one");
-        check(&one.run("token ls -q"), 0, "", "");
+        check(&host.run("token ls -q"), 0, "", "");
         assert_refused(&join(&token), 1, "this token was revoked");
 
         let unreachable = two.token("token create");
         two.stop();
-        let ended = one.run(&format!("token rm {unreachable}"));
-        assert!(ended.code != 0 && ended.stderr.contains("it may be on `two`"), "{ended:?}");
+        let output = host.run(&format!("token rm {unreachable}"));
+        assert!(output.code != 0 && output.stderr.contains("it may be on `two`"), "{output:?}");
         two.start();
         assert_refused(&accept(&invitation), 1, "this token was revoked");
     });
@@ -112,26 +112,26 @@ fn tokens_of_all_hosts_are_listed_and_revoked() {
 #[test]
 fn host_rejects_tokens_revoked_while_it_was_offline() {
     isolated(|| {
-        let (one, two) = two_hosts();
+        let (host, two) = two_hosts();
         let bob = admit(&two, "bob");
         let invitation = secret(&bob.run("operator create bob2"));
         let of_the_host = two.token("operator create carl");
         two.stop();
-        one.succeeds("operator rm bob");
-        one.stop();
+        host.succeeds("operator rm bob");
+        host.stop();
         two.start();
         assert_refused(&accept(&invitation), 1, "reaches no other host");
         assert_ok(&accept(&two.token("operator create dora")));
 
         two.stop();
-        one.start();
+        host.start();
         two.start();
         // Refused for one of two reasons, depending on whether the hosts have met yet.
         assert_eq!(accept(&invitation).code, 1);
         wait_until("the reason", || accept(&invitation).stderr.contains(CREATOR_REMOVED));
 
         two.stop();
-        one.succeeds("node rm two --force");
+        host.succeeds("node rm two --force");
         two.start();
         assert_ne!(accept(&of_the_host).code, 0);
     });

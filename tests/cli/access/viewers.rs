@@ -29,8 +29,8 @@ secrets:
 "#;
 
 /// Returns the exit code and the output of a command, with its ids.
-fn output(machine: &Sandbox, token: &str, message: &str) -> (Option<i32>, String) {
-    let output = machine.command(message).env("TOKEN", token).output().unwrap();
+fn output(machine: &Sandbox, token: &str, args: &str) -> (Option<i32>, String) {
+    let output = machine.command(args).env("TOKEN", token).output().unwrap();
     (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
 }
 
@@ -51,8 +51,8 @@ fn viewer_learns_nothing_that_depends_on_a_secret() {
         let client = muster::api::client::Client::new(host.sandbox.socket());
         let mut revisions: Vec<SealedRevision> = Vec::new();
         for token in ["private1", "private2"] {
-            let (code, said) = output(&host.sandbox, token, "up -d");
-            assert_eq!(code, Some(0), "{said}");
+            let (code, text) = output(&host.sandbox, token, "up -d");
+            assert_eq!(code, Some(0), "{text}");
             revisions.push(host.runtime.block_on(client.revision(&"shop".into())).unwrap());
         }
         assert!(output(&host.sandbox, "", "diff 1 2").1.contains("Bearer private2"));
@@ -74,9 +74,9 @@ fn viewer_learns_nothing_that_depends_on_a_secret() {
             for command in
                 commands.into_iter().chain((viewer.project() == ben.project()).then_some("audit"))
             {
-                let (code, said) = output(viewer, "whatever", &format!("{command} --json"));
-                let has_id = revisions.iter().any(|one| said.contains(one.id().short()));
-                assert!(code == Some(0) && !has_id && !said.contains("private"), "{said}");
+                let (code, text) = output(viewer, "whatever", &format!("{command} --json"));
+                let has_id = revisions.iter().any(|revision| text.contains(revision.id().short()));
+                assert!(code == Some(0) && !has_id && !text.contains("private"), "{text}");
             }
             viewer.refuses(&format!("diff 1 {}", revisions[1].id().short()), "no revision");
             let history: serde_json::Value =

@@ -54,9 +54,9 @@ fn nothing_changes_without_a_confirmation() {
 #[test]
 fn adopted_app_is_removed_if_it_fails_to_start() {
     let cluster = cluster("broken");
-    let ended = cluster.run("adopt -y");
+    let output = cluster.run("adopt -y");
     let why = "error: cannot take over project `shop`: `web` does not start";
-    ended.assert_exit(1, why);
+    output.assert_exit(1, why);
     let state = cluster.agent.state();
     assert_eq!(state.submitted.last().map(|last| last.revision.intent), Some(Intent::Remove));
 }

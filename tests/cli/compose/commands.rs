@@ -44,13 +44,13 @@ fn every_compose_option_is_supported_or_rejected_with_a_reason() {
             continue;
         }
         let mut arguments = found.get_arguments();
-        let has_long = arguments.any(|one| {
-            let mut aliases = one.get_all_aliases().unwrap_or_default().into_iter();
-            one.get_long() == Some(long) || aliases.any(|alias| alias == long)
+        let has_long = arguments.any(|arg| {
+            let mut aliases = arg.get_all_aliases().unwrap_or_default().into_iter();
+            arg.get_long() == Some(long) || aliases.any(|alias| alias == long)
         });
         let has_short = short
             .chars()
-            .all(|short| found.get_arguments().any(|one| one.get_short() == Some(short)));
+            .all(|short| found.get_arguments().any(|arg| arg.get_short() == Some(short)));
         if !has_long {
             unknown.push(format!("{command} --{long}"));
         }
@@ -95,14 +95,15 @@ fn services(cluster: &Cluster) -> BTreeMap<ServiceName, Deployment> {
 
 fn hold_states(cluster: &Cluster) -> Vec<(String, Option<Held>)> {
     let all = services(cluster).into_iter();
-    all.map(|(name, one)| (name.to_string(), one.held.map(|hold| hold.state))).collect()
+    all.map(|(name, deployment)| (name.to_string(), deployment.held.map(|hold| hold.state)))
+        .collect()
 }
 
 #[test]
 fn services_are_stopped_paused_removed_and_started() {
     let cluster = up(SHOP);
     let stopped = Some(Held::Stopped);
-    for (message, db, web, said) in [
+    for (message, db, web, expected_text) in [
         ("stop web", None, stopped, "stopped `web` after [TIME] s"),
         ("stop -t 5", stopped, stopped, "stopped `db`, `web` after [TIME] s"),
         ("start db", None, stopped, "started `db` after [TIME] s"),
@@ -115,7 +116,7 @@ fn services_are_stopped_paused_removed_and_started() {
         ("up -d --wait", None, None, "app `shop` is up after [TIME] s"),
     ] {
         let ended = cluster.succeeds(message);
-        assert!(ended.stderr.trim_end().ends_with(said), "{message}: {}", ended.stderr);
+        assert!(ended.stderr.trim_end().ends_with(expected_text), "{message}: {}", ended.stderr);
         let expected = [("db".to_owned(), db), ("web".to_owned(), web)];
         assert_eq!(hold_states(&cluster), expected, "{message}");
     }
@@ -262,9 +263,9 @@ fn wait_returns_the_container_exit_code() {
 fn option_without_an_equivalent_is_explained() {
     let cluster = up(SHOP);
     let ignored = cluster.succeeds("--ansi never --parallel 4 up --remove-orphans");
-    let told = "ignoring `--parallel`: each host limits its own operations\n";
+    let expected = "ignoring `--parallel`: each host limits its own operations\n";
     assert!(
-        ignored.stderr.starts_with(told) && !ignored.stderr.contains("orphans"),
+        ignored.stderr.starts_with(expected) && !ignored.stderr.contains("orphans"),
         "{}",
         ignored.stderr
     );

@@ -33,20 +33,20 @@ fn shop() -> Sandbox {
 }
 
 #[track_caller]
-fn json_of(sandbox: &Sandbox, message: &str) -> Value {
-    let ended = sandbox.run(message);
-    assert_eq!((ended.code, ended.stderr.as_str()), (0, ""), "{message}");
-    serde_json::from_str(&ended.stdout).expect("it is JSON")
+fn json_of(sandbox: &Sandbox, args: &str) -> Value {
+    let output = sandbox.run(args);
+    assert_eq!((output.code, output.stderr.as_str()), (0, ""), "{args}");
+    serde_json::from_str(&output.stdout).expect("it is JSON")
 }
 
 #[test]
 fn config_prints_the_resolved_file() {
     let sandbox = shop();
     for message in ["config", "config --format yaml"] {
-        let ended = sandbox.run(message);
-        assert_eq!((ended.code, ended.stderr.as_str()), (0, ""));
-        assert!(ended.stdout.starts_with("name: shop\n"), "{}", ended.stdout);
-        assert!(ended.stdout.contains("published: \"8080\""), "{}", ended.stdout);
+        let output = sandbox.run(message);
+        assert_eq!((output.code, output.stderr.as_str()), (0, ""));
+        assert!(output.stdout.starts_with("name: shop\n"), "{}", output.stdout);
+        assert!(output.stdout.contains("published: \"8080\""), "{}", output.stdout);
     }
     for message in ["config --format json", "config --json"] {
         let json = json_of(&sandbox, message);
@@ -77,9 +77,9 @@ fn output_can_go_to_a_file() {
     assert!(text.starts_with("name: shop\n") && text.ends_with('\n'), "{text}");
     let text = std::fs::read_to_string(sandbox.project().join("out.json")).unwrap();
     assert_eq!(serde_json::from_str::<Value>(&text).unwrap()["name"], "shop");
-    let ended = sandbox.run("config -o nowhere/out.yaml");
-    assert_eq!((ended.code, ended.stdout.as_str()), (1, ""));
-    assert!(ended.stderr.contains("cannot write `nowhere/out.yaml`"), "{}", ended.stderr);
+    let output = sandbox.run("config -o nowhere/out.yaml");
+    assert_eq!((output.code, output.stdout.as_str()), (1, ""));
+    assert!(output.stderr.contains("cannot write `nowhere/out.yaml`"), "{}", output.stderr);
 }
 
 #[test]
@@ -133,15 +133,15 @@ LEVEL               false               info
 fn environment_lists_interpolation_values() {
     let sandbox = Sandbox::with_file(SHOP);
     sandbox.write(".env", "FROM_DOT_ENV=1\n");
-    let ended = sandbox.run("config --environment --no-env-resolution");
-    assert_eq!((ended.code, ended.stderr.as_str()), (1, ended.stderr.as_str()));
+    let output = sandbox.run("config --environment --no-env-resolution");
+    assert_eq!((output.code, output.stderr.as_str()), (1, output.stderr.as_str()));
     let mut sandbox = shop();
     sandbox.write(".env", "FROM_DOT_ENV=1\nKEY=lost\n");
     sandbox.set("COMPOSE_PROJECT_NAME", "mall");
-    let ended = sandbox.run("config --environment");
-    assert_eq!((ended.code, ended.stderr.as_str()), (0, ""));
+    let output = sandbox.run("config --environment");
+    assert_eq!((output.code, output.stderr.as_str()), (0, ""));
     for line in ["FROM_DOT_ENV=1", "KEY=k", "COMPOSE_PROJECT_NAME=mall", "PWD=[DIR]/shop"] {
-        assert!(ended.stdout.lines().any(|it| it == line), "{line}: {}", ended.stdout);
+        assert!(output.stdout.lines().any(|found| found == line), "{line}: {}", output.stdout);
     }
 }
 
@@ -248,9 +248,9 @@ error: no service `apl`
 #[test]
 fn digest_options_are_rejected() {
     for option in ["--resolve-image-digests", "--lock-image-digests"] {
-        let ended = shop().run(&format!("config {option}"));
-        assert_eq!((ended.code, ended.stdout.as_str()), (1, ""));
-        assert!(ended.stderr.contains("it needs a registry"), "{}", ended.stderr);
+        let output = shop().run(&format!("config {option}"));
+        assert_eq!((output.code, output.stdout.as_str()), (1, ""));
+        assert!(output.stderr.contains("it needs a registry"), "{}", output.stderr);
     }
 }
 

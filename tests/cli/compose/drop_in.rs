@@ -16,19 +16,20 @@ volumes: {data: {}}
 ";
 
 /// Runs a command under another name.
-fn run(sandbox: &Sandbox, name: &str, message: &str) -> Ended {
-    let child = sandbox.command(message).arg0(name).spawn().unwrap();
+fn run(sandbox: &Sandbox, name: &str, args: &str) -> Ended {
+    let child = sandbox.command(args).arg0(name).spawn().unwrap();
     sandbox.end_of(child)
 }
 
-fn compose(cluster: &Cluster, message: &str) -> Ended {
-    run(&cluster.sandbox, "/usr/bin/docker-compose", message)
+fn compose(cluster: &Cluster, args: &str) -> Ended {
+    run(&cluster.sandbox, "/usr/bin/docker-compose", args)
 }
 
 /// Returns the services of the last revision, and whether they are stopped or paused.
 fn hold_states(cluster: &Cluster) -> Vec<(String, Option<Held>)> {
     let all = last_revision(cluster).deployments.into_iter();
-    all.map(|(name, one)| (name.to_string(), one.held.map(|hold| hold.state))).collect()
+    all.map(|(name, deployment)| (name.to_string(), deployment.held.map(|hold| hold.state)))
+        .collect()
 }
 
 #[test]
@@ -39,9 +40,9 @@ fn installers_find_a_version_that_they_accept() {
     let json = "{\n  \"version\": \"5.5.1\"\n}\n";
     check(&run(&sandbox, "docker-compose", "version --format json"), 0, json, "");
     for message in ["--version", "-v"] {
-        let ended = run(&sandbox, "docker-compose", message);
-        assert_eq!(ended.code, 0, "{}", ended.stderr);
-        assert!(ended.stdout.starts_with("Docker Compose version v5.5.1 ("), "{}", ended.stdout);
+        let output = run(&sandbox, "docker-compose", message);
+        assert_eq!(output.code, 0, "{}", output.stderr);
+        assert!(output.stdout.starts_with("Docker Compose version v5.5.1 ("), "{}", output.stdout);
     }
     let own = sandbox.run("version --short").stdout;
     assert_eq!(own.trim(), env!("CARGO_PKG_VERSION"));
@@ -72,8 +73,8 @@ fn docker_cli_finds_the_plugin() {
     let metadata: serde_json::Value = serde_json::from_str(&metadata.stdout).unwrap();
     assert_eq!(metadata["SchemaVersion"], "0.1.0");
     assert!(metadata["Vendor"].is_string() && metadata["Version"].is_string(), "{metadata}");
-    let ended = plugin("--log-level warn muster up -d");
-    assert_eq!(ended.code, 0, "{}", ended.stderr);
+    let output = plugin("--log-level warn muster up -d");
+    assert_eq!(output.code, 0, "{}", output.stderr);
     check(&plugin("muster ps -q web"), 0, "shop-web-1\n", "");
     plugin("--context far muster ps").assert_exit(2, "docker muster --context NAME");
 }
@@ -92,10 +93,10 @@ shop-web-1   server:1   web       beta   About a minute ago   Up About a minute
 ";
     check(&compose(&cluster, "ps"), 0, table, "");
     check(&compose(&cluster, "top web"), 0, "web-1\n\n", "");
-    let asked = cluster.agent.state().executed.last().cloned().unwrap();
-    assert_eq!(asked.hook.command[..2], ["sh", "-c"]);
-    let ended = compose(&cluster, "export -o files.tar web");
-    assert_eq!(ended.code, 0, "{}", ended.stderr);
+    let request = cluster.agent.state().executed.last().cloned().unwrap();
+    assert_eq!(request.hook.command[..2], ["sh", "-c"]);
+    let output = compose(&cluster, "export -o files.tar web");
+    assert_eq!(output.code, 0, "{}", output.stderr);
     assert!(cluster.sandbox.project().join("files.tar").metadata().unwrap().len() >= 1024);
     assert_eq!(compose(&cluster, "down --timeout 3").code, 0);
     let state = cluster.agent.state();
@@ -106,8 +107,8 @@ shop-web-1   server:1   web       beta   About a minute ago   Up About a minute
 #[test]
 fn command_runs_before_the_app_is_up() {
     let cluster = Cluster::new(SHOP);
-    let ended = compose(&cluster, "run --rm -T -v data:/seen:ro -v ./src:/src web exit 4");
-    assert_eq!(ended.code, 4, "{}", ended.stderr);
+    let output = compose(&cluster, "run --rm -T -v data:/seen:ro -v ./src:/src web exit 4");
+    assert_eq!(output.code, 4, "{}", output.stderr);
     assert_eq!(
         hold_states(&cluster),
         [("db".to_owned(), None), ("web".to_owned(), Some(Held::Stopped))]
@@ -142,28 +143,28 @@ fn run_container_can_be_found_and_reached() {
     assert!(extras.service_ports && extras.use_aliases);
     let unnamed = compose(&cluster, "run -d web");
     assert!(unnamed.stdout.starts_with("shop-web-run-"), "{}", unnamed.stdout);
-    for (message, said) in [
+    for (message, expected) in [
         ("run --publish 80 web", "it has to name one port to publish"),
         ("run --name=-a web", "invalid container name `-a`"),
     ] {
-        let ended = compose(&cluster, message);
-        assert_eq!(ended.code, 1, "{message}");
-        assert!(ended.stderr.contains(said), "{message}: {}", ended.stderr);
+        let output = compose(&cluster, message);
+        assert_eq!(output.code, 1, "{message}");
+        assert!(output.stderr.contains(expected), "{message}: {}", output.stderr);
     }
 }
 
 #[track_caller]
-fn check_run(ended: &Ended, stdout: &str) {
-    assert_eq!((ended.code, ended.stdout.as_str()), (0, stdout), "{}", ended.stderr);
+fn check_run(output: &Ended, stdout: &str) {
+    assert_eq!((output.code, output.stdout.as_str()), (0, stdout), "{}", output.stderr);
 }
 
 #[test]
 fn missing_command_prints_help() {
     let sandbox = Sandbox::new();
     for message in ["", "--ansi=never"] {
-        let ended = run(&sandbox, "docker-compose", message);
-        assert_eq!((ended.code, ended.stderr.as_str()), (0, ""), "{message}");
-        assert!(ended.stdout.contains("Usage:"), "{}", ended.stdout);
+        let output = run(&sandbox, "docker-compose", message);
+        assert_eq!((output.code, output.stderr.as_str()), (0, ""), "{message}");
+        assert!(output.stdout.contains("Usage:"), "{}", output.stdout);
     }
     assert_eq!(run(&sandbox, "muster", "").code, 2);
 }
@@ -171,8 +172,8 @@ fn missing_command_prints_help() {
 #[test]
 fn boolean_flags_accept_values() {
     let cluster = Cluster::new(SHOP);
-    let ended = compose(&cluster, "up --watch=false --detach=true --quiet-pull=false");
-    assert_eq!(ended.code, 0, "{}", ended.stderr);
+    let output = compose(&cluster, "up --watch=false --detach=true --quiet-pull=false");
+    assert_eq!(output.code, 0, "{}", output.stderr);
     check(&compose(&cluster, "ps --quiet=true --all=false web"), 0, "shop-web-1\n", "");
     let wrong = compose(&cluster, "ps --all=maybe");
     assert_eq!(wrong.code, 2, "{}", wrong.stderr);
@@ -190,13 +191,13 @@ fn run_can_override_service_settings() {
     assert_eq!(variables.collect::<Vec<_>>(), ["A=own", "B=two words"]);
     let (cap_add, cap_drop) = (vec!["SYS_PTRACE".to_owned()], vec!["ALL".to_owned()]);
     assert_eq!(started.extras, Extras { cap_add, cap_drop, ..Extras::default() });
-    for (message, said) in [
+    for (message, expected) in [
         ("run --volume data:relative web", "invalid mount `data:relative`"),
         ("run --env-from-file none.env web", "cannot read variables from `none.env`"),
     ] {
-        let ended = cluster.run(message);
-        assert_eq!(ended.code, 1, "{message}");
-        assert!(ended.stderr.contains(said), "{message}: {}", ended.stderr);
+        let output = cluster.run(message);
+        assert_eq!(output.code, 1, "{message}");
+        assert!(output.stderr.contains(expected), "{message}: {}", output.stderr);
     }
 }
 
@@ -218,19 +219,19 @@ fn projects_without_running_containers_are_only_listed_on_request() {
 
 #[test]
 fn up_returns_once_the_containers_have_been_started() {
-    for (image, code, said) in [
+    for (image, code, expected) in [
         ("silent:1", 0, "app `shop` is up"),
         ("exits-3", 0, "app `shop` is up"),
         ("broken:1", 1, "replica `web/1` failed"),
     ] {
         let cluster = Cluster::new(&SHOP.replace("server:1", image));
-        let ended = compose(&cluster, "up -d");
-        assert_eq!(ended.code, code, "{image}: {}", ended.stderr);
-        assert!(ended.stderr.contains(said), "{image}: {}", ended.stderr);
+        let output = compose(&cluster, "up -d");
+        assert_eq!(output.code, code, "{image}: {}", output.stderr);
+        assert!(output.stderr.contains(expected), "{image}: {}", output.stderr);
     }
     let cluster = Cluster::new(&SHOP.replace("server:1", "silent:1"));
-    let ended = compose(&cluster, "up -d --wait --wait-timeout 1");
-    assert_eq!(ended.code, 3, "it is not ready: {}", ended.stderr);
+    let output = compose(&cluster, "up -d --wait --wait-timeout 1");
+    assert_eq!(output.code, 3, "it is not ready: {}", output.stderr);
 }
 
 #[test]
@@ -240,7 +241,9 @@ fn completed_services_rerun_on_the_next_up() {
     let cluster = Cluster::new(file);
     let services = || {
         let found = last_revision(&cluster).deployments.into_iter();
-        found.map(|(name, one)| (name.to_string(), one.restart, one.request.is_some()))
+        found.map(|(name, deployment)| {
+            (name.to_string(), deployment.restart, deployment.request.is_some())
+        })
     };
     let setup = |again| ("setup".to_owned(), RestartPolicy::Never, again);
     let web = |restart| ("web".to_owned(), restart, false);
@@ -262,33 +265,33 @@ fn last_revision(cluster: &Cluster) -> Revision {
 
 /// Returns the constraints of each service in the last revision.
 fn constraints(cluster: &Cluster) -> Vec<Vec<String>> {
-    let of = |one: &Deployment| {
-        let all = one.placement.constraints.iter();
-        all.map(|one| format!("{} {}", one.attribute, one.value)).collect()
+    let constraints_of = |deployment: &Deployment| {
+        let all = deployment.placement.constraints.iter();
+        all.map(|constraint| format!("{} {}", constraint.attribute, constraint.value)).collect()
     };
-    last_revision(cluster).deployments.values().map(of).collect()
+    last_revision(cluster).deployments.values().map(constraints_of).collect()
 }
 
 #[test]
 fn app_can_stay_on_one_host_for_scripts_that_use_docker() {
     let cluster = Cluster::new(SHOP);
-    let ended = compose(&cluster, "up -d");
+    let output = compose(&cluster, "up -d");
     let note = "\
 note: `docker` does not show `db/1`, `web/1` here, because they run on `beta`
   hint: for scripts that use `docker`, keep the app on this host: set `MUSTER_HOST=alpha` in `.env` or the environment, \
 and run `up` again
 ";
-    assert!(ended.stderr.ends_with(note), "{}", ended.stderr);
+    assert!(output.stderr.ends_with(note), "{}", output.stderr);
     assert!(!cluster.run("up").stderr.contains("`docker`"));
 
     cluster.sandbox.write(".env", "MUSTER_HOST=alpha\n");
     assert_eq!(compose(&cluster, "up -d --force-recreate").code, 0);
-    let here = vec!["node.hostname alpha".to_owned()];
-    assert_eq!(constraints(&cluster), [here.clone(), here.clone()]);
+    let local = vec!["node.hostname alpha".to_owned()];
+    assert_eq!(constraints(&cluster), [local.clone(), local.clone()]);
     let elsewhere = "restart: always, deploy: {placement: {constraints: [node.hostname == beta]}}";
     cluster.sandbox.write("compose.yaml", &SHOP.replacen("restart: always", elsewhere, 1));
     assert_eq!(compose(&cluster, "up -d --force-recreate").code, 0);
-    assert_eq!(constraints(&cluster), [here, vec!["node.hostname beta".to_owned()]]);
+    assert_eq!(constraints(&cluster), [local, vec!["node.hostname beta".to_owned()]]);
 
     let before = cluster.agent.state().submitted.len();
     cluster.sandbox.write(".env", "MUSTER_HOST=alhpa\n");

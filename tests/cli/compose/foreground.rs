@@ -35,7 +35,11 @@ fn last_revision(cluster: &Cluster) -> Revision {
 }
 
 fn hold_states(cluster: &Cluster) -> Vec<Option<Held>> {
-    last_revision(cluster).deployments.values().map(|one| one.held.map(|hold| hold.state)).collect()
+    last_revision(cluster)
+        .deployments
+        .values()
+        .map(|deployment| deployment.held.map(|hold| hold.state))
+        .collect()
 }
 
 #[test]
@@ -45,33 +49,33 @@ fn pipeline_gets_the_exit_code_of_its_tests() {
     write(&cluster, "db", "ready");
     let ended = cluster.exits("up --abort-on-container-exit --exit-code-from tests", 3);
     assert_eq!(ended.stdout, "tests-1 | 1 test failed\ndb-1    | ready\n");
-    let said = "tests-1 exited with code 3\nstopping the services; press Ctrl-C to kill them\n";
-    assert!(ended.stderr.contains(said), "{}", ended.stderr);
+    let expected = "tests-1 exited with code 3\nstopping the services; press Ctrl-C to kill them\n";
+    assert!(ended.stderr.contains(expected), "{}", ended.stderr);
     assert_eq!(hold_states(&cluster), [Some(Held::Stopped); 2]);
     let first: Revision = cluster.agent.state().submitted[0].revision.open().unwrap();
-    let policies = first.deployments.values().map(|one| one.restart);
+    let policies = first.deployments.values().map(|deployment| deployment.restart);
     assert!(policies.into_iter().all(|policy| policy == RestartPolicy::Never), "{first:?}");
 }
 
 #[test]
 fn up_exits_when_all_containers_have_exited() {
     let cluster = Cluster::new("services: {one: {image: a}, two: {image: exits-2}}");
-    let ended = cluster.run("up --no-log-prefix");
-    ended.assert_exit(0, "one-1 exited with code 0\n");
-    assert!(ended.stderr.contains("two-1 exited with code 2\n"), "{}", ended.stderr);
+    let output = cluster.run("up --no-log-prefix");
+    output.assert_exit(0, "one-1 exited with code 0\n");
+    assert!(output.stderr.contains("two-1 exited with code 2\n"), "{}", output.stderr);
     assert_eq!(hold_states(&cluster), [None; 2]);
     cluster.exits("up --abort-on-container-failure --force-recreate", 2);
 }
 
 /// Waits for a line on standard error.
-fn wait_for(child: &mut Child, message: &str) -> String {
+fn wait_for(child: &mut Child, needle: &str) -> String {
     let mut errors = BufReader::new(child.stderr.take().unwrap());
-    let mut said = String::new();
-    while !said.contains(message) {
-        assert!(errors.read_line(&mut said).unwrap() > 0, "`{message}` is not in: {said}");
+    let mut output = String::new();
+    while !output.contains(needle) {
+        assert!(errors.read_line(&mut output).unwrap() > 0, "`{needle}` is not in: {output}");
     }
     std::thread::spawn(move || std::io::copy(&mut errors, &mut std::io::sink()));
-    said
+    output
 }
 
 #[test]
@@ -82,8 +86,8 @@ fn interrupt_stops_the_services() {
         let mut child = cluster.sandbox.command("up --attach db -t 7 db").spawn().unwrap();
         wait_for(&mut child, "press Ctrl-C to stop it");
         rustix::process::kill_process(rustix::process::Pid::from_child(&child), signal).unwrap();
-        let ended = cluster.sandbox.end_of(child);
-        assert_eq!((ended.code, ended.stdout.as_str()), (130, "db-1 | ready\n"));
+        let output = cluster.sandbox.end_of(child);
+        assert_eq!((output.code, output.stdout.as_str()), (130, "db-1 | ready\n"));
         let held = last_revision(&cluster).deployments[&"db".into()].held;
         assert_eq!(held.map(|hold| (hold.state, hold.timeout)), Some((Held::Stopped, Some(7))));
     }
@@ -110,10 +114,10 @@ services:
         let cluster = Cluster::new(file);
         cluster.succeeds(message);
         let state = cluster.agent.state();
-        let asked = state.logs_asked.first().map(|query| query.services.clone());
-        let asked: Vec<String> =
-            asked.unwrap_or_default().iter().map(ToString::to_string).collect();
-        assert_eq!(asked.join(" "), expected, "{message}");
+        let requested = state.logs_asked.first().map(|query| query.services.clone());
+        let requested: Vec<String> =
+            requested.unwrap_or_default().iter().map(ToString::to_string).collect();
+        assert_eq!(requested.join(" "), expected, "{message}");
     }
 }
 
@@ -121,9 +125,9 @@ services:
 fn unknown_service_changes_nothing() {
     let cluster = Cluster::new(TESTS);
     for message in ["up --exit-code-from test", "up --attach test"] {
-        let ended = cluster.run(message);
-        assert_eq!(ended.code, 1, "{message}");
-        assert!(ended.stderr.contains("`test`"), "{message}: {}", ended.stderr);
+        let output = cluster.run(message);
+        assert_eq!(output.code, 1, "{message}");
+        assert!(output.stderr.contains("`test`"), "{message}: {}", output.stderr);
     }
     for message in ["up -d --exit-code-from tests", "up --wait --attach db"] {
         assert_eq!(cluster.run(message).code, 2, "{message}");

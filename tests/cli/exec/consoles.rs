@@ -22,8 +22,8 @@ fn shop() -> Cluster {
 }
 
 /// Runs a command with this input on stdin.
-fn with_input(cluster: &Cluster, message: &str, input: &[u8]) -> Output {
-    let mut child = cluster.sandbox.command(message).stdin(Stdio::piped()).spawn().unwrap();
+fn with_input(cluster: &Cluster, args: &str, input: &[u8]) -> Output {
+    let mut child = cluster.sandbox.command(args).stdin(Stdio::piped()).spawn().unwrap();
     let mut stdin = child.stdin.take().unwrap();
     let input = input.to_vec();
     // If the command exits before reading everything, only its output is checked.
@@ -40,8 +40,8 @@ fn exec_separates_streams_and_forwards_the_exit_code() {
     check(&cluster.run("exec web true"), 0, "", "");
     check(&cluster.run("exec web exit 127"), 127, "", "");
     check(&cluster.run("exec web exit 512"), 1, "", "");
-    let asked = "exec -T -e A=1 -e B=x=y -u 5:6 -w /srv --privileged --index 2 web ls -l --all";
-    check(&cluster.run(asked), 0, "", "");
+    let args = "exec -T -e A=1 -e B=x=y -u 5:6 -w /srv --privileged --index 2 web ls -l --all";
+    check(&cluster.run(args), 0, "", "");
     let last = cluster.agent.state().executed.last().cloned().unwrap();
     assert_eq!(last.hook.command, ["ls", "-l", "--all"]);
     assert_eq!(
@@ -131,7 +131,7 @@ warning: run 1 of `web-run` no longer accepts a terminal; its input is not forwa
 /// Runs `line` in a terminal of 100 columns and 30 rows, and records the screen output in a file.
 pub(crate) struct Terminal {
     script: std::process::Child,
-    pub(crate) keys: std::process::ChildStdin,
+    pub(crate) stdin: std::process::ChildStdin,
     folder: PathBuf,
 }
 
@@ -156,8 +156,8 @@ impl Terminal {
             command.envs(value.map(|value| (name, value)));
         }
         let mut script = command.spawn().unwrap();
-        let keys = script.stdin.take().unwrap();
-        Self { script, keys, folder }
+        let stdin = script.stdin.take().unwrap();
+        Self { script, stdin, folder }
     }
 
     pub(crate) fn screen(&self) -> String {
@@ -170,8 +170,8 @@ impl Terminal {
     }
 
     #[track_caller]
-    pub(crate) fn await_screen(&self, message: &str) {
-        wait_until(message, || self.screen().contains(message));
+    pub(crate) fn await_screen(&self, needle: &str) {
+        wait_until(needle, || self.screen().contains(needle));
     }
 
     fn read(&self, file: &str) -> String {
@@ -196,7 +196,7 @@ impl Terminal {
             let is_set = modes.split_whitespace().any(|word| word.trim_end_matches(';') == mode);
             assert!(is_set, "`{mode}` was not put back: {modes}");
         }
-        drop(self.keys);
+        drop(self.stdin);
         self.script.wait().unwrap();
     }
 }
@@ -211,11 +211,11 @@ fn terminal_size_is_forwarded_and_mode_restored() {
     assert!(resized.unwrap().success());
     terminal.await_screen("43x132");
     // These keys are forwarded like any others, and do not end this command.
-    terminal.keys.write_all(b"\x03\x1a").unwrap();
-    terminal.keys.write_all(b"q").unwrap();
+    terminal.stdin.write_all(b"\x03\x1a").unwrap();
+    terminal.stdin.write_all(b"q").unwrap();
     terminal.expect_exit(5);
-    let asked = cluster.agent.state().executed[0].terminal.unwrap();
-    assert_eq!((asked.columns, asked.rows), (100, 30));
+    let requested = cluster.agent.state().executed[0].terminal.unwrap();
+    assert_eq!((requested.columns, requested.rows), (100, 30));
 }
 
 #[test]

@@ -82,8 +82,8 @@ fn check_upload(from: &str, to: &str, expected: &[(&str, &str)]) {
     write(&cluster, "a/one", "1", 0o640);
     write(&cluster, "a/b/two", "2", 0o600);
     symlink("a", cluster.sandbox.project().join("link")).unwrap();
-    let ended = cluster.run(&format!("cp -q {from} {to}"));
-    check(&ended, 0, "", "");
+    let output = cluster.run(&format!("cp -q {from} {to}"));
+    check(&output, 0, "", "");
     for (path, expected) in expected {
         assert_eq!(container_entry(&cluster, path), *expected, "{path}");
     }
@@ -116,8 +116,8 @@ fn check_download(from: &str, to: &str, expected: &[(&str, &str)]) {
     write(&cluster, "there/kept", "kept", 0o600);
     write(&cluster, "file", "old", 0o600);
     symlink("there", cluster.sandbox.project().join("to-there")).unwrap();
-    let ended = cluster.run(&format!("cp -q {from} {to}"));
-    check(&ended, 0, "", "");
+    let output = cluster.run(&format!("cp -q {from} {to}"));
+    check(&output, 0, "", "");
     for (path, expected) in expected {
         assert_eq!(local_entry(&cluster, path), *expected, "{path}");
     }
@@ -169,7 +169,7 @@ fn cp_prints_a_summary() {
         "replicas": [{"index": 1, "host": "alpha"}], "files": 1, "bytes": 3,
     });
     assert_eq!(copied, expected);
-    let steps: Vec<_> = cluster.agent.state().copied.iter().map(|one| one.index).collect();
+    let steps: Vec<_> = cluster.agent.state().copied.iter().map(|request| request.index).collect();
     assert_eq!(steps[..4], [None, Some(1), Some(2), Some(2)], "the copy is of what was looked at");
 }
 
@@ -184,8 +184,8 @@ fn cp_uploads_to_all_replicas() {
     check(&cluster.run("cp one web:/tmp"), 0, "", message);
     let state = cluster.agent.state();
     let is_write = |step: &CopyStep| matches!(step, CopyStep::Write { .. });
-    let written = state.copied.iter().filter(|one| is_write(&one.step));
-    assert_eq!(written.map(|one| one.index).collect::<Vec<_>>(), [Some(1), Some(2)]);
+    let written = state.copied.iter().filter(|request| is_write(&request.step));
+    assert_eq!(written.map(|request| request.index).collect::<Vec<_>>(), [Some(1), Some(2)]);
     drop(state);
     let message = "\
 error: cannot copy standard input to several replicas
@@ -205,11 +205,11 @@ fn dash_means_a_tar_stream() {
     let names: Vec<_> =
         names.map(|entry| entry.unwrap().path().unwrap().display().to_string()).collect();
     assert_eq!(names, ["site/", "site/deep/", "site/deep/data", "site/home", "site/index.html"]);
-    let said = format!(
+    let expected = format!(
         "copied {}KiB from `web:/srv/site` to `-`: replica 1 on `alpha`\n",
         out.stdout.len() as f64 / 1024.0
     );
-    assert_eq!(String::from_utf8_lossy(&out.stderr), said);
+    assert_eq!(String::from_utf8_lossy(&out.stderr), expected);
     let mut child = cluster
         .sandbox
         .command("cp -q --index 1 - web:/tmp")
@@ -261,7 +261,7 @@ fn cp_errors_are_one_sentence() {
     write(&cluster, "one", "1", 0o644);
     write(&cluster, "a/two", "2", 0o644);
     let project = "[DIR]/shop";
-    for (message, said) in [
+    for (message, expected) in [
         (
             "cp one two",
             "neither `one` nor `two` is in a service\n  \
@@ -316,10 +316,15 @@ fn cp_errors_are_one_sentence() {
             format!("cannot read `{project}/none`: No such file or directory (os error 2)"),
         ),
     ] {
-        check(&cluster.run(message), 1, "", &format!("error: {said}\n"));
+        check(&cluster.run(message), 1, "", &format!("error: {expected}\n"));
     }
     assert!(
-        cluster.agent.state().copied.iter().all(|one| matches!(one.step, CopyStep::Look { .. }))
+        cluster
+            .agent
+            .state()
+            .copied
+            .iter()
+            .all(|request| matches!(request.step, CopyStep::Look { .. }))
     );
 }
 

@@ -34,25 +34,25 @@ services:
 /// A running command and its messages so far.
 struct RunningCommand {
     child: Child,
-    said: Arc<Mutex<String>>,
+    output: Arc<Mutex<String>>,
 }
 
 impl RunningCommand {
-    fn new(cluster: &Cluster, message: &str) -> Self {
-        let mut child = cluster.sandbox.command(message).spawn().unwrap();
-        let said = Arc::new(Mutex::new(String::new()));
-        let (from, into) = (child.stderr.take().unwrap(), Arc::clone(&said));
+    fn new(cluster: &Cluster, args: &str) -> Self {
+        let mut child = cluster.sandbox.command(args).spawn().unwrap();
+        let output = Arc::new(Mutex::new(String::new()));
+        let (from, into) = (child.stderr.take().unwrap(), Arc::clone(&output));
         std::thread::spawn(move || {
             for line in BufReader::new(from).lines() {
                 into.lock().unwrap().push_str(&(line.unwrap() + "\n"));
             }
         });
-        Self { child, said }
+        Self { child, output }
     }
 
     #[track_caller]
     fn await_message(&self, message: &str) {
-        wait_until(message, || self.said.lock().unwrap().contains(message));
+        wait_until(message, || self.output.lock().unwrap().contains(message));
     }
 }
 
@@ -61,8 +61,8 @@ impl Drop for RunningCommand {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
         if std::thread::panicking() {
-            let said = self.said.lock().unwrap();
-            std::io::stderr().write_all(said.as_bytes()).unwrap();
+            let output = self.output.lock().unwrap();
+            std::io::stderr().write_all(output.as_bytes()).unwrap();
         }
     }
 }
@@ -99,7 +99,7 @@ fn await_file(cluster: &Cluster, path: &str, content: &str) {
 fn executed(cluster: &Cluster) -> Vec<(u32, String)> {
     let state = cluster.agent.state();
     let all = state.executed.iter();
-    all.map(|one| (one.index.unwrap_or_default(), one.hook.command.join(" "))).collect()
+    all.map(|request| (request.index.unwrap_or_default(), request.hook.command.join(" "))).collect()
 }
 
 #[test]
@@ -120,8 +120,8 @@ fn saved_files_are_copied_into_every_replica() {
     watch.await_message("synced to `web` in ");
     let state = cluster.agent.state();
     let written = |index| {
-        let steps = state.copied.iter().filter(|one| one.index == Some(index));
-        steps.filter(|one| matches!(one.step, CopyStep::Write { .. })).count()
+        let steps = state.copied.iter().filter(|request| request.index == Some(index));
+        steps.filter(|request| matches!(request.step, CopyStep::Write { .. })).count()
     };
     assert!(written(1) >= 1 && written(2) >= 1);
     drop(state);
@@ -147,17 +147,23 @@ fn deletions_are_synced_before_commands_run() {
     watch.await_message("web/2: err");
     watch.await_message("error: `both` in `web/1` exited with code 3");
     let state = cluster.agent.state();
-    let hook = state.executed.iter().find(|one| one.hook.command == ["both"]).unwrap();
+    let hook = state.executed.iter().find(|request| request.hook.command == ["both"]).unwrap();
     assert_eq!(hook.hook.user.as_deref(), Some("www"));
 }
 
 /// Returns the number of restarts that were requested for a service.
 fn restarts(cluster: &Cluster, service: &str) -> usize {
     let state = cluster.agent.state();
-    let requests = state.submitted.iter().filter_map(|one| {
-        one.revision.deployments.get(&service.into())?.request.as_ref().map(|one| &one.action)
+    let requests = state.submitted.iter().filter_map(|request| {
+        request
+            .revision
+            .deployments
+            .get(&service.into())?
+            .request
+            .as_ref()
+            .map(|request| &request.action)
     });
-    requests.filter(|one| matches!(one, ContainerAction::Restart { .. })).count()
+    requests.filter(|action| matches!(action, ContainerAction::Restart { .. })).count()
 }
 
 #[test]
@@ -266,10 +272,10 @@ fn forward_connects_ports_to_a_service() {
     });
     let forward = RunningCommand::new(&cluster, &format!("forward db :{port}"));
     forward.await_message(&format!("to port {port} of `db`\n"));
-    let said = forward.said.lock().unwrap().clone();
-    let address = said.split_whitespace().nth(1).unwrap().to_owned();
+    let output = forward.output.lock().unwrap().clone();
+    let address = output.split_whitespace().nth(1).unwrap().to_owned();
     let much = vec![7; 3 << 20];
-    let ask = || {
+    let round_trip = || {
         let mut tcp = TcpStream::connect(&address).unwrap();
         tcp.write_all(&much).unwrap();
         tcp.shutdown(Shutdown::Write).unwrap();
@@ -279,7 +285,7 @@ fn forward_connects_ports_to_a_service() {
     };
     std::thread::scope(|scope| {
         for _ in 0..20 {
-            scope.spawn(ask);
+            scope.spawn(round_trip);
         }
     });
     let state = cluster.agent.state();

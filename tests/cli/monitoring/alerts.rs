@@ -72,8 +72,8 @@ fn invalid_channel_is_rejected() {
             ("--email a@example.org --smtp smtp+plain://a:b@127.0.0.1:1", "needs encryption"),
             ("--command tell", "not an absolute path"),
         ] {
-            let ended = host.run(&format!("notify add one {options}"));
-            assert!(ended.code == 1 && ended.stderr.contains(message), "{options}: {ended:?}");
+            let output = host.run(&format!("notify add one {options}"));
+            assert!(output.code == 1 && output.stderr.contains(message), "{options}: {output:?}");
         }
         host.refuses(&format!("notify add a/b {hook}"), "not a valid name for a channel");
         assert_eq!(host.run("notify ls -q").stdout, "");

@@ -10,7 +10,7 @@ use std::thread;
 struct State {
     messages: Vec<String>,
     /// If set, requests fail with this HTTP status.
-    refusal: Option<u16>,
+    error_status: Option<u16>,
     n_refused: usize,
 }
 
@@ -31,11 +31,11 @@ impl Receiver {
             let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
             let body = bytes(connection, length?.parse().ok()?)?;
             let mut state = state.lock().unwrap();
-            match state.refusal {
+            match state.error_status {
                 Some(_) => state.n_refused += 1,
                 None => state.messages.push(head + &body),
             }
-            let status = state.refusal.unwrap_or(200);
+            let status = state.error_status.unwrap_or(200);
             write!(connection.get_mut(), "HTTP/1.1 {status} \r\ncontent-length: 0\r\n\r\n").ok()
         })
     }
@@ -94,7 +94,7 @@ impl Receiver {
 
     /// Refuses requests with a status from now on, or accepts them again.
     pub(crate) fn refuse(&self, status: Option<u16>) {
-        self.state.lock().unwrap().refusal = status;
+        self.state.lock().unwrap().error_status = status;
     }
 
     pub(crate) fn n_refused(&self) -> usize {

@@ -25,15 +25,15 @@ struct FollowCommand {
 }
 
 impl FollowCommand {
-    fn new(host: &Host, message: &str) -> Self {
-        let mut child = host.sandbox.command(message).spawn().unwrap();
+    fn new(host: &Host, args: &str) -> Self {
+        let mut child = host.sandbox.command(args).spawn().unwrap();
         let out = lines(child.stdout.take().unwrap());
         let err = lines(child.stderr.take().unwrap());
         Self { child, out, err }
     }
 
-    fn await_line(&self, message: &str) {
-        wait_until(message, || count(&self.out, message) > 0);
+    fn await_line(&self, needle: &str) {
+        wait_until(needle, || count(&self.out, needle) > 0);
     }
 
     fn await_message(&self, message: &str) {
@@ -65,8 +65,8 @@ fn lines(from: impl Read + Send + 'static) -> Arc<Mutex<Vec<String>>> {
     lines
 }
 
-fn count(lines: &Mutex<Vec<String>>, message: &str) -> usize {
-    lines.lock().unwrap().iter().filter(|line| line.contains(message)).count()
+fn count(lines: &Mutex<Vec<String>>, needle: &str) -> usize {
+    lines.lock().unwrap().iter().filter(|line| line.contains(needle)).count()
 }
 
 /// Makes the only container of a host write lines with the same timestamp.
@@ -83,14 +83,14 @@ fn write(host: &Host, texts: &[&str]) {
 #[test]
 fn follow_continues_when_hosts_restart_or_join() {
     isolated(|| {
-        let (one, two) = (Host::new(), Host::at(7401));
-        one.sandbox.write("compose.yaml", EVERYWHERE);
-        one.succeeds("init --name one");
-        two.join(&one, "--name two");
-        one.succeeds("up --no-monitor");
+        let (host, two) = (Host::new(), Host::at(7401));
+        host.sandbox.write("compose.yaml", EVERYWHERE);
+        host.succeeds("init --name one");
+        two.join(&host, "--name two");
+        host.succeeds("up --no-monitor");
 
-        let logs = FollowCommand::new(&one, "logs -f");
-        let events = FollowCommand::new(&one, "events -f");
+        let logs = FollowCommand::new(&host, "logs -f");
+        let events = FollowCommand::new(&host, "events -f");
         events.await_line("the agent of `two` started");
         write(&two, &["before"]);
         logs.await_line("before");
@@ -99,7 +99,7 @@ fn follow_continues_when_hosts_restart_or_join() {
         two.stop();
         logs.await_message("warning: no response from `two`: ");
         events.await_message("warning: no response from `two`: ");
-        let stats = one.run("stats");
+        let stats = host.run("stats");
         assert!(stats.stderr.starts_with("warning: no response from `two`: "), "{stats:?}");
         write(&two, &["between", "between", "and between"]);
         two.start();
@@ -116,22 +116,22 @@ fn follow_continues_when_hosts_restart_or_join() {
         }
 
         let three = Host::at(7402);
-        three.join(&one, "--name three");
+        three.join(&host, "--name three");
         events.await_line("three: `shop/web/3` is ready");
         write(&three, &["from the new one"]);
         logs.await_line("from the new one");
 
         // The agent that serves the command.
-        one.stop();
-        write(&one, &["meanwhile"]);
+        host.stop();
+        write(&host, &["meanwhile"]);
         write(&two, &["meanwhile"]);
-        one.start();
+        host.start();
         for followed in [&logs, &events] {
             followed.await_message("the agent is back");
         }
         wait_until("what came meanwhile", || count(&logs.out, "meanwhile") == 2);
         events.await_line("the agent of `one` started");
-        write(&one, &["last"]);
+        write(&host, &["last"]);
         logs.await_line("last");
 
         let expected = [("served", 3), ("before", 1), ("| between", 2), ("and between", 1)];
@@ -139,10 +139,10 @@ fn follow_continues_when_hosts_restart_or_join() {
         {
             assert_eq!(count(&logs.out, message), n, "{message}");
         }
-        let mut told = events.out.lock().unwrap().clone();
-        let n = told.len();
-        told.sort();
-        told.dedup();
-        assert_eq!(told.len(), n, "no event is told twice");
+        let mut lines = events.out.lock().unwrap().clone();
+        let n = lines.len();
+        lines.sort();
+        lines.dedup();
+        assert_eq!(lines.len(), n, "no event is told twice");
     });
 }

@@ -90,8 +90,8 @@ warning   dns     the resolver of `beta` at 10.208.16.1 cannot resolve names out
 ";
     let summary = "error: 6 checks: 1 problem, 1 warning\n";
     assert_eq!((ended.stdout.as_str(), ended.stderr.as_str()), (table, summary));
-    let ended = cluster.run("doctor --network --json");
-    let json: serde_json::Value = serde_json::from_str(&ended.stdout).unwrap();
+    let output = cluster.run("doctor --network --json");
+    let json: serde_json::Value = serde_json::from_str(&output.stdout).unwrap();
     assert_eq!(json["overlay"], "quic");
     assert_eq!(json["hosts"][0]["found"]["paths"][0]["packets"]["answered"], 10);
     assert_eq!(json["hosts"][2]["liveness"], "dead");
@@ -101,9 +101,9 @@ warning   dns     the resolver of `beta` at 10.208.16.1 cannot resolve names out
 #[test]
 fn doctor_queries_the_resolver() {
     let cluster = Cluster::new(SHOP);
-    let ended = cluster.run("doctor --docker unix:///nowhere/docker.sock");
+    let output = cluster.run("doctor --docker unix:///nowhere/docker.sock");
     let message = "the resolver at 10.208.0.1 resolves cluster names";
-    assert!(ended.stdout.contains(message), "{}", ended.stdout);
+    assert!(output.stdout.contains(message), "{}", output.stdout);
 }
 
 const SCALED: &str = "\
@@ -201,8 +201,8 @@ error: service `web` can have 1 to 5 replicas
     let request = state.submitted.last().unwrap();
     let web = &request.revision.deployments[&"web".into()];
     assert_eq!(web.replicas, muster::model::Replicas::Count(2), "the file's own stays");
-    let asked = web.autoscale.as_ref().and_then(|rules| rules.asked).expect("it was asked for");
-    assert_eq!(asked.replicas, 4);
+    let manual = web.autoscale.as_ref().and_then(|rules| rules.asked).expect("it was asked for");
+    assert_eq!(manual.replicas, 4);
 }
 
 #[test]
@@ -210,8 +210,8 @@ fn invalid_rules_are_reported_with_their_location() {
     let text = SCALED.replace("{min: 1, max: 5, cpu: 70}", "{min: 7, max: 5, cpu: 70}");
     let cluster = Cluster::new(&text);
     let ended = cluster.exits("up", 1);
-    let place = "at compose.yaml:6";
-    for message in [place, "`min` is 7, but `max` is only 5", "increase `max`"] {
+    let location = "at compose.yaml:6";
+    for message in [location, "`min` is 7, but `max` is only 5", "increase `max`"] {
         assert!(ended.stderr.contains(message), "{message}: {}", ended.stderr);
     }
     assert!(!cluster.run("ls").stdout.contains("shop"), "nothing was changed");
@@ -225,27 +225,27 @@ fn host_outage_and_recovery_are_reported_on_stderr() {
         missing: missing.map(str::to_owned),
     };
     cluster.agent.state().host_notes = vec![note(Some("it is considered dead")), note(None)];
-    let said = "warning: no response from `gamma`: it is considered dead\n`gamma` is back\n";
-    check(&cluster.run("logs"), 0, "", said);
-    check(&cluster.run("events"), 0, "", said);
-    let asked = cluster.agent.state().logs_asked.clone();
-    assert!(asked.iter().all(|query| query.notes && !query.timestamps), "{asked:?}");
+    let expected = "warning: no response from `gamma`: it is considered dead\n`gamma` is back\n";
+    check(&cluster.run("logs"), 0, "", expected);
+    check(&cluster.run("events"), 0, "", expected);
+    let queries = cluster.agent.state().logs_asked.clone();
+    assert!(queries.iter().all(|query| query.notes && !query.timestamps), "{queries:?}");
 }
 
 #[test]
 fn stats_report_host_outage_and_recovery_once() {
     let cluster = Cluster::running(SHOP);
     let terminal = Terminal::run(&cluster, "MUSTER stats 2> said");
-    let said = || std::fs::read_to_string(cluster.sandbox.project().join("said"));
-    let looks = || cluster.agent.state().measured;
-    wait_until("some looks", || looks() > 2);
+    let read_output = || std::fs::read_to_string(cluster.sandbox.project().join("said"));
+    let polls = || cluster.agent.state().measured;
+    wait_until("some looks", || polls() > 2);
     cluster.agent.state().host_notes = vec![HostNote { host: "gamma".to_owned(), missing: None }];
     let expected = format!("{SILENT}`gamma` is back\n");
-    wait_until("that it is back", || said().is_ok_and(|said| said == expected));
+    wait_until("that it is back", || read_output().is_ok_and(|output| output == expected));
     terminal.await_screen("no response from `gamma`: nothing answers");
-    let before = looks();
-    wait_until("another look", || looks() > before + 1);
-    assert_eq!(said().unwrap(), expected);
+    let before = polls();
+    wait_until("another look", || polls() > before + 1);
+    assert_eq!(read_output().unwrap(), expected);
     terminal.close();
 }
 
@@ -257,8 +257,8 @@ const ESCAPED: &str = "bad\\x1b[2J\\x9b31m\\x07\\nerror: forged";
 fn untrusted_control_characters_are_escaped() {
     let cluster = Cluster::running(SHOP);
     let check = |message: &str| {
-        let ended = cluster.run(message);
-        let all = ended.stdout + &ended.stderr;
+        let output = cluster.run(message);
+        let all = output.stdout + &output.stderr;
         assert!(all.contains(ESCAPED), "{message}: {all:?}");
         assert!(all.chars().all(|c| c == '\n' || !c.is_control()), "{message}: {all:?}");
         assert!(!all.lines().any(|line| line.starts_with("error: forged")), "{message}: {all}");

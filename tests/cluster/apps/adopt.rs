@@ -53,16 +53,16 @@ impl Shop {
         Some(shop)
     }
 
-    fn docker(&self, message: &str) -> CommandOutput {
-        self.cluster.shell("h1", &self.folder, &format!("docker {message}"))
+    fn docker(&self, args: &str) -> CommandOutput {
+        self.cluster.shell("h1", &self.folder, &format!("docker {args}"))
     }
 
-    fn compose(&self, message: &str) -> CommandOutput {
-        self.cluster.shell("h1", &self.folder, &format!("{} {message}", self.compose))
+    fn compose(&self, args: &str) -> CommandOutput {
+        self.cluster.shell("h1", &self.folder, &format!("{} {args}", self.compose))
     }
 
-    fn muster(&self, message: &str) -> CommandOutput {
-        self.cluster.shell("h1", &self.folder, &format!("MUSTER {message}"))
+    fn muster(&self, args: &str) -> CommandOutput {
+        self.cluster.shell("h1", &self.folder, &format!("MUSTER {args}"))
     }
 
     fn sql(&self, container: &str, text: &str) -> CommandOutput {
@@ -71,9 +71,9 @@ impl Shop {
 
     /// Returns the number of rows in the log; 0 without a log, and `None` if the database does not answer.
     fn rows(&self, container: &str) -> Option<usize> {
-        let ended = self.sql(container, "SELECT count(*) FROM log");
-        let is_new = ended.stderr.contains("does not exist");
-        if is_new { Some(0) } else { ended.stdout.trim().parse().ok() }
+        let output = self.sql(container, "SELECT count(*) FROM log");
+        let is_new = output.stderr.contains("does not exist");
+        if is_new { Some(0) } else { output.stdout.trim().parse().ok() }
     }
 
     /// Returns the names of the running containers, in groups: those of Docker Compose, and those of muster.

@@ -19,11 +19,11 @@ const FILE: &str = "services:
 ";
 const HOSTS: [&str; 2] = ["h1", "h2"];
 
-fn run(cluster: &Cluster, folder: &Path, words: &str) -> String {
-    let words: Vec<&str> = words.split(' ').collect();
-    let ended = cluster.muster_in("h1", folder, &words);
-    assert_eq!(ended.code, 0, "{words:?}: {ended:?}");
-    ended.stdout
+fn run(cluster: &Cluster, folder: &Path, args: &str) -> String {
+    let args: Vec<&str> = args.split(' ').collect();
+    let output = cluster.muster_in("h1", folder, &args);
+    assert_eq!(output.code, 0, "{args:?}: {output:?}");
+    output.stdout
 }
 
 /// Start times of the containers of a service, by host and id.
@@ -112,12 +112,12 @@ const PIPELINE: &str = "services:
 #[test]
 fn pipeline_gets_the_output_and_the_exit_code_of_its_tests() {
     let cluster = Cluster::with_images(2, &["busybox:1"]);
-    let words = ["up", "--abort-on-container-exit", "--exit-code-from", "tests"];
+    let args = ["up", "--abort-on-container-exit", "--exit-code-from", "tests"];
     let check = |file: &str, code: i32| {
         let folder = cluster.compose("pipeline", file);
-        let ended = cluster.muster_in("h1", &folder, &words);
-        assert_eq!(ended.code, code, "{ended:?}");
-        let mut lines: Vec<&str> = ended.stdout.lines().collect();
+        let output = cluster.muster_in("h1", &folder, &args);
+        assert_eq!(output.code, code, "{output:?}");
+        let mut lines: Vec<&str> = output.stdout.lines().collect();
         lines.sort_unstable();
         let expected = [
             "db-1      | ready",
@@ -125,7 +125,7 @@ fn pipeline_gets_the_output_and_the_exit_code_of_its_tests() {
             "tests-1   | done",
             "tests-1   | testing",
         ];
-        assert_eq!(lines, expected, "{ended:?}");
+        assert_eq!(lines, expected, "{output:?}");
         assert!(HOSTS.iter().all(|host| cluster.containers(host, "db").is_empty()), "it stopped");
     };
     check(PIPELINE, 3);
@@ -159,8 +159,8 @@ fn scripts_find_and_stop_containers_with_docker() {
     // Programs that resolve a name once need the address of the service, which does not change.
     let address = |name: &str| {
         let line = format!("ping -c 1 -w 1 {name}; true");
-        let told = cluster.docker("h1", &["exec", "named-web-1", "sh", "-c", &line]);
-        told.split(['(', ')']).nth(1).map(str::to_owned)
+        let output = cluster.docker("h1", &["exec", "named-web-1", "sh", "-c", &line]);
+        output.split(['(', ')']).nth(1).map(str::to_owned)
     };
     assert!(address("db").is_some());
     assert_eq!(address("store"), address("db"));
@@ -228,14 +228,14 @@ fn scripts_with_docker_see_an_app_that_stays_on_their_host() {
     std::fs::write(folder.join(".env"), "MUSTER_HOST=h1\n").unwrap();
     std::fs::write(folder.join("backup.sh"), BACKUP).unwrap();
     let line = "mkdir -p bin; ln -sf MUSTER bin/docker-compose; PATH=$PWD/bin:$PATH sh backup.sh";
-    let ended = cluster.shell("h1", &folder, line);
+    let output = cluster.shell("h1", &folder, line);
     let project = |status| format!("[{status}]\n");
     let running = r#"{"Name":"script","Status":"running(2)","ConfigFiles":""}"#;
     assert_eq!(
-        (ended.code, ended.stdout),
+        (output.code, output.stdout),
         (0, project(running) + &project("")),
         "{}",
-        ended.stderr
+        output.stderr
     );
     let text = |name: &str| std::fs::read_to_string(folder.join(name)).unwrap();
     assert_eq!(text("saved"), "seeded\n");
@@ -245,7 +245,7 @@ fn scripts_with_docker_see_an_app_that_stays_on_their_host() {
     let broken = "services: { web: { image: 'busybox:1', command: /nothing } }";
     std::fs::write(folder.join("broken.yaml"), broken).unwrap();
     let line = "bin/docker-compose -p broken -f broken.yaml up -d";
-    let ended = cluster.shell("h1", &folder, line);
-    assert_eq!(ended.code, 1, "it cannot be started: {}", ended.stderr);
-    assert!(ended.stderr.contains("/nothing"), "{}", ended.stderr);
+    let output = cluster.shell("h1", &folder, line);
+    assert_eq!(output.code, 1, "it cannot be started: {}", output.stderr);
+    assert!(output.stderr.contains("/nothing"), "{}", output.stderr);
 }

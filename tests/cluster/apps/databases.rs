@@ -32,9 +32,9 @@ pub(crate) fn members(cluster: &Cluster, app: &str, count: usize) -> Members {
     let mut members = Members::new();
     wait_for(&format!("{count} replicas of `{app}` are ready"), LONG_TIMEOUT, || {
         let replicas = cluster.ps("h1", app).map(|app| app.replicas).unwrap_or_default();
-        let ready = replicas.into_iter().filter_map(|one| {
-            let container = one.past.id.filter(|_| one.ready)?;
-            Some((one.replica.index, (one.host, container)))
+        let ready = replicas.into_iter().filter_map(|replica| {
+            let container = replica.past.id.filter(|_| replica.ready)?;
+            Some((replica.replica.index, (replica.host, container)))
         });
         members = ready.collect();
         members.len() == count
@@ -111,7 +111,7 @@ fn database_members_discover_each_other_and_survive_host_loss() {
     let expected = format!("`etcd-data-{lost}` is on `h3`, which does not respond");
     wait_for("it is said what the replica waits for", LONG_TIMEOUT, || {
         let replicas = cluster.ps("h1", APP).map(|app| app.replicas).unwrap_or_default();
-        replicas.iter().any(|one| one.reason.as_ref() == Some(&expected))
+        replicas.iter().any(|replica| replica.reason.as_ref() == Some(&expected))
     });
     assert_eq!(cluster.spread(&["h1", "h2"], "etcd").values().sum::<usize>(), 2);
 
@@ -141,8 +141,9 @@ fn per_replica_volume_moves_with_its_replica_only() {
     let cluster = Cluster::with_images(3, &["busybox:1"]);
     let folder = cluster.up("h1", "notes", NOTES, &[]);
     let before = members(&cluster, "notes", 2);
-    let (stays, from) = (&before[&1].0, &before[&2].0);
-    let to = HOSTS.into_iter().find(|host| host != stays && host != from).expect("there are three");
+    let (unmoved, from) = (&before[&1].0, &before[&2].0);
+    let to =
+        HOSTS.into_iter().find(|host| host != unmoved && host != from).expect("there are three");
     let moved = cluster.muster_in("h1", &folder, &["volume", "mv", "notes-2", to]);
     moved.success();
     let after = members(&cluster, "notes", 2);

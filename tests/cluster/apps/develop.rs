@@ -115,8 +115,8 @@ fn exec_in_all(cluster: &Cluster, command: &str) -> Vec<String> {
     for host in HOSTS {
         for id in cluster.containers(host, "web") {
             // The container may have been replaced.
-            let ended = cluster.exec(host, &["docker", "exec", &id, "sh", "-c", command]);
-            all.push(ended.stdout.trim().to_owned());
+            let output = cluster.exec(host, &["docker", "exec", &id, "sh", "-c", command]);
+            all.push(output.stdout.trim().to_owned());
         }
     }
     all
@@ -162,18 +162,18 @@ fn check_rebuild(cluster: &Cluster, folder: &Path) {
 
 fn check_port_forwarding(cluster: &Cluster, folder: &Path) {
     cluster.spawn_in("outside", "clients", folder, &["python3", "-c", CLIENTS_SCRIPT]);
-    let said = || cluster.output_of("outside", "clients");
-    wait_for("all transfers are complete", LONG_TIMEOUT, || said().contains("still there"));
-    let first = said().split_whitespace().next().expect("it begins with a name").to_owned();
-    assert_eq!(said(), format!("{first} 50 still there\n"));
+    let read_output = || cluster.output_of("outside", "clients");
+    wait_for("all transfers are complete", LONG_TIMEOUT, || read_output().contains("still there"));
+    let first = read_output().split_whitespace().next().expect("it begins with a name").to_owned();
+    assert_eq!(read_output(), format!("{first} 50 still there\n"));
     // When one replica stops, new connections go to the other one.
     let index = first.rsplit('-').next().expect("it ends with a number");
     let name = cluster.ps("h1", "dev").expect("it runs").replicas.into_iter();
-    let mut name = name.filter(|one| one.replica.index.to_string() == index);
+    let mut name = name.filter(|replica| replica.replica.index.to_string() == index);
     let replica = name.next().expect("it is listed");
     let container = replica.container.expect("it runs");
     cluster.docker(&replica.host, &["kill", &container]);
-    wait_for("the old connection ends", SHORT_TIMEOUT, || said().ends_with("closed\n"));
+    wait_for("the old connection ends", SHORT_TIMEOUT, || read_output().ends_with("closed\n"));
     wait_for("a new one is answered", LONG_TIMEOUT, || {
         cluster.exec("outside", &["python3", "-c", QUERY_SCRIPT]).stdout.starts_with("web-")
     });

@@ -19,14 +19,14 @@ fn guestbook_waits_for_its_database_and_keeps_entries() {
     let page = cluster.page("h1", PORT).expect("the page answers");
     assert!(page.contains("<b>Ada</b>: Hello"), "{page}");
 
-    let keeper = cluster.host_of("db");
-    let container = cluster.containers(&keeper, "db").remove(0);
-    let pid = cluster.docker(&keeper, &["inspect", "-f", "{{.State.Pid}}", &container]);
-    cluster.exec(&keeper, &["sh", "-c", "kill -KILL \"$0\"", &pid]).success();
+    let db_host = cluster.host_of("db");
+    let container = cluster.containers(&db_host, "db").remove(0);
+    let pid = cluster.docker(&db_host, &["inspect", "-f", "{{.State.Pid}}", &container]);
+    cluster.exec(&db_host, &["sh", "-c", "kill -KILL \"$0\"", &pid]).success();
     wait_for("the entry is served again", LONG_TIMEOUT, || {
         cluster.page("h2", PORT).is_some_and(|page| page.contains("<b>Ada</b>: Hello"))
     });
-    assert_eq!(cluster.host_of("db"), keeper, "data stays where it is");
+    assert_eq!(cluster.host_of("db"), db_host, "data stays where it is");
     cluster.await_settled("h1", APP);
     assert_eq!(cluster.spread(&HOSTS, "db").values().sum::<usize>(), 1);
 
@@ -36,16 +36,16 @@ fn guestbook_waits_for_its_database_and_keeps_entries() {
 /// Compares Docker's timestamps. This works across hosts because they share one kernel clock.
 fn check_start_order(cluster: &Cluster) {
     let health = "{{range .State.Health.Log}}{{if eq .ExitCode 0}}{{.End.Unix}} {{end}}{{end}}";
-    let keeper = cluster.host_of("db");
-    let db = cluster.containers(&keeper, "db").remove(0);
-    let healthy = cluster.docker(&keeper, &["inspect", "-f", health, &db]);
+    let db_host = cluster.host_of("db");
+    let db = cluster.containers(&db_host, "db").remove(0);
+    let healthy = cluster.docker(&db_host, &["inspect", "-f", health, &db]);
     let started = "{{.State.StartedAt}}";
     let host = cluster.host_of("web");
     let web = cluster.containers(&host, "web").remove(0);
     let started = cluster.docker(&host, &["inspect", "-f", started, &web]);
     let started: jiff::Timestamp = started.parse().expect("Docker writes RFC 3339");
     // Docker keeps only the last five results, so the oldest success here may be later than the first one.
-    let created = cluster.docker(&keeper, &["inspect", "-f", "{{.State.StartedAt}}", &db]);
+    let created = cluster.docker(&db_host, &["inspect", "-f", "{{.State.StartedAt}}", &db]);
     let created: jiff::Timestamp = created.parse().expect("Docker writes RFC 3339");
     assert!(started > created, "web {started}, db {created}");
     let n_good = healthy.split_whitespace().count();

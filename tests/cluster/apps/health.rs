@@ -125,12 +125,14 @@ fn row_31_failed_probes_exclude_or_restart_replicas() {
     let replica = |index: u32| {
         let detail = cluster.ps("h1", "asked").expect("it runs");
         let mut all = detail.replicas.into_iter();
-        all.find(|one| one.replica.service.as_str() == "page" && one.replica.index == index)
+        all.find(|replica| {
+            replica.replica.service.as_str() == "page" && replica.replica.index == index
+        })
     };
-    let is_ready = |index: u32| replica(index).is_some_and(|one| one.ready);
+    let is_ready = |index: u32| replica(index).is_some_and(|replica| replica.ready);
     wait_for("both are ready", LONG_TIMEOUT, || is_ready(1) && is_ready(2));
     let host = replica(1).expect("it runs").host;
-    let name = replica(1).and_then(|one| one.container).expect("it has a container");
+    let name = replica(1).and_then(|replica| replica.container).expect("it has a container");
     let pages = || -> Vec<String> {
         let pages = TWO_HOSTS.iter().cycle().take(12).filter_map(|host| cluster.page(host, 8000));
         pages.map(|page| page.trim().to_owned()).collect()
@@ -144,10 +146,10 @@ fn row_31_failed_probes_exclude_or_restart_replicas() {
     cluster.docker(&host, &["exec", &name, "rm", "/www/ready"]);
     let took = wait_for("it is not ready", SHORT_TIMEOUT, || !is_ready(1));
     wait_for("nobody is sent there", SHORT_TIMEOUT, || pages().iter().all(|page| page == "page-2"));
-    let told = replica(1).expect("it runs");
-    assert_eq!(told.restarts, 0, "{told:?}");
+    let status = replica(1).expect("it runs");
+    assert_eq!(status.restarts, 0, "{status:?}");
     let why = "not ready: GET /ready on port 8000: status 404";
-    assert_eq!(told.reason.as_deref(), Some(why));
+    assert_eq!(status.reason.as_deref(), Some(why));
     let seen = cluster.muster_in("h2", &folder, &["ps"]).success();
     assert!(seen.contains("(unhealthy)"), "{seen}");
     cluster.docker(&host, &["exec", &name, "sh", "-c", "echo ok > /www/ready"]);
@@ -156,13 +158,14 @@ fn row_31_failed_probes_exclude_or_restart_replicas() {
     // Not live: restarted, which recreates its files.
     cluster.docker(&host, &["exec", &name, "rm", "/www/live"]);
     let again = wait_for("it is started again", SHORT_TIMEOUT, || {
-        replica(1).is_some_and(|one| one.ready && one.restarts == 1)
+        replica(1).is_some_and(|replica| replica.ready && replica.restarts == 1)
     });
     println!("not ready after {took:?}, started again and ready after {again:?}");
 
     // A hung check times out, and its leftover processes are killed.
     let detail = cluster.ps("h2", "asked").expect("it runs");
-    let hanging = detail.replicas.iter().find(|one| one.replica.service.as_str() == "hanging");
+    let hanging =
+        detail.replicas.iter().find(|replica| replica.replica.service.as_str() == "hanging");
     let hanging = hanging.expect("it runs");
     let why = hanging.reason.clone().unwrap_or_default();
     assert_eq!(why, "not ready: `sleep`: no response within 0.5 s", "{hanging:?}");
@@ -176,7 +179,7 @@ fn row_31_failed_probes_exclude_or_restart_replicas() {
     let bomb = || {
         let detail = cluster.ps("h2", "asked").expect("it runs");
         let mut all = detail.replicas.into_iter();
-        all.find(|one| one.replica.service.as_str() == "bomb").expect("it runs")
+        all.find(|replica| replica.replica.service.as_str() == "bomb").expect("it runs")
     };
     wait_for("what forks without end is ill", SHORT_TIMEOUT, || {
         let bomb = bomb();
@@ -269,7 +272,7 @@ fn row_05_28_29_exited_containers_restart_and_ps_says_why() {
         detail
             .replicas
             .iter()
-            .any(|one| one.replica.service.as_str() == "well" && one.restarts == 1)
+            .any(|replica| replica.replica.service.as_str() == "well" && replica.restarts == 1)
     });
     let took = wait_for("it runs again", SHORT_TIMEOUT, is_running);
     let served = (0..20).filter(|_| cluster.page("h1", 8000).is_some()).count();
@@ -277,30 +280,31 @@ fn row_05_28_29_exited_containers_restart_and_ps_says_why() {
     assert_eq!(served, 20);
 
     // Rows 28 and 29: they restart with backoff, and `ps` shows why.
-    let words = |service: &str| {
+    let reason_of = |service: &str| {
         let detail = cluster.ps("h2", "ending").expect("it runs");
         let mut all = detail.replicas.into_iter();
-        let one = all.find(|one| one.replica.service.as_str() == service);
-        one.and_then(|one| one.reason).unwrap_or_default()
+        let one = all.find(|replica| replica.replica.service.as_str() == service);
+        one.and_then(|replica| replica.reason).unwrap_or_default()
     };
     wait_for("a crash loop is named", LONG_TIMEOUT, || {
-        let why = words("crash");
+        let why = reason_of("crash");
         why.starts_with("crash loop: ")
             && why.contains(" exits in ")
             && why.contains(", exited with code 7; retrying in ")
     });
     wait_for("want of memory is named", LONG_TIMEOUT, || {
-        words("hungry").contains("killed: out of memory (limit 16M)")
+        reason_of("hungry").contains("killed: out of memory (limit 16M)")
     });
     let restarts = |service: &str| {
         let detail = cluster.ps("h1", "ending").expect("it runs");
         let mut all = detail.replicas.into_iter();
-        all.find(|one| one.replica.service.as_str() == service).map_or(0, |one| one.restarts)
+        all.find(|replica| replica.replica.service.as_str() == service)
+            .map_or(0, |replica| replica.restarts)
     };
     wait_for("many tries", LONG_TIMEOUT, || restarts("crash") >= 7);
     let n = restarts("crash");
     assert!(n < 40, "tried ever more seldom: {n}");
-    println!("rows 28, 29: {}; {}", words("crash"), words("hungry"));
+    println!("rows 28, 29: {}; {}", reason_of("crash"), reason_of("hungry"));
     // The host is not blamed, so healthy replicas stay on it.
     assert_eq!(cluster.spread(&TWO_HOSTS, "well").values().sum::<usize>(), 2);
 }
@@ -346,7 +350,7 @@ fn dependents_restart_after_and_stop_before_dependencies() {
     });
     cluster.await_settled("h1", "chain");
     cluster.muster_in("h1", &folder, &["down"]).success();
-    let ended = |name: &str| -> f64 {
+    let ended_at = |name: &str| -> f64 {
         let path = format!("/out/{name}");
         let volume = ["-v", "chain_out:/out", "busybox:1", "cat", &path];
         let text =
@@ -354,5 +358,5 @@ fn dependents_restart_after_and_stop_before_dependencies() {
         let uptime = text.split(' ').next().expect("one word at least");
         uptime.parse().unwrap_or_else(|error| panic!("{error}: {text}"))
     };
-    assert!(ended("app") < ended("db"), "those that depend on others go first");
+    assert!(ended_at("app") < ended_at("db"), "those that depend on others go first");
 }

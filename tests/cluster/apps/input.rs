@@ -7,16 +7,16 @@ use crate::support::{Cluster, CommandOutput, SHORT_TIMEOUT, wait_for};
 
 const HOSTS: [&str; 2] = ["h1", "h2"];
 
-/// An error that names each of `words`, once, with exit code 1.
+/// An error that names each of `expected`, once, with exit code 1.
 #[track_caller]
-fn assert_refused(ended: &CommandOutput, words: &[&str]) {
-    assert_eq!(ended.code, 1, "{ended:?}");
-    let n_errors = ended.stderr.lines().filter(|line| line.starts_with("error")).count();
-    assert_eq!(n_errors, 1, "{}", ended.stderr);
-    for word in words {
-        assert!(ended.stderr.contains(word), "`{word}` is not named: {}", ended.stderr);
+fn assert_refused(output: &CommandOutput, expected: &[&str]) {
+    assert_eq!(output.code, 1, "{output:?}");
+    let n_errors = output.stderr.lines().filter(|line| line.starts_with("error")).count();
+    assert_eq!(n_errors, 1, "{}", output.stderr);
+    for word in expected {
+        assert!(output.stderr.contains(word), "`{word}` is not named: {}", output.stderr);
     }
-    assert!(!ended.stderr.contains("panicked"), "{}", ended.stderr);
+    assert!(!output.stderr.contains("panicked"), "{}", output.stderr);
 }
 
 #[test]
@@ -33,9 +33,9 @@ fn utf_16_file_runs_and_dollar_in_env_file_is_reported() {
     fs::write(folder.join("compose.yaml"), bytes).expect("the folder is ours");
     fs::write(folder.join("db.env"), "PASSWORD=pass$word1\nLITERAL='pass$word1'\n")
         .expect("the folder is ours");
-    let ended = cluster.muster_in("h1", &folder, &["up"]);
-    assert_eq!(ended.code, 0, "{ended:?}");
-    assert!(ended.stderr.contains("variable `word1` is not set"), "{}", ended.stderr);
+    let output = cluster.muster_in("h1", &folder, &["up"]);
+    assert_eq!(output.code, 0, "{output:?}");
+    assert!(output.stderr.contains("variable `word1` is not set"), "{}", output.stderr);
     for host in HOSTS {
         let id = cluster.containers(host, "web").remove(0);
         let seen = cluster.docker(host, &["exec", &id, "env"]);
@@ -73,9 +73,9 @@ fn bad_input_changes_nothing() {
             &["nowhere"],
         ),
     ];
-    for (app, text, words) in cases {
+    for (app, text, expected) in cases {
         let folder = cluster.compose(app, text);
-        assert_refused(&cluster.muster_in("h2", &folder, &["up"]), words);
+        assert_refused(&cluster.muster_in("h2", &folder, &["up"]), expected);
         assert_eq!(state(&cluster), before, "after the case `{app}`");
     }
     let empty = cluster.folder("empty");
@@ -140,13 +140,13 @@ fn overlapping_pool_is_rejected_at_init_and_join() {
         cluster.exec(host, &["ip", "route", verb, "10.212.0.0/16", "dev", "eth0"]).success();
     };
     route("add", "h1");
-    let words = ["10.208.0.0/12", "10.212.0.0/16", "eth0", "--pool"];
-    assert_refused(&cluster.muster("h1", &["init"]), &words);
+    let expected = ["10.208.0.0/12", "10.212.0.0/16", "eth0", "--pool"];
+    assert_refused(&cluster.muster("h1", &["init"]), &expected);
     assert_refused(&cluster.muster("h1", &["init", "--pool", "127.0.0.0/8"]), &["127.0.0.0/8"]);
     cluster.muster("h1", &["init", "--pool", "10.96.0.0/12"]).success();
     cluster.exec("h2", &["ip", "route", "add", "10.97.0.0/16", "dev", "eth0"]).success();
-    let words = ["10.96.0.0/12", "10.97.0.0/16", "muster token create"];
-    assert_refused(&cluster.muster("h2", &["join", &cluster.token()]), &words);
+    let expected = ["10.96.0.0/12", "10.97.0.0/16", "muster token create"];
+    assert_refused(&cluster.muster("h2", &["join", &cluster.token()]), &expected);
     assert_eq!(cluster.nodes("h1").len(), 1, "it is no member");
     cluster.exec("h2", &["ip", "route", "del", "10.97.0.0/16", "dev", "eth0"]).success();
     cluster.muster("h2", &["join", &cluster.token()]).success();
@@ -182,9 +182,9 @@ fn host_port_conflict_is_detected_during_planning() {
     for command in ["plan", "up"] {
         assert_refused(&cluster.muster_in("h1", &folder, &[command]), &["9002/tcp", "`192.0.2.7`"]);
     }
-    let there = format!("'{}:9002:80'", cluster.address("h2"));
-    let folder = cluster.compose("port", &file(&there));
-    assert_eq!(cluster.muster_in("h1", &folder, &["plan"]).code, 2, "{there}");
+    let mapping = format!("'{}:9002:80'", cluster.address("h2"));
+    let folder = cluster.compose("port", &file(&mapping));
+    assert_eq!(cluster.muster_in("h1", &folder, &["plan"]).code, 2, "{mapping}");
     // Changing a port's target is no conflict, since we already hold the port.
     cluster.up("h1", "port", &file("'9001:80'"), &[]);
     cluster.up("h1", "port", &file("'9001:81'"), &[]);

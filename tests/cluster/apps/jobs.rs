@@ -111,8 +111,8 @@ fn check_one_shots(cluster: &Cluster, folder: &Path) {
     assert_eq!(again.code, 0, "{again:?}");
     let phases = |service: &str| -> Vec<Option<Phase>> {
         let replicas = cluster.ps("h2", "jobs").expect("it runs").replicas.into_iter();
-        let mine = replicas.filter(|replica| replica.replica.service.as_str() == service);
-        mine.map(|replica| replica.phase).collect()
+        let matching = replicas.filter(|replica| replica.replica.service.as_str() == service);
+        matching.map(|replica| replica.phase).collect()
     };
     assert_eq!(phases("once"), [Some(Phase::Completed); 3]);
     assert_eq!(once(), 3);
@@ -123,8 +123,9 @@ fn check_one_shots(cluster: &Cluster, folder: &Path) {
         phases("retried") == [Some(Phase::Failed)]
     });
     let detail = cluster.ps("h1", "jobs").expect("it runs");
-    let restarts = detail.replicas.iter().find(|one| one.replica.service.as_str() == "retried");
-    assert_eq!(restarts.map(|one| one.restarts), Some(2));
+    let restarts =
+        detail.replicas.iter().find(|replica| replica.replica.service.as_str() == "retried");
+    assert_eq!(restarts.map(|replica| replica.restarts), Some(2));
     cluster.muster_in("h1", folder, &["up"]).success();
     cluster.await_settled("h1", "jobs");
 }
@@ -148,8 +149,8 @@ fn check_one_off_run(cluster: &Cluster) {
 socket.create_connection(('page', 80), 5)
 print(os.environ['A'])
 sys.exit(5)";
-    let words = ["run", "--rm", "-p", "jobs", "-e", "A=seven", "page", "python3", "-c", script];
-    let run = cluster.muster("h3", &words);
+    let args = ["run", "--rm", "-p", "jobs", "-e", "A=seven", "page", "python3", "-c", script];
+    let run = cluster.muster("h3", &args);
     assert_eq!((run.code, run.stdout.trim()), (5, "seven"), "{run:?}");
     wait_for("its container is gone", SHORT_TIMEOUT, || {
         all_containers(cluster, "page-run").is_empty()
@@ -162,8 +163,8 @@ sys.exit(5)";
 }
 
 fn check_fork_bomb(cluster: &Cluster) {
-    let begun = cluster.muster("h1", &["job", "run", "bomb", "-p", "jobs"]);
-    assert_eq!(begun.code, 0, "{begun:?}");
+    let start = cluster.muster("h1", &["job", "run", "bomb", "-p", "jobs"]);
+    assert_eq!(start.code, 0, "{start:?}");
     wait_for("its first process was refused another", LONG_TIMEOUT, || {
         let bomb = job(cluster, "h2", "bomb");
         bomb.runs.first().is_some_and(|run| run.state.is_over())

@@ -84,8 +84,8 @@ fn check_pod_restart(cluster: &Cluster) {
     cluster.docker(host, &["kill", gate]);
     wait_for("both are one again", SHORT_TIMEOUT, || {
         let state = "{{.State.Running}} {{.State.StartedAt}}";
-        let ask = |id: &str| cluster.docker(host, &["inspect", "-f", state, id]);
-        let (gate, page) = (ask(gate), ask(page));
+        let inspect = |id: &str| cluster.docker(host, &["inspect", "-f", state, id]);
+        let (gate, page) = (inspect(gate), inspect(page));
         let started = |text: &str| text.strip_prefix("true ").map(str::to_owned);
         matches!((started(&gate), started(&page)), (Some(gate), Some(page)) if page > gate)
     });

@@ -83,9 +83,9 @@ fn project_files_reach_every_host() {
 fn check_remote_up(cluster: &Cluster, folder: &Path) {
     write(folder, "third");
     let token = cluster.muster("h1", &["operator", "create", "anna"]).success();
-    let asks = |line: &str| cluster.operator(folder, line);
-    asks(&format!("MUSTER context add lab {}", token.trim())).success();
-    asks("MUSTER --context lab up").success();
+    let operator = |line: &str| cluster.operator(folder, line);
+    operator(&format!("MUSTER context add lab {}", token.trim())).success();
+    operator("MUSTER --context lab up").success();
     expect_page(cluster, "third");
     check_remote_data(cluster, folder);
 }
@@ -109,19 +109,20 @@ fn check_remote_data(cluster: &Cluster, folder: &Path) {
     write("data/deep/note", "first");
     // The context is in the home directory of the other project.
     let home = folder.parent().expect("it is in the project").join("home");
-    let asks = |line: &str| {
+    let operator = |line: &str| {
         let line = format!("export HOME={}; {line}", home.display());
         cluster.shell("outside", &folder, &line)
     };
-    let plan = asks("MUSTER --context lab plan");
+    let plan = operator("MUSTER --context lab plan");
     assert!(plan.stderr.contains("is copied once"), "{plan:?}");
-    asks("MUSTER --context lab up").success();
-    let inside =
-        |line: &str| asks(&format!("MUSTER --context lab exec -T notes sh -c '{line}'")).success();
+    operator("MUSTER --context lab up").success();
+    let inside = |line: &str| {
+        operator(&format!("MUSTER --context lab exec -T notes sh -c '{line}'")).success()
+    };
     assert_eq!(inside("cat /data/deep/note; ls /new"), "first");
     inside("echo changed >/data/deep/note; touch /new/file");
     write("data/deep/note", "second");
-    let again = asks("MUSTER --context lab up --force-recreate");
+    let again = operator("MUSTER --context lab up --force-recreate");
     assert!(again.stderr.contains("is not copied again"), "{again:?}");
     assert_eq!(inside("cat /data/deep/note; ls /new"), "changed\nfile");
 }

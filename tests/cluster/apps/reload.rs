@@ -48,23 +48,24 @@ const QUERY_SCRIPT: &str =
 const HOSTS: [&str; 2] = ["h1", "h2"];
 
 fn run(cluster: &Cluster, folder: &Path, line: &str) -> String {
-    let ended = cluster.shell("h1", folder, line);
-    assert_eq!(ended.code, 0, "{line}: {ended:?}");
-    ended.stderr
+    let output = cluster.shell("h1", folder, line);
+    assert_eq!(output.code, 0, "{line}: {output:?}");
+    output.stderr
 }
 
 /// The containers by host.
 fn containers(cluster: &Cluster) -> Vec<(&'static str, String)> {
-    let of = |host| cluster.containers(host, "page").into_iter().map(move |id| (host, id));
-    HOSTS.into_iter().flat_map(of).collect()
+    let containers_on =
+        |host| cluster.containers(host, "page").into_iter().map(move |id| (host, id));
+    HOSTS.into_iter().flat_map(containers_on).collect()
 }
 
 /// Every replica serves `text`, in the containers that were there before.
 fn expect_page(cluster: &Cluster, before: &[(&str, String)], text: &str) {
     wait_for(&format!("all replicas serve `{text}`"), LONG_TIMEOUT, || {
         before.iter().all(|(host, id)| {
-            let ended = cluster.exec(host, &["docker", "exec", id, "python3", "-c", QUERY_SCRIPT]);
-            ended.stdout.trim() == text
+            let output = cluster.exec(host, &["docker", "exec", id, "python3", "-c", QUERY_SCRIPT]);
+            output.stdout.trim() == text
         })
     });
     assert_eq!(containers(cluster), before, "no container was replaced");

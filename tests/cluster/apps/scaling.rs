@@ -86,16 +86,16 @@ fn replicas_scale_with_queue_length_and_hold_without_metrics() {
         WORKERS.map(|service| running(&cluster, service)) == [1, 1, 0]
     });
 
-    let began = Instant::now();
+    let start = Instant::now();
     set_length(&cluster, 42);
     for service in WORKERS {
         let all = || {
             let views = autoscale(&cluster, "h2", "scaling");
-            views.iter().find(|one| one.service.as_str() == service).map(|one| one.target)
+            views.iter().find(|view| view.service.as_str() == service).map(|view| view.target)
         };
         wait_for(&format!("`{service}` is to have five"), SHORT_TIMEOUT, || all() == Some(5));
     }
-    let took = began.elapsed();
+    let took = start.elapsed();
     println!("all three asked for five replicas {took:?} after the queue grew");
     for service in WORKERS {
         wait_for(&format!("five of `{service}` run"), LONG_TIMEOUT, || {
@@ -134,13 +134,13 @@ fn check_missing_metrics(cluster: &Cluster) {
         "rm /srv/stats.json /srv/length; echo 'jobs_waiting{queue=\"mail\"} NaN' > /srv/metrics",
     );
     wait_for("nothing is known", SHORT_TIMEOUT, || {
-        autoscale(cluster, "h1", "scaling").iter().all(|one| one.hold.is_some())
+        autoscale(cluster, "h1", "scaling").iter().all(|view| view.hold.is_some())
     });
     holds_for(5 * DECISION_INTERVAL, || {
         assert_eq!(WORKERS.map(|service| running(cluster, service)), [5, 5, 5], "without numbers");
     });
     let views = autoscale(cluster, "h2", "scaling");
-    let reasons: Vec<&str> = views.iter().filter_map(|one| one.hold.as_deref()).collect();
+    let reasons: Vec<&str> = views.iter().filter_map(|view| view.hold.as_deref()).collect();
     let message = ["invalid value", "`cat` exited with code 1", "HTTP status 404"];
     for (reason, message) in reasons.iter().zip(message) {
         assert!(reason.contains(message), "{message}: {reasons:?}");
@@ -179,10 +179,10 @@ fn replicas_scale_with_cpu_usage() {
     let container = cluster.containers(&host, "busy")[0].clone();
     let compute = "touch /busy; while [ -e /busy ]; do :; done";
     cluster.docker(&host, &["exec", "-d", &container, "sh", "-c", compute]);
-    let began = Instant::now();
+    let start = Instant::now();
     // One replica runs at its limit, so the mean of two matches the target.
     wait_for("there is a second one", LONG_TIMEOUT, || running(&cluster, "busy") == 2);
-    println!("a second replica ran {:?} after the first began to compute", began.elapsed());
+    println!("a second replica ran {:?} after the first began to compute", start.elapsed());
     let shown = cluster.muster("h2", &["autoscale", "-p", "busy"]).success();
     assert!(shown.contains("`cpu` is ") && shown.contains("the target is 50 %"), "{shown}");
     // Ten seconds of measurements, six times.
@@ -251,7 +251,7 @@ fn replicas_are_resized_without_a_restart() {
     let folder = cluster.compose("sized", SIZED);
     // Do not wait until they have proven stable, which takes half of the window.
     cluster.muster_in("h1", &folder, &["up", "--detach"]).success();
-    let began = Instant::now();
+    let start = Instant::now();
     let mut first = Vec::new();
     wait_for("both run as the file says", SHORT_TIMEOUT, || {
         first = inspect_limits(&cluster);
@@ -260,7 +260,7 @@ fn replicas_are_resized_without_a_restart() {
     wait_for("they have the least", LONG_TIMEOUT, || {
         all_have_limits(&inspect_limits(&cluster), 50, 16)
     });
-    println!("limits were other ones {:?} after `up`", began.elapsed());
+    println!("limits were other ones {:?} after `up`", start.elapsed());
     let now = inspect_limits(&cluster);
     assert_eq!(starts(&now), starts(&first), "the same containers, started when they were");
     let swaps: Vec<&String> = now.iter().map(|[.., swap]| swap).collect();

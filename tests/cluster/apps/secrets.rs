@@ -61,16 +61,16 @@ fn forms(text: &str) -> [String; 2] {
     [text.to_owned(), data_encoding::BASE64.encode(text.as_bytes())]
 }
 
-fn hits(message: &str, text: &str) -> usize {
-    forms(text).iter().map(|form| message.matches(form).count()).sum()
+fn hits(haystack: &str, text: &str) -> usize {
+    forms(text).iter().map(|form| haystack.matches(form).count()).sum()
 }
 
 /// Names of files below a folder of the host that have the text, plain or as base64.
 fn files_with(cluster: &Cluster, folder: &str, text: &str) -> String {
     let [plain, base64] = forms(text);
     let search = ["grep", "-raFl", "-e", &plain, "-e", &base64, folder];
-    let ended = cluster.exec("h1", &search);
+    let output = cluster.exec("h1", &search);
     // Exit code 1: no match. 2: no match, and a file vanished during the search.
-    assert!(ended.code <= 2, "{ended:?}");
-    ended.stdout
+    assert!(output.code <= 2, "{output:?}");
+    output.stdout
 }

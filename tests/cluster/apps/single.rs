@@ -25,11 +25,11 @@ fn up_with_no_agent_starts_a_cluster_of_one() {
 fn other_commands_report_a_missing_agent() {
     let cluster = Cluster::bare(1);
     for command in [&["nodes"][..], &["ls"], &["ps", "-p", "app"], &["down", "-p", "app"]] {
-        let ended = cluster.exec_in("h1", Path::new("/"), &[&[MUSTER], command].concat());
-        assert_eq!(ended.code, 1, "{command:?}: {ended:?}");
+        let output = cluster.exec_in("h1", Path::new("/"), &[&[MUSTER], command].concat());
+        assert_eq!(output.code, 1, "{command:?}: {output:?}");
         let errors: Vec<&str> =
-            ended.stderr.lines().filter(|line| line.starts_with("error")).collect();
-        assert_eq!(errors.len(), 1, "{command:?}: {ended:?}");
-        assert!(ended.stderr.contains("muster agent"), "{command:?} names the remedy: {ended:?}");
+            output.stderr.lines().filter(|line| line.starts_with("error")).collect();
+        assert_eq!(errors.len(), 1, "{command:?}: {output:?}");
+        assert!(output.stderr.contains("muster agent"), "{command:?} names the remedy: {output:?}");
     }
 }

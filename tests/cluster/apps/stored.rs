@@ -23,9 +23,9 @@ const HOSTS: [&str; 2] = ["h1", "h2"];
 const SIZE: usize = 900 * 1024;
 
 fn run(cluster: &Cluster, host: &str, folder: &Path, line: &str) -> String {
-    let ended = cluster.shell(host, folder, line);
-    assert_eq!(ended.code, 0, "{line}: {ended:?}");
-    ended.stderr
+    let output = cluster.shell(host, folder, line);
+    assert_eq!(output.code, 0, "{line}: {output:?}");
+    output.stderr
 }
 
 /// Both hosts serve the secret.
@@ -52,8 +52,8 @@ fn stored_secret_reaches_containers_and_is_rotated() {
     let site = cluster.exec("outside", &["curl", "-fsS", "-m", "5", &url]).stdout;
     assert_eq!(site.len(), SIZE);
 
-    let said = run(&cluster, "h1", &folder, "printf second | MUSTER secret rotate shared_key");
-    assert!(said.contains("app `vault` will be updated"), "{said}");
+    let output = run(&cluster, "h1", &folder, "printf second | MUSTER secret rotate shared_key");
+    assert!(output.contains("app `vault` will be updated"), "{output}");
     expect_page(&cluster, "second");
     run(&cluster, "h1", &folder, "MUSTER rollback -p vault");
     expect_page(&cluster, "first");

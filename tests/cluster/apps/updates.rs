@@ -50,7 +50,8 @@ fn update_drops_no_requests() {
             cluster.page(host, 8081).as_deref() == Some("2\n")
         });
     }
-    let current = history(&cluster).into_iter().find(|one| one.counts).expect("one is current");
+    let current =
+        history(&cluster).into_iter().find(|revision| revision.counts).expect("one is current");
     for host in HOSTS {
         let (log, id) = (cluster.output_of(host, "agent"), current.revision.short());
         let is_start = |line: &str| line.contains(id) && line.contains("starting a container");
@@ -93,10 +94,10 @@ fn row_31_unhealthy_version_rolls_back_without_dropping_requests() {
     let visitors = LoadGenerator::start(&cluster, &HOSTS, 8081);
     std::fs::write(folder.join("compose.yaml"), unhealthy_pages(2)).expect("the folder is ours");
     // h2 does not know about the image yet.
-    let ended = cluster.muster_in("h2", &folder, &["up"]);
-    assert_eq!(ended.code, 1, "yours to mend: {ended:?}");
+    let output = cluster.muster_in("h2", &folder, &["up"]);
+    assert_eq!(output.code, 1, "yours to mend: {output:?}");
     let message = "service `page` was rolled back to revision 1: replica `page/1` is not healthy";
-    assert!(ended.stderr.contains(message), "{ended:?}");
+    assert!(output.stderr.contains(message), "{output:?}");
 
     let seen = cluster.muster_in("h3", &folder, &["ps"]);
     assert!(seen.stderr.contains(message), "{seen:?}");
@@ -107,7 +108,8 @@ fn row_31_unhealthy_version_rolls_back_without_dropping_requests() {
     assert_eq!(history.len(), 2, "{history:?}");
     assert!(history[0].counts && history[0].undone.is_some(), "{history:?}");
     assert!(history[1].previous && history[1].undone.is_none(), "{history:?}");
-    let changed: Vec<&str> = history[0].changes.iter().map(|one| one.key.as_str()).collect();
+    let changed: Vec<&str> =
+        history[0].changes.iter().map(|difference| difference.key.as_str()).collect();
     assert!(changed.contains(&"environment.VERSION"), "{changed:?}");
     let events = cluster.muster("h2", &["events"]).success();
     assert!(events.contains("service `page` of app `pages` was rolled back"), "{events}");
@@ -121,8 +123,8 @@ fn row_31_unhealthy_version_rolls_back_without_dropping_requests() {
     wait_for("version 3 is served", SHORT_TIMEOUT, || {
         cluster.page("h3", 8081).as_deref() == Some("3\n")
     });
-    let looked = cluster.muster_in("h3", &folder, &["rollback", "--dry-run"]);
-    assert!(looked.stdout.contains("page/1"), "{looked:?}");
+    let preview = cluster.muster_in("h3", &folder, &["rollback", "--dry-run"]);
+    assert!(preview.stdout.contains("page/1"), "{preview:?}");
     let back = cluster.muster_in("h3", &folder, &["rollback"]);
     assert!(back.stderr.contains("rolling back app `pages` to revision 1"), "{back:?}");
     back.success();
@@ -155,15 +157,15 @@ fn row_29_early_crash_fails_up_and_prints_the_last_logs() {
     };
     let folder = cluster.compose("short", &text("sleep 1; echo no settings >&2; exit 3"));
     // h2 does not know about the image yet.
-    let ended = cluster.muster_in("h2", &folder, &["up"]);
-    assert_eq!(ended.code, 1, "yours to mend: {ended:?}");
-    assert!(ended.stderr.contains("short-1 | no settings"), "{ended:?}");
-    assert!(ended.stderr.contains("exited with code 3"), "{ended:?}");
+    let output = cluster.muster_in("h2", &folder, &["up"]);
+    assert_eq!(output.code, 1, "yours to mend: {output:?}");
+    assert!(output.stderr.contains("short-1 | no settings"), "{output:?}");
+    assert!(output.stderr.contains("exited with code 3"), "{output:?}");
     // A version that stays up is monitored, and then counts as stable.
     std::fs::write(folder.join("compose.yaml"), text("sleep 3600")).expect("the folder is ours");
-    let ended = cluster.muster_in("h1", &folder, &["up"]);
-    assert!(ended.stderr.contains("app `short` is up"), "{ended:?}");
-    ended.success();
+    let output = cluster.muster_in("h1", &folder, &["up"]);
+    assert!(output.stderr.contains("app `short` is up"), "{output:?}");
+    output.success();
 }
 
 #[test]
@@ -184,9 +186,9 @@ fn row_29_late_crash_is_rolled_back_and_reported() {
     up(1, "sleep 1d", &[]).success();
     up(2, "sleep 2; exit 3", &[]).assert_exit(1, "was rolled back");
     // A slow `up` may see the crash itself.
-    let ended = up(2, "sleep 2; exit 4", &["--no-monitor"]);
-    let expected = if ended.code == 0 { "is still watching `page`" } else { "was rolled back" };
-    assert!(ended.stderr.contains(expected), "{ended:?}");
+    let output = up(2, "sleep 2; exit 4", &["--no-monitor"]);
+    let expected = if output.code == 0 { "is still watching `page`" } else { "was rolled back" };
+    assert!(output.stderr.contains(expected), "{output:?}");
     wait_for("the update is rolled back", LONG_TIMEOUT, || {
         cluster.ps("h1", "late").is_some_and(|detail| stage(&detail) == Some(Stage::RolledBack))
     });
@@ -196,9 +198,9 @@ fn row_29_late_crash_is_rolled_back_and_reported() {
     let events = cluster.muster("h1", &["events"]).success();
     assert!(events.contains("service `page` of app `late` was rolled back"), "{events}");
 
-    let ended = up(3, "sleep 1d", &[]);
+    let output = up(3, "sleep 1d", &[]);
     let warning = "warning: since the last change, service `page` was rolled back to revision 1";
-    ended.assert_exit(0, warning);
+    output.assert_exit(0, warning);
     wait_for("version 3 is served", SHORT_TIMEOUT, || {
         cluster.page("h1", 8082).as_deref() == Some("3\n")
     });
@@ -209,7 +211,7 @@ fn all_containers(cluster: &Cluster) -> Vec<String> {
 }
 
 fn stage(detail: &AppDetail) -> Option<Stage> {
-    let service = detail.services.iter().find(|one| one.service.as_str() == "page")?;
+    let service = detail.services.iter().find(|service| service.service.as_str() == "page")?;
     Some(service.rollout.as_ref()?.stage)
 }
 
@@ -228,9 +230,9 @@ fn drain_drops_no_requests_and_keeps_the_host_empty() {
     let on_h2 = || cluster.spread(&["h2"], "page").values().sum::<usize>();
     assert!(on_h2() > 0, "three replicas are spread over three hosts");
     // Run the command on a host other than the drained one.
-    let ended = cluster.muster_in("h3", Path::new("/"), &["node", "drain", "h2"]);
-    assert_eq!(ended.code, 0, "{ended:?}");
-    assert_eq!(on_h2(), 0, "{ended:?}");
+    let output = cluster.muster_in("h3", Path::new("/"), &["node", "drain", "h2"]);
+    assert_eq!(output.code, 0, "{output:?}");
+    assert_eq!(on_h2(), 0, "{output:?}");
     cluster.muster_in("h1", &folder, &["scale", "page=6"]).success();
     assert_eq!(on_h2(), 0, "nothing new is placed there");
     cluster.muster_in("h2", Path::new("/"), &["node", "activate", "h2"]).success();

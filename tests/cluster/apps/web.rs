@@ -50,24 +50,24 @@ fn check_ps_matches_docker(cluster: &Cluster, detail: &AppDetail) {
     for host in HOSTS {
         let listed = cluster.docker(host, &["ps", "--format", "{{.Names}}"]);
         let running: BTreeSet<&str> = listed.lines().collect();
-        let said = detail.replicas.iter().filter(|replica| replica.host == host);
-        let said: BTreeSet<&str> =
-            said.filter_map(|replica| replica.container.as_deref()).collect();
-        assert_eq!(running, said, "on {host}");
+        let reported = detail.replicas.iter().filter(|replica| replica.host == host);
+        let reported: BTreeSet<&str> =
+            reported.filter_map(|replica| replica.container.as_deref()).collect();
+        assert_eq!(running, reported, "on {host}");
     }
     let spread = cluster.spread(&HOSTS, "web");
     assert_eq!(spread.len(), 3, "the replicas are spread: {spread:?}");
 }
 
 fn check_image_transfer(cluster: &Cluster) {
-    let here = cluster.containers("h1", "web");
+    let local = cluster.containers("h1", "web");
     let image = |host: &str, container: &str| {
         cluster.docker(host, &["inspect", "-f", "{{.Image}}", container])
     };
-    let built = image("h1", &here[0]);
+    let built = image("h1", &local[0]);
     for host in ["h2", "h3"] {
-        let there = cluster.containers(host, "web");
-        assert_eq!(image(host, &there[0]), built, "{host} runs what h1 built");
+        let containers = cluster.containers(host, "web");
+        assert_eq!(image(host, &containers[0]), built, "{host} runs what h1 built");
     }
 }
 
@@ -99,9 +99,9 @@ fn check_visit_counter(cluster: &Cluster) {
 
 /// `visit 7, answered by NAME`.
 fn read_page(page: &str) -> (u64, &str) {
-    let words =
+    let parts =
         page.trim().strip_prefix("visit ").and_then(|rest| rest.split_once(", answered by "));
-    let (visit, name) = words.unwrap_or_else(|| panic!("not the page: {page}"));
+    let (visit, name) = parts.unwrap_or_else(|| panic!("not the page: {page}"));
     (visit.parse().expect("a number"), name)
 }
 
@@ -142,14 +142,18 @@ fn check_stable_addresses(cluster: &Cluster, before: &AppDetail) {
 
 /// `down` removes containers and networks. It removes the volume only with `-v`.
 fn check_down(cluster: &Cluster) {
-    let keeper = cluster.host_of("redis");
+    let redis_host = cluster.host_of("redis");
     cluster.muster_in("h3", &example(APP), &["down"]).success();
     nothing_runs(cluster);
     let volumes = |host: &str| cluster.docker(host, &["volume", "ls", "-q"]);
-    assert!(volumes(&keeper).contains("redis-data"), "the volume stays: {}", volumes(&keeper));
+    assert!(
+        volumes(&redis_host).contains("redis-data"),
+        "the volume stays: {}",
+        volumes(&redis_host)
+    );
 
     cluster.muster_in("h1", &example(APP), &["up"]).success();
-    assert_eq!(cluster.host_of("redis"), keeper, "the data is there");
+    assert_eq!(cluster.host_of("redis"), redis_host, "the data is there");
     let page = cluster.page("h2", PORT).expect("the page answers");
     assert!(read_page(&page).0 > 12, "the count goes on: {page}");
 

@@ -46,9 +46,9 @@ fn check_exec_from(cluster: &Cluster, host: &str, folder: &Path) {
         &["exec", "page", "sh", "-c", "echo out; echo err >&2; exit 3"],
     );
     assert_eq!((both.code, both.stdout.as_str(), both.stderr.as_str()), (3, "out\n", "err\n"));
-    let words = ["exec", "-e", "A=a b", "-u", "5:6", "-w", "/tmp", "--index", "1", "page"];
+    let args = ["exec", "-e", "A=a b", "-u", "5:6", "-w", "/tmp", "--index", "1", "page"];
     let script = ["sh", "-c", "echo \"$A\"; id -u; id -g; pwd; hostname"];
-    let seen = cluster.muster_in(host, folder, &[&words[..], &script].concat());
+    let seen = cluster.muster_in(host, folder, &[&args[..], &script].concat());
     assert_eq!((seen.code, seen.stdout.as_str()), (0, "a b\n5\n6\n/tmp\npage-1\n"), "{seen:?}");
     let missing = cluster.muster_in(host, folder, &["exec", "page", "nosuch"]);
     assert!(matches!(missing.code, 126 | 127), "{missing:?}");
@@ -67,14 +67,14 @@ fn check_exec_from(cluster: &Cluster, host: &str, folder: &Path) {
 }
 
 fn check_errors(cluster: &Cluster, host: &str, folder: &Path) {
-    for (words, said) in [
+    for (words, expected) in [
         (&["exec", "nothing", "ls"][..], "no service `nothing`"),
         (&["exec", "--index", "7", "page", "ls"], "service `page` has no replica 7"),
         (&["exec", "idle", "ls"], "no replica of `idle` is running"),
     ] {
-        let ended = cluster.muster_in(host, folder, words);
-        assert_eq!((ended.code, ended.stdout.as_str()), (1, ""), "{ended:?}");
-        assert!(ended.stderr.contains(said) && ended.stderr.contains("hint: "), "{ended:?}");
+        let output = cluster.muster_in(host, folder, words);
+        assert_eq!((output.code, output.stdout.as_str()), (1, ""), "{output:?}");
+        assert!(output.stderr.contains(expected) && output.stderr.contains("hint: "), "{output:?}");
     }
 }
 
@@ -145,9 +145,9 @@ impl<'c> Terminal<'c> {
     }
 
     #[track_caller]
-    fn await_screen(&self, message: &str) {
-        wait_for(&format!("`{message}` is shown"), LONG_TIMEOUT, || {
-            self.cluster.output_of(&self.host, self.name).contains(message)
+    fn await_screen(&self, needle: &str) {
+        wait_for(&format!("`{needle}` is shown"), LONG_TIMEOUT, || {
+            self.cluster.output_of(&self.host, self.name).contains(needle)
         });
     }
 
@@ -184,33 +184,33 @@ fn check_terminal_size(cluster: &Cluster, host: &str, folder: &Path) {
 }
 
 /// Whether a container of the page has such a process.
-fn has_process(cluster: &Cluster, host: &str, message: &str) -> bool {
+fn has_process(cluster: &Cluster, host: &str, needle: &str) -> bool {
     let id = cluster.containers(host, "page").pop().expect("it runs");
-    cluster.docker(host, &["top", &id]).contains(message)
+    cluster.docker(host, &["top", &id]).contains(needle)
 }
 
-fn check_disconnect_cleanup(cluster: &Cluster, here: &str, there: &str, folder: &Path) {
+fn check_disconnect_cleanup(cluster: &Cluster, local: &str, remote: &str, folder: &Path) {
     // Over pipes, with stdin held open.
     let line = format!("mkfifo held; exec 3<>held; exec {MUSTER} exec page cat /dev/stdin <&3");
-    cluster.spawn_in(here, "pipes", folder, &["sh", "-c", &line]);
-    wait_for("it runs there", SHORT_TIMEOUT, || has_process(cluster, there, "cat /dev/stdin"));
-    cluster.control(&["stop", here, "pipes", "KILL"]);
+    cluster.spawn_in(local, "pipes", folder, &["sh", "-c", &line]);
+    wait_for("it runs there", SHORT_TIMEOUT, || has_process(cluster, remote, "cat /dev/stdin"));
+    cluster.control(&["stop", local, "pipes", "KILL"]);
     wait_for("its input was closed", SHORT_TIMEOUT, || {
-        !has_process(cluster, there, "cat /dev/stdin")
+        !has_process(cluster, remote, "cat /dev/stdin")
     });
     // In a terminal, with a program that does not wait for input.
     let line = "exec MUSTER exec page sleep 7777";
-    let terminal = Terminal::open(cluster, here, ("hung", line), folder);
-    wait_for("it runs there", SHORT_TIMEOUT, || has_process(cluster, there, "sleep 7777"));
-    cluster.exec(here, &["kill", "-KILL", &terminal.file("pid")]).success();
-    wait_for("it was hung up", SHORT_TIMEOUT, || !has_process(cluster, there, "sleep 7777"));
+    let terminal = Terminal::open(cluster, local, ("hung", line), folder);
+    wait_for("it runs there", SHORT_TIMEOUT, || has_process(cluster, remote, "sleep 7777"));
+    cluster.exec(local, &["kill", "-KILL", &terminal.file("pid")]).success();
+    wait_for("it was hung up", SHORT_TIMEOUT, || !has_process(cluster, remote, "sleep 7777"));
     terminal.await_screen("code 137");
     // A program that reads nothing, with more input than the pipes can buffer.
     let line = format!("exec {MUSTER} exec -T page sleep 8888 </dev/zero");
-    cluster.spawn_in(here, "flood", folder, &["sh", "-c", &line]);
-    wait_for("it runs there", SHORT_TIMEOUT, || has_process(cluster, there, "sleep 8888"));
-    cluster.control(&["stop", here, "flood", "KILL"]);
-    let answers = cluster.muster_in(here, folder, &["exec", "page", "echo", "well"]);
+    cluster.spawn_in(local, "flood", folder, &["sh", "-c", &line]);
+    wait_for("it runs there", SHORT_TIMEOUT, || has_process(cluster, remote, "sleep 8888"));
+    cluster.control(&["stop", local, "flood", "KILL"]);
+    let answers = cluster.muster_in(local, folder, &["exec", "page", "echo", "well"]);
     assert_eq!(answers.success(), "well");
 }
 
@@ -227,8 +227,8 @@ fn await_no_sessions(cluster: &Cluster) {
     }
 }
 
-fn check_audit_log(cluster: &Cluster, here: &str, there: &str) {
-    for host in [here, there] {
+fn check_audit_log(cluster: &Cluster, local: &str, remote: &str) {
+    for host in [local, remote] {
         let log = cluster.muster(host, &["audit"]).success();
         assert!(log.contains("exec front page/1 sh"), "{log}");
         assert!(!log.contains("echo out"), "{log}");
@@ -237,26 +237,26 @@ fn check_audit_log(cluster: &Cluster, here: &str, there: &str) {
 
 fn check_remote_operator(cluster: &Cluster, folder: &Path) {
     let token = cluster.muster("h1", &["operator", "create", "anna"]).success();
-    let asks = |line: &str| cluster.operator(folder, line);
-    asks(&format!("MUSTER context add lab {token}")).success();
-    let both = asks("MUSTER --context lab exec page sh -c 'echo out; echo err >&2; exit 3'");
+    let operator = |line: &str| cluster.operator(folder, line);
+    operator(&format!("MUSTER context add lab {token}")).success();
+    let both = operator("MUSTER --context lab exec page sh -c 'echo out; echo err >&2; exit 3'");
     assert_eq!((both.code, both.stdout.as_str(), both.stderr.as_str()), (3, "out\n", "err\n"));
-    asks("MUSTER --context lab exec -T page cat <in >elsewhere").success();
+    operator("MUSTER --context lab exec -T page cat <in >elsewhere").success();
     let is_same =
         std::fs::read(folder.join("in")).ok() == std::fs::read(folder.join("elsewhere")).ok();
     assert!(is_same, "all came back");
-    let run = asks("echo typed | MUSTER --context lab run --rm page cat");
+    let run = operator("echo typed | MUSTER --context lab run --rm page cat");
     assert_eq!((run.code, run.stdout.as_str()), (0, "typed\n"), "{run:?}");
     let token = cluster.muster("h1", &["operator", "create", "ben", "--role", "viewer"]).success();
-    asks(&format!("MUSTER context add looks {token}")).success();
-    asks("MUSTER --context looks exec page ls").assert_exit(1, "which may not change anything");
+    operator(&format!("MUSTER context add looks {token}")).success();
+    operator("MUSTER --context looks exec page ls").assert_exit(1, "which may not change anything");
 }
 
-fn check_lost_host(cluster: &Cluster, here: &str, there: &str, folder: &Path) {
+fn check_lost_host(cluster: &Cluster, local: &str, remote: &str, folder: &Path) {
     let line = "exec MUSTER exec page sleep 9999";
-    let terminal = Terminal::open(cluster, here, ("lost", line), folder);
-    wait_for("it runs there", SHORT_TIMEOUT, || has_process(cluster, there, "sleep 9999"));
-    cluster.control(&["kill", there]);
+    let terminal = Terminal::open(cluster, local, ("lost", line), folder);
+    wait_for("it runs there", SHORT_TIMEOUT, || has_process(cluster, remote, "sleep 9999"));
+    cluster.control(&["kill", remote]);
     terminal.await_screen("error: ");
     terminal.await_screen("code 3");
     terminal.await_screen(" icanon");

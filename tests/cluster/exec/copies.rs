@@ -97,7 +97,7 @@ fn list_tree(folder: &Path) -> Vec<String> {
         } else if found.is_dir() {
             shown.push(format!("{name}/ {mode:o} {at}"));
             let inner = std::fs::read_dir(&path).expect("it is a folder");
-            waiting.extend(inner.map(|one| one.expect("it can be read").path()));
+            waiting.extend(inner.map(|result| result.expect("it can be read").path()));
         } else {
             let same = std::fs::read(&path).expect("it can be read") == bytes(100_001);
             shown.push(format!("{name} {mode:o} {at} {same}"));
@@ -110,9 +110,9 @@ fn list_tree(folder: &Path) -> Vec<String> {
 fn check_folder_round_trip(cluster: &Cluster, host: &str, folder: &Path, n: usize) {
     let copy = |from: &str, to: &str| cluster.muster_in(host, folder, &["cp", from, to]);
     let to = format!("page:/srv/new-{n}");
-    let said = copy("tree", &to);
-    assert_eq!((said.code, said.stdout.as_str()), (0, ""), "{said:?}");
-    assert!(said.stderr.starts_with("copied 6 files, "), "{said:?}");
+    let output = copy("tree", &to);
+    assert_eq!((output.code, output.stdout.as_str()), (0, ""), "{output:?}");
+    assert!(output.stderr.starts_with("copied 6 files, "), "{output:?}");
     let script = format!(
         "cd /srv/new-{n} && stat -c '%u:%g %a' . one deep && readlink link deep/lost \
          && test one -ef deep/same && md5sum <deep/two"
@@ -148,11 +148,11 @@ fn check_folder_round_trip(cluster: &Cluster, host: &str, folder: &Path, n: usiz
 fn check_large_round_trip(cluster: &Cluster, host: &str, folder: &Path, n: usize) {
     let line = "MUSTER cp much page:/tmp && MUSTER cp page:/tmp/much came";
     cluster.shell(host, folder, line).success();
-    let came = std::fs::read(folder.join("came")).expect("it came");
+    let received = std::fs::read(folder.join("came")).expect("it came");
     assert!(
-        came == bytes(LARGE_FILE_SIZE),
+        received == bytes(LARGE_FILE_SIZE),
         "{n}: {} bytes of {LARGE_FILE_SIZE} came back",
-        came.len()
+        received.len()
     );
 }
 
@@ -162,8 +162,8 @@ fn check_tar_streams(cluster: &Cluster, host: &str, folder: &Path, n: usize) {
          && MUSTER cp page:/var/tmp/tree - | tar -x -C streamed-{n}"
     );
     cluster.shell(host, folder, &line).success();
-    let came = folder.join(format!("streamed-{n}/tree"));
-    assert_eq!(list_tree(&came), list_tree(&folder.join("tree")));
+    let received = folder.join(format!("streamed-{n}/tree"));
+    assert_eq!(list_tree(&received), list_tree(&folder.join("tree")));
     let json = cluster.muster_in(host, folder, &["cp", "--json", "page:/etc/hostname", "name"]);
     let said: serde_json::Value = json.json();
     assert_eq!((&said["replicas"][0]["index"], &said["files"]), (&1.into(), &1.into()));
@@ -182,7 +182,7 @@ fn check_exited_container(cluster: &Cluster, host: &str, folder: &Path) {
 }
 
 fn check_errors(cluster: &Cluster, host: &str, folder: &Path) {
-    for (from, to, said) in [
+    for (from, to, expected) in [
         ("nothing:/etc/hosts", ".", "no service `nothing`"),
         ("idle:/etc/hosts", ".", "no replica of `idle` has a container"),
         ("page:/etc/none", ".", "`/etc/none` does not exist in replica 1 of `page`"),
@@ -191,14 +191,14 @@ fn check_errors(cluster: &Cluster, host: &str, folder: &Path) {
         ("much", "page:/no/where", "/no"),
         ("much", "closed:/srv/x", "read-only"),
     ] {
-        let ended = cluster.muster_in(host, folder, &["cp", from, to]);
-        assert_eq!((ended.code, ended.stdout.as_str()), (1, ""), "{from} {to}: {ended:?}");
-        assert!(ended.stderr.contains(said), "{from} {to}: {ended:?}");
+        let output = cluster.muster_in(host, folder, &["cp", from, to]);
+        assert_eq!((output.code, output.stdout.as_str()), (1, ""), "{from} {to}: {output:?}");
+        assert!(output.stderr.contains(expected), "{from} {to}: {output:?}");
     }
 }
 
-fn check_audit_log(cluster: &Cluster, here: &str, there: &str) {
-    for host in [here, there] {
+fn check_audit_log(cluster: &Cluster, local: &str, remote: &str) {
+    for host in [local, remote] {
         let log = cluster.muster(host, &["audit"]).success();
         assert!(log.contains("copy from copies page/1:/tmp/much"), "{log}");
         assert!(log.contains("copy to copies page/1:/srv"), "{log}");
@@ -206,33 +206,37 @@ fn check_audit_log(cluster: &Cluster, here: &str, there: &str) {
 }
 
 fn check_remote_operator(cluster: &Cluster, folder: &Path) {
-    let asks = |line: &str| cluster.operator(folder, line);
+    let operator = |line: &str| cluster.operator(folder, line);
     let token = cluster.muster("h1", &["operator", "create", "anna"]).success();
-    asks(&format!("MUSTER context add lab {token}")).success();
-    asks("MUSTER --context lab cp tree page:/srv/elsewhere").success();
-    asks("MUSTER --context lab cp page:/srv/elsewhere elsewhere").success();
+    operator(&format!("MUSTER context add lab {token}")).success();
+    operator("MUSTER --context lab cp tree page:/srv/elsewhere").success();
+    operator("MUSTER --context lab cp page:/srv/elsewhere elsewhere").success();
     assert_eq!(list_tree(&folder.join("elsewhere")), list_tree(&folder.join("tree")));
-    asks("MUSTER --context lab cp page:/tmp/much elsewhere/much").success();
-    let came = std::fs::read(folder.join("elsewhere/much")).expect("it came");
-    assert!(came == bytes(LARGE_FILE_SIZE), "{} bytes of {LARGE_FILE_SIZE} came", came.len());
+    operator("MUSTER --context lab cp page:/tmp/much elsewhere/much").success();
+    let received = std::fs::read(folder.join("elsewhere/much")).expect("it came");
+    assert!(
+        received == bytes(LARGE_FILE_SIZE),
+        "{} bytes of {LARGE_FILE_SIZE} came",
+        received.len()
+    );
     let token = cluster.muster("h1", &["operator", "create", "ben", "--role", "viewer"]).success();
-    asks(&format!("MUSTER context add looks {token}")).success();
-    let refused = asks("MUSTER --context looks cp page:/etc/hosts hosts");
+    operator(&format!("MUSTER context add looks {token}")).success();
+    let refused = operator("MUSTER --context looks cp page:/etc/hosts hosts");
     refused.assert_exit(1, "which may not change anything");
 }
 
-fn check_interrupted_copy(cluster: &Cluster, here: &str, there: &str, folder: &Path) {
+fn check_interrupted_copy(cluster: &Cluster, local: &str, remote: &str, folder: &Path) {
     // An archive that stops in the middle, on a pipe that stays open.
     let line = format!(
         "tar -cf half.tar much; mkfifo half; exec 3<>half; head -c 1000000 half.tar >&3 & \
          exec {MUSTER} cp - page:/opt <&3"
     );
-    cluster.spawn_in(here, "half", folder, &["sh", "-c", &line]);
+    cluster.spawn_in(local, "half", folder, &["sh", "-c", &line]);
     wait_for("it is on its way", SHORT_TIMEOUT, || {
-        cluster.muster(here, &["audit"]).success().contains("copy to copies page/1:/opt")
+        cluster.muster(local, &["audit"]).success().contains("copy to copies page/1:/opt")
     });
-    cluster.control(&["kill", there]);
-    wait_for("it is over", LONG_TIMEOUT, || !cluster.is_running(here, "half"));
-    let said = cluster.output_of(here, "half");
-    assert!(said.contains("error: the copy was interrupted and may be incomplete: "), "{said}");
+    cluster.control(&["kill", remote]);
+    wait_for("it is over", LONG_TIMEOUT, || !cluster.is_running(local, "half"));
+    let output = cluster.output_of(local, "half");
+    assert!(output.contains("error: the copy was interrupted and may be incomplete: "), "{output}");
 }

@@ -145,8 +145,8 @@ fn row_09_12_43_both_sides_of_a_partition_work_and_converge() {
     up(&cluster, "h1", 4);
     up(&cluster, "h3", 5);
     wait_for("both sides run what they were asked for", LONG_TIMEOUT, || {
-        let here = cluster.spread(&["h1", "h2"], "page").values().sum::<usize>();
-        (here, cluster.spread(&["h3"], "page").values().sum::<usize>()) == (4, 5)
+        let n_running = cluster.spread(&["h1", "h2"], "page").values().sum::<usize>();
+        (n_running, cluster.spread(&["h3"], "page").values().sum::<usize>()) == (4, 5)
     });
     assert!(cluster.page("h2", PORT).is_some() && cluster.page("h3", PORT).is_some());
     side("rejoin");
@@ -224,9 +224,9 @@ fn row_20_full_disk_rejects_changes_but_keeps_serving() {
              deploy: {{ replicas: 0 }}\n"
         );
         let large = cluster.compose("large", &text);
-        let ended = cluster.muster_in("h1", &large, &["up", "--detach"]);
-        if ended.code != 0 {
-            break ended;
+        let output = cluster.muster_in("h1", &large, &["up", "--detach"]);
+        if output.code != 0 {
+            break output;
         }
         assert!(n < 150, "a full disk takes everything");
     };
@@ -319,8 +319,8 @@ fn row_46_killed_command_is_atomic() {
     let cluster = page();
     for seconds in ["0.02", "0.06", "0.12", "0.25"] {
         let kill = ["timeout", "--foreground", "--preserve-status", "--signal=KILL", seconds];
-        let ended = cluster.exec("h2", &[&kill[..], &[MUSTER, "down", "-p", "page"]].concat());
-        assert!(matches!(ended.code, 0 | 137), "it finishes or is killed: {ended:?}");
+        let output = cluster.exec("h2", &[&kill[..], &[MUSTER, "down", "-p", "page"]].concat());
+        assert!(matches!(output.code, 0 | 137), "it finishes or is killed: {output:?}");
         // The change was either submitted and is fully applied, or never submitted.
         wait_for("all six run, or none", LONG_TIMEOUT, || {
             let detail = cluster.ps("h1", "page");

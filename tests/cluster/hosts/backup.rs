@@ -52,8 +52,8 @@ fn backup_restores_a_lost_cluster_on_new_machines() {
     cluster.muster_in("h1", &folder, &["up"]).success();
     check_job_secret(&cluster);
     let token = cluster.muster("h1", &["operator", "create", "anna"]).success();
-    let asks = |line: &str| cluster.operator(&folder, line);
-    asks(&format!("MUSTER context add lab {token}")).success();
+    let operator = |line: &str| cluster.operator(&folder, line);
+    operator(&format!("MUSTER context add lab {token}")).success();
     std::fs::write(folder.join("pass"), "a b c\n").expect("the folder is ours");
     let passphrase = ["--passphrase-file", "pass"];
     let backup = [&["cluster", "backup", "save.age"][..], &passphrase].concat();
@@ -84,11 +84,11 @@ fn check_operator_access(cluster: &Cluster, folder: &Path) {
 
 fn check_no_empty_volume(cluster: &Cluster) {
     let volumes = |host: &&str| cluster.docker(host, &["volume", "ls", "-q"]);
-    let made: String = HOSTS.iter().map(volumes).collect();
-    assert!(!made.contains("vault_data"), "{made}");
+    let created: String = HOSTS.iter().map(volumes).collect();
+    assert!(!created.contains("vault_data"), "{created}");
     let replicas = cluster.ps("h1", "vault").expect("it is known").replicas;
-    let waits = replicas.iter().find(|one| one.replica.service.as_str() == "store");
-    let reason = waits.and_then(|one| one.reason.as_deref()).unwrap_or_default();
+    let waits = replicas.iter().find(|replica| replica.replica.service.as_str() == "store");
+    let reason = waits.and_then(|replica| replica.reason.as_deref()).unwrap_or_default();
     assert!(reason.contains("`vault_data` is on"), "{replicas:?}");
     let lost = cluster.nodes("h1").into_iter().filter(|node| node.liveness == Liveness::Dead);
     for node in lost {

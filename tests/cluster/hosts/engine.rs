@@ -117,8 +117,8 @@ fn a_container_can_be_paused_right_after_an_exec() {
             let console = engine.open("idle", &program).await.expect("it starts");
             engine.pause("idle", true).await.expect("it is paused");
             engine.pause("idle", false).await.expect("it continues");
-            let said: Vec<ExecOutput> = console.output.try_collect().await.expect("it ends");
-            assert_eq!(said, [ExecOutput::Ended(0)]);
+            let output: Vec<ExecOutput> = console.output.try_collect().await.expect("it ends");
+            assert_eq!(output, [ExecOutput::Ended(0)]);
         }
     });
 }
@@ -198,9 +198,9 @@ fn check_internal(cluster: &Cluster) {
         });
     }
     let outside = cluster.address("outside");
-    let beside = cluster.docker("h2", &["run", "-d", "busybox:1", "sleep", "1000"]);
+    let bystander = cluster.docker("h2", &["run", "-d", "busybox:1", "sleep", "1000"]);
     let format = "{{.NetworkSettings.Networks.bridge.IPAddress}}";
-    let neighbour = cluster.docker("h2", &["inspect", "-f", format, &beside]);
+    let neighbour = cluster.docker("h2", &["inspect", "-f", format, &bystander]);
     let other_host = cluster.address("h1");
     for to in [&outside, &other_host] {
         assert_eq!(connect(("h2", "db"), to, "1"), UNREACHABLE, "{to}");
@@ -209,7 +209,7 @@ fn check_internal(cluster: &Cluster) {
     let answer = connect(("h2", "db"), &neighbour, "1");
     assert!(!["0", REFUSED].contains(&answer.as_str()), "a container of another network answers");
     assert_eq!(connect(("h2", "web"), &outside, "1"), REFUSED, "it has a way out");
-    cluster.docker("h2", &["rm", "-f", &beside]);
+    cluster.docker("h2", &["rm", "-f", &bystander]);
     for host in ["h1", "h2"] {
         assert!(
             cluster.page(host, 8080).is_some(),

@@ -205,11 +205,11 @@ fn measure_three_machines_to_a_running_app() {
     fs::copy(program, machines.home.join("muster")).expect("the program exists");
     machines.cluster.load("h1", &["busybox:1"]);
     let folder = machines.cluster.compose("page", PAGE);
-    let began = Instant::now();
+    let start = Instant::now();
     machines.run("MUSTER host add --identity id H1 H2 H3").success();
     machines.run(&format!("cd {} && MUSTER up", folder.display())).success();
     assert!(machines.cluster.page("h3", PORT).is_some(), "the page answers");
-    println!("install_seconds {:.1}", began.elapsed().as_secs_f64());
+    println!("install_seconds {:.1}", start.elapsed().as_secs_f64());
 }
 
 #[test]

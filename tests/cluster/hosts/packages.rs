@@ -28,6 +28,6 @@ fn package_leaves_nothing_behind() {
         echo clean";
     let volume = format!("{}:/packages:ro", folder.display());
     let run = ["docker", "run", "--rm", "--network=none", "-v", &volume, IMAGE, "sh", "-c", script];
-    let said = cluster.exec("h1", &run).success();
-    assert!(said.contains("muster 0.") && said.ends_with("clean"), "{said}");
+    let output = cluster.exec("h1", &run).success();
+    assert!(output.contains("muster 0.") && output.ends_with("clean"), "{output}");
 }

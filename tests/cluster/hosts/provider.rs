@@ -86,12 +86,12 @@ impl<'c> MachinePool<'c> {
             let run = "input=$1; shift; exec \"$@\" <\"$input\"";
             let input = input.display().to_string();
             let command = [&["sh", "-c", run, "sh", &input, MUSTER], arguments].concat();
-            let ended = self.cluster.exec(machine, &command);
-            fs::write(request.with_extension("output"), ended.stdout + &ended.stderr)
+            let output = self.cluster.exec(machine, &command);
+            fs::write(request.with_extension("output"), output.stdout + &output.stderr)
                 .expect("the folder is ours");
             fs::remove_file(&request).expect("it is ours");
             let code = request.with_extension("new");
-            fs::write(&code, ended.code.to_string()).expect("the folder is ours");
+            fs::write(&code, output.code.to_string()).expect("the folder is ours");
             fs::rename(&code, request.with_extension("code")).expect("the folder is ours");
         }
     }
@@ -187,9 +187,9 @@ fn refused(cluster: &Cluster) {
     ];
     for (arguments, message) in cases {
         let arguments = [&["node", "provider"], arguments.as_slice()].concat();
-        let ended = cluster.muster("h1", &arguments);
-        assert_eq!(ended.code, 1, "{arguments:?}: {ended:?}");
-        assert!(ended.stderr.contains(message) && ended.stderr.contains("hint: "), "{ended:?}");
+        let output = cluster.muster("h1", &arguments);
+        assert_eq!(output.code, 1, "{arguments:?}: {output:?}");
+        assert!(output.stderr.contains(message) && output.stderr.contains("hint: "), "{output:?}");
     }
     assert_eq!(provider(cluster, "h2").command, None);
 }

@@ -36,7 +36,7 @@ struct MixedCluster<'lab> {
     cluster: &'lab Cluster,
     released: String,
     state: StateFormat,
-    programs: [String; 3],
+    binaries: [String; 3],
     /// Version of the app, which its page shows.
     version: u32,
 }
@@ -77,16 +77,16 @@ fn upgrade_from_1daf47a_moves_a_volume_between_versions() {
 
     // Each version orders a move in each direction.
     let mut written = Vec::new();
-    for (n, asked) in ["h1", "h1", "h2", "h2"].into_iter().enumerate() {
+    for (n, via) in ["h1", "h1", "h2", "h2"].into_iter().enumerate() {
         let to = if cluster.host_of("store") == "h1" { "h2" } else { "h1" };
         let write = format!("echo {n} >>/data/log");
-        muster(asked, &["exec", "-T", "store", "sh", "-c", &write]);
+        muster(via, &["exec", "-T", "store", "sh", "-c", &write]);
         written.push(n.to_string());
-        muster(asked, &["volume", "mv", "shop_data", to, "--replace"]);
+        muster(via, &["volume", "mv", "shop_data", to, "--replace"]);
         muster(to, &["restart"]);
-        cluster.await_settled(asked, "shop");
+        cluster.await_settled(via, "shop");
         assert_eq!(cluster.host_of("store"), to);
-        let log = muster(asked, &["exec", "-T", "store", "cat", "/data/log"]);
+        let log = muster(via, &["exec", "-T", "store", "cat", "/data/log"]);
         assert_eq!(log, written.join("\n"), "after the move to {to}");
     }
 }
@@ -95,8 +95,8 @@ fn upgrade_from_1daf47a_moves_a_volume_between_versions() {
 /// fail the request that is in flight.
 fn upgrade_and_back(released: String, state: StateFormat, n_resets_max: usize) {
     let cluster = Cluster::bare(HOSTS.len());
-    let programs = HOSTS.map(|_| released.clone());
-    let mut mixed = MixedCluster { cluster: &cluster, released, state, programs, version: 0 };
+    let binaries = HOSTS.map(|_| released.clone());
+    let mut mixed = MixedCluster { cluster: &cluster, released, state, binaries, version: 0 };
     mixed.form();
     let store = mixed.store();
     let visitors = LoadGenerator::start(&cluster, &HOSTS, PORT);
@@ -128,12 +128,12 @@ impl MixedCluster<'_> {
     /// Runs `muster` on a host, in the version of that host.
     fn muster(&self, index: usize, arguments: &[&str]) -> CommandOutput {
         let folder = self.cluster.folder("pages");
-        let command = [&[self.programs[index].as_str()], arguments].concat();
+        let command = [&[self.binaries[index].as_str()], arguments].concat();
         self.cluster.exec_in(HOSTS[index], &folder, &command)
     }
 
     fn start(&self, index: usize) {
-        self.cluster.start_binary(HOSTS[index], &self.programs[index], &[]);
+        self.cluster.start_binary(HOSTS[index], &self.binaries[index], &[]);
     }
 
     /// Makes this version write its state in plaintext, if the release needs that.
@@ -166,7 +166,7 @@ impl MixedCluster<'_> {
         if program == self.released {
             self.prepare_downgrade(index);
         }
-        program.clone_into(&mut self.programs[index]);
+        program.clone_into(&mut self.binaries[index]);
         self.start(index);
         self.await_membership();
         // Before any other change.
@@ -182,7 +182,7 @@ impl MixedCluster<'_> {
         self.replace(0, MUSTER);
         self.cluster.control(&["stop", HOSTS[0], "agent", "KILL"]);
         self.prepare_downgrade(0);
-        self.programs[0].clone_from(&self.released);
+        self.binaries[0].clone_from(&self.released);
         self.start(0);
         self.await_membership();
         // Connections are spread over three replicas, two of them on other hosts.

@@ -33,8 +33,8 @@ fn with_registry(cluster: &Cluster) -> PathBuf {
     for host in ["h1", "h2"] {
         cluster.spawn_in(host, "registry", &folder, &["docker-registry", "serve", "registry.yml"]);
         wait_for("the registry answers", SHORT_TIMEOUT, || {
-            let asked = format!("curl -s -o /dev/null http://{REGISTRY}/v2/");
-            cluster.shell(host, &folder, &asked).code == 0
+            let probe = format!("curl -s -o /dev/null http://{REGISTRY}/v2/");
+            cluster.shell(host, &folder, &probe).code == 0
         });
     }
     folder

@@ -98,11 +98,11 @@ fn images_transfer_between_docker_and_containerd_stores() {
         let [container] = &cluster.containers(host, "idle")[..] else { panic!("there is one") };
         container.clone()
     };
-    let there = run("h2", "busybox:1");
-    cluster.docker("h2", &["exec", &there, "sh", "-c", "echo changed > /added"]);
-    cluster.docker("h2", &["commit", &there, "back:1"]);
-    let here = run("h1", "back:1");
-    assert_eq!(cluster.docker("h1", &["exec", &here, "cat", "/added"]), "changed");
+    let remote = run("h2", "busybox:1");
+    cluster.docker("h2", &["exec", &remote, "sh", "-c", "echo changed > /added"]);
+    cluster.docker("h2", &["commit", &remote, "back:1"]);
+    let local = run("h1", "back:1");
+    assert_eq!(cluster.docker("h1", &["exec", &local, "cat", "/added"]), "changed");
 
     // An interrupted transfer leaves an image without its last layer, which must be copied again.
     let truncate = r#"set -e; docker save back:1 | tar -x; docker rmi back:1

@@ -29,13 +29,13 @@ fn chatty(version: u32) -> String {
 fn logs_of_all_hosts_outlive_an_update_and_problems_are_reported() {
     let cluster = Cluster::with_images(2, &["busybox:1"]);
     let out = cluster.folder("out");
-    let (sink, tell) = (out.join("all.jsonl"), out.join("tell"));
-    fs::write(&tell, "#!/bin/sh\ncat >>\"$0.json\"\n").expect("the folder is ours");
-    fs::set_permissions(&tell, fs::Permissions::from_mode(0o755)).expect("the file is ours");
+    let (sink, script) = (out.join("all.jsonl"), out.join("tell"));
+    fs::write(&script, "#!/bin/sh\ncat >>\"$0.json\"\n").expect("the folder is ours");
+    fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).expect("the file is ours");
     let folder = cluster.compose("shop", &chatty(1));
     let muster = |line: &str| cluster.shell("h1", &folder, &format!("MUSTER {line}")).success();
     muster("up");
-    muster(&format!("notify add own --after 2s --command {}", tell.display()));
+    muster(&format!("notify add own --after 2s --command {}", script.display()));
     muster(&format!("log-sink add disk file://{}", sink.display()));
     cluster.compose("shop", &chatty(2));
     muster("up --wait");
@@ -55,7 +55,7 @@ fn logs_of_all_hosts_outlive_an_update_and_problems_are_reported() {
         count(&sink, "\"line\":\"v2-1\"") == 2
     });
 
-    let alerts = tell.with_extension("json");
+    let alerts = script.with_extension("json");
     let unhealthy =
         |status| count(&alerts, &format!("\"{status}\",\"kind\":\"service_unhealthy\""));
     assert_eq!(unhealthy("firing"), 0, "an update is no problem");
@@ -82,10 +82,15 @@ fn check_doctor_fixes_remote_limits(cluster: &Cluster) {
     let problems = |options: &[&str]| {
         let text = cluster.muster("h1", &[&["doctor", "--json"], options].concat()).stdout;
         let all: Vec<Finding> = serde_json::from_str(&text).expect("it is a list of findings");
-        let hosts = all.iter().filter(|one| one.check == "docker").map(|one| one.host.as_deref());
+        let hosts = all
+            .iter()
+            .filter(|finding| finding.check == "docker")
+            .map(|finding| finding.host.as_deref());
         assert!(hosts.eq([Some("h1"), Some("h2")]), "{text}");
-        let problems = all.into_iter().filter(|one| one.verdict == Verdict::Problem);
-        problems.map(|one| (one.host.unwrap_or_default(), one.check)).collect::<Vec<_>>()
+        let problems = all.into_iter().filter(|finding| finding.verdict == Verdict::Problem);
+        problems
+            .map(|finding| (finding.host.unwrap_or_default(), finding.check))
+            .collect::<Vec<_>>()
     };
     wait_for("the limit is found", SHORT_TIMEOUT, || {
         problems(&[]) == [("h2".into(), "inotify".into())]

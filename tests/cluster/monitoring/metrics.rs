@@ -74,8 +74,8 @@ fn select(samples: &Samples, name: &str, labels: &[(&str, &str)]) -> f64 {
     found.map(|(_, value)| value).sum()
 }
 
-fn connections(cluster: &Cluster, way: &str) -> u64 {
-    let labels = [("app", "seeing"), ("service", "page"), ("way", way)];
+fn connections(cluster: &Cluster, kind: &str) -> u64 {
+    let labels = [("app", "seeing"), ("service", "page"), ("way", kind)];
     sum(cluster, "muster_service_connections_total", &labels)
 }
 
@@ -129,21 +129,22 @@ fn load(cluster: &Cluster) {
 }
 
 fn check_connection_counts(cluster: &Cluster) {
-    let ways = || (connections(cluster, "port"), connections(cluster, "address"));
+    let counts = || (connections(cluster, "port"), connections(cluster, "address"));
     let total = |stats: &AppStats| {
-        let page = stats.services.iter().find(|one| one.service.as_str() == "page");
+        let page = stats.services.iter().find(|service| service.service.as_str() == "page");
         page.expect("it is there").connections
     };
     let each = |stats: &AppStats| -> u64 {
-        let pages = stats.replicas.iter().filter(|one| one.replica.service.as_str() == "page");
-        pages.map(|one| one.connections).sum()
+        let pages =
+            stats.replicas.iter().filter(|replica| replica.replica.service.as_str() == "page");
+        pages.map(|replica| replica.connections).sum()
     };
     await_count(cluster);
-    let (before, shown) = (ways(), stats(cluster, "h2"));
+    let (before, shown) = (counts(), stats(cluster, "h2"));
     load(cluster);
     let expected = (before.0 + 3 * N_REQUESTS, before.1 + N_CONNECTIONS);
     await_count(cluster);
-    assert_eq!(ways(), expected);
+    assert_eq!(counts(), expected);
     let after = stats(cluster, "h3");
     assert_eq!(after.silent, []);
     assert_eq!(total(&after) - total(&shown), 3 * N_REQUESTS + N_CONNECTIONS);
@@ -155,22 +156,22 @@ fn check_connection_counts(cluster: &Cluster) {
 
 /// Changing the replica count replaces every rule on every host.
 fn check_counts_survive_rule_changes(cluster: &Cluster) {
-    let ways = || (connections(cluster, "port"), connections(cluster, "address"));
-    let before = ways();
+    let counts = || (connections(cluster, "port"), connections(cluster, "address"));
+    let before = counts();
     cluster.muster("h2", &["scale", "-p", "seeing", "page=4"]).success();
     cluster.await_settled("h3", "seeing");
-    assert_eq!(ways(), before);
+    assert_eq!(counts(), before);
     for host in HOSTS {
         cluster.exec(host, &["nft", "delete", "table", "ip", "muster"]).success();
         wait_for("the rules are back", SHORT_TIMEOUT, || cluster.page(host, 8080).is_some());
     }
     // Attempts before the rules were restored may or may not have been routed. All later ones are.
     await_count(cluster);
-    let again = ways();
+    let again = counts();
     load(cluster);
     let expected = (again.0 + 3 * N_REQUESTS, again.1 + N_CONNECTIONS);
     await_count(cluster);
-    assert_eq!(ways(), expected);
+    assert_eq!(counts(), expected);
     assert!(again >= (before.0 + 3, before.1), "{again:?} after {before:?}");
 }
 
@@ -179,8 +180,8 @@ fn check_resource_usage(cluster: &Cluster) {
     let running = cluster.spread(&HOSTS, "page").values().sum::<usize>() + 2;
     assert_eq!(shown.replicas.len(), running, "{shown:?}");
     for one in &shown.replicas {
-        let there = cluster.containers(&one.host, one.replica.service.as_str());
-        assert!(!there.is_empty(), "{one:?}");
+        let containers = cluster.containers(&one.host, one.replica.service.as_str());
+        assert!(!containers.is_empty(), "{one:?}");
         assert!(one.usage.memory > 100_000 && one.usage.memory < one.usage.memory_limit, "{one:?}");
         assert!(one.usage.cpu_nanos > 1_000_000 && one.usage.pids > 0, "{one:?}");
         assert!(one.usage.received > 0 && one.usage.sent > 0, "{one:?}");
@@ -213,17 +214,17 @@ fn check_dns_counts(cluster: &Cluster) {
 fn check_agent_metrics(cluster: &Cluster) {
     for host in HOSTS {
         let samples = metrics(cluster, host);
-        let of = |name: &str, labels: &[(&str, &str)]| select(&samples, name, labels);
-        assert_eq!(of("muster_hosts", &[("liveness", "alive")]), 3.0, "{host}");
-        assert_eq!(of("muster_hosts", &[("liveness", "dead")]), 0.0, "{host}");
-        assert_eq!(of("muster_build_info", &[("version", env!("CARGO_PKG_VERSION"))]), 1.0);
-        assert!(of("muster_gossip_sent_messages_total", &[("kind", "probe")]) > 0.0, "{host}");
-        assert!(of("muster_gossip_received_messages_total", &[]) > 0.0, "{host}");
-        assert!(of("muster_store_writes_total", &[]) > 0.0, "{host}");
-        assert!(of("process_resident_memory_bytes", &[]) > 1e6, "{host}");
-        assert_eq!(of("muster_service_replicas_ready", &[("service", "page")]), 4.0, "{host}");
-        assert_eq!(of("muster_tunnel_up", &[]), 2.0, "{host}");
-        assert!(of("muster_tunnel_sent_packets_total", &[]) > 0.0, "{host}");
+        let metric = |name: &str, labels: &[(&str, &str)]| select(&samples, name, labels);
+        assert_eq!(metric("muster_hosts", &[("liveness", "alive")]), 3.0, "{host}");
+        assert_eq!(metric("muster_hosts", &[("liveness", "dead")]), 0.0, "{host}");
+        assert_eq!(metric("muster_build_info", &[("version", env!("CARGO_PKG_VERSION"))]), 1.0);
+        assert!(metric("muster_gossip_sent_messages_total", &[("kind", "probe")]) > 0.0, "{host}");
+        assert!(metric("muster_gossip_received_messages_total", &[]) > 0.0, "{host}");
+        assert!(metric("muster_store_writes_total", &[]) > 0.0, "{host}");
+        assert!(metric("process_resident_memory_bytes", &[]) > 1e6, "{host}");
+        assert_eq!(metric("muster_service_replicas_ready", &[("service", "page")]), 4.0, "{host}");
+        assert_eq!(metric("muster_tunnel_up", &[]), 2.0, "{host}");
+        assert!(metric("muster_tunnel_sent_packets_total", &[]) > 0.0, "{host}");
     }
     // Metrics are not served over TCP unless configured.
     let closed = cluster.exec("h1", &["curl", "-s", "-m", "2", "http://127.0.0.1:7401/metrics"]);
@@ -278,8 +279,8 @@ fn check_network_doctor(cluster: &Cluster) {
     cluster.exec("h3", &rule).success();
     let shown = cluster.muster("h2", &["doctor", "--network"]);
     assert_eq!(shown.code, 1, "{shown:?}");
-    for way in ["from `h1` to `h3`", "from `h2` to `h3`", "from `h3` to `h1`"] {
-        let message = format!("the tunnel {way} is up but carries no packets");
+    for direction in ["from `h1` to `h3`", "from `h2` to `h3`", "from `h3` to `h1`"] {
+        let message = format!("the tunnel {direction} is up but carries no packets");
         assert!(shown.stdout.contains(&message), "{message}: {shown:?}");
     }
     assert!(!shown.stdout.contains("from `h1` to `h2`"), "{shown:?}");
@@ -292,9 +293,9 @@ fn check_dead_host(cluster: &Cluster) {
     wait_for("h3 is considered dead", SHORT_TIMEOUT, || {
         select(&metrics(cluster, "h1"), "muster_hosts", &[("liveness", "dead")]) == 1.0
     });
-    let begun = std::time::Instant::now();
+    let start = std::time::Instant::now();
     let shown = cluster.muster("h1", &["doctor", "--network"]);
-    let took = begun.elapsed();
+    let took = start.elapsed();
     assert_eq!(shown.code, 1, "{shown:?}");
     let message = format!("`h3` at {}:7400 is dead", cluster.address("h3"));
     assert!(shown.stdout.contains(&message), "{shown:?}");

@@ -42,10 +42,10 @@ print('ended')";
 
 /// Returns the address that the server sees when `from` connects to `host`, once all three replies agree.
 fn source_address(cluster: &Cluster, from: &str, host: &str) -> Option<String> {
-    let ended = cluster.exec(from, &["python3", "-c", QUERY_SCRIPT, &cluster.address(host)]);
-    let mut answers = ended.stdout.lines();
+    let output = cluster.exec(from, &["python3", "-c", QUERY_SCRIPT, &cluster.address(host)]);
+    let mut answers = output.stdout.lines();
     let first = answers.next()?.to_owned();
-    (ended.code == 0 && answers.all(|answer| answer == first)).then_some(first)
+    (output.code == 0 && answers.all(|answer| answer == first)).then_some(first)
 }
 
 #[track_caller]
@@ -66,8 +66,9 @@ fn client_address_is_preserved_through_every_host() {
          command: [python3, -uc, {serve}]\n    ports: ['8081:80', '8081:80/udp']\n"
     );
     cluster.up("h1", "address", &file, &["--wait"]);
-    let there = cluster.host_of("who");
-    let others: Vec<String> = cluster.hosts().into_iter().filter(|host| *host != there).collect();
+    let service_host = cluster.host_of("who");
+    let others: Vec<String> =
+        cluster.hosts().into_iter().filter(|host| *host != service_host).collect();
     for host in cluster.hosts() {
         check_source_address(&cluster, "outside", &host);
     }
@@ -76,14 +77,15 @@ fn client_address_is_preserved_through_every_host() {
     for from in &others {
         check_source_address(&cluster, from, &others[0]);
     }
-    let hidden = source_address(&cluster, &there, &others[0]).expect("it is answered all the same");
+    let hidden =
+        source_address(&cluster, &service_host, &others[0]).expect("it is answered all the same");
     assert!(hidden.starts_with("10.2"), "{hidden} is no address of the pool");
 
     // A connection with a silent client outlives the agents at both ends.
     let listen = ["python3", "-c", READER_SCRIPT, &cluster.address(&others[0])];
     cluster.spawn_in("outside", "listener", &cluster.folder("address"), &listen);
     let lines = || cluster.output_of("outside", "listener").lines().count();
-    for host in [&others[0], &there] {
+    for host in [&others[0], &service_host] {
         wait_for("it gets lines", SHORT_TIMEOUT, || lines() > 0);
         cluster.restart_agent(host, "KILL");
         let before = lines();

@@ -60,8 +60,8 @@ fn only_ipv6(cluster: &Cluster) {
 /// Runs a shell command in the container of a service. Returns its output if it succeeds.
 fn exec_in(cluster: &Cluster, (host, service): (&str, &str), command: &str) -> Option<String> {
     let container = &cluster.containers(host, service)[0];
-    let ended = cluster.exec(host, &["docker", "exec", container, "sh", "-c", command]);
-    (ended.code == 0).then(|| ended.stdout.trim().to_owned())
+    let output = cluster.exec(host, &["docker", "exec", container, "sh", "-c", command]);
+    (output.code == 0).then(|| output.stdout.trim().to_owned())
 }
 
 /// Returns the IPv6 address of a name, as a container resolves it.
@@ -79,8 +79,9 @@ fn source_address(
     let container = &cluster.containers(host, service)[0];
     let pid = cluster.docker(host, &["inspect", "-f", "{{.State.Pid}}", container]);
     let url = format!("http://{server}/cgi-bin/who");
-    let ended = cluster.exec(host, &["nsenter", "-t", &pid, "-n", "curl", "-fsS", "-m", "5", &url]);
-    (ended.code == 0).then(|| ended.stdout.trim().trim_matches(['[', ']']).to_owned())
+    let output =
+        cluster.exec(host, &["nsenter", "-t", &pid, "-n", "curl", "-fsS", "-m", "5", &url]);
+    (output.code == 0).then(|| output.stdout.trim().trim_matches(['[', ']']).to_owned())
 }
 
 #[test]
@@ -137,12 +138,12 @@ fn containers_use_ipv6_across_hosts_that_have_no_ipv4() {
     // Outside clients keep their address through any host. Hosts and containers reach the port, too.
     for host in cluster.hosts() {
         let at = format!("[{}]:8080", address_of(&host));
-        let ask = |from: &str| {
+        let fetch = |from: &str| {
             let url = format!("http://{at}/cgi-bin/who");
             cluster.exec(from, &["curl", "-fsS", "-m", "5", &url]).success()
         };
-        assert_eq!(ask("outside"), format!("[{OUTSIDE}]"), "through {host}");
-        assert!(!ask("h1").is_empty() && !ask("h2").is_empty());
+        assert_eq!(fetch("outside"), format!("[{OUTSIDE}]"), "through {host}");
+        assert!(!fetch("h1").is_empty() && !fetch("h2").is_empty());
         assert!(source_address(&cluster, far, &at).is_some(), "through {host}");
     }
     let ping = format!("ping -c 1 -W 3 {OUTSIDE}");

@@ -58,8 +58,8 @@ fn compose_and_external_names_resolve() {
     let fetch = "import sys, urllib.request as r; r.urlopen(f'http://{sys.argv[1]}/', timeout=5)";
     for client in ["plain", "dotted"] {
         for name in ["postgres", "db", "shop-database", "names-postgres-1", "postgres.names"] {
-            let ended = in_client(client, fetch, name);
-            assert_eq!(ended.code, 0, "`{client}` does not reach `{name}`: {}", ended.stderr);
+            let output = in_client(client, fetch, name);
+            assert_eq!(output.code, 0, "`{client}` does not reach `{name}`: {}", output.stderr);
         }
     }
 

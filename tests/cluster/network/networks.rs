@@ -69,8 +69,9 @@ for to in sys.argv[1:]:
 
 /// The addresses of a service's replicas on a network, in the order of their numbers.
 fn addresses(detail: &AppDetail, service: &str, network: &str) -> Vec<String> {
-    let replicas = detail.replicas.iter().filter(|one| one.replica.service.as_str() == service);
-    let found = replicas.filter_map(|one| one.addresses.get(&network.into()));
+    let replicas =
+        detail.replicas.iter().filter(|replica| replica.replica.service.as_str() == service);
+    let found = replicas.filter_map(|replica| replica.addresses.get(&network.into()));
     found.map(ToString::to_string).collect()
 }
 
@@ -83,16 +84,17 @@ fn multi_network_service_reaches_only_its_networks() {
     cluster.up("h1", "several", &file, &[]);
     let detail = cluster.ps("h1", "several").expect("it is up");
     let mut replicas = detail.replicas.iter();
-    let eager = replicas.find(|one| one.replica.service.as_str() == "eager").expect("it ran");
+    let eager =
+        replicas.find(|replica| replica.replica.service.as_str() == "eager").expect("it ran");
     assert_eq!(eager.phase, Some(Phase::Completed), "it connected at once: {eager:?}");
 
     // A server on each host, and both behind one address.
     for (service, network) in [("db", "backend"), ("vault", "secret")] {
         let own = addresses(&detail, "app", network);
         let names = [service.to_owned(), format!("1.{service}"), format!("2.{service}")];
-        let asked: Vec<&str> =
+        let args: Vec<&str> =
             [QUERY_SCRIPT].into_iter().chain(names.iter().map(String::as_str)).collect();
-        let answers = python(&cluster, "h1", "app", &asked);
+        let answers = python(&cluster, "h1", "app", &args);
         for (name, answer) in names.iter().zip(answers.lines()) {
             let words: Vec<&str> = answer.split(' ').collect();
             assert_eq!((words[0], words[2]), (name.as_str(), own[0].as_str()), "{answer}");

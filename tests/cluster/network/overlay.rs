@@ -156,11 +156,12 @@ pub(crate) fn python(cluster: &Cluster, host: &str, service: &str, arguments: &[
 /// The address of the server's Service on its network, and that of its replica.
 fn addresses(cluster: &Cluster) -> (String, String) {
     let detail = cluster.ps("h1", "reach").expect("it is up");
-    let service = detail.services.iter().find(|one| one.service.as_str() == "server");
-    let service = service.and_then(|one| one.addresses.values().next()).expect("it has one");
+    let service = detail.services.iter().find(|service| service.service.as_str() == "server");
+    let service =
+        service.and_then(|service| service.addresses.values().next()).expect("it has one");
     let mut replicas = detail.replicas.iter();
-    let replica = replicas.find(|one| one.replica.service.as_str() == "server");
-    let replica = replica.and_then(|one| one.addresses.values().next()).expect("it runs");
+    let replica = replicas.find(|replica| replica.replica.service.as_str() == "server");
+    let replica = replica.and_then(|replica| replica.addresses.values().next()).expect("it runs");
     (service.to_string(), replica.to_string())
 }
 
@@ -173,19 +174,20 @@ fn reachability_errors(cluster: &Cluster) -> Vec<String> {
     let published = [&h1, &h2].map(|to| (to.clone(), 8080, 9090));
     let mut wrong = Vec::new();
     for (client, host, friend) in CLIENTS {
-        let ways = inside.iter().map(|way| (way, friend));
-        let ways = ways.chain(published.iter().map(|way| (way, true)));
-        let ways: Vec<(String, bool)> = ways
+        let targets = inside.iter().map(|way| (way, friend));
+        let targets = targets.chain(published.iter().map(|way| (way, true)));
+        let targets: Vec<(String, bool)> = targets
             .flat_map(|((to, tcp, udp), reaches)| {
                 [(format!("tcp {to} {tcp}"), reaches), (format!("udp {to} {udp}"), reaches)]
             })
             .collect();
-        let arguments: Vec<&str> =
-            std::iter::once(PROBE_SCRIPT).chain(ways.iter().map(|(way, _)| way.as_str())).collect();
+        let arguments: Vec<&str> = std::iter::once(PROBE_SCRIPT)
+            .chain(targets.iter().map(|(way, _)| way.as_str()))
+            .collect();
         let found = python(cluster, host, client, &arguments);
         let found: Vec<bool> = found.lines().map(|line| line == "True").collect();
-        assert_eq!(found.len(), ways.len(), "{client} tried every way");
-        let differs = ways.iter().zip(found).filter(|((_, reaches), found)| reaches != found);
+        assert_eq!(found.len(), targets.len(), "{client} tried every way");
+        let differs = targets.iter().zip(found).filter(|((_, reaches), found)| reaches != found);
         wrong.extend(differs.map(|((way, reaches), _)| format!("{client}: {way}: not {reaches}")));
     }
     wrong
@@ -228,16 +230,16 @@ fn published_ports_answer_over_ipv6_on_every_host() {
 c = socket.create_connection((sys.argv[1], 8080), timeout=4)
 c.sendall(b'hello')
 print(c.recv(100).decode())";
-    let asked = |from: &str, to: &str| {
-        let ended = cluster.exec(from, &["python3", "-c", hello, to]);
-        ended.code == 0 && ended.stdout.trim() == "hello"
+    let fetch = |from: &str, to: &str| {
+        let output = cluster.exec(from, &["python3", "-c", hello, to]);
+        output.code == 0 && output.stdout.trim() == "hello"
     };
     for (from, to) in [("outside", "fd77::1"), ("outside", "fd77::2"), ("h1", "::1")] {
-        wait_for("an answer over IPv6", SHORT_TIMEOUT, || asked(from, to));
+        wait_for("an answer over IPv6", SHORT_TIMEOUT, || fetch(from, to));
     }
     // It is removed along with the published port.
     cluster.muster("h1", &["down", "-p", "reach"]).success();
-    wait_for("silence", SHORT_TIMEOUT, || !asked("outside", "fd77::1"));
+    wait_for("silence", SHORT_TIMEOUT, || !fetch("outside", "fd77::1"));
 }
 
 #[test]

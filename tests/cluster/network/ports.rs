@@ -35,30 +35,30 @@ fn row_33_port_conflict_places_replicas_on_other_hosts() {
     let cluster = Cluster::with_images(3, &["busybox:1"]);
     squat(&cluster, "h1", "squatter");
     cluster.up("h2", "here", HOST_PORT_APP, &[]);
-    let began = Instant::now();
+    let start = Instant::now();
     wait_for("both are where the port is free", LONG_TIMEOUT, || {
         let spread: Vec<_> = cluster.spread(&HOSTS, "here").into_iter().collect();
         spread == [("h2".to_owned(), 1), ("h3".to_owned(), 1)]
     });
-    println!("both were where the port is free {:?} after `up`", began.elapsed());
+    println!("both were where the port is free {:?} after `up`", start.elapsed());
     for host in ["h2", "h3"] {
         wait_for("it answers", SHORT_TIMEOUT, || cluster.page(host, 8033).is_some());
     }
 
     // No host can run a third replica, and the reason is reported.
-    let began = Instant::now();
+    let start = Instant::now();
     cluster.muster("h3", &["scale", "-p", "here", "--detach", "here=3"]).success();
     let reasons = || {
         let replicas = cluster.ps("h2", "here").map(|detail| detail.replicas).unwrap_or_default();
         replicas.into_iter().filter_map(|replica| replica.reason).collect::<Vec<String>>()
     };
     // If it was placed before its host checked its ports, it runs but is unreachable.
-    let said =
+    let expected =
         ["port taken (`h1`, `h2`, `h3`)", "port 8033/tcp on `h1` is in use by another program"];
     wait_for("it is said why", LONG_TIMEOUT, || {
-        reasons().iter().any(|reason| said.iter().any(|said| reason.contains(said)))
+        reasons().iter().any(|reason| expected.iter().any(|phrase| reason.contains(phrase)))
     });
-    println!("that a third replica has no port was said after {:?}", began.elapsed());
+    println!("that a third replica has no port was said after {:?}", start.elapsed());
     assert_eq!(reasons().len(), 1, "the others have no problem: {:?}", reasons());
 
     // The program ends, and the port is free.

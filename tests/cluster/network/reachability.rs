@@ -207,8 +207,8 @@ impl<'c> Matrix<'c> {
             Target::Container(service) => (self.container_addresses("h2", service), PORT),
             Target::Service(name) => {
                 let app = self.cluster.ps("h1", "shop").expect("it runs");
-                let service = app.services.iter().find(|one| one.service.as_str() == name);
-                let address = service.and_then(|one| one.addresses.values().next());
+                let service = app.services.iter().find(|service| service.service.as_str() == name);
+                let address = service.and_then(|service| service.addresses.values().next());
                 let address: Ipv4Addr = *address.expect("it has an address");
                 let ipv6 = (self.overlay == Overlay::Quic).then(|| ipv6_address(address).into());
                 ([address.into()].into_iter().chain(ipv6).collect(), PORT)

@@ -40,8 +40,8 @@ fn fetch_page(cluster: &Cluster, host: &str, folder: &Path, url: &str) -> String
         " %{http_code} %{redirect_url}",
         url,
     ];
-    let ended = cluster.exec_in("outside", folder, &command);
-    if ended.code == 0 { ended.stdout.trim().to_owned() } else { ended.stderr }
+    let output = cluster.exec_in("outside", folder, &command);
+    if output.code == 0 { output.stdout.trim().to_owned() } else { output.stderr }
 }
 
 #[test]
@@ -53,13 +53,13 @@ fn sites_stay_available_on_every_host_during_changes() {
     let ca = ca().success();
     std::fs::write(folder.join("ca.pem"), ca + "\n").expect("the folder is ours");
     for host in HOSTS {
-        let ask = |url: &str| fetch_page(&cluster, host, &folder, url);
+        let fetch = |url: &str| fetch_page(&cluster, host, &folder, url);
         wait_for("the site is served with a trusted certificate", SHORT_TIMEOUT, || {
-            ask("https://photos.example/").starts_with("1\n 200")
+            fetch("https://photos.example/").starts_with("1\n 200")
         });
-        assert!(ask("http://photos.example/x").ends_with("308 https://photos.example/x"));
-        assert!(ask("https://other.example/").contains("SSL"), "there is no certificate");
-        assert!(ask("http://other.example/").starts_with("1\n 200"));
+        assert!(fetch("http://photos.example/x").ends_with("308 https://photos.example/x"));
+        assert!(fetch("https://other.example/").contains("SSL"), "there is no certificate");
+        assert!(fetch("http://other.example/").starts_with("1\n 200"));
     }
     let socket = WebSocket::open(&cluster, &folder, "h2");
     let visitors = LoadGenerator::start(&cluster, &HOSTS, 80);
@@ -179,8 +179,8 @@ fn idle_service_sleeps_until_the_next_request() {
     let replicas = || cluster.spread(&["h1", "h2"], "page").values().sum::<usize>();
     wait_for("nobody needs it", LONG_TIMEOUT, || replicas() == 0);
     let url = format!("http://{}/", cluster.address("h2"));
-    let ended = cluster.exec("outside", &["curl", "-sS", "-m", "60", "-w", "%{http_code}", &url]);
-    assert!(ended.stdout.ends_with("200"), "{ended:?}");
+    let output = cluster.exec("outside", &["curl", "-sS", "-m", "60", "-w", "%{http_code}", &url]);
+    assert!(output.stdout.ends_with("200"), "{output:?}");
     let events = cluster.muster("h1", &["events"]).success();
     assert_eq!(replicas(), 1, "{events}");
     assert!(events.contains("a request is waiting"), "{events}");
@@ -194,12 +194,13 @@ const ROOT_CERT_PORT: u16 = 15_000;
 /// Starts a CA outside the cluster, which resolves every name to `site`.
 fn start_ca(cluster: &Cluster, folder: &Path, site: &str) -> String {
     let address = cluster.address("outside");
-    let made = rcgen::generate_simple_self_signed([address.clone()]).expect("it is an address");
+    let certified =
+        rcgen::generate_simple_self_signed([address.clone()]).expect("it is an address");
     let write = |name: &str, text: String| {
         std::fs::write(folder.join(name), text).expect("the folder is ours");
     };
-    write("cert.pem", made.cert.pem());
-    write("key.pem", made.signing_key.serialize_pem());
+    write("cert.pem", certified.cert.pem());
+    write("key.pem", certified.signing_key.serialize_pem());
     let config = serde_json::json!({"pebble": {
         "listenAddress": format!("0.0.0.0:{CA_PORT}"),
         "managementListenAddress": format!("0.0.0.0:{ROOT_CERT_PORT}"),
@@ -239,9 +240,9 @@ fn start_ca(cluster: &Cluster, folder: &Path, site: &str) -> String {
     cluster.spawn_in("outside", "pebble", folder, &pebble);
     let root = format!("https://{address}:{ROOT_CERT_PORT}/roots/0");
     wait_for("the CA is ready", SHORT_TIMEOUT, || {
-        let ended = cluster.exec("outside", &["curl", "-sk", "-m", "5", &root]);
-        write("ca.pem", ended.stdout.clone() + "\n");
-        ended.stdout.contains("BEGIN CERTIFICATE")
+        let output = cluster.exec("outside", &["curl", "-sk", "-m", "5", &root]);
+        write("ca.pem", output.stdout.clone() + "\n");
+        output.stdout.contains("BEGIN CERTIFICATE")
     });
     format!("https://{address}:{CA_PORT}/dir")
 }
@@ -265,12 +266,12 @@ fn acme_challenge_succeeds_through_any_host() {
     ];
     cluster.muster_in("h1", &folder, &set).success();
     for host in HOSTS {
-        let ask = |url: &str| fetch_page(&cluster, host, &folder, url);
+        let fetch = |url: &str| fetch_page(&cluster, host, &folder, url);
         wait_for("the host has both certificates", LONG_TIMEOUT, || {
-            ask("https://hello.public.org/").contains("<h1>Hello from your cluster</h1>")
-                && ask("https://notes.public.org/").ends_with(" 401")
+            fetch("https://hello.public.org/").contains("<h1>Hello from your cluster</h1>")
+                && fetch("https://notes.public.org/").ends_with(" 401")
         });
-        let known = ask("https://guest:guest@notes.public.org/");
+        let known = fetch("https://guest:guest@notes.public.org/");
         assert!(known.contains("<h1>Notes</h1>"), "{known}");
     }
     let seen = cluster.muster("h2", &["ingress", "ls"]).success();

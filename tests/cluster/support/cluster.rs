@@ -139,8 +139,8 @@ impl Cluster {
 
     /// Returns the output of `muster ps` on a host, or `None` if it does not know the app.
     pub(crate) fn ps(&self, host: &str, app: &str) -> Option<AppDetail> {
-        let ended = self.muster(host, &["ps", "--json", "-p", app]);
-        serde_json::from_str(&ended.stdout).ok()
+        let output = self.muster(host, &["ps", "--json", "-p", app]);
+        serde_json::from_str(&output.stdout).ok()
     }
 
     /// Waits until a host sees `n_hosts` live hosts.
@@ -174,8 +174,8 @@ impl Cluster {
         let id = self.containers(host, service).remove(0);
         let mut last = None;
         wait_for("the container is not paused", SHORT_TIMEOUT, || {
-            let ended = last.insert(self.exec(host, &["docker", "exec", &id, "sh", "-c", script]));
-            ended.code == 0 || !format!("{}{}", ended.stdout, ended.stderr).contains("paused")
+            let output = last.insert(self.exec(host, &["docker", "exec", &id, "sh", "-c", script]));
+            output.code == 0 || !format!("{}{}", output.stdout, output.stderr).contains("paused")
         });
         last.expect("it was awaited").success()
     }
@@ -201,16 +201,16 @@ impl Cluster {
     /// The one host where a Service runs, and one where it does not.
     #[track_caller]
     pub(crate) fn host_and_other(&self, service: &str) -> [String; 2] {
-        let there = self.host_of(service);
-        let elsewhere = self.hosts().into_iter().find(|host| *host != there);
-        [there, elsewhere.expect("there are two")]
+        let service_host = self.host_of(service);
+        let other_host = self.hosts().into_iter().find(|host| *host != service_host);
+        [service_host, other_host.expect("there are two")]
     }
 
     /// Fetches the page at a host's port from outside. Returns `None` if the request fails.
     pub(crate) fn page(&self, host: &str, port: u16) -> Option<String> {
         let url = format!("http://{}:{port}/", self.address(host));
-        let ended = self.exec("outside", &["curl", "-fsS", "-m", "5", &url]);
-        (ended.code == 0).then_some(ended.stdout)
+        let output = self.exec("outside", &["curl", "-fsS", "-m", "5", &url]);
+        (output.code == 0).then_some(output.stdout)
     }
 
     /// Writes a Compose file and deploys it from a host. Returns its folder.

@@ -23,7 +23,7 @@ const TICKS_PER_SECOND: f64 = 100.0;
 /// Hosts `h1`, `h2`, …, each with a Docker Engine, and `outside`, which has none.
 pub(crate) struct Lab {
     folder: TempDir,
-    warden: Option<Child>,
+    reaper: Option<Child>,
     pub(crate) n_hosts: usize,
     /// The result of `images.sh store`.
     store: PathBuf,
@@ -48,7 +48,7 @@ impl Lab {
         let store = run(in_lab(&slot.name, script("images.sh")).arg("store")).success().into();
         let lab = Self {
             folder: TempDir::new().expect("there is room for temporary files"),
-            warden: Some(spawn_reaper(&slot.name)),
+            reaper: Some(spawn_reaper(&slot.name)),
             n_hosts,
             store,
             inits: Mutex::default(),
@@ -185,7 +185,10 @@ impl Lab {
         let (_, body) = response.split_once("\r\n\r\n").expect("it is HTTP");
         let containers: Vec<serde_json::Value> =
             serde_json::from_str(body).unwrap_or_else(|error| panic!("{error}: {response}"));
-        containers.iter().map(|one| one["Id"].as_str().expect("it has one").to_owned()).collect()
+        containers
+            .iter()
+            .map(|value| value["Id"].as_str().expect("it has one").to_owned())
+            .collect()
     }
 
     /// Puts images on a host. Other hosts get them from muster when they need them.
@@ -263,7 +266,7 @@ impl Drop for Lab {
             }
         }
         self.switch_off(|_| true);
-        let mut warden = self.warden.take().expect("taken only here");
+        let mut warden = self.reaper.take().expect("taken only here");
         drop(warden.stdin.take());
         let status = warden.wait().expect("the warden is our child");
         // For `tests/lab/times.py`. The runner cannot measure it, because the hosts are not children of the test.

@@ -40,11 +40,11 @@ impl Pebble {
     pub(crate) fn start(checks: &Checks) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let names = vec!["127.0.0.1".to_owned()];
-        let made = rcgen::generate_simple_self_signed(names).unwrap();
-        let (file, ca) = (|name: &str| folder.path().join(name), made.cert.pem());
+        let certified = rcgen::generate_simple_self_signed(names).unwrap();
+        let (file, ca) = (|name: &str| folder.path().join(name), certified.cert.pem());
         std::fs::write(file("cert.pem"), &ca).unwrap();
-        std::fs::write(file("key.pem"), made.signing_key.serialize_pem()).unwrap();
-        let begun = Instant::now();
+        std::fs::write(file("key.pem"), certified.signing_key.serialize_pem()).unwrap();
+        let start = Instant::now();
         loop {
             // Another program may take the port first, and then `pebble` ends.
             let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
@@ -54,10 +54,10 @@ impl Pebble {
                 if TcpStream::connect(free).is_ok() {
                     return Self { child, address: free, ca, _folder: folder };
                 }
-                assert!(begun.elapsed() < DEADLINE, "`pebble` does not start");
+                assert!(start.elapsed() < DEADLINE, "`pebble` does not start");
                 std::thread::park_timeout(Duration::from_millis(10));
             }
-            assert!(begun.elapsed() < DEADLINE, "`pebble` ended with an error");
+            assert!(start.elapsed() < DEADLINE, "`pebble` ended with an error");
         }
     }
 
@@ -116,10 +116,10 @@ pub(crate) fn serve_names(site: Ipv4Addr, folder: &Path) -> SocketAddr {
     std::thread::spawn(move || {
         let mut buffer = [0; 4096];
         while let Ok((length, from)) = socket.recv_from(&mut buffer) {
-            let Ok(asked) = Message::from_vec(&buffer[..length]) else { continue };
-            let mut answer = Message::response(asked.metadata.id, asked.metadata.op_code);
+            let Ok(request) = Message::from_vec(&buffer[..length]) else { continue };
+            let mut answer = Message::response(request.metadata.id, request.metadata.op_code);
             answer.metadata.recursion_available = true;
-            for query in &asked.queries {
+            for query in &request.queries {
                 answer.add_query(query.clone());
                 let name = query.name().to_ascii().trim_end_matches('.').to_ascii_lowercase();
                 let data = match query.query_type() {

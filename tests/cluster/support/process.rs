@@ -74,9 +74,9 @@ pub(super) fn run(command: &mut Command) -> CommandOutput {
     let by_signal = || 128 + output.status.signal().expect("it has no exit code");
     let code = output.status.code().unwrap_or_else(by_signal);
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    let ended = CommandOutput { code, stdout: text(&output.stdout), stderr: text(&output.stderr) };
-    assert!(code != TIMED_OUT, "timed out: {command:?}\n{ended:?}");
-    ended
+    let result = CommandOutput { code, stdout: text(&output.stdout), stderr: text(&output.stderr) };
+    assert!(code != TIMED_OUT, "timed out: {command:?}\n{result:?}");
+    result
 }
 
 /// Returns the path of a program from conda-forge, such as `rclone=1.73.3`. Skips the test if it is not available.

@@ -32,14 +32,15 @@ pub(crate) fn read(text: &str) -> Result<Samples, String> {
             return Err(format!("{name} comes twice"));
         }
         while let Some(line) = lines.next_if(|line| !line.starts_with('#')) {
-            let (of, labels, value) = sample(line).map_err(|why| format!("{why}: {line}"))?;
-            if of != name {
-                return Err(format!("a sample of {of} among those of {name}"));
+            let (sample_name, labels, value) =
+                sample(line).map_err(|why| format!("{why}: {line}"))?;
+            if sample_name != name {
+                return Err(format!("a sample of {sample_name} among those of {name}"));
             }
             if kind == "counter" && (value.is_nan() || value < 0.0) {
                 return Err(format!("a counter cannot be {value}: {line}"));
             }
-            if samples.insert((of, labels), value).is_some() {
+            if samples.insert((sample_name, labels), value).is_some() {
                 return Err(format!("comes twice: {line}"));
             }
         }

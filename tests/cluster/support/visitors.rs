@@ -21,7 +21,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Background clients, which stop when dropped.
 pub(crate) struct LoadGenerator {
-    visits: Arc<Mutex<RequestStats>>,
+    stats: Arc<Mutex<RequestStats>>,
     stop: Sender<()>,
     thread: JoinHandle<()>,
 }
@@ -40,8 +40,8 @@ impl LoadGenerator {
         let address = |host: &&str| SocketAddr::new(lab.address(host).parse().expect("IP"), port);
         let addresses: Vec<SocketAddr> = hosts.iter().map(address).collect();
         let outside = File::open(lab.network_namespace("outside", "1")).expect("the lab runs");
-        let visits = Arc::<Mutex<RequestStats>>::default();
-        let (results, (stop, stopped)) = (Arc::clone(&visits), mpsc::channel());
+        let stats = Arc::<Mutex<RequestStats>>::default();
+        let (results, (stop, stopped)) = (Arc::clone(&stats), mpsc::channel());
         let thread = thread::spawn(move || {
             let entered =
                 move_into_link_name_space(outside.as_fd(), Some(LinkNameSpaceType::Network));
@@ -53,13 +53,13 @@ impl LoadGenerator {
                 }
             }
         });
-        let visitors = Self { visits, stop, thread };
+        let visitors = Self { stats, stop, thread };
         visitors.await_served(1);
         visitors
     }
 
     pub(crate) fn stats(&self) -> RequestStats {
-        self.visits.lock().expect("nobody panics with it").clone()
+        self.stats.lock().expect("nobody panics with it").clone()
     }
 
     /// Waits until `count` requests have succeeded in total.
@@ -72,10 +72,10 @@ impl LoadGenerator {
 
     /// Stops them after the current round.
     pub(crate) fn finish(self) -> RequestStats {
-        let Self { visits, stop, thread } = self;
+        let Self { stats, stop, thread } = self;
         drop(stop);
         thread.join().expect("the visitors do not panic");
-        visits.lock().expect("nobody panics with it").clone()
+        stats.lock().expect("nobody panics with it").clone()
     }
 }
 

@@ -21,30 +21,30 @@ pub(crate) fn wait_for(
     timeout: Duration,
     mut condition: impl FnMut() -> bool,
 ) -> Duration {
-    let began = Instant::now();
+    let start = Instant::now();
     loop {
         let polled = Instant::now();
         if condition() {
-            return began.elapsed();
+            return start.elapsed();
         }
-        assert!(began.elapsed() < timeout, "not within {timeout:?}: {what}");
-        back_off(began, polled);
+        assert!(start.elapsed() < timeout, "not within {timeout:?}: {what}");
+        back_off(start, polled);
     }
 }
 
 /// Repeats assertions for some time, to show that something does not happen.
 pub(crate) fn holds_for(time: Duration, mut assert: impl FnMut()) {
-    let began = Instant::now();
-    while began.elapsed() < time {
+    let start = Instant::now();
+    while start.elapsed() < time {
         let polled = Instant::now();
         assert();
-        back_off(began, polled);
+        back_off(start, polled);
     }
     assert();
 }
 
 /// Backs off for long waits and expensive polls, which would otherwise take the CPU from what they wait for.
-fn back_off(began: Instant, polled: Instant) {
-    let pause = (began.elapsed() / 8).max(polled.elapsed() * 2);
+fn back_off(start: Instant, polled: Instant) {
+    let pause = (start.elapsed() / 8).max(polled.elapsed() * 2);
     thread::sleep(pause.clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX));
 }

@@ -67,8 +67,8 @@ fn upload_keeps_files_sparse_and_warns_about_attributes() {
     let laptop = |line: &str| cluster.operator(&folder, line);
     laptop(&format!("MUSTER context add lab {}", token.trim())).success();
     for command in ["plan", "up"] {
-        let ended = laptop(&format!("MUSTER --context lab {command}"));
-        assert!(ended.stderr.contains("data/disk` are not copied"), "{ended:?}");
+        let output = laptop(&format!("MUSTER --context lab {command}"));
+        assert!(output.stderr.contains("data/disk` are not copied"), "{output:?}");
     }
     let check = "cd /data; tail -c 3 disk; stat -c %s disk; [ $(stat -c %b disk) -lt 1000 ]";
     let found = laptop(&format!("MUSTER --context lab exec -T files sh -c '{check}'")).success();

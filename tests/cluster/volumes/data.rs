@@ -171,8 +171,8 @@ fn check_update_stays_with_folder(cluster: &Cluster) {
     cluster.shell("h1", &folder, &format!("mkdir {FOLDER}; echo old >{FOLDER}/starts")).success();
     let unclear = cluster.muster_in("h1", &folder, &["up"]);
     assert_eq!(unclear.code, 1, "{unclear:?}");
-    let words = ["differs between `h1` (last change ", "node.hostname == h3"];
-    assert!(words.iter().all(|words| unclear.stderr.contains(words)), "{unclear:?}");
+    let expected = ["differs between `h1` (last change ", "node.hostname == h3"];
+    assert!(expected.iter().all(|phrase| unclear.stderr.contains(phrase)), "{unclear:?}");
     assert_eq!(starts(cluster), "blue\ngreen\nblue\n", "nothing was changed");
     cluster.exec("h1", &["rm", "-r", FOLDER]).success();
 }
@@ -191,8 +191,8 @@ fn check_renamed_volume(cluster: &Cluster) {
          `{host}`\n  hint: to keep using its data, set `name: diary_db` for the volume `data`\n"
     );
     for command in ["plan", "up"] {
-        let ended = cluster.muster_in("h2", &folder, &[command]);
-        assert!(ended.stderr.contains(&message), "{ended:?}");
+        let output = cluster.muster_in("h2", &folder, &[command]);
+        assert!(output.stderr.contains(&message), "{output:?}");
     }
     cluster.muster("h1", &["down", "-p", "diary"]).success();
 }
@@ -295,10 +295,10 @@ fn check_data_on_dead_host(cluster: &Cluster) {
     missing.assert_exit(1, "`h3` did not respond and may have it");
     // Services that can start do so, and the output says what is unknown.
     let diary = cluster.compose("journal", &diary("db"));
-    let ended = cluster.muster_in("h1", &diary, &["up"]);
+    let output = cluster.muster_in("h1", &diary, &["up"]);
     let message =
         "`journal_db` is not on any host that responded, and starts empty; `h3` did not respond";
-    ended.assert_exit(0, message);
+    output.assert_exit(0, message);
     assert_eq!(cluster.spread(&["h1", "h2"], "notes").len(), 0);
 
     // It is back with its data.

@@ -29,8 +29,8 @@ pub(crate) fn sql(cluster: &Cluster, folder: &Path, text: &str) -> String {
 pub(crate) fn exec_in_db(cluster: &Cluster, folder: &Path, command: &[&str]) -> String {
     let mut last = None;
     wait_for("the service has started", SHORT_TIMEOUT, || {
-        let ended = cluster.muster_in("h1", folder, &[&["exec", "-T", "db"], command].concat());
-        !last.insert(ended).stderr.contains("is starting")
+        let output = cluster.muster_in("h1", folder, &[&["exec", "-T", "db"], command].concat());
+        !last.insert(output).stderr.contains("is starting")
     });
     last.expect("it was awaited").success()
 }
@@ -77,9 +77,9 @@ fn database_move_keeps_all_acknowledged_writes() {
     wait_for("the writer ends", SHORT_TIMEOUT, || !cluster.is_running("h1", "writer"));
     let confirmed = confirmed(&folder);
     assert!(confirmed.len() > 10, "{confirmed:?}");
-    let there = sql(&cluster, &folder, "SELECT n FROM log");
-    let there: Vec<u32> = there.lines().map(|line| line.parse().expect("a number")).collect();
-    let lost: Vec<_> = confirmed.iter().filter(|n| !there.contains(n)).collect();
+    let rows = sql(&cluster, &folder, "SELECT n FROM log");
+    let rows: Vec<u32> = rows.lines().map(|line| line.parse().expect("a number")).collect();
+    let lost: Vec<_> = confirmed.iter().filter(|n| !rows.contains(n)).collect();
     assert!(lost.is_empty(), "{lost:?} of {} are lost", confirmed.len());
     assert_eq!(sql(&cluster, &folder, "SELECT count(*) FROM ballast"), "200000");
 

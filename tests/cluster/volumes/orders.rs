@@ -33,8 +33,8 @@ impl<'a> App<'a> {
 
     #[track_caller]
     fn assert_refused(&self, line: &str, why: &str) {
-        let ended = self.run(line);
-        assert!(ended.code != 0 && ended.stderr.contains(why), "{line}: {ended:?}");
+        let output = self.run(line);
+        assert!(output.code != 0 && output.stderr.contains(why), "{line}: {output:?}");
     }
 
     #[track_caller]

@@ -31,8 +31,8 @@ fn setup() -> (Cluster, PathBuf) {
 /// Runs a command that must fail with this message.
 #[track_caller]
 fn assert_fails(cluster: &Cluster, folder: &Path, line: &str, message: &str) {
-    let ended = cluster.shell("h1", folder, line);
-    assert!(ended.code != 0 && ended.stderr.contains(message), "{line}: {ended:?}");
+    let output = cluster.shell("h1", folder, line);
+    assert!(output.code != 0 && output.stderr.contains(message), "{line}: {output:?}");
 }
 
 /// Backs up a volume, changes it, and restores it on another host after it was deleted.
@@ -64,9 +64,9 @@ fn check_backup_and_restore(cluster: &Cluster, folder: &Path) {
 
 /// Waits until a server outside the cluster listens on a port.
 fn await_port(cluster: &Cluster, port: u16) {
-    let look = format!("ss -Hltn 'sport = :{port}' | grep -q .");
+    let probe = format!("ss -Hltn 'sport = :{port}' | grep -q .");
     wait_for("the server listens", SHORT_TIMEOUT, || {
-        cluster.exec("outside", &["sh", "-c", &look]).code == 0
+        cluster.exec("outside", &["sh", "-c", &probe]).code == 0
     });
 }
 

@@ -37,7 +37,7 @@ fn await_reason(cluster: &Cluster, host: &str, app: &str, message: &str) {
         let replicas = cluster.ps(host, app).map(|app| app.replicas).unwrap_or_default();
         replicas
             .iter()
-            .any(|one| one.reason.as_ref().is_some_and(|reason| reason.contains(message)))
+            .any(|replica| replica.reason.as_ref().is_some_and(|reason| reason.contains(message)))
     });
 }
 

@@ -74,9 +74,9 @@ fn new_cluster_restores_data_from_a_lost_one() {
     assert!(unasked.stderr.contains("set aside for 7 days"), "{unasked:?}");
     run(&cluster, &folder, "MUSTER restore -y");
     cluster.await_settled("h1", "shop");
-    let there = sql(&cluster, &folder, "SELECT n FROM log");
-    let there: Vec<u32> = there.lines().map(|line| line.parse().expect("a number")).collect();
-    let lost: Vec<_> = before.iter().filter(|n| !there.contains(n)).collect();
+    let rows = sql(&cluster, &folder, "SELECT n FROM log");
+    let rows: Vec<u32> = rows.lines().map(|line| line.parse().expect("a number")).collect();
+    let lost: Vec<_> = before.iter().filter(|n| !rows.contains(n)).collect();
     assert!(lost.is_empty(), "{lost:?} of {} are lost", before.len());
     run(&cluster, &folder, "MUSTER backup check");
 }
@@ -149,8 +149,11 @@ fn scheduled_backups_run_commands_and_replace_old_ones() {
     let complete = list();
     in_volume(&format!("rm b; touch c; {CREATE_LONG_PATH}"));
     let failed = cluster.muster("h1", &["backup", "run"]);
-    let words = ["cannot read `/shop_data/deep/000", "file name too long"];
-    assert!(failed.code != 0 && words.iter().all(|it| failed.stderr.contains(it)), "{failed:?}");
+    let expected = ["cannot read `/shop_data/deep/000", "file name too long"];
+    assert!(
+        failed.code != 0 && expected.iter().all(|phrase| failed.stderr.contains(phrase)),
+        "{failed:?}"
+    );
     assert_eq!(list(), complete, "an incomplete snapshot is removed");
     run(&cluster, &folder, "MUSTER restore -y");
     cluster.await_settled("h1", "shop");
@@ -203,10 +206,10 @@ fn backups_and_restores_preserve_data_and_locks() {
     run(&cluster, &folder, &hold);
     let locks = || run(&cluster, &folder, "ls nas/locks | grep -v tmp; true");
     wait_for("the repository is locked", LONG_TIMEOUT, || !locks().is_empty());
-    let (held, began) = (locks(), now());
+    let (held, start) = (locks(), now());
     cluster.spawn_in("h1", "backup", &folder, &[MUSTER, "backup", "run"]);
     wait_for("the second attempt to remove old backups", LONG_TIMEOUT, || {
-        let (since, until) = (began.to_string(), now().to_string());
+        let (since, until) = (start.to_string(), now().to_string());
         let events = ["events", "--since", &since, "--until", &until, "--filter", "event=die"];
         cluster.docker("h1", &events).matches("exitCode=11").count() > 1 || locks().is_empty()
     });
@@ -254,7 +257,7 @@ fn service_restarts_after_a_power_cut_during_backup() {
     // It ignores the signal, so Docker waits for ten seconds.
     wait_for("the service is being stopped", LONG_TIMEOUT, || {
         let replicas = cluster.ps("h1", "shop").map(|app| app.replicas).unwrap_or_default();
-        replicas.iter().any(|one| one.phase == Some(Phase::Stopping))
+        replicas.iter().any(|replica| replica.phase == Some(Phase::Stopping))
     });
     let volumes = || cluster.docker("h1", &["volume", "ls", "-q"]);
     assert!(volumes().contains("shop_data.backup"), "{}", volumes());
@@ -278,13 +281,13 @@ fn stops(cluster: &Cluster, since: u64) -> Vec<(u64, u64)> {
     let filters = ["label=muster.service=etcd", "event=die", "event=start"];
     let filters = filters.iter().flat_map(|filter| ["--filter", filter]);
     let command: Vec<&str> = events.into_iter().chain(filters).collect();
-    let of = |host: &&str| {
+    let stops_on = |host: &&str| {
         let text = cluster.docker(host, &command);
         let times: Vec<u64> = text.lines().map(|line| line.parse().expect("a time")).collect();
         let [stopped, started] = times[..] else { panic!("{host}: {text}") };
         (stopped, started)
     };
-    HOSTS.iter().map(of).collect()
+    HOSTS.iter().map(stops_on).collect()
 }
 
 #[test]
@@ -303,12 +306,12 @@ fn clustered_database_backup_is_consistent_and_restores_on_new_hosts() {
     };
     let first = up();
     write(&cluster, &first[&1], "colour", "blue");
-    let began = now();
+    let start = now();
     let saved = run(&cluster, &folder, "MUSTER backup run");
     for n in 1..=3 {
         assert!(saved.contains(&format!("etcd-data-{n} ")), "{saved}");
     }
-    let stops = stops(&cluster, began);
+    let stops = stops(&cluster, start);
     let (last, first) = (stops.iter().map(|one| one.0).max(), stops.iter().map(|one| one.1).min());
     assert!(last < first, "all members were stopped at one moment: {stops:?}");
 

@@ -29,7 +29,7 @@ pub(super) struct Backups {
 struct Restore {
     host: usize,
     /// The incarnation of the agent that runs the restore.
-    life: u64,
+    incarnation: u64,
     downloaded: Moment,
     is_frozen: bool,
     writes: Writes,
@@ -87,8 +87,10 @@ impl Model {
         let volume = self.world.can_reach(at, host).then(|| self.restorable(host))??;
         self.world.hosts[host].engine.ensure_volume(&volume).ok()?;
         self.world.observe(host);
-        let (life, downloaded) = (self.world.hosts[host].life, self.world.now + DOWNLOAD_DELAY);
-        self.backups.restore = Some(Restore { host, life, downloaded, is_frozen: false, writes });
+        let (incarnation, downloaded) =
+            (self.world.hosts[host].incarnation, self.world.now + DOWNLOAD_DELAY);
+        self.backups.restore =
+            Some(Restore { host, incarnation, downloaded, is_frozen: false, writes });
         Some(())
     }
 
@@ -104,7 +106,7 @@ impl Model {
     pub(super) fn continue_restore(&mut self) {
         let Some(mut restore) = self.backups.restore.take() else { return };
         let (host, machine) = (restore.host, &self.world.hosts[restore.host]);
-        if machine.core.is_none() || machine.life != restore.life {
+        if machine.core.is_none() || machine.incarnation != restore.incarnation {
             return;
         }
         let is_used = machine.engine.volume_users(VOLUME).is_ok_and(|users| !users.is_empty());

@@ -43,7 +43,7 @@ impl App {
         for db in file.deployments.values_mut() {
             db.container.environment.insert("VERSION".to_owned(), version.to_string());
         }
-        file.networks.values_mut().for_each(|one| one.name = format!("{}_default", self.name()));
+        file.networks.values_mut().for_each(|spec| spec.name = format!("{}_default", self.name()));
         for volume in file.volumes.values_mut() {
             volume.external = self == Self::Blog;
             volume.standby = (self == Self::Shop).then(StandbyRules::default);
@@ -94,8 +94,8 @@ impl Model {
         let (revision, view) = (SealedRevision::new(opened.clone()), self.core(at).view());
         let names = locate::names(&view, &revision);
         let copies = |host: usize| {
-            let there = names.iter().filter(|name| self.world.has_volume(host, name));
-            let copies = there.map(|name| {
+            let existing = names.iter().filter(|name| self.world.has_volume(host, name));
+            let copies = existing.map(|name| {
                 let writes = self.world.contents.of(host, name);
                 let fingerprint = writes.last().map(u32::to_string);
                 (
@@ -106,14 +106,14 @@ impl Model {
             (self.world.hosts[host].id.clone(), copies.collect())
         };
         let found: BTreeMap<_, _> = self.responding(at).into_iter().map(copies).collect();
-        let question = LocateInput {
+        let input = LocateInput {
             view: &view,
             revision: &revision,
             here: None,
             folder: None,
             found: &found,
         };
-        let admitted = admit(question, opened);
+        let admitted = admit(input, opened);
         let is_warning =
             |note: &Note| matches!(note, Note::MayBeElsewhere { .. } | Note::OtherCopy { .. });
         let is_refused = !admitted.conflicts.is_empty() || !admitted.located.unplaced.is_empty();
@@ -122,8 +122,8 @@ impl Model {
         }
         let seen = view.state.winner(&revision.app).map(|winner| winner.id().clone());
         let next = admitted.revision.open().expect("it has this version");
-        let told = self.world.submit_to_coordinator(at, next, seen.as_ref(), command);
-        (told == SubmitOutcome::Taken).then_some(admitted)
+        let outcome = self.world.submit_to_coordinator(at, next, seen.as_ref(), command);
+        (outcome == SubmitOutcome::Accepted).then_some(admitted)
     }
 
     pub(super) fn up(&mut self, at: usize, app: App, version: u32) -> Option<()> {
@@ -147,7 +147,7 @@ impl Model {
     pub(super) fn hold(&mut self, at: usize, app: App, state: Held) -> Option<()> {
         let hold = Some(Hold { state, timeout: None });
         self.edit(at, app, "stop", |all| {
-            all.deployments.values_mut().for_each(|one| one.held = hold)
+            all.deployments.values_mut().for_each(|deployment| deployment.held = hold)
         })
     }
 
@@ -202,12 +202,12 @@ impl Model {
         self.rescued = self.rescued.filter(|_| is_kept);
         if had_volume && !is_kept || admitted.removal.deleted.contains(VOLUME) {
             // The plan announced the deletion, and the command waits for it.
-            self.is_doomed = true;
+            self.is_deleting = true;
             let hosts = self.responding(at);
             self.await_result("`down -v`", |model| {
                 hosts.iter().all(|host| !model.world.has_volume(*host, VOLUME))
             });
-            self.is_doomed = false;
+            self.is_deleting = false;
             self.confirmed.clear();
         }
         Some(())
@@ -280,7 +280,7 @@ impl Model {
         self.advance(CONFIRMATION_DELAY);
         if self.responding(at).len() * 2 < self.members().count() {
             // Documented limit: a majority must learn of the promotion before the old host returns.
-            self.world.wires.cut.clear();
+            self.world.network.cut.clear();
             self.members().filter(|host| *host != old).for_each(|host| self.revive(host));
             self.advance(self.hang_remaining() + Duration::from_secs(10));
         }
@@ -319,9 +319,9 @@ impl Model {
     pub(super) fn remove_host(&mut self, at: usize, host: usize) -> Option<()> {
         let id = self.world.hosts[host].id.clone();
         // The real command stores the removal on two hosts before it returns.
-        let able =
+        let eligible =
             self.responding(at).into_iter().filter(|one| !self.world.hosts[*one].is_disk_full);
-        if self.world.hosts[host].powered || self.removed.is_some() || able.count() < 2 {
+        if self.world.hosts[host].powered || self.removed.is_some() || eligible.count() < 2 {
             return None;
         }
         let view = self.core(at).view();

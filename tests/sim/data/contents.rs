@@ -146,9 +146,9 @@ impl World {
         &mut self,
         host: usize,
         app: &AppName,
-        one: &StandbyPromotion,
+        promotion: &StandbyPromotion,
     ) -> Result<(), Failure> {
-        let StandbyPromotion { copy, volumes, number, .. } = one;
+        let StandbyPromotion { copy, volumes, number, .. } = promotion;
         self.flush(host)?;
         // Other scenarios report copies without creating their volumes.
         if self.has_volume(host, &standby(copy)) {
@@ -167,7 +167,9 @@ impl World {
 
     /// Brings the data of a replica to its host, before its container is created.
     pub(crate) fn fetch_data(&mut self, host: usize, run: &RunReplica) -> Result<(), Failure> {
-        run.continues.iter().try_for_each(|one| self.take_over(host, &run.replica.app, one))?;
+        run.continues
+            .iter()
+            .try_for_each(|promotion| self.take_over(host, &run.replica.app, promotion))?;
         if run.volumes.values().any(|spec| spec.external && !self.has_volume(host, &spec.name)) {
             return Err("an external volume does not exist".to_owned().into());
         }
@@ -176,13 +178,13 @@ impl World {
     }
 
     /// Sends an event to a host's core. Fails if the result cannot be persisted.
-    fn commit_standby(&mut self, host: usize, news: StandbyEvent) -> Result<(), Failure> {
-        self.event(host, Event::Standby(Box::new(news)));
+    fn commit_standby(&mut self, host: usize, event: StandbyEvent) -> Result<(), Failure> {
+        self.event(host, Event::Standby(Box::new(event)));
         self.flush(host)
     }
 
     fn flush(&self, host: usize) -> Result<(), Failure> {
-        match self.hosts[host].held.is_refused() {
+        match self.hosts[host].writes.is_refused() {
             true => Err("cannot write to the store".to_owned().into()),
             false => Ok(()),
         }
@@ -209,8 +211,8 @@ impl World {
                 None => self.set_aside(host, &moves::incoming(&volume.spec.name)).is_ok(),
             };
         }
-        for (app, one) in &found.takeovers {
-            _ = self.take_over(host, app, one);
+        for (app, promotion) in &found.takeovers {
+            _ = self.take_over(host, app, promotion);
         }
         for name in found.orphaned {
             self.set_aside(host, &standby(&name)).expect("no container mounts a copy");

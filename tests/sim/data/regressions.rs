@@ -1,7 +1,7 @@
 //! Sequences that once lost data, each with the seed of its network.
 
 use super::Action::{
-    BackUp, Down, DownWithVolumes, Drain, FillDisk, HangAgent, Isolate, Mend, Move, PowerOff,
+    BackUp, Down, DownWithVolumes, Drain, FillDisk, HangAgent, Heal, Isolate, Move, PowerOff,
     PowerOffOwner, Promote, Prune, Remove, RemoveHost, Restart, Restore, Rollback, RunJob, Scale,
     Start, Stop, Up,
 };
@@ -18,7 +18,7 @@ pub(super) const ALL: &[(&str, u64, &[Step])] = &[
             (0, PowerOffOwner, 20_000),
             (0, Promote, 8_000),
             (0, Restart(Shop), 8_000),
-            (0, Mend, 20_000),
+            (0, Heal, 20_000),
         ],
     ),
     (
@@ -88,7 +88,7 @@ pub(super) const ALL: &[(&str, u64, &[Step])] = &[
         &[
             (0, PowerOffOwner, 20_000),
             (0, Promote, 20_000),
-            (0, Mend, 0),
+            (0, Heal, 0),
             (0, Down(Shop), 8_000),
             (0, PowerOffOwner, 200),
             (1, RemoveHost(2), 0),
@@ -103,7 +103,7 @@ pub(super) const ALL: &[(&str, u64, &[Step])] = &[
             (1, Promote, 20_000),
             (2, Down(Shop), 200),
             (1, Prune, 8_000),
-            (1, Mend, 0),
+            (1, Heal, 0),
             (1, Up(Blog, 1), 20_000),
         ],
     ),
@@ -126,7 +126,7 @@ pub(super) const ALL: &[(&str, u64, &[Step])] = &[
         "a move that is redirected just as it completes",
         880,
         &[
-            (1, Mend, 40_000),
+            (1, Heal, 40_000),
             (0, Move(0, false), 200),
             (1, Start(Shop), 3_200),
             (2, Move(1, false), 200),
@@ -138,7 +138,7 @@ pub(super) const ALL: &[(&str, u64, &[Step])] = &[
         1425,
         &[
             (1, Move(0, false), 0),
-            (0, Mend, 8_000),
+            (0, Heal, 8_000),
             (2, PowerOffOwner, 8_000),
             (1, Promote, 20_000),
             (2, Move(1, false), 0),
@@ -195,7 +195,7 @@ pub(super) const ALL: &[(&str, u64, &[Step])] = &[
         &[
             (0, Up(Shop, RENAMED), 200),
             (2, PowerOffOwner, 8_000),
-            (1, Mend, 200),
+            (1, Heal, 200),
             (0, Up(Shop, 0), 200),
             (1, Move(2, false), 0),
         ],
@@ -208,7 +208,7 @@ pub(super) const ALL: &[(&str, u64, &[Step])] = &[
             (2, PowerOffOwner, 20_000),
             (2, Remove(Shop), 20_000),
             (0, Promote, 8_000),
-            (1, Mend, 1_500),
+            (1, Heal, 1_500),
             (2, Move(2, false), 20_000),
         ],
     ),
@@ -249,7 +249,7 @@ pub(super) const ALL: &[(&str, u64, &[Step])] = &[
             (2, Down(Blog), 8_000),
             (1, Rollback(Shop), 1_500),
             (0, Move(2, true), 20_000),
-            (0, Mend, 20_000),
+            (0, Heal, 20_000),
             (0, Move(0, false), 1_500),
         ],
     ),
@@ -295,7 +295,7 @@ pub(super) const ALL: &[(&str, u64, &[Step])] = &[
             (0, FillDisk(1), 20_000),
             (0, Move(2, true), 20_000),
             (0, Down(Shop), 200),
-            (0, Mend, 8_000),
+            (0, Heal, 8_000),
             (1, HangAgent(2), 1_500),
             (0, Up(Shop, 0), 200),
         ],
@@ -308,7 +308,7 @@ pub(super) const ALL: &[(&str, u64, &[Step])] = &[
             (1, PowerOffOwner, 8_000),
             (1, Scale(Shop, 0), 200),
             (0, Promote, 8_000),
-            (0, Mend, 200),
+            (0, Heal, 200),
             (0, FillDisk(2), 200),
             (0, Move(1, true), 200),
             (1, Move(0, false), 200),
@@ -364,7 +364,7 @@ pub(super) const ALL: &[(&str, u64, &[Step])] = &[
             (1, Down(Shop), 20_000),
             (2, RunJob, 200),
             (2, Promote, 0),
-            (1, Mend, 0),
+            (1, Heal, 0),
             (2, Move(0, true), 8_000),
         ],
     ),

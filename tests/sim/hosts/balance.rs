@@ -37,8 +37,8 @@ pub(crate) fn host_returns(run: &mut Run) {
     run.lose_power(victim);
     run.world.power_on(victim);
     run.expect_settled("after the host came back");
-    let begun = run.web();
-    run.world.floor = Some(wanted);
+    let start = run.web();
+    run.world.serving_min = Some(wanted);
     let limit = MOVE_TIMEOUT * (wanted as u32);
     let n = run.n_hosts();
     let even = run.world.wait_for_by(Duration::from_secs(1), limit, |world| {
@@ -55,9 +55,9 @@ pub(crate) fn host_returns(run: &mut Run) {
     assert!(even.is_some(), "it was not evened out: {}", run.describe());
     run.expect_settled("after it was evened out");
     let after = run.web();
-    run.world.met.moved += after.iter().filter(|a| !begun.contains(a)).count() as u64;
+    run.world.fault_counts.moved += after.iter().filter(|a| !start.contains(a)).count() as u64;
     run.world.run_for(MOVE_TIMEOUT * 3);
-    run.world.floor = None;
+    run.world.serving_min = None;
     assert_eq!(run.web(), after, "something moved when all was even");
 }
 
@@ -72,7 +72,7 @@ pub(crate) fn all_on_one_host(run: &mut Run) {
     run.world.power_on(victim);
     // The host that came back must also know that they serve.
     expect_failover(run, 4);
-    run.world.floor = Some(4);
+    run.world.serving_min = Some(4);
     let spread = run.world.wait_for(Duration::from_secs(30), |world| {
         plan(world).is_some_and(|plan| {
             let web = plan.assignments.iter().filter(|a| a.replica.service.as_str() == "web");
@@ -80,7 +80,7 @@ pub(crate) fn all_on_one_host(run: &mut Run) {
         })
     });
     assert!(spread.is_some(), "all are still on one host: {}", run.describe());
-    run.world.floor = None;
+    run.world.serving_min = None;
 }
 
 /// A returning host cannot start any replica. Moves to it are abandoned without disturbing serving replicas, and it
@@ -105,7 +105,7 @@ pub(crate) fn bad_host(run: &mut Run) {
     run.world.hosts[victim].engine.add_image("app:1", bad);
     run.world.power_on(victim);
     expect_failover(run, wanted as u32);
-    run.world.floor = Some(wanted);
+    run.world.serving_min = Some(wanted);
     let on_victim = |plan: &Plan| {
         let web = plan.assignments.iter().filter(|a| a.replica.service.as_str() == "web");
         web.filter(|a| a.host == id).count()
@@ -113,14 +113,14 @@ pub(crate) fn bad_host(run: &mut Run) {
     let given_up =
         run.world.wait_for_by(Duration::from_secs(1), MOVE_TIMEOUT + ABANDON_TIMEOUT, |world| {
             plan(world).is_some_and(|plan| {
-                let setback =
+                let backoff =
                     plan.setbacks.get(&ServiceName::from("web")).and_then(|hosts| hosts.get(&id));
-                setback.is_some_and(|setback| setback.times == 1) && on_victim(plan) == 0
+                backoff.is_some_and(|backoff| backoff.times == 1) && on_victim(plan) == 0
             })
         });
     assert!(given_up.is_some(), "it was not given up: {}", run.describe());
     run.expect_settled("after a move was given up");
-    run.world.met.setbacks += 1;
+    run.world.fault_counts.failed_moves += 1;
     run.world.hosts[victim].engine.add_image("app:1", image("app:1"));
     let n = run.n_hosts();
     let even = run.world.wait_for_by(
@@ -135,7 +135,7 @@ pub(crate) fn bad_host(run: &mut Run) {
         },
     );
     assert!(even.is_some(), "the mended host was not used: {}", run.describe());
-    run.world.floor = None;
+    run.world.serving_min = None;
     run.expect_settled("after it was evened out");
     let left = plan(&run.world).map(|plan| plan.setbacks.len());
     assert_eq!(left, Some(0), "what works there now is no setback: {}", run.describe());

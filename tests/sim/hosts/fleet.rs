@@ -22,13 +22,13 @@ const BOOT_DELAY: Duration = Duration::from_secs(20);
 pub(crate) enum ProviderMode {
     /// Fulfils the request.
     #[default]
-    Works,
+    Normal,
     /// Rejects the request.
-    Refuses,
+    Reject,
     /// Reports success but does nothing.
-    Lies,
+    FalseSuccess,
     /// Returns unparsable output.
-    Babbles,
+    InvalidOutput,
 }
 
 /// A requested machine.
@@ -45,51 +45,54 @@ struct Machine {
 pub(crate) struct Cloud {
     /// The provider program, once it is installed on all hosts.
     pub(crate) program: Option<String>,
-    mood: ProviderMode,
+    mode: ProviderMode,
     machines: BTreeMap<u64, Machine>,
     /// The caller and request of each call.
-    asked: Vec<(usize, Verb, Option<u64>)>,
+    calls: Vec<(usize, Verb, Option<u64>)>,
 }
 
 impl Cloud {
     fn asked(&self, verb: Verb) -> usize {
-        self.asked.iter().filter(|(_, one, _)| *one == verb).count()
+        self.calls.iter().filter(|(_, one, _)| *one == verb).count()
     }
 }
 
 impl World {
     /// Runs the program on a host.
-    pub(crate) fn call_provider(&mut self, host: usize, ask: ProviderRequest) {
-        self.cloud.asked.push((host, ask.verb, ask.machine));
-        let reply = match (self.cloud.mood, ask.verb, ask.machine) {
-            (ProviderMode::Refuses, ..) => {
+    pub(crate) fn call_provider(&mut self, host: usize, request: ProviderRequest) {
+        self.cloud.calls.push((host, request.verb, request.machine));
+        let reply = match (self.cloud.mode, request.verb, request.machine) {
+            (ProviderMode::Reject, ..) => {
                 Reply::Refused { reason: "no machines left".to_owned(), retry_after: None }
             }
-            (ProviderMode::Babbles, ..) => Reply::Unclear("it said NaN".to_owned()),
-            (ProviderMode::Works, Verb::Add, Some(machine)) => {
+            (ProviderMode::InvalidOutput, ..) => Reply::Unclear("it said NaN".to_owned()),
+            (ProviderMode::Normal, Verb::Add, Some(machine)) => {
                 let known = self.cloud.machines.entry(machine);
                 known.or_insert(Machine { issuer: host, host: None }).issuer = host;
                 self.schedule(BOOT_DELAY, SimEvent::Boot { machine });
                 Reply::Accepted(BTreeSet::new())
             }
-            (ProviderMode::Works | ProviderMode::Lies, Verb::Remove, Some(machine)) => {
+            (ProviderMode::Normal | ProviderMode::FalseSuccess, Verb::Remove, Some(machine)) => {
                 let gone = self.cloud.machines.remove(&machine).and_then(|gone| gone.host);
                 if let Some(host) = gone {
                     self.power_off(host);
                     // A deliberate shutdown does not count as a fault.
-                    self.met.deaths -= 1;
+                    self.fault_counts.deaths -= 1;
                 }
                 Reply::Accepted(BTreeSet::new())
             }
-            (ProviderMode::Works | ProviderMode::Lies, Verb::Add | Verb::Remove, _) => {
+            (ProviderMode::Normal | ProviderMode::FalseSuccess, Verb::Add | Verb::Remove, _) => {
                 Reply::Accepted(BTreeSet::new())
             }
-            (ProviderMode::Works | ProviderMode::Lies, Verb::List, _) => {
+            (ProviderMode::Normal | ProviderMode::FalseSuccess, Verb::List, _) => {
                 Reply::Accepted(self.cloud.machines.keys().copied().collect())
             }
         };
-        let life = self.hosts[host].life;
-        self.schedule(RESPONSE_DELAY, SimEvent::Provided { host, life, ask: Box::new(ask), reply });
+        let incarnation = self.hosts[host].incarnation;
+        self.schedule(
+            RESPONSE_DELAY,
+            SimEvent::ProviderReplied { host, incarnation, request: Box::new(request), reply },
+        );
     }
 
     /// Boots a machine, which joins once its token's issuer is up.
@@ -105,7 +108,7 @@ impl World {
         if let Some(known) = self.cloud.machines.get_mut(&machine) {
             known.host = Some(self.hosts.len());
         }
-        self.met.machines += 1;
+        self.fault_counts.machines += 1;
         self.admit(known.issuer, |host| {
             host.labels.insert(PROVIDER_LABEL.to_owned(), machine.to_string());
         });
@@ -167,19 +170,19 @@ pub(crate) fn scale_up(run: &mut Run) {
     let before = run.n_hosts();
     run.up(&heavy_shop(capacity(before) + 1), "up");
     wait_for(run, "a machine is asked for", LONG_TIMEOUT, |world| world.cloud.asked(Verb::Add) > 0);
-    let (decider, ..) = run.world.cloud.asked[0];
+    let (decider, ..) = run.world.cloud.calls[0];
     run.wait_millis(0, 25_000);
     run.world.kill_agent(decider);
-    run.world.met.coordinators_killed += 1;
+    run.world.fault_counts.coordinators_killed += 1;
     // Long enough for others to take over, too short for its replicas to be placed elsewhere.
     run.wait_millis(1_000, 8_000);
     run.world.start_agent(decider);
     run.expect_settled("with a host more");
-    assert_eq!(run.world.met.machines, 1, "one was enough: {:?}", run.world.cloud);
-    let numbers = run.world.cloud.asked.iter().filter(|(_, verb, _)| *verb == Verb::Add);
+    assert_eq!(run.world.fault_counts.machines, 1, "one was enough: {:?}", run.world.cloud);
+    let numbers = run.world.cloud.calls.iter().filter(|(_, verb, _)| *verb == Verb::Add);
     assert!(numbers.clone().all(|(.., number)| *number == Some(1)), "{:?}", run.world.cloud);
     run.world.run_for(LONG_TIMEOUT);
-    assert_eq!(run.world.met.machines, 1, "{:?}", run.world.cloud);
+    assert_eq!(run.world.fault_counts.machines, 1, "{:?}", run.world.cloud);
 
     run.up(&heavy_shop(2), "scale");
     wait_for(run, "the machine is given back", LONG_TIMEOUT, |world| {
@@ -200,12 +203,12 @@ pub(crate) fn oscillating_load(run: &mut Run) {
     let (before, period) = (run.n_hosts(), 240.0);
     let middle = f64::from(capacity(before));
     for step in 0..96_u32 {
-        let turn = f64::from(step) * 25.0 / period * std::f64::consts::TAU;
-        let replicas = (middle + 3.0 * turn.sin()).round() as u32;
+        let angle = f64::from(step) * 25.0 / period * std::f64::consts::TAU;
+        let replicas = (middle + 3.0 * angle.sin()).round() as u32;
         run.up(&heavy_shop(replicas), "scale");
         run.world.run_for(Duration::from_secs(25));
     }
-    let machines = run.world.met.machines;
+    let machines = run.world.fault_counts.machines;
     assert!((1..=2).contains(&machines), "three more need two hosts: {:?}", run.world.cloud);
     assert_eq!(run.world.cloud.asked(Verb::Remove), 0, "it swings still: {:?}", run.world.cloud);
 }
@@ -215,20 +218,22 @@ pub(crate) fn provider_fails(run: &mut Run) {
     setup(run, |_| {});
     let before = run.n_hosts();
     run.up(&heavy_shop(capacity(before) + 1), "up");
-    for mood in [ProviderMode::Refuses, ProviderMode::Lies, ProviderMode::Babbles] {
-        run.world.cloud.mood = mood;
-        run.world.cloud.asked.clear();
+    for mood in [ProviderMode::Reject, ProviderMode::FalseSuccess, ProviderMode::InvalidOutput] {
+        run.world.cloud.mode = mood;
+        run.world.cloud.calls.clear();
         run.world.run_for(Duration::from_secs(5400));
-        let asked = run.world.cloud.asked.len();
-        assert!((3..=14).contains(&asked), "{mood:?}: asked {asked} times in 90 min");
+        let n_requests = run.world.cloud.calls.len();
+        assert!((3..=14).contains(&n_requests), "{mood:?}: asked {n_requests} times in 90 min");
         assert!(!problem(run).is_empty(), "{mood:?}: nobody says why");
     }
-    assert_eq!(run.world.met.machines, 0);
-    run.world.cloud.mood = ProviderMode::Works;
-    wait_for(run, "it joins at last", Duration::from_secs(7200), |world| world.met.machines > 0);
+    assert_eq!(run.world.fault_counts.machines, 0);
+    run.world.cloud.mode = ProviderMode::Normal;
+    wait_for(run, "it joins at last", Duration::from_secs(7200), |world| {
+        world.fault_counts.machines > 0
+    });
     run.expect_settled("with a host more");
     assert_eq!(problem(run), "");
-    assert_eq!(run.world.met.machines, 1, "{:?}", run.world.cloud);
+    assert_eq!(run.world.fault_counts.machines, 1, "{:?}", run.world.cloud);
 }
 
 /// Both sides of a partition run out of capacity.
@@ -240,13 +245,14 @@ pub(crate) fn partition(run: &mut Run) {
     let (a, b) = run.random_split();
     run.world.partition(&a, &b);
     run.wait_millis(5_000, 60_000);
-    run.world.wires.cut.clear();
+    run.world.network.cut.clear();
     run.world.run_for(LONG_TIMEOUT);
     run.expect_settled("after the heal");
     let running = run.world.running().count();
-    let made = run.world.met.machines as usize;
-    assert!(running - before >= 1 && made <= 2, "{:?}", run.world.cloud);
+    let created = run.world.fault_counts.machines as usize;
+    assert!(running - before >= 1 && created <= 2, "{:?}", run.world.cloud);
     // The hosts match the cloud's machines, and no needed host was removed.
-    let there = run.world.cloud.machines.values().filter(|machine| machine.host.is_some()).count();
-    assert_eq!(running - before, there, "{:?}", run.world.cloud);
+    let n_hosts =
+        run.world.cloud.machines.values().filter(|machine| machine.host.is_some()).count();
+    assert_eq!(running - before, n_hosts, "{:?}", run.world.cloud);
 }

@@ -14,7 +14,7 @@ const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub(crate) struct HealStats {
     /// Time from the end of each partition until all hosts had the same state and considered each other alive.
-    pub(crate) took: Vec<Duration>,
+    pub(crate) durations: Vec<Duration>,
     /// Packets per second per host while idle, at 10 % loss.
     pub(crate) packets: f64,
     /// Bytes per second per host under the same conditions.
@@ -26,7 +26,7 @@ pub(crate) struct HealStats {
 pub(crate) fn heal(n: usize, times: usize, seed: u64) -> HealStats {
     let mut run = Run::start(seed, n);
     let (packets, bytes) = weight::traffic(&mut run);
-    let mut took = Vec::new();
+    let mut durations = Vec::new();
     for _ in 0..times {
         let order = run.shuffled();
         let (a, b) = order.split_at(n / 2);
@@ -35,12 +35,12 @@ pub(crate) fn heal(n: usize, times: usize, seed: u64) -> HealStats {
         run.world.submit(a[0], shop(4, "left"), "up");
         run.world.submit(b[0], shop(5, "right"), "up");
         run.wait_millis(5_000, 10_000);
-        run.world.wires.cut.clear();
+        run.world.network.cut.clear();
         let healed = run.world.wait_for(CONVERGENCE_TIMEOUT, agree);
-        took.push(healed.unwrap_or_else(|| panic!("no agreement: {}", run.describe())));
+        durations.push(healed.unwrap_or_else(|| panic!("no agreement: {}", run.describe())));
         run.deploy(&shop(3, "1"), "after the partition healed");
     }
-    HealStats { took, packets, bytes }
+    HealStats { durations, packets, bytes }
 }
 
 /// Repeatedly partitions and heals a cluster with a stateful replica, at random times and during updates. After every
@@ -59,13 +59,13 @@ fn partitions_in_a_row(run: &mut Run, times: usize) {
         let (a, b) = run.random_split();
         if run.rng.below(4) == 0 {
             for (x, y) in a.iter().flat_map(|x| b.iter().map(move |y| (*x, *y))) {
-                run.world.wires.cut.insert((x, y));
+                run.world.network.cut.insert((x, y));
             }
-            run.world.met.one_way += 1;
+            run.world.fault_counts.one_way += 1;
         } else {
-            run.world.wires.partition(&a, &b);
+            run.world.network.partition(&a, &b);
         }
-        run.world.met.partitions += 1;
+        run.world.fault_counts.partitions += 1;
         // From a blip to long enough for replicas to move.
         let wait = if run.rng.below(3) == 0 { (6_000, 14_000) } else { (100, 6_000) };
         run.wait_millis(wait.0, wait.1);
@@ -77,7 +77,7 @@ fn partitions_in_a_row(run: &mut Run, times: usize) {
             run.world.submit(at, shop(replicas, &format!("{round}")), "up");
         }
         run.wait_millis(0, 2_000);
-        run.world.wires.cut.clear();
+        run.world.network.cut.clear();
         run.wait_millis(0, 4_000);
     }
     let agreed = run.world.wait_for(SETTLE_TIMEOUT, agree).is_some();

@@ -43,9 +43,9 @@ fn with_configs(tag: &str, edition: usize, n: usize) -> Revision {
 /// An app with large configs reaches every host. An update of the image does not send the configs again.
 pub(crate) fn large_configs(run: &mut Run) {
     run.deploy(&with_configs("1", 0, N_CONFIGS), "with large configs");
-    let sent = run.world.wires.bytes;
+    let sent = run.world.network.bytes;
     run.deploy(&with_configs("2", 0, N_CONFIGS), "with the same configs in another revision");
-    let again = run.world.wires.bytes - sent;
+    let again = run.world.network.bytes - sent;
     assert!(again < CONFIG_SIZE as u64, "{again} bytes were sent for a new tag");
 }
 
@@ -61,17 +61,17 @@ pub(crate) fn large_catch_up(run: &mut Run) {
         assert!(run.world.submit(running, revision, "up"), "its home answers");
         run.world.run_for(Duration::from_secs(2));
     }
-    let before = run.world.wires.bytes;
+    let before = run.world.network.bytes;
     run.world.power_on(late);
     let others: Vec<usize> = (0..run.n_hosts()).filter(|index| *index != late).collect();
     for _ in 0..3 {
         run.world.run_for(Duration::from_millis(700));
-        run.world.wires.partition(&[late], &others);
+        run.world.network.partition(&[late], &others);
         run.world.run_for(Duration::from_millis(300));
-        run.world.wires.cut.clear();
+        run.world.network.cut.clear();
     }
     assert!(run.world.wait_for(Duration::from_secs(60), agree).is_some(), "it lacks something");
-    let sent = run.world.wires.bytes - before;
+    let sent = run.world.network.bytes - before;
     let needed = 3 * (N_CONFIGS / 3 * CONFIG_SIZE) as u64;
     assert!(sent < needed * 3 / 2, "{sent} bytes were sent for {needed}");
     run.expect_settled("after a host got what it had missed");

@@ -14,7 +14,7 @@ const CLEANUP_DELAY: Duration = Duration::from_secs(70);
 /// Moves the clocks of all hosts forward.
 fn advance_days(run: &mut Run, days: i64) {
     for host in &mut run.world.hosts {
-        host.wall_error += days * DAY;
+        host.clock_skew += days * DAY;
     }
     run.world.run_for(CLEANUP_DELAY);
 }
@@ -72,7 +72,7 @@ pub(crate) fn months(run: &mut Run) {
         let left = host.engine.containers().expect("up").len();
         assert_eq!(left, 0, "{} runs what was taken down", host.name);
     }
-    run.world.met.returns += 1;
+    run.world.fault_counts.returns += 1;
     // The earlier ones were deleted with the app.
     run.world.acknowledged.clear();
     run.deploy(&shop(2, "3"), "with a new app of the same name");

@@ -24,8 +24,10 @@ fn running(run: &Run) -> BTreeSet<(String, String, i64)> {
     let hosts = run.world.hosts.iter();
     let all = hosts.flat_map(|host| {
         let containers = host.engine.truth(run.world.now).into_iter();
-        let running = containers.filter(|one| one.state == ContainerState::Running);
-        running.map(|one| (host.name.clone(), format!("{} {}", one.name, one.id), one.started))
+        let running = containers.filter(|container| container.state == ContainerState::Running);
+        running.map(|container| {
+            (host.name.clone(), format!("{} {}", container.name, container.id), container.started)
+        })
     });
     all.collect()
 }
@@ -50,7 +52,7 @@ pub(crate) fn short(run: &mut Run) {
         run.world.partition(&a, &b);
         let time = run.wait_millis(5_000, 30_000);
         expect_untouched(run, &before, &format!("during a cut of {time:?}"));
-        run.world.wires.cut.clear();
+        run.world.network.cut.clear();
         // The next partition sometimes starts before the cluster has recovered.
         run.wait_millis(100, 20_000);
         expect_untouched(run, &before, "after a cut");
@@ -66,7 +68,7 @@ pub(crate) fn long_pause(run: &mut Run) {
     let victim = run.random_host();
     let time = run.millis(9_000, 60_000);
     run.world.hosts[victim].paused_until = run.world.now + time;
-    run.world.met.pauses += 1;
+    run.world.fault_counts.pauses += 1;
     run.world.run_for(time + Duration::from_secs(1));
     run.expect_settled("after a long pause");
     expect_untouched(run, &before, "after a long pause");

@@ -50,7 +50,7 @@ impl World {
         let host = &mut self.hosts[index];
         let before = std::mem::replace(&mut host.subnet, next);
         host.former_subnets.insert(0, before);
-        self.met.renumbered += 1;
+        self.fault_counts.renumbered += 1;
         self.start_agent(index);
     }
 }
@@ -77,14 +77,14 @@ pub(crate) fn concurrent_joins(run: &mut Run) {
         if issuers[0] == issuers[1] {
             continue;
         }
-        let given = issuers.map(|issuer| offered_subnet(&run.world, issuer));
-        for (issuer, subnet) in issuers.into_iter().zip(given) {
+        let offered = issuers.map(|issuer| offered_subnet(&run.world, issuer));
+        for (issuer, subnet) in issuers.into_iter().zip(offered) {
             run.world.admit(issuer, |host| host.subnet = subnet);
         }
         run.expect_settled("after two hosts joined at once");
     }
     assert_eq!(subnets(run).len(), run.n_hosts(), "two hosts have the same addresses");
-    assert_eq!(run.world.met.renumbered, 0, "a host had to move");
+    assert_eq!(run.world.fault_counts.renumbered, 0, "a host had to move");
 }
 
 /// Both sides of a partition admit a host and assign the same subnet. One of the hosts may run a version that never
@@ -99,7 +99,7 @@ pub(crate) fn partitioned_joins(run: &mut Run) {
     for (n, issuer) in [one[0], other[0]].into_iter().enumerate() {
         let far = if n == 0 { &other } else { &one };
         let index = run.world.hosts.len();
-        run.world.wires.partition(&[index], &[far.as_slice(), &new].concat());
+        run.world.network.partition(&[index], &[far.as_slice(), &new].concat());
         run.world.admit(issuer, |host| {
             host.subnet = subnet;
             host.yields_subnet = old != n as u64;
@@ -113,12 +113,15 @@ pub(crate) fn partitioned_joins(run: &mut Run) {
     run.world.run_for(std::time::Duration::from_secs(30));
     let containers = |run: &Run| -> Vec<BTreeMap<String, i64>> {
         let truth = new.iter().map(|host| run.world.hosts[*host].engine.truth(run.world.now));
-        truth.map(|all| all.into_iter().map(|one| (one.id, one.started)).collect()).collect()
+        truth
+            .map(|all| all.into_iter().map(|container| (container.id, container.started)).collect())
+            .collect()
     };
     let before = containers(run);
     assert!(before.iter().any(|host| !host.is_empty()), "no replica runs on a new host");
-    run.world.wires.cut.clear();
-    let moved = run.world.wait_for(SETTLE_TIMEOUT, |world| world.met.renumbered > 0).is_some();
+    run.world.network.cut.clear();
+    let moved =
+        run.world.wait_for(SETTLE_TIMEOUT, |world| world.fault_counts.renumbered > 0).is_some();
     assert!(moved, "two hosts keep the same addresses: {}", run.describe());
     // Its containers keep running with new addresses.
     let after = containers(run);
@@ -128,9 +131,9 @@ pub(crate) fn partitioned_joins(run: &mut Run) {
     }
     run.deploy(&shop(4, "healed"), "after a host moved to other addresses");
     assert_eq!(subnets(run).len(), run.n_hosts(), "two hosts have the same addresses");
-    assert_eq!(run.world.met.renumbered, 1, "both hosts moved");
-    let keeper = if old < 2 { new[old as usize] } else { new[1] };
-    assert_eq!(run.world.hosts[keeper].subnet, subnet, "the wrong host moved");
+    assert_eq!(run.world.fault_counts.renumbered, 1, "both hosts moved");
+    let winner = if old < 2 { new[old as usize] } else { new[1] };
+    assert_eq!(run.world.hosts[winner].subnet, subnet, "the wrong host moved");
     for host in run.world.running() {
         for container in host.engine.truth(run.world.now) {
             let inside = container.addresses.values().all(|address| host.subnet.contains(address));

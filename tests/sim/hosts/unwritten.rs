@@ -55,9 +55,9 @@ impl WriteTracker {
 
     /// Returns the initial state of an agent that loads these records from disk.
     pub(crate) fn from_records(records: &[Record], me: &HostId) -> Self {
-        let mine = records.iter().filter(|record| is_decision(record, me));
+        let own = records.iter().filter(|record| is_decision(record, me));
         Self {
-            written: mine.map(|record| (record.key.clone(), record.version)).collect(),
+            written: own.map(|record| (record.key.clone(), record.version)).collect(),
             ..Self::default()
         }
     }
@@ -67,13 +67,13 @@ impl World {
     /// Records whether a write succeeded, as the agent's effect queue does.
     pub(crate) fn track_write(&mut self, index: usize, write: Option<&StoreWrite>, taken: bool) {
         let host = &mut self.hosts[index];
-        let held = &mut host.held;
+        let held = &mut host.writes;
         if let Some(StoreWrite::Record(record)) = write
             && is_decision(record, &host.id)
         {
             held.pending.insert(record.key.clone(), record.version);
             // It follows a plan that nobody else knows, as in a partition.
-            self.apart |= !taken && record.key.is_plan();
+            self.diverged |= !taken && record.key.is_plan();
         }
         held.is_failing = !taken;
         if taken {
@@ -84,17 +84,17 @@ impl World {
         }
         if held.is_refused == taken {
             held.is_refused = !taken;
-            let life = host.life;
+            let incarnation = host.incarnation;
             self.schedule(
                 Duration::ZERO,
-                SimEvent::Writable { host: index, life, writable: taken },
+                SimEvent::Writable { host: index, incarnation, writable: taken },
             );
         }
     }
 
     /// Retries a host's failed writes, if any.
     pub(crate) fn retry_writes(&mut self, index: usize) {
-        if self.hosts[index].held.is_refused && self.hosts[index].disk.retry_writes() {
+        if self.hosts[index].writes.is_refused && self.hosts[index].disk.retry_writes() {
             self.track_write(index, None, true);
         }
     }
@@ -102,14 +102,14 @@ impl World {
     /// Returns the part of a message that may be sent. Decisions are withheld until their author has persisted them.
     pub(crate) fn filter_outgoing(&self, index: usize, message: Message) -> Option<Message> {
         let host = &self.hosts[index];
-        let message = host.held.unwritten.strip(&host.id, message)?;
+        let message = host.writes.unwritten.strip(&host.id, message)?;
         let records: &[Record] = match &message {
             Message::Delta(Delta { records, .. }) => records.as_slice(),
             Message::Page(page) => &page.delta.records,
             _ => &[],
         };
         for record in records.iter().filter(|record| is_decision(record, &host.id)) {
-            let written = host.held.written.get(&record.key);
+            let written = host.writes.written.get(&record.key);
             let is_written = written.is_some_and(|version| *version >= record.version);
             assert!(is_written, "{} tells of {:?} before it is on disk", host.name, record.key);
         }

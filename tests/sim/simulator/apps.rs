@@ -124,8 +124,9 @@ pub(crate) fn shop_with_companion(replicas: u32, tag: &str) -> Revision {
     let image = "db:1".to_owned();
     let container = ContainerSpec { image, environment, ..ContainerSpec::default() };
     let joins = Some(ServiceName::from("web"));
-    let beside = Deployment { joins, networks: BTreeMap::new(), ..deployment(container, replicas) };
-    shop.deployments.insert(ServiceName::from("beside"), beside);
+    let sidecar =
+        Deployment { joins, networks: BTreeMap::new(), ..deployment(container, replicas) };
+    shop.deployments.insert(ServiceName::from("beside"), sidecar);
     shop
 }
 

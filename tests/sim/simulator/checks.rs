@@ -17,7 +17,9 @@ use super::world::World;
 /// Checks all running containers after every event, whether or not their agents are up.
 pub(crate) fn check_invariants(world: &mut World) {
     let now = world.now;
-    let cut = world.apart || world.met.partitions + world.met.one_way + world.met.pauses > 0;
+    let cut = world.diverged
+        || world.fault_counts.partitions + world.fault_counts.one_way + world.fault_counts.pauses
+            > 0;
     let mut writers: BTreeMap<String, BTreeSet<&str>> = BTreeMap::new();
     let mut copies: BTreeMap<(ReplicaId, Generation), BTreeSet<&str>> = BTreeMap::new();
     let mut first_shop_is_ready = false;
@@ -25,10 +27,10 @@ pub(crate) fn check_invariants(world: &mut World) {
     let mut on_share = Vec::new();
     for host in world.hosts.iter_mut().filter(|host| host.powered) {
         for container in host.engine.truth(now) {
-            let place = (container.replica.clone(), container.generation);
+            let key = (container.replica.clone(), container.generation);
             first_shop_is_ready |= container.replica.service.as_str() == "migrate"
                 && matches!(container.state, ContainerState::Exited { code: 0, .. });
-            let new = check_generation(&mut host.made, &container, &host.name);
+            let new = check_generation(&mut host.created, &container, &host.name);
             if new && container.replica.service.as_str() == "web" {
                 web = Some(container.replica.clone());
             }
@@ -37,12 +39,12 @@ pub(crate) fn check_invariants(world: &mut World) {
             if container.state != ContainerState::Running {
                 continue;
             }
-            copies.entry(place).or_default().insert(&host.name);
-            let made = host.engine.made(&container.id).expect("it was listed");
+            copies.entry(key).or_default().insert(&host.name);
+            let request = host.engine.made(&container.id).expect("it was listed");
             if container.replica.service.as_str() == "notes" {
                 on_share.push(host.name.as_str());
             }
-            for volume in made.volumes.values() {
+            for volume in request.volumes.values() {
                 writers.entry(volume.clone()).or_default().insert(&host.name);
             }
         }
@@ -55,7 +57,7 @@ pub(crate) fn check_invariants(world: &mut World) {
         let one = hosts.len() <= 1 || cut;
         assert!(one, "{replica} generation {generation} is on {hosts:?} at {now:?}");
     }
-    let early = web.filter(|_| world.met.deaths == 0 && !first_shop_is_ready);
+    let early = web.filter(|_| world.fault_counts.deaths == 0 && !first_shop_is_ready);
     assert_eq!(early, None, "it was made before `migrate` had completed, at {now:?}");
 }
 
@@ -70,7 +72,7 @@ pub(crate) fn check_min_serving(world: &World, floor: usize) {
         let core = host.core.as_ref().expect("it runs");
         let Some(plan) = core.state().plan(&shop_name()) else { continue };
         let address = plan.addresses.iter().find(|address| address.service.as_str() == "web");
-        let services = host.in_place.as_ref().map(|kernel| &kernel.services);
+        let services = host.applied_network.as_ref().map(|kernel| &kernel.services);
         let Some((address, services)) = address.zip(services) else { continue };
         let endpoints = services.get(&address.address);
         let n = endpoints.map_or(0, |endpoints| endpoints.intersection(&good).count());
@@ -80,9 +82,10 @@ pub(crate) fn check_min_serving(world: &World, floor: usize) {
 
 /// Asserts that no live host still routes to a serving container when it is stopped.
 pub(crate) fn check_drained(world: &mut World, on: usize, id: &str) {
-    let FaultCounts { partitions, one_way, pauses, flaps, crashes, deaths, .. } = world.met;
+    let FaultCounts { partitions, one_way, pauses, flaps, crashes, deaths, .. } =
+        world.fault_counts;
     let disturbed = partitions + one_way + pauses + flaps + crashes + deaths > 0;
-    if disturbed || world.wires.loss > 0 || world.wires.late > 0 {
+    if disturbed || world.network.loss > 0 || world.network.late > 0 {
         return;
     }
     let containers = world.hosts[on].engine.truth(world.now);
@@ -94,23 +97,27 @@ pub(crate) fn check_drained(world: &mut World, on: usize, id: &str) {
     if container.state != ContainerState::Running || !runs {
         return;
     }
-    world.met.seen_off += 1;
+    world.fault_counts.graceful_stops += 1;
     for host in world.running() {
-        let services = host.in_place.iter().flat_map(|kernel| kernel.services.values());
-        let there = services.flatten().find(|ip| container.addresses.values().any(|a| a == *ip));
+        let services = host.applied_network.iter().flat_map(|kernel| kernel.services.values());
+        let existing = services.flatten().find(|ip| container.addresses.values().any(|a| a == *ip));
         let (name, at) = (&host.name, world.now);
-        assert_eq!(there, None, "{} is stopped while {name} sends there at {at:?}", container.name);
+        assert_eq!(
+            existing, None,
+            "{} is stopped while {name} sends there at {at:?}",
+            container.name
+        );
     }
 }
 
 /// Asserts that a new container's generation is not older than its predecessors' on the same host. Returns true if the
 /// container is new.
 fn check_generation(
-    made: &mut BTreeMap<ReplicaId, (Generation, String)>,
+    created: &mut BTreeMap<ReplicaId, (Generation, String)>,
     container: &muster::model::Container,
     host: &str,
 ) -> bool {
-    let known = made.entry(container.replica.clone()).or_default();
+    let known = created.entry(container.replica.clone()).or_default();
     let (generation, id) = (container.generation, container.id.clone());
     // The fake engine's ids increase, so a lower id cannot be a new container.
     let new = id > known.1;
@@ -195,11 +202,11 @@ pub(crate) fn converged(world: &World, app: &AppName) {
     let mut planned: BTreeMap<&str, BTreeSet<(ReplicaId, Generation)>> = BTreeMap::new();
     for assignment in &plan.assignments {
         let host = world.hosts.iter().find(|host| host.id == assignment.host).expect("a host");
-        let place = (assignment.replica.clone(), assignment.generation);
-        planned.entry(&host.name).or_default().insert(place);
+        let key = (assignment.replica.clone(), assignment.generation);
+        planned.entry(&host.name).or_default().insert(key);
     }
     for host in world.running() {
-        let there: BTreeSet<(ReplicaId, Generation)> = host
+        let existing: BTreeSet<(ReplicaId, Generation)> = host
             .engine
             .truth(world.now)
             .into_iter()
@@ -214,12 +221,12 @@ pub(crate) fn converged(world: &World, app: &AppName) {
         };
         let done = plan.assignments.iter().filter(|a| a.done || is_held(a));
         for assignment in done {
-            let place = (assignment.replica.clone(), assignment.generation);
-            if !there.contains(&place) {
-                expected.remove(&place);
+            let key = (assignment.replica.clone(), assignment.generation);
+            if !existing.contains(&key) {
+                expected.remove(&key);
             }
         }
-        assert_eq!(there, expected, "{} runs something else than planned", host.name);
+        assert_eq!(existing, expected, "{} runs something else than planned", host.name);
     }
     if revision.intent == Intent::Run {
         check_dns(world, app);
@@ -228,9 +235,9 @@ pub(crate) fn converged(world: &World, app: &AppName) {
 
 /// Returns true if a plan only moves one replica to a host with fewer replicas.
 fn is_rebalance(before: &Plan, next: &Plan) -> bool {
-    let stays = |a: &&Assignment| before.assignments.contains(a);
+    let is_kept = |a: &&Assignment| before.assignments.contains(a);
     let outgoing = next.assignments.iter().filter(|a| a.outgoing).count();
-    let unchanged = next.assignments.iter().filter(stays).count();
+    let unchanged = next.assignments.iter().filter(is_kept).count();
     before.assignments.iter().all(|a| !a.outgoing)
         && outgoing == 1
         && unchanged + 1 == before.assignments.len()

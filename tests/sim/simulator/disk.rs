@@ -18,7 +18,7 @@ pub(crate) struct Disk {
     /// Open while the agent runs.
     journal: Option<Journal<FakeFiles>>,
     /// Records written since the last one that was synced.
-    lazy: u64,
+    unsynced: u64,
     /// Records that may have been lost in crashes.
     pub(crate) lost: u64,
     /// Number of starts at which the store reported data loss.
@@ -56,7 +56,7 @@ impl Disk {
         let mut batch = Batch::default();
         put_write(&mut batch, write);
         let taken = journal.write(batch, durable).is_ok();
-        self.lazy = if durable && taken { 0 } else { self.lazy + 1 };
+        self.unsynced = if durable && taken { 0 } else { self.unsynced + 1 };
         taken
     }
 
@@ -76,7 +76,7 @@ impl Disk {
     /// Simulates an agent crash, which may lose unsynced writes.
     pub(crate) fn crash(&mut self, rng: &mut Rng) {
         self.journal = None;
-        self.lost += std::mem::take(&mut self.lazy);
+        self.lost += std::mem::take(&mut self.unsynced);
         self.files.restart(|most| rng.below(most + 1));
     }
 }

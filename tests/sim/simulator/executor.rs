@@ -42,26 +42,26 @@ fn run_post_start(
     container: String,
     hooks: &[Hook],
 ) -> (Duration, Continuation) {
-    let mut takes = Duration::ZERO;
+    let mut duration = Duration::ZERO;
     for hook in hooks {
         match host.engine.exec(&container, &hook.command) {
             Ok(end) => {
-                takes += end.takes;
+                duration += end.takes;
                 if end.code != 0 {
                     let reason = format!("post_start exited with code {}", end.code);
-                    return (takes, Continuation::Stop(container, Failure::from(reason)));
+                    return (duration, Continuation::Stop(container, Failure::from(reason)));
                 }
             }
             // The container exited on its own, which its state will show.
-            Err(_) => return (takes, Continuation::Finish(Ok(()))),
+            Err(_) => return (duration, Continuation::Finish(Ok(()))),
         }
     }
-    (takes, Continuation::Finish(Ok(())))
+    (duration, Continuation::Finish(Ok(())))
 }
 
 /// Runs the pre-stop hooks, which are instantaneous here.
-fn run_pre_stop(host: &mut SimHost, container: &str, farewell: Option<&PreStopHooks>) {
-    for hook in farewell.into_iter().flat_map(|farewell| &farewell.hooks) {
+fn run_pre_stop(host: &mut SimHost, container: &str, pre_stop: Option<&PreStopHooks>) {
+    for hook in pre_stop.into_iter().flat_map(|pre_stop| &pre_stop.hooks) {
         // The container is stopped even if a hook fails.
         let _ = host.engine.exec(container, &hook.command);
     }
@@ -78,11 +78,11 @@ impl World {
         host.engine.tick(now);
         let (after, then) = match operation {
             Operation::Run(run) => {
-                let there = host.engine.image(&run.container.image);
-                match there {
+                let image = host.engine.image(&run.container.image);
+                match image {
                     Ok(Some(_)) => (CREATE_DELAY, Continuation::Run(run)),
                     Ok(None) => {
-                        self.met.pulls += 1;
+                        self.fault_counts.pulls += 1;
                         self.event(index, Event::Progress(id, Phase::Pulling, None));
                         let pull = Duration::from_millis(1_000 + self.rng.below(5_000));
                         (pull, Continuation::Run(run))
@@ -154,9 +154,9 @@ impl World {
                 (Duration::from_millis(20), Continuation::Finish(result))
             }
         };
-        let life = self.hosts[index].life;
+        let incarnation = self.hosts[index].incarnation;
         let after = after.max(Duration::from_millis(1));
-        self.schedule(after, SimEvent::Continue { host: index, life, id, then });
+        self.schedule(after, SimEvent::Continue { host: index, incarnation, id, then });
     }
 
     pub(crate) fn proceed(&mut self, index: usize, id: OperationId, then: Continuation) {
@@ -209,9 +209,9 @@ impl World {
             Ok((after, false)) => (after, ProbeResult::Bad("no answer".to_owned())),
             Err(_) => (Duration::from_millis(1), ProbeResult::Unknown),
         };
-        self.met.probes += 1;
-        let life = host.life;
-        self.schedule(after, SimEvent::Answered { host: index, life, id: probe.id, answer });
+        self.fault_counts.probes += 1;
+        let incarnation = host.incarnation;
+        self.schedule(after, SimEvent::Probed { host: index, incarnation, id: probe.id, answer });
     }
 
     /// Reports the engine's state to the host's core.
@@ -223,9 +223,9 @@ impl World {
         let soonest = host.engine.next_change().map(|moment| moment.since(now));
         let wait =
             soonest.unwrap_or(RESYNC_INTERVAL).clamp(Duration::from_millis(1), RESYNC_INTERVAL);
-        let life = host.life;
-        host.look_at = now + wait;
-        self.schedule(wait, SimEvent::Look { host: index, life, at: now + wait });
+        let incarnation = host.incarnation;
+        host.poll_at = now + wait;
+        self.schedule(wait, SimEvent::Poll { host: index, incarnation, at: now + wait });
         let host = &self.hosts[index];
         let engine = &host.engine;
         let (Ok(containers), Ok(networks), Ok(volumes)) =
@@ -234,8 +234,8 @@ impl World {
             // Like a real agent, report that the host is up, Docker is down, and some containers have exited.
             let facts = HostFacts { engine_version: String::new(), ..host.facts() };
             let running = engine.truth(now).into_iter();
-            let running = running.filter(|one| one.state == ContainerState::Running);
-            let running = running.map(|one| one.id).collect();
+            let running = running.filter(|container| container.state == ContainerState::Running);
+            let running = running.map(|container| container.id).collect();
             let mut seen = host.core.as_ref().map(|core| core.machine().seen().clone());
             self.event(index, Event::Facts(Box::new(facts)));
             if let Some(seen) = seen.take_if(|seen| seen.note_lost(&running)) {

@@ -10,7 +10,7 @@ pub(crate) struct FaultCounts {
     pub(crate) deaths: u64,
     pub(crate) moved: u64,
     /// Abandoned moves.
-    pub(crate) setbacks: u64,
+    pub(crate) failed_moves: u64,
     pub(crate) partitions: u64,
     pub(crate) one_way: u64,
     pub(crate) pauses: u64,
@@ -20,33 +20,33 @@ pub(crate) struct FaultCounts {
     pub(crate) refused_writes: u64,
     pub(crate) damaged: u64,
     pub(crate) killed: u64,
-    pub(crate) sickened: u64,
+    pub(crate) made_unhealthy: u64,
     pub(crate) engines_down: u64,
     pub(crate) pulls: u64,
     pub(crate) lost: u64,
     pub(crate) duplicated: u64,
     pub(crate) conflicts: u64,
-    pub(crate) braked: u64,
+    pub(crate) throttled: u64,
     pub(crate) bad_revisions: u64,
     /// Updates that were rolled back.
-    pub(crate) undone: u64,
+    pub(crate) rollbacks: u64,
     /// Serving containers that were stopped in a fault-free cluster.
-    pub(crate) seen_off: u64,
+    pub(crate) graceful_stops: u64,
     pub(crate) damages: u64,
     pub(crate) flaps: u64,
     pub(crate) coordinators_killed: u64,
     /// Hosts whose engine refused to change limits.
-    pub(crate) refused_sizes: u64,
+    pub(crate) refused_resizes: u64,
     pub(crate) returns: u64,
     pub(crate) clock_jumps: u64,
-    pub(crate) overtaken: u64,
+    pub(crate) reordered: u64,
     /// Minutes on slow links.
     pub(crate) slow: u64,
     pub(crate) removals: u64,
     /// Probes sent to replicas.
     pub(crate) probes: u64,
     /// Job runs.
-    pub(crate) fires: u64,
+    pub(crate) job_runs: u64,
     /// Completed gangs.
     pub(crate) gangs: u64,
     /// Machines that joined.
@@ -70,7 +70,7 @@ impl FaultCounts {
             submits,
             deaths,
             moved,
-            setbacks,
+            failed_moves,
             partitions,
             one_way,
             pauses,
@@ -80,27 +80,27 @@ impl FaultCounts {
             refused_writes,
             damaged,
             killed,
-            sickened,
+            made_unhealthy,
             engines_down,
             pulls,
             lost,
             duplicated,
             conflicts,
-            braked,
+            throttled,
             bad_revisions,
-            undone,
-            seen_off,
+            rollbacks,
+            graceful_stops,
             damages,
             flaps,
             coordinators_killed,
-            refused_sizes,
+            refused_resizes,
             returns,
             clock_jumps,
-            overtaken,
+            reordered,
             slow,
             removals,
             probes,
-            fires,
+            job_runs,
             gangs,
             machines,
             renumbered,
@@ -113,7 +113,7 @@ impl FaultCounts {
         self.submits += submits;
         self.deaths += deaths;
         self.moved += moved;
-        self.setbacks += setbacks;
+        self.failed_moves += failed_moves;
         self.partitions += partitions;
         self.one_way += one_way;
         self.pauses += pauses;
@@ -123,27 +123,27 @@ impl FaultCounts {
         self.refused_writes += refused_writes;
         self.damaged += damaged;
         self.killed += killed;
-        self.sickened += sickened;
+        self.made_unhealthy += made_unhealthy;
         self.engines_down += engines_down;
         self.pulls += pulls;
         self.lost += lost;
         self.duplicated += duplicated;
         self.conflicts += conflicts;
-        self.braked += braked;
+        self.throttled += throttled;
         self.bad_revisions += bad_revisions;
-        self.undone += undone;
-        self.seen_off += seen_off;
+        self.rollbacks += rollbacks;
+        self.graceful_stops += graceful_stops;
         self.damages += damages;
         self.flaps += flaps;
         self.coordinators_killed += coordinators_killed;
-        self.refused_sizes += refused_sizes;
+        self.refused_resizes += refused_resizes;
         self.returns += returns;
         self.clock_jumps += clock_jumps;
-        self.overtaken += overtaken;
+        self.reordered += reordered;
         self.slow += slow;
         self.removals += removals;
         self.probes += probes;
-        self.fires += fires;
+        self.job_runs += job_runs;
         self.gangs += gangs;
         self.machines += machines;
         self.renumbered += renumbered;
@@ -170,43 +170,43 @@ impl fmt::Display for FaultCounts {
             (self.submits, "submits"),
             (self.deaths, "hosts lost power"),
             (self.moved, "replicas moved"),
-            (self.setbacks, "moves given up"),
+            (self.failed_moves, "moves given up"),
             (self.partitions, "partitions"),
             (self.one_way, "one-way cuts"),
             (self.flaps, "links down for 2 s"),
             (self.pauses, "pauses"),
             (self.crashes, "agent crashes"),
             (self.coordinators_killed, "coordinators killed"),
-            (self.refused_sizes, "sizes refused"),
+            (self.refused_resizes, "sizes refused"),
             (self.records_lost, "records lost"),
             (self.torn_writes, "power cuts during a write"),
             (self.refused_writes, "writes refused"),
             (self.damages, "disks damaged"),
             (self.damaged, "damages noticed"),
             (self.killed, "containers killed"),
-            (self.sickened, "sickened"),
+            (self.made_unhealthy, "sickened"),
             (self.engines_down, "engines down"),
             (self.pulls, "pulls"),
             (self.lost, "messages lost"),
             (self.duplicated, "doubled"),
-            (self.overtaken, "overtaken"),
+            (self.reordered, "overtaken"),
             (self.conflicts, "conflicts"),
-            (self.braked, "braked"),
+            (self.throttled, "braked"),
             (self.bad_revisions, "bad revisions"),
-            (self.undone, "updates undone"),
-            (self.seen_off, "seen off"),
+            (self.rollbacks, "updates undone"),
+            (self.graceful_stops, "seen off"),
             (self.clock_jumps, "clocks jumped"),
             (self.returns, "late returns"),
             (self.removals, "hosts removed"),
-            (self.fires, "runs of jobs"),
+            (self.job_runs, "runs of jobs"),
             (self.gangs, "gangs"),
             (self.machines, "machines"),
             (self.renumbered, "hosts with new addresses"),
             (self.events, "events"),
         ];
-        let met = counts.iter().filter(|(count, _)| *count > 0);
-        let words: Vec<String> = met.map(|(count, what)| format!("{count} {what}")).collect();
-        f.write_str(&words.join(", "))?;
+        let nonzero = counts.iter().filter(|(count, _)| *count > 0);
+        let parts: Vec<String> = nonzero.map(|(count, what)| format!("{count} {what}")).collect();
+        f.write_str(&parts.join(", "))?;
         let times = [
             (self.detect, "to know of a death"),
             (self.failover, "to run elsewhere"),

@@ -55,7 +55,7 @@ pub(crate) fn damaged_disks(run: &mut Run) {
                 newest[at] ^= 1 << (draw % 8);
             }
         });
-        run.world.met.damages += 1;
+        run.world.fault_counts.damages += 1;
         run.wait_millis(0, 9_000);
         run.world.power_on(victim);
         run.expect_settled("after a disk was damaged");
@@ -116,10 +116,10 @@ pub(crate) fn flapping_link(run: &mut Run) {
     let rest: Vec<usize> = (0..run.n_hosts()).filter(|host| *host != victim).collect();
     let before = run.web();
     for _ in 0..6 {
-        run.world.wires.partition(&[victim], &rest);
+        run.world.network.partition(&[victim], &rest);
         run.world.run_for(Duration::from_secs(2));
-        run.world.wires.cut.clear();
-        run.world.met.flaps += 1;
+        run.world.network.cut.clear();
+        run.world.fault_counts.flaps += 1;
         run.world.run_for(Duration::from_secs(8));
         assert_eq!(run.web(), before, "a link that was down for 2 s moved replicas");
     }
@@ -140,17 +140,17 @@ pub(crate) fn cold_start(run: &mut Run) {
     for host in order {
         run.wait_millis(0, 8_000);
         // Clocks without a battery start at an arbitrary time.
-        run.world.hosts[host].wall_error = run.rng.below(4_000_000_000) as i64 - 1_800_000_000;
+        run.world.hosts[host].clock_skew = run.rng.below(4_000_000_000) as i64 - 1_800_000_000;
         run.world.power_on(host);
     }
-    let began = run.world.now;
+    let start = run.world.now;
     let healthy = run.world.wait_for(Duration::from_secs(30), |world| {
         let running = world.running_of("web").count() + world.running_of("db").count();
         running == 4 && super::checks::settled(world, &shop_name())
     });
     let took = healthy.unwrap_or_else(|| panic!("not healthy within 30 s: {}", run.describe()));
-    assert_eq!(took, run.world.now.since(began));
-    run.world.met.cold_start = run.world.met.cold_start.max(took);
+    assert_eq!(took, run.world.now.since(start));
+    run.world.fault_counts.cold_start = run.world.fault_counts.cold_start.max(took);
     run.world.power_on(missing);
     run.expect_settled("after the last host came back");
 }
@@ -162,11 +162,15 @@ pub(crate) fn concurrent_ups(run: &mut Run) {
         let seen = winner(run);
         let first = shop(4, &format!("first {round}"));
         let second = shop(5, &format!("second {round}"));
-        let told = [
+        let outcomes = [
             run.world.submit_after(one, first, &seen),
             run.world.submit_after(other, second, &seen),
         ];
-        assert_eq!(told, [SubmitOutcome::Taken, SubmitOutcome::Conflict], "in round {round}");
+        assert_eq!(
+            outcomes,
+            [SubmitOutcome::Accepted, SubmitOutcome::Conflict],
+            "in round {round}"
+        );
         run.expect_settled("after two changes at once");
         let core = run.world.running().next().and_then(|host| host.core.as_ref()).expect("it runs");
         assert!(core.state().conflicts(&shop_name()).is_empty());
@@ -189,8 +193,8 @@ pub(crate) fn coordinator_dies_at_each_step(run: &mut Run) {
             assert!(up >= REPLICAS, "{up} copies run at step {step}: {}", run.describe());
             // A killed agent's containers keep running, regardless of the plan.
             let coordinator = killed.map(|(coordinator, _)| coordinator);
-            let made = run.world.count_containers("web", coordinator);
-            assert!(made <= REPLICAS + 2, "{made} copies at step {step}: {}", run.describe());
+            let created = run.world.count_containers("web", coordinator);
+            assert!(created <= REPLICAS + 2, "{created} copies at step {step}: {}", run.describe());
             let number = plan_number(run);
             if killed.is_none() && number > seen + step as u64 {
                 let coordinator = run.world.coordinator_of(&shop_name());
@@ -203,7 +207,7 @@ pub(crate) fn coordinator_dies_at_each_step(run: &mut Run) {
             }
         }
         if let Some((coordinator, _)) = killed {
-            run.world.met.coordinators_killed += 1;
+            run.world.fault_counts.coordinators_killed += 1;
             run.world.start_agent(coordinator);
         }
         run.expect_settled("after the coordinator died in an update");
@@ -231,7 +235,7 @@ pub(crate) fn deleted_while_offline(run: &mut Run) {
     }
     run.world.run_for(Duration::from_secs(600));
     for host in &mut run.world.hosts {
-        host.wall_error += HALF_A_YEAR;
+        host.clock_skew += HALF_A_YEAR;
     }
     if by_agent {
         run.world.start_agent(away);
@@ -243,7 +247,7 @@ pub(crate) fn deleted_while_offline(run: &mut Run) {
         let left = host.engine.containers().expect("up").len();
         assert_eq!(left, 0, "{} runs what was taken down", host.name);
     }
-    run.world.met.returns += 1;
+    run.world.fault_counts.returns += 1;
 }
 
 /// Wall clocks jump by an hour, by ten years or to 1970, on both running and starting hosts.
@@ -254,7 +258,7 @@ pub(crate) fn clocks_jump(run: &mut Run) {
     let before = run.web();
     for jump in [HOUR, -HOUR, TEN_YEARS, TO_1970] {
         let victim = run.random_host();
-        run.world.hosts[victim].wall_error = jump;
+        run.world.hosts[victim].clock_skew = jump;
         run.world.run_for(Duration::from_secs(12));
         assert_eq!(run.web(), before, "a clock that jumped by {jump} s moved replicas");
         assert!(run.world.declared_dead().is_empty(), "a clock killed a host");
@@ -263,7 +267,7 @@ pub(crate) fn clocks_jump(run: &mut Run) {
         run.world.start_agent(victim);
         run.expect_settled("after a start with a wrong clock");
         assert_eq!(run.web(), before, "a start with a clock off by {jump} s moved replicas");
-        run.world.met.clock_jumps += 1;
+        run.world.fault_counts.clock_jumps += 1;
     }
     run.deploy(&shop(4, "after"), "with clocks that are wrong");
 }
@@ -275,7 +279,7 @@ pub(crate) fn engine_unavailable(run: &mut Run) {
     run.world.hosts[victim].engine.tick(now);
     run.world.hosts[victim].engine.set_up(false);
     run.world.observe(victim);
-    run.world.met.engines_down += 1;
+    run.world.fault_counts.engines_down += 1;
     run.expect_all_alive(20, "as one has no Docker");
     if run.n_hosts() > 1 {
         run.up(&shop(5, "2"), "up");
@@ -290,20 +294,20 @@ pub(crate) fn engine_unavailable(run: &mut Run) {
 pub(crate) fn engine_stops(run: &mut Run) {
     let victim = run.random_host();
     let n_there = {
-        let there = run.world.hosts[victim].engine.truth(run.world.now).into_iter();
-        there.filter(|one| one.replica.service.as_str() == "web").count() as u32
+        let containers = run.world.hosts[victim].engine.truth(run.world.now).into_iter();
+        containers.filter(|container| container.replica.service.as_str() == "web").count() as u32
     };
     run.world.hosts[victim].engine.set_up(false);
-    run.world.met.engines_down += 1;
+    run.world.fault_counts.engines_down += 1;
     kill_all(run, victim);
     let out = run.world.wait_for(Duration::from_secs(1), |world| {
         (0..world.hosts.len()).all(|host| serving(world, host, &shop_name()) == 3 - n_there)
     });
     assert!(out.is_some(), "some host still sends there: {}", run.describe());
-    let elsewhere = run.world.wait_for(Duration::from_secs(12), |world| {
+    let has_moved = run.world.wait_for(Duration::from_secs(12), |world| {
         (0..world.hosts.len()).all(|host| serving(world, host, &shop_name()) == 3)
     });
-    assert!(elsewhere.is_some(), "it does not run elsewhere: {}", run.describe());
+    assert!(has_moved.is_some(), "it does not run elsewhere: {}", run.describe());
     run.world.hosts[victim].engine.set_up(true);
     run.world.observe(victim);
     run.expect_settled("after a stopped engine came back");
@@ -311,7 +315,7 @@ pub(crate) fn engine_stops(run: &mut Run) {
 
 /// Duplicates 10 % of all messages.
 pub(crate) fn duplicates(run: &mut Run) {
-    run.world.wires.duplicate = 100;
+    run.world.network.duplicate = 100;
     for replicas in [5, 2] {
         run.deploy(&shop(replicas, &format!("{replicas}")), "with messages that come twice");
     }
@@ -319,7 +323,7 @@ pub(crate) fn duplicates(run: &mut Run) {
 
 /// Reorders 25 % of all messages by delaying them for up to 500 ms.
 pub(crate) fn reorder(run: &mut Run) {
-    run.world.wires.late = 250;
+    run.world.network.late = 250;
     for replicas in [5, 2] {
         run.deploy(&shop(replicas, &format!("{replicas}")), "with messages that are overtaken");
     }
@@ -348,7 +352,7 @@ pub(crate) fn kill_all(run: &mut Run, victim: usize) {
     let running = containers.into_iter().filter(|c| c.state == ContainerState::Running);
     for container in running {
         run.world.hosts[victim].engine.kill(&container.id);
-        run.world.met.killed += 1;
+        run.world.fault_counts.killed += 1;
     }
     run.world.observe(victim);
 }

@@ -34,12 +34,12 @@ pub(crate) struct SimNetwork {
     /// Messages that arrived twice so far.
     pub(crate) duplicated: u64,
     /// Messages that were held back so far.
-    pub(crate) overtaken: u64,
+    pub(crate) reordered: u64,
     /// Bytes sent so far.
     pub(crate) bytes: u64,
     /// When the outgoing and incoming lines of a host are free again, in bytes since the start.
-    out: BTreeMap<usize, u64>,
-    into: BTreeMap<usize, u64>,
+    egress: BTreeMap<usize, u64>,
+    ingress: BTreeMap<usize, u64>,
     /// Queue between two hosts: departure and size of each message.
     waiting: BTreeMap<(usize, usize), Vec<(u64, usize)>>,
 }
@@ -73,8 +73,8 @@ impl SimNetwork {
             *line = (*line).max(at) + size as u64;
             *line
         };
-        let leaves = pass(self.out.entry(from).or_default());
-        let arrives = pass(self.into.entry(to).or_default()).max(leaves);
+        let leaves = pass(self.egress.entry(from).or_default());
+        let arrives = pass(self.ingress.entry(to).or_default()).max(leaves);
         waiting.push((leaves, size));
         self.bytes += size as u64;
         Some(Duration::from_millis((arrives - at) / BYTES_PER_MS))
@@ -100,7 +100,7 @@ impl SimNetwork {
             let mut delay = self.delay;
             delay += Duration::from_millis(rng.below(self.jitter.as_millis() as u64 + 1));
             if rng.below(1000) < self.late {
-                self.overtaken += 1;
+                self.reordered += 1;
                 delay += Duration::from_millis(rng.below(REORDER_DELAY.as_millis() as u64));
             }
             let mut arrives = true;
@@ -151,7 +151,7 @@ pub(crate) fn size(message: &Message) -> usize {
             Message::Fetch(fetch) => want(&fetch.want) + fetch.chunks.len() * 130,
             Message::Page(page) => {
                 let chunks = page.chunks.iter().map(|(_, text)| text.len() + 130).sum::<usize>();
-                let outlines = page.outlines.iter().map(|one| one.chunks.len() * 100 + 100);
+                let outlines = page.outlines.iter().map(|outline| outline.chunks.len() * 100 + 100);
                 delta(&page.delta) + chunks + outlines.sum::<usize>() + want(&page.rest)
             }
         }

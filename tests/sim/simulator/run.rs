@@ -28,29 +28,29 @@ pub(crate) type Scenario = fn(&mut Run);
 
 /// Runs a scenario once. Panics, with the seed, if an invariant is violated.
 pub(crate) fn run(name: &'static str, scenario: Scenario, seed: u64, hosts: usize) -> FaultCounts {
-    let told = FailureReporter { name, seed, hosts };
+    let reporter = FailureReporter { name, seed, hosts };
     let mut run = Run::start(seed, hosts);
     scenario(&mut run);
-    std::mem::forget(told);
-    let mut met = run.world.met;
-    met.lost = run.world.wires.lost;
-    met.duplicated = run.world.wires.duplicated;
-    met.overtaken = run.world.wires.overtaken;
-    met.records_lost = run.world.hosts.iter().map(|host| host.disk.lost).sum();
-    met.damaged = run.world.hosts.iter().map(|host| host.disk.damaged).sum();
-    met
+    std::mem::forget(reporter);
+    let mut faults = run.world.fault_counts;
+    faults.lost = run.world.network.lost;
+    faults.duplicated = run.world.network.duplicated;
+    faults.reordered = run.world.network.reordered;
+    faults.records_lost = run.world.hosts.iter().map(|host| host.disk.lost).sum();
+    faults.damaged = run.world.hosts.iter().map(|host| host.disk.damaged).sum();
+    faults
 }
 
 /// Prints what a core spends on each kind of event: while many replicas come up, and when idle.
 pub(crate) fn measure(hosts: usize, replicas: u32) {
     let world = World::new(1, hosts, &images(), &registry());
     let mut run = Run { world, rng: Rng::new(1) };
-    run.world.spent = Some(BTreeMap::new());
+    run.world.cpu_time = Some(BTreeMap::new());
     run.settle_hosts();
     run.deploy(&shop(replicas, "1"), "with many replicas");
     print("while they come up", &mut run.world);
     run.world.run_for(Duration::from_secs(20));
-    let spent = run.world.spent.iter().flat_map(BTreeMap::values);
+    let spent = run.world.cpu_time.iter().flat_map(BTreeMap::values);
     let busy: Duration = spent.map(|(_, spent)| *spent).sum();
     print("idle for 20 s", &mut run.world);
     let share = busy.as_secs_f64() / 20.0 / hosts as f64 * 100.0;
@@ -59,7 +59,7 @@ pub(crate) fn measure(hosts: usize, replicas: u32) {
 
 fn print(when: &str, world: &mut World) {
     println!("{when}:");
-    for (kind, (count, spent)) in world.spent.replace(BTreeMap::new()).unwrap_or_default() {
+    for (kind, (count, spent)) in world.cpu_time.replace(BTreeMap::new()).unwrap_or_default() {
         println!(
             "  {count:>8} {kind:<10} {:>9.1} us each",
             spent.as_secs_f64() * 1e6 / f64::from(count)
@@ -211,7 +211,7 @@ impl Run {
         let limit = Duration::from_secs(if self.n_hosts() > 10 { 8 } else { 5 });
         let took = self.world.wait_for(limit, agree);
         let took = took.unwrap_or_else(|| panic!("no agreement {when}: {}", self.describe()));
-        self.world.met.heal = self.world.met.heal.max(took);
+        self.world.fault_counts.heal = self.world.fault_counts.heal.max(took);
     }
 
     /// Runs for `seconds`, and asserts after each second that no host is considered dead.
@@ -228,14 +228,15 @@ impl Run {
     pub(crate) fn expect_serving(&mut self, least: u32, time: Duration, when: &str) {
         let (app, limit) = (shop_name(), self.world.now + time);
         let mut found = None;
-        let mut looked = BTreeMap::new();
+        let mut last_checked = BTreeMap::new();
         let below = self.world.run_until(limit, |world| {
             found = (0..world.hosts.len()).find(|index| {
                 let host = &world.hosts[*index];
                 let Some(core) = &host.core else { return false };
                 // The result depends only on these.
-                let stamp = (host.life, core.state().changes(), core.membership().changes());
-                looked.insert(*index, stamp) != Some(stamp) && serving(world, *index, &app) < least
+                let stamp = (host.incarnation, core.state().changes(), core.membership().changes());
+                last_checked.insert(*index, stamp) != Some(stamp)
+                    && serving(world, *index, &app) < least
             });
             found.is_some()
         });
@@ -268,20 +269,20 @@ impl Run {
     pub(crate) fn lose_power(&mut self, victim: usize) {
         let id = self.world.hosts[victim].id.clone();
         let wanted = self.web().len();
-        self.world.met.moved += self.web().iter().filter(|a| a.host == id).count() as u64;
+        self.world.fault_counts.moved += self.web().iter().filter(|a| a.host == id).count() as u64;
         self.world.power_off(victim);
         let died = self.world.now;
         let large = self.n_hosts() > 10;
         let limit = Duration::from_secs(if large { 6 } else { 4 });
         let knows = |world: &World, worst: Liveness| {
-            let said = |host: &super::world::SimHost| {
+            let liveness_on = |host: &super::world::SimHost| {
                 host.core.as_ref().map(|core| core.membership().liveness(&id))
             };
-            world.running().all(|host| said(host).is_some_and(|liveness| liveness >= worst))
+            world.running().all(|host| liveness_on(host).is_some_and(|liveness| liveness >= worst))
         };
         let took = self.world.wait_for(limit, |world| knows(world, Liveness::Dead));
         let took = took.unwrap_or_else(|| panic!("not all know of a death: {}", self.describe()));
-        self.world.met.detect = self.world.met.detect.max(took);
+        self.world.fault_counts.detect = self.world.fault_counts.detect.max(took);
         self.expect_no_traffic_to(victim);
         let elsewhere = |world: &World| {
             world.running().all(|host| {
@@ -297,7 +298,7 @@ impl Run {
         let done = self.world.wait_for(rest, elsewhere).is_some();
         assert!(done, "not all run elsewhere: {}", self.describe());
         let took = self.world.now.since(died);
-        self.world.met.failover = self.world.met.failover.max(took);
+        self.world.fault_counts.failover = self.world.fault_counts.failover.max(took);
     }
 
     /// Asserts that no running host routes to a powered-off host if another one is serving.
@@ -308,11 +309,11 @@ impl Run {
             let view = core.view();
             for item in view.plans.values().flat_map(|plan| &plan.addresses) {
                 let endpoints = network.services.get(&item.address).into_iter().flatten();
-                let there = endpoints.copied().find(|address| subnet.contains(address));
+                let existing = endpoints.copied().find(|address| subnet.contains(address));
                 let mut copies = view.plans.values().flat_map(|plan| plan.copies_of(&item.service));
                 let another_serves = copies.any(|a| view.serves(a) && view.reaches(&a.host));
-                let there = there.filter(|_| another_serves);
-                assert_eq!(there, None, "{} sends packets to a dead host", host.name);
+                let existing = existing.filter(|_| another_serves);
+                assert_eq!(existing, None, "{} sends packets to a dead host", host.name);
             }
         }
     }

@@ -24,12 +24,12 @@ pub(crate) fn calm(run: &mut Run) {
         start_first: Some(false),
         ..UpdatePolicy::default()
     };
-    let began = run.world.now;
+    let start = run.world.now;
     run.up(&with_update_policy(shop(4, "3"), policy), "up");
     run.expect_serving(2, Duration::from_secs(6), "during a stop-first update, two at a time");
     run.expect_settled("after the second update");
     // The second batch waits until the first has been up for two seconds.
-    assert!(run.world.now.since(began) >= Duration::from_secs(4));
+    assert!(run.world.now.since(start) >= Duration::from_secs(4));
     run.up(&removed(Intent::Remove), "down");
     run.expect_settled("after down");
     for host in run.world.running() {
@@ -49,7 +49,7 @@ pub(crate) fn deaths(run: &mut Run) {
         run.world.power_on(victim);
         run.expect_settled("after the host came back");
     }
-    let jobs = run.world.hosts.iter().flat_map(|host| host.made.keys());
+    let jobs = run.world.hosts.iter().flat_map(|host| host.created.keys());
     let jobs = jobs.filter(|replica| replica.service.as_str() == "migrate").count();
     assert_eq!(jobs, 1, "a one-shot that had completed ran on another host as well");
 }
@@ -73,12 +73,12 @@ pub(crate) fn partitions(run: &mut Run) {
         let one = run.world.submit(left, shop(4, "left"), "up");
         let other = run.rng.below(2) == 0 && run.world.submit(right, shop(5, "right"), "up");
         run.wait_millis(0, 15_000);
-        run.world.wires.cut.clear();
+        run.world.network.cut.clear();
         run.expect_agreement("after the partition healed");
         let core = run.world.hosts[left].core.as_ref().expect("it runs");
         let conflict = !core.state().conflicts(&Run::app()).is_empty();
         assert!(!conflict || (one && other), "a conflict that nobody made");
-        run.world.met.conflicts += u64::from(conflict);
+        run.world.fault_counts.conflicts += u64::from(conflict);
         run.expect_settled("after the partition healed");
         run.deploy(&shop(3, "1"), "after the conflict was resolved");
     }
@@ -86,9 +86,9 @@ pub(crate) fn partitions(run: &mut Run) {
 
 /// Drops 10 % of all packets, duplicates some, and reorders them all.
 pub(crate) fn loss(run: &mut Run) {
-    run.world.wires.loss = 100;
-    run.world.wires.duplicate = 100;
-    run.world.wires.jitter = Duration::from_millis(40);
+    run.world.network.loss = 100;
+    run.world.network.duplicate = 100;
+    run.world.network.jitter = Duration::from_millis(40);
     run.expect_all_alive(60, "at 10 % loss");
     run.deploy(&shop(6, "2"), "at 10 % loss");
     assert!(run.world.declared_dead().is_empty());
@@ -97,12 +97,12 @@ pub(crate) fn loss(run: &mut Run) {
 /// High latency with jitter: a round trip takes up to a second.
 pub(crate) fn latency(run: &mut Run) {
     for (delay_ms, jitter_ms) in [(25, 10), (100, 40), (400, 100)] {
-        run.world.wires.delay = Duration::from_millis(delay_ms);
-        run.world.wires.jitter = Duration::from_millis(jitter_ms);
+        run.world.network.delay = Duration::from_millis(delay_ms);
+        run.world.network.jitter = Duration::from_millis(jitter_ms);
         let before = run.web();
         run.expect_all_alive(60, &format!("at a delay of {delay_ms} ms"));
         assert_eq!(before, run.web(), "a delay of {delay_ms} ms moved replicas");
-        run.world.met.slow += 1;
+        run.world.fault_counts.slow += 1;
     }
     run.deploy(&shop(6, "2"), "with a second between question and answer");
     assert!(run.world.declared_dead().is_empty());
@@ -112,15 +112,15 @@ pub(crate) fn latency(run: &mut Run) {
 pub(crate) fn one_way(run: &mut Run) {
     let (a, n) = (run.random_host(), run.n_hosts());
     let b = (a + 1 + run.rng.below(n as u64 - 1) as usize) % n;
-    run.world.wires.cut.insert((a, b));
+    run.world.network.cut.insert((a, b));
     if run.rng.below(2) == 0 {
-        run.world.wires.cut.insert((b, a));
+        run.world.network.cut.insert((b, a));
     }
-    run.world.met.one_way += 1;
+    run.world.fault_counts.one_way += 1;
     run.expect_all_alive(30, "with a one-way cut");
     run.up(&shop(4, "2"), "up");
     run.world.run_for(Duration::from_secs(25));
-    run.world.wires.cut.clear();
+    run.world.network.cut.clear();
     run.expect_settled("after the cut");
 }
 
@@ -130,14 +130,14 @@ pub(crate) fn pauses(run: &mut Run) {
         let victim = run.random_host();
         let before = run.web();
         run.world.hosts[victim].paused_until = run.world.now + Duration::from_secs(seconds);
-        run.world.met.pauses += 1;
+        run.world.fault_counts.pauses += 1;
         run.world.run_for(Duration::from_secs(seconds + 6));
         assert_eq!(before, run.web(), "a pause of {seconds} s moved replicas");
         run.expect_settled("after a pause");
     }
     let victim = run.random_host();
     run.world.hosts[victim].paused_until = run.world.now + Duration::from_secs(30);
-    run.world.met.pauses += 1;
+    run.world.fault_counts.pauses += 1;
     run.world.run_for(Duration::from_secs(31));
     run.expect_settled("after a long pause");
 }
@@ -184,15 +184,15 @@ pub(crate) fn inject_fault(run: &mut Run) {
     engine.tick(now);
     if ids.is_empty() || run.rng.below(5) == 0 {
         engine.set_up(false);
-        run.world.met.engines_down += 1;
+        run.world.fault_counts.engines_down += 1;
     } else {
         let id = &ids[run.rng.below(ids.len() as u64) as usize];
         if run.rng.below(2) == 0 {
             engine.kill(id);
-            run.world.met.killed += 1;
+            run.world.fault_counts.killed += 1;
         } else {
             engine.sicken(id);
-            run.world.met.sickened += 1;
+            run.world.fault_counts.made_unhealthy += 1;
         }
     }
     if run.rng.below(2) == 0 {
@@ -209,7 +209,7 @@ pub(crate) fn bad_revisions(run: &mut Run) {
     for image in ["crash:1", "sick:1", "none:1", "latecrash:1"] {
         let first = with_update_policy(shop_of(image, 3, "2"), UpdatePolicy::default());
         run.up(&first, "up");
-        run.world.met.bad_revisions += 1;
+        run.world.fault_counts.bad_revisions += 1;
         // A version that crashes only after serving for a while is caught at the first replica.
         let least = if image == "latecrash:1" { 2 } else { 3 };
         run.expect_serving(least, Duration::from_secs(60), "beside a bad revision");
@@ -224,7 +224,7 @@ pub(crate) fn bad_revisions(run: &mut Run) {
 pub(crate) fn drain(run: &mut Run) {
     let victim = run.random_host();
     let id = run.world.hosts[victim].id.clone();
-    run.world.met.moved += run.web().iter().filter(|a| a.host == id).count() as u64;
+    run.world.fault_counts.moved += run.web().iter().filter(|a| a.host == id).count() as u64;
     run.world.hosts[victim].availability = Availability::Drain;
     run.world.observe(victim);
     run.expect_serving(3, Duration::from_secs(30), "during a drain");
@@ -270,7 +270,7 @@ pub(crate) fn mass_failure(run: &mut Run) {
         let web = ids(run, *host).len();
         assert!(web <= 11, "{web} containers on a small host: {}", run.describe());
     }
-    run.world.met.braked += short;
+    run.world.fault_counts.throttled += short;
     for host in dead {
         run.world.power_on(host);
     }
@@ -297,7 +297,7 @@ pub(crate) fn removal(run: &mut Run) {
     let living = (0..run.n_hosts())
         .find(|host| run.world.hosts[*host].core.is_some() && volumes_of(run, *host).is_empty());
     if let Some(living) = living {
-        run.world.met.moved += 1;
+        run.world.fault_counts.moved += 1;
         let kept = remove(run, living);
         expect_empty(run, living);
         run.expect_settled_except(living, "after a living host was removed");
@@ -318,7 +318,7 @@ fn remove(run: &mut Run, victim: usize) -> Vec<Vec<String>> {
     let by =
         (0..run.n_hosts()).find(|host| *host != victim && run.world.hosts[*host].core.is_some());
     run.world.event(by.expect("another host runs"), Event::Removed(id.clone()));
-    run.world.met.removals += 1;
+    run.world.fault_counts.removals += 1;
     let took = run.world.wait_for(Duration::from_secs(5), |world| {
         let mut others = world.running().filter(|host| host.id != id);
         others.all(|host| {
@@ -352,8 +352,8 @@ fn expect_empty(run: &mut Run, host: usize) {
 /// Everything at once.
 pub(crate) fn chaos(run: &mut Run) {
     let n = run.n_hosts();
-    run.world.wires.loss = 50;
-    run.world.wires.duplicate = 20;
+    run.world.network.loss = 50;
+    run.world.network.duplicate = 20;
     for round in 0..14 {
         let victim = run.random_host();
         match run.rng.below(9) {
@@ -368,16 +368,16 @@ pub(crate) fn chaos(run: &mut Run) {
                 run.world.submit(victim, shop(replicas, &tag), "up");
             }
             4 => {
-                run.world.wires.cut.insert((victim, (victim + 1) % n));
-                run.world.met.one_way += 1;
+                run.world.network.cut.insert((victim, (victim + 1) % n));
+                run.world.fault_counts.one_way += 1;
             }
             5 => {
                 let pause = run.millis(500, 15_000);
                 run.world.hosts[victim].paused_until = run.world.now + pause;
-                run.world.met.pauses += 1;
+                run.world.fault_counts.pauses += 1;
             }
             6 => {
-                run.world.hosts[victim].wall_error += run.rng.below(20_000_000) as i64 - 10_000_000;
+                run.world.hosts[victim].clock_skew += run.rng.below(20_000_000) as i64 - 10_000_000;
                 inject_fault(run);
             }
             _ => clear_faults(run),
@@ -385,13 +385,13 @@ pub(crate) fn chaos(run: &mut Run) {
         run.wait_millis(200, 8_000);
     }
     clear_faults(run);
-    run.world.wires.loss = 0;
+    run.world.network.loss = 0;
     run.world.run_for(Duration::from_secs(15));
     run.deploy(&shop(3, "last"), "after everything was mended");
 }
 
 pub(crate) fn clear_faults(run: &mut Run) {
-    run.world.wires.cut.clear();
+    run.world.network.cut.clear();
     for index in 0..run.n_hosts() {
         let host = &mut run.world.hosts[index];
         host.engine.set_up(true);

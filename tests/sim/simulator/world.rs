@@ -48,23 +48,23 @@ pub(crate) struct SimHost {
     /// The agent; none while it is down.
     pub(crate) core: Option<Core>,
     /// Incremented at each agent start, so that events for an earlier incarnation are dropped.
-    pub(crate) life: u64,
+    pub(crate) incarnation: u64,
     /// The agent is stopped (SIGSTOP) until then.
     pub(crate) paused_until: Moment,
     pub(crate) disk: Disk,
     /// Whether Docker has no room for more data.
     pub(crate) is_disk_full: bool,
-    pub(crate) held: WriteTracker,
+    pub(crate) writes: WriteTracker,
     /// What its next core ignores.
     pub(crate) quarantine: BTreeSet<Suspect>,
     pub(crate) engine: FakeHost,
     /// The machine has power.
     pub(crate) powered: bool,
     /// Wall clock offset in seconds.
-    pub(crate) wall_error: i64,
+    pub(crate) clock_skew: i64,
     pub(crate) network: Option<NetworkIntent>,
     /// The network intent that its kernel has applied.
-    pub(crate) in_place: Option<NetworkIntent>,
+    pub(crate) applied_network: Option<NetworkIntent>,
     pub(crate) names: Arc<NameTable>,
     /// Hosts whose connections it rejects.
     pub(crate) refused: BTreeSet<HostId>,
@@ -73,47 +73,47 @@ pub(crate) struct SimHost {
     /// When its timer fires. Earlier timers with a different deadline are ignored.
     wake_at: Moment,
     /// When its engine is polled next.
-    pub(crate) look_at: Moment,
+    pub(crate) poll_at: Moment,
     /// The highest generation of each replica ever created here, with its container.
-    pub(crate) made: BTreeMap<ReplicaId, (Generation, String)>,
+    pub(crate) created: BTreeMap<ReplicaId, (Generation, String)>,
 }
 
 /// The result of submitting a revision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SubmitOutcome {
     /// The revision was stored.
-    Taken,
+    Accepted,
     /// A concurrent submit won.
     Conflict,
     /// No disk stored the revision, so it had no effect.
-    NotKept,
+    NotPersisted,
     /// The coordinator does not answer.
     Unreachable,
 }
 
 /// A scheduled event.
 pub(crate) enum SimEvent {
-    Wake { host: usize, life: u64, at: Moment },
+    Wake { host: usize, incarnation: u64, at: Moment },
     Deliver { from: usize, to: usize, message: Message },
-    Knocked { host: usize, life: u64, of: usize, answered: bool },
-    Look { host: usize, life: u64, at: Moment },
-    Continue { host: usize, life: u64, id: OperationId, then: Continuation },
-    InPlace { host: usize, life: u64, intent: Box<NetworkIntent> },
-    Answered { host: usize, life: u64, id: ProbeId, answer: ProbeResult },
-    Provided { host: usize, life: u64, ask: Box<ProviderRequest>, reply: Reply },
+    TcpProbed { host: usize, incarnation: u64, target: usize, answered: bool },
+    Poll { host: usize, incarnation: u64, at: Moment },
+    Continue { host: usize, incarnation: u64, id: OperationId, then: Continuation },
+    NetworkApplied { host: usize, incarnation: u64, intent: Box<NetworkIntent> },
+    Probed { host: usize, incarnation: u64, id: ProbeId, answer: ProbeResult },
+    ProviderReplied { host: usize, incarnation: u64, request: Box<ProviderRequest>, reply: Reply },
     Boot { machine: u64 },
     Restart { host: usize },
-    Writable { host: usize, life: u64, writable: bool },
+    Writable { host: usize, incarnation: u64, writable: bool },
 }
 
 /// All hosts, the network, and the event queue.
 pub(crate) struct World {
     pub(crate) now: Moment,
     pub(crate) hosts: Vec<SimHost>,
-    pub(crate) wires: SimNetwork,
+    pub(crate) network: SimNetwork,
     pub(crate) rng: Rng,
     pub(crate) pool: Ipv4Net,
-    pub(crate) met: FaultCounts,
+    pub(crate) fault_counts: FaultCounts,
     /// What the volumes contain.
     pub(crate) contents: Contents,
     /// The fake cloud that provides machines.
@@ -123,17 +123,17 @@ pub(crate) struct World {
     /// Revisions that `up` has acknowledged.
     pub(crate) acknowledged: Vec<(AppName, RevisionId, u64)>,
     /// Set if the only host with the latest plan lost power. The others then behave as in a partition.
-    pub(crate) apart: bool,
+    pub(crate) diverged: bool,
     /// Minimum number of serving `web` replicas that every kernel must route to after each event.
-    pub(crate) floor: Option<usize>,
+    pub(crate) serving_min: Option<usize>,
     /// The rollout decision for the next submit.
-    order: Option<RolloutDecision>,
+    decision: Option<RolloutDecision>,
     /// Replaces the event handler of every core. If unset, a panic ends the run.
     pub(crate) bug: Option<quarantine::Handle>,
     /// Packets and bytes sent, by message kind. `None` unless they are counted.
     pub(crate) sent: Option<BTreeMap<&'static str, (u64, u64)>>,
     /// Number of events and the CPU time that cores spent on them, by kind. `None` unless they are measured.
-    pub(crate) spent: Option<BTreeMap<&'static str, (u32, Duration)>>,
+    pub(crate) cpu_time: Option<BTreeMap<&'static str, (u32, Duration)>>,
     pub(crate) index: BTreeMap<HostId, usize>,
     /// Boxed, because inserting into a map moves other values.
     queue: BTreeMap<(Moment, u64), Box<SimEvent>>,
@@ -176,25 +176,25 @@ impl World {
             for (reference, image) in registry {
                 host.engine.add_to_registry(reference, image.clone());
             }
-            host.wall_error = rng.below(200_000) as i64 - 100_000;
+            host.clock_skew = rng.below(200_000) as i64 - 100_000;
         }
         let mut world = Self {
             now: Moment(0),
             index: hosts.iter().enumerate().map(|(index, h)| (h.id.clone(), index)).collect(),
             hosts,
-            wires: SimNetwork::lan(),
+            network: SimNetwork::lan(),
             pool,
-            met: FaultCounts::default(),
+            fault_counts: FaultCounts::default(),
             contents: Contents::default(),
             cloud: Cloud::default(),
             dirty: false,
             acknowledged: Vec::new(),
-            apart: false,
-            floor: None,
-            order: None,
+            diverged: false,
+            serving_min: None,
+            decision: None,
             sent: None,
             bug: None,
-            spent: None,
+            cpu_time: None,
             queue: BTreeMap::new(),
             next_item: 0,
             rng: Rng::new(rng.next_u64()),
@@ -208,8 +208,8 @@ impl World {
 
     /// Cuts all links between two groups of hosts, and counts the fault.
     pub(crate) fn partition(&mut self, a: &[usize], b: &[usize]) {
-        self.wires.partition(a, b);
-        self.met.partitions += 1;
+        self.network.partition(a, b);
+        self.fault_counts.partitions += 1;
     }
 
     fn both_clocks(&self, host: usize) -> Now {
@@ -219,7 +219,7 @@ impl World {
     /// Returns a host's wall clock time.
     pub(crate) fn wall(&self, host: usize) -> WallSeconds {
         let wall = WALL_CLOCK_START + self.now.0 / 1000;
-        WallSeconds(wall.saturating_add_signed(self.hosts[host].wall_error))
+        WallSeconds(wall.saturating_add_signed(self.hosts[host].clock_skew))
     }
 
     pub(crate) fn schedule(&mut self, after: Duration, item: SimEvent) {
@@ -239,20 +239,20 @@ impl World {
             }
             let ((moment, _), item) = self.queue.pop_first().expect("it was just there");
             self.now = moment;
-            self.met.events += 1;
+            self.fault_counts.events += 1;
             let engine_changed = self.dirty;
             self.step(*item);
             let is_due = match self.hosts.len() {
                 0..LARGE_CLUSTER_HOSTS => {
-                    self.dirty || engine_changed || self.met.events.is_multiple_of(64)
+                    self.dirty || engine_changed || self.fault_counts.events.is_multiple_of(64)
                 }
-                _ => self.met.events.is_multiple_of(100_000),
+                _ => self.fault_counts.events.is_multiple_of(100_000),
             };
             if is_due {
                 self.dirty = false;
                 super::checks::check_invariants(self);
             }
-            if let Some(floor) = self.floor {
+            if let Some(floor) = self.serving_min {
                 super::checks::check_min_serving(self, floor);
             }
             if done(self) {
@@ -284,10 +284,10 @@ impl World {
         limit: Duration,
         mut done: impl FnMut(&World) -> bool,
     ) -> Option<Duration> {
-        let began = self.now;
-        while self.now.since(began) <= limit {
+        let start = self.now;
+        while self.now.since(start) <= limit {
             if done(self) {
-                return Some(self.now.since(began));
+                return Some(self.now.since(start));
             }
             self.run_for(step);
         }
@@ -300,51 +300,51 @@ impl World {
             return self.schedule(wait, item);
         }
         match item {
-            SimEvent::Wake { host, life, at } => {
-                if self.is_alive(host, life) && self.hosts[host].wake_at == at {
+            SimEvent::Wake { host, incarnation, at } => {
+                if self.is_alive(host, incarnation) && self.hosts[host].wake_at == at {
                     self.hosts[host].wake_at = Moment(u64::MAX);
                     self.event(host, Event::Timer);
                 }
             }
-            SimEvent::Look { host, life, at } => {
-                if self.is_alive(host, life) && self.hosts[host].look_at == at {
+            SimEvent::Poll { host, incarnation, at } => {
+                if self.is_alive(host, incarnation) && self.hosts[host].poll_at == at {
                     self.retry_writes(host);
                     self.observe(host);
                     self.renumber(host);
                 }
             }
-            SimEvent::Continue { host, life, id, then } => {
-                if self.is_alive(host, life) {
+            SimEvent::Continue { host, incarnation, id, then } => {
+                if self.is_alive(host, incarnation) {
                     self.proceed(host, id, then);
                 }
             }
-            SimEvent::InPlace { host, life, intent } => {
-                if self.is_alive(host, life) {
-                    self.hosts[host].in_place = Some((*intent).clone());
+            SimEvent::NetworkApplied { host, incarnation, intent } => {
+                if self.is_alive(host, incarnation) {
+                    self.hosts[host].applied_network = Some((*intent).clone());
                     self.event(host, Event::InPlace(intent));
                 }
             }
-            SimEvent::Answered { host, life, id, answer } => {
-                if self.is_alive(host, life) {
+            SimEvent::Probed { host, incarnation, id, answer } => {
+                if self.is_alive(host, incarnation) {
                     self.event(host, Event::Answered(id, answer));
                 }
             }
-            SimEvent::Provided { host, life, ask, reply } => {
-                if self.is_alive(host, life) {
-                    self.event(host, Event::Provided(ask, reply));
+            SimEvent::ProviderReplied { host, incarnation, request, reply } => {
+                if self.is_alive(host, incarnation) {
+                    self.event(host, Event::Provided(request, reply));
                 }
             }
             SimEvent::Boot { machine } => self.boot(machine),
             SimEvent::Restart { host } => self.start_agent(host),
-            SimEvent::Writable { host, life, writable } => {
-                if self.is_alive(host, life) {
+            SimEvent::Writable { host, incarnation, writable } => {
+                if self.is_alive(host, incarnation) {
                     self.event(host, Event::Writable(writable));
                 }
             }
-            SimEvent::Knocked { host, life, of, answered } => {
-                if self.is_alive(host, life) {
-                    let of = self.hosts[of].id.clone();
-                    self.event(host, Event::Knocked { host: of, answered });
+            SimEvent::TcpProbed { host, incarnation, target, answered } => {
+                if self.is_alive(host, incarnation) {
+                    let target = self.hosts[target].id.clone();
+                    self.event(host, Event::Knocked { host: target, answered });
                 }
             }
             SimEvent::Deliver { from, to, .. } if self.refuses(to, from) => {
@@ -372,11 +372,11 @@ impl World {
     fn paused(&self, item: &SimEvent) -> Option<Moment> {
         let host = match item {
             SimEvent::Wake { host, .. }
-            | SimEvent::Look { host, .. }
-            | SimEvent::Knocked { host, .. }
-            | SimEvent::InPlace { host, .. }
-            | SimEvent::Answered { host, .. }
-            | SimEvent::Provided { host, .. }
+            | SimEvent::Poll { host, .. }
+            | SimEvent::TcpProbed { host, .. }
+            | SimEvent::NetworkApplied { host, .. }
+            | SimEvent::Probed { host, .. }
+            | SimEvent::ProviderReplied { host, .. }
             | SimEvent::Writable { host, .. }
             | SimEvent::Continue { host, .. } => host,
             SimEvent::Deliver { to, .. } => to,
@@ -386,8 +386,8 @@ impl World {
         (until > self.now).then_some(until)
     }
 
-    fn is_alive(&self, host: usize, life: u64) -> bool {
-        self.hosts[host].core.is_some() && self.hosts[host].life == life
+    fn is_alive(&self, host: usize, boot: u64) -> bool {
+        self.hosts[host].core.is_some() && self.hosts[host].incarnation == boot
     }
 
     pub(crate) fn event(&mut self, index: usize, event: Event) {
@@ -395,7 +395,7 @@ impl World {
         let mut effects = Vec::new();
         let host = &mut self.hosts[index];
         let Some(core) = &mut host.core else { return };
-        let began = self.spent.is_some().then(|| (kind(&event), std::time::Instant::now()));
+        let start = self.cpu_time.is_some().then(|| (kind(&event), std::time::Instant::now()));
         match self.bug {
             None => core.handle(now, event, &mut effects),
             Some(bug) => {
@@ -404,16 +404,16 @@ impl World {
                 }
             }
         }
-        if let Some((spent, (kind, began))) = self.spent.as_mut().zip(began) {
+        if let Some((spent, (kind, start))) = self.cpu_time.as_mut().zip(start) {
             let spent = spent.entry(kind).or_default();
-            *spent = (spent.0 + 1, spent.1 + began.elapsed());
+            *spent = (spent.0 + 1, spent.1 + start.elapsed());
         }
         let deadline = core.next_deadline().max(self.now + Duration::from_millis(1));
-        let life = host.life;
+        let incarnation = host.incarnation;
         if deadline != host.wake_at {
             host.wake_at = deadline;
             let wait = deadline.since(self.now);
-            self.schedule(wait, SimEvent::Wake { host: index, life, at: deadline });
+            self.schedule(wait, SimEvent::Wake { host: index, incarnation, at: deadline });
         }
         for effect in effects {
             if self.hosts[index].core.is_none() {
@@ -436,7 +436,7 @@ impl World {
                 {
                     return;
                 }
-                let kept = host.disk.write(&write, durable || host.held.is_refused());
+                let kept = host.disk.write(&write, durable || host.writes.is_refused());
                 self.track_write(index, Some(&write), kept);
                 self.handle_write_result(index, kept);
             }
@@ -453,11 +453,11 @@ impl World {
                 }
                 let size = super::network::size(&message);
                 // Messages must survive serialization. When it is skipped, hosts share the parsed data.
-                let message = if self.bug.is_some() || self.met.events.is_multiple_of(16) {
+                let message = if self.bug.is_some() || self.fault_counts.events.is_multiple_of(16) {
                     let bytes = serde_json::to_vec(&message).unwrap();
-                    let about = size / 3..size * 3;
+                    let size_range = size / 3..size * 3;
                     assert!(
-                        about.contains(&bytes.len()),
+                        size_range.contains(&bytes.len()),
                         "{size}, not {}: {message:?}",
                         bytes.len()
                     );
@@ -467,8 +467,8 @@ impl World {
                 } else {
                     message
                 };
-                let Some(busy) = self.wires.transmit(self.now, (index, to), size) else { return };
-                let delays = self.wires.delivery_delays(index, to, reliable, &mut self.rng);
+                let Some(busy) = self.network.transmit(self.now, (index, to), size) else { return };
+                let delays = self.network.delivery_delays(index, to, reliable, &mut self.rng);
                 for delay in delays {
                     let message = message.clone();
                     self.schedule(busy + delay, SimEvent::Deliver { from: index, to, message });
@@ -480,10 +480,10 @@ impl World {
             Effect::Network(intent) => {
                 let host = &mut self.hosts[index];
                 host.network = Some(intent.clone());
-                let life = host.life;
+                let incarnation = host.incarnation;
                 self.schedule(
                     RULE_APPLY_DELAY,
-                    SimEvent::InPlace { host: index, life, intent: Box::new(intent) },
+                    SimEvent::NetworkApplied { host: index, incarnation, intent: Box::new(intent) },
                 );
             }
             Effect::Names(names) => self.hosts[index].names = names,
@@ -497,10 +497,10 @@ impl World {
     pub(crate) fn handle_write_result(&mut self, index: usize, kept: bool) {
         if !kept && self.hosts[index].disk.files.is_off() {
             self.power_off(index);
-            self.met.torn_writes += 1;
+            self.fault_counts.torn_writes += 1;
         } else if !kept {
-            self.hosts[index].held.is_failing = true;
-            self.met.refused_writes += 1;
+            self.hosts[index].writes.is_failing = true;
+            self.fault_counts.refused_writes += 1;
         }
     }
 
@@ -523,15 +523,17 @@ impl World {
 
     /// A kernel answers as long as it has power, whatever its agent does.
     fn tcp_probe(&mut self, index: usize, to: &HostId) {
-        let Some(of) = self.index.get(to).copied() else { return };
-        let life = self.hosts[index].life;
-        let mut way =
-            |from, to| self.wires.delivery_delays(from, to, true, &mut self.rng).into_iter().min();
-        let delay = way(index, of).zip(way(of, index)).map(|(there, back)| there + back);
-        let delay = delay.filter(|_| self.hosts[of].powered);
+        let Some(target) = self.index.get(to).copied() else { return };
+        let incarnation = self.hosts[index].incarnation;
+        let mut one_way = |from, to| {
+            self.network.delivery_delays(from, to, true, &mut self.rng).into_iter().min()
+        };
+        let delay =
+            one_way(index, target).zip(one_way(target, index)).map(|(there, back)| there + back);
+        let delay = delay.filter(|_| self.hosts[target].powered);
         let answered = delay.filter(|delay| *delay < TCP_PROBE_TIMEOUT).is_some();
         let after = delay.unwrap_or(TCP_PROBE_TIMEOUT);
-        self.schedule(after, SimEvent::Knocked { host: index, life, of, answered });
+        self.schedule(after, SimEvent::TcpProbed { host: index, incarnation, target, answered });
     }
 
     /// Starts an agent from what is on its disk.
@@ -539,14 +541,14 @@ impl World {
         let now = self.both_clocks(index);
         let seed = self.rng.next_u64();
         let host = &mut self.hosts[index];
-        host.life += 1;
+        host.incarnation += 1;
         host.wake_at = Moment(u64::MAX);
         host.paused_until = Moment(0);
         host.refused.clear();
         // An unresponsive engine is adapted once it responds.
         let _ = host.engine.adapt_networks(&host.subnets());
         let saved = host.disk.start();
-        host.held = WriteTracker::from_records(&saved.records, &host.id);
+        host.writes = WriteTracker::from_records(&saved.records, &host.id);
         let start = Start {
             me: host.id.clone(),
             pool: self.pool,
@@ -562,10 +564,13 @@ impl World {
             timing: Timing::default(),
         };
         host.core = Some(Core::new(now, start));
-        let life = host.life;
-        let look = Duration::from_millis(5);
-        host.look_at = self.now + look;
-        self.schedule(look, SimEvent::Look { host: index, life, at: self.now + look });
+        let incarnation = host.incarnation;
+        let poll_interval = Duration::from_millis(5);
+        host.poll_at = self.now + poll_interval;
+        self.schedule(
+            poll_interval,
+            SimEvent::Poll { host: index, incarnation, at: self.now + poll_interval },
+        );
         self.event(index, Event::Timer);
         self.event(index, Event::Provides(self.cloud.program.clone()));
     }
@@ -575,21 +580,21 @@ impl World {
         let host = &mut self.hosts[index];
         if host.core.take().is_some() {
             host.disk.crash(&mut self.rng);
-            self.met.crashes += 1;
+            self.fault_counts.crashes += 1;
         }
     }
 
     /// The machine loses power.
     pub(crate) fn power_off(&mut self, index: usize) {
-        self.apart |= self.is_sole_plan_holder(index);
+        self.diverged |= self.is_sole_plan_holder(index);
         let host = &mut self.hosts[index];
         host.core = None;
         host.disk.crash(&mut self.rng);
         host.powered = false;
         host.engine.tick(self.now);
         host.engine.power_cycle();
-        host.in_place = None;
-        self.met.deaths += 1;
+        host.applied_network = None;
+        self.fault_counts.deaths += 1;
         self.dirty = true;
     }
 
@@ -601,7 +606,7 @@ impl World {
         let others = self.hosts.iter().enumerate().filter(|(other, _)| *other != index);
         let others: Vec<_> = others.filter_map(|(_, host)| number(host)).collect();
         number(&self.hosts[index])
-            .is_some_and(|mine| !others.is_empty() && others.iter().all(|theirs| *theirs < mine))
+            .is_some_and(|ours| !others.is_empty() && others.iter().all(|theirs| *theirs < ours))
     }
 
     /// The machine gets power again; its agent starts, its containers do not.
@@ -613,15 +618,15 @@ impl World {
     /// Handles `up` as the agent does: the coordinator creates the revision, and one more live host stores it. Returns
     /// false if no coordinator is reachable.
     pub(crate) fn submit(&mut self, at: usize, revision: Revision, command: &str) -> bool {
-        self.submit_to_coordinator(at, revision, None, command) == SubmitOutcome::Taken
+        self.submit_to_coordinator(at, revision, None, command) == SubmitOutcome::Accepted
     }
 
     /// Submits a revision with a rollout decision for `web`.
     pub(crate) fn decide(&mut self, at: usize, revision: Revision, order: RolloutOrder) -> bool {
-        self.order = Some(RolloutDecision { service: "web".into(), order });
-        let told = self.submit_to_coordinator(at, revision, None, "rollout");
-        self.order = None;
-        told == SubmitOutcome::Taken
+        self.decision = Some(RolloutDecision { service: "web".into(), order });
+        let outcome = self.submit_to_coordinator(at, revision, None, "rollout");
+        self.decision = None;
+        outcome == SubmitOutcome::Accepted
     }
 
     /// Submits a revision that is based on `seen`.
@@ -644,24 +649,24 @@ impl World {
         let Some(core) = &self.hosts[at].core else { return SubmitOutcome::Unreachable };
         let coordinator = self.index[core.coordinator(&revision.app)];
         let reachable = coordinator == at || self.reaches(at, coordinator);
-        let there = self.hosts[coordinator].paused_until <= self.now && reachable;
-        let Some(core) = self.hosts[coordinator].core.as_ref().filter(|_| there) else {
+        let is_available = self.hosts[coordinator].paused_until <= self.now && reachable;
+        let Some(core) = self.hosts[coordinator].core.as_ref().filter(|_| is_available) else {
             return SubmitOutcome::Unreachable;
         };
-        let wish = SubmitOptions {
+        let options = SubmitOptions {
             expected: seen,
             retry: command == "up",
-            order: self.order.as_ref(),
+            order: self.decision.as_ref(),
             ..SubmitOptions::new(
                 &self.hosts[at].id,
                 command,
                 revision.origin.at.max(WallSeconds(WALL_CLOCK_START)),
             )
         };
-        let next = match next_revision(core.state(), revision, &wish) {
+        let next = match next_revision(core.state(), revision, &options) {
             Ok(Some(next)) => SealedRevision::new(next),
             // This is already the desired state.
-            Ok(None) => return SubmitOutcome::Taken,
+            Ok(None) => return SubmitOutcome::Accepted,
             Err(_) => return SubmitOutcome::Conflict,
         };
         let members = core.membership().members().iter();
@@ -674,16 +679,16 @@ impl World {
         let kept = self.hosts[coordinator].disk.write_or_refuse(&write);
         self.handle_write_result(coordinator, kept);
         if !kept {
-            return SubmitOutcome::NotKept;
+            return SubmitOutcome::NotPersisted;
         }
         self.event(coordinator, Event::Submitted(Box::new(next.clone())));
         if let Some(peer) = peer {
             let delta = Delta { records: Vec::new(), revisions: vec![next.clone()] };
             self.event(peer, Event::Learned(Box::new(delta)));
         }
-        self.met.submits += 1;
+        self.fault_counts.submits += 1;
         self.acknowledged.push((next.app.clone(), next.id().clone(), next.sequence));
-        SubmitOutcome::Taken
+        SubmitOutcome::Accepted
     }
 
     /// Returns an app's coordinator, as seen by the first running agent.
@@ -723,7 +728,7 @@ impl World {
     }
 
     pub(crate) fn reaches(&self, a: usize, b: usize) -> bool {
-        !self.wires.cut.contains(&(a, b)) && !self.wires.cut.contains(&(b, a))
+        !self.network.cut.contains(&(a, b)) && !self.network.cut.contains(&(b, a))
     }
 
     /// Hosts whose agent runs.
@@ -833,23 +838,23 @@ impl SimHost {
             memory: 8 << 30,
             inventory: Inventory::default(),
             core: None,
-            life: 0,
+            incarnation: 0,
             paused_until: Moment(0),
             is_disk_full: false,
             disk: Disk::default(),
-            held: WriteTracker::default(),
+            writes: WriteTracker::default(),
             quarantine: BTreeSet::new(),
             engine,
             powered: true,
-            wall_error: 0,
+            clock_skew: 0,
             network: None,
-            in_place: None,
+            applied_network: None,
             names: Arc::default(),
             refused: BTreeSet::new(),
             planned: Vec::new(),
             wake_at: Moment(u64::MAX),
-            look_at: Moment(0),
-            made: BTreeMap::new(),
+            poll_at: Moment(0),
+            created: BTreeMap::new(),
         }
     }
 
@@ -861,7 +866,7 @@ impl SimHost {
             platform: "linux/amd64".to_owned(),
             engine_version: "20.10.24".to_owned(),
             disk_full: self.is_disk_full,
-            store_failing: self.held.is_failing,
+            store_failing: self.writes.is_failing,
             yields_subnet: self.yields_subnet,
             inventory: self.inventory.clone(),
             ..HostFacts::new(self.name.clone(), self.address, self.subnet)

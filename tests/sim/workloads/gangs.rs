@@ -39,11 +39,11 @@ fn check_gang(world: &mut World, size: usize) {
     for core in world.running().filter_map(|host| host.core.as_ref()) {
         let Some(plan) = core.state().plan(&shop_name()) else { continue };
         let is_open = plan.gangs.get(&train()).is_some_and(|gang| gang.stage == GangStage::Running);
-        let mine: Vec<_> =
+        let members: Vec<_> =
             plan.assignments.iter().filter(|a| a.replica.service == train()).collect();
-        assert!(!is_open || mine.len() == size, "{} of {size}: {plan:?}", mine.len());
+        assert!(!is_open || members.len() == size, "{} of {size}: {plan:?}", members.len());
     }
-    if world.met.partitions > 0 {
+    if world.fault_counts.partitions > 0 {
         return;
     }
     let now = world.now;
@@ -95,7 +95,7 @@ pub(crate) fn hosts_die(run: &mut Run) {
     run.up(&with_gang("job:1", size as u32, None), "up");
     wait(run, size, GangStage::Done, "after all have ended");
     run.expect_settled("with a gang that is done");
-    run.world.met.gangs += 1;
+    run.world.fault_counts.gangs += 1;
 }
 
 /// Members fail, and the whole gang restarts up to its limit.
@@ -108,13 +108,13 @@ pub(crate) fn members_fail(run: &mut Run) {
     let plan = core.and_then(|core| core.state().plan(&shop_name())).expect("it has a Plan");
     let gang = &plan.gangs[&train()];
     assert_eq!(gang.failures, restarts + 1);
-    let mine = plan.assignments.iter().filter(|a| a.replica.service == train());
-    let generations: BTreeSet<Generation> = mine.map(|a| a.generation).collect();
+    let assignments = plan.assignments.iter().filter(|a| a.replica.service == train());
+    let generations: BTreeSet<Generation> = assignments.map(|a| a.generation).collect();
     assert_eq!(generations, BTreeSet::from([Generation(u64::from(restarts) + 1)]), "{plan:?}");
     watch(run, size, Duration::from_secs(20));
     assert_eq!(stage(&run.world), Some(GangStage::Failed), "it stays so");
     // Resubmitting the gang retries it.
     run.up(&with_gang("crash:1", size as u32, Some(restarts)), "up");
     wait(run, size, GangStage::Running, "when it is asked for again");
-    run.world.met.gangs += 1;
+    run.world.fault_counts.gangs += 1;
 }

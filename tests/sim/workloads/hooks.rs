@@ -32,15 +32,15 @@ fn with_hooks(replicas: u32, tag: &str) -> Revision {
 
 /// How often a command was run in each container, on all hosts.
 fn exec_counts(run: &Run, word: &str) -> BTreeMap<(usize, String), usize> {
-    let mut told = BTreeMap::new();
+    let mut counts = BTreeMap::new();
     for (index, host) in run.world.hosts.iter().enumerate() {
         for (_, id, command) in host.engine.executed() {
             if command == &[word] {
-                *told.entry((index, id.clone())).or_default() += 1;
+                *counts.entry((index, id.clone())).or_default() += 1;
             }
         }
     }
-    told
+    counts
 }
 
 /// Without faults, every hook runs the expected number of times.
@@ -61,10 +61,11 @@ pub(crate) fn calm(run: &mut Run) {
     // A container that exits on its own gets no pre-stop hook, but every start runs the post-start hook.
     let victim = run.world.host_with("web");
     let containers = run.world.hosts[victim].engine.truth(run.world.now);
-    let mut web = containers.into_iter().filter(|one| one.replica.service.as_str() == "web");
+    let mut web =
+        containers.into_iter().filter(|container| container.replica.service.as_str() == "web");
     let id = web.next().expect("it has one").id;
     run.world.hosts[victim].engine.kill(&id);
-    run.world.met.killed += 1;
+    run.world.fault_counts.killed += 1;
     run.world.observe(victim);
     run.expect_settled("after one was killed");
     assert_eq!(exec_counts(run, "bye").len(), 5);
@@ -72,7 +73,7 @@ pub(crate) fn calm(run: &mut Run) {
     for (host, left) in
         run.world.hosts.iter().map(|host| (&host.name, host.engine.truth(run.world.now)))
     {
-        assert!(left.iter().all(|one| one.step.is_none()), "{host} keeps steps");
+        assert!(left.iter().all(|container| container.step.is_none()), "{host} keeps steps");
     }
 }
 
@@ -86,11 +87,11 @@ pub(crate) fn agents_die(run: &mut Run) {
         run.expect_settled("after agents died");
         let hello = exec_counts(run, "hello");
         for (index, host) in run.world.hosts.iter().enumerate() {
-            for one in host.engine.truth(run.world.now) {
-                assert!(one.step.is_none(), "a step was left behind: {one:?}");
-                let is_web = one.replica.service.as_str() == "web";
-                let told = hello.contains_key(&(index, one.id.clone()));
-                assert!(!is_web || told, "nobody greeted {one:?}");
+            for container in host.engine.truth(run.world.now) {
+                assert!(container.step.is_none(), "a step was left behind: {container:?}");
+                let is_web = container.replica.service.as_str() == "web";
+                let has_run = hello.contains_key(&(index, container.id.clone()));
+                assert!(!is_web || has_run, "nobody greeted {container:?}");
             }
         }
     }

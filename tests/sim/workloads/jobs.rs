@@ -43,12 +43,12 @@ fn with_job(tag: &str) -> Revision {
 #[derive(Default)]
 struct ObservedRuns {
     causes: BTreeMap<u32, Cause>,
-    dues: BTreeMap<WallSeconds, u32>,
+    due_times: BTreeMap<WallSeconds, u32>,
     /// The containers created for each run, with their generations.
     containers: BTreeMap<u32, BTreeSet<(Generation, usize, String)>>,
     succeeded: BTreeSet<u32>,
     /// If set, a scheduled time may recur.
-    clocks_leap: bool,
+    clocks_jump: bool,
 }
 
 impl ObservedRuns {
@@ -69,9 +69,9 @@ impl ObservedRuns {
                 let known = self.causes.entry(*number).or_insert_with(|| run.cause.clone());
                 assert_eq!(*known, run.cause, "run {number} has two causes");
                 if let Cause::Clock { due } = run.cause
-                    && !self.clocks_leap
+                    && !self.clocks_jump
                 {
-                    let first = *self.dues.entry(due).or_insert(*number);
+                    let first = *self.due_times.entry(due).or_insert(*number);
                     assert_eq!(first, *number, "two runs for {due:?}");
                 }
                 if run.state == RunState::Succeeded {
@@ -97,7 +97,7 @@ impl ObservedRuns {
 
 fn setup(run: &mut Run, skew: u64) -> ObservedRuns {
     for host in &mut run.world.hosts {
-        host.wall_error = run.rng.below(2 * skew + 1) as i64 - skew as i64;
+        host.clock_skew = run.rng.below(2 * skew + 1) as i64 - skew as i64;
     }
     run.up(&with_job("jobs"), "up");
     let app = shop_name();
@@ -129,7 +129,7 @@ pub(crate) fn coordinators_die_when_jobs_are_due(run: &mut Run) {
         seen.observe_containers(&mut run.world);
         run.world.kill_agent(coordinator);
         killed.insert(coordinator);
-        run.world.met.coordinators_killed += 1;
+        run.world.fault_counts.coordinators_killed += 1;
         let away = run.millis(500, 25_000);
         seen.watch(&mut run.world, away);
         run.world.start_agent(coordinator);
@@ -146,21 +146,21 @@ pub(crate) fn coordinators_die_when_jobs_are_due(run: &mut Run) {
     }
     let n_runs = seen.succeeded.len() as u64;
     assert!(n_runs >= N_TICKS / 3, "only {n_runs} runs succeeded: {:?}", seen.causes);
-    run.world.met.fires += n_runs;
+    run.world.fault_counts.job_runs += n_runs;
 }
 
 /// Wall clocks jump forward and back by hours and years. The schedule continues without a burst of runs.
 pub(crate) fn clocks_jump_while_jobs_are_due(run: &mut Run) {
-    let mut seen = ObservedRuns { clocks_leap: true, ..setup(run, 5) };
-    let began = run.world.now;
+    let mut seen = ObservedRuns { clocks_jump: true, ..setup(run, 5) };
+    let start = run.world.now;
     let mut leaps = 0;
     for _ in 0..N_TICKS {
         if run.rng.below(2) == 0 {
             let host = run.random_host();
             let by = [600, 90_000, 400 * 24 * 3_600][run.rng.below(3) as usize];
             let sign = if run.rng.below(2) == 0 { 1 } else { -1 };
-            run.world.hosts[host].wall_error = sign * by;
-            run.world.met.clock_jumps += 1;
+            run.world.hosts[host].clock_skew = sign * by;
+            run.world.fault_counts.clock_jumps += 1;
             leaps += 1;
         }
         let before = seen.causes.len();
@@ -168,11 +168,11 @@ pub(crate) fn clocks_jump_while_jobs_are_due(run: &mut Run) {
         let new = seen.causes.len() - before;
         assert!(new <= 3, "{new} runs within {INTERVAL_SECONDS} s after a leap: {:?}", seen.causes);
     }
-    let most = run.world.now.since(began).as_secs() / INTERVAL_SECONDS + leaps + 2;
+    let most = run.world.now.since(start).as_secs() / INTERVAL_SECONDS + leaps + 2;
     let n_runs = seen.causes.len() as u64;
     assert!(n_runs <= most, "{n_runs} runs, {most} at most: {:?}", seen.causes);
     for host in &mut run.world.hosts {
-        host.wall_error = 0;
+        host.clock_skew = 0;
     }
     // If a clock was ahead by less than the allowed skew, the schedule waits to catch up.
     let latest = seen.causes.len();
@@ -180,7 +180,7 @@ pub(crate) fn clocks_jump_while_jobs_are_due(run: &mut Run) {
     seen.watch(&mut run.world, Duration::from_secs(3 * INTERVAL_SECONDS));
     assert!(seen.causes.len() > latest, "it has not gone on: {:?}", seen.causes);
     finish(run, &mut seen, "after clocks leapt");
-    run.world.met.fires += seen.succeeded.len() as u64;
+    run.world.fault_counts.job_runs += seen.succeeded.len() as u64;
 }
 
 /// Each manual request runs exactly once, from any host and even if coordinators die.
@@ -189,18 +189,18 @@ pub(crate) fn manual_runs(run: &mut Run) {
     revision.jobs.values_mut().for_each(|job| job.schedule.clear());
     run.deploy(&revision, "with a job");
     let mut seen = ObservedRuns::default();
-    let mut asked = 0;
+    let mut n_requests = 0;
     for _ in 0..N_TICKS / 2 {
         let at = run.random_host();
         if run.world.request_run(at, &tick()) {
-            asked += 1;
+            n_requests += 1;
         }
         if run.rng.below(2) == 0 {
             let wait = run.millis(0, 300);
             seen.watch(&mut run.world, wait);
             let coordinator = run.world.coordinator_of(&shop_name());
             run.world.kill_agent(coordinator);
-            run.world.met.coordinators_killed += 1;
+            run.world.fault_counts.coordinators_killed += 1;
             seen.watch(&mut run.world, Duration::from_secs(15));
             run.world.start_agent(coordinator);
         }
@@ -209,12 +209,12 @@ pub(crate) fn manual_runs(run: &mut Run) {
     }
     let done = run.world.wait_for(Duration::from_secs(60), |world| {
         seen.observe(world);
-        seen.succeeded.len() == asked
+        seen.succeeded.len() == n_requests
     });
-    assert!(done.is_some(), "{asked} asked, {:?} done: {}", seen.succeeded, run.describe());
+    assert!(done.is_some(), "{n_requests} asked, {:?} done: {}", seen.succeeded, run.describe());
     run.expect_settled("after all that was asked for");
-    assert_eq!(seen.causes.len(), asked, "{:?}", seen.causes);
-    run.world.met.fires += asked as u64;
+    assert_eq!(seen.causes.len(), n_requests, "{:?}", seen.causes);
+    run.world.fault_counts.job_runs += n_requests as u64;
 }
 
 impl World {
@@ -225,11 +225,11 @@ impl World {
     }
 
     /// Requests a manual run on a host.
-    fn request_run(&mut self, at: usize, of: &ServiceName) -> bool {
+    fn request_run(&mut self, at: usize, service: &ServiceName) -> bool {
         let Some(core) = &self.hosts[at].core else { return false };
         let app = shop_name();
         let number = core.next_request(&app);
-        let wish = RunAction::Run { of: of.clone(), variant: Variant::default() };
+        let wish = RunAction::Run { of: service.clone(), variant: Variant::default() };
         self.event(at, Event::Asked(app, RunRequest { number, wish, by: None }));
         true
     }

@@ -38,12 +38,13 @@ fn volume_hosts(run: &Run) -> BTreeMap<String, String> {
     let mut places = BTreeMap::new();
     for host in &run.world.hosts {
         let containers = host.engine.truth(run.world.now).into_iter();
-        let members = containers.filter(|one| {
-            one.replica.service.as_str() == "member" && one.state == ContainerState::Running
+        let members = containers.filter(|container| {
+            container.replica.service.as_str() == "member"
+                && container.state == ContainerState::Running
         });
         for member in members {
-            let made = host.engine.made(&member.id).expect("it was listed");
-            let (volume, index) = (made.volumes["member"].clone(), member.replica.index);
+            let request = host.engine.made(&member.id).expect("it was listed");
+            let (volume, index) = (request.volumes["member"].clone(), member.replica.index);
             assert_eq!(volume, format!("member-{index}"));
             assert_eq!(places.insert(volume, host.name.clone()), None, "it has one user");
         }

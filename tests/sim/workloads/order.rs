@@ -14,7 +14,9 @@ fn n_of(world: &World, service: &str) -> usize {
 
 fn db_runs(world: &World) -> bool {
     let mut all = world.hosts.iter().flat_map(|host| host.engine.truth(world.now));
-    all.any(|one| one.replica.service.as_str() == "db" && one.state == ContainerState::Running)
+    all.any(|container| {
+        container.replica.service.as_str() == "db" && container.state == ContainerState::Running
+    })
 }
 
 /// `db` stops after all its dependents, even if an agent dies.
@@ -46,10 +48,11 @@ pub(crate) fn down(run: &mut Run) {
 /// The shop in which replacing `db` also replaces `web`.
 fn cascading_shop(replicas: u32, db: &str) -> Revision {
     let mut revision = shop(replicas, "1");
-    let of = |name: &str| ServiceName::from(name);
-    let web = revision.deployments.get_mut(&of("web")).expect("it has one");
-    web.depends_on.get_mut(&of("db")).expect("it does").restart = true;
-    let environment = &mut revision.deployments.get_mut(&of("db")).expect("it has one").container;
+    let service = |name: &str| ServiceName::from(name);
+    let web = revision.deployments.get_mut(&service("web")).expect("it has one");
+    web.depends_on.get_mut(&service("db")).expect("it does").restart = true;
+    let environment =
+        &mut revision.deployments.get_mut(&service("db")).expect("it has one").container;
     environment.environment.insert("DB".to_owned(), db.to_owned());
     revision
 }
@@ -60,9 +63,9 @@ pub(crate) fn cascading_update(run: &mut Run) {
         |run: &Run| -> Vec<u64> { run.web().iter().map(|a| a.generation.0).collect() };
     run.deploy(&cascading_shop(4, "1"), "before the update");
     let before = generations(run);
-    run.world.floor = Some(4);
+    run.world.serving_min = Some(4);
     run.deploy(&cascading_shop(4, "2"), "after the update");
-    run.world.floor = None;
+    run.world.serving_min = None;
     let after = generations(run);
     let once = before.iter().zip(&after).all(|(before, after)| after == &(before + 1));
     assert!(once, "from {before:?} to {after:?}: {}", run.describe());
@@ -76,9 +79,12 @@ pub(crate) fn cascading_update(run: &mut Run) {
     // A crash of the dependency replaces nothing.
     let host = run.world.host_with("db");
     let all = run.world.hosts[host].engine.truth(run.world.now);
-    let db = all.into_iter().find(|one| one.replica.service.as_str() == "db").expect("it runs");
+    let db = all
+        .into_iter()
+        .find(|container| container.replica.service.as_str() == "db")
+        .expect("it runs");
     run.world.hosts[host].engine.kill(&db.id);
-    run.world.met.killed += 1;
+    run.world.fault_counts.killed += 1;
     run.world.observe(host);
     run.expect_settled("after `db` was killed");
     assert_eq!(generations(run), last);

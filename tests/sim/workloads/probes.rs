@@ -13,18 +13,19 @@ use crate::simulator::run::Run;
 fn some_web(run: &Run) -> (usize, String) {
     let host = run.world.host_with("web");
     let all = run.world.hosts[host].engine.truth(run.world.now);
-    let web = all.into_iter().find(|one| one.replica.service.as_str() == "web");
+    let web = all.into_iter().find(|container| container.replica.service.as_str() == "web");
     (host, web.expect("it has one").id)
 }
 
 /// Returns the status that a container's host reports for its replica.
 fn status(run: &Run, (host, id): &(usize, String)) -> ReplicaStatus {
     let all = run.world.hosts[*host].engine.truth(run.world.now);
-    let one = all.into_iter().find(|one| one.id == *id).expect("it is there");
+    let container = all.into_iter().find(|container| container.id == *id).expect("it is there");
     let core = run.world.hosts[*host].core.as_ref().expect("it runs");
     let view = core.view();
     let mut statuses = view.statuses().map(|(_, status)| status);
-    let found = statuses.find(|s| s.replica == one.replica && s.generation == one.generation);
+    let found =
+        statuses.find(|s| s.replica == container.replica && s.generation == container.generation);
     found.expect("its host tells of it").clone()
 }
 
@@ -37,7 +38,7 @@ pub(crate) fn ready_and_live(run: &mut Run) {
     // It answers only after two seconds.
     let check = || Check { start_period_ms: 5_000, ..check() };
     run.deploy(&with_probes(shop_of("late:1", 3, "1"), Some(check()), None), "with a ready check");
-    let is_late = run.world.running_of("web").all(|one| one.image == "late:1");
+    let is_late = run.world.running_of("web").all(|container| container.image == "late:1");
     assert!(is_late, "it was undone: {}", run.describe());
     let one = some_web(run);
     run.world.hosts[one.0].engine.deafen(&one.1);
@@ -48,9 +49,13 @@ pub(crate) fn ready_and_live(run: &mut Run) {
     let limit = Duration::from_millis(2 * 1_100 + 2 * 500 + 250);
     assert!(out.is_some_and(|took| took <= limit), "it took {out:?}: {}", run.describe());
     run.world.run_for(Duration::from_secs(30));
-    let told = status(run, &one);
-    assert_eq!((told.phase, told.restarts, told.ready), (Phase::Running, 0, false), "{told:?}");
-    assert_eq!(told.reason.as_deref(), Some("not ready: no answer"));
+    let reported = status(run, &one);
+    assert_eq!(
+        (reported.phase, reported.restarts, reported.ready),
+        (Phase::Running, 0, false),
+        "{reported:?}"
+    );
+    assert_eq!(reported.reason.as_deref(), Some("not ready: no answer"));
     let core = run.world.hosts[one.0].core.as_ref().expect("it runs");
     let view = views::app(core, &shop_name(), WallSeconds(0)).unwrap();
     assert!(view.started && !view.settled, "{view:?}");

@@ -29,7 +29,7 @@ fn shop_with(secret: &str) -> Revision {
 
 /// Returns the running replicas of `web`.
 fn copies(run: &Run) -> BTreeSet<(ReplicaId, Generation)> {
-    run.world.running_of("web").map(|one| (one.replica, one.generation)).collect()
+    run.world.running_of("web").map(|container| (container.replica, container.generation)).collect()
 }
 
 /// Asserts that all replicas use this secret, according to both the plan and the engines.
@@ -39,8 +39,8 @@ fn expect_secret(run: &Run, secret: &str, when: &str) {
     for host in &run.world.hosts {
         for container in host.engine.truth(run.world.now) {
             let Some(spec) = specs.get(&container.replica) else { continue };
-            let made = host.engine.made(&container.id).expect("it is there");
-            assert_eq!(made.spec.files[0].content, secret, "{when}: {}", run.describe());
+            let request = host.engine.made(&container.id).expect("it is there");
+            assert_eq!(request.spec.files[0].content, secret, "{when}: {}", run.describe());
             assert_eq!(container.files_of(), spec, "{when}: {}", run.describe());
             found += 1;
         }
@@ -57,12 +57,12 @@ pub(crate) fn rotated(run: &mut Run) {
     run.deploy(&shop_with("first"), "before the first rotation");
     let before = copies(run);
 
-    run.world.floor = Some(REPLICAS as usize);
+    run.world.serving_min = Some(REPLICAS as usize);
     run.deploy(&shop_with("second"), "after a rotation");
     expect_secret(run, "second", "after a rotation");
     assert_eq!(copies(run), before, "no replica is replaced: {}", run.describe());
     assert_eq!(n_signals(run), REPLICAS as usize, "each is told once");
-    run.world.floor = None;
+    run.world.serving_min = None;
 
     run.up(&shop_with("third"), "up");
     run.crash_an_agent(12_000);

@@ -17,17 +17,19 @@ const REPLICAS: u32 = 3;
 fn shop_with(change: impl Fn(&mut Deployment)) -> Revision {
     let mut shop = shop(REPLICAS, "1");
     let services = shop.deployments.iter_mut();
-    services.filter(|(name, _)| name.as_str() != "migrate").for_each(|(_, one)| change(one));
+    services
+        .filter(|(name, _)| name.as_str() != "migrate")
+        .for_each(|(_, deployment)| change(deployment));
     shop
 }
 
 fn held(state: Held) -> Revision {
-    shop_with(|one| one.held = Some(Hold { state, timeout: None }))
+    shop_with(|deployment| deployment.held = Some(Hold { state, timeout: None }))
 }
 
 fn request(action: &ContainerAction) -> Revision {
-    shop_with(|one| {
-        one.request = Some(ContainerRequest { number: 0, action: action.clone() });
+    shop_with(|deployment| {
+        deployment.request = Some(ContainerRequest { number: 0, action: action.clone() });
     })
 }
 
@@ -35,11 +37,12 @@ fn request(action: &ContainerAction) -> Revision {
 fn starts(run: &Run) -> BTreeSet<(usize, String, u32)> {
     let hosts = run.world.hosts.iter().enumerate();
     let all = hosts.flat_map(|(index, host)| {
-        let there = host.engine.truth(run.world.now).into_iter();
-        let there = there.filter(|one| one.replica.service.as_str() != "migrate");
-        there.map(move |one| {
-            let n_starts = host.engine.n_starts(&one.id);
-            (index, one.id, n_starts)
+        let containers = host.engine.truth(run.world.now).into_iter();
+        let containers =
+            containers.filter(|container| container.replica.service.as_str() != "migrate");
+        containers.map(move |container| {
+            let n_starts = host.engine.n_starts(&container.id);
+            (index, container.id, n_starts)
         })
     });
     all.collect()
@@ -48,7 +51,7 @@ fn starts(run: &Run) -> BTreeSet<(usize, String, u32)> {
 fn n_in(run: &Run, state: &ContainerState) -> usize {
     let hosts = run.world.hosts.iter();
     let all = hosts.flat_map(|host| host.engine.truth(run.world.now));
-    all.filter(|one| one.state == *state).count()
+    all.filter(|container| container.state == *state).count()
 }
 
 fn n_running(run: &Run) -> usize {
@@ -87,10 +90,10 @@ pub(crate) fn stopped(run: &mut Run) {
 /// Every container restarts exactly once, one after another, even if an agent fails. The other replicas stay ready.
 pub(crate) fn restarted(run: &mut Run) {
     let before = starts(run);
-    run.world.floor = Some(REPLICAS as usize - 1);
+    run.world.serving_min = Some(REPLICAS as usize - 1);
     run.up(&request(&ContainerAction::restart(None)), "restart");
     run.expect_settled("after a restart");
-    run.world.floor = None;
+    run.world.serving_min = None;
     let once: BTreeSet<_> = before.into_iter().map(|(host, id, n)| (host, id, n + 1)).collect();
     assert_eq!(starts(run), once, "{}", run.describe());
 

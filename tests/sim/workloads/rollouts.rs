@@ -55,8 +55,8 @@ fn expect_rolled_back(run: &mut Run, before: &str, bad: &str, when: &str) {
     assert!(all_report(&run.world, Some(Stage::RolledBack)), "it did not stay undone {when}");
     let left = run.world.hosts.iter().flat_map(|host| host.engine.truth(run.world.now));
     assert_eq!(left.filter(|container| container.image == bad).count(), 0, "{when}");
-    let said = rollout_on(&run.world, 0).and_then(|rollout| rollout.reason);
-    assert!(said.is_some_and(|said| said.starts_with("replica `web/")), "no reason {when}");
+    let reason = rollout_on(&run.world, 0).and_then(|rollout| rollout.reason);
+    assert!(reason.is_some_and(|reason| reason.starts_with("replica `web/")), "no reason {when}");
 }
 
 /// Deploys a healthy app with enough replicas, and returns its spec hash.
@@ -77,11 +77,11 @@ pub(crate) fn bad_versions(run: &mut Run) {
         let start_first = run.rng.below(3) > 0;
         let before = setup(run, "good");
         let lost = if start_first { 0 } else { parallelism };
-        run.world.floor = Some((REPLICAS - lost) as usize);
+        run.world.serving_min = Some((REPLICAS - lost) as usize);
         run.up(&bad(image, policy(parallelism, start_first)), "up");
-        run.world.met.bad_revisions += 1;
+        run.world.fault_counts.bad_revisions += 1;
         expect_rolled_back(run, &before, image, &format!("after {image} was rolled back"));
-        run.world.floor = None;
+        run.world.serving_min = None;
         // Resubmitting is a new attempt with the same result. Scaling is not a new attempt.
         let again = run.rng.below(2) == 0;
         if again {
@@ -95,7 +95,7 @@ pub(crate) fn bad_versions(run: &mut Run) {
             assert_eq!(spec(run), Some(before), "scaling is no other try");
             assert_eq!(run.web().len(), REPLICAS as usize + 1);
         }
-        run.world.met.undone += 1;
+        run.world.fault_counts.rollbacks += 1;
     }
 }
 
@@ -107,7 +107,7 @@ pub(crate) fn bad_first_deploy(run: &mut Run) {
         run.up(&removed(Intent::Remove), "down");
         run.expect_settled("after down");
         run.up(&bad(image, UpdatePolicy { monitor_ms, ..UpdatePolicy::default() }), "up");
-        run.world.met.bad_revisions += 1;
+        run.world.fault_counts.bad_revisions += 1;
         let found = run.world.wait_for(ROLLBACK_TIMEOUT, |world| {
             let views = world.running().filter_map(|host| {
                 views::app(host.core.as_ref()?, &shop_name(), WallSeconds(0)).ok()
@@ -149,7 +149,7 @@ pub(crate) fn watched(run: &mut Run) {
     for expose in [&[][..], &["80/tcp"]] {
         assert!(is_watched_soon(run, version("crash:1", expose)), "{}", run.describe());
         expect_rolled_back(run, &before, "crash:1", "after it was watched");
-        run.world.met.undone += 1;
+        run.world.fault_counts.rollbacks += 1;
     }
     assert!(!is_watched_soon(run, version("mute:1", &["80/tcp"])), "it does not listen");
 }
@@ -159,15 +159,15 @@ pub(crate) fn never_ready(run: &mut Run) {
     for image in ["mute:1", "rude:1"] {
         run.deploy(&with_probes(shop(REPLICAS, "good"), Some(check()), None), "before the update");
         let before = spec(run).expect("all run the same");
-        run.world.floor = Some(REPLICAS as usize);
+        run.world.serving_min = Some(REPLICAS as usize);
         run.up(&with_probes(bad(image, policy(1, true)), Some(check()), None), "up");
-        run.world.met.bad_revisions += 1;
+        run.world.fault_counts.bad_revisions += 1;
         expect_rolled_back(run, &before, image, &format!("after {image} was rolled back"));
-        let said =
+        let reason =
             rollout_on(&run.world, 0).and_then(|rollout| rollout.reason).expect("it says why");
-        assert!(said.contains("is not healthy: not ready: no answer"), "{said}");
-        run.world.floor = None;
-        run.world.met.undone += 1;
+        assert!(reason.contains("is not healthy: not ready: no answer"), "{reason}");
+        run.world.serving_min = None;
+        run.world.fault_counts.rollbacks += 1;
     }
 }
 
@@ -183,7 +183,8 @@ pub(crate) fn coordinator_dies_during_rollback(run: &mut Run) {
         let mut killed = None;
         for _ in 0..1500 {
             run.world.run_for(Duration::from_millis(20));
-            let good = run.world.running_of("web").filter(|one| one.image == "app:1").count();
+            let good =
+                run.world.running_of("web").filter(|container| container.image == "app:1").count();
             assert!(
                 good >= REPLICAS as usize,
                 "{good} good ones at step {step}: {}",
@@ -202,11 +203,11 @@ pub(crate) fn coordinator_dies_during_rollback(run: &mut Run) {
             }
         }
         if let Some((coordinator, _)) = killed {
-            run.world.met.coordinators_killed += 1;
+            run.world.fault_counts.coordinators_killed += 1;
             run.world.start_agent(coordinator);
         }
         expect_rolled_back(run, &before, image, "after the coordinator died");
-        run.world.met.undone += 1;
+        run.world.fault_counts.rollbacks += 1;
     }
 }
 
@@ -224,10 +225,10 @@ pub(crate) fn bad_version_in_a_partition(run: &mut Run) {
     let (a, b) = run.random_split();
     run.world.partition(&a, &b);
     run.wait_millis(500, 25_000);
-    run.world.wires.cut.clear();
+    run.world.network.cut.clear();
     run.expect_agreement("after the partition healed");
     expect_rolled_back(run, &before, image, "after a partition");
-    run.world.met.undone += 1;
+    run.world.fault_counts.rollbacks += 1;
 }
 
 /// A few replicas run the new version until a user promotes it or rolls it back.
@@ -236,14 +237,14 @@ pub(crate) fn canary(run: &mut Run) {
     let policy = UpdatePolicy { canary: Some(canary), ..policy(2, true) };
     for promotes in [true, false] {
         let before = setup(run, "good");
-        run.world.floor = Some(REPLICAS as usize);
+        run.world.serving_min = Some(REPLICAS as usize);
         let next = with_update_policy(shop(REPLICAS, "next"), policy);
         run.up(&next, "up");
         expect_stage(run, Some(Stage::Canary), "with a canary");
         run.expect_settled("with a canary");
         let new = || run.web().iter().filter(|a| a.spec_hash != before).count();
         assert_eq!(new(), 1, "one of four is the canary: {}", run.describe());
-        run.world.floor = None;
+        run.world.serving_min = None;
         // Faults in the meantime must not widen the canary.
         let coordinator = run.world.coordinator_of(&shop_name());
         run.lose_power(coordinator);
@@ -252,15 +253,15 @@ pub(crate) fn canary(run: &mut Run) {
         assert!(all_report(&run.world, Some(Stage::Canary)), "{}", run.describe());
         let new = run.web().iter().filter(|a| a.spec_hash != before).count();
         assert!(new <= 1, "{new} canaries: {}", run.describe());
-        run.world.floor = Some(REPLICAS as usize);
+        run.world.serving_min = Some(REPLICAS as usize);
         let order = if promotes { RolloutOrder::Promote } else { RolloutOrder::Abort };
         let at = run.random_host();
-        let told = run.world.decide(at, next, order);
-        assert!(told, "nobody took the decision");
-        let ends = (!promotes).then_some(Stage::RolledBack);
-        expect_stage(run, ends, "after the decision");
+        let outcome = run.world.decide(at, next, order);
+        assert!(outcome, "nobody took the decision");
+        let final_stage = (!promotes).then_some(Stage::RolledBack);
+        expect_stage(run, final_stage, "after the decision");
         run.expect_settled("after the decision");
-        run.world.floor = None;
+        run.world.serving_min = None;
         let after = spec(run).expect("all run the same");
         assert_eq!(after == before, !promotes, "{}", run.describe());
     }
@@ -270,10 +271,10 @@ pub(crate) fn canary(run: &mut Run) {
 pub(crate) fn paused(run: &mut Run) {
     let before = setup(run, "good");
     let policy = UpdatePolicy { failure_action: FailureAction::Pause, ..policy(2, true) };
-    run.world.floor = Some(REPLICAS as usize);
+    run.world.serving_min = Some(REPLICAS as usize);
     let next = bad("sick:1", policy);
     run.up(&next, "up");
-    run.world.met.bad_revisions += 1;
+    run.world.fault_counts.bad_revisions += 1;
     expect_stage(run, Some(Stage::Paused), "after too many failed");
     run.world.run_for(Duration::from_secs(30));
     assert!(all_report(&run.world, Some(Stage::Paused)), "it did not stand still");
@@ -287,7 +288,7 @@ pub(crate) fn paused(run: &mut Run) {
         run.deploy(&shop(REPLICAS, "better"), "after a better version");
         assert!(all_report(&run.world, None), "{}", run.describe());
     }
-    run.world.floor = None;
+    run.world.serving_min = None;
 }
 
 /// Traffic is drained before a container is asked to stop, whether it exits immediately or never. This is checked at
@@ -295,11 +296,11 @@ pub(crate) fn paused(run: &mut Run) {
 pub(crate) fn stops(run: &mut Run) {
     for image in ["sudden:1", "stubborn:1"] {
         run.deploy(&shop_of(image, REPLICAS, "1"), "with the first version");
-        run.world.floor = Some(REPLICAS as usize);
+        run.world.serving_min = Some(REPLICAS as usize);
         run.deploy(
             &with_update_policy(shop_of(image, REPLICAS, "2"), policy(2, true)),
             "with the second version",
         );
-        run.world.floor = None;
+        run.world.serving_min = None;
     }
 }

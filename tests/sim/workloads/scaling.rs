@@ -64,9 +64,10 @@ fn measure(run: &mut Run, cpus: Option<f64>) {
         if run.world.hosts[index].core.is_none() {
             continue;
         }
-        let here = run.world.hosts[index].engine.truth(run.world.now);
-        let here = here.iter().filter(|container| container.replica.service.as_str() == "web");
-        let replicas = here.map(|container| MeasuredReplica {
+        let containers = run.world.hosts[index].engine.truth(run.world.now);
+        let containers =
+            containers.iter().filter(|container| container.replica.service.as_str() == "web");
+        let replicas = containers.map(|container| MeasuredReplica {
             replica: container.replica.clone(),
             generation: container.generation,
             cpus: each,
@@ -119,11 +120,11 @@ pub(crate) struct ScalingStats {
     /// Time from each load step until that many replicas ran.
     pub(crate) ran: Vec<Duration>,
     /// Maximum number of reversals in any window under the sine load.
-    pub(crate) turns: usize,
+    pub(crate) reversals: usize,
     /// The longest time with too few replicas under the sine load.
-    pub(crate) short: Duration,
+    pub(crate) underprovisioned: Duration,
     /// Changes while nothing was measured.
-    pub(crate) moved_blind: usize,
+    pub(crate) changes_without_metrics: usize,
 }
 
 /// Applies load steps between replica counts, then a sine load, then 30 minutes without metrics.
@@ -143,16 +144,16 @@ pub(crate) fn track_load(hosts: usize, steps: &[(u32, u32)], seed: u64) -> Scali
     let load = |at: f64| 10.0 + 8.0 * (at / cycle * std::f64::consts::TAU).sin();
     let targets = run_under_load(&mut run, Duration::from_secs(3 * 1_200), |at| Some(load(at)));
     let window = SCALE_DOWN_WINDOW.as_secs() as usize;
-    scaled.turns = targets.windows(window).map(reversals).max().unwrap_or_default();
+    scaled.reversals = targets.windows(window).map(reversals).max().unwrap_or_default();
     let (mut seconds, mut longest) = (0, 0);
     for (second, target) in targets.iter().enumerate() {
-        let takes = load(second as f64) / (1.0 + Autoscale::TOLERANCE);
-        seconds = if takes > f64::from(*target) { seconds + 1 } else { 0 };
+        let needed = load(second as f64) / (1.0 + Autoscale::TOLERANCE);
+        seconds = if needed > f64::from(*target) { seconds + 1 } else { 0 };
         longest = longest.max(seconds);
     }
-    scaled.short = Duration::from_secs(longest);
+    scaled.underprovisioned = Duration::from_secs(longest);
     let blind = run_under_load(&mut run, Duration::from_secs(1_800), |_| None);
-    scaled.moved_blind = blind.windows(2).filter(|pair| pair[0] != pair[1]).count();
+    scaled.changes_without_metrics = blind.windows(2).filter(|pair| pair[0] != pair[1]).count();
     let held = scaling(&run).and_then(|scaling| scaling.hold);
     assert_eq!(held.as_deref(), Some("`cpu` is missing: no replica was measured"));
     scaled
@@ -160,11 +161,11 @@ pub(crate) fn track_load(hosts: usize, steps: &[(u32, u32)], seed: u64) -> Scali
 
 /// Steps the load to a level that needs `to` replicas.
 fn step(run: &mut Run, to: u32, scaled: &mut ScalingStats) {
-    let began = run.world.now;
+    let start = run.world.now;
     let (mut reached, mut ran) = (None, None);
     for _ in 0..60 {
         run_under_load(run, Duration::from_secs(1), |_| Some(f64::from(to)));
-        let since = run.world.now.since(began);
+        let since = run.world.now.since(start);
         if reached.is_none() && target(run) == to {
             reached = Some(since);
         }
@@ -191,7 +192,7 @@ pub(crate) fn coordinators_die(run: &mut Run) {
     let coordinator = run.world.coordinator_of(&shop_name());
     let decided = scaling(run).map(|scaling| scaling.decisions).unwrap_or_default();
     run.world.kill_agent(coordinator);
-    run.world.met.coordinators_killed += 1;
+    run.world.fault_counts.coordinators_killed += 1;
     let mut fell = None;
     for _ in 0..2 * SCALE_DOWN_WINDOW.as_secs() + 120 {
         run_under_load(run, Duration::from_secs(1), |_| Some(1.0));

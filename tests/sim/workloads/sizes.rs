@@ -73,9 +73,10 @@ fn measure(run: &mut Run, index: usize, cpus: f64, memory: f64) {
     if run.world.hosts[index].core.is_none() {
         return;
     }
-    let here = run.world.hosts[index].engine.truth(run.world.now);
-    let here = here.iter().filter(|container| container.replica.service.as_str() == "web");
-    let replicas: Vec<MeasuredReplica> = here
+    let containers = run.world.hosts[index].engine.truth(run.world.now);
+    let containers =
+        containers.iter().filter(|container| container.replica.service.as_str() == "web");
+    let replicas: Vec<MeasuredReplica> = containers
         .map(|container| MeasuredReplica {
             replica: container.replica.clone(),
             generation: container.generation,
@@ -115,7 +116,7 @@ fn coordinators_die(run: &mut Run, idle: (f64, f64)) {
     let before = starts(run);
     let coordinator = run.world.coordinator_of(&shop_name());
     run.world.kill_agent(coordinator);
-    run.world.met.coordinators_killed += 1;
+    run.world.fault_counts.coordinators_killed += 1;
     // Too short for the host to count as permanently lost.
     run_under_load(run, Duration::from_secs(2), idle);
     run.world.start_agent(coordinator);
@@ -156,16 +157,16 @@ fn engine_rejects_resize(run: &mut Run) {
         let statuses = view.statuses().map(|(_, status)| status);
         statuses.filter_map(|status| status.not_resized.clone()).collect::<Vec<_>>()
     };
-    let here = run.world.hosts[stubborn].engine.truth(run.world.now);
-    let here: Vec<String> = here.into_iter().map(|container| container.name).collect();
+    let existing = run.world.hosts[stubborn].engine.truth(run.world.now);
+    let names: Vec<String> = existing.into_iter().map(|container| container.name).collect();
     for container in containers(run) {
-        let amounts = if here.contains(&container.name) { IDLE } else { more };
+        let amounts = if names.contains(&container.name) { IDLE } else { more };
         assert_eq!(container.limits, limits(amounts), "{}", run.describe());
     }
     let reasons = refused(run);
     assert!(!reasons.is_empty(), "{}", run.describe());
     assert!(reasons.iter().all(|why| why.contains("the cgroup does not take it")), "{reasons:?}");
-    run.world.met.refused_sizes += 1;
+    run.world.fault_counts.refused_resizes += 1;
     run.world.hosts[stubborn].engine.fix_limits(false);
     run_under_load(run, 2 * SIZING_WINDOW, (0.28, 30.0));
     assert!(all_have_limits(run, more), "{:?} {}", sizing(run), run.describe());

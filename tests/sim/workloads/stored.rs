@@ -34,7 +34,7 @@ fn expect(run: &mut Run, letter: Option<char>, when: &str) {
         let core = host.core.as_ref().expect("it runs");
         assert_eq!(stored(core), letter, "{} {when}", host.name);
         let mut facts = core.state().facts();
-        let is_left = |text: &str| text.chars().next().is_some_and(|one| Some(one) != letter);
+        let is_left = |text: &str| text.chars().next().is_some_and(|c| Some(c) != letter);
         let left = facts.any(|(_, _, fact)| match fact {
             Fact::Stored(piece) => is_left(&piece.text),
             _ => false,
@@ -54,7 +54,7 @@ pub(crate) fn two_writers(run: &mut Run) {
         store(run, one[0], Some('b'));
         store(run, other[0], Some('c'));
         run.wait_millis(100, 20_000);
-        run.world.wires.cut.clear();
+        run.world.network.cut.clear();
         run.expect_agreement("after a partition");
         let core = run.world.hosts[one[0]].core.as_ref().expect("it runs");
         let winner = stored(core);
@@ -70,14 +70,14 @@ pub(crate) fn removed_while_offline(run: &mut Run) {
     expect(run, Some('a'), "after it was created");
     run.world.power_off(away);
     run.world.run_for(Duration::from_secs(20));
-    let here = (away + 1) % run.n_hosts();
-    store(run, here, None);
+    let online = (away + 1) % run.n_hosts();
+    store(run, online, None);
     run.world.run_for(Duration::from_secs(2));
     run.world.power_on(away);
-    run.world.met.returns += 1;
+    run.world.fault_counts.returns += 1;
     run.world.run_for(Duration::from_secs(20));
     expect(run, None, "after the host is back");
-    store(run, here, Some('b'));
+    store(run, online, Some('b'));
     expect(run, Some('b'), "after it was created again");
 }
 
@@ -89,9 +89,9 @@ pub(crate) fn removed_host(run: &mut Run) {
     run.world.power_off(gone);
     run.world.run_for(Duration::from_secs(20));
     let id = run.world.hosts[gone].id.clone();
-    let here = (gone + 1) % run.n_hosts();
-    run.world.event(here, Event::Removed(id));
+    let online = (gone + 1) % run.n_hosts();
+    run.world.event(online, Event::Removed(id));
     expect(run, Some('a'), "after its host was removed");
-    store(run, here, Some('b'));
+    store(run, online, Some('b'));
     expect(run, Some('b'), "after it was changed");
 }

@@ -15,13 +15,13 @@ pub(crate) struct DenialLimiter(Mutex<(u64, BTreeMap<String, u32>)>);
 
 impl DenialLimiter {
     /// Returns true if another denial may be recorded.
-    pub(super) fn allow(&self, who: &str, now: WallSeconds) -> bool {
+    pub(super) fn allow(&self, actor: &str, now: WallSeconds) -> bool {
         // No code that can panic runs under the lock.
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if state.0 != now.0 / 60 {
             *state = (now.0 / 60, BTreeMap::new());
         }
-        let count = state.1.entry(who.to_owned()).or_default();
+        let count = state.1.entry(actor.to_owned()).or_default();
         *count = count.saturating_add(1);
         *count <= DENIALS_MAX
     }
@@ -34,8 +34,8 @@ mod tests {
     #[test]
     fn denials_are_rate_limited_per_principal() {
         let refusals = DenialLimiter::default();
-        let noted = |who: &str, at: u64| {
-            let tries = (0..100).filter(|_| refusals.allow(who, WallSeconds(at)));
+        let noted = |actor: &str, at: u64| {
+            let tries = (0..100).filter(|_| refusals.allow(actor, WallSeconds(at)));
             tries.count()
         };
         assert_eq!((noted("anna", 60), noted("ben", 61), noted("anna", 119)), (10, 10, 0));

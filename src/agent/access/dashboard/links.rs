@@ -23,7 +23,7 @@ const DAYS_MAX: u64 = 90;
 pub(super) async fn create(
     agent: &Agent,
     cluster: &Cluster,
-    asker: &Principal,
+    principal: &Principal,
     request: LinkRequest,
 ) -> Result<Link, ApiError> {
     let is_valid = |seconds| (1..=DAYS_MAX * 24 * 3600).contains(seconds);
@@ -31,8 +31,8 @@ pub(super) async fn create(
         let message = format!("a link or session must last between 1 second and {DAYS_MAX} days");
         return Err(ApiError::user(message));
     }
-    let (asker, now) = (asker.clone(), cluster.core.now().wall);
-    let drafted = cluster.core.query(move |core| draft(core, &asker, request, now)).await?;
+    let (principal, now) = (principal.clone(), cluster.core.now().wall);
+    let drafted = cluster.core.query(move |core| draft(core, &principal, request, now)).await?;
     let (slot, session, url) = drafted?;
     let name = stored::name(&slot);
     let is_free = move |state: &_| Session::at(state, &slot, now).is_none();
@@ -47,7 +47,7 @@ pub(super) async fn create(
 /// Returns a free slot, its content, and the URL.
 fn draft(
     core: &Core,
-    asker: &Principal,
+    principal: &Principal,
     request: LinkRequest,
     now: WallSeconds,
 ) -> Result<(String, Session, String), ApiError> {
@@ -57,7 +57,7 @@ fn draft(
             "run `muster dashboard enable` first, or open it on this machine with `muster dashboard`",
         )
     })?;
-    let (name, role, operators) = session_owner(core, asker, name, role)?;
+    let (name, role, operators) = session_owner(core, principal, name, role)?;
     let all = Session::all(core.state(), now);
     if all.values().filter(|session| session.name == name).count() >= SESSIONS_PER_USER_MAX {
         return Err(ApiError::user(format!(
@@ -78,7 +78,7 @@ fn draft(
     let session = Session {
         name,
         role,
-        invited_by: asker.by().who,
+        invited_by: principal.by().who,
         operators,
         epoch,
         host: id.clone(),
@@ -93,12 +93,12 @@ fn draft(
 /// Returns the name and role of the session, and the operators that it depends on.
 fn session_owner(
     core: &Core,
-    asker: &Principal,
+    principal: &Principal,
     name: Option<String>,
     role: Option<Role>,
 ) -> Result<(String, Role, Vec<HostId>), ApiError> {
     let known = core.state().operators();
-    let (own_name, own_role, own_id) = match asker {
+    let (own_name, own_role, own_id) = match principal {
         Principal::Local => ("local", Role::Operator, None),
         Principal::Operator(caller) if known.contains_key(&caller.id) => {
             (caller.name.as_str(), caller.role, Some(caller.id.clone()))

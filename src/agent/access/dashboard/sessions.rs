@@ -22,14 +22,14 @@ const BUFFER_SIZE: usize = 64 * 1024;
 pub(super) struct StoredSessions {
     agent: Agent,
     /// Limits requests of browsers separately, so that they cannot lock out the command line.
-    calls: OperatorServer,
+    server: OperatorServer,
 }
 
 impl StoredSessions {
     pub(super) fn new(agent: &Agent) -> Self {
         Self {
             agent: agent.clone(),
-            calls: OperatorServer::new(Arc::new(agent.clone()), &agent.supervisor),
+            server: OperatorServer::new(Arc::new(agent.clone()), &agent.supervisor),
         }
     }
 
@@ -88,7 +88,7 @@ impl Sessions for StoredSessions {
     async fn client(&self, token: &str, from: SocketAddr) -> Result<Option<Client>, ApiError> {
         Ok(self.find(token, true).await?.map(|session| {
             let caller = session.caller(from);
-            Client::elsewhere(Arc::new(InProcess { calls: self.calls.clone(), caller }))
+            Client::elsewhere(Arc::new(InProcess { server: self.server.clone(), caller }))
         }))
     }
 
@@ -103,7 +103,7 @@ impl Sessions for StoredSessions {
 /// Connects to the API of this agent.
 #[derive(Debug)]
 struct InProcess {
-    calls: OperatorServer,
+    server: OperatorServer,
     caller: Caller,
 }
 
@@ -115,7 +115,7 @@ impl Connect for InProcess {
 
     async fn connect(&self) -> Result<Box<dyn Duplex>, ClientError> {
         let (ours, theirs) = tokio::io::duplex(BUFFER_SIZE);
-        self.calls.answer(self.caller.clone(), theirs);
+        self.server.answer(self.caller.clone(), theirs);
         Ok(Box::new(ours))
     }
 

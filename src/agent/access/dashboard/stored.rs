@@ -64,12 +64,12 @@ fn host_of(slot: &str) -> HostId {
 pub(crate) async fn end_sessions(
     agent: &Agent,
     cluster: &Cluster,
-    person: &str,
+    user: &str,
 ) -> Result<Option<StoredChanged>, ApiError> {
     let now = cluster.core.now().wall;
     let sessions = cluster.core.query(move |core| Session::all(core.state(), now)).await?;
     let mut last = None;
-    for (slot, _) in sessions.iter().filter(|(_, session)| session.name == person) {
+    for (slot, _) in sessions.iter().filter(|(_, session)| session.name == user) {
         last = Some(agent.write_stored(cluster, name(slot), None::<&()>, |_| true).await?);
     }
     Ok(last)

@@ -18,15 +18,15 @@ const PORT_MIN: u16 = 1024;
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Claim {
     /// What it is, as in "members may not use …".
-    pub(super) what: String,
+    pub(super) description: String,
     /// Distinguishes claims with the same text that give different access. It is not shown, and may contain credentials.
     pub(super) detail: String,
     /// What the member can do instead.
     pub(super) hint: String,
 }
 
-pub(super) fn claim(what: String, hint: impl Into<String>) -> Claim {
-    Claim { what, detail: String::new(), hint: hint.into() }
+pub(super) fn claim(description: String, hint: impl Into<String>) -> Claim {
+    Claim { description, detail: String::new(), hint: hint.into() }
 }
 
 const OPERATOR_HINT: &str = "remove it, or ask an operator to deploy the app with it once";
@@ -54,7 +54,10 @@ impl<'s> Neighbors<'s> {
     }
 
     fn deployments(&self) -> impl Iterator<Item = &'s Deployment> {
-        self.running.iter().flat_map(|one| one.all_deployments()).map(|(_, one)| one)
+        self.running
+            .iter()
+            .flat_map(|revision| revision.all_deployments())
+            .map(|(_, deployment)| deployment)
     }
 
     /// Returns true if a name has this project's prefix, and no project with a longer prefix matches it. A template may
@@ -72,11 +75,11 @@ impl<'s> Neighbors<'s> {
 
     /// Returns true if a volume belongs to this project. Those of removed apps still belong to them.
     pub(super) fn owns_volume(&self, name: &str) -> bool {
-        let declared = self.running.iter().flat_map(|one| one.volumes.values());
+        let declared = self.running.iter().flat_map(|revision| revision.volumes.values());
         let declared = declared.filter(|spec| !spec.external).map(|spec| &spec.name);
         let plans = self.names.iter().filter_map(|other| self.state.plan(other));
         // Without the external ones, which an operator has lent to that app.
-        let lent = self.running.iter().flat_map(|one| one.volumes.values());
+        let lent = self.running.iter().flat_map(|revision| revision.volumes.values());
         let lent: Vec<&String> = lent.filter(|spec| spec.external).map(|spec| &spec.name).collect();
         let kept = plans.flat_map(|plan| plan.pins.keys()).filter(|name| !lent.contains(name));
         self.is_ours(name, '_') && !declared.chain(kept).any(|theirs| may_equal(name, theirs))
@@ -104,7 +107,7 @@ impl<'s> Neighbors<'s> {
                 .chain(self.site_claims(deployment))
                 .chain(request_claims(revision, deployment))
                 .chain(network_access_claims(revision, name, deployment))
-                .chain(deployment.containers().filter_map(|one| registry_claim(&one.image)))
+                .chain(deployment.containers().filter_map(|spec| registry_claim(&spec.image)))
                 .chain(device_claims(name, deployment))
         });
         let services = services.chain(volume_name_claims(revision));
@@ -128,7 +131,7 @@ impl<'s> Neighbors<'s> {
     }
 
     fn network_claims(&self, revision: &Revision) -> Vec<Claim> {
-        let theirs = self.running.iter().flat_map(|one| one.networks.values());
+        let theirs = self.running.iter().flat_map(|revision| revision.networks.values());
         let theirs: BTreeSet<&String> = theirs.map(|spec| &spec.name).collect();
         let declared = revision.networks.values().filter_map(|spec| {
             let name = &spec.name;
@@ -146,7 +149,8 @@ impl<'s> Neighbors<'s> {
                 (None, true) => None,
             }
         });
-        let joined = revision.all_deployments().flat_map(|(_, one)| one.networks.keys());
+        let joined =
+            revision.all_deployments().flat_map(|(_, deployment)| deployment.networks.keys());
         let unknown = joined.filter(|key| !revision.networks.contains_key(*key));
         let unknown =
             unknown.map(|key| claim(format!("the undeclared network `{key}`"), OPERATOR_HINT));
@@ -160,8 +164,8 @@ impl<'s> Neighbors<'s> {
     /// Containers, and the folders with their secrets, are named after the app and the service.
     fn name_claims(&self, service: &ServiceName, deployment: &Deployment) -> Vec<Claim> {
         let stem = format!("{}-{service}", self.app);
-        let mut theirs = self.running.iter().flat_map(|one| {
-            one.all_deployments().map(|(service, _)| format!("{}-{service}", one.app))
+        let mut theirs = self.running.iter().flat_map(|revision| {
+            revision.all_deployments().map(|(service, _)| format!("{}-{service}", revision.app))
         });
         let is_free = self.is_ours(&stem, '-') && !theirs.any(|theirs| theirs == stem);
         let what =
@@ -176,7 +180,8 @@ impl<'s> Neighbors<'s> {
 
     pub(super) fn container_name_claim(&self, name: &str) -> Option<Claim> {
         let has_prefix = self.names.iter().any(|other| name.starts_with(&format!("{other}-")));
-        let is_taken = self.deployments().any(|one| one.container_name.as_deref() == Some(name));
+        let is_taken =
+            self.deployments().any(|deployment| deployment.container_name.as_deref() == Some(name));
         let what = format!("the container name `{name}`, which belongs to another project");
         (is_taken || has_prefix && !self.is_ours(name, '-'))
             .then(|| claim(what, "choose another name"))
@@ -189,14 +194,20 @@ impl<'s> Neighbors<'s> {
                 format!("publish a port from {PORT_MIN} up, use `x-ingress`, or ask an operator");
             return Some(claim(format!("the privileged {name}"), hint));
         }
-        let is_taken = self.deployments().flat_map(|one| &one.ports).any(|one| one.collides(port));
+        let is_taken = self
+            .deployments()
+            .flat_map(|deployment| &deployment.ports)
+            .any(|one| one.collides(port));
         let what = format!("{name}, which another project publishes");
         is_taken.then(|| claim(what, "publish another port"))
     }
 
     fn site_claims(&self, deployment: &Deployment) -> Vec<Claim> {
         let plain = |host: &String| host.trim_end_matches('.').to_ascii_lowercase();
-        let theirs = self.deployments().flat_map(|one| &one.routes).flat_map(|route| &route.hosts);
+        let theirs = self
+            .deployments()
+            .flat_map(|deployment| &deployment.routes)
+            .flat_map(|route| &route.hosts);
         let theirs: BTreeSet<String> = theirs.map(plain).collect();
         let routes = deployment.routes.iter();
         let hosts = routes.flat_map(|route| route.hosts.iter().map(move |host| (route, host)));
@@ -305,7 +316,9 @@ fn network_access_claims(
     let servers =
         servers.map(|server| format!("the DNS server `{server}`, which only hosts reach"));
     let leader = match &deployment.joins {
-        Some(leader) => revision.deployments.get(leader).filter(|one| one.joins.is_none()),
+        Some(leader) => {
+            revision.deployments.get(leader).filter(|deployment| deployment.joins.is_none())
+        }
         None => Some(deployment),
     };
     let mode = leader.and_then(|leader| leader.container.network_mode.as_deref());
@@ -316,7 +329,9 @@ fn network_access_claims(
         Some("none") => is_probed.then_some("health checks without a network"),
         Some(_) => None,
         // Docker would attach it to its default bridge.
-        None => leader.is_none_or(|one| one.networks.is_empty()).then_some("Docker's own network"),
+        None => leader
+            .is_none_or(|deployment| deployment.networks.is_empty())
+            .then_some("Docker's own network"),
     };
     let network = network.map(|what| format!("{what} for service `{service}`"));
     servers.chain(network).map(|what| claim(what, OPERATOR_HINT)).collect()
@@ -334,7 +349,7 @@ pub(super) fn registry_claim(image: &str) -> Option<Claim> {
 fn device_claims(service: &ServiceName, deployment: &Deployment) -> Vec<Claim> {
     let requests = deployment.containers().flat_map(|container| &container.device_requests);
     let requests: Vec<String> =
-        requests.filter_map(|one| serde_json::to_string(one).ok()).collect();
+        requests.filter_map(|request| serde_json::to_string(request).ok()).collect();
     let generic = deployment.placement.resources.iter().map(|(kind, n)| format!("{n} `{kind}`"));
     let all: Vec<String> = requests.into_iter().chain(generic).collect();
     let what = format!("devices for service `{service}`: {}", all.join(", "));

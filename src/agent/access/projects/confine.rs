@@ -19,39 +19,40 @@ impl Cluster {
     /// Calls `check` with the member's name. Does nothing for other clients.
     pub(crate) async fn confine(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         check: impl FnOnce(&State, &str) -> Result<(), ApiError> + Send + 'static,
     ) -> Result<(), ApiError> {
-        let Some(name) = asker.member().map(str::to_owned) else { return Ok(()) };
+        let Some(name) = principal.member().map(str::to_owned) else { return Ok(()) };
         self.core.on_snapshot(move |core: &Core| check(core.state(), &name)).await?
     }
 }
 
-/// Returns why a member may not replace the revision `from` with `asked`.
+/// Returns why a member may not replace the revision `from` with `requested`.
 pub(crate) fn violations(
     state: &State,
-    asked: &Revision,
+    requested: &Revision,
     from: Option<&RevisionId>,
 ) -> Vec<Refusal> {
-    let current = from.and_then(|id| state.revision(&asked.app, id)).map(|current| &**current);
+    let current = from.and_then(|id| state.revision(&requested.app, id)).map(|current| &**current);
     let current = current.filter(|current| current.intent == Intent::Run);
-    let (locks, before) = (Locks::of(asked), current.map(Locks::of));
+    let (locks, before) = (Locks::of(requested), current.map(Locks::of));
     let mut refusals = Vec::new();
-    for (name, _) in asked.all_deployments() {
+    for (name, _) in requested.all_deployments() {
         let had = before.as_ref().map(|before| before.reasons(name)).unwrap_or_default();
         let now = locks.reasons(name);
         let added: Vec<&String> = now.iter().filter(|one| !had.contains(one)).collect();
-        let is_unchanged = || current.is_some_and(|old| locks::is_unchanged(name, old, asked));
+        let is_unchanged = || current.is_some_and(|old| locks::is_unchanged(name, old, requested));
         // An unchanged service may be locked for another reason, once the first one is removed.
         if now.is_empty() || !had.is_empty() && is_unchanged() {
             continue;
         }
-        for what in &added {
-            let message = format!("members may not deploy service `{name}` with {what}");
+        for reason in &added {
+            let message = format!("members may not deploy service `{name}` with {reason}");
             refusals.push(refusal(message, "remove it, or ask an operator to deploy the app"));
         }
-        if let Some(what) = now.first().filter(|_| added.is_empty()) {
-            let message = format!("members may not change service `{name}`, because it has {what}");
+        if let Some(reason) = now.first().filter(|_| added.is_empty()) {
+            let message =
+                format!("members may not change service `{name}`, because it has {reason}");
             refusals.push(refusal(message, "leave it as it is, or ask an operator"));
         }
     }
@@ -62,16 +63,16 @@ pub(crate) fn violations(
             refusals.push(refusal(message, "leave it as it is, or ask an operator"));
         }
     }
-    let neighbors = Neighbors::of(state, &asked.app);
+    let neighbors = Neighbors::of(state, &requested.app);
     let mut had = current.map(|current| neighbors.claims(current)).unwrap_or_default();
-    let mut claims = neighbors.claims(asked);
+    let mut claims = neighbors.claims(requested);
     // What a refused lock shares with other services would only distract.
     if refusals.is_empty() {
         had.extend(before.iter().flat_map(Locks::claims));
         claims.extend(locks.claims());
     }
     let new = claims.difference(&had);
-    refusals.extend(new.map(|claim| refusal(may_not_use(&claim.what), &claim.hint)));
+    refusals.extend(new.map(|claim| refusal(may_not_use(&claim.description), &claim.hint)));
     refusals.dedup();
     refusals
 }
@@ -84,9 +85,9 @@ fn refusal(message: String, hint: &str) -> Refusal {
     Refusal { message, hint: Some(hint.to_owned()), image: None }
 }
 
-fn locked(service: &ServiceName, what: &str) -> ApiError {
+fn locked(service: &ServiceName, reason: &str) -> ApiError {
     forbidden(format!(
-        "permission denied: members may not enter service `{service}`, because it has {what}"
+        "permission denied: members may not enter service `{service}`, because it has {reason}"
     ))
     .hint("ask an operator")
 }
@@ -111,7 +112,7 @@ pub(crate) fn check_console(
         of_services
             .chain(runs().flat_map(move |run| escapes::in_run(revision, &run.variant.extras)))
     });
-    found.next().map_or(Ok(()), |what| Err(locked(name, &what)))
+    found.next().map_or(Ok(()), |reason| Err(locked(name, &reason)))
 }
 
 /// Checks that a member may start a run.
@@ -122,23 +123,25 @@ pub(crate) fn check_console(
 pub(crate) fn check_run(
     state: &State,
     app: &AppName,
-    of: &ServiceName,
+    service: &ServiceName,
     variant: &Variant,
 ) -> Result<(), ApiError> {
     let Some(revision) = state.winner(app) else { return Ok(()) };
     let locks = Locks::of(revision);
-    if let Some(what) = locks.reasons(of).first().filter(|_| !variant.is_empty()) {
-        return Err(locked(of, what));
+    if let Some(description) = locks.reasons(service).first().filter(|_| !variant.is_empty()) {
+        return Err(locked(service, description));
     }
     let (extras, neighbors) = (&variant.extras, Neighbors::of(state, app));
     let escapes = escapes::in_run(revision, extras).into_iter();
-    let escapes = escapes.map(|what| claim(what, "remove the option"));
+    let escapes = escapes.map(|description| claim(description, "remove the option"));
     let ports = extras.ports.iter().filter_map(|port| neighbors.port_claim(port));
     let name = extras.name.as_deref().and_then(|name| neighbors.container_name_claim(name));
     let volumes = extras.mounts.iter().filter_map(|mount| locks.volume(mount));
     let registry = extras.image.as_deref().and_then(|image| new_registry(state, app, image));
     match escapes.chain(ports).chain(name).chain(volumes).chain(registry).next() {
-        Some(Claim { what, hint, detail: _ }) => Err(forbidden(may_not_use(&what)).hint(hint)),
+        Some(Claim { description, hint, detail: _ }) => {
+            Err(forbidden(may_not_use(&description)).hint(hint))
+        }
         None => Ok(()),
     }
 }
@@ -146,9 +149,9 @@ pub(crate) fn check_run(
 /// Returns the claim for the registry of an image, unless the app already has it.
 fn new_registry(state: &State, app: &AppName, image: &str) -> Option<Claim> {
     let deployments = current(state, app).into_iter().flat_map(Revision::all_deployments);
-    let mut had = deployments.flat_map(|(_, one)| one.containers());
+    let mut had = deployments.flat_map(|(_, deployment)| deployment.containers());
     registry_claim(image)
-        .filter(|new| had.all(|one| registry_claim(&one.image).as_ref() != Some(new)))
+        .filter(|new| had.all(|spec| registry_claim(&spec.image).as_ref() != Some(new)))
 }
 
 /// Checks that a member may create a volume.
@@ -187,10 +190,10 @@ fn may_replace(
 /// If that would change what another project or a locked service deploys next.
 pub(crate) fn check_pull(state: &State, member: &str, reference: &str) -> Result<(), ApiError> {
     let is_granted = |app: &AppName| new_registry(state, app, reference).is_none();
-    if let Some(Claim { what, hint, .. }) = registry_claim(reference)
+    if let Some(Claim { description, hint, .. }) = registry_claim(reference)
         && !roles_of(state, member).keys().any(is_granted)
     {
-        return Err(forbidden(may_not_use(&what)).hint(hint));
+        return Err(forbidden(may_not_use(&description)).hint(hint));
     }
     if may_replace(state, member, reference, |neighbors| !neighbors.uses_image(reference)) {
         return Ok(());

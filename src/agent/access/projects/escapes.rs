@@ -24,7 +24,7 @@ pub(super) fn in_run(revision: &Revision, extras: &Extras) -> Vec<String> {
 
 /// Returns the same for a service or job.
 pub(super) fn in_deployment(revision: &Revision, deployment: &Deployment) -> Vec<String> {
-    let containers = deployment.containers().flat_map(|one| in_container(revision, one));
+    let containers = deployment.containers().flat_map(|spec| in_container(revision, spec));
     let hooks = deployment.backup.before.iter().chain(&deployment.backup.after);
     let mut found: Vec<String> = containers.chain(privileged_hook(hooks)).collect();
     found.sort();

@@ -27,17 +27,17 @@ impl Agent {
         let quota = cluster.core.query(move |core| Quota::of(core.state(), &app)).await?;
         let Some(quota) = quota else { return Ok(Vec::new()) };
         if quota.limits.volume_size.is_some() {
-            let asked = revision.clone();
+            let requested = revision.clone();
             let adds_mounts = move |core: &Core| {
-                let (before, after) = costs(&core.view(), &asked);
+                let (before, after) = costs(&core.view(), &requested);
                 total(&after).volumes > total(&before).volumes
             };
             if cluster.core.on_snapshot(adds_mounts).await? {
                 self.measure_volumes_or_warn(cluster).await;
             }
         }
-        let asked = revision.clone();
-        cluster.core.on_snapshot(move |core| violations(&core.view(), &asked)).await
+        let requested = revision.clone();
+        cluster.core.on_snapshot(move |core| violations(&core.view(), &requested)).await
     }
 }
 
@@ -53,9 +53,9 @@ pub(super) fn current<'s>(state: &'s State, app: &AppName) -> Option<&'s Revisio
 }
 
 /// Returns the cost of each service before and after a change.
-fn costs(view: &ClusterView<'_>, asked: &Revision) -> (Costs, Costs) {
-    let before = current(view.state, &asked.app).map(|current| quota::wanted(view, current));
-    (before.unwrap_or_default(), quota::wanted(view, asked))
+fn costs(view: &ClusterView<'_>, requested: &Revision) -> (Costs, Costs) {
+    let before = current(view.state, &requested.app).map(|current| quota::wanted(view, current));
+    (before.unwrap_or_default(), quota::wanted(view, requested))
 }
 
 /// Returns the cost of one run of each job.
@@ -64,34 +64,35 @@ fn job_costs(revision: Option<&Revision>) -> Costs {
     jobs.map(|(name, job)| (name.clone(), Cost::of(&job.deployment, Size::default()))).collect()
 }
 
-fn violations(view: &ClusterView<'_>, asked: &Revision) -> Vec<Refusal> {
-    let app = &asked.app;
+fn violations(view: &ClusterView<'_>, requested: &Revision) -> Vec<Refusal> {
+    let app = &requested.app;
     let Some(quota) = Quota::of(view.state, app) else { return Vec::new() };
     let current = current(view.state, app);
-    let (before, after) = costs(view, asked);
-    let (jobs_before, jobs_after) = (job_costs(current), job_costs(Some(asked)));
+    let (before, after) = costs(view, requested);
+    let (jobs_before, jobs_after) = (job_costs(current), job_costs(Some(requested)));
     let is_unlimited = |excess: &Excess| matches!(excess, Excess::Unlimited(_));
     let mut refusals = Vec::new();
     for (name, cost) in &after {
         let excesses = quota.excesses(before.get(name).copied().unwrap_or_default(), *cost);
         let subject = format!("service `{name}`");
-        refusals.extend(excesses.filter(is_unlimited).map(|one| refusal(app, &subject, one)));
+        refusals.extend(excesses.filter(is_unlimited).map(|excess| refusal(app, &subject, excess)));
     }
     // Runs wait for room, but one that is larger than the limit would wait forever.
     for (name, cost) in &jobs_after {
         let before = jobs_before.get(name).copied().unwrap_or_default();
         let excesses = Quota { volume_size: None, ..quota }.excesses(before, *cost);
-        refusals.extend(excesses.map(|one| refusal(app, &format!("job `{name}`"), one)));
+        refusals.extend(excesses.map(|excess| refusal(app, &format!("job `{name}`"), excess)));
     }
-    let sums = quota.excesses(total(&before), total(&after)).filter(|one| !is_unlimited(one));
+    let sums = quota.excesses(total(&before), total(&after)).filter(|excess| !is_unlimited(excess));
     let n_ports = |revision| n_ports(view.state, revision, &[]);
     let counts = [
-        quota.above(ProjectResource::Ports, current.map_or(0, n_ports), n_ports(asked)),
-        quota.above(ProjectResource::Sites, current.map_or(0, n_sites), n_sites(asked)),
+        quota.above(ProjectResource::Ports, current.map_or(0, n_ports), n_ports(requested)),
+        quota.above(ProjectResource::Sites, current.map_or(0, n_sites), n_sites(requested)),
     ];
     let subject = format!("app `{app}`");
-    refusals
-        .extend(sums.chain(counts.into_iter().flatten()).map(|one| refusal(app, &subject, one)));
+    refusals.extend(
+        sums.chain(counts.into_iter().flatten()).map(|excess| refusal(app, &subject, excess)),
+    );
     refusals
 }
 

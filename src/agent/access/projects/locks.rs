@@ -25,7 +25,8 @@ pub(super) struct Locks<'r> {
 impl<'r> Locks<'r> {
     pub(super) fn of(revision: &'r Revision) -> Self {
         let own = revision.all_deployments();
-        let own = own.map(|(name, one)| (name, escapes::in_deployment(revision, one)));
+        let own =
+            own.map(|(name, deployment)| (name, escapes::in_deployment(revision, deployment)));
         let reasons = own.filter(|(_, reasons)| !reasons.is_empty()).collect();
         let mut locks = Self { revision, reasons };
         let mut waiting: Vec<&ServiceName> = locks.reasons.keys().copied().collect();
@@ -81,9 +82,12 @@ impl<'r> Locks<'r> {
 
     /// Returns the `forward_auth` hosts of locked services that no service of the app answers to.
     pub(super) fn outside_servers(&self) -> BTreeSet<(&'r ServiceName, String)> {
-        let all = self.locked().flat_map(|(name, one)| auth_hosts(one).map(move |at| (name, at)));
-        let is_ours =
-            |host: &str| self.locked().any(|(name, one)| self.answers_to(name, one, host));
+        let all = self
+            .locked()
+            .flat_map(|(name, deployment)| auth_hosts(deployment).map(move |at| (name, at)));
+        let is_ours = |host: &str| {
+            self.locked().any(|(name, deployment)| self.answers_to(name, deployment, host))
+        };
         all.filter(|(_, host)| !is_ours(host)).collect()
     }
 
@@ -100,10 +104,10 @@ impl<'r> Locks<'r> {
         claims
     }
 
-    fn claim(&self, what: &str, locked: &ServiceName, detail: String) -> Claim {
+    fn claim(&self, description: &str, locked: &ServiceName, detail: String) -> Claim {
         let reason = self.reasons(locked).first().map_or("", String::as_str);
-        let what = format!("{what} of service `{locked}`, which has {reason}");
-        Claim { what, detail, hint: "remove it, or ask an operator".to_owned() }
+        let description = format!("{description} of service `{locked}`, which has {reason}");
+        Claim { description, detail, hint: "remove it, or ask an operator".to_owned() }
     }
 
     /// Describes a mount of a volume that a locked service also mounts. Its files may decide what that service runs.
@@ -195,17 +199,25 @@ fn overlap(one: &str, other: &str) -> bool {
 
 /// Returns true if a service or job is the same in both revisions, with its networks and volumes, except for what
 /// `scale`, `restart`, `stop` and `rollout` change. Everything else is compared, so a new setting is locked.
-pub(super) fn is_unchanged(service: &ServiceName, current: &Revision, asked: &Revision) -> bool {
-    let (Some(old), Some(new)) = (current.deployment(service), asked.deployment(service)) else {
+pub(super) fn is_unchanged(
+    service: &ServiceName,
+    current: &Revision,
+    requested: &Revision,
+) -> bool {
+    let (Some(old), Some(new)) = (current.deployment(service), requested.deployment(service))
+    else {
         return false;
     };
     let job = |revision: &Revision| {
         revision.jobs.get(service).map(|job| Job { deployment: old.clone(), ..job.clone() })
     };
     *old == with_state_of(old, new.clone())
-        && job(current) == job(asked)
-        && old.volumes().into_iter().all(|key| current.volumes.get(key) == asked.volumes.get(key))
-        && old.networks.keys().all(|key| current.networks.get(key) == asked.networks.get(key))
+        && job(current) == job(requested)
+        && old
+            .volumes()
+            .into_iter()
+            .all(|key| current.volumes.get(key) == requested.volumes.get(key))
+        && old.networks.keys().all(|key| current.networks.get(key) == requested.networks.get(key))
 }
 
 /// Resets what members may change in `new` to its value in `old`.

@@ -10,18 +10,18 @@ use muster_logic::state::State;
 use muster_model::{Fact, HostId, RecordKey, WallSeconds};
 use muster_swarm::{Dependencies, IssuedToken, Purpose};
 
-/// Returns what a token that `asker` creates now depends on.
+/// Returns what a token that `principal` creates now depends on.
 ///
 /// # Errors
 ///
-/// If the asker's dashboard session has just ended.
+/// If the principal's dashboard session has just ended.
 pub(super) fn dependencies(
     state: &State,
-    asker: &Principal,
+    principal: &Principal,
     purpose: &Purpose,
     now: WallSeconds,
 ) -> Result<Dependencies, ApiError> {
-    let (operators, session) = match asker {
+    let (operators, session) = match principal {
         Principal::Local => (Vec::new(), None),
         Principal::Operator(caller) => match Session::hash_of(caller) {
             None => (vec![caller.id.clone()], None),
@@ -79,7 +79,9 @@ pub(crate) fn check_removals(
 fn removed_namesakes(state: &State, purpose: &Purpose) -> BTreeSet<HostId> {
     let Purpose::Operator(invitation) = purpose else { return BTreeSet::new() };
     let namesakes = state.facts().filter_map(|(_, key, fact)| match (key, fact) {
-        (RecordKey::Operator(id), Fact::Operator(one)) if one.name == invitation.name => Some(id),
+        (RecordKey::Operator(id), Fact::Operator(operator)) if operator.name == invitation.name => {
+            Some(id)
+        }
         (_, _) => None,
     });
     namesakes.filter(|id| state.is_removed(id)).cloned().collect()

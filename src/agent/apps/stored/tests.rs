@@ -127,12 +127,13 @@ fn contents_are_filled_in_unless_the_revision_has_them() {
 fn missing_object_is_reported_once_with_a_create_hint() {
     let mut revision = with_files(1, &[file("db", true, ""), file("site", false, "")]);
     let missing = fill(&state(), &mut revision);
-    let told: Vec<_> = missing.into_iter().map(|one| (one.message, one.hint.unwrap())).collect();
+    let messages: Vec<_> =
+        missing.into_iter().map(|refusal| (refusal.message, refusal.hint.unwrap())).collect();
     let expected = [
         ("the cluster has no config `site`", "run `muster configs create site FILE` to create it"),
         ("the cluster has no secret `db`", "run `muster secret create db FILE` to create it"),
     ];
-    assert_eq!(told, expected.map(|(message, hint)| (message.to_owned(), hint.to_owned())));
+    assert_eq!(messages, expected.map(|(message, hint)| (message.to_owned(), hint.to_owned())));
 }
 
 #[test]

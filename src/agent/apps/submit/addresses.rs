@@ -25,9 +25,9 @@ impl Agent {
         }
         let request = &calls::CheckAddresses(left.clone());
         let others = peers.iter().filter(|peer| **peer != cluster.host);
-        let ask = |peer| self.call(cluster, peer, request, RPC_TIMEOUT);
+        let query_host = |peer| self.call(cluster, peer, request, RPC_TIMEOUT);
         let mut is_known = true;
-        for answer in query_all(others, RPC_TIMEOUT, ask).await {
+        for answer in query_all(others, RPC_TIMEOUT, query_host).await {
             match answer {
                 Some(Ok(held)) => {
                     left.retain(|address| !held.contains(address));

@@ -11,13 +11,13 @@ use tokio::time::{Instant, timeout_at};
 pub(super) async fn query_all<H, T, F>(
     hosts: impl IntoIterator<Item = H>,
     limit: Duration,
-    ask: impl Fn(H) -> F,
+    query_host: impl Fn(H) -> F,
 ) -> Vec<Option<T>>
 where
     F: Future<Output = T>,
 {
     let deadline = Instant::now() + limit;
-    let answers = hosts.into_iter().map(|host| timeout_at(deadline, ask(host)));
+    let answers = hosts.into_iter().map(|host| timeout_at(deadline, query_host(host)));
     join_all(answers).await.into_iter().map(Result::ok).collect()
 }
 
@@ -28,13 +28,13 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn hanging_hosts_share_one_timeout_and_do_not_block_others() {
         const TIMEOUT: Duration = Duration::from_secs(3);
-        let began = Instant::now();
+        let start = Instant::now();
         // Response time of each host in seconds.
         let answers = query_all([9, 0, 60, 2, 9, 1], TIMEOUT, |seconds| async move {
             tokio::time::sleep(Duration::from_secs(seconds)).await;
             seconds
         });
         assert_eq!(answers.await, [None, Some(0), None, Some(2), None, Some(1)]);
-        assert_eq!(began.elapsed(), TIMEOUT);
+        assert_eq!(start.elapsed(), TIMEOUT);
     }
 }

@@ -14,7 +14,7 @@ pub(super) fn check(core: &Core, revision: &Revision) -> Vec<Refusal> {
     let pool = core.view().pool;
     let mut refusals = Vec::new();
     for (service, network, fixed) in all(revision) {
-        let whose = match pool.contains(&fixed) {
+        let ownership = match pool.contains(&fixed) {
             true => {
                 format!("in the pool `{pool}`, from which the cluster assigns addresses itself")
             }
@@ -25,7 +25,7 @@ pub(super) fn check(core: &Core, revision: &Revision) -> Vec<Refusal> {
         };
         refusals.push(Refusal {
             message: format!(
-                "service `{service}` cannot have the static address `{fixed}`, which is {whose}"
+                "service `{service}` cannot have the static address `{fixed}`, which is {ownership}"
             ),
             hint: Some("choose another address, or remove it from the Compose file".to_owned()),
             image: None,

@@ -10,8 +10,8 @@ use muster_model::{HANDOVER_COMMAND, Revision};
 /// # Errors
 ///
 /// For a member: the proxy that protected the sites is not theirs.
-pub(super) fn check_permitted(asker: &Principal) -> Result<(), ApiError> {
-    if asker.member().is_none() {
+pub(super) fn check_permitted(principal: &Principal) -> Result<(), ApiError> {
+    if principal.member().is_none() {
         return Ok(());
     }
     let message = format!("permission denied: only operators may run `muster {HANDOVER_COMMAND}`");

@@ -56,11 +56,11 @@ impl Agent {
             .try_collect()
             .await?;
         // Query all images in parallel, so that a hanging host costs its timeout only once.
-        let asked = missing.into_iter().flatten().map(|(image, policy, refusal)| async move {
-            let came = policy != PullPolicy::Always && self.is_on_peer(cluster, &image).await?;
-            Ok::<_, ApiError>((!came).then_some(refusal))
+        let checks = missing.into_iter().flatten().map(|(image, policy, refusal)| async move {
+            let on_peer = policy != PullPolicy::Always && self.is_on_peer(cluster, &image).await?;
+            Ok::<_, ApiError>((!on_peer).then_some(refusal))
         });
-        Ok(try_join_all(asked).await?.into_iter().flatten().collect())
+        Ok(try_join_all(checks).await?.into_iter().flatten().collect())
     }
 
     /// Returns why an image is unavailable, as far as this host knows.
@@ -80,7 +80,7 @@ impl Agent {
             (message, hint.to_owned())
         } else {
             let login = login(&cluster.core, image).await;
-            match self.lookups.get_or_fetch(&*self.engine, image, login.as_ref()).await {
+            match self.registry_cache.get_or_fetch(&*self.engine, image, login.as_ref()).await {
                 Ok(_) => return Ok(None),
                 Err(error) => not_in_registry(&error),
             }
@@ -125,14 +125,14 @@ impl Agent {
     /// Returns the platforms of an image from its registry, or else of the hosts that have it; empty if unknown.
     async fn platforms_of(&self, cluster: &Cluster, image: &str) -> BTreeSet<String> {
         let login = login(&cluster.core, image).await;
-        let registry = self.lookups.get_or_fetch(&*self.engine, image, login.as_ref());
+        let registry = self.registry_cache.get_or_fetch(&*self.engine, image, login.as_ref());
         let registry = tokio::time::timeout(RPC_TIMEOUT, registry).await;
         if let Ok(Ok(image)) = registry
             && !image.platforms.is_empty()
         {
             return image.platforms;
         }
-        let here =
+        let local =
             with_short_timeout(self.engine.image(image)).await.and_then(Result::ok).flatten();
         // An image that was built on several hosts exists for the platform of each of them.
         let others = cluster.core.query(|core| {
@@ -151,8 +151,8 @@ impl Agent {
                 let answer = self.call(cluster, &host, request, RPC_TIMEOUT).await;
                 matches!(answer, Ok(true)).then_some(platform)
             });
-        let there = join_all(others).await.into_iter().flatten();
-        here.into_iter().map(|image| image.platform).chain(there).collect()
+        let remote = join_all(others).await.into_iter().flatten();
+        local.into_iter().map(|image| image.platform).chain(remote).collect()
     }
 
     /// Returns true if another live host has received the image so recently that this one does not know it yet.
@@ -178,7 +178,7 @@ impl Agent {
         reference: &str,
     ) -> Result<Vec<String>, ApiError> {
         // This host may just have received it.
-        let here = self.has_image(reference).await;
+        let local = self.has_image(reference).await;
         let reference = normal_reference(reference);
         cluster
             .core
@@ -186,7 +186,7 @@ impl Agent {
                 let view = core.view();
                 let hosts = view.hosts.iter().filter(|&(id, host)| {
                     host.liveness == Liveness::Alive
-                        && (host.facts.images.contains(&reference) || (here && *id == core.me()))
+                        && (host.facts.images.contains(&reference) || (local && *id == core.me()))
                 });
                 hosts.map(|(_, host)| host.facts.name.clone()).collect()
             })

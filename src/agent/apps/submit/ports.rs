@@ -15,9 +15,13 @@ pub(super) fn without_sctp(
     view: &ClusterView<'_>,
     wanted: &BTreeSet<PublishedPort>,
 ) -> Vec<(PublishedPort, String)> {
-    let lacks = |host: &&HostView<'_>| host.liveness != Liveness::Dead && !host.facts.sctp;
-    let names: Vec<String> =
-        view.hosts.values().filter(lacks).map(|host| format!("`{}`", host.facts.name)).collect();
+    let lacks_sctp = |host: &&HostView<'_>| host.liveness != Liveness::Dead && !host.facts.sctp;
+    let names: Vec<String> = view
+        .hosts
+        .values()
+        .filter(lacks_sctp)
+        .map(|host| format!("`{}`", host.facts.name))
+        .collect();
     let needs = wanted.iter().filter(|port| port.protocol == Protocol::Sctp && !names.is_empty());
     needs.map(|port| (port.clone(), names.join(", "))).collect()
 }
@@ -107,12 +111,12 @@ mod tests {
         let wanted = BTreeSet::from([port(Protocol::Tcp), port(Protocol::Sctp)]);
         let mut cluster = Cluster::new(3);
         cluster.change(1, |facts| facts.sctp = true);
-        let lacking = |cluster: &Cluster| cluster.look(|view| without_sctp(view, &wanted));
+        let unsupported = |cluster: &Cluster| cluster.look(|view| without_sctp(view, &wanted));
         let expected = "`name2`, `name3`".to_owned();
-        assert_eq!(lacking(&cluster), [(port(Protocol::Sctp), expected)]);
+        assert_eq!(unsupported(&cluster), [(port(Protocol::Sctp), expected)]);
         cluster.liveness.insert(muster_logic::testing::host(3), Liveness::Dead);
-        assert_eq!(lacking(&cluster)[0].1, "`name2`");
+        assert_eq!(unsupported(&cluster)[0].1, "`name2`");
         cluster.change(2, |facts| facts.sctp = true);
-        assert_eq!(lacking(&cluster), []);
+        assert_eq!(unsupported(&cluster), []);
     }
 }

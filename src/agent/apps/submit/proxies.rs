@@ -36,11 +36,11 @@ impl Agent {
             Some(_) | None => live_members(core),
         });
         let has_proxy = async |host: HostId| {
-            let has = match host == cluster.host {
+            let found = match host == cluster.host {
                 true => cluster.has_proxy().await,
                 false => self.call(cluster, &host, &calls::CheckProxy, RPC_TIMEOUT).await.ok()?,
             };
-            Some((host, has))
+            Some((host, found))
         };
         let answers = query_all(hosts.await?, RPC_TIMEOUT, has_proxy).await;
         for (host, has_proxy) in answers.into_iter().flatten().flatten() {

@@ -30,20 +30,20 @@ impl Agent {
         app: AppName,
         wanted: BTreeSet<PublishedPort>,
     ) -> Result<Vec<Refusal>, ApiError> {
-        let asked = wanted.clone();
-        let (lacking, others, ours, peers) = cluster
+        let requested = wanted.clone();
+        let (unsupported, others, ours, peers) = cluster
             .core
             .on_snapshot(move |core| {
-                let lacking = without_sctp(&core.view(), &asked);
+                let unsupported = without_sctp(&core.view(), &requested);
                 (
-                    lacking,
-                    port_conflicts(core, &app, &asked),
+                    unsupported,
+                    port_conflicts(core, &app, &requested),
                     ports_of(core, &app),
                     live_members(core),
                 )
             })
             .await?;
-        let lacking = lacking.into_iter().map(|(port, hosts)| {
+        let unsupported = unsupported.into_iter().map(|(port, hosts)| {
             Refusal {
             message: format!(
                 "cannot publish port {}/sctp: the kernel on host {hosts} does not support SCTP",
@@ -56,7 +56,7 @@ impl Agent {
             image: None,
         }
         });
-        let mut refusals: Vec<Refusal> = lacking
+        let mut refusals: Vec<Refusal> = unsupported
             .chain(others.into_iter().map(|(port, owner)| Refusal {
                 message: format!(
                     "port {}/{} is already published by app `{owner}`",
@@ -73,9 +73,9 @@ impl Agent {
         if new.is_empty() || !refusals.is_empty() {
             return Ok(refusals);
         }
-        let ask = |host| self.ports_in_use_on(cluster, host, &new);
+        let query_host = |host| self.ports_in_use_on(cluster, host, &new);
         let addresses = self.unknown_addresses(cluster, &peers, &new);
-        let (unheld, taken) = tokio::join!(addresses, query_all(&peers, RPC_TIMEOUT, ask));
+        let (unheld, taken) = tokio::join!(addresses, query_all(&peers, RPC_TIMEOUT, query_host));
         refusals.extend(unheld.into_iter().map(unknown_address));
         let n_peers = peers.len();
         let names = cluster.core.query(move |core| {

@@ -20,13 +20,13 @@ impl Agent {
         &self,
         cluster: &Cluster,
         app: &AppName,
-        of: &ServiceName,
+        service: &ServiceName,
         extras: &Extras,
     ) -> Result<(), ApiError> {
-        let (name, of, extras) = (app.clone(), of.clone(), extras.clone());
+        let (name, service, extras) = (app.clone(), service.clone(), extras.clone());
         let found = cluster.core.query(move |core| {
             let revision = core.state().winner(&name);
-            let ports = revision.map(|revision| run_ports(revision, &of, &extras));
+            let ports = revision.map(|revision| run_ports(revision, &service, &extras));
             let wanted: BTreeSet<PublishedPort> = ports.into_iter().flatten().collect();
             let user = user_of(core, &name, &wanted);
             (wanted, user)
@@ -58,8 +58,9 @@ fn user_of(
         wanted.iter().find(|wanted| ports.iter().any(|port| wanted.collides(port))).cloned()
     };
     let revision = core.state().winner(app)?;
-    let mut services = revision.deployments.iter().filter(|(_, one)| one.held.is_none());
-    let service = services.find_map(|(name, one)| Some((clash(&one.ports)?, name)));
+    let mut services =
+        revision.deployments.iter().filter(|(_, deployment)| deployment.held.is_none());
+    let service = services.find_map(|(name, deployment)| Some((clash(&deployment.ports)?, name)));
     if let Some((port, name)) = service {
         return Some((port, format!("service `{name}`")));
     }

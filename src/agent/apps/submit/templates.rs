@@ -35,14 +35,17 @@ mod tests {
         db.container.templates =
             Some(Templates { service: "db".into(), slot: None, labels: Default::default() });
         let numbered = revision(1, &[("db", db)]);
-        let said = |cluster: &Cluster, revision: &Revision| {
+        let refusal_message = |cluster: &Cluster, revision: &Revision| {
             cluster.look(|view| check(view, revision)).map(|refusal| refusal.message)
         };
-        assert_eq!(said(&cluster, &numbered), None);
+        assert_eq!(refusal_message(&cluster, &numbered), None);
         cluster.change(2, |facts| facts.templates = false);
-        assert!(said(&cluster, &numbered).is_some_and(|message| message.contains("host `name2`")));
-        assert_eq!(said(&cluster, &plain), None);
+        assert!(
+            refusal_message(&cluster, &numbered)
+                .is_some_and(|message| message.contains("host `name2`"))
+        );
+        assert_eq!(refusal_message(&cluster, &plain), None);
         cluster.kill(2);
-        assert_eq!(said(&cluster, &numbered), None);
+        assert_eq!(refusal_message(&cluster, &numbered), None);
     }
 }

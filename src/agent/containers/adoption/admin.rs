@@ -20,17 +20,17 @@ use muster_model::{
 impl ComposeProjects for Agent {
     async fn compose_containers(&self) -> Result<Vec<ComposeContainer>, ApiError> {
         let all = self.engine.compose_containers().await.map_err(failed)?;
-        Ok(all.into_iter().filter(|one| !one.name.ends_with(RETIRED_SUFFIX)).collect())
+        Ok(all.into_iter().filter(|container| !container.name.ends_with(RETIRED_SUFFIX)).collect())
     }
 
     async fn adopt(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         request: AdoptProject,
     ) -> Result<AdoptedImages, ApiError> {
         let what = format!("adopt {}", request.project);
         let result = self.begin_adoption(request).await;
-        self.audited(asker, what, result).await
+        self.audited(principal, what, result).await
     }
 
     async fn adoption(&self, app: &AppName) -> Result<Option<AdoptionStage>, ApiError> {
@@ -39,12 +39,12 @@ impl ComposeProjects for Agent {
 
     async fn remove_adopted(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         app: &AppName,
     ) -> Result<Vec<String>, ApiError> {
         let result = self.remove_retired(app).await;
         let what = format!("adopt --clean {app}");
-        self.audited(asker, what, result).await
+        self.audited(principal, what, result).await
     }
 }
 
@@ -52,15 +52,16 @@ impl Agent {
     async fn begin_adoption(&self, request: AdoptProject) -> Result<AdoptedImages, ApiError> {
         let AdoptProject { project, services, seconds } = request;
         let (cluster, name) = (self.cluster()?, project.clone());
-        let look = move |core: &Core| {
+        let query = move |core: &Core| {
             core.state().winner(&name).is_some_and(|winner| winner.intent == Intent::Run)
         };
-        if cluster.core.query(look).await? {
+        if cluster.core.query(query).await? {
             return Err(ApiError::user(format!("app `{project}` is already in the cluster")));
         }
         let mut containers = self.compose_containers().await?;
-        containers.retain(|one| {
-            one.project == project.as_str() && services.contains(&ServiceName::new(&one.service))
+        containers.retain(|container| {
+            container.project == project.as_str()
+                && services.contains(&ServiceName::new(&container.service))
         });
         if containers.is_empty() {
             let message =
@@ -83,11 +84,11 @@ impl Agent {
         }
         let all = self.engine.compose_containers().await.map_err(failed)?.into_iter();
         let mut names = Vec::new();
-        for one in
-            all.filter(|one| one.project == app.as_str() && one.name.ends_with(RETIRED_SUFFIX))
-        {
-            self.engine.alter(&one.id, &Alteration::Remove).await.map_err(failed)?;
-            names.push(one.name);
+        for container in all.filter(|container| {
+            container.project == app.as_str() && container.name.ends_with(RETIRED_SUFFIX)
+        }) {
+            self.engine.alter(&container.id, &Alteration::Remove).await.map_err(failed)?;
+            names.push(container.name);
         }
         Ok(names)
     }
@@ -100,7 +101,7 @@ impl Adoptions {
         let add = move |all: &mut super::AdoptionMap| {
             let is_busy = all.get(&name).is_some_and(|old| {
                 let is_over = matches!(old.stage, AdoptionStage::Returned(_));
-                !is_over && old.containers.iter().any(|one| one.taken)
+                !is_over && old.containers.iter().any(|predecessor| predecessor.taken)
             });
             if !is_busy {
                 all.insert(name, adoption);
@@ -131,15 +132,16 @@ async fn images(
     containers: &[ComposeContainer],
 ) -> Result<BTreeMap<ServiceName, String>, EngineError> {
     let mut images = BTreeMap::new();
-    for one in containers.iter().filter(|one| one.running) {
-        let known = engine.image(&one.image).await?.filter(|known| known.id == one.image_id);
-        let mut reference = one.image.clone();
-        let id = one.image_id.trim_start_matches("sha256:");
+    for container in containers.iter().filter(|container| container.running) {
+        let known =
+            engine.image(&container.image).await?.filter(|known| known.id == container.image_id);
+        let mut reference = container.image.clone();
+        let id = container.image_id.trim_start_matches("sha256:");
         if known.is_none() || reference.contains(id) {
-            reference = format!("{}-{}:running-{id:.12}", one.project, one.service);
-            engine.tag(&one.image_id, &reference).await?;
+            reference = format!("{}-{}:running-{id:.12}", container.project, container.service);
+            engine.tag(&container.image_id, &reference).await?;
         }
-        images.insert(ServiceName::new(&one.service), reference);
+        images.insert(ServiceName::new(&container.service), reference);
     }
     Ok(images)
 }

@@ -53,7 +53,7 @@ impl Fixture {
     fn check(&self, expected: (bool, bool)) {
         let old = self.engine.with(|host| host.compose_containers()).unwrap().remove(0);
         let new = self.engine.with(|host| host.containers()).unwrap();
-        let is_new = new.iter().any(|one| one.state == ContainerState::Running);
+        let is_new = new.iter().any(|container| container.state == ContainerState::Running);
         assert_eq!((old.running, is_new), expected);
     }
 }
@@ -133,8 +133,8 @@ async fn data_needed_for_rollback_is_not_removed() {
     let shop = Fixture::new().await;
     let volumes = BTreeMap::from([("new".to_owned(), "old".to_owned())]);
     let mark = move |all: &mut AdoptionMap| {
-        let one = all.get_mut(&"a".into()).unwrap();
-        one.containers[0].volumes = volumes;
+        let adoption = all.get_mut(&"a".into()).unwrap();
+        adoption.containers[0].volumes = volumes;
     };
     shop.adoptions.check_removal("new").unwrap();
     shop.adoptions.update(mark).await.unwrap();

@@ -17,15 +17,15 @@ fn tree(files: &[(&str, &str)]) -> TempDir {
 }
 
 fn two_nvidia() -> TempDir {
-    let about = |minor: u32| {
+    let info = |minor: u32| {
         format!(
             "Model: \t\t Tesla T4\nIRQ:   \t\t 35\nGPU UUID: \t GPU-{minor}f8b\n\
              Bus Location: \t 0000:0{minor}:00.0\nDevice Minor: \t {minor}\n"
         )
     };
     tree(&[
-        ("proc/driver/nvidia/gpus/0000:01:00.0/information", &about(1)),
-        ("proc/driver/nvidia/gpus/0000:00:00.0/information", &about(0)),
+        ("proc/driver/nvidia/gpus/0000:01:00.0/information", &info(1)),
+        ("proc/driver/nvidia/gpus/0000:00:00.0/information", &info(0)),
         ("dev/nvidia0", ""),
         ("dev/nvidia1", ""),
         ("dev/nvidiactl", ""),
@@ -61,9 +61,9 @@ fn nvidia_gpus_are_found_if_docker_can_assign_them() {
     for word in ["GPU-1f8b", "1", "0000:01:00.0"] {
         assert!(found[1].is_called(word) && !found[0].is_called(word), "{word}");
     }
-    let asked = docker_request(&found);
+    let request = docker_request(&found);
     assert_eq!(
-        asked["DeviceRequests"],
+        request["DeviceRequests"],
         serde_json::json!([{
             "Driver": "nvidia",
             "DeviceIDs": ["GPU-0f8b", "GPU-1f8b"],
@@ -117,8 +117,8 @@ fn cdi_is_used_if_docker_supports_it() {
             "DeviceIDs": ["nvidia.com/gpu=0", "nvidia.com/gpu=GPU-1f8b", "acme.com/nic=port0"],
         }])
     );
-    let told = ["nvidia.com/gpu=1".to_owned()].into();
-    let offers = Offers { cdi_devices: told, ..Offers::default() };
+    let names = ["nvidia.com/gpu=1".to_owned()].into();
+    let offers = Offers { cdi_devices: names, ..Offers::default() };
     assert_eq!(ids(&find(root.path(), &offers)), ["GPU-1f8b"], "what Docker found counts");
 }
 
@@ -145,14 +145,14 @@ fn other_gpus_are_assigned_by_device_node() {
             "PathOnHost": path, "PathInContainer": path, "CgroupPermissions": "rwm"
         })
     };
-    let asked = docker_request(&found[..1]);
+    let request = docker_request(&found[..1]);
     let nodes = ["/dev/dri/renderD128", "/dev/dri/card1", "/dev/kfd"].map(node);
-    assert_eq!(asked["Devices"], Value::from(nodes.to_vec()));
-    assert_eq!(asked["DeviceRequests"], Value::Null);
+    assert_eq!(request["Devices"], Value::from(nodes.to_vec()));
+    assert_eq!(request["DeviceRequests"], Value::Null);
     // The nodes belong to the user who runs this test.
     let group = fs::metadata(root.path()).unwrap().gid();
     let groups = if group == 0 { Value::Null } else { serde_json::json!([group.to_string()]) };
-    assert_eq!(asked["GroupAdd"], groups);
+    assert_eq!(request["GroupAdd"], groups);
 }
 
 #[test]

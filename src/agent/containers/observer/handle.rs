@@ -9,13 +9,13 @@ const QUEUE_SIZE: usize = 256;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum RefreshScope {
     /// Containers, networks and volumes.
-    Usual,
+    Basic,
     /// Also the list of images, which the daemon returns slowly.
     Images,
     /// Also the host itself, with the ports that other programs use.
     Host,
     /// Also the disk space, because something did not fit.
-    Room,
+    DiskSpace,
     /// Also that the machine is shutting down.
     Shutdown,
 }
@@ -23,7 +23,7 @@ pub(super) enum RefreshScope {
 /// A request that waits for an observation.
 #[derive(Debug)]
 pub(super) struct Request {
-    pub(super) what: RefreshScope,
+    pub(super) scope: RefreshScope,
     pub(super) reply: oneshot::Sender<()>,
 }
 
@@ -41,7 +41,7 @@ impl ObserverHandle {
 
     /// Returns once the core has received the current containers, networks and volumes.
     pub(crate) async fn observe(&self) {
-        self.request(RefreshScope::Usual).await;
+        self.request(RefreshScope::Basic).await;
     }
 
     /// Returns once the core has received the current facts about this host.
@@ -51,7 +51,7 @@ impl ObserverHandle {
 
     /// Like [`Self::refresh`], after the engine's disk ran out of space: the core learns that it is full.
     pub(crate) async fn report_disk_full(&self) {
-        self.request(RefreshScope::Room).await;
+        self.request(RefreshScope::DiskSpace).await;
     }
 
     /// Returns once the core knows that this machine is shutting down.
@@ -59,9 +59,9 @@ impl ObserverHandle {
         self.request(RefreshScope::Shutdown).await;
     }
 
-    async fn request(&self, what: RefreshScope) {
+    async fn request(&self, scope: RefreshScope) {
         let (reply, done) = oneshot::channel();
-        if self.requests.send(Request { what, reply }).await.is_ok() {
+        if self.requests.send(Request { scope, reply }).await.is_ok() {
             // The observer only stops with the agent.
             let _ = done.await;
         }

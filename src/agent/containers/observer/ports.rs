@@ -14,9 +14,9 @@ pub(super) async fn in_use(core: &CoreHandle, adoptions: &Adoptions) -> BTreeSet
     let Ok(mut wanted) = core.query(host_ports).await else { return BTreeSet::new() };
     // Even without sites: the first plan of an app depends on whether there is a reverse proxy.
     wanted.extend(WEB_PORTS.map(web_port));
-    let looked =
+    let conflicts =
         tokio::task::spawn_blocking(move || muster_network::conflicting_ports(&wanted)).await;
-    let mut taken = looked.unwrap_or_default();
+    let mut taken = conflicts.unwrap_or_default();
     taken.retain(|port| !adoptions.publishes(*port));
     taken
 }

@@ -21,10 +21,10 @@ async fn server(answer: &'static [u8]) -> u16 {
         loop {
             let (mut stream, _) = listener.accept().await.unwrap();
             tokio::spawn(async move {
-                let mut asked = [0; 512];
-                let _ = stream.read(&mut asked).await;
+                let mut request = [0; 512];
+                let _ = stream.read(&mut request).await;
                 if answer.is_empty() {
-                    let _ = stream.read(&mut asked).await;
+                    let _ = stream.read(&mut request).await;
                 }
                 let _ = stream.write_all(answer).await;
             });
@@ -44,8 +44,8 @@ fn get(port: u16) -> ProbeAction {
     ProbeAction::Http { port, path, tls: false, status, headers: BTreeMap::new() }
 }
 
-async fn run_probe(ask: ProbeAction, millis: u64) -> ProbeResult {
-    Prober::new(Arc::new(FakeEngine::default())).check(probe(ask, millis)).await
+async fn run_probe(action: ProbeAction, millis: u64) -> ProbeResult {
+    Prober::new(Arc::new(FakeEngine::default())).check(probe(action, millis)).await
 }
 
 fn describe(answer: ProbeResult) -> String {
@@ -70,8 +70,8 @@ async fn http_probe_checks_the_status_code() {
     ];
     for (bytes, expected) in cases {
         let port = server(bytes).await;
-        let about = format!("GET /healthz on port {port}: {expected}");
-        let expected = if expected == "good" { "good" } else { &about };
+        let message = format!("GET /healthz on port {port}: {expected}");
+        let expected = if expected == "good" { "good" } else { &message };
         assert_eq!(describe(run_probe(get(port), 5_000).await), expected);
     }
 }
@@ -101,16 +101,16 @@ async fn tcp_probe_only_needs_a_connection() {
 #[tokio::test(start_paused = true)]
 async fn exec_probe_checks_the_exit_code_and_times_out() {
     let engine = FakeEngine::default();
-    let words = |text: &str| vec![text.to_owned()];
+    let command = |text: &str| vec![text.to_owned()];
     let mut image = FakeImage::new(Behaviour::default());
     let bad = FakeExec { code: 2, output: "no\nreally not\n".to_owned(), ..FakeExec::default() };
     let slow = FakeExec { takes: Duration::from_secs(9), ..FakeExec::default() };
-    image.execs = vec![(words("bad"), bad), (words("slow"), slow)];
+    image.execs = vec![(command("bad"), bad), (command("slow"), slow)];
     engine.with(|host| host.add_image("web:1", image));
     let id = engine.run(&web()).await.unwrap();
     let prober = Prober::new(Arc::new(engine.clone()));
     let run = async |word: &str, container: &str| {
-        let probe = probe(ProbeAction::Exec { command: words(word) }, 1_000);
+        let probe = probe(ProbeAction::Exec { command: command(word) }, 1_000);
         describe(prober.check(Probe { container: container.to_owned(), ..probe }).await)
     };
     assert_eq!(run("good", &id).await, "good");
@@ -125,18 +125,18 @@ async fn exec_probe_checks_the_exit_code_and_times_out() {
 async fn hanging_probes_do_not_delay_others() {
     const N_HANGING: usize = 100;
     let engine = FakeEngine::default();
-    let words = |text: &str| vec![text.to_owned()];
+    let command = |text: &str| vec![text.to_owned()];
     let mut image = FakeImage::new(Behaviour::default());
     let hangs = FakeExec { takes: Duration::MAX, ..FakeExec::default() };
-    image.execs = vec![(words("hangs"), hangs)];
+    image.execs = vec![(command("hangs"), hangs)];
     engine.with(|host| host.add_image("web:1", image));
     let container = engine.run(&web()).await.unwrap();
     let prober = Prober::new(Arc::new(engine.clone()));
     let run = async |word: &str| {
-        let probe = probe(ProbeAction::Exec { command: words(word) }, 30_000);
-        let began = tokio::time::Instant::now();
+        let probe = probe(ProbeAction::Exec { command: command(word) }, 30_000);
+        let start = tokio::time::Instant::now();
         let answer = prober.check(Probe { container: container.clone(), ..probe }).await;
-        (describe(answer), began.elapsed())
+        (describe(answer), start.elapsed())
     };
     let hanging = join_all((0..N_HANGING).map(|_| run("hangs")));
     let (hanging, good) = tokio::join!(hanging, run("good"));
@@ -163,16 +163,16 @@ async fn hanging_tls_probes_do_not_delay_others() {
         ended = hanging.next() => panic!("one that hangs ended first: {ended:?}"),
         answer = prober.check(probe(with_tls(foreign), 60_000)) => answer,
     };
-    let about = format!("GET /healthz on port {foreign}: ");
-    assert!(describe(answer).starts_with(&about));
+    let message = format!("GET /healthz on port {foreign}: ");
+    assert!(describe(answer).starts_with(&message));
 }
 
 #[tokio::test]
 async fn container_without_address_is_not_probed_on_the_host() {
     let port = server(b"HTTP/1.1 200 OK\r\n\r\n").await;
     let prober = Prober::new(Arc::new(FakeEngine::default()));
-    for ask in [get(port), ProbeAction::Tcp { port }] {
-        let answer = prober.check(Probe { address: None, ..probe(ask, 5_000) }).await;
+    for action in [get(port), ProbeAction::Tcp { port }] {
+        let answer = prober.check(Probe { address: None, ..probe(action, 5_000) }).await;
         assert_eq!(describe(answer), "the container has no address");
     }
 }

@@ -96,7 +96,10 @@ fn peer(view: &ClusterView<'_>, has_ingress: bool) -> Option<Peer> {
             let ports = deployment.ports.iter().filter(|port| {
                 (port.protocol, port.mode, port.host_ip) == (Protocol::Tcp, PortMode::Ingress, None)
             });
-            if plan.copies_of(service).any(|one| view.status(one).is_some_and(|s| s.ready)) {
+            if plan
+                .copies_of(service)
+                .any(|assignment| view.status(assignment).is_some_and(|s| s.ready))
+            {
                 published.extend(ports.map(|port| port.published).take(PORTS_MAX));
             }
         }

@@ -21,13 +21,14 @@ impl ReservedSubnets {
         host: &HostId,
         used: &BTreeSet<Ipv4Net>,
     ) -> Option<Ipv4Net> {
-        let mut given = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        given.retain(|_, subnet| !used.contains(subnet));
-        let others = given.iter().filter(|(other, _)| *other != host).map(|(_, subnet)| *subnet);
+        let mut allocated = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        allocated.retain(|_, subnet| !used.contains(subnet));
+        let others =
+            allocated.iter().filter(|(other, _)| *other != host).map(|(_, subnet)| *subnet);
         let used = used.iter().copied().chain(others).collect();
         let members: Vec<&HostId> = members.iter().collect();
         let subnet = subnet_from(giver, &members, pool, host, &used)?;
-        given.insert(host.clone(), subnet);
+        allocated.insert(host.clone(), subnet);
         Some(subnet)
     }
 }

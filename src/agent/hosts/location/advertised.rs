@@ -25,7 +25,7 @@ const RESOLVED_MAX: usize = 4;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Advertised {
     /// The current address of the first entry.
-    pub(crate) main: Option<SocketAddr>,
+    pub(crate) primary: Option<SocketAddr>,
     /// All entries, each with a port.
     pub(crate) all: Vec<String>,
 }
@@ -47,15 +47,15 @@ pub(crate) async fn check(
         return Err(ApiError::user(format!("more than {ADVERTISED_MAX} addresses to advertise"))
             .hint("leave out the addresses of this host's own devices; muster finds them itself"));
     }
-    let mut main = None;
+    let mut primary = None;
     for entry in &all {
         let found = resolve(entry).await.first().copied().ok_or_else(|| {
             ApiError::user(format!("cannot resolve `{entry}`"))
                 .hint("create the DNS record first, or advertise an IP address")
         })?;
-        main.get_or_insert(found);
+        primary.get_or_insert(found);
     }
-    Ok(Advertised { main, all })
+    Ok(Advertised { primary, all })
 }
 
 fn with_port(text: &str, default: u16) -> Result<String, ApiError> {

@@ -47,10 +47,10 @@ pub(super) async fn run(cluster: Arc<Cluster>, listen: SocketAddr) {
 /// Announces a mapping and renews it, until that fails or this host moves.
 async fn maintain_mapping(cluster: &Cluster, mut mapping: PortMapping) {
     let mut addresses = cluster.addresses.subscribe();
-    let place = addresses.borrow().default;
+    let current = addresses.borrow().default;
     loop {
         cluster.addresses.send_modify(|known| known.mapped = Some(mapping.port()));
-        let moved = async { drop(addresses.wait_for(|known| known.default != place).await) };
+        let moved = async { drop(addresses.wait_for(|known| known.default != current).await) };
         if tokio::time::timeout(mapping.renew_after(), moved).await.is_ok() {
             break;
         }

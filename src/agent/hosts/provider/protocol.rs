@@ -65,8 +65,8 @@ struct Response {
 }
 
 /// Returns the key that identifies a machine to the provider.
-fn key(cluster: &str, ask: &ProviderRequest) -> Option<String> {
-    match (ask.machine, &ask.host) {
+fn key(cluster: &str, request: &ProviderRequest) -> Option<String> {
+    match (request.machine, &request.host) {
         (Some(machine), _) => Some(format!("{cluster}-{machine}")),
         (None, Some((host, _))) => Some(format!("{cluster}-host-{host}")),
         (None, None) => None,
@@ -74,28 +74,28 @@ fn key(cluster: &str, ask: &ProviderRequest) -> Option<String> {
 }
 
 /// Returns the request as a line of JSON.
-pub(super) fn request(cluster: &str, ask: &ProviderRequest, token: Option<&str>) -> String {
-    let verb = match ask.verb {
+pub(super) fn request(cluster: &str, call: &ProviderRequest, token: Option<&str>) -> String {
+    let verb = match call.verb {
         Verb::Add => "add",
         Verb::Remove => "remove",
         Verb::List => "list",
     };
-    let need = ask.need.as_ref();
+    let need = call.need.as_ref();
     let join = token.map(|token| {
-        let asked = need.into_iter().flat_map(|need| &need.labels);
+        let required = need.into_iter().flat_map(|need| &need.labels);
         let mut labels: BTreeMap<&str, String> =
-            asked.map(|(key, value)| (key.as_str(), value.clone())).collect();
-        let machine = ask.machine.unwrap_or_default();
+            required.map(|(key, value)| (key.as_str(), value.clone())).collect();
+        let machine = call.machine.unwrap_or_default();
         labels.insert(PROVIDER_LABEL, machine.to_string());
-        JoinInfo { token, labels, within_seconds: ask.join_within.as_secs() }
+        JoinInfo { token, labels, within_seconds: call.join_within.as_secs() }
     });
     let request = Request {
         version: VERSION,
         verb,
-        key: key(cluster, ask),
+        key: key(cluster, call),
         cluster,
-        reason: &ask.reason,
-        host: ask.host.as_ref().map(|(id, name)| HostInfo { id: id.as_str(), name }),
+        reason: &call.reason,
+        host: call.host.as_ref().map(|(id, name)| HostInfo { id: id.as_str(), name }),
         need: need.filter(|need| need.replicas > 0).map(|need| Requirements {
             replicas: need.replicas,
             largest: need.largest,
@@ -108,8 +108,8 @@ pub(super) fn request(cluster: &str, ask: &ProviderRequest, token: Option<&str>)
 }
 
 /// Interprets the program's result.
-pub(super) fn reply(cluster: &str, verb: Verb, ended: &ProgramOutput) -> Reply {
-    let answer: Result<Response, _> = serde_json::from_slice(&ended.stdout);
+pub(super) fn reply(cluster: &str, verb: Verb, output: &ProgramOutput) -> Reply {
+    let answer: Result<Response, _> = serde_json::from_slice(&output.stdout);
     match answer {
         Ok(Response { accepted: false, reason, retry_after_seconds, .. }) => {
             let reason = reason.as_deref().map(last_line).filter(|reason| !reason.is_empty());
@@ -120,14 +120,14 @@ pub(super) fn reply(cluster: &str, verb: Verb, ended: &ProgramOutput) -> Reply {
                 retry_after: after.map(|after| Duration::from_secs_f64(after.min(RETRY_MAX))),
             }
         }
-        _ if ended.code != Some(0) => {
-            let how = match ended.code {
+        _ if output.code != Some(0) => {
+            let how = match output.code {
                 Some(code) => format!("exited with code {code}"),
                 None => "was killed by a signal".to_owned(),
             };
-            let said = last_line(&String::from_utf8_lossy(&ended.stderr));
-            let said = if said.is_empty() { said } else { format!(": {said}") };
-            Reply::Unclear(format!("the provider {how}{said}"))
+            let stderr = last_line(&String::from_utf8_lossy(&output.stderr));
+            let stderr = if stderr.is_empty() { stderr } else { format!(": {stderr}") };
+            Reply::Unclear(format!("the provider {how}{stderr}"))
         }
         Ok(Response { accepted: true, keys: None, .. }) if verb == Verb::List => {
             Reply::Unclear("the provider's response to `list` has no `keys`".to_owned())
@@ -172,8 +172,8 @@ mod tests {
     #[track_caller]
     fn check(verb: Verb, code: i32, stdout: &str, expected: &str) {
         let stderr = b"quota\nno more machines\n".to_vec();
-        let ended = ProgramOutput { code: Some(code), stdout: stdout.as_bytes().to_vec(), stderr };
-        let found = match reply("c1", verb, &ended) {
+        let output = ProgramOutput { code: Some(code), stdout: stdout.as_bytes().to_vec(), stderr };
+        let found = match reply("c1", verb, &output) {
             Reply::Accepted(machines) => format!("yes {machines:?}"),
             Reply::Refused { reason, retry_after } => format!("no {reason} {retry_after:?}"),
             Reply::Unclear(reason) => format!("? {reason}"),

@@ -19,7 +19,7 @@ impl Machines for Agent {
 
     async fn set_provider(
         &self,
-        asker: &Principal,
+        principal: &Principal,
         change: ProviderChange,
     ) -> Result<ProviderView, ApiError> {
         let cluster = self.cluster()?;
@@ -29,7 +29,7 @@ impl Machines for Agent {
             None => "node provider set".to_owned(),
         };
         let result = self.store_provider(&cluster, change).await;
-        self.audited(asker, what, result).await
+        self.audited(principal, what, result).await
     }
 }
 
@@ -92,8 +92,8 @@ fn view(core: &Core) -> ProviderView {
     let provider = core.state().provider().cloned().unwrap_or_default();
     let fleet = core.state().fleet().cloned().unwrap_or_default();
     let decides = decider(&view, &provider, core.state().fleet());
-    let has = |program: &Option<String>| program.is_some() && *program == provider.command;
-    let lacking = view.hosts.values().filter(|host| !has(&host.facts.inventory.provider));
+    let has_program = |program: &Option<String>| program.is_some() && *program == provider.command;
+    let missing = view.hosts.values().filter(|host| !has_program(&host.facts.inventory.provider));
     let Provider {
         number: _,
         command,
@@ -138,7 +138,7 @@ fn view(core: &Core) -> ProviderView {
         answer_seconds: answer_ms / 1000,
         hosts: u32::try_from(view.hosts.len()).unwrap_or(u32::MAX),
         decides: decides.map(|host| view.host_name(host)),
-        lacking: lacking.map(|host| host.facts.name.clone()).collect(),
+        lacking: missing.map(|host| host.facts.name.clone()).collect(),
         step: step.map(|FleetStep { stage, machine, host, need: _, reason }| ProviderStepView {
             stage,
             machine,

@@ -68,11 +68,11 @@ async fn broken_connection_is_not_an_engine_error() {
 
 #[test]
 fn progress_is_in_megabytes() {
-    let words = |received: u64, total: u64| {
+    let describe = |received: u64, total: u64| {
         Counter { received: received.into(), total: total.into() }.describe()
     };
-    assert_eq!(words(0, 540_000_000), None);
-    assert_eq!(words(120_500_000, 540_000_000).as_deref(), Some("120 of 540 MB copied"));
-    assert_eq!(words(541_000_000, 540_000_000).as_deref(), Some("540 of 540 MB copied"));
-    assert_eq!(words(7_000_000, 0).as_deref(), Some("7 MB copied"));
+    assert_eq!(describe(0, 540_000_000), None);
+    assert_eq!(describe(120_500_000, 540_000_000).as_deref(), Some("120 of 540 MB copied"));
+    assert_eq!(describe(541_000_000, 540_000_000).as_deref(), Some("540 of 540 MB copied"));
+    assert_eq!(describe(7_000_000, 0).as_deref(), Some("7 MB copied"));
 }

@@ -47,10 +47,10 @@ impl Agent {
     pub(super) async fn update_acme(
         &self,
         cluster: &Cluster,
-        asker: &Principal,
+        principal: &Principal,
         request: SetAcme,
     ) -> Result<AcmeView, ApiError> {
-        check(asker, &request)?;
+        check(principal, &request)?;
         let before = StoredCertificates::load(cluster).await?.account;
         if request.off {
             self.write_stored(cluster, stored::account(), None::<&()>, |_| true).await?;
@@ -70,19 +70,19 @@ impl Agent {
     }
 }
 
-fn check(asker: &Principal, request: &SetAcme) -> Result<(), ApiError> {
+fn check(principal: &Principal, request: &SetAcme) -> Result<(), ApiError> {
     let Some(program) = request.dns_command.as_deref().filter(|program| !program.is_empty()) else {
         return Ok(());
     };
     // Agents run it as root.
-    if matches!(asker, Principal::Operator(_)) {
+    if matches!(principal, Principal::Operator(_)) {
         let message = "the program for DNS records can only be set on a host of the cluster";
         let hint = Some("run the command there".to_owned());
         return Err(ApiError { kind: ErrorKind::Forbidden, message: message.to_owned(), hint });
     }
     if !program.starts_with('/') {
-        let words = format!("`{program}` is not an absolute path");
-        return Err(ApiError::user(words).hint("name the program as in `/etc/muster/dns`"));
+        let text = format!("`{program}` is not an absolute path");
+        return Err(ApiError::user(text).hint("name the program as in `/etc/muster/dns`"));
     }
     check_executable(program).map_err(|reason| {
         ApiError::user(reason).hint("install it on this host and the others, writable by root only")
@@ -108,8 +108,8 @@ fn next_settings(before: Option<AcmeAccount>, request: SetAcme) -> Result<AcmeAc
         ApiError::user("CAs need an email address").hint("add `--email you@example.org`")
     })?;
     let is_address = |email: &str| {
-        let ends = email.split_once('@');
-        ends.is_some_and(|(name, host)| !name.is_empty() && host.contains('.'))
+        let parts = email.split_once('@');
+        parts.is_some_and(|(name, host)| !name.is_empty() && host.contains('.'))
             && !email.contains([' ', ',', ':', '?'])
     };
     if !is_address(&email) {
@@ -131,9 +131,9 @@ pub(super) async fn register(
     settings: &AcmeAccount,
     external: Option<ExternalAccount>,
 ) -> Result<(String, String), ApiError> {
-    let external = external.map(|one| {
-        let key = BASE64URL_NOPAD.decode(one.key.trim().trim_end_matches('=').as_bytes());
-        key.map(|key| ExternalAccountKey::new(one.id, &key)).map_err(|_| {
+    let external = external.map(|account| {
+        let key = BASE64URL_NOPAD.decode(account.key.trim().trim_end_matches('=').as_bytes());
+        key.map(|key| ExternalAccountKey::new(account.id, &key)).map_err(|_| {
             ApiError::user("the key of the external account is not in Base64")
                 .hint("store it in the file as the CA shows it")
         })

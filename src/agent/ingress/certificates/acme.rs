@@ -58,36 +58,36 @@ pub(super) async fn obtain(
 ) -> Result<(KeyPair, Proof), String> {
     let identifiers = [Identifier::Dns(order.host.clone())];
     let request = || NewOrder::new(&identifiers);
-    let mut begun = match &replaces {
+    let mut start = match &replaces {
         Some(old) => account.new_order(&request().replaces(old.clone())).await,
         None => account.new_order(&request()).await,
     };
     // The CA may not know the old certificate any more.
-    if replaces.is_some() && begun.as_ref().is_err_and(|error| !is_rate_limit(error)) {
-        begun = account.new_order(&request()).await;
+    if replaces.is_some() && start.as_ref().is_err_and(|error| !is_rate_limit(error)) {
+        start = account.new_order(&request()).await;
     }
-    let mut begun = begun.map_err(|error| error_message(&error))?;
+    let mut start = start.map_err(|error| error_message(&error))?;
     let mut evidence = Vec::new();
-    let proven = authorize(&mut begun, order, prover, &mut evidence).await;
-    for one in &evidence {
-        prover.withdraw(one).await;
+    let proven = authorize(&mut start, order, prover, &mut evidence).await;
+    for response in &evidence {
+        prover.withdraw(response).await;
     }
     let proof = proven?;
-    let key = begun.finalize().await.map_err(|error| error_message(&error))?;
+    let key = start.finalize().await.map_err(|error| error_message(&error))?;
     let chain =
-        begun.poll_certificate(&POLL_POLICY).await.map_err(|error| error_message(&error))?;
+        start.poll_certificate(&POLL_POLICY).await.map_err(|error| error_message(&error))?;
     Ok((KeyPair { chain, key }, proof))
 }
 
 /// Proves that the cluster controls the name. Returns the proof that was used.
 async fn authorize(
-    begun: &mut AcmeOrder,
+    start: &mut AcmeOrder,
     order: &Order,
     prover: &impl ChallengeSolver,
     evidence: &mut Vec<ChallengeResponse>,
 ) -> Result<Proof, String> {
     let (mut proof, mut notes) = (order.proof, Vec::new());
-    let mut authorizations = begun.authorizations();
+    let mut authorizations = start.authorizations();
     while let Some(authorization) = authorizations.next().await {
         let mut authorization = authorization.map_err(|error| error_message(&error))?;
         // It may still know an earlier proof.
@@ -99,13 +99,13 @@ async fn authorize(
         };
         let other = if order.proof == Proof::Http { Proof::Tls } else { Proof::Http };
         let possible = [order.proof, other].into_iter().find(|proof| offered(*proof));
-        proof = possible.filter(|one| *one == order.proof || order.proof != Proof::Dns).ok_or(
+        proof = possible.filter(|proof| *proof == order.proof || order.proof != Proof::Dns).ok_or(
             "the CA offers no way to prove that the cluster controls the name: try \
              `muster ingress set --dns-command PROGRAM`",
         )?;
         let Some(mut challenge) = authorization.challenge(kind(proof)) else { continue };
         let answer = challenge.key_authorization();
-        let one = match proof {
+        let response = match proof {
             Proof::Dns => ChallengeResponse::Record {
                 name: format!("_acme-challenge.{}", order.host.trim_start_matches("*.")),
                 value: answer.dns_value(),
@@ -116,15 +116,15 @@ async fn authorize(
                 answer: answer.as_str().to_owned(),
             }),
         };
-        evidence.push(one.clone());
-        notes.extend(prover.present(&one).await?);
+        evidence.push(response.clone());
+        notes.extend(prover.present(&response).await?);
         challenge.set_ready().await.map_err(|error| error_message(&error))?;
     }
-    let status = begun.poll_ready(&POLL_POLICY).await;
+    let status = start.poll_ready(&POLL_POLICY).await;
     if matches!(status, Ok(OrderStatus::Ready)) {
         return Ok(proof);
     }
-    let reason = match (rejection_reason(begun).await, status) {
+    let reason = match (rejection_reason(start).await, status) {
         (Some(reason), _) => reason,
         (None, Err(error)) => error_message(&error),
         (None, Ok(_)) => "the CA refused the order without a reason".to_owned(),
@@ -141,8 +141,8 @@ fn kind(proof: Proof) -> ChallengeType {
 }
 
 /// Returns why the CA did not accept a proof.
-async fn rejection_reason(begun: &mut AcmeOrder) -> Option<String> {
-    let mut authorizations = begun.authorizations();
+async fn rejection_reason(start: &mut AcmeOrder) -> Option<String> {
+    let mut authorizations = start.authorizations();
     while let Some(Ok(mut authorization)) = authorizations.next().await {
         let state = authorization.refresh().await.ok()?;
         let mut errors = state.challenges.iter().filter_map(|challenge| challenge.error.as_ref());

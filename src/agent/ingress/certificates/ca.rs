@@ -109,10 +109,14 @@ fn distinguished_name(kind: DnType, name: &str) -> DistinguishedName {
 }
 
 /// Sets the validity, and returns its end.
-fn set_validity(params: &mut CertificateParams, now: WallSeconds, life: Duration) -> WallSeconds {
+fn set_validity(
+    params: &mut CertificateParams,
+    now: WallSeconds,
+    lifetime: Duration,
+) -> WallSeconds {
     let now = Duration::from_secs(now.0);
     let epoch = rcgen::date_time_ymd(1970, 1, 1);
     params.not_before = epoch + now.saturating_sub(BACKDATE_PERIOD);
-    params.not_after = epoch + now + life;
-    WallSeconds((now + life).as_secs())
+    params.not_after = epoch + now + lifetime;
+    WallSeconds((now + lifetime).as_secs())
 }

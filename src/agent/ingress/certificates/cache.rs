@@ -20,19 +20,19 @@ pub(crate) struct CertificateCache {
     /// By host name.
     challenges: Mutex<BTreeMap<String, Challenge>>,
     /// Allows one change of the challenges at a time, so that an older list never reaches the ingress last.
-    turn: Semaphore,
+    challenge_lock: Semaphore,
 }
 
 impl CertificateCache {
     /// Follows the routes in the network configuration.
     pub(crate) fn new(intents: watch::Receiver<Option<NetworkIntent>>) -> Self {
         let (local, windows, challenges) = Default::default();
-        Self { intents, local, windows, challenges, turn: Semaphore::new(1) }
+        Self { intents, local, windows, challenges, challenge_lock: Semaphore::new(1) }
     }
 
     /// Reads the routes of all apps. Returns `None` before they are known.
-    pub(super) fn sites<T>(&self, look: impl FnOnce(&Sites) -> T) -> Option<T> {
-        self.intents.borrow().as_ref().map(|intent| look(&intent.sites))
+    pub(super) fn sites<T>(&self, f: impl FnOnce(&Sites) -> T) -> Option<T> {
+        self.intents.borrow().as_ref().map(|intent| f(&intent.sites))
     }
 
     /// Returns the certificates that this host has signed.
@@ -64,7 +64,7 @@ impl CertificateCache {
         challenge: Challenge,
         is_over: bool,
     ) -> Result<(), String> {
-        let _turn = self.turn.acquire().await.map_err(|error| error.to_string())?;
+        let _turn = self.challenge_lock.acquire().await.map_err(|error| error.to_string())?;
         let all = {
             let mut all = lock(&self.challenges);
             if !is_over {

@@ -60,14 +60,15 @@ impl ClusterSolver<'_> {
         let Self { agent, cluster, program: _ } = self;
         let others = cluster.core.query(ingress_peers).await.unwrap_or_default();
         let request = &calls::Challenge { challenge: challenge.clone(), is_over };
-        let there = others.into_iter().map(|(host, name)| async move {
+        let remote = others.into_iter().map(|(host, name)| async move {
             let answer = agent.call(cluster, &host, request, HOST_TIMEOUT).await;
             answer.err().map(|error| (name, ApiError::from(error).message))
         });
-        let here = cluster.certificates.set_challenge(&cluster.ingress, challenge.clone(), is_over);
-        let (here, there) = tokio::join!(here, join_all(there));
-        let here = here.err().map(|reason| (cluster.settings.name.clone(), reason));
-        let silent = here.into_iter().chain(there.into_iter().flatten());
+        let local =
+            cluster.certificates.set_challenge(&cluster.ingress, challenge.clone(), is_over);
+        let (here, remote) = tokio::join!(local, join_all(remote));
+        let local = here.err().map(|reason| (cluster.settings.name.clone(), reason));
+        let silent = local.into_iter().chain(remote.into_iter().flatten());
         let silent: Vec<String> =
             silent.map(|(name, reason)| format!("`{name}` cannot answer it: {reason}")).collect();
         (!silent.is_empty()).then(|| silent.join("; "))
@@ -76,15 +77,15 @@ impl ClusterSolver<'_> {
     async fn run(&self, verb: &str, name: &str, value: &str) -> Result<(), String> {
         let program = self.program.ok_or("no program for DNS records is set")?;
         check_executable(program)?;
-        let ended = call(program, &[verb, name, value], "", PROGRAM_TIMEOUT).await?;
-        if ended.code == Some(0) {
+        let output = call(program, &[verb, name, value], "", PROGRAM_TIMEOUT).await?;
+        if output.code == Some(0) {
             return Ok(());
         }
-        let said = String::from_utf8_lossy(&ended.stderr);
-        let said: String = said.trim().chars().take(STDERR_MAX).collect();
-        let code = ended.code.map_or_else(|| "a signal".to_owned(), |code| format!("code {code}"));
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        let stderr: String = stderr.trim().chars().take(STDERR_MAX).collect();
+        let code = output.code.map_or_else(|| "a signal".to_owned(), |code| format!("code {code}"));
         Err(format!(
-            "`{program} {verb}` on `{}` ended with {code}: {said}",
+            "`{program} {verb}` on `{}` ended with {code}: {stderr}",
             self.cluster.settings.name
         ))
     }

@@ -34,7 +34,10 @@ pub(super) fn decode(authority: &LocalAuthority) -> Option<Scope> {
         fields.name_constraints().ok()??.value;
     let is_exact = |name: &str| {
         let below = format!(".{name}");
-        excluded_subtrees.iter().flatten().any(|one| one.base == GeneralName::DNSName(&below))
+        excluded_subtrees
+            .iter()
+            .flatten()
+            .any(|subtree| subtree.base == GeneralName::DNSName(&below))
     };
     let mut scope = Scope::default();
     for subtree in permitted_subtrees.iter().flatten() {

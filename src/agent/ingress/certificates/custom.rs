@@ -33,8 +33,8 @@ impl Agent {
     ) -> Result<StoredChanged, ApiError> {
         let RemoveCertificate { name } = request;
         let all = all(&stored::StoredCertificates::load(cluster).await?);
-        if !all.iter().any(|one| one.name == name) {
-            let known = all.iter().map(|one| one.name.as_str());
+        if !all.iter().any(|certificate| certificate.name == name) {
+            let known = all.iter().map(|certificate| certificate.name.as_str());
             return Err(ApiError {
                 kind: ErrorKind::NotFound,
                 message: format!("nobody has added a certificate `{name}`"),
@@ -48,7 +48,7 @@ impl Agent {
 /// Returns all certificates that users have added.
 pub(super) fn all(stored: &stored::StoredCertificates) -> Vec<OwnCertificateView> {
     let all = stored.entries.iter().filter_map(|(name, entry)| {
-        let certificate = entry.certificate.as_ref().filter(|one| one.ordered.is_none())?;
+        let certificate = entry.certificate.as_ref().filter(|cert| cert.ordered.is_none())?;
         Some(view(name, certificate))
     });
     all.collect()
@@ -94,10 +94,10 @@ fn validate(pair: KeyPair, now: WallSeconds) -> Result<Certificate, ApiError> {
         let time = jiff::Timestamp::from_second(i64::try_from(seconds.0).unwrap_or(i64::MAX));
         time.map_or_else(|_| seconds.0.to_string(), |time| time.to_string())
     };
-    let (begins, ends) = (certificate.begins, certificate.ends);
+    let (begins, not_after) = (certificate.begins, certificate.ends);
     let refused = |message: String| Err(ApiError::user(message).hint("request a new one"));
-    if ends <= now {
-        return refused(format!("the certificate expired at {}", time(ends)));
+    if not_after <= now {
+        return refused(format!("the certificate expired at {}", time(not_after)));
     }
     if begins > now {
         return refused(format!("the certificate is only valid from {}", time(begins)));

@@ -31,7 +31,7 @@ impl Subjects {
         let mut sites =
             cluster.certificates.sites(|all| needed_with(all, account)).unwrap_or_default();
         sites.retain(|host, seen| relies_on_local(account, &stored.entries, host, *seen, now));
-        let look = |core: &Core| {
+        let query = |core: &Core| {
             let settings = Settings::of(core.state());
             let view = core.view();
             let hosts = view.hosts.values().map(|host| host.facts);
@@ -39,7 +39,7 @@ impl Subjects {
             let names = settings.iter().flat_map(|settings| settings.served.names.clone());
             (names.chain(hosts).collect(), settings.is_some())
         };
-        let (dashboard, has_dashboard) = cluster.core.query(look).await?;
+        let (dashboard, has_dashboard) = cluster.core.query(query).await?;
         Ok(Self { sites: sites.into_keys().collect(), dashboard, has_dashboard })
     }
 

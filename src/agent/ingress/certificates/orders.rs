@@ -146,8 +146,8 @@ pub(super) async fn window(
     let http = AcmeHttpClient::new(settings.directory_ca.as_deref())?;
     let account = account::open(settings, &http).await?;
     let identifier = identifier(certificate).ok_or("the certificate has no identifier")?;
-    let asked = account.renewal_info(&identifier).await;
-    let (info, pause) = asked.map_err(|error| error_message(&error))?;
+    let response = account.renewal_info(&identifier).await;
+    let (info, pause) = response.map_err(|error| error_message(&error))?;
     let seconds = |time: i64| WallSeconds(u64::try_from(time).unwrap_or(0));
     let window = info.suggested_window;
     let (start, end) = (window.start.unix_timestamp(), window.end.unix_timestamp());

@@ -35,16 +35,16 @@ pub(crate) async fn run(agent: Agent, cluster: Arc<Cluster>) {
     // All other hosts count as dead until then, and this one would order certificates as well.
     cluster.await_members().await;
     let mut rounds = Reconciler::new(agent, cluster);
-    let mut look = tokio::time::interval(POLL_INTERVAL);
-    look.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut told = None;
+    let mut ticker = tokio::time::interval(POLL_INTERVAL);
+    ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut last_problem = None;
     loop {
-        look.tick().await;
+        ticker.tick().await;
         let problem = rounds.reconcile().await.err().map(|error| error.to_string());
-        if let Some(problem) = problem.as_ref().filter(|_| problem != told) {
+        if let Some(problem) = problem.as_ref().filter(|_| problem != last_problem) {
             tracing::warn!(problem, "certificates of sites are not up to date");
         }
-        told = problem;
+        last_problem = problem;
     }
 }
 
@@ -54,7 +54,7 @@ struct Input {
     needed: BTreeMap<String, Visibility>,
     /// Number of changes of what the cluster stores.
     version: u64,
-    orders: bool,
+    should_order: bool,
     /// Changes every few seconds.
     time: u64,
 }
@@ -63,13 +63,13 @@ struct Reconciler {
     agent: Agent,
     cluster: Arc<Cluster>,
     /// Number of changes of the core's state and membership that were seen.
-    seen: Option<(u64, u64)>,
-    texts: EncodedObjects,
+    last_versions: Option<(u64, u64)>,
+    encoded: EncodedObjects,
     stored: StoredCertificates,
     version: u64,
     /// Since when this host orders certificates, and whether it is alone in the cluster.
-    orders: Option<(Instant, bool)>,
-    done: Option<Input>,
+    ordering_since: Option<(Instant, bool)>,
+    last_input: Option<Input>,
     /// The CA that was current when this host last signed.
     signer: Option<LocalAuthority>,
     /// The certificates of the ingress.
@@ -83,12 +83,12 @@ impl Reconciler {
         Self {
             agent,
             cluster,
-            seen: None,
-            texts: EncodedObjects::new(),
+            last_versions: None,
+            encoded: EncodedObjects::new(),
             stored: StoredCertificates::default(),
             version: 0,
-            orders: None,
-            done: None,
+            ordering_since: None,
+            last_input: None,
             signer: None,
             served: Vec::new(),
             tasks: BTreeMap::new(),
@@ -103,43 +103,43 @@ impl Reconciler {
         let needed = self.cluster.certificates.sites(|sites| needed_with(sites, account));
         let Some(needed) = needed else { return Ok(()) };
         let now = self.cluster.core.now().wall;
-        let orders = self
-            .orders
+        let should_order = self
+            .ordering_since
             .is_some_and(|(since, is_alone)| is_alone || since.elapsed() >= SETTLE_DELAY);
         let input =
-            Input { needed, version: self.version, orders, time: now.0 / DUE_CHECK_SECONDS };
-        if self.done.as_ref() == Some(&input) {
+            Input { needed, version: self.version, should_order, time: now.0 / DUE_CHECK_SECONDS };
+        if self.last_input.as_ref() == Some(&input) {
             return Ok(());
         }
         let needed = &input.needed;
-        if orders {
+        if should_order {
             self.start_orders(needed, now);
         }
-        self.update_ingress(needed, orders, now).await?;
-        if orders {
+        self.update_ingress(needed, should_order, now).await?;
+        if should_order {
             self.prune(needed, now).await?;
         }
-        self.done = Some(input);
+        self.last_input = Some(input);
         Ok(())
     }
 
     /// Reads what has changed since the last round.
     async fn refresh(&mut self) -> Result<(), ApiError> {
-        let seen = self.seen;
-        let look = move |core: &Core| {
+        let seen = self.last_versions;
+        let query = move |core: &Core| {
             let now = (core.state().changes(), core.membership().changes());
             let orders = || orderer(&core.view()) == Some(core.me());
             let is_alone = core.membership().members().is_empty();
             (seen != Some(now)).then(|| (now, encoded_objects(core.state()), orders(), is_alone))
         };
-        let Some((seen, texts, orders, is_alone)) = self.cluster.core.query(look).await? else {
+        let Some((seen, texts, orders, is_alone)) = self.cluster.core.query(query).await? else {
             return Ok(());
         };
-        self.seen = Some(seen);
-        let since = self.orders.map_or_else(Instant::now, |(since, _)| since);
-        self.orders = orders.then_some((since, is_alone));
-        if texts != self.texts {
-            (self.stored, self.texts) = (StoredCertificates::read(&texts), texts);
+        self.last_versions = Some(seen);
+        let since = self.ordering_since.map_or_else(Instant::now, |(since, _)| since);
+        self.ordering_since = orders.then_some((since, is_alone));
+        if texts != self.encoded {
+            (self.stored, self.encoded) = (StoredCertificates::read(&texts), texts);
             self.version += 1;
         }
         Ok(())
@@ -199,9 +199,9 @@ impl Reconciler {
     ) -> Result<(), ApiError> {
         let entries = &self.stored.entries;
         let used = |host: &String, visibility| chosen(entries, host, visibility, now);
-        let lacking = needed.iter().filter(|(host, visibility)| used(host, **visibility).is_none());
-        let lacking: Vec<&String> = lacking.map(|(host, _)| host).collect();
-        if orders && !lacking.is_empty() && self.stored.needs_authority(now) {
+        let missing = needed.iter().filter(|(host, visibility)| used(host, **visibility).is_none());
+        let missing: Vec<&String> = missing.map(|(host, _)| host).collect();
+        if orders && !missing.is_empty() && self.stored.needs_authority(now) {
             local::ensure_authority(&self.agent, &self.cluster, &[]).await?;
         }
         if self.signer != self.stored.authority {
@@ -209,9 +209,9 @@ impl Reconciler {
             self.cluster.certificates.set_local(BTreeMap::new());
             self.signer.clone_from(&self.stored.authority);
         }
-        let local = self.sign(&lacking, now);
+        let local = self.sign(&missing, now);
         let all = needed.iter().filter_map(|(host, visibility)| {
-            used(host, *visibility).or_else(|| local.get(host)).map(|one| &one.pair)
+            used(host, *visibility).or_else(|| local.get(host)).map(|cert| &cert.pair)
         });
         let mut known = BTreeSet::new();
         let all: Vec<KeyPair> = all.filter(|pair| known.insert(&pair.chain)).cloned().collect();
@@ -228,7 +228,7 @@ impl Reconciler {
         let Some(authority) = &self.stored.authority else { return BTreeMap::new() };
         let mut known = self.cluster.certificates.local();
         let sign = |host: &&String| {
-            let kept = known.remove(*host).filter(|one| !is_local_due(one, now));
+            let kept = known.remove(*host).filter(|cert| !is_local_due(cert, now));
             let signed = match kept {
                 Some(kept) => Ok(kept),
                 None => ca::sign(authority, host, now),

@@ -33,13 +33,13 @@ struct Server {
     challenge: Arc<Mutex<Option<Challenge>>>,
     records: tempfile::TempDir,
     /// Whether the answers are wrong.
-    lies: bool,
+    wrong_answers: bool,
 }
 
 impl Server {
     fn start() -> (Self, Checks) {
         let records = tempfile::tempdir().unwrap();
-        let server = Self { challenge: Arc::default(), records, lies: false };
+        let server = Self { challenge: Arc::default(), records, wrong_answers: false };
         let dns = serve_names(Ipv4Addr::LOCALHOST, server.records.path());
         let http = listen(Arc::clone(&server.challenge), |stream, challenge| {
             let head = read_head(stream);
@@ -115,7 +115,7 @@ impl ChallengeSolver for Server {
     async fn present(&self, evidence: &ChallengeResponse) -> Result<Option<String>, String> {
         match evidence.clone() {
             ChallengeResponse::Served(mut challenge) => {
-                if self.lies {
+                if self.wrong_answers {
                     challenge.answer = "something else".to_owned();
                 }
                 *self.challenge.lock().unwrap() = Some(challenge);
@@ -124,7 +124,7 @@ impl ChallengeSolver for Server {
                 std::fs::write(self.records.path().join(name), value).unwrap();
             }
         }
-        Ok(self.lies.then(|| "`h2` cannot answer it: no reason".to_owned()))
+        Ok(self.wrong_answers.then(|| "`h2` cannot answer it: no reason".to_owned()))
     }
 
     async fn withdraw(&self, evidence: &ChallengeResponse) {
@@ -194,7 +194,7 @@ async fn failed_challenge_reports_the_ca_error() {
     let (mut server, checks) = Server::start();
     let pebble = Pebble::start(&checks);
     let settings = registered(&pebble, None).await.unwrap();
-    server.lies = true;
+    server.wrong_answers = true;
     let error = order(&settings, HOST, Proof::Http, &server).await.unwrap_err();
     assert!(error.contains("did not match") && error.ends_with("no reason"), "{error}");
     let error = order(&settings, "*.example.org", Proof::Http, &server).await.unwrap_err();
@@ -295,7 +295,7 @@ fn clients_verify_certificates_from_the_cluster_ca() {
     let provider = rustls::crypto::ring::default_provider().into();
     let verifier = rustls::client::WebPkiServerVerifier::builder_with_provider(roots, provider);
     let verifier = verifier.build().unwrap();
-    for (host, asked) in [
+    for (host, server_name) in [
         ("nas.lan", "nas.lan"),
         ("*.example.org", "a.example.org"),
         ("192.0.2.1", "192.0.2.1"),
@@ -304,7 +304,7 @@ fn clients_verify_certificates_from_the_cluster_ca() {
     ] {
         let certificate = ca::sign(&own, host, now).unwrap();
         let leaf = x509::leaf(&certificate.pair.chain).unwrap();
-        let name = rustls::pki_types::ServerName::try_from(asked).unwrap();
+        let name = rustls::pki_types::ServerName::try_from(server_name).unwrap();
         let time = std::time::Duration::from_secs(now.0 + 7 * 24 * 3600);
         let time = rustls::pki_types::UnixTime::since_unix_epoch(time);
         let verified = rustls::client::danger::ServerCertVerifier::verify_server_cert(
@@ -354,8 +354,8 @@ fn clients_reject_names_outside_the_ca_constraints() {
         assert_eq!(openssl(&own, &same_key, host), "site.pem: OK\n", "{host}");
     }
     for host in ["example.org", "*.example.org", "a.shop", "192.0.2.1", "2001:db8::1"] {
-        let said = openssl(&own, &same_key, host);
-        assert!(said.contains("subtree violation"), "{host}: {said}");
+        let output = openssl(&own, &same_key, host);
+        assert!(output.contains("subtree violation"), "{host}: {output}");
     }
 }
 

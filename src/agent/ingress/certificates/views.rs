@@ -26,8 +26,8 @@ pub(crate) async fn view(cluster: &Cluster) -> Result<WebAddressesView, ApiError
     let (local, now) = (cluster.certificates.local(), cluster.core.now().wall);
     let problems = |core: &Core| {
         let hosts = core.state().hosts().map(|(_, facts)| facts);
-        let of = |facts: &HostFacts| (facts.name.clone(), facts.ingress_problems.clone());
-        hosts.filter(|facts| !facts.ingress_problems.is_empty()).map(of).collect()
+        let problems_of = |facts: &HostFacts| (facts.name.clone(), facts.ingress_problems.clone());
+        hosts.filter(|facts| !facts.ingress_problems.is_empty()).map(problems_of).collect()
     };
     let views = site_views(&sites, &stored, &local, now);
     Ok(WebAddressesView {
@@ -123,8 +123,8 @@ fn with_certificate(
 ) -> SiteView {
     let host = &view.host;
     let (origin, used) = match chosen(&stored.entries, host, visibility, now) {
-        Some(one) if one.ordered.is_some() => (CertificateOrigin::Acme, Some(one)),
-        Some(one) => (CertificateOrigin::Own, Some(one)),
+        Some(cert) if cert.ordered.is_some() => (CertificateOrigin::Acme, Some(cert)),
+        Some(cert) => (CertificateOrigin::Own, Some(cert)),
         None => (CertificateOrigin::Local, local.get(host)),
     };
     let account = stored.account.as_ref();
@@ -139,8 +139,8 @@ fn with_certificate(
     };
     SiteView {
         certificate: origin,
-        issuer: used.map(|one| one.issuer.clone()),
-        expires: used.map(|one| one.ends.0),
+        issuer: used.map(|cert| cert.issuer.clone()),
+        expires: used.map(|cert| cert.ends.0),
         problem: problem.map(|problem| problem.to_string()),
         retry,
         ..view

@@ -38,8 +38,8 @@ pub(super) fn cluster_alerts(core: &Core, wall: WallSeconds) -> Vec<Alert> {
         all.extend(backups.hosts.iter().flat_map(backup_alerts));
     }
     // Older versions cannot read alerts of a new kind.
-    all.extend(overdue(&core.view(), wall).iter().map(|one| {
-        alert(AlertKind::BackupFailing, &format!("{}.standby", one.volume), &describe(one))
+    all.extend(overdue(&core.view(), wall).iter().map(|overdue| {
+        alert(AlertKind::BackupFailing, &format!("{}.standby", overdue.volume), &describe(overdue))
     }));
     all
 }
@@ -47,7 +47,11 @@ pub(super) fn cluster_alerts(core: &Core, wall: WallSeconds) -> Vec<Alert> {
 /// Returns the statuses of all replicas that have restarted.
 pub(super) fn restarted(core: &Core) -> Vec<ReplicaStatus> {
     let view = core.view();
-    view.statuses().map(|(_, status)| status).filter(|one| one.restarts > 0).cloned().collect()
+    view.statuses()
+        .map(|(_, status)| status)
+        .filter(|status| status.restarts > 0)
+        .cloned()
+        .collect()
 }
 
 /// Describes a replica in a crash loop.
@@ -132,7 +136,8 @@ fn service_alerts(detail: &AppDetail, nodes: &[Node]) -> Vec<Alert> {
     };
     let of_service = |service: &ServiceView| {
         let ServiceView { service: name, ready, wanted, .. } = service;
-        let mut replicas = detail.replicas.iter().filter(|one| one.replica.service == *name);
+        let mut replicas =
+            detail.replicas.iter().filter(|replica| replica.replica.service == *name);
         let why = replicas.find_map(trouble)?;
         let subject = format!("{}/{name}", detail.summary.app);
         let message = format!("service `{subject}` has {ready} of {wanted} replicas ready{why}");
@@ -143,14 +148,14 @@ fn service_alerts(detail: &AppDetail, nodes: &[Node]) -> Vec<Alert> {
 
 fn rollout_alert(app: &AppName, service: &ServiceView) -> Option<Alert> {
     let rollout = service.rollout.as_ref()?;
-    let words = match rollout.stage {
+    let text = match rollout.stage {
         Stage::Paused | Stage::RollbackPaused => "was paused",
         Stage::RolledBack => "was rolled back",
         Stage::Rolling | Stage::Canary | Stage::RollingBack => return None,
     };
     let (subject, why) =
         (format!("{app}/{}", service.service), reason_suffix(rollout.reason.as_ref()));
-    let message = format!("the update of `{subject}` {words}{why}");
+    let message = format!("the update of `{subject}` {text}{why}");
     Some(alert(AlertKind::UpdateFailed, &subject, &message))
 }
 
@@ -172,8 +177,8 @@ fn job_alerts(plan: &Plan) -> impl Iterator<Item = Alert> {
 
 fn backup_alerts(report: &HostBackupsView) -> impl Iterator<Item = Alert> {
     let host = &report.host;
-    let volumes = report.volumes.iter().filter_map(move |one| {
-        let (volume, reason) = (&one.volume, one.failure.as_ref()?);
+    let volumes = report.volumes.iter().filter_map(move |backup| {
+        let (volume, reason) = (&backup.volume, backup.failure.as_ref()?);
         let message = format!("the backup of volume `{volume}` on `{host}` failed: {reason}");
         Some(alert(AlertKind::BackupFailing, &format!("{host}/{volume}"), &message))
     });
@@ -202,22 +207,28 @@ mod tests {
 
     #[test]
     fn starting_replicas_do_not_alert() {
-        check(|one| one.phase = Some(Phase::Pulling), None);
-        check(|one| (one.phase, one.health) = (Some(Phase::Running), Health::Starting), None);
-        check(|one| (one.phase, one.stuck) = (None, false), None);
+        check(|replica| replica.phase = Some(Phase::Pulling), None);
+        check(
+            |replica| (replica.phase, replica.health) = (Some(Phase::Running), Health::Starting),
+            None,
+        );
+        check(|replica| (replica.phase, replica.stuck) = (None, false), None);
     }
 
     #[test]
     fn crashing_unhealthy_or_unscheduled_replicas_alert() {
-        let crashes = |one: &mut ReplicaView| {
-            (one.phase, one.reason) =
+        let crashes = |replica: &mut ReplicaView| {
+            (replica.phase, replica.reason) =
                 (Some(Phase::Backoff), Some("exit\u{2028}code\u{202e}1\nagain".to_owned()));
         };
         check(crashes, Some(": exit code 1 again"));
-        check(|one| (one.phase, one.health) = (Some(Phase::Running), Health::Unhealthy), Some(""));
-        check(|one| (one.phase, one.stuck) = (None, true), Some(""));
+        check(
+            |replica| (replica.phase, replica.health) = (Some(Phase::Running), Health::Unhealthy),
+            Some(""),
+        );
+        check(|replica| (replica.phase, replica.stuck) = (None, true), Some(""));
         let restarted = (Some(Phase::Running), Health::Starting, 1);
-        check(|one| (one.phase, one.health, one.restarts) = restarted, Some(""));
+        check(|replica| (replica.phase, replica.health, replica.restarts) = restarted, Some(""));
     }
 
     #[test]

@@ -70,7 +70,7 @@ impl AlertSender {
     /// Returns an error when the agent is stopping.
     async fn tick(&mut self, agent: &Agent, cluster: &Cluster) -> Result<(), ApiError> {
         let now = cluster.core.now();
-        let look = move |core: &Core| {
+        let query = move |core: &Core| {
             let (channels, open) = load(core);
             let has_work = !(channels.is_empty() && open.is_empty()) && sender(core) == *core.me();
             has_work.then(|| {
@@ -82,7 +82,7 @@ impl AlertSender {
                 )
             })
         };
-        let Some((channels, saved, current, restarted)) = cluster.core.query(look).await? else {
+        let Some((channels, saved, current, restarted)) = cluster.core.query(query).await? else {
             *self = Self::default();
             cluster.failures.clear(|name| name.kind == StoredKind::Channel);
             return Ok(());

@@ -70,8 +70,7 @@ impl Sampler {
         let open = self.count_connections(&running).await;
         let since = Moment(now.moment.0.saturating_sub(AGE_MAX_MS));
         let replicas = running.into_iter().map(|Container { id, replica, .. }| {
-            let taken =
-                cluster.measures.usage(&id, Duration::from_secs(STEP_SECONDS.into()), since);
+            let taken = cluster.usage.usage(&id, Duration::from_secs(STEP_SECONDS.into()), since);
             ((replica.app, replica.service), taken, open.get(&id).copied())
         });
         Some((last_slot(now.wall), sample(replicas.collect(), requests)))
@@ -80,7 +79,8 @@ impl Sampler {
     async fn count_connections(&mut self, running: &[Container]) -> BTreeMap<String, u64> {
         // The connections of a pod count for the replica that owns its network.
         let owners = running.iter().filter(|container| container.joins.is_none());
-        let owners: Vec<ContainerStart> = owners.map(|one| (one.id.clone(), one.started)).collect();
+        let owners: Vec<ContainerStart> =
+            owners.map(|container| (container.id.clone(), container.started)).collect();
         let mut connections = std::mem::take(&mut self.connections);
         let count = move || (connections.count(Path::new("/proc"), &owners), connections);
         let (open, connections) = tokio::task::spawn_blocking(count).await.unwrap_or_default();

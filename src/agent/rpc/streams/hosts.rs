@@ -48,25 +48,25 @@ pub(super) struct PeerReader<T> {
     /// Continue until the client disconnects.
     pub(super) follow: bool,
     /// Report hosts that go missing or come back.
-    pub(super) notes: bool,
-    pub(super) to: mpsc::Sender<Result<T, ApiError>>,
+    pub(super) report_hosts: bool,
+    pub(super) sender: mpsc::Sender<Result<T, ApiError>>,
 }
 
 /// How a stream ended.
 enum StreamEnd {
     /// The client disconnected.
-    Unread,
+    ReaderClosed,
     /// The stream is complete.
-    Over,
+    Finished,
     /// The host is missing, with the reason.
     Missing(String),
 }
 
 /// Next result from a host.
 enum ReadResult {
-    Unread,
+    ReaderClosed,
     Line(std::io::Result<Option<String>>),
-    Steady,
+    Stable,
 }
 
 /// A host and its liveness.
@@ -98,8 +98,8 @@ impl<T: From<HostNote> + Send + 'static> PeerReader<T> {
     async fn read_host<R: RemoteStream<Item = T>>(self: Arc<Self>, host: HostId, mut reading: R) {
         let mut is_missing = false;
         loop {
-            let of = host.clone();
-            let Ok(found) = self.core.query(move |core| peer(core, &of)).await else { return };
+            let host_id = host.clone();
+            let Ok(found) = self.core.query(move |core| peer(core, &host_id)).await else { return };
             // It was removed from the cluster.
             let Some(peer) = found else { return };
             let is_unheard = self.core.now().moment < STARTUP_GRACE_PERIOD;
@@ -116,9 +116,9 @@ impl<T: From<HostNote> + Send + 'static> PeerReader<T> {
                 }
             };
             let why = match end {
-                StreamEnd::Unread => return,
-                StreamEnd::Over if !self.follow => return,
-                StreamEnd::Over => "its agent stopped".to_owned(),
+                StreamEnd::ReaderClosed => return,
+                StreamEnd::Finished if !self.follow => return,
+                StreamEnd::Finished => "its agent stopped".to_owned(),
                 StreamEnd::Missing(why) => why,
             };
             if !is_missing {
@@ -154,25 +154,25 @@ impl<T: From<HostNote> + Send + 'static> PeerReader<T> {
         loop {
             // All branches are cancel-safe.
             let next = tokio::select! {
-                () = self.to.closed() => ReadResult::Unread,
+                () = self.sender.closed() => ReadResult::ReaderClosed,
                 line = lines.next_line() => ReadResult::Line(line),
-                () = &mut steady, if *is_missing => ReadResult::Steady,
+                () = &mut steady, if *is_missing => ReadResult::Stable,
             };
             let line = match next {
-                ReadResult::Unread => return StreamEnd::Unread,
-                ReadResult::Line(Ok(None)) => return StreamEnd::Over,
+                ReadResult::ReaderClosed => return StreamEnd::ReaderClosed,
+                ReadResult::Line(Ok(None)) => return StreamEnd::Finished,
                 ReadResult::Line(Err(error)) => return StreamEnd::Missing(chain(&error)),
                 ReadResult::Line(Ok(Some(line))) => Some(line),
-                ReadResult::Steady => None,
+                ReadResult::Stable => None,
             };
             if std::mem::take(is_missing) && !self.notify(peer, None).await {
-                return StreamEnd::Unread;
+                return StreamEnd::ReaderClosed;
             }
             let item = line.and_then(|line| reading.take(&line));
             if let Some(item) = item
-                && self.to.send(item).await.is_err()
+                && self.sender.send(item).await.is_err()
             {
-                return StreamEnd::Unread;
+                return StreamEnd::ReaderClosed;
             }
         }
     }
@@ -180,13 +180,13 @@ impl<T: From<HostNote> + Send + 'static> PeerReader<T> {
     /// Reports that a host is missing or back. Returns false if the client has disconnected.
     async fn notify(&self, peer: &Peer, missing: Option<String>) -> bool {
         let note = HostNote { host: peer.name.clone(), missing };
-        !self.notes || self.to.send(Ok(note.into())).await.is_ok()
+        !self.report_hosts || self.sender.send(Ok(note.into())).await.is_ok()
     }
 
     /// Waits before the next attempt. Returns true if the client has disconnected.
     async fn pause(&self) -> bool {
         tokio::select! {
-            () = self.to.closed() => true,
+            () = self.sender.closed() => true,
             () = tokio::time::sleep(POLL_INTERVAL) => false,
         }
     }

@@ -71,25 +71,26 @@ impl Agent {
         step: Option<Step>,
     ) -> Result<bool, ApiError> {
         let (app, service) = (app.clone(), service.clone());
-        let of = (app.clone(), service.clone());
-        let look = move |core: &Core| {
-            let (view, (app, service)) = (core.view(), of);
+        let key = (app.clone(), service.clone());
+        let query = move |core: &Core| {
+            let (view, (app, service)) = (core.view(), key);
             let all = view.plans.get(&app).into_iter().flat_map(|plan| &plan.assignments);
-            let all = all.filter(|one| one.replica.service == service && !one.outgoing);
-            let live = all.filter(|one| view.liveness(&one.host) != Liveness::Dead);
-            let hosts: BTreeSet<HostId> = live.map(|one| one.host.clone()).collect();
+            let all = all
+                .filter(|assignment| assignment.replica.service == service && !assignment.outgoing);
+            let live = all.filter(|assignment| view.liveness(&assignment.host) != Liveness::Dead);
+            let hosts: BTreeSet<HostId> = live.map(|assignment| assignment.host.clone()).collect();
             (hosts, core.coordinator(&app).clone())
         };
-        let (hosts, coordinator) = cluster.core.query(look).await?;
+        let (hosts, coordinator) = cluster.core.query(query).await?;
         if hosts.len() < 2 {
             return Ok(true);
         }
         if coordinator == cluster.host {
-            let mut meetings = cluster.together.barriers();
+            let mut meetings = cluster.backup_coordinator.barriers();
             return Ok(meetings.complete((app, service), (&cluster.host, step), &hosts));
         }
-        let ask = calls::BackingUp { app, service, step, hosts };
-        Ok(self.call(cluster, &coordinator, &ask, RPC_TIMEOUT).await?)
+        let request = calls::BackingUp { app, service, step, hosts };
+        Ok(self.call(cluster, &coordinator, &request, RPC_TIMEOUT).await?)
     }
 
     /// Reports a step of a restore, and waits until all other hosts have completed it.
@@ -104,23 +105,23 @@ impl Agent {
         step: Step,
     ) -> Result<(), String> {
         let Some((starter, restore)) = together else { return Ok(()) };
-        let mut heard = Instant::now();
+        let mut last_heard = Instant::now();
         loop {
             let answer = if *starter == cluster.host {
-                let all = cluster.together.complete(*restore, &cluster.host, step);
+                let all = cluster.backup_coordinator.complete(*restore, &cluster.host, step);
                 all.map_err(RpcError::from)
             } else {
-                let ask = calls::Restoring { restore: *restore, step };
-                self.call(cluster, starter, &ask, RPC_TIMEOUT).await
+                let request = calls::Restoring { restore: *restore, step };
+                self.call(cluster, starter, &request, RPC_TIMEOUT).await
             };
             match answer {
                 Ok(true) => return Ok(()),
-                Ok(false) => heard = Instant::now(),
-                Err(RpcError::Refused(error)) => return Err(error.message),
-                Err(RpcError::Silent(error)) if heard.elapsed() > COORDINATOR_TIMEOUT => {
+                Ok(false) => last_heard = Instant::now(),
+                Err(RpcError::Rejected(error)) => return Err(error.message),
+                Err(RpcError::Unreachable(error)) if last_heard.elapsed() > COORDINATOR_TIMEOUT => {
                     return Err(error.message);
                 }
-                Err(RpcError::Silent(_)) => {}
+                Err(RpcError::Unreachable(_)) => {}
             }
             sleep(POLL_INTERVAL).await;
         }
@@ -128,5 +129,5 @@ impl Agent {
 }
 
 fn services(members: &BTreeSet<ReplicaId>) -> BTreeSet<(AppName, ServiceName)> {
-    members.iter().map(|one| (one.app.clone(), one.service.clone())).collect()
+    members.iter().map(|id| (id.app.clone(), id.service.clone())).collect()
 }

@@ -11,14 +11,14 @@ use muster_model::HostId;
 /// Tracks backups across hosts that this host coordinates, and restores that it started.
 #[derive(Debug, Default)]
 pub(crate) struct BackupCoordinator {
-    meetings: Mutex<Barriers>,
+    barriers: Mutex<Barriers>,
     restores: Mutex<BTreeMap<u64, Progress>>,
 }
 
 impl BackupCoordinator {
     /// Returns the progress of backups.
     pub(crate) fn barriers(&self) -> MutexGuard<'_, Barriers> {
-        self.meetings.lock().unwrap_or_else(PoisonError::into_inner)
+        self.barriers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn restores(&self) -> MutexGuard<'_, BTreeMap<u64, Progress>> {

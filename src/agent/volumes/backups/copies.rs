@@ -74,7 +74,8 @@ impl Cluster {
             copies.push(to);
         }
         check_disk_space(folders.clone()).await?;
-        let names: Vec<String> = sources.iter().map(|one| format!("`{}`", one.name)).collect();
+        let names: Vec<String> =
+            sources.iter().map(|source| format!("`{}`", source.name)).collect();
         let names = names.join(", ");
         self.report_backup_progress(Some(format!("copying {names}"))).await;
         for _ in 0..PASSES_MAX {
@@ -84,7 +85,7 @@ impl Cluster {
         }
         agent.await_barrier(self, members, Step::Ready).await?;
         self.report_backup_progress(Some(format!("copying the last changes of {names}"))).await;
-        let frozen = sources.iter().map(|one| (one.name.clone(), Freeze::Writers));
+        let frozen = sources.iter().map(|source| (source.name.clone(), Freeze::Writers));
         let copy = async {
             for source in sources {
                 let wait = await_others(engine, &source.name, &source.readers, STOP_TIMEOUT);

@@ -64,7 +64,7 @@ impl Cluster {
         snapshot: &Snapshot,
         references: &BTreeSet<String>,
     ) -> Result<(), String> {
-        let _backup = self.backing_up.acquire().await.map_err(|error| error.to_string())?;
+        let _backup = self.backup_lock.acquire().await.map_err(|error| error.to_string())?;
         let _turn = self.mover.try_lock(ARCHIVE_VOLUME).map_err(|failure| failure.reason)?;
         let archives = TempVolume::create(&*self.engine, ARCHIVE_VOLUME).await?;
         let load = async {

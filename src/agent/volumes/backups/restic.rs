@@ -71,9 +71,9 @@ struct Invocation {
     /// Size of the volume to back up, which decides restic's memory settings.
     usage: DiskUsage,
     /// Whether a user is waiting, so that it must fail quickly if the server does not respond.
-    is_quick: bool,
+    fail_fast: bool,
     /// Describes the call to users. Only set by callers that hold [`Cluster::backing_up`].
-    doing: Option<String>,
+    activity: Option<String>,
 }
 
 impl Invocation {
@@ -83,7 +83,7 @@ impl Invocation {
     }
 
     fn quick(arguments: &[&str]) -> Self {
-        Self { is_quick: true, ..Self::new(arguments) }
+        Self { fail_fast: true, ..Self::new(arguments) }
     }
 }
 
@@ -136,7 +136,7 @@ impl<'r> Restic<'r> {
     /// Does the same, but waits for a server that does not respond. The caller holds [`Cluster::backing_up`].
     pub(super) async fn await_open(&self) -> Result<(), ResticError> {
         let mut call = Invocation::new(&["cat", "config", "--no-lock"]);
-        call.doing = Some("opening the repository".to_owned());
+        call.activity = Some("opening the repository".to_owned());
         self.run(&call).await.map(|_| ())
     }
 
@@ -164,17 +164,17 @@ impl<'r> Restic<'r> {
         call.volume = Some((from.to_owned(), path));
         call.read_only = true;
         call.usage = memory::measure(&*self.agent.engine, from).await;
-        call.doing = Some(format!("uploading volume `{name}`"));
-        let ended = self.run_to_end(&call).await?;
-        let saved = Summary::parse(&ended.output).ok_or_else(|| ended.error())?;
+        call.activity = Some(format!("uploading volume `{name}`"));
+        let output = self.run_to_end(&call).await?;
+        let saved = Summary::parse(&output.stdout).ok_or_else(|| output.error())?;
         // Files can disappear from a volume that is in use. The snapshot has all others.
-        if ended.code == 0 || ended.only_lacks_removed_files() && copied.is_none() {
+        if output.code == 0 || output.only_lacks_removed_files() && copied.is_none() {
             return Ok(saved);
         }
         // A restore would choose the incomplete snapshot, and it would displace a complete one.
         let mut forget = Invocation::new(&["forget", &saved.id]);
-        forget.doing = Some(format!("removing the incomplete backup of volume `{name}`"));
-        let reason = ended.error().to_string();
+        forget.activity = Some(format!("removing the incomplete backup of volume `{name}`"));
+        let reason = output.error().to_string();
         Err(ResticError::Incomplete(match self.run(&forget).await {
             Ok(_) => reason,
             Err(error) => {
@@ -195,7 +195,7 @@ impl<'r> Restic<'r> {
             Invocation::new(&["restore", &snapshot.id, "--target", RESTORE_PATH, "--sparse"]);
         call.arguments.extend(verify.then(|| "--verify".to_owned()));
         call.volume = Some((to.to_owned(), format!("{RESTORE_PATH}{}", snapshot.path)));
-        call.doing = Some(format!("restoring volume `{}`", snapshot.volume));
+        call.activity = Some(format!("restoring volume `{}`", snapshot.volume));
         self.run(&call).await.map(|_| ())
     }
 
@@ -212,14 +212,14 @@ impl<'r> Restic<'r> {
         let by = ["forget", "--prune", "--tag", &tags, "--group-by", "host,tags"];
         let mut call = Invocation::new(&by);
         call.arguments.extend(retention_args(&self.settings.keep));
-        call.doing = Some("removing old backups".to_owned());
+        call.activity = Some("removing old backups".to_owned());
         self.run(&call).await.map(|_| ())
     }
 
     /// Checks the structure of the repository.
     pub(super) async fn check(&self) -> Result<(), ResticError> {
         let mut call = Invocation::new(&["check"]);
-        call.doing = Some("checking the repository".to_owned());
+        call.activity = Some("checking the repository".to_owned());
         self.run(&call).await.map(|_| ())
     }
 
@@ -235,8 +235,8 @@ impl<'r> Restic<'r> {
 
     /// Returns the output of a call that must succeed.
     async fn run(&self, call: &Invocation) -> Result<String, ResticError> {
-        let ended = self.run_to_end(call).await?;
-        if ended.code == 0 { Ok(ended.output) } else { Err(ended.error()) }
+        let output = self.run_to_end(call).await?;
+        if output.code == 0 { Ok(output.stdout) } else { Err(output.error()) }
     }
 
     /// Runs restic, and waits while the repository is locked.
@@ -245,16 +245,16 @@ impl<'r> Restic<'r> {
         let deadline = Instant::now() + LOCK_TIMEOUT;
         let mut locks = Locks::default();
         loop {
-            let ended = self.run_once(call).await?;
-            if !ended.is_locked() || Instant::now() > deadline {
-                return Ok(ended);
+            let output = self.run_once(call).await?;
+            if !output.is_locked() || Instant::now() > deadline {
+                return Ok(output);
             }
-            if call.doing.is_some() {
-                let doing = "waiting for the locked repository".to_owned();
-                self.cluster.report_backup_progress(Some(doing)).await;
+            if call.activity.is_some() {
+                let activity = "waiting for the locked repository".to_owned();
+                self.cluster.report_backup_progress(Some(activity)).await;
             }
             let listed = self.run_once(&Invocation::new(&["list", "locks", "--no-lock"])).await?;
-            if listed.code == 0 && locks.are_stale(&listed.output, Instant::now()) {
+            if listed.code == 0 && locks.are_stale(&listed.stdout, Instant::now()) {
                 // Of these, it removes only those that are at least half an hour old.
                 self.run_once(&Invocation::new(&["unlock"])).await?;
             }
@@ -271,9 +271,9 @@ impl<'r> Restic<'r> {
         let engine = &*self.agent.engine;
         let container = self.container(call);
         let id = engine.run(&container).await?;
-        let ended = self.collect_output(&id, call).await;
+        let output = self.collect_output(&id, call).await;
         engine.remove(&id).await?;
-        ended
+        output
     }
 
     async fn collect_output(&self, id: &str, call: &Invocation) -> Result<RunResult, ResticError> {
@@ -283,28 +283,28 @@ impl<'r> Restic<'r> {
         let Console { input: _input, output: mut said, .. } = console;
         let (mut output, mut told) = (Output::default(), Instant::now());
         let mut trouble = None;
-        if let Some(doing) = &call.doing {
+        if let Some(doing) = &call.activity {
             self.cluster.report_backup_progress(Some(doing.clone())).await;
         }
-        while let Some(one) = said.next().await {
-            match one? {
+        while let Some(result) = said.next().await {
+            match result? {
                 ExecOutput::Output(bytes) => output.add(&bytes)?,
                 ExecOutput::Errors(bytes) => output.add_errors(&bytes),
                 ExecOutput::Ended(code) => return Ok(output.finish(code)),
             }
             let before = std::mem::replace(&mut trouble, output.retried_request());
             if let Some(now) = &trouble {
-                if now.is_permanent || call.is_quick && now.attempts >= ATTEMPTS {
+                if now.is_permanent || call.fail_fast && now.attempts >= ATTEMPTS {
                     return Ok(output.finish(EXIT_ABORTED));
                 }
-                if let Some(doing) = call.doing.as_ref().filter(|_| trouble != before) {
+                if let Some(doing) = call.activity.as_ref().filter(|_| trouble != before) {
                     let message =
                         format!("{doing}, and trying again after an error: {}", now.reason);
                     self.cluster.report_backup_progress(Some(message)).await;
                 }
                 continue;
             }
-            if let (Some(doing), Some(percent)) = (&call.doing, output.percent)
+            if let (Some(doing), Some(percent)) = (&call.activity, output.percent)
                 && told.elapsed() >= PROGRESS_INTERVAL
             {
                 told = Instant::now();
@@ -335,7 +335,8 @@ impl<'r> Restic<'r> {
         });
         let repository = settings.folder().map(|path| bind(path, path, false));
         let mounts = [bind(&self.cache().to_string_lossy(), CACHE_PATH, true)].into_iter();
-        let words = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect();
+        let to_strings =
+            |to_strings: &[&str]| to_strings.iter().map(|word| (*word).to_owned()).collect();
         let script = format!(". {ENV_FILE} && exec restic \"$@\"");
         let environment = [("RESTIC_CACHE_DIR", CACHE_PATH), ("RESTIC_PROGRESS_FPS", "0.5")];
         let environment = environment.iter().chain(memory::variables(call.usage));
@@ -343,18 +344,18 @@ impl<'r> Restic<'r> {
             image: settings.image.clone(),
             // restic takes a lock with its own host name for stale if it cannot see the process, and a container sees none.
             hostname: Some(format!("muster-restic-{:016x}", rand::random::<u64>())),
-            entrypoint: Some(words(&["/bin/sh", "-c", &script, "restic"])),
+            entrypoint: Some(to_strings(&["/bin/sh", "-c", &script, "restic"])),
             command: Some(call.arguments.clone()),
             environment: environment.map(|&(name, value)| (name.into(), value.into())).collect(),
             mounts: mounts.chain(repository).chain(volume).collect(),
             files: files(settings),
-            health: Some(HealthSpec { test: Some(words(&["NONE"])), ..HealthSpec::default() }),
+            health: Some(HealthSpec { test: Some(to_strings(&["NONE"])), ..HealthSpec::default() }),
             stdin_open: true,
             stdin_once: true,
             // It reaches the repository like the host itself, and reads files of any owner.
             network_mode: Some("host".to_owned()),
             userns: Some("host".to_owned()),
-            security_opt: words(&["label=disable"]),
+            security_opt: to_strings(&["label=disable"]),
             logging: Some(("none".to_owned(), BTreeMap::new())),
             ..ContainerSpec::default()
         };

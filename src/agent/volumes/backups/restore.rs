@@ -34,7 +34,7 @@ type HostRestores = BTreeMap<HostId, HostRestore>;
 /// A restore that has not begun.
 struct PreparedRestore {
     restored: VolumesRestored,
-    orders: HostRestores,
+    by_host: HostRestores,
     /// Images to load on this host, and their snapshot.
     images: Option<(BTreeSet<String>, Snapshot)>,
 }
@@ -50,42 +50,47 @@ impl Agent {
         let snapshots = restic.snapshots().await?;
         let dry_run = request.dry_run;
         let id = cluster.identity.cluster().to_owned();
-        let look = move |core: &Core| prepare(core, &id, &request, &snapshots);
-        let PreparedRestore { mut restored, mut orders, images } =
-            cluster.core.query(look).await??;
+        let query = move |core: &Core| prepare(core, &id, &request, &snapshots);
+        let PreparedRestore { mut restored, mut by_host, images } =
+            cluster.core.query(query).await??;
         if dry_run {
             return Ok(restored);
         }
         if let Some((references, snapshot)) = &images {
             let failure = cluster.restore_images(&restic, snapshot, references).await.err();
-            let entry = restored.volumes.iter_mut().filter(|one| one.snapshot == *snapshot);
-            entry.for_each(|one| one.failure.clone_from(&failure));
+            let entry = restored.volumes.iter_mut().filter(|volume| volume.snapshot == *snapshot);
+            entry.for_each(|volume| volume.failure.clone_from(&failure));
         }
         let number = wall_millis();
-        if orders.len() > 1 {
-            cluster.together.begin(number, orders.keys().cloned());
+        if by_host.len() > 1 {
+            cluster.backup_coordinator.begin(number, by_host.keys().cloned());
             let together = (cluster.host.clone(), number);
-            orders.values_mut().for_each(|order| order.together = Some(together.clone()));
+            by_host.values_mut().for_each(|order| order.together = Some(together.clone()));
         }
-        let done = orders.into_iter().map(|(host, order)| async move {
+        let done = by_host.into_iter().map(|(host, order)| async move {
             let result = if host == cluster.host {
                 self.restore_local(cluster, &order).await
             } else {
-                let ask = calls::RestoreVolumes(Box::new(order.clone()));
-                self.call(cluster, &host, &ask, super::COPY_TIMEOUT).await.map_err(ApiError::from)
+                let call = calls::RestoreVolumes(Box::new(order.clone()));
+                self.call(cluster, &host, &call, super::COPY_TIMEOUT).await.map_err(ApiError::from)
             };
             let failed = |error: &ApiError| format!("host `{}`: {}", order.host, error.message);
-            cluster.together.finish_host(number, &host, result.as_ref().err().map(failed));
+            cluster.backup_coordinator.finish_host(
+                number,
+                &host,
+                result.as_ref().err().map(failed),
+            );
             (order, result)
         });
         for (order, result) in futures_util::future::join_all(done).await {
             let Err(error) = result else { continue };
             let failed = restored.volumes.iter_mut();
-            let failed = failed
-                .filter(|one| one.host == order.host && order.volumes.contains_key(&one.volume));
-            failed.for_each(|one| one.failure = Some(error.message.clone()));
+            let failed = failed.filter(|volume| {
+                volume.host == order.host && order.volumes.contains_key(&volume.volume)
+            });
+            failed.for_each(|volume| volume.failure = Some(error.message.clone()));
         }
-        cluster.together.end(number);
+        cluster.backup_coordinator.end(number);
         Ok(restored)
     }
 
@@ -116,7 +121,7 @@ impl Agent {
     #[tracing::instrument(name = "volume", skip_all, fields(id = ?order.volumes.keys()))]
     async fn restore_local(&self, cluster: &Cluster, order: &HostRestore) -> Result<(), ApiError> {
         tracing::info!("restoring volumes");
-        let _turn = cluster.backing_up.try_acquire().map_err(|_| {
+        let _turn = cluster.backup_lock.try_acquire().map_err(|_| {
             ApiError::user("the host is already backing up or restoring volumes")
                 .hint("run `muster backup ls` to see its progress, and try again afterwards")
         })?;
@@ -124,9 +129,9 @@ impl Agent {
         self.recover(cluster).await.map_err(ApiError::cluster)?;
         cluster.observer.observe().await;
         let volumes = cluster.volumes_of(order).await?;
-        let turns = volumes.iter().map(|(volume, _)| cluster.mover.try_lock(&volume.spec.name));
-        let turns = turns.collect::<Result<Vec<_>, _>>();
-        let _turns = turns.map_err(|failure| ApiError::cluster(failure.reason))?;
+        let guards = volumes.iter().map(|(volume, _)| cluster.mover.try_lock(&volume.spec.name));
+        let guards = guards.collect::<Result<Vec<_>, _>>();
+        let _turns = guards.map_err(|failure| ApiError::cluster(failure.reason))?;
         let result = self.replace_volumes(cluster, &restic, &volumes, order).await;
         self.clean_up().await;
         cluster.report_backup_progress(None).await;
@@ -139,7 +144,7 @@ impl Agent {
         &self,
         cluster: &Cluster,
     ) -> Result<BackupsChecked, ApiError> {
-        let _turn = cluster.backing_up.acquire().await.map_err(|_| stopping())?;
+        let _turn = cluster.backup_lock.acquire().await.map_err(|_| stopping())?;
         let result = self.check_repository(cluster).await;
         cluster.report_backup_progress(None).await;
         result
@@ -153,8 +158,8 @@ impl Agent {
         let snapshots = restic.snapshots().await?;
         let restored = sample(&snapshots, cluster.core.now().wall).cloned();
         if let Some(snapshot) = &restored {
-            let turn = cluster.mover.try_lock(TEST_VOLUME);
-            let _turn = turn.map_err(|failure| ApiError::cluster(failure.reason))?;
+            let guard = cluster.mover.try_lock(TEST_VOLUME);
+            let _turn = guard.map_err(|failure| ApiError::cluster(failure.reason))?;
             let test =
                 TempVolume::create(&*self.engine, TEST_VOLUME).await.map_err(ApiError::cluster)?;
             let result = restic.restore(snapshot, &test.name, true).await;
@@ -256,7 +261,7 @@ fn prepare(
     let plan = core.state().plan(&app).ok_or_else(|| {
         ApiError::cluster(format!("app `{app}` has no plan yet")).hint("try again in a moment")
     })?;
-    let wish = SnapshotSelector {
+    let selector = SnapshotSelector {
         volume: request.volume.clone(),
         host: request.host.clone(),
         at: request.at.clone(),
@@ -264,9 +269,9 @@ fn prepare(
         cluster: cluster.to_owned(),
     };
     let view = core.view();
-    let chosen = choose(&view, (revision, plan), &wish, snapshots)
+    let chosen = choose(&view, (revision, plan), &selector, snapshots)
         .map_err(|error| ApiError::user(error.to_string()).hint(error.hint()))?;
-    let (mut volumes, mut orders) = (Vec::new(), HostRestores::new());
+    let (mut volumes, mut by_host) = (Vec::new(), HostRestores::new());
     volumes.extend(chosen.images.iter().map(|(_, snapshot)| RestoredVolume {
         volume: snapshot.volume.clone(),
         host: view.host_name(view.me),
@@ -293,9 +298,9 @@ fn prepare(
             volumes: BTreeMap::new(),
             together: None,
         };
-        let order = orders.entry(restore.host).or_insert_with(new);
+        let order = by_host.entry(restore.host).or_insert_with(new);
         order.volumes.insert(restore.volume, (restore.key, restore.snapshot));
     }
     let restored = VolumesRestored { volumes, without: chosen.without };
-    Ok(PreparedRestore { restored, orders, images: chosen.images })
+    Ok(PreparedRestore { restored, by_host, images: chosen.images })
 }

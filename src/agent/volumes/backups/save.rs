@@ -41,17 +41,17 @@ impl Agent {
         request: &BackUp,
         is_scheduled: bool,
     ) -> Result<HostBackedUp, ApiError> {
-        let _turn = cluster.backing_up.acquire().await.map_err(|_| stopping())?;
+        let _turn = cluster.backup_lock.acquire().await.map_err(|_| stopping())?;
         let restic = Restic::new(self, cluster).await?;
         self.recover(cluster).await.map_err(ApiError::cluster)?;
         // A container may have started or stopped a moment ago.
         cluster.observer.observe().await;
         let apps = request.apps.clone();
-        let look = move |core: &Core| {
+        let query = move |core: &Core| {
             let view = core.view();
             (work(&view, &apps), images::local_only(&view, &apps))
         };
-        let (mut found, images) = cluster.core.query(look).await?;
+        let (mut found, images) = cluster.core.query(query).await?;
         for group in &mut found.groups {
             drop_missing(&*self.engine, group).await;
         }
@@ -70,11 +70,11 @@ impl Agent {
                 Err(reason) => all_failed(&group.volumes, reason).collect(),
             };
             let now = cluster.core.now().wall;
-            let of = |source: &Source| {
+            let outcome_of = |source: &Source| {
                 let lost = || Err("bug: it has no result".to_owned());
                 (source.clone(), outcomes.remove(&source.name).unwrap_or_else(lost))
             };
-            let results: Vec<(Source, Outcome)> = group.volumes.iter().map(of).collect();
+            let results: Vec<(Source, Outcome)> = group.volumes.iter().map(outcome_of).collect();
             volumes.extend(results.iter().map(volume_view));
             cluster.report_backups(|report| record_results(report, &results, now)).await?;
         }
@@ -91,7 +91,9 @@ impl Agent {
         let finish = |report: &mut HostBackups| {
             report.doing = None;
             if is_all {
-                report.volumes.retain(|name, _| volumes.iter().any(|one| one.volume == *name));
+                report
+                    .volumes
+                    .retain(|name, _| volumes.iter().any(|volume| volume.volume == *name));
             }
         };
         cluster.report_backups(finish).await?;
@@ -169,14 +171,14 @@ impl Agent {
         }
         let (copied, live): (Vec<&Source>, Vec<&Source>) =
             group.volumes.iter().partition(|source| source.stops);
-        let turns = group.volumes.iter().map(|source| cluster.mover.try_lock(&source.name));
-        let turns = turns.collect::<Result<Vec<_>, _>>();
+        let guards = group.volumes.iter().map(|source| cluster.mover.try_lock(&source.name));
+        let guards = guards.collect::<Result<Vec<_>, _>>();
         let mut outcomes = BTreeMap::new();
-        let begun = match &turns {
+        let start = match &guards {
             Ok(_) => cluster.begin(group).await,
             Err(failure) => Err(failure.reason.clone()),
         };
-        let copy = match begun {
+        let copy = match start {
             Ok(()) => {
                 let copy = match copied.is_empty() {
                     true => Ok((WallSeconds::default(), Vec::new())),
@@ -198,7 +200,7 @@ impl Agent {
             }
         };
         // They clean up, so they also run after a failure.
-        let ended = cluster.run_hooks(&group.callers, |caller| &caller.after, "after").await;
+        let result = cluster.run_hooks(&group.callers, |caller| &caller.after, "after").await;
         match copy {
             Ok((at, copies)) => {
                 for (source, copy) in copied.iter().zip(copies) {
@@ -213,7 +215,7 @@ impl Agent {
                 self.clean_up().await;
             }
         }
-        if let Err(reason) = ended {
+        if let Err(reason) = result {
             for outcome in outcomes.values_mut().filter(|outcome| outcome.is_ok()) {
                 *outcome = Err(reason.clone());
             }
@@ -245,7 +247,7 @@ impl Cluster {
                 .groups
                 .iter()
                 .flat_map(|group| &group.volumes)
-                .any(|it| it.name == name && it.stops)
+                .any(|service| service.name == name && service.stops)
         });
         if is_written.await.map_err(|error| error.message)? {
             return Err("a service that writes to it was started during the backup".to_owned());
@@ -262,8 +264,8 @@ impl Cluster {
     ) -> Result<(), String> {
         for caller in callers.iter().filter(|caller| !hooks(caller).is_empty()) {
             let service = &caller.replica.service;
-            let doing = format!("running the `{name}` commands of service `{service}`");
-            self.report_backup_progress(Some(doing)).await;
+            let activity = format!("running the `{name}` commands of service `{service}`");
+            self.report_backup_progress(Some(activity)).await;
             let container = self.container_of(&caller.replica, caller.generation).await?;
             for hook in hooks(caller) {
                 let exec = Exec { hook: hook.clone(), limit: HOOK_TIMEOUT };
@@ -285,10 +287,12 @@ impl Cluster {
         let deadline = Instant::now() + START_TIMEOUT;
         loop {
             let all = self.engine.containers().await.map_err(|error| error.sentence())?;
-            let mut own = all.into_iter().filter(|one| {
-                one.replica == *replica && one.generation == generation && one.step.is_none()
+            let mut own = all.into_iter().filter(|container| {
+                container.replica == *replica
+                    && container.generation == generation
+                    && container.step.is_none()
             });
-            if let Some(found) = own.find(|one| one.state == ContainerState::Running) {
+            if let Some(found) = own.find(|container| container.state == ContainerState::Running) {
                 return Ok(found.id);
             }
             if Instant::now() > deadline {
@@ -303,9 +307,9 @@ impl Cluster {
         let deadline = Instant::now() + COMPLETION_TIMEOUT;
         loop {
             let all = self.engine.containers().await.map_err(|error| error.sentence())?;
-            let runs = all
-                .iter()
-                .any(|one| one.replica == *program && one.state == ContainerState::Running);
+            let runs = all.iter().any(|container| {
+                container.replica == *program && container.state == ContainerState::Running
+            });
             if !runs {
                 return Ok(());
             }

@@ -70,9 +70,9 @@ impl Agent {
         let info = StoredInfo { created, updated: now, size, ..StoredInfo::default() };
         let file = Some((info, BASE64.encode(&content)));
         self.change_stored(cluster, vec![StoredChange { name: self::name(), file }]).await?;
-        let here = async { Ok(true) };
+        let local = async { Ok(true) };
         let (_, unreachable_from) =
-            self.call_all(cluster, here, &calls::TryRepository, CHECK_TIMEOUT).await?;
+            self.call_all(cluster, local, &calls::TryRepository, CHECK_TIMEOUT).await?;
         Ok(BackupSettingsView { unreachable_from, ..view(&settings) })
     }
 

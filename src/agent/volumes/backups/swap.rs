@@ -55,7 +55,7 @@ enum Outcome {
     /// All volumes have the restored files.
     Done,
     /// All volumes have their previous files, for this reason.
-    Undone(String),
+    RolledBack(String),
 }
 
 /// Returns the event that keeps services away from the volumes of an interrupted restore, if there is one. The core
@@ -63,7 +63,7 @@ enum Outcome {
 pub(crate) fn interrupted(data_dir: &Path) -> Option<Event> {
     let swap = read(data_dir).inspect_err(|error| tracing::error!(%error, "cannot read {FILE}"));
     let volumes = swap.ok()??.volumes.into_iter();
-    Some(Event::Frozen(volumes.map(|one| (one.volume, Freeze::Everyone)).collect()))
+    Some(Event::Frozen(volumes.map(|entry| (entry.volume, Freeze::Everyone)).collect()))
 }
 
 fn read(data_dir: &Path) -> io::Result<Option<Swap>> {
@@ -105,20 +105,20 @@ impl Agent {
             return Err(format!("cannot write {FILE}: {error}"));
         }
         // A standby copy must not get some volumes from before the swap and others from after it.
-        let _pauses = cluster.pauses.turn.write().await;
+        let _pauses = cluster.pauses.lock.write().await;
         match self.settle(cluster, &swap).await {
             Outcome::Done => Ok(()),
-            Outcome::Undone(reason) => Err(reason),
+            Outcome::RolledBack(reason) => Err(reason),
         }
     }
 
     /// Completes a restore that was interrupted, and cleans up. Must succeed before anything else is frozen.
     pub(super) async fn recover(&self, cluster: &Cluster) -> Result<(), String> {
         if let Some(swap) = self.current_swap().await? {
-            let mut turns = Vec::new();
+            let mut guards = Vec::new();
             for Entry { volume, .. } in &swap.volumes {
-                let turn = cluster.mover.lock(volume, RETRY_DELAY).await;
-                turns.push(turn.map_err(|failure| failure.reason)?);
+                let guard = cluster.mover.lock(volume, RETRY_DELAY).await;
+                guards.push(guard.map_err(|failure| failure.reason)?);
             }
             let outcome = self.settle(cluster, &swap).await;
             tracing::info!(?outcome, "continued an interrupted restore");
@@ -138,7 +138,7 @@ impl Agent {
                 && let Err(reason) = self.set_replaced_aside(swap).await
             {
                 tracing::warn!(reason, "cannot set aside the data that a restore has replaced");
-                kept.extend(swap.volumes.iter().map(|one| one.temporary.as_str()));
+                kept.extend(swap.volumes.iter().map(|entry| entry.temporary.as_str()));
             }
             temporary::remove_all(&*self.engine, &kept).await
         };
@@ -165,8 +165,8 @@ impl Agent {
                 Ok(outcome) => return outcome,
                 Err(reason) => {
                     tracing::error!(reason, "cannot complete a restore");
-                    let doing = format!("retrying the last step of a restore: {reason}");
-                    cluster.report_backup_progress(Some(doing)).await;
+                    let activity = format!("retrying the last step of a restore: {reason}");
+                    cluster.report_backup_progress(Some(activity)).await;
                 }
             }
             tokio::time::sleep(RETRY_DELAY).await;
@@ -222,7 +222,7 @@ fn exchange_all(pairs: &[Pair]) -> io::Result<Outcome> {
         Ok(()) => Outcome::Done,
         Err(error) => {
             exchange_where(|pair| &pair.volume)?;
-            Outcome::Undone(format!("cannot exchange the folders of the volumes: {error}"))
+            Outcome::RolledBack(format!("cannot exchange the folders of the volumes: {error}"))
         }
     };
     // The names must be on disk before a container writes to a volume.
@@ -282,7 +282,7 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let mut pairs = pairs(root.path());
         pairs[1].volume = PathBuf::new();
-        assert!(matches!(exchange_all(&pairs).unwrap(), Outcome::Undone(_)));
+        assert!(matches!(exchange_all(&pairs).unwrap(), Outcome::RolledBack(_)));
         assert_eq!(data(&pairs[0].volume), "old");
     }
 }

@@ -23,11 +23,11 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// Makes all scheduled backups of this host until the agent stops.
 pub(crate) async fn run(agent: Agent, cluster: Arc<Cluster>) {
     let started = cluster.core.now().wall;
-    let mut look = tokio::time::interval(POLL_INTERVAL);
-    look.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticker = tokio::time::interval(POLL_INTERVAL);
+    ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut is_tidy = false;
     loop {
-        look.tick().await;
+        ticker.tick().await;
         let result = match is_tidy {
             true => agent.follow_schedule(&cluster).await,
             false => agent.clean_up_after_crash(&cluster, started).await,
@@ -46,7 +46,7 @@ impl Agent {
         cluster: &Cluster,
         started: WallSeconds,
     ) -> Result<(), ApiError> {
-        let _turn = cluster.backing_up.acquire().await.map_err(|_| stopping())?;
+        let _turn = cluster.backup_lock.acquire().await.map_err(|_| stopping())?;
         let failed = |error: EngineError| ApiError::cluster(error.sentence());
         let is_old =
             |one: &&Container| one.replica.app.as_str() == APP && one.generation.0 < started.0;
@@ -62,14 +62,14 @@ impl Agent {
 
     async fn follow_schedule(&self, cluster: &Cluster) -> Result<(), ApiError> {
         let now = cluster.core.now().wall;
-        let look = move |core: &Core| {
+        let query = move |core: &Core| {
             let schedule = read(core.state())?.schedule?;
             let report = local_report(core);
             let (next, at) = due(&schedule, &report, now);
             let cleanup = cleanup_due(&core.view(), &schedule);
             Some((schedule, next != report, at, cleanup))
         };
-        let Some((schedule, is_new, at, cleanup)) = cluster.core.query(look).await? else {
+        let Some((schedule, is_new, at, cleanup)) = cluster.core.query(query).await? else {
             return Ok(());
         };
         // First, so that frequent backups do not prevent it.
@@ -77,12 +77,12 @@ impl Agent {
             self.remove_old_backups(cluster, round).await?;
         }
         if is_new {
-            let _turn = cluster.backing_up.acquire().await.map_err(|_| stopping())?;
+            let _turn = cluster.backup_lock.acquire().await.map_err(|_| stopping())?;
             cluster.report_backups(|report| *report = due(&schedule, report, now).0).await?;
         }
         if let Some(at) = at {
             self.back_up_local(cluster, &BackUp::default(), true).await?;
-            let _turn = cluster.backing_up.acquire().await.map_err(|_| stopping())?;
+            let _turn = cluster.backup_lock.acquire().await.map_err(|_| stopping())?;
             cluster.report_backups(|report| report.finished = at).await?;
         }
         Ok(())
@@ -94,7 +94,7 @@ impl Agent {
         cluster: &Cluster,
         round: WallSeconds,
     ) -> Result<(), ApiError> {
-        let _turn = cluster.backing_up.acquire().await.map_err(|_| stopping())?;
+        let _turn = cluster.backup_lock.acquire().await.map_err(|_| stopping())?;
         let result = Restic::new(self, cluster).await?.clean_up().await;
         let problem = result.err().map(|error| error.to_string());
         let note = |report: &mut HostBackups| {

@@ -74,7 +74,7 @@ fn is_special(kind: FileType) -> bool {
 /// State of an inspection.
 struct Walk {
     /// Deadline for reading content.
-    until: Instant,
+    deadline: Instant,
     entries_left: usize,
     bytes_left: u64,
     /// A line per entry, for the fingerprint.
@@ -86,9 +86,9 @@ struct Walk {
 }
 
 impl Walk {
-    fn new(until: Instant) -> Self {
+    fn new(deadline: Instant) -> Self {
         Self {
-            until,
+            deadline,
             entries_left: ENTRIES_MAX,
             bytes_left: BYTES_MAX,
             lines: String::new(),
@@ -165,7 +165,7 @@ impl Walk {
             return Ok(());
         }
         self.has_files |= found.len() > 0;
-        if found.len() > self.bytes_left || Instant::now() > self.until {
+        if found.len() > self.bytes_left || Instant::now() > self.deadline {
             self.complete = false;
             return Ok(());
         }
@@ -234,22 +234,22 @@ mod tests {
 
     #[test]
     fn copies_are_compared_by_content() {
-        let [one, other] = [(); 2].map(|()| tempfile::tempdir().unwrap());
-        for (folder, order) in [(&one, ["a", "b"]), (&other, ["b", "a"])] {
+        let [dir, other] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        for (folder, order) in [(&dir, ["a", "b"]), (&other, ["b", "a"])] {
             fs::create_dir(folder.path().join("deep")).unwrap();
             for name in order {
                 fs::write(folder.path().join("deep").join(name), name).unwrap();
             }
         }
         let fingerprint = |folder: &tempfile::TempDir| inspect(folder.path()).unwrap().fingerprint;
-        assert_eq!(fingerprint(&one), fingerprint(&other));
+        assert_eq!(fingerprint(&dir), fingerprint(&other));
         fs::write(other.path().join("deep/a"), "c").unwrap();
-        assert_ne!(fingerprint(&one), fingerprint(&other), "of the same size");
-        assert!(inspect(one.path()).unwrap().changed.is_some());
-        let large = one.path().join("deep/large");
+        assert_ne!(fingerprint(&dir), fingerprint(&other), "of the same size");
+        assert!(inspect(dir.path()).unwrap().changed.is_some());
+        let large = dir.path().join("deep/large");
         fs::File::create(&large).unwrap().set_len(BYTES_MAX + 1).unwrap();
-        assert_eq!(fingerprint(&one), None, "too large to compare");
-        assert!(!inspect(one.path()).unwrap().empty);
+        assert_eq!(fingerprint(&dir), None, "too large to compare");
+        assert!(!inspect(dir.path()).unwrap().empty);
     }
 
     #[test]

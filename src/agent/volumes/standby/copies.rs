@@ -50,8 +50,8 @@ impl CopyLocation {
         let spec = VolumeSpec { name: volume_of(name), ..VolumeSpec::default() };
         let volume = CreateVolume { app: app.to_owned(), key: KEY.to_owned(), spec };
         engine.ensure_volume(&volume).await.map_err(|error| error.sentence())?;
-        let place = Self::find(engine, name).await?;
-        place.ok_or_else(|| {
+        let location = Self::find(engine, name).await?;
+        location.ok_or_else(|| {
             format!("the copy needs the name `{}`, but another volume has it", volume.spec.name)
         })
     }

@@ -20,7 +20,7 @@ pub(crate) struct PausedContainers {
     file: PathBuf,
     names: Mutex<BTreeSet<String>>,
     /// Only one host at a time copies volumes while services are paused, and holds this exclusively.
-    pub(crate) turn: RwLock<()>,
+    pub(crate) lock: RwLock<()>,
 }
 
 impl PausedContainers {
@@ -32,7 +32,7 @@ impl PausedContainers {
             names.inspect_err(|error| tracing::error!(%error, "cannot read {FILE}")).ok()
         });
         let names = Mutex::new(names.unwrap_or_default());
-        Arc::new(Self { file, names, turn: RwLock::new(()) })
+        Arc::new(Self { file, names, lock: RwLock::new(()) })
     }
 
     fn names(&self) -> MutexGuard<'_, BTreeSet<String>> {
@@ -59,8 +59,12 @@ impl PausedContainers {
     /// Shows briefly paused containers as running.
     pub(crate) fn hide(&self, containers: &mut [Container]) {
         let names = self.names();
-        let is_paused =
-            |one: &&mut Container| one.state == ContainerState::Paused && names.contains(&one.name);
-        containers.iter_mut().filter(is_paused).for_each(|one| one.state = ContainerState::Running);
+        let is_paused = |container: &&mut Container| {
+            container.state == ContainerState::Paused && names.contains(&container.name)
+        };
+        containers
+            .iter_mut()
+            .filter(is_paused)
+            .for_each(|container| container.state = ContainerState::Running);
     }
 }

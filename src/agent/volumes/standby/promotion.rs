@@ -32,12 +32,12 @@ impl Agent {
         request: PromoteVolume,
     ) -> Result<VolumePromoted, ApiError> {
         let (now, dry_run) = (cluster.core.now().wall, request.dry_run);
-        let look = move |core: &Core| {
+        let query = move |core: &Core| {
             let (found, host) = prepare(&core.view(), &request, now)?;
             let coordinator = core.coordinator(&found.app).clone();
             Ok::<_, ApiError>((found, host, coordinator))
         };
-        let (found, host, coordinator) = cluster.core.query(look).await??;
+        let (found, host, coordinator) = cluster.core.query(query).await??;
         if dry_run {
             return Ok(found);
         }
@@ -46,8 +46,8 @@ impl Agent {
             self.plan_promotion(cluster, &app, volume, host).await?;
             return Ok(found);
         }
-        let ask = calls::Promote { app, volume, host };
-        self.call(cluster, &coordinator, &ask, PLAN_TIMEOUT + RPC_TIMEOUT).await?;
+        let call = calls::Promote { app, volume, host };
+        self.call(cluster, &coordinator, &call, PLAN_TIMEOUT + RPC_TIMEOUT).await?;
         Ok(found)
     }
 
@@ -65,12 +65,12 @@ impl Agent {
         let deadline = Instant::now() + PLAN_TIMEOUT;
         loop {
             let (app, volume, host) = (app.clone(), volume.clone(), host.clone());
-            let look = move |core: &Core| {
+            let query = move |core: &Core| {
                 let takeovers = core.state().plan(&app).map(|plan| &plan.takeovers);
                 let takeover = takeovers.and_then(|all| all.get(&volume));
                 takeover.is_some_and(|takeover| takeover.host == host && !takeover.moved)
             };
-            if cluster.core.query(look).await? {
+            if cluster.core.query(query).await? {
                 return Ok(());
             }
             if Instant::now() > deadline {
@@ -102,9 +102,9 @@ fn prepare(
         ApiError::cluster(format!("the host of volume `{name}` is not known yet"))
             .hint("try again in a moment")
     })?;
-    let former = view.host_name(from);
+    let previous_host = view.host_name(from);
     if view.liveness(from) != Liveness::Dead {
-        let message = format!("host `{former}` has volume `{name}`, and responds");
+        let message = format!("host `{previous_host}` has volume `{name}`, and responds");
         return Err(ApiError::user(message)
             .hint(format!("move the volume with `muster volume mv {name} HOST`")));
     }
@@ -123,11 +123,11 @@ fn prepare(
     let number = group.number(&plan.takeovers);
     let found = successor(view, (revision, group), (from, number), on);
     let (host, StandbyCopy { at, size, .. }) = found.ok_or_else(|| {
-        let place = request
+        let subject = request
             .host
             .as_ref()
             .map_or("no live host has".to_owned(), |host| format!("host `{host}` does not have"));
-        ApiError::user(format!("{place} a complete copy of volume `{name}`"))
+        ApiError::user(format!("{subject} a complete copy of volume `{name}`"))
             .hint("run `muster volume ls` to see all copies")
     })?;
     let promoted = VolumePromoted {
@@ -135,7 +135,7 @@ fn prepare(
         volume: name.clone(),
         volumes: group.volumes.keys().cloned().collect(),
         host: view.host_name(host),
-        from: former,
+        from: previous_host,
         copied: at.0,
         age_seconds: now.0.saturating_sub(at.0),
         size: *size,
@@ -189,8 +189,8 @@ pub(crate) fn advice(
         let is_lost = |from: &&HostId| view.liveness(from) == Liveness::Dead;
         let number = view.plans.get(&revision.app).map(|plan| group.number(&plan.takeovers));
         let copy = from.filter(is_lost).and_then(|from| {
-            let of = (from, number.unwrap_or_default());
-            successor(view, (revision, &group), of, None)
+            let source = (from, number.unwrap_or_default());
+            successor(view, (revision, &group), source, None)
         });
         if let Some((host, copy)) = copy {
             let message = describe(view, name, host, copy, now);

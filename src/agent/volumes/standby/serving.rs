@@ -27,14 +27,14 @@ pub(crate) async fn serve(
     volumes: BTreeSet<String>,
     (mut to, mut from): (SendStream, RecvStream),
 ) {
-    let _turn = cluster.pauses.turn.write().await;
+    let _turn = cluster.pauses.lock.write().await;
     // Services that are not running must not start meanwhile.
     cluster.core.event(Event::Paused(volumes.clone())).await;
     let held = cluster.hold(&volumes, &mut to, &mut from).await;
-    let ended = cluster.resume().await;
+    let result = cluster.resume().await;
     let note = match held {
-        Ok(begun) => {
-            let paused = ended.duration_since(begun).as_millis();
+        Ok(start) => {
+            let paused = result.duration_since(start).as_millis();
             let millis = u64::try_from(paused).unwrap_or(u64::MAX);
             PauseStatus::Over { millis }
         }
@@ -55,7 +55,7 @@ impl Cluster {
     ) -> Result<Instant, String> {
         let names = self.writers(volumes).await?;
         self.pauses.set(names.clone()).await?;
-        let begun = Instant::now();
+        let start = Instant::now();
         let pause = names.iter().map(|name| self.engine.pause(name, true));
         try_join_all(pause).await.map_err(|error| error.sentence())?;
         let note = PauseStatus::Since(self.core.now().wall);
@@ -77,7 +77,7 @@ impl Cluster {
         // A container may have started after the writers were listed.
         match self.writers(volumes).await?.first() {
             Some(name) => Err(format!("container `{name}` was started meanwhile")),
-            None => Ok(begun),
+            None => Ok(start),
         }
     }
 
@@ -100,13 +100,13 @@ impl Cluster {
             }
             tokio::time::sleep(RETRY_INTERVAL).await;
         }
-        let ended = Instant::now();
+        let ended_at = Instant::now();
         // The core must not see them as paused.
         self.observer.observe().await;
         if let Err(reason) = self.pauses.set(BTreeSet::new()).await {
             tracing::warn!(reason, "services that were paused may be resumed again");
         }
         self.core.event(Event::Paused(BTreeSet::new())).await;
-        ended
+        ended_at
     }
 }

@@ -20,38 +20,42 @@ use muster_model::AppName;
 ///
 /// If the copy is missing or incomplete, a container uses a volume with the same name, or the store cannot be written.
 #[tracing::instrument(name = "volume", skip_all, fields(
-    id = ?Vec::from_iter(one.volumes.values().map(|spec| &spec.name))
+    id = ?Vec::from_iter(promotion.volumes.values().map(|spec| &spec.name))
 ))]
 pub(crate) async fn complete(
     engine: &dyn Engine,
     (mover, core, observer): (&Mover, &CoreHandle, &ObserverHandle),
     app: &AppName,
-    one: &StandbyPromotion,
+    promotion: &StandbyPromotion,
 ) -> Result<(), Failure> {
     let keep = async |event| core.commit(event).await.map_err(|error| Failure::from(error.message));
-    let _turn = mover.lock(&one.copy, LOCK_TIMEOUT).await?;
+    let _turn = mover.lock(&promotion.copy, LOCK_TIMEOUT).await?;
     // A plan that this host has made but cannot store would be lost in a crash.
     keep(Event::Timer).await?;
-    execute(engine, app.as_str(), one).await?;
+    execute(engine, app.as_str(), promotion).await?;
     // To other hosts, a takeover that is done without its volume means that the volume was removed.
     observer.observe().await;
-    let volumes = one.volumes.values().map(|spec| spec.name.clone()).collect();
-    keep(Event::Standby(Box::new(StandbyEvent::TookOver(volumes, one.number)))).await?;
-    remove_copy(engine, &one.copy).await
+    let volumes = promotion.volumes.values().map(|spec| spec.name.clone()).collect();
+    keep(Event::Standby(Box::new(StandbyEvent::TookOver(volumes, promotion.number)))).await?;
+    remove_copy(engine, &promotion.copy).await
 }
 
-async fn execute(engine: &dyn Engine, app: &str, one: &StandbyPromotion) -> Result<(), Failure> {
-    let place = CopyLocation::find(engine, &one.copy).await?;
-    let lost = || format!("this host has lost its copy `{}`", volume_of(&one.copy));
-    let place = place.ok_or_else(lost)?;
-    place.complete().await?.ok_or_else(lost)?;
-    for (key, spec) in &one.volumes {
-        let copy = place.root.join(&spec.name);
+async fn execute(
+    engine: &dyn Engine,
+    app: &str,
+    promotion: &StandbyPromotion,
+) -> Result<(), Failure> {
+    let location = CopyLocation::find(engine, &promotion.copy).await?;
+    let lost = || format!("this host has lost its copy `{}`", volume_of(&promotion.copy));
+    let location = location.ok_or_else(lost)?;
+    location.complete().await?.ok_or_else(lost)?;
+    for (key, spec) in &promotion.volumes {
+        let copy = location.root.join(&spec.name);
         if !exists(&copy).await? {
             // An earlier attempt has moved it.
             continue;
         }
-        set_aside(engine, &spec.name, Reason::Superseded, one.at).await?;
+        set_aside(engine, &spec.name, Reason::Superseded, promotion.at).await?;
         let volume = CreateVolume { app: app.to_owned(), key: key.clone(), spec: spec.clone() };
         engine.ensure_volume(&volume).await?;
         rename(copy, find(engine, &spec.name).await?.folder).await?;

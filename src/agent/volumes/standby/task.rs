@@ -43,19 +43,19 @@ type SharedJournal = Arc<Mutex<Journal>>;
 pub(crate) async fn run(cluster: Arc<Cluster>) {
     // An earlier agent may have died while services were paused.
     cluster.resume().await;
-    let mut look = tokio::time::interval(POLL_INTERVAL);
-    look.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticker = tokio::time::interval(POLL_INTERVAL);
+    ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut rounds = FuturesUnordered::new();
     // When each copy is due; `None` while it is updated.
     let mut due: BTreeMap<String, Option<Instant>> = BTreeMap::new();
     let mut is_recovered = false;
     loop {
         // Both branches are cancel-safe.
-        let ended = tokio::select! {
-            _ = look.tick() => None,
+        let result = tokio::select! {
+            _ = ticker.tick() => None,
             Some(ended) = rounds.next(), if !rounds.is_empty() => Some(ended),
         };
-        if let Some((name, next)) = ended {
+        if let Some((name, next)) = result {
             due.insert(name, Some(next));
             continue;
         }
@@ -69,9 +69,12 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
             return;
         };
         let Work { orders, unneeded, orphaned, former, takeovers } = found;
-        for (app, one) in takeovers.iter().filter(|(_, one)| due.get(&one.copy) != Some(&None)) {
+        for (app, promotion) in
+            takeovers.iter().filter(|(_, promotion)| due.get(&promotion.copy) != Some(&None))
+        {
             let agent = (&*cluster.mover, &cluster.core, &cluster.observer);
-            if let Err(failure) = takeover::complete(&*cluster.engine, agent, app, one).await {
+            if let Err(failure) = takeover::complete(&*cluster.engine, agent, app, promotion).await
+            {
                 log(&failure.reason);
             }
             cluster.observer.observe().await;
@@ -107,7 +110,7 @@ fn log(reason: &str) {
 
 /// Updates a copy. Returns its name and when it is due again.
 async fn round(cluster: Arc<Cluster>, order: Order) -> (String, Instant) {
-    let begun = Instant::now();
+    let start = Instant::now();
     let (updated, ()) = tokio::join!(cluster.update_copy(&order), cluster.fetch_images(&order));
     let pause = match updated {
         Ok(()) => order.every,
@@ -116,7 +119,7 @@ async fn round(cluster: Arc<Cluster>, order: Order) -> (String, Instant) {
             order.every.min(BACKOFF_MAX)
         }
     };
-    (order.name, begun + pause)
+    (order.name, start + pause)
 }
 
 impl Cluster {
@@ -140,9 +143,9 @@ impl Cluster {
         let volumes = engine.volumes().await.map_err(|error| error.sentence())?;
         let copies = volumes.iter().filter(|volume| volume.key == KEY);
         for name in copies.filter_map(|volume| name_of(&volume.name)) {
-            let Some(place) = CopyLocation::find(engine, name).await? else { continue };
-            let Some(copy) = place.complete().await? else { continue };
-            let is_there = copy.volumes.iter().any(|volume| place.root.join(volume).is_dir());
+            let Some(location) = CopyLocation::find(engine, name).await? else { continue };
+            let Some(copy) = location.complete().await? else { continue };
+            let is_there = copy.volumes.iter().any(|volume| location.root.join(volume).is_dir());
             if is_there {
                 self.commit(StandbyEvent::Copied(name.to_owned(), copy)).await?;
             } else {
@@ -153,8 +156,8 @@ impl Cluster {
         Ok(())
     }
 
-    async fn commit(&self, news: StandbyEvent) -> Result<(), String> {
-        let noted = self.core.commit(Event::Standby(Box::new(news))).await;
+    async fn commit(&self, event: StandbyEvent) -> Result<(), String> {
+        let noted = self.core.commit(Event::Standby(Box::new(event))).await;
         noted.map_err(|error| error.message)
     }
 
@@ -167,15 +170,15 @@ impl Cluster {
     /// Keeps the data of a copy whose original is lost, and makes way for a copy of the new volumes.
     async fn set_copy_aside(&self, name: &str) -> Result<(), String> {
         let (engine, now) = (&*self.engine, self.core.now().wall);
-        let turn = self.mover.try_lock(name).map_err(|failure| failure.reason)?;
-        if let Some(place) = CopyLocation::find(engine, name).await? {
-            for volume in place.complete().await?.iter().flat_map(|copy| &copy.volumes) {
-                let data = (volume.as_str(), place.root.join(volume));
+        let guard = self.mover.try_lock(name).map_err(|failure| failure.reason)?;
+        if let Some(location) = CopyLocation::find(engine, name).await? {
+            for volume in location.complete().await?.iter().flat_map(|copy| &copy.volumes) {
+                let data = (volume.as_str(), location.root.join(volume));
                 let aside = set_folder_aside(engine, data, Reason::HostLost, now).await;
                 aside.map_err(|failure| failure.reason)?;
             }
         }
-        drop(turn);
+        drop(guard);
         self.drop_copy(name).await?;
         self.observer.observe().await;
         Ok(())
@@ -194,11 +197,11 @@ impl Cluster {
     #[tracing::instrument(name = "volume", skip_all, fields(id = ?order.volumes))]
     async fn update_copy(&self, order: &Order) -> Result<(), String> {
         let _turn = self.mover.try_lock(&order.name).map_err(|failure| failure.reason)?;
-        let place = CopyLocation::create(&*self.engine, order.app.as_str(), &order.name).await?;
-        if place.complete().await?.is_none() {
-            self.initial_copy(order, &place).await?;
+        let location = CopyLocation::create(&*self.engine, order.app.as_str(), &order.name).await?;
+        if location.complete().await?.is_none() {
+            self.initial_copy(order, &location).await?;
         }
-        let at = place.clone();
+        let at = location.clone();
         let journal = blocking(move || Journal::begin(&at.root, &at.journal)).await?;
         let journal = Arc::new(Mutex::new(journal));
         let mut sent = 0;
@@ -209,7 +212,7 @@ impl Cluster {
                 break;
             }
         }
-        let (mut attempts, begun) = (1, Instant::now());
+        let (mut attempts, start) = (1, Instant::now());
         let (at, paused_ms, last) = loop {
             match self.final_pass(order, &journal).await {
                 Ok(found) => break found,
@@ -232,26 +235,26 @@ impl Cluster {
         let journal = journal.into_inner().unwrap_or_else(PoisonError::into_inner);
         let write = move || {
             // Afterwards, it has to be applied, even to a full disk.
-            let space = space_of(&place.root);
+            let space = space_of(&location.root);
             if space.is_some_and(|space| space.free < journal.size()) {
                 return Err(std::io::ErrorKind::StorageFull.into());
             }
             journal.commit(&note)?;
-            muster_sync::apply(&place.root, &place.journal).map(drop)
+            muster_sync::apply(&location.root, &location.journal).map(drop)
         };
         blocking(write).await?;
-        let (sent, took) = (copy.sent, begun.elapsed().as_millis());
+        let (sent, took) = (copy.sent, start.elapsed().as_millis());
         tracing::info!(copy = order.name, sent, paused_ms, took, "updated a standby copy");
         self.commit(StandbyEvent::Copied(order.name.clone(), copy)).await
     }
 
     /// Copies everything while services run. The copy is not complete afterwards.
-    async fn initial_copy(&self, order: &Order, place: &CopyLocation) -> Result<(), String> {
+    async fn initial_copy(&self, order: &Order, location: &CopyLocation) -> Result<(), String> {
         let from = (order.from.clone(), order.address);
         for _ in 0..PASSES_MAX {
             let copied = Arc::new(Progress::default());
             for volume in &order.volumes {
-                let folder = place.root.join(volume);
+                let folder = location.root.join(volume);
                 let created = tokio::fs::create_dir_all(&folder).await;
                 created.map_err(|error| error.to_string())?;
                 let copy = self.mover.copy((volume.as_str(), folder), &from, Pass::Early, &copied);

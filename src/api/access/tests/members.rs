@@ -83,13 +83,13 @@ fn body(path: &str) -> Value {
 /// Returns true if a route refuses a member, and checks that the refusal is recorded.
 async fn is_refused(running: &TestServer, path: &str) -> bool {
     let (real, body) = (fill_path(path), body(path));
-    let (question, body) = (to_header(&body).unwrap(), body.to_string());
+    let (header, body) = (to_header(&body).unwrap(), body.to_string());
     running.backend.state().refused.clear();
     let mut is_refused = false;
     for method in ["GET", "POST"] {
         let request = format!(
             "{method} {real} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\
-             {CONSOLE_HEADER}: {question}\r\ncontent-length: {}\r\n\r\n{body}",
+             {CONSOLE_HEADER}: {header}\r\ncontent-length: {}\r\n\r\n{body}",
             body.len()
         );
         is_refused |= round_trip(running.call(Role::Member), &request).await.0 == 403;

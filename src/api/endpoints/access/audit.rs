@@ -23,7 +23,7 @@ endpoints! {
                 request: [Query(AuditQuery)];
         }
         /// Records a request that was denied.
-        fn note_refused(asker: &Principal, what: &str, error: &ApiError) {}
+        fn note_refused(principal: &Principal, what: &str, error: &ApiError) {}
     }
 }
 
@@ -62,7 +62,7 @@ pub struct AuditEntry {
 async fn audit(cx: RequestContext, query: Result<Query<AuditQuery>, QueryRejection>) -> Response {
     match query {
         Ok(Query(query)) => json(cx.backend.audit(query.limit).await.map(|mut log| {
-            redact_audit(&cx.me, &mut log);
+            redact_audit(&cx.permissions, &mut log);
             log
         })),
         Err(_) => ApiError::user("the query parameter `limit` is missing").into_response(),

@@ -24,7 +24,7 @@ endpoints! {
         }
         /// Makes all agents serve the dashboard. `None` stops that, and ends all sessions.
         fn set_dashboard(
-            asker: &Principal, settings: Option<DashboardSettings>
+            principal: &Principal, settings: Option<DashboardSettings>
         ) -> StoredChanged, unsupported: "serve the dashboard" {
             /// Makes all agents serve the dashboard.
             POST "/v1/dashboard/enable", Change, handler: enable, request: [Json(DashboardSettings)];
@@ -32,11 +32,11 @@ endpoints! {
             POST "/v1/dashboard/disable", Change, handler: disable, request: [];
         }
         /// Creates a link that signs in one browser, once. Only operators may name somebody else.
-        fn create_link(asker: &Principal, request: LinkRequest) -> Link, unsupported: "serve the dashboard" {
+        fn create_link(principal: &Principal, request: LinkRequest) -> Link, unsupported: "serve the dashboard" {
             POST "/v1/dashboard/link", Any, timeout: CLUSTER_TIMEOUT;
         }
         /// Ends the sessions and links of a person.
-        fn revoke_sessions(asker: &Principal, name: &str) -> StoredChanged, unsupported: "serve the dashboard" {
+        fn revoke_sessions(principal: &Principal, name: &str) -> StoredChanged, unsupported: "serve the dashboard" {
             POST "/v1/dashboard/revoke", Change, timeout: CLUSTER_TIMEOUT, body: NameRequest;
         }
     }
@@ -122,12 +122,12 @@ pub struct SignedIn {
 }
 
 async fn enable(cx: RequestContext, body: Body) -> Response {
-    with_body(body, async |settings| cx.backend.set_dashboard(&cx.asker, Some(settings)).await)
+    with_body(body, async |settings| cx.backend.set_dashboard(&cx.principal, Some(settings)).await)
         .await
 }
 
 async fn disable(cx: RequestContext) -> Response {
-    json(cx.backend.set_dashboard(&cx.asker, None).await)
+    json(cx.backend.set_dashboard(&cx.principal, None).await)
 }
 
 impl Client {

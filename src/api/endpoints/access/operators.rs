@@ -24,11 +24,11 @@ endpoints! {
                 request: [Query(OperatorsQuery)];
         }
         /// Creates an invitation for an operator.
-        fn create_operator(asker: &Principal, request: OperatorRequest) -> OperatorToken {
+        fn create_operator(principal: &Principal, request: OperatorRequest) -> OperatorToken {
             POST "/v1/operators/create", Change, timeout: LOCAL_TIMEOUT;
         }
         /// Removes an operator, whose certificate is then rejected by all hosts.
-        fn remove_operator(asker: &Principal, request: RemoveOperatorRequest) -> OperatorRemoved {
+        fn remove_operator(principal: &Principal, request: RemoveOperatorRequest) -> OperatorRemoved {
             POST "/v1/operators/remove", Change, timeout: CLUSTER_TIMEOUT;
         }
         /// Renews an operator's certificate for the same key, and returns the members' addresses.
@@ -125,13 +125,13 @@ pub struct Greeting {
 
 async fn operators(cx: RequestContext, Query(query): Query<OperatorsQuery>) -> Response {
     json(cx.backend.operators().await.map(|mut operators| {
-        operators.retain(|one| query.all || one.role != Role::Member);
+        operators.retain(|operator| query.all || operator.role != Role::Member);
         operators
     }))
 }
 
 async fn renew(cx: RequestContext, body: Body) -> Response {
-    with_body(body, async |request| match &cx.asker {
+    with_body(body, async |request| match &cx.principal {
         Principal::Operator(caller) => cx.backend.renew(caller, request).await,
         // The access check has already rejected it.
         Principal::Local => Err(ApiError::cluster("bug: the request has no client")),

@@ -29,7 +29,7 @@ endpoints! {
         }
         /// Grants a role, or revokes it with `None`. Stores the change durably on min(2, live) hosts.
         fn set_role(
-            asker: &Principal, app: &AppName, name: &str, role: Option<ProjectRole>
+            principal: &Principal, app: &AppName, name: &str, role: Option<ProjectRole>
         ) -> ProjectChanged, unsupported: "manage projects" {
             /// Gives a person a role in the project.
             POST "/v1/projects/{app}/grant", ManageApp, handler: grant, request: [Json(GrantRole)];
@@ -38,7 +38,7 @@ endpoints! {
         }
         /// Changes limits, and stores them durably on min(2, live) hosts.
         fn set_limits(
-            asker: &Principal, app: &AppName, request: SetLimits
+            principal: &Principal, app: &AppName, request: SetLimits
         ) -> ProjectChanged, unsupported: "manage projects" {
             POST "/v1/projects/{app}/limits", Change, timeout: CLUSTER_TIMEOUT;
         }
@@ -46,7 +46,7 @@ endpoints! {
 
     routes {
         /// Returns the client's name and roles.
-        GET "/v1/me", Any, handler: async |cx: RequestContext| json(Ok(cx.me)), response: Json(crate::Permissions);
+        GET "/v1/me", Any, handler: async |cx: RequestContext| json(Ok(cx.permissions)), response: Json(crate::Permissions);
     }
 }
 
@@ -97,21 +97,21 @@ pub struct ProjectChanged {
 
 async fn projects(cx: RequestContext) -> Response {
     json(cx.backend.projects().await.map(|mut all| {
-        all.retain(|project| cx.me.sees(&project.app));
+        all.retain(|project| cx.permissions.sees(&project.app));
         all
     }))
 }
 
 async fn grant(cx: RequestContext, Path(app): Path<AppName>, body: Body) -> Response {
     with_body(body, async |GrantRole { name, role }| {
-        cx.backend.set_role(&cx.asker, &app, &name, Some(role)).await
+        cx.backend.set_role(&cx.principal, &app, &name, Some(role)).await
     })
     .await
 }
 
 async fn revoke(cx: RequestContext, Path(app): Path<AppName>, body: Body) -> Response {
     with_body(body, async |NameRequest { name }| {
-        cx.backend.set_role(&cx.asker, &app, &name, None).await
+        cx.backend.set_role(&cx.principal, &app, &name, None).await
     })
     .await
 }

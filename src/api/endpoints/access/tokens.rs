@@ -15,14 +15,14 @@ endpoints! {
             GET "/v1/tokens/all", Look, timeout: CLUSTER_TIMEOUT;
         }
         /// Revokes a join token or an invitation, on the disk of the host that issued it.
-        fn remove_token(asker: &Principal, id: &str) -> TokenView {
+        fn remove_token(principal: &Principal, id: &str) -> TokenView {
             POST "/v1/tokens/remove", Change, timeout: CLUSTER_TIMEOUT, body: RemoveToken;
         }
     }
 
     impl Backend {
         /// Creates a join token.
-        fn create_token(asker: &Principal, request: TokenRequest) -> Token {
+        fn create_token(principal: &Principal, request: TokenRequest) -> Token {
             POST "/v1/tokens", Change, timeout: LOCAL_TIMEOUT;
         }
     }

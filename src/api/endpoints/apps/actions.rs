@@ -166,8 +166,8 @@ impl Draft {
             let Some(FileProblem { message, hint, line, .. }) = self.problems.first() else {
                 return ApiError::user("invalid Compose file");
             };
-            let place = line.map(|line| format!("line {line}: ")).unwrap_or_default();
-            ApiError::user(format!("{place}{message}")).hint_if(hint.clone())
+            let location = line.map(|line| format!("line {line}: ")).unwrap_or_default();
+            ApiError::user(format!("{location}{message}")).hint_if(hint.clone())
         })
     }
 }
@@ -186,7 +186,7 @@ async fn preview(cx: RequestContext, Path(app): Path<String>, body: Body) -> Res
             return Ok(ActionPreview { problems, plan: None });
         };
         let mut plan =
-            cx.backend.plan(&cx.asker, revision, PlanQuery { retry, folder: None }).await?;
+            cx.backend.plan(&cx.principal, revision, PlanQuery { retry, folder: None }).await?;
         plan.changes.extend(restarts);
         Ok(ActionPreview { problems, plan: Some(plan) })
     })
@@ -197,7 +197,7 @@ async fn apply(cx: RequestContext, Path(app): Path<String>, body: Body) -> Respo
     with_body(body, async |ApplyAction { action, expected }| {
         let app = AppName::new(app);
         let request = action.draft(&*cx.backend, &app).await?.into_request()?;
-        cx.me.require_submit(&request.revision)?;
+        cx.permissions.require_submit(&request.revision)?;
         // A submit without `expected` replaces any revision, but this plan was for a new app.
         let exists =
             async || cx.backend.revision(&app).await.is_ok_and(|r| r.intent == Intent::Run);
@@ -206,7 +206,7 @@ async fn apply(cx: RequestContext, Path(app): Path<String>, body: Body) -> Respo
             let hint = Some("request a new plan, and pass its `from` as `expected`".to_owned());
             return Err(ApiError { kind: ErrorKind::Conflict, message, hint });
         }
-        cx.backend.submit(&cx.asker, SubmitRequest { expected, ..request }).await
+        cx.backend.submit(&cx.principal, SubmitRequest { expected, ..request }).await
     })
     .await
 }

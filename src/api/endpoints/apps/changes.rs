@@ -17,12 +17,12 @@ use muster_model::{AppName, HostId, ProjectRole, Revision, RevisionId, SealedRev
 endpoints! {
     impl Backend {
         /// Returns what submitting this revision would change, without applying it.
-        fn plan(asker: &Principal, revision: SealedRevision, query: PlanQuery) -> PlanPreview {
+        fn plan(principal: &Principal, revision: SealedRevision, query: PlanQuery) -> PlanPreview {
             POST "/v1/plan", Any, handler: plan, request: [Json(SealedRevision), Query(PlanQuery)];
         }
         /// Makes this the app's current revision: sets its parents and sequence, plans, and stores it durably on min(2,
         /// live) hosts.
-        fn submit(asker: &Principal, request: SubmitRequest) -> Submitted {
+        fn submit(principal: &Principal, request: SubmitRequest) -> Submitted {
             POST "/v1/submit", ChangeNamed, timeout: CLUSTER_TIMEOUT, handler: submit;
         }
     }
@@ -193,20 +193,20 @@ async fn plan(
     let query = query.map(|Query(query)| query).unwrap_or_default();
     let plan = async {
         let revision: SealedRevision = read_with_revision(body, parse).await?;
-        cx.me.require(&revision.app, ProjectRole::Viewer)?;
-        if !are_hidden_from(&cx.me, &revision.app) {
-            return cx.backend.plan(&cx.asker, revision, query).await;
+        cx.permissions.require(&revision.app, ProjectRole::Viewer)?;
+        if !are_hidden_from(&cx.permissions, &revision.app) {
+            return cx.backend.plan(&cx.principal, revision, query).await;
         }
         let current = cx.backend.revision(&revision.app).await.ok();
         let revision = without_guesses(&revision, current.as_ref());
-        let plan = cx.backend.plan(&cx.asker, revision, query).await?;
+        let plan = cx.backend.plan(&cx.principal, revision, query).await?;
         Ok(redact_plan(plan, current.as_ref()))
     };
     json(plan.await)
 }
 
 async fn submit(cx: RequestContext, body: Body) -> Response {
-    json(async { cx.backend.submit(&cx.asker, read_submit(&cx, body).await?).await }.await)
+    json(async { cx.backend.submit(&cx.principal, read_submit(&cx, body).await?).await }.await)
 }
 
 /// Reads a request, and checks that the client may submit it.
@@ -216,7 +216,7 @@ pub(super) async fn read_submit(
 ) -> Result<SubmitRequest, crate::ApiError> {
     let revision_of = |bytes: &[u8]| Ok(parse::<Unsealed>(bytes)?.revision);
     let request: SubmitRequest = read_with_revision(body, revision_of).await?;
-    cx.me.require_submit(&request.revision)?;
+    cx.permissions.require_submit(&request.revision)?;
     Ok(request)
 }
 

@@ -128,13 +128,18 @@ impl fmt::Display for Difference {
 }
 
 async fn revision(cx: RequestContext, Path(app): Path<String>) -> Response {
-    json(cx.backend.revision(&AppName::new(app)).await.map(|revision| cx.me.redact(revision)))
+    json(
+        cx.backend
+            .revision(&AppName::new(app))
+            .await
+            .map(|revision| cx.permissions.redact(revision)),
+    )
 }
 
 async fn history(cx: RequestContext, Path(app): Path<String>) -> Response {
     let app = AppName::new(app);
     json(cx.backend.history(&app).await.map(|mut history| {
-        redact_history(&cx.me, &app, &mut history);
+        redact_history(&cx.permissions, &app, &mut history);
         history
     }))
 }
@@ -142,8 +147,8 @@ async fn history(cx: RequestContext, Path(app): Path<String>) -> Response {
 async fn revision_at(cx: RequestContext, Path((app, which)): Path<(String, String)>) -> Response {
     let app = AppName::new(app);
     let revision = async {
-        let which = resolve(&cx.me, &*cx.backend, &app, which).await?;
-        Ok(cx.me.redact(cx.backend.revision_at(&app, &which).await?))
+        let which = resolve(&cx.permissions, &*cx.backend, &app, which).await?;
+        Ok(cx.permissions.redact(cx.backend.revision_at(&app, &which).await?))
     };
     json(revision.await)
 }
@@ -154,19 +159,19 @@ async fn diff(
 ) -> Response {
     let app = AppName::new(app);
     let differences = async {
-        let from = resolve(&cx.me, &*cx.backend, &app, from).await?;
-        let to = resolve(&cx.me, &*cx.backend, &app, to).await?;
+        let from = resolve(&cx.permissions, &*cx.backend, &app, from).await?;
+        let to = resolve(&cx.permissions, &*cx.backend, &app, to).await?;
         let mut differences = cx.backend.diff(&app, &from, &to).await?;
-        redact_differences(&cx.me, &app, &mut differences);
+        redact_differences(&cx.permissions, &app, &mut differences);
         Ok(differences)
     };
     json(differences.await)
 }
 
 fn redact_history(me: &Permissions, app: &AppName, history: &mut [RevisionView]) {
-    for one in history.iter_mut().filter(|_| are_hidden_from(me, app)) {
-        one.revision = alias(app, one.sequence);
-        redact_differences(me, app, &mut one.changes);
+    for revision in history.iter_mut().filter(|_| are_hidden_from(me, app)) {
+        revision.revision = alias(app, revision.sequence);
+        redact_differences(me, app, &mut revision.changes);
     }
 }
 
@@ -195,13 +200,13 @@ async fn resolve(
     if !are_hidden_from(me, app) || which == "previous" {
         return Ok(which);
     }
-    let is_meant = |one: &RevisionView| {
-        let alias = alias(app, one.sequence);
-        which.parse() == Ok(one.sequence)
+    let is_meant = |revision: &RevisionView| {
+        let alias = alias(app, revision.sequence);
+        which.parse() == Ok(revision.sequence)
             || which.len() >= ID_DIGITS_MIN && alias.as_str().starts_with(&which)
     };
     let found = backend.history(app).await?.into_iter().find(is_meant);
-    found.map(|one| one.revision.to_string()).ok_or_else(|| ApiError {
+    found.map(|revision| revision.revision.to_string()).ok_or_else(|| ApiError {
         kind: ErrorKind::NotFound,
         message: format!("app `{app}` has no revision `{which}`"),
         hint: Some(format!("run `muster history -p {app}` to see the stored revisions")),

@@ -24,11 +24,11 @@ endpoints! {
             GET "/v1/apps/{app}/jobs", LookApp, timeout: LOCAL_TIMEOUT;
         }
         /// Starts a run of a job, or a one-off container of a service. Returns once the coordinator has created it.
-        fn start_run(asker: &Principal, request: StartRun) -> RunName {
+        fn start_run(principal: &Principal, request: StartRun) -> RunName {
             POST "/v1/runs/start", ChangeNamed, timeout: CLUSTER_TIMEOUT, handler: start_run;
         }
         /// Stops a run if necessary, and deletes it with its logs.
-        fn forget_run(asker: &Principal, request: ForgetRun) -> RunName {
+        fn forget_run(principal: &Principal, request: ForgetRun) -> RunName {
             POST "/v1/runs/forget", ChangeNamed, timeout: CLUSTER_TIMEOUT, handler: forget_run;
         }
     }
@@ -161,16 +161,16 @@ pub struct RunName {
 async fn start_run(cx: RequestContext, body: Body) -> Response {
     let start = async {
         let request: StartRun = read_up_to(RUN_MAX, body).await?;
-        cx.me.require(&request.app, ProjectRole::Deployer)?;
-        cx.backend.start_run(&cx.asker, request).await
+        cx.permissions.require(&request.app, ProjectRole::Deployer)?;
+        cx.backend.start_run(&cx.principal, request).await
     };
     json(start.await)
 }
 
 async fn forget_run(cx: RequestContext, body: Body) -> Response {
     with_body(body, async |request: ForgetRun| {
-        cx.me.require(&request.app, ProjectRole::Deployer)?;
-        cx.backend.forget_run(&cx.asker, request).await
+        cx.permissions.require(&request.app, ProjectRole::Deployer)?;
+        cx.backend.forget_run(&cx.principal, request).await
     })
     .await
 }

@@ -38,7 +38,7 @@ endpoints! {
 }
 
 async fn progress(cx: RequestContext, Path(app): Path<String>) -> Result<Response, ApiError> {
-    let (app, backend, me) = (AppName::new(app), cx.backend.clone(), cx.me.clone());
+    let (app, backend, me) = (AppName::new(app), cx.backend.clone(), cx.permissions.clone());
     let changes = backend.state_changes().await?;
     // An unknown app is an error of the request, not of the stream.
     backend.app(&app).await?;

@@ -29,11 +29,11 @@ endpoints! {
             GET "/v1/stored/configs/{name}", Look, timeout: LOCAL_TIMEOUT;
         }
         /// Creates a config or secret, or changes its content. Stores it durably on min(2, live) hosts.
-        fn store(asker: &Principal, request: StoreRequest) -> StoredChanged {
+        fn store(principal: &Principal, request: StoreRequest) -> StoredChanged {
             POST "/v1/stored/store", Change, timeout: CLUSTER_TIMEOUT;
         }
         /// Deletes configs or secrets that no app uses.
-        fn unstore(asker: &Principal, request: UnstoreRequest) -> StoredChanged {
+        fn unstore(principal: &Principal, request: UnstoreRequest) -> StoredChanged {
             POST "/v1/stored/remove", Change, timeout: CLUSTER_TIMEOUT;
         }
     }
@@ -110,8 +110,8 @@ pub struct ConfigContent {
 async fn stored(cx: RequestContext, Query(which): Query<StoredQuery>) -> Response {
     let stored = cx.backend.stored().await;
     json(stored.map(|mut stored| {
-        stored.retain(|one| which.all || one.name.kind != StoredKind::Login);
-        stored.iter_mut().for_each(|one| redact_stored(&cx.me, one));
+        stored.retain(|file| which.all || file.name.kind != StoredKind::Login);
+        stored.iter_mut().for_each(|file| redact_stored(&cx.permissions, file));
         stored
     }))
 }

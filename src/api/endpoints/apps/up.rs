@@ -33,17 +33,17 @@ enum UpEvent {
 
 async fn up(cx: RequestContext, body: Body) -> Result<Response, ApiError> {
     let mut request = read_submit(&cx, body).await?;
-    let RequestContext { backend, asker, stop, .. } = cx;
+    let RequestContext { backend, principal, stop, .. } = cx;
     let query = PlanQuery { retry: request.retry, folder: request.folder.clone() };
-    let plan = backend.plan(&asker, request.revision.clone(), query).await?;
+    let plan = backend.plan(&principal, request.revision.clone(), query).await?;
     // If the app changes in between, the submit fails instead of applying something else than the plan.
     request.expected = request.expected.or_else(|| plan.from.clone());
     let submit = async move {
-        let submitted = backend.submit(&asker, request).await;
+        let submitted = backend.submit(&principal, request).await;
         if let Some(error) =
             submitted.as_ref().err().filter(|error| error.kind == ErrorKind::Forbidden)
         {
-            backend.note_refused(&asker, "up", error).await;
+            backend.note_refused(&principal, "up", error).await;
         }
         submitted.map(UpEvent::Submitted)
     };

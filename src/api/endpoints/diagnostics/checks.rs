@@ -14,7 +14,7 @@ endpoints! {
             GET "/v1/doctor", Look, timeout: CLUSTER_TIMEOUT;
         }
         /// Lets every live host repair what is safe to repair. Returns the result of each repair.
-        fn fix_hosts(asker: &Principal) -> Vec<Finding> {
+        fn fix_hosts(principal: &Principal) -> Vec<Finding> {
             POST "/v1/doctor/fix", Change, timeout: CLUSTER_TIMEOUT;
         }
     }

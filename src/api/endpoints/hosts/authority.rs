@@ -13,7 +13,7 @@ endpoints! {
             GET "/v1/ca", Look, timeout: LOCAL_TIMEOUT;
         }
         /// Creates a new CA and sends it to all members.
-        fn rotate_authority(asker: &Principal) -> Authority {
+        fn rotate_authority(principal: &Principal) -> Authority {
             POST "/v1/ca/rotate", Change, timeout: CLUSTER_TIMEOUT;
         }
     }

@@ -35,7 +35,7 @@ endpoints! {
             POST "/v1/leave", Here, timeout: CLUSTER_TIMEOUT;
         }
         /// Permanently removes a host from the cluster, or returns what that would change.
-        fn remove_node(asker: &Principal, request: RemoveRequest) -> Removal {
+        fn remove_node(principal: &Principal, request: RemoveRequest) -> Removal {
             /// Returns what removing a host would change.
             POST "/v1/nodes/remove/plan", Look, handler: plan_removal;
             /// Permanently removes a host from the cluster.

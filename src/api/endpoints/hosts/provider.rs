@@ -15,7 +15,7 @@ endpoints! {
             GET "/v1/provider", Look, timeout: LOCAL_TIMEOUT;
         }
         /// Changes the provider's settings, and stores them durably on min(2, live) hosts.
-        fn set_provider(asker: &Principal, change: ProviderChange) -> ProviderView {
+        fn set_provider(principal: &Principal, change: ProviderChange) -> ProviderView {
             POST "/v1/provider/set", Here, timeout: CLUSTER_TIMEOUT;
         }
     }

@@ -32,7 +32,7 @@ endpoints! {
     impl Backend {
         /// Builds an image on `host` or this one. The context is a tar stream.
         fn build(
-            asker: &Principal, build: BuildImage, host: Option<HostId>, context: BoxStream<Bytes>
+            principal: &Principal, build: BuildImage, host: Option<HostId>, context: BoxStream<Bytes>
         ) -> BoxStream<Result<BuildEvent, ApiError>> {
             /// Builds an image from a tar stream.
             POST "/v1/build", ChangeNamed, handler: plain,
@@ -46,9 +46,9 @@ endpoints! {
 
 /// Builds from the tar in the request's body, and returns the output as text.
 async fn plain(cx: RequestContext, headers: HeaderMap, body: Body) -> Result<Response, ApiError> {
-    cx.me.require_deployer()?;
+    cx.permissions.require_deployer()?;
     let build = options(&headers)?.image;
-    let events = cx.backend.build(&cx.asker, build, None, context(body)).await?;
+    let events = cx.backend.build(&cx.principal, build, None, context(body)).await?;
     Ok(respond(text(events), cx.stop))
 }
 
@@ -58,10 +58,10 @@ async fn interactive(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, ApiError> {
-    cx.me.require_deployer()?;
+    cx.permissions.require_deployer()?;
     let BuildOptions { image, host } = options(&headers)?;
     let (context, output) = serve::context(&image);
-    let events = cx.backend.build(&cx.asker, image, host, context).await?;
+    let events = cx.backend.build(&cx.principal, image, host, context).await?;
     let lines = serve::lines(events, decode_answers(body.into_data_stream()), output);
     Ok(respond(Box::pin(lines.map(|line| Ok(FollowItem::Line(line)))), cx.stop))
 }

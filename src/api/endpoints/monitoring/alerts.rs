@@ -15,11 +15,11 @@ endpoints! {
             GET "/v1/alerts", Look, timeout: CLUSTER_TIMEOUT;
         }
         /// Adds or replaces a channel. Stores it durably on min(2, live) hosts. A command requires the socket.
-        fn add_channel(asker: &Principal, request: AddChannel) -> StoredChanged, unsupported: "send alerts" {
+        fn add_channel(principal: &Principal, request: AddChannel) -> StoredChanged, unsupported: "send alerts" {
             POST "/v1/alerts/channels/add", Change, timeout: CLUSTER_TIMEOUT;
         }
         /// Removes a channel.
-        fn remove_channel(asker: &Principal, name: &str) -> StoredChanged, unsupported: "send alerts" {
+        fn remove_channel(principal: &Principal, name: &str) -> StoredChanged, unsupported: "send alerts" {
             POST "/v1/alerts/channels/remove", Change, timeout: CLUSTER_TIMEOUT, body: NameRequest;
         }
         /// Sends a test message from the host that sends alerts.

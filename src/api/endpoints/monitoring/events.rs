@@ -186,11 +186,13 @@ impl ClusterEventKind {
 async fn events(cx: RequestContext, body: Body) -> Response {
     let events = async |query: EventsQuery| {
         let apps: Vec<AppName> = match &query.app {
-            Some(app) => cx.me.require(app, ProjectRole::Viewer).map(|()| vec![app.clone()])?,
-            None => cx.me.projects.keys().cloned().collect(),
+            Some(app) => {
+                cx.permissions.require(app, ProjectRole::Viewer).map(|()| vec![app.clone()])?
+            }
+            None => cx.permissions.projects.keys().cloned().collect(),
         };
         let needed: Needed = apps.iter().map(|app| (app.clone(), ProjectRole::Viewer)).collect();
-        let is_member = cx.me.is_member();
+        let is_member = cx.permissions.is_member();
         let events = cx.backend.events(query).await?.filter(move |item| {
             future::ready(match item {
                 Ok(FollowItem::Line(event)) if is_member => {
@@ -199,7 +201,7 @@ async fn events(cx: RequestContext, body: Body) -> Response {
                 Ok(FollowItem::Line(_) | FollowItem::Host(_)) | Err(_) => true,
             })
         });
-        let me = cx.me.clone();
+        let me = cx.permissions.clone();
         let events = events.map_ok(move |mut item| {
             if let FollowItem::Line(event) = &mut item {
                 redact_event(&me, event);

@@ -18,11 +18,11 @@ endpoints! {
             GET "/v1/logs/sinks", Look, timeout: CLUSTER_TIMEOUT;
         }
         /// Adds or replaces a sink. Stores it durably on min(2, live) hosts. A file requires the socket.
-        fn add_log_sink(asker: &Principal, request: AddLogSink) -> StoredChanged, unsupported: "forward logs" {
+        fn add_log_sink(principal: &Principal, request: AddLogSink) -> StoredChanged, unsupported: "forward logs" {
             POST "/v1/logs/sinks/add", Change, timeout: CLUSTER_TIMEOUT;
         }
         /// Removes a sink.
-        fn remove_log_sink(asker: &Principal, name: &str) -> StoredChanged, unsupported: "forward logs" {
+        fn remove_log_sink(principal: &Principal, name: &str) -> StoredChanged, unsupported: "forward logs" {
             POST "/v1/logs/sinks/remove", Change, timeout: CLUSTER_TIMEOUT, body: NameRequest;
         }
     }

@@ -164,12 +164,12 @@ pub struct LogLine {
 
 async fn logs(cx: RequestContext, body: Body) -> Response {
     let lines = async |query: LogsQuery| {
-        cx.me.require(&query.app, ProjectRole::Viewer)?;
+        cx.permissions.require(&query.app, ProjectRole::Viewer)?;
         let needed = Needed::from([(query.app.clone(), ProjectRole::Viewer)]);
         let app = query.app.clone();
         match cx.backend.logs(query).await {
             Ok(lines) => Ok(while_allowed(&cx, needed, lines)),
-            Err(error) => Err(with_similar_app(error, &app, &cx.me, &*cx.backend).await),
+            Err(error) => Err(with_similar_app(error, &app, &cx.permissions, &*cx.backend).await),
         }
     };
     stream_with_body(body, lines, cx.stop.clone()).await

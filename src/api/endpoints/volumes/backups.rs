@@ -23,23 +23,23 @@ endpoints! {
             GET "/v1/volumes/backups/snapshots", Look, timeout: CLUSTER_TIMEOUT;
         }
         /// Sets the repository and schedule, and creates the repository if it does not exist.
-        fn set_backups(asker: &Principal, request: SetBackups) -> BackupSettingsView {
+        fn set_backups(principal: &Principal, request: SetBackups) -> BackupSettingsView {
             POST "/v1/volumes/backups/set", Change, timeout: CLUSTER_TIMEOUT;
         }
         /// Removes the backup settings. The repository is kept.
-        fn unset_backups(asker: &Principal) -> StoredChanged {
+        fn unset_backups(principal: &Principal) -> StoredChanged {
             POST "/v1/volumes/backups/unset", Change, timeout: CLUSTER_TIMEOUT;
         }
         /// Backs up volumes on all hosts, and returns when they have finished.
-        fn back_up(asker: &Principal, request: BackUp) -> BackedUp {
+        fn back_up(principal: &Principal, request: BackUp) -> BackedUp {
             POST "/v1/volumes/backups/run", Change, timeout: COPY_TIMEOUT;
         }
         /// Checks the repository, and restores one snapshot as a test.
-        fn check_backups(asker: &Principal) -> BackupsChecked {
+        fn check_backups(principal: &Principal) -> BackupsChecked {
             POST "/v1/volumes/backups/check", Change, timeout: COPY_TIMEOUT;
         }
         /// Restores volumes of an app and waits until its services run, or only returns what would be restored.
-        fn restore_volumes(asker: &Principal, request: RestoreVolumes) -> VolumesRestored {
+        fn restore_volumes(principal: &Principal, request: RestoreVolumes) -> VolumesRestored {
             POST "/v1/volumes/backups/restore", Change, timeout: COPY_TIMEOUT;
         }
     }

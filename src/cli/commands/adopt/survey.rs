@@ -23,19 +23,19 @@ pub(super) struct Project {
 /// Returns the projects of these containers, sorted by name.
 pub(super) fn projects(containers: &[ComposeContainer]) -> Vec<Project> {
     let mut projects: BTreeMap<&str, Project> = BTreeMap::new();
-    for one in containers {
-        let project = projects.entry(&one.project).or_insert_with(|| Project {
-            name: one.project.clone(),
+    for container in containers {
+        let project = projects.entry(&container.project).or_insert_with(|| Project {
+            name: container.project.clone(),
             running: 0,
             folder: String::new(),
             files: Vec::new(),
             env_files: Vec::new(),
         });
-        project.running += usize::from(one.running);
-        if one.running || project.files.is_empty() {
-            project.folder.clone_from(&one.folder);
-            project.files.clone_from(&one.files);
-            project.env_files.clone_from(&one.env_files);
+        project.running += usize::from(container.running);
+        if container.running || project.files.is_empty() {
+            project.folder.clone_from(&container.folder);
+            project.files.clone_from(&container.files);
+            project.env_files.clone_from(&container.env_files);
         }
     }
     projects.into_values().collect()
@@ -43,8 +43,8 @@ pub(super) fn projects(containers: &[ComposeContainer]) -> Vec<Project> {
 
 impl Project {
     /// Returns the options that Docker Compose was started with. Options given by the user take precedence.
-    pub(super) fn files(&self, given: ProjectArgs) -> ProjectArgs {
-        let ProjectArgs { files, rest } = given;
+    pub(super) fn files(&self, project_args: ProjectArgs) -> ProjectArgs {
+        let ProjectArgs { files, rest } = project_args;
         let or = |given: Vec<_>, own: &[String]| match given.is_empty() {
             true => own.iter().map(Into::into).collect(),
             false => given,
@@ -89,12 +89,12 @@ impl Survey {
         let mut survey = Self::default();
         let mut services: BTreeMap<&str, Vec<&ComposeContainer>> =
             revision.deployments.keys().map(|name| (name.as_str(), Vec::new())).collect();
-        for one in containers {
-            services.entry(&one.service).or_default().push(one);
+        for container in containers {
+            services.entry(&container.service).or_default().push(container);
         }
         for (service, mut containers) in services {
             let Some(deployment) = revision.deployments.get(&ServiceName::new(service)) else {
-                if containers.iter().any(|one| one.running) {
+                if containers.iter().any(|container| container.running) {
                     survey.notes.push(format!(
                         "`{service}` is not in the Compose file; Docker Compose continues to run it"
                     ));
@@ -104,7 +104,7 @@ impl Survey {
             if !containers.is_empty() {
                 survey.services.insert(ServiceName::new(service));
             }
-            containers.retain(|one| one.running);
+            containers.retain(|container| container.running);
             let Some(first) = containers.first() else {
                 survey.notes.push(format!("`{service}` is not running now; muster starts it"));
                 continue;
@@ -117,7 +117,11 @@ impl Survey {
                      muster uses the current one"
                 ));
             }
-            if containers.iter().flat_map(|one| &one.volumes).any(|one| one.is_anonymous()) {
+            if containers
+                .iter()
+                .flat_map(|container| &container.volumes)
+                .any(|volume| volume.is_anonymous())
+            {
                 survey.notes.push(format!(
                     "`{service}` keeps its volumes without a name, but `muster down` removes them; \
                      name those with important data in the Compose file"
@@ -134,14 +138,15 @@ impl Survey {
     }
 }
 
-fn row(one: &ComposeContainer) -> Vec<String> {
-    let ports = one.ports.iter().map(|(port, protocol)| format!("{port}/{}", protocol.as_str()));
-    let volumes = one.volumes.iter().map(|volume| match volume.is_anonymous() {
+fn row(container: &ComposeContainer) -> Vec<String> {
+    let ports =
+        container.ports.iter().map(|(port, protocol)| format!("{port}/{}", protocol.as_str()));
+    let volumes = container.volumes.iter().map(|volume| match volume.is_anonymous() {
         true => volume.target.clone(),
         false => volume.name.clone(),
     });
     let [ports, volumes] = [ports.collect::<Vec<_>>(), volumes.collect()].map(|all| all.join(", "));
-    vec![one.service.clone(), one.name.clone(), or_dash(&ports), or_dash(&volumes)]
+    vec![container.service.clone(), container.name.clone(), or_dash(&ports), or_dash(&volumes)]
 }
 
 /// Uses the images of running containers for services that are built here, or whose reference now denotes another
@@ -151,12 +156,12 @@ pub(super) fn keep_images(
     images: &BTreeMap<ServiceName, String>,
     translation: &mut Translation,
 ) {
-    for one in containers.iter().filter(|one| one.running) {
-        let (service, name) = (ServiceName::new(&one.service), one.service.as_str());
+    for container in containers.iter().filter(|container| container.running) {
+        let (service, name) = (ServiceName::new(&container.service), container.service.as_str());
         let Some(image) = images.get(&service) else { continue };
         let deployment = translation.revision.deployments.get(&service);
-        let has_moved = *image != one.image
-            && deployment.is_some_and(|deployment| deployment.container.image == one.image);
+        let has_moved = *image != container.image
+            && deployment.is_some_and(|deployment| deployment.container.image == container.image);
         if has_moved || translation.builds.iter().any(|build| build.service == name) {
             translation.set_built_image(name, image);
             translation.builds.retain(|build| build.service != name);
@@ -191,15 +196,16 @@ mod tests {
         let stopped = ComposeContainer { running: false, ..container("web", 2) };
         let other = ComposeContainer { project: "blog".to_owned(), ..stopped.clone() };
         let all = projects(&[other, container("web", 1), stopped]);
-        let shown: Vec<_> = all.iter().map(|one| (one.name.as_str(), one.running)).collect();
+        let shown: Vec<_> =
+            all.iter().map(|project| (project.name.as_str(), project.running)).collect();
         assert_eq!(shown, [("blog", 0), ("shop", 1)]);
         let own = all[1].files(ProjectArgs::default());
         assert_eq!(own.files, [PathBuf::from("/srv/compose.yaml")]);
         assert_eq!(own.rest.project_directory, Some("/srv".into()));
         let files = vec!["/new.yaml".into()];
-        let given = all[1].files(ProjectArgs { files, ..ProjectArgs::default() });
-        assert_eq!(given.files, [PathBuf::from("/new.yaml")]);
-        assert_eq!(given.rest.project_directory, None);
+        let project_args = all[1].files(ProjectArgs { files, ..ProjectArgs::default() });
+        assert_eq!(project_args.files, [PathBuf::from("/new.yaml")]);
+        assert_eq!(project_args.rest.project_directory, None);
     }
 
     #[test]

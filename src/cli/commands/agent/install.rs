@@ -142,26 +142,27 @@ fn io_error(verb: &str, path: &Path, error: &io::Error) -> CliError {
 /// If something else started the agent, or it uses another state folder.
 async fn other_agent(agent: &RunArgs, socket: &Path) -> Result<Option<Pid>, CliError> {
     let Ok(stream) = UnixStream::connect(socket).await else { return Ok(None) };
-    let pid = stream.peer_cred().ok().and_then(|who| Pid::from_raw(who.pid()?));
+    let pid = stream.peer_cred().ok().and_then(|credentials| Pid::from_raw(credentials.pid()?));
     let Some(pid) = pid else { return Ok(None) };
     let number = pid.as_raw_nonzero().to_string();
     if main_pid()? == number {
         return Ok(None);
     }
-    let words = command_line(&number);
-    if !words.iter().any(|word| word == "--detached") {
-        let words = format!(
+    let args = command_line(&number);
+    if !args.iter().any(|word| word == "--detached") {
+        let message = format!(
             "another agent is already running as process {number}, and was not started by systemd"
         );
         return Err(
-            CliError::user(words).hint("stop it in the same way as it was started, then repeat")
+            CliError::user(message).hint("stop it in the same way as it was started, then repeat")
         );
     }
-    match data_dir_of(&words) {
+    match data_dir_of(&args) {
         Some(folder) if folder != absolute(&agent.data_dir) => {
             let folder = folder.display();
-            let words = format!("the agent that `muster up` started uses the state in `{folder}`");
-            Err(CliError::user(words).hint(format!("add `--data-dir {folder}`")))
+            let message =
+                format!("the agent that `muster up` started uses the state in `{folder}`");
+            Err(CliError::user(message).hint(format!("add `--data-dir {folder}`")))
         }
         Some(_) | None => Ok(Some(pid)),
     }
@@ -186,10 +187,10 @@ async fn stop_agent(agent: Pid) -> Result<(), CliError> {
     let number = agent.as_raw_nonzero();
     // It may have stopped already.
     let _ = kill_process(agent, Signal::TERM);
-    let begun = Instant::now();
+    let start = Instant::now();
     // A zombie process has no `exe`.
     while fs::read_link(format!("/proc/{number}/exe")).is_ok() {
-        if begun.elapsed() >= STOP_TIMEOUT {
+        if start.elapsed() >= STOP_TIMEOUT {
             let message =
                 format!("the agent that `muster up` started does not stop (process {number})");
             return Err(
@@ -204,13 +205,13 @@ async fn stop_agent(agent: Pid) -> Result<(), CliError> {
 /// Runs systemctl and returns its output.
 fn systemctl(arguments: &[&str]) -> Result<String, CliError> {
     let message = format!("systemctl {}", arguments.join(" "));
-    let ended = Command::new("systemctl").args(arguments).output();
-    let ended =
-        ended.map_err(|error| CliError::cluster(format!("cannot run `{message}`: {error}")))?;
-    if ended.status.success() {
-        return Ok(String::from_utf8_lossy(&ended.stdout).into_owned());
+    let output = Command::new("systemctl").args(arguments).output();
+    let output =
+        output.map_err(|error| CliError::cluster(format!("cannot run `{message}`: {error}")))?;
+    if output.status.success() {
+        return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
-    let said = String::from_utf8_lossy(&ended.stderr);
-    Err(CliError::cluster(format!("`{message}` failed: {}", said.trim()))
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    Err(CliError::cluster(format!("`{message}` failed: {}", stderr.trim()))
         .hint(format!("check the agent's log with `journalctl -u {UNIT_NAME}`")))
 }

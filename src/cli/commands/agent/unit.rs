@@ -79,14 +79,14 @@ WantedBy=multi-user.target
 /// Returns the command line of the agent without default options.
 fn command(program: &Path, agent: &RunArgs, socket: &Path) -> String {
     let usual = AgentConfig::default();
-    let mut words = vec![quote(program.as_os_str(), Position::Program), "agent".to_owned()];
+    let mut args = vec![quote(program.as_os_str(), Position::Program), "agent".to_owned()];
     let mut option = |name: &str, value: &OsStr| {
         if value.as_bytes().starts_with(b"-") {
             // Otherwise the value would be read as an option.
             let both = [name.as_bytes(), b"=", value.as_bytes()].concat();
-            words.push(quote(OsStr::from_bytes(&both), Position::Argument));
+            args.push(quote(OsStr::from_bytes(&both), Position::Argument));
         } else {
-            words.extend([name.to_owned(), quote(value, Position::Argument)]);
+            args.extend([name.to_owned(), quote(value, Position::Argument)]);
         }
     };
     if socket != Path::new(DEFAULT_SOCKET) {
@@ -128,9 +128,9 @@ fn command(program: &Path, agent: &RunArgs, socket: &Path) -> String {
         LogFormatArg::Json => option("--log-format", OsStr::new("json")),
     }
     if agent.no_port_mapping {
-        words.push("--no-port-mapping".to_owned());
+        args.push("--no-port-mapping".to_owned());
     }
-    words.join(" ")
+    args.join(" ")
 }
 
 fn key(agent: &RunArgs) -> StateKeyChoice {
@@ -151,13 +151,13 @@ enum Position {
 }
 
 /// Quotes a text for a unit.
-fn quote(text: &OsStr, place: Position) -> String {
+fn quote(text: &OsStr, position: Position) -> String {
     let mut word = String::new();
     for part in text.as_bytes().utf8_chunks() {
         for letter in part.valid().chars() {
             match letter {
                 '%' => word.push_str("%%"),
-                '$' if place == Position::Argument => word.push_str("$$"),
+                '$' if position == Position::Argument => word.push_str("$$"),
                 '"' | '\\' => word.extend(['\\', letter]),
                 ' '..='~' => word.push(letter),
                 _ if letter.is_alphanumeric() => word.push(letter),
@@ -195,7 +195,7 @@ mod tests {
             unit.lines().filter_map(|line| line.strip_prefix("ExecStart=")).collect();
         let [line] = commands.as_slice() else { panic!("{unit}") };
         let mut letters = line.bytes().peekable();
-        let mut words = Vec::new();
+        let mut args = Vec::new();
         while letters.peek().is_some() {
             let (mut word, mut quote) = (Vec::new(), None);
             while let Some(letter) = letters.next() {
@@ -216,7 +216,7 @@ mod tests {
                         assert_eq!(letters.next(), Some(b'%'), "a specifier: {line}");
                         word.push(b'%');
                     }
-                    b'$' if !words.is_empty() => {
+                    b'$' if !args.is_empty() => {
                         assert_eq!(letters.next(), Some(b'$'), "a variable: {line}");
                         word.push(b'$');
                     }
@@ -224,14 +224,14 @@ mod tests {
                 }
             }
             assert_eq!(quote, None, "an open quote: {line}");
-            words.push(OsString::from_vec(word));
+            args.push(OsString::from_vec(word));
         }
-        words
+        args
     }
 
-    fn parsed(words: &[OsString]) -> (RunArgs, Option<PathBuf>) {
-        let cli = Cli::try_parse_from(words).unwrap_or_else(|error| panic!("{words:?}: {error}"));
-        let crate::Command::Agent(agent) = cli.command else { panic!("{words:?}") };
+    fn parsed(args: &[OsString]) -> (RunArgs, Option<PathBuf>) {
+        let cli = Cli::try_parse_from(args).unwrap_or_else(|error| panic!("{args:?}: {error}"));
+        let crate::Command::Agent(agent) = cli.command else { panic!("{args:?}") };
         (agent.run, cli.global.socket)
     }
 
@@ -258,22 +258,22 @@ mod tests {
             let (data, socket) = (path(data), path(socket));
             let options =
                 [("--data-dir=", data), ("--socket=", socket), ("--docker=", docker.into())];
-            let words = [program.clone(), "agent".into(), "--log-format=json".into()];
+            let args = [program.clone(), "agent".into(), "--log-format=json".into()];
             let options = options.map(|(name, value)| {
                 let mut both = OsString::from(name);
                 both.push(value);
                 both
             });
-            let asked = parsed(&words.into_iter().chain(options).collect::<Vec<_>>());
-            let socket = asked.1.clone().expect("it was given");
-            let Ok(unit) = unit(Path::new(&program), &asked.0, &socket) else {
+            let expected = parsed(&args.into_iter().chain(options).collect::<Vec<_>>());
+            let socket = expected.1.clone().expect("it was given");
+            let Ok(unit) = unit(Path::new(&program), &expected.0, &socket) else {
                 let is_special = |byte: &u8| byte.is_ascii_control() || b"'\"\\".contains(byte);
                 prop_assert!(program.as_bytes().iter().any(is_special));
                 return Ok(());
             };
             let read = parse_exec_start(&unit);
             prop_assert_eq!(&read[0], &program);
-            prop_assert_eq!(format!("{:?}", parsed(&read)), format!("{asked:?}"));
+            prop_assert_eq!(format!("{:?}", parsed(&read)), format!("{expected:?}"));
         }
     }
 
@@ -285,17 +285,17 @@ mod tests {
         let check = |program: &str, docker: &str| {
             let program = folder.path().join(program);
             std::os::unix::fs::symlink("/bin/sh", &program).unwrap();
-            let words = ["muster", "agent", "--docker"].map(OsString::from);
-            let (agent, _) = parsed(&[&words[..], &[OsString::from(docker)]].concat());
+            let args = ["muster", "agent", "--docker"].map(OsString::from);
+            let (agent, _) = parsed(&[&args[..], &[OsString::from(docker)]].concat());
             let unit = unit(&program, &agent, Path::new("/run/a b")).unwrap();
             std::fs::write(&file, unit).unwrap();
             Command::new("systemd-analyze").args(["verify", "--man=no"]).arg(&file).output()
         };
         for (program, docker) in [("a b", ""), ("50% $HOME {é}", "\u{fdd0}\n\";%n"), ("a;#", "\\")]
         {
-            let Ok(ended) = check(program, docker) else { return };
-            let said = String::from_utf8_lossy(&ended.stderr);
-            assert!(ended.status.success() && said.is_empty(), "{program}: {said}");
+            let Ok(output) = check(program, docker) else { return };
+            let stderr = String::from_utf8_lossy(&output.stderr);
+            assert!(output.status.success() && stderr.is_empty(), "{program}: {stderr}");
         }
     }
 }

@@ -58,10 +58,10 @@ mod tests {
         let proxy = app(&["web"], &[]);
         let database = app(&["data"], &["web"]);
         let photos = app(&["default"], &["web", "data", "elsewhere"]);
-        let alone = app(&["default"], &[]);
-        let apps = [&photos, &database, &proxy, &alone];
+        let standalone = app(&["default"], &[]);
+        let apps = [&photos, &database, &proxy, &standalone];
         assert_eq!(groups(&apps), [vec![2, 3], vec![1], vec![0]]);
-        let (one, other) = (app(&["a"], &["b"]), app(&["b"], &["a"]));
-        assert_eq!(groups(&[&one, &other, &alone]), [vec![2], vec![0, 1]]);
+        let (revision, other) = (app(&["a"], &["b"]), app(&["b"], &["a"]));
+        assert_eq!(groups(&[&revision, &other, &standalone]), [vec![2], vec![0, 1]]);
     }
 }

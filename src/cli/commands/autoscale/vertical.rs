@@ -6,7 +6,7 @@ use muster_api::{AutoscaleView, SizeDecisionView, SizeView, VerticalView};
 /// Formats the limits and the last decisions. Empty if no service is scaled vertically.
 pub(crate) fn render(all: &[AutoscaleView], width: Option<u16>) -> Vec<String> {
     let sized: Vec<_> =
-        all.iter().filter_map(|one| Some((&one.service, one.vertical.as_ref()?))).collect();
+        all.iter().filter_map(|view| Some((&view.service, view.vertical.as_ref()?))).collect();
     if sized.is_empty() {
         return Vec::new();
     }
@@ -43,10 +43,10 @@ pub(crate) fn render(all: &[AutoscaleView], width: Option<u16>) -> Vec<String> {
 }
 
 /// Returns why limits differ from the wanted ones.
-pub(crate) fn warnings(one: &AutoscaleView) -> Vec<String> {
-    let Some(vertical) = &one.vertical else { return Vec::new() };
+pub(crate) fn warnings(view: &AutoscaleView) -> Vec<String> {
+    let Some(vertical) = &view.vertical else { return Vec::new() };
     let hold = vertical.hold.iter().map(|reason| {
-        let (service, size) = (&one.service, describe(vertical.size));
+        let (service, size) = (&view.service, describe(vertical.size));
         format!("replicas of service `{service}` keep {size}: {reason}")
     });
     let problems = vertical.problems.iter().map(|problem| {

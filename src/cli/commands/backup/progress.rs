@@ -50,14 +50,14 @@ impl BackupProgress<'_> {
         let busy = hosts.iter().filter_map(|host| Some((&host.host, host.doing.as_ref()?)));
         let busy: BTreeMap<&String, &String> = busy.collect();
         self.lines.retain(|host, (_, bar)| {
-            let stays = busy.contains_key(host);
-            if let Some(bar) = bar.as_ref().filter(|_| !stays) {
+            let keep = busy.contains_key(host);
+            if let Some(bar) = bar.as_ref().filter(|_| !keep) {
                 bar.finish_and_clear();
             }
-            stays
+            keep
         });
-        for (host, doing) in busy {
-            let text = format!("{host}: {doing}");
+        for (host, activity) in busy {
+            let text = format!("{host}: {activity}");
             if self.printer.can_move() {
                 let new = || self.printer.bars().add(ProgressBar::new_spinner());
                 let (_, bar) = self.lines.entry(host.clone()).or_default();
@@ -68,11 +68,12 @@ impl BackupProgress<'_> {
             }
             // Without the percentage, which changes every few seconds.
             let text = text.rsplit_once(": ").filter(|(_, end)| end.ends_with('%'));
-            let text = text.map_or_else(|| format!("{host}: {doing}"), |(text, _)| text.to_owned());
-            let (said, _) = self.lines.entry(host.clone()).or_default();
-            if *said != text {
+            let text =
+                text.map_or_else(|| format!("{host}: {activity}"), |(text, _)| text.to_owned());
+            let (last_text, _) = self.lines.entry(host.clone()).or_default();
+            if *last_text != text {
                 self.printer.say(&text);
-                *said = text;
+                *last_text = text;
             }
         }
     }

@@ -50,7 +50,7 @@ pub(super) async fn restore_apps(
         submit::show_plan(&preview, context)?;
         terminal::confirm(yes, &context.printer).await?;
         let request = SubmitRequest::new(revision, preview.from, command).retrying();
-        let applied = apply(context, &client, request, Wait::UpTo(READY_TIMEOUT)).await?;
+        let applied = apply(context, &client, request, Wait::Ready(READY_TIMEOUT)).await?;
         submit::finish(&applied, app.as_str(), context)?;
     }
     Ok(Outcome::Done)

@@ -26,7 +26,7 @@ const MAGIC: &[u8] = b"age-encryption.org/";
 #[derive(Debug)]
 pub(super) enum Target {
     /// Standard output.
-    Output,
+    Stdout,
     /// A file.
     File {
         /// Its path.
@@ -54,7 +54,7 @@ impl Target {
             let message = "cannot write a backup to a terminal";
             return Err(CliError::user(message).hint("redirect it with `>FILE` or `| ssh HOST …`"));
         }
-        Ok(Self::Output)
+        Ok(Self::Stdout)
     }
 
     fn check(&self) -> Result<(), CliError> {
@@ -161,13 +161,13 @@ pub(super) fn open(
             .hint("use another copy, or an older backup"),
     })?;
     Backup::read(&text).map_err(|error| {
-        let words = CliError::user(format!("`{shown}` cannot be used: {}", chain(&error)));
+        let failure = CliError::user(format!("`{shown}` cannot be used: {}", chain(&error)));
         match error {
             BackupError::Other(_) => {
-                words.hint("create a backup with `muster cluster backup FILE`")
+                failure.hint("create a backup with `muster cluster backup FILE`")
             }
             BackupError::Newer { muster, .. } | BackupError::Unreadable { muster, .. } => {
-                words.hint(format!("use muster {muster} or a newer one"))
+                failure.hint(format!("use muster {muster} or a newer one"))
             }
         }
     })

@@ -41,13 +41,13 @@ pub(super) enum NameKind {
 #[derive(Debug)]
 pub(super) struct NameSource {
     project: ProjectArgs,
-    said: ConnectionOptions,
+    connection: ConnectionOptions,
 }
 
 impl NameSource {
     /// Finds the project and the cluster in an unfinished command line.
-    pub(super) fn from_args(words: &[OsString]) -> Self {
-        let matches = Cli::command().ignore_errors(true).try_get_matches_from(words).ok();
+    pub(super) fn from_args(args: &[OsString]) -> Self {
+        let matches = Cli::command().ignore_errors(true).try_get_matches_from(args).ok();
         let all = |id: &str| values(matches.as_ref(), id);
         let paths = |id: &str| all(id).into_iter().map(PathBuf::from).collect::<Vec<PathBuf>>();
         let rest = CommonProjectArgs {
@@ -57,9 +57,9 @@ impl NameSource {
             env_files: paths("env_files"),
             ..CommonProjectArgs::default()
         };
-        let said =
+        let connection =
             ConnectionOptions { socket: paths("socket").pop(), context: all("context").pop() };
-        Self { project: ProjectArgs { files: paths("files"), rest }, said }
+        Self { project: ProjectArgs { files: paths("files"), rest }, connection }
     }
 
     /// Returns the sorted names. Ignores errors, and a cluster that does not respond.
@@ -71,9 +71,9 @@ impl NameSource {
         }
         let mut names = self.local_names(noun);
         if let Ok(runtime) = Builder::new_current_thread().enable_all().build() {
-            let there =
+            let remote =
                 runtime.block_on(async { timeout(LOOKUP_TIMEOUT, self.cluster_names(noun)).await });
-            names.extend(there.ok().and_then(Result::ok).unwrap_or_default());
+            names.extend(remote.ok().and_then(Result::ok).unwrap_or_default());
             runtime.shutdown_background();
         }
         names.into_iter().collect()
@@ -116,20 +116,22 @@ impl NameSource {
         let Some(client) = self.client() else { return Ok(BTreeSet::new()) };
         Ok(match noun {
             NameKind::Context | NameKind::Profile => BTreeSet::new(),
-            NameKind::App => client.apps().await?.iter().map(|one| one.app.to_string()).collect(),
-            NameKind::Host => client.nodes().await?.into_iter().map(|one| one.name).collect(),
+            NameKind::App => client.apps().await?.iter().map(|app| app.app.to_string()).collect(),
+            NameKind::Host => client.nodes().await?.into_iter().map(|node| node.name).collect(),
             NameKind::Operator => {
-                client.operators().await?.into_iter().map(|one| one.name).collect()
+                client.operators().await?.into_iter().map(|operator| operator.name).collect()
             }
-            NameKind::Network => client.networks().await?.into_iter().map(|one| one.name).collect(),
+            NameKind::Network => {
+                client.networks().await?.into_iter().map(|network| network.name).collect()
+            }
             NameKind::Service => {
                 let revision = self.revision(&client).await?;
-                let services = revision.iter().flat_map(|one| one.deployments.keys());
+                let services = revision.iter().flat_map(|revision| revision.deployments.keys());
                 services.map(ToString::to_string).collect()
             }
             NameKind::Job => {
                 let revision = self.revision(&client).await?;
-                let jobs = revision.iter().flat_map(|one| one.jobs.keys());
+                let jobs = revision.iter().flat_map(|revision| revision.jobs.keys());
                 jobs.map(ToString::to_string).collect()
             }
             NameKind::Image => {
@@ -149,8 +151,8 @@ impl NameSource {
     }
 
     fn client(&self) -> Option<Client> {
-        let (socket, elsewhere) = remote::select_agent(self.said.clone()).ok()?;
-        Some(match elsewhere {
+        let (socket, remote) = remote::select_agent(self.connection.clone()).ok()?;
+        Some(match remote {
             Some(elsewhere) => elsewhere.client(),
             None => Client::new(socket),
         })
@@ -166,7 +168,7 @@ impl NameSource {
 
 async fn stored(client: &Client, kind: StoredKind) -> Result<BTreeSet<String>, ClientError> {
     let all = client.stored().await?.into_iter();
-    Ok(all.filter(|one| one.name.kind == kind).map(|one| one.name.name).collect())
+    Ok(all.filter(|file| file.name.kind == kind).map(|file| file.name.name).collect())
 }
 
 /// Returns the values of an option, whether it was given before or after the command.
@@ -192,13 +194,13 @@ mod tests {
             ("muster -f a.yaml up -f b.yaml --unknown ", &["a.yaml", "b.yaml"], None, None),
             ("muster", &[], None, None),
         ] {
-            let typed: Vec<OsString> = message.split(' ').map(OsString::from).collect();
-            let known = NameSource::from_args(&typed);
+            let args: Vec<OsString> = message.split(' ').map(OsString::from).collect();
+            let known = NameSource::from_args(&args);
             let found: Vec<&str> =
                 known.project.files.iter().filter_map(|file| file.to_str()).collect();
             let name = known.project.rest.project_name.as_deref();
             assert_eq!((found.as_slice(), name), (files, project), "{message}");
-            assert_eq!(known.said.context.as_deref(), context, "{message}");
+            assert_eq!(known.connection.context.as_deref(), context, "{message}");
         }
     }
 }

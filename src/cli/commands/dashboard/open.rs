@@ -42,8 +42,8 @@ pub(super) async fn run(port: u16, opens: bool, context: &Context) -> Result<Out
         true => context.printer.json(&serde_json::json!({ "url": url }))?,
         false => context.printer.data(&url)?,
     }
-    let life = show::age(LINK_TTL.as_secs());
-    context.printer.say(&format!("the link is valid once, for {life}; press Ctrl-C to stop"));
+    let lifetime = show::age(LINK_TTL.as_secs());
+    context.printer.say(&format!("the link is valid once, for {lifetime}; press Ctrl-C to stop"));
     if std::env::var_os("SSH_CONNECTION").is_some() {
         let port = address.port();
         context.printer.say(&format!(
@@ -60,13 +60,13 @@ pub(super) async fn run(port: u16, opens: bool, context: &Context) -> Result<Out
 
     // Ctrl-C is the normal way to end this command.
     context.is_attached.store(true, Ordering::Relaxed);
-    let ended = async {
+    let session_end = async {
         while !session.has_ended() {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
     tokio::select! {
-        () = ended => context.printer.say("the session has ended"),
+        () = session_end => context.printer.say("the session has ended"),
         _ = tokio::signal::ctrl_c() => {}
     }
     tasks.stop().await;

@@ -106,8 +106,9 @@ fn project(job: &CheckoutJob) -> Result<ProjectArgs, CliError> {
     }
     // Compose would continue its search in the folders above.
     if !folder.is_dir() || files.is_empty() && !has_project(&folder) {
-        let place = if path.is_empty() { "at its top".to_owned() } else { format!("in `{path}`") };
-        return Err(CliError::user(format!("the repository has no Compose file {place}"))
+        let location =
+            if path.is_empty() { "at its top".to_owned() } else { format!("in `{path}`") };
+        return Err(CliError::user(format!("the repository has no Compose file {location}"))
             .hint("name its folder or the file with `--path`"));
     }
     variables.entry("PWD".to_owned()).or_insert_with(|| folder.display().to_string());
@@ -152,10 +153,10 @@ async fn hide_local_files(wanted: &mut DesiredApp, client: &Client) -> Result<()
 fn flatten_error(error: CliError) -> ApiError {
     let CliError { kind, mut complaints, excerpt } = error;
     let is_single = complaints.len() == 1 && excerpt.is_none();
-    let hint = complaints.first_mut().filter(|_| is_single).and_then(|one| one.hint.take());
-    let problems = complaints.into_iter().map(|one| match one.hint {
-        Some(hint) => format!("{}\n  hint: {hint}", one.message),
-        None => one.message,
+    let hint = complaints.first_mut().filter(|_| is_single).and_then(|message| message.hint.take());
+    let problems = complaints.into_iter().map(|message| match message.hint {
+        Some(hint) => format!("{}\n  hint: {hint}", message.message),
+        None => message.message,
     });
     let text = problems.chain(excerpt).collect::<Vec<_>>().join("\n");
     let text = text.lines().map(printer::uncoloured).collect::<Vec<_>>().join("\n");

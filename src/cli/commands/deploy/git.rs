@@ -176,8 +176,8 @@ async fn takes_over(plan: &GitPlan, client: &Client) -> Result<bool, CliError> {
     if plan.from.is_none() || plan.changes.is_empty() {
         return Ok(false);
     }
-    let is_running = client.apps().await?.iter().any(|one| one.app == plan.app);
-    Ok(is_running && !client.git_sources().await?.iter().any(|one| one.app == plan.app))
+    let is_running = client.apps().await?.iter().any(|app| app.app == plan.app);
+    Ok(is_running && !client.git_sources().await?.iter().any(|git| git.app == plan.app))
 }
 
 /// Returns true for a repository on a host's disk, which no role may choose from elsewhere.

@@ -22,10 +22,10 @@ pub(super) async fn list(context: &Context) -> Result<Outcome, CliError> {
         Column::new("CHECKED").optional(1),
         Column::new("REPOSITORY").optional(2),
     ];
-    context.print_list(&all, |one| one.app.as_str(), &columns, row)?;
-    for one in &all {
-        if let Some(error) = one.error.as_deref().and_then(|error| error.lines().next()) {
-            context.printer.warn(&format!("app `{}`: {error}", one.app));
+    context.print_list(&all, |git| git.app.as_str(), &columns, row)?;
+    for git in &all {
+        if let Some(error) = git.error.as_deref().and_then(|error| error.lines().next()) {
+            context.printer.warn(&format!("app `{}`: {error}", git.app));
         }
     }
     if all.is_empty() {

@@ -42,7 +42,7 @@ impl WaitArgs {
         context: &Context,
     ) -> Result<Outcome, CliError> {
         context.set_interrupt_hint(status_hint(app));
-        let (client, begun) = (context.client(), Instant::now());
+        let (client, start) = (context.client(), Instant::now());
         let mut view = client.git_source(app).await?;
         if self.detach {
             context.printer.say(&status_hint(app));
@@ -54,14 +54,14 @@ impl WaitArgs {
             && view.drift.is_empty()
             && !view.blocked
         {
-            let left = self.timeout.saturating_sub(begun.elapsed());
+            let left = self.timeout.saturating_sub(start.elapsed());
             if is_superseded(&client, app, sequence).await {
                 follow_current(context, app, Until::Ready, left).await?;
             } else {
                 let submitted =
                     Submitted { revision, sequence, changed: true, stored: 0, alive: 0 };
                 let goal =
-                    Goal { app, submitted: &submitted, until: Until::Ready, limit: Some(left) };
+                    Goal { app, submitted: &submitted, until: Until::Ready, timeout: Some(left) };
                 follow(context, &client, &goal).await?;
             }
             view = client.git_source(app).await?;
@@ -83,8 +83,8 @@ impl WaitArgs {
         request: u64,
         client: &Client,
     ) -> Result<GitView, CliError> {
-        let (begun, mut heard) = (Instant::now(), Instant::now());
-        while begun.elapsed() < self.timeout {
+        let (start, mut heard) = (Instant::now(), Instant::now());
+        while start.elapsed() < self.timeout {
             match client.git_source(app).await {
                 Ok(view) if view.handled >= request && view.state != GitState::Syncing => {
                     return Ok(view);

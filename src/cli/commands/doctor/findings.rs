@@ -19,15 +19,17 @@ struct Row {
 
 /// Prints findings. If they are from several hosts, equal ones share a row.
 pub(crate) fn print(findings: &[Finding], context: &Context) -> Result<(), CliError> {
-    let mut hosts: Vec<&String> = findings.iter().filter_map(|one| one.host.as_ref()).collect();
+    let mut hosts: Vec<&String> =
+        findings.iter().filter_map(|finding| finding.host.as_ref()).collect();
     hosts.sort();
     hosts.dedup();
     let has_hosts = hosts.len() > 1;
     let rows = match has_hosts {
         true => group_by_check(findings),
-        false => {
-            findings.iter().map(|one| Row { finding: one.clone(), hosts: Vec::new() }).collect()
-        }
+        false => findings
+            .iter()
+            .map(|finding| Row { finding: finding.clone(), hosts: Vec::new() })
+            .collect(),
     };
     let mut cells = Vec::new();
     for Row { finding, hosts: own } in rows {
@@ -126,7 +128,7 @@ mod tests {
                 7 => Finding::problem("disk", "1 MiB free", "free some space"),
                 _ => Finding::ok("disk", format!("{n} GiB free")),
             };
-            [Finding::ok("docker", "Docker 28"), disk].map(|one| one.on(&format!("h{n}")))
+            [Finding::ok("docker", "Docker 28"), disk].map(|finding| finding.on(&format!("h{n}")))
         };
         let rows = group_by_check(&(1..=50).flat_map(of_host).collect::<Vec<_>>());
         let rows: Vec<_> =

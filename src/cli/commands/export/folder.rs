@@ -26,15 +26,15 @@ const DEFAULT_MODE: u32 = 0o666;
 pub(crate) fn write(folder: &Path, files: &[File], force: bool) -> Result<(), CliError> {
     let failed =
         |error: io::Error| CliError::user(format!("cannot write `{}`: {error}", folder.display()));
-    let ledger = read_manifest(folder, force)?;
+    let manifest = read_manifest(folder, force)?;
     let hashes: BTreeMap<&str, String> =
         files.iter().map(|file| (&*file.path, sha256_hex(file.text.as_bytes()))).collect();
     let (mut changed, mut stale, mut fresh) = (Vec::new(), Vec::new(), BTreeSet::new());
-    let known = ledger.keys().map(String::as_str);
+    let known = manifest.keys().map(String::as_str);
     for path in known.chain(hashes.keys().copied()).collect::<BTreeSet<_>>() {
-        let (old, new) = (ledger.get(path), hashes.get(path));
+        let (old, new) = (manifest.get(path), hashes.get(path));
         match inspect(&folder.join(path)).map_err(failed)? {
-            PathState::Nothing => drop(new.map(|_| fresh.insert(path))),
+            PathState::Missing => drop(new.map(|_| fresh.insert(path))),
             PathState::File(hash) if new == Some(&hash) => {}
             PathState::Folder => {
                 let message = format!("`{}` is a folder", folder.join(path).display());
@@ -80,8 +80,8 @@ pub(crate) fn write(folder: &Path, files: &[File], force: bool) -> Result<(), Cl
     work.commit();
     for path in stale {
         // Remove folders that are empty now. Removing others fails.
-        let above = Path::new(path).ancestors().skip(1).filter(|it| !it.as_os_str().is_empty());
-        let _ = above.map(|it| fs::remove_dir(folder.join(it))).find(Result::is_err);
+        let above = Path::new(path).ancestors().skip(1).filter(|dir| !dir.as_os_str().is_empty());
+        let _ = above.map(|dir| fs::remove_dir(folder.join(dir))).find(Result::is_err);
     }
     Ok(())
 }
@@ -90,10 +90,10 @@ pub(crate) fn write(folder: &Path, files: &[File], force: bool) -> Result<(), Cl
 fn read_manifest(folder: &Path, force: bool) -> Result<BTreeMap<String, String>, CliError> {
     let unreadable =
         |error: io::Error| CliError::user(format!("cannot read `{}`: {error}", folder.display()));
-    let ledger = fs::read(folder.join(MANIFEST_FILE)).ok();
-    let ledger: Option<BTreeMap<String, String>> =
-        ledger.and_then(|bytes| serde_json::from_slice(&bytes).ok());
-    if let Some(mut ledger) = ledger {
+    let manifest = fs::read(folder.join(MANIFEST_FILE)).ok();
+    let manifest: Option<BTreeMap<String, String>> =
+        manifest.and_then(|bytes| serde_json::from_slice(&bytes).ok());
+    if let Some(mut ledger) = manifest {
         // Ignore paths outside the folder.
         let is_inside = |path: &String| {
             let mut parts = Path::new(path).components();
@@ -129,7 +129,7 @@ fn has_files(folder: &Path) -> io::Result<bool> {
 
 /// What exists at a path.
 enum PathState {
-    Nothing,
+    Missing,
     /// A file with the hash of its content.
     File(String),
     Folder,
@@ -140,7 +140,7 @@ enum PathState {
 fn inspect(path: &Path) -> io::Result<PathState> {
     let metadata = match fs::symlink_metadata(path) {
         Ok(metadata) => metadata,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(PathState::Nothing),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(PathState::Missing),
         Err(error) => return Err(error),
     };
     Ok(match metadata.file_type() {
@@ -173,7 +173,7 @@ impl Transaction {
 
     fn make_folder(&mut self, folder: &Path) -> io::Result<()> {
         let missing =
-            folder.ancestors().take_while(|it| !it.as_os_str().is_empty() && !it.exists());
+            folder.ancestors().take_while(|dir| !dir.as_os_str().is_empty() && !dir.exists());
         for folder in missing.collect::<Vec<_>>().into_iter().rev() {
             fs::create_dir(folder)?;
             self.folders.push(folder.to_owned());
@@ -184,11 +184,12 @@ impl Transaction {
     /// Writes a new file under a temporary name, with the owner and mode of the old one.
     fn stage(&mut self, path: &Path, text: &str) -> io::Result<()> {
         path.parent().map_or(Ok(()), |parent| self.make_folder(parent))?;
-        let beside = self.temp_sibling(path);
+        let temp_path = self.temp_sibling(path);
         let is_secret = path.components().any(|part| part.as_os_str() == "secrets");
         let mode = if is_secret { PRIVATE_MODE } else { DEFAULT_MODE };
-        let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&beside)?;
-        self.staged.push((beside, path.to_owned()));
+        let mut file =
+            OpenOptions::new().write(true).create_new(true).mode(mode).open(&temp_path)?;
+        self.staged.push((temp_path, path.to_owned()));
         file.write_all(text.as_bytes())?;
         if let Some(old) = fs::symlink_metadata(path).ok().filter(fs::Metadata::is_file) {
             // Only root can change the owner.
@@ -213,9 +214,9 @@ impl Transaction {
     }
 
     fn move_aside(&mut self, path: &Path) -> io::Result<()> {
-        let beside = self.temp_sibling(path);
-        self.rename(path.to_owned(), beside.clone())?;
-        self.old.push(beside);
+        let temp_path = self.temp_sibling(path);
+        self.rename(path.to_owned(), temp_path.clone())?;
+        self.old.push(temp_path);
         Ok(())
     }
 
@@ -230,8 +231,8 @@ impl Transaction {
         for (from, to) in self.moved.iter().rev() {
             let _ = fs::rename(to, from);
         }
-        for (beside, _) in &self.staged {
-            let _ = fs::remove_file(beside);
+        for (temp_path, _) in &self.staged {
+            let _ = fs::remove_file(temp_path);
         }
         for folder in self.folders.iter().rev() {
             let _ = fs::remove_dir(folder);
@@ -260,11 +261,12 @@ mod tests {
     fn state(folder: &Path, found: &mut BTreeMap<PathBuf, String>) {
         for entry in fs::read_dir(folder).unwrap() {
             let path = entry.unwrap().path();
-            let it = fs::symlink_metadata(&path).unwrap();
-            let time = if it.is_dir() { 0 } else { it.mtime_nsec() };
-            let message = format!("{} {} {:o} {time}", it.ino(), it.uid(), it.mode());
+            let metadata = fs::symlink_metadata(&path).unwrap();
+            let time = if metadata.is_dir() { 0 } else { metadata.mtime_nsec() };
+            let message =
+                format!("{} {} {:o} {time}", metadata.ino(), metadata.uid(), metadata.mode());
             found.insert(path.clone(), message);
-            if it.is_dir() {
+            if metadata.is_dir() {
                 state(&path, found);
             }
         }
@@ -305,7 +307,7 @@ mod tests {
         assert_eq!(fs::metadata(folder.join("a.yaml")).unwrap().mode() & 0o777, 0o640);
         assert!(!folder.join("old").exists());
         let mut names: Vec<_> =
-            fs::read_dir(&folder).unwrap().map(|it| it.unwrap().file_name()).collect();
+            fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().file_name()).collect();
         names.sort();
         let expected =
             [".git", ".muster-export", "a.yaml", "dangling", "link", "linked-folder", "same.yaml"];
@@ -344,8 +346,8 @@ mod tests {
         let (folder, theirs) = (above.path().join("out"), above.path().join("theirs"));
         fs::create_dir(&folder).unwrap();
         fs::write(&theirs, "1").unwrap();
-        let ledger = BTreeMap::from([("../theirs", sha256_hex(b"1"))]);
-        fs::write(folder.join(MANIFEST_FILE), serde_json::to_vec(&ledger).unwrap()).unwrap();
+        let manifest = BTreeMap::from([("../theirs", sha256_hex(b"1"))]);
+        fs::write(folder.join(MANIFEST_FILE), serde_json::to_vec(&manifest).unwrap()).unwrap();
         write(&folder, &[file("a.yaml", "1")], false).unwrap();
         assert_eq!(fs::read_to_string(theirs).unwrap(), "1");
     }

@@ -76,13 +76,13 @@ struct AddedHost {
 /// A machine with its state and the steps to take.
 struct Candidate<'m> {
     machine: &'m Machine,
-    survey: MachineFacts,
+    facts: MachineFacts,
     steps: Vec<Step>,
 }
 
 /// The cluster that the machines join.
 enum Cluster {
-    Known(Client),
+    Existing(Client),
     /// There is none, or this machine has no access to it. Contains the name of the new context.
     New(String),
 }
@@ -91,14 +91,14 @@ impl Cluster {
     /// Finds the cluster that other commands would use.
     async fn find(context: &Context) -> Result<Self, CliError> {
         let client = context.client();
-        if let Some(elsewhere) = context.remote() {
+        if let Some(remote) = context.remote() {
             let contexts = ContextStore::for_user();
-            let exists = contexts.map_or(Ok(false), |all| all.contains(elsewhere.name()))?;
-            let name = elsewhere.name().to_owned();
-            return Ok(if exists { Self::Known(client) } else { Self::New(name) });
+            let exists = contexts.map_or(Ok(false), |all| all.contains(remote.name()))?;
+            let name = remote.name().to_owned();
+            return Ok(if exists { Self::Existing(client) } else { Self::New(name) });
         }
         match client.status().await {
-            Ok(status) if status.cluster.is_some() => Ok(Self::Known(client)),
+            Ok(status) if status.cluster.is_some() => Ok(Self::Existing(client)),
             Ok(_) => Err(CliError::user("this machine has an agent without a cluster")
                 .hint("create one with `muster init`, or name a new context: `--context NAME`")),
             Err(ClientError::NoAgent { .. }) => Ok(Self::New(DEFAULT_CONTEXT.to_owned())),
@@ -112,7 +112,7 @@ pub(crate) async fn run(args: AddArgs, context: &Context) -> Result<Outcome, Cli
         let error = CliError::user("`--name` is for one machine");
         return Err(error.hint("add the machines one by one"));
     }
-    let begun = Instant::now();
+    let start = Instant::now();
     context.set_interrupt_hint("nothing was changed");
     let (path, program) = work::read_binary(args.program.as_deref())?;
     let cluster = Cluster::find(context).await?;
@@ -130,7 +130,7 @@ pub(crate) async fn run(args: AddArgs, context: &Context) -> Result<Outcome, Cli
     if args.dry_run {
         context.printer.say("nothing was changed");
     } else {
-        let (hosts, time) = (show::count(added.len(), "host"), show::elapsed(begun.elapsed()));
+        let (hosts, time) = (show::count(added.len(), "host"), show::elapsed(start.elapsed()));
         context.printer.say(&format!("{hosts} ready after {time}; list them with `muster nodes`"));
     }
     Ok(Outcome::Done)
@@ -138,34 +138,36 @@ pub(crate) async fn run(args: AddArgs, context: &Context) -> Result<Outcome, Cli
 
 async fn add(
     args: &AddArgs,
-    (path, program): (&Path, &Binary),
+    (path, binary): (&Path, &Binary),
     cluster: Cluster,
     machines: &[Machine],
     context: &Context,
 ) -> Result<Vec<AddedHost>, CliError> {
     let before = args::now().0;
     let surveys = try_join_all(machines.iter().map(MachineFacts::gather)).await?;
-    let surveyed = (before, args::now().0);
+    let inspected_at = (before, args::now().0);
     let members: BTreeSet<HostId> = match &cluster {
-        Cluster::Known(client) => client.nodes().await?.into_iter().map(|node| node.id).collect(),
+        Cluster::Existing(client) => {
+            client.nodes().await?.into_iter().map(|node| node.id).collect()
+        }
         Cluster::New(_) => {
             surveys.iter().flat_map(|survey| &survey.nodes).map(|node| node.id.clone()).collect()
         }
     };
     // An earlier attempt may have created the cluster.
     let founder = match &cluster {
-        Cluster::Known(_) => None,
+        Cluster::Existing(_) => None,
         Cluster::New(_) => {
             Some(surveys.iter().position(|survey| !survey.nodes.is_empty()).unwrap_or_default())
         }
     };
     let install_docker = args.install_docker;
-    let wanted = SetupOptions { program, install_docker, surveyed, members: Some(&members) };
+    let wanted = SetupOptions { binary, install_docker, inspected_at, members: Some(&members) };
     let candidates = candidates(wanted, machines, surveys, founder)?;
-    candidates.iter().for_each(|one| show_steps(one, context));
-    let added = candidates.iter().map(|one| AddedHost {
-        machine: one.machine.target.clone(),
-        steps: one.steps.iter().map(Step::describe).collect(),
+    candidates.iter().for_each(|candidate| show_steps(candidate, context));
+    let added = candidates.iter().map(|candidate| AddedHost {
+        machine: candidate.machine.target.clone(),
+        steps: candidate.steps.iter().map(Step::describe).collect(),
     });
     let added = added.collect();
     if args.dry_run {
@@ -176,22 +178,21 @@ async fn add(
         .iter()
         .map(|machine| ProgressLine::new(&context.printer, &machine.target))
         .collect();
-    let prepared = candidates
-        .iter()
-        .zip(&lines)
-        .map(async |(one, line)| work::prepare(one.machine, &one.steps, path, line).await);
+    let prepared = candidates.iter().zip(&lines).map(async |(candidate, line)| {
+        work::prepare(candidate.machine, &candidate.steps, path, line).await
+    });
     let mut results = join_all(prepared).await;
     let naming =
         HostOptions { name: args.name.clone(), labels: args.labels.clone(), advertise: None };
     // The context of a new cluster.
     let mut created = None;
     let client = match (cluster, founder) {
-        (Cluster::Known(client), _) => Some(client),
+        (Cluster::Existing(client), _) => Some(client),
         (Cluster::New(name), Some(index)) if results[index].is_ok() => {
             match bootstrap(&candidates[index], &naming, &name, context).await {
                 Ok(elsewhere) => {
-                    let elsewhere = created.insert(elsewhere);
-                    Some(elsewhere.client())
+                    let remote = created.insert(elsewhere);
+                    Some(remote.client())
                 }
                 Err(error) => {
                     results[index] = Err(error);
@@ -203,13 +204,13 @@ async fn add(
     };
     if let Some(client) = &client {
         let joined =
-            candidates.iter().zip(&lines).zip(results).map(async |((one, line), result)| {
+            candidates.iter().zip(&lines).zip(results).map(async |((candidate, line), result)| {
                 result?;
-                if !one.steps.contains(&Step::Join) {
+                if !candidate.steps.contains(&Step::Join) {
                     return Ok(());
                 }
                 line.set_message(&Step::Join.describe());
-                join(one.machine, &naming, client).await
+                join(candidate.machine, &naming, client).await
             });
         results = join_all(joined).await;
     }
@@ -217,13 +218,13 @@ async fn add(
         line.finish(result);
     }
     // Otherwise, the context could not reach the new hosts if the first one failed within the next hour.
-    if let Some(elsewhere) = created.as_ref().or(context.elsewhere.as_ref())
-        && let Err(error) = elsewhere.refresh_after(Duration::ZERO).await
+    if let Some(remote) = created.as_ref().or(context.elsewhere.as_ref())
+        && let Err(error) = remote.refresh_after(Duration::ZERO).await
     {
         context.printer.warn(&format!("the context does not know the new hosts yet: {error}"));
     }
-    if let Some(elsewhere) = created {
-        elsewhere.close().await;
+    if let Some(remote) = created {
+        remote.close().await;
     }
     let failures: Vec<CliError> = results.into_iter().filter_map(Result::err).collect();
     if failures.is_empty() { Ok(added) } else { Err(CliError::all(failures)) }
@@ -237,27 +238,27 @@ fn candidates<'m>(
     founder: Option<usize>,
 ) -> Result<Vec<Candidate<'m>>, CliError> {
     let (mut candidates, mut refusals) = (Vec::new(), Vec::new());
-    for (index, (machine, survey)) in machines.iter().zip(surveys).enumerate() {
+    for (index, (machine, facts)) in machines.iter().zip(surveys).enumerate() {
         let wanted =
             SetupOptions { members: wanted.members.filter(|_| founder != Some(index)), ..wanted };
-        match steps(&machine.target, &survey, &wanted) {
-            Ok(steps) => candidates.push(Candidate { machine, survey, steps }),
+        match steps(&machine.target, &facts, &wanted) {
+            Ok(steps) => candidates.push(Candidate { machine, facts, steps }),
             Err(error) => refusals.push(error),
         }
     }
     if refusals.is_empty() { Ok(candidates) } else { Err(CliError::all(refusals)) }
 }
 
-fn show_steps(one: &Candidate<'_>, context: &Context) {
-    let Candidate { machine, survey, steps } = one;
-    let distribution = survey.distribution.split(' ').next().unwrap_or_default();
-    let about = format!("{} ({}, {distribution})", machine.target, survey.name);
+fn show_steps(candidate: &Candidate<'_>, context: &Context) {
+    let Candidate { machine, facts, steps } = candidate;
+    let distribution = facts.distribution.split(' ').next().unwrap_or_default();
+    let description = format!("{} ({}, {distribution})", machine.target, facts.name);
     if steps.is_empty() {
-        context.printer.say(&format!("{about} is already a host"));
+        context.printer.say(&format!("{description} is already a host"));
         return;
     }
-    let words = steps.iter().map(|step| format!("\n  {}", step.describe()));
-    context.printer.say_lines(&format!("{about}{}", words.collect::<String>()));
+    let lines = steps.iter().map(|step| format!("\n  {}", step.describe()));
+    context.printer.say_lines(&format!("{description}{}", lines.collect::<String>()));
 }
 
 /// Creates the cluster, unless it exists, and a context for it.
@@ -267,12 +268,12 @@ async fn bootstrap(
     name: &str,
     context: &Context,
 ) -> Result<Arc<RemoteCluster>, CliError> {
-    let Candidate { machine, survey, steps } = founder;
+    let Candidate { machine, facts, steps } = founder;
     let contexts = ContextStore::for_user()
         .ok_or_else(|| CliError::user("cannot store contexts without a home directory"))?;
     if steps.contains(&Step::Create) {
         // A rented server may not know its public address.
-        let outside = machine.address().await.filter(|ip| !survey.addresses.contains(ip));
+        let outside = machine.address().await.filter(|ip| !facts.addresses.contains(ip));
         let advertise = outside.map(|ip| SocketAddr::from((ip, DEFAULT_PORT)));
         work::create(machine, &HostOptions { advertise, ..naming.clone() }).await?;
     }
@@ -295,7 +296,7 @@ async fn join(machine: &Machine, naming: &HostOptions, client: &Client) -> Resul
     let request = TokenRequest { ttl_seconds: TOKEN_TTL.as_secs(), uses: 1 };
     let token = client.create_token(&request).await?.token;
     let status = work::join(machine, naming, &token).await?;
-    let begun = Instant::now();
+    let start = Instant::now();
     loop {
         let nodes = client.nodes().await?;
         let is_seen = |node: &muster_api::Node| {
@@ -304,7 +305,7 @@ async fn join(machine: &Machine, naming: &HostOptions, client: &Client) -> Resul
         if nodes.iter().any(is_seen) {
             return Ok(());
         }
-        if begun.elapsed() >= JOIN_TIMEOUT {
+        if start.elapsed() >= JOIN_TIMEOUT {
             let message =
                 format!("`{}` has joined, but does not appear in the cluster", machine.target);
             return Err(CliError::cluster(message)

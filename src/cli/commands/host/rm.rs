@@ -106,8 +106,8 @@ async fn leave(
     context: &Context,
 ) -> Result<(), CliError> {
     // A host cannot remove itself.
-    if let Some(elsewhere) = &context.elsewhere {
-        elsewhere.switch_away_from(host).await?;
+    if let Some(remote) = &context.elsewhere {
+        remote.switch_away_from(host).await?;
     }
     let client = context.client();
     // The host is alive, which needs `force`.
@@ -122,8 +122,8 @@ async fn leave(
         ..HostChange::default()
     };
     let plan = client.plan_host(&change).await?;
-    let stays = plan.changes.iter().find(|change| change.action == Action::Stay);
-    if let (Some(Change { subject, reason, .. }), false) = (stays, args.force) {
+    let pinned = plan.changes.iter().find(|change| change.action == Action::Stay);
+    if let (Some(Change { subject, reason, .. }), false) = (pinned, args.force) {
         let message = format!("`{subject}` cannot leave `{}`: {reason}", plan.host);
         return Err(CliError::user(message).hint(
             "move it to another host first, or see what would happen with `--force --dry-run`",
@@ -148,8 +148,8 @@ async fn leave(
     }
     client.remove_node(&request(false)).await?;
     context.printer.say(&format!("removed host `{}` from the cluster", plan.host));
-    if let Some(elsewhere) = &context.elsewhere
-        && let Err(error) = elsewhere.refresh_after(Duration::ZERO).await
+    if let Some(remote) = &context.elsewhere
+        && let Err(error) = remote.refresh_after(Duration::ZERO).await
     {
         context.printer.warn(&format!("the context still lists the host: {error}"));
     }

@@ -41,7 +41,7 @@ impl ControlSockets {
 impl Drop for ControlSockets {
     fn drop(&mut self) {
         let sockets = fs::read_dir(&self.0).into_iter().flatten().flatten();
-        for socket in sockets.filter(|one| one.file_type().is_ok_and(|kind| kind.is_socket())) {
+        for socket in sockets.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_socket())) {
             let mut exit = std::process::Command::new("ssh");
             exit.args(["-O", "exit", "-o"]).arg(control_path(&socket.path())).arg("any");
             // If this fails, the connection ends after `LONGEST`.
@@ -121,8 +121,8 @@ impl Machine {
             sudo: false,
         };
         // Not a pipe, because the process in the background would keep it open.
-        let said = sockets.0.join("said");
-        let file = File::create(&said).map_err(|error| spawn_error(&error))?;
+        let stderr_path = sockets.0.join("said");
+        let file = File::create(&stderr_path).map_err(|error| spawn_error(&error))?;
         let mut command = machine.ssh(&["-fN", "-o", "ControlMaster=yes"]);
         command.args([
             "-o",
@@ -142,8 +142,8 @@ impl Machine {
         command.arg("--").arg(&machine.address.destination);
         let status = command.stdout(Stdio::null()).stderr(file).status().await;
         if !status.map_err(|error| spawn_error(&error))?.success() {
-            let said = fs::read_to_string(&said).unwrap_or_default();
-            let message = format!("cannot connect to `{target}`: {}", last_line(&said));
+            let stderr = fs::read_to_string(&stderr_path).unwrap_or_default();
+            let message = format!("cannot connect to `{target}`: {}", last_line(&stderr));
             return Err(CliError::user(message)
                 .hint(format!("check that `ssh {}` works", machine.address.display_args())));
         }
@@ -197,9 +197,9 @@ impl Machine {
         if status.success() {
             return Ok(String::from_utf8_lossy(&stdout).into_owned());
         }
-        let said = String::from_utf8_lossy(&stderr);
-        let hint = said.lines().find_map(|line| line.trim().strip_prefix("hint: "));
-        let error = CliError::cluster(format!("`{}`: {}", self.target, last_line(&said)));
+        let stderr_text = String::from_utf8_lossy(&stderr);
+        let hint = stderr_text.lines().find_map(|line| line.trim().strip_prefix("hint: "));
+        let error = CliError::cluster(format!("`{}`: {}", self.target, last_line(&stderr_text)));
         Err(match hint {
             Some(hint) => error.hint(hint),
             None => error,
@@ -210,8 +210,8 @@ impl Machine {
     pub(crate) async fn address(&self) -> Option<IpAddr> {
         let mut command = self.ssh(&["-G"]);
         let output = command.arg("--").arg(&self.address.destination).output().await.ok()?;
-        let said = String::from_utf8_lossy(&output.stdout);
-        let value = |key| said.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix(' '));
+        let stdout = String::from_utf8_lossy(&output.stdout);
+        let value = |key| stdout.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix(' '));
         if value("proxyjump").or(value("proxycommand")).is_some_and(|value| value != "none") {
             return None;
         }
@@ -242,8 +242,8 @@ fn spawn_error(error: &io::Error) -> CliError {
 }
 
 /// Returns the line that most likely contains the reason: an error message of muster, or else the last line.
-fn last_line(said: &str) -> &str {
-    let lines = || said.lines().map(str::trim).filter(|line| !line.is_empty());
+fn last_line(stderr: &str) -> &str {
+    let lines = || stderr.lines().map(str::trim).filter(|line| !line.is_empty());
     let error = lines().find_map(|line| line.strip_prefix("error: "));
     error.or_else(|| lines().next_back()).unwrap_or("no error message")
 }
@@ -276,8 +276,8 @@ mod tests {
 
     #[test]
     fn last_line_prefers_a_muster_error() {
-        let said = "warning: old\nerror: no agent is running\n  hint: start one\n";
-        assert_eq!(last_line(said), "no agent is running");
+        let stderr = "warning: old\nerror: no agent is running\n  hint: start one\n";
+        assert_eq!(last_line(stderr), "no agent is running");
         assert_eq!(last_line("Warning: added\nPermission denied (publickey).\n\n"), {
             "Permission denied (publickey)."
         });

@@ -33,7 +33,7 @@ command -v docker >/dev/null || install docker-cli
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Step {
     /// Copy the binary.
-    Program,
+    Binary,
     /// Install packages of the distribution with this command.
     Packages { names: Vec<&'static str>, command: String },
     /// Start Docker, now and with the machine.
@@ -41,7 +41,7 @@ pub(crate) enum Step {
     /// Run the agent as a service.
     Agent,
     /// Open ports in the firewall.
-    Open(Firewall, Vec<Port>),
+    OpenPorts(Firewall, Vec<Port>),
     /// Create a cluster.
     Create,
     /// Join the cluster.
@@ -52,11 +52,11 @@ impl Step {
     /// Describes the step in the imperative.
     pub(crate) fn describe(&self) -> String {
         match self {
-            Self::Program => "copy muster to /usr/local/bin".to_owned(),
+            Self::Binary => "copy muster to /usr/local/bin".to_owned(),
             Self::Packages { names, .. } => format!("install the packages {}", names.join(", ")),
             Self::Docker => "start Docker".to_owned(),
             Self::Agent => "run the agent as a service".to_owned(),
-            Self::Open(firewall, ports) => format!("open {} in {firewall}", Port::list(ports)),
+            Self::OpenPorts(firewall, ports) => format!("open {} in {firewall}", Port::list(ports)),
             Self::Create => "create a cluster".to_owned(),
             Self::Join => "join the cluster".to_owned(),
         }
@@ -69,17 +69,17 @@ pub(crate) struct Binary {
     /// Its SHA-256 hash.
     pub(crate) hash: String,
     /// Its processor, as `uname -m` names it.
-    pub(crate) machine: &'static str,
+    pub(crate) arch: &'static str,
 }
 
 /// What the user asked for.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct SetupOptions<'w> {
-    pub(crate) program: &'w Binary,
+    pub(crate) binary: &'w Binary,
     /// Whether to install Docker where it is missing.
     pub(crate) install_docker: bool,
     /// Local Unix time at the start and end of the survey, which can be slow.
-    pub(crate) surveyed: (u64, u64),
+    pub(crate) inspected_at: (u64, u64),
     /// Ids of the cluster's hosts, or `None` for the machine that creates the cluster.
     pub(crate) members: Option<&'w BTreeSet<HostId>>,
 }
@@ -115,8 +115,8 @@ pub(crate) fn steps(
         return Err(CliError { kind: Kind::User, complaints: complaints.collect(), excerpt: None });
     }
     let mut steps = Vec::new();
-    if survey.program.as_ref() != Some(&wanted.program.hash) {
-        steps.push(Step::Program);
+    if survey.binary_hash.as_ref() != Some(&wanted.binary.hash) {
+        steps.push(Step::Binary);
     }
     let has_docker = survey.docker.is_some() && !survey.lacks_docker_cli;
     let has_nft = survey.has_nft;
@@ -126,7 +126,7 @@ pub(crate) fn steps(
     if survey.docker.as_ref().is_none_or(String::is_empty) {
         steps.push(Step::Docker);
     }
-    steps.extend(survey.firewall.map(|firewall| Step::Open(firewall, ports(survey))));
+    steps.extend(survey.firewall.map(|firewall| Step::OpenPorts(firewall, ports(survey))));
     let last = if wanted.members.is_some() { Step::Join } else { Step::Create };
     steps.extend([Step::Agent, last]);
     Ok(steps)
@@ -148,16 +148,16 @@ fn blockers(
 ) -> Vec<(String, String)> {
     let mut reasons = Vec::new();
     let mut refuse = |message: String, hint: &str| reasons.push((message, hint.to_owned()));
-    if survey.system != "Linux" {
-        refuse(format!("it runs {}, not Linux", survey.system), "hosts need Linux");
+    if survey.os != "Linux" {
+        refuse(format!("it runs {}, not Linux", survey.os), "hosts need Linux");
         return reasons;
     }
-    if survey.machine != wanted.program.machine {
-        let words = format!(
+    if survey.arch != wanted.binary.arch {
+        let text = format!(
             "its processor is {}, and this muster is for {}",
-            survey.machine, wanted.program.machine
+            survey.arch, wanted.binary.arch
         );
-        refuse(words, "use `--program FILE` with a build for that processor");
+        refuse(text, "use `--program FILE` with a build for that processor");
     }
     if !survey.has_systemd {
         let hint =
@@ -188,11 +188,11 @@ fn blockers(
         let hint = "stop the program that `ss -lunp` shows";
         refuse(format!("another program uses UDP port {DEFAULT_PORT}"), hint);
     }
-    if survey.free < FREE_KB_MIN {
-        let words = format!("it has only {} MB of free space in /var/lib", survey.free / 1000);
-        refuse(words, "free at least 500 MB");
+    if survey.free_kb < FREE_KB_MIN {
+        let text = format!("it has only {} MB of free space in /var/lib", survey.free_kb / 1000);
+        refuse(text, "free at least 500 MB");
     }
-    let (before, after) = wanted.surveyed;
+    let (before, after) = wanted.inspected_at;
     let apart = before.saturating_sub(survey.clock).max(survey.clock.saturating_sub(after));
     if apart > CLOCK_SKEW_MAX {
         let hint = "run `timedatectl set-ntp true` on the machine whose clock is wrong";
@@ -265,15 +265,15 @@ mod tests {
     use super::*;
 
     fn binary() -> Binary {
-        Binary { hash: "new".to_owned(), machine: "x86_64" }
+        Binary { hash: "new".to_owned(), arch: "x86_64" }
     }
 
     fn ready_machine() -> MachineFacts {
         MachineFacts {
-            system: "Linux".to_owned(),
-            machine: "x86_64".to_owned(),
+            os: "Linux".to_owned(),
+            arch: "x86_64".to_owned(),
             clock: 1000,
-            free: 1_000_000,
+            free_kb: 1_000_000,
             distribution: "debian".to_owned(),
             has_systemd: true,
             docker: Some("27.5.1".to_owned()),
@@ -285,9 +285,9 @@ mod tests {
     fn describe_steps(survey: &MachineFacts, install_docker: bool) -> Result<Vec<String>, String> {
         let (program, members) = (binary(), BTreeSet::new());
         let wanted = SetupOptions {
-            program: &program,
+            binary: &program,
             install_docker,
-            surveyed: (900, 1010),
+            inspected_at: (900, 1010),
             members: Some(&members),
         };
         let steps = steps("pi", survey, &wanted).map_err(|error| error.to_string())?;
@@ -299,7 +299,7 @@ mod tests {
         let joins = ["run the agent as a service", "join the cluster"];
         let expected = [&["copy muster to /usr/local/bin"], &joins[..]].concat();
         assert_eq!(describe_steps(&ready_machine(), false).unwrap(), expected);
-        let current = MachineFacts { program: Some("new".to_owned()), ..ready_machine() };
+        let current = MachineFacts { binary_hash: Some("new".to_owned()), ..ready_machine() };
         assert_eq!(describe_steps(&current, false).unwrap(), joins);
         let bare = MachineFacts { docker: None, has_nft: false, ..current.clone() };
         let install = ["install the packages docker.io, nftables", "start Docker"];
@@ -348,7 +348,7 @@ mod tests {
         let check = |survey: MachineFacts, expected: &str| {
             assert_eq!(describe_steps(&survey, false).unwrap_err(), expected);
         };
-        let mac = MachineFacts { system: "Darwin".to_owned(), ..ready_machine() };
+        let mac = MachineFacts { os: "Darwin".to_owned(), ..ready_machine() };
         check(mac, "`pi`: it runs Darwin, not Linux");
         check(MachineFacts { docker: None, ..ready_machine() }, "`pi`: it has no Docker");
         let snap = muster_docker::Unsupported::Snap;

@@ -53,15 +53,15 @@ exit 0
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(crate) struct MachineFacts {
     /// `Linux`.
-    pub(crate) system: String,
+    pub(crate) os: String,
     /// Processor, such as `x86_64`.
-    pub(crate) machine: String,
+    pub(crate) arch: String,
     /// Host name.
     pub(crate) name: String,
     /// Unix time.
     pub(crate) clock: u64,
     /// Free space for programs and state in kB.
-    pub(crate) free: u64,
+    pub(crate) free_kb: u64,
     pub(crate) addresses: Vec<IpAddr>,
     /// The distribution and those that it resembles, such as `ubuntu debian`.
     pub(crate) distribution: String,
@@ -74,7 +74,7 @@ pub(crate) struct MachineFacts {
     pub(crate) has_nft: bool,
     pub(crate) firewall: Option<Firewall>,
     /// Hash of the installed binary.
-    pub(crate) program: Option<String>,
+    pub(crate) binary_hash: Option<String>,
     /// The binary of the agent's service, and its options.
     pub(crate) service: Option<(String, String)>,
     /// Hash of the binary that runs.
@@ -105,17 +105,17 @@ impl MachineFacts {
         by_address.or_else(|| self.nodes.iter().find(|node| node.name == self.name))
     }
 
-    fn parse(said: &str) -> Self {
+    fn parse(stdout: &str) -> Self {
         let mut survey = Self::default();
-        let (properties, nodes) = said.split_once("\nnodes\n").unwrap_or((said, ""));
+        let (properties, nodes) = stdout.split_once("\nnodes\n").unwrap_or((stdout, ""));
         for line in properties.lines() {
             let Some((key, value)) = line.split_once(' ') else { continue };
             match key {
-                "system" => value.clone_into(&mut survey.system),
-                "machine" => value.clone_into(&mut survey.machine),
+                "system" => value.clone_into(&mut survey.os),
+                "machine" => value.clone_into(&mut survey.arch),
                 "name" => value.clone_into(&mut survey.name),
                 "clock" => survey.clock = value.parse().unwrap_or_default(),
-                "free" => survey.free = value.parse().unwrap_or_default(),
+                "free" => survey.free_kb = value.parse().unwrap_or_default(),
                 "addresses" => {
                     let all = value.split_whitespace();
                     survey.addresses = all.filter_map(|address| address.parse().ok()).collect();
@@ -132,7 +132,7 @@ impl MachineFacts {
                 "nft" => survey.has_nft = true,
                 "firewall" if value == "ufw" => survey.firewall = Some(Firewall::Ufw),
                 "firewall" => survey.firewall = Some(Firewall::Firewalld),
-                "program" => survey.program = Some(value.to_owned()),
+                "program" => survey.binary_hash = Some(value.to_owned()),
                 "service" => {
                     let (path, options) = value.split_once(' ').unwrap_or((value, ""));
                     survey.service = Some((path.to_owned(), options.trim().to_owned()));
@@ -158,15 +158,15 @@ mod tests {
 
     #[test]
     fn missing_lines_parse_as_absent_features() {
-        let said = "system Linux\nmachine aarch64\nname pi\nclock 1700000000\nfree 4000000\n\
+        let stdout = "system Linux\nmachine aarch64\nname pi\nclock 1700000000\nfree 4000000\n\
                     addresses 127.0.0.1 10.0.0.7 fe80::1 \ndistribution raspbian debian\nsystemd yes\n\
                     docker stopped\nfirewall ufw\nlistening 22 80 \nnodes\n";
         let expected = MachineFacts {
-            system: "Linux".to_owned(),
-            machine: "aarch64".to_owned(),
+            os: "Linux".to_owned(),
+            arch: "aarch64".to_owned(),
             name: "pi".to_owned(),
             clock: 1_700_000_000,
-            free: 4_000_000,
+            free_kb: 4_000_000,
             addresses: ["127.0.0.1", "10.0.0.7", "fe80::1"].map(|one| one.parse().unwrap()).into(),
             distribution: "raspbian debian".to_owned(),
             has_systemd: true,
@@ -175,6 +175,6 @@ mod tests {
             listening: vec![22, 80],
             ..MachineFacts::default()
         };
-        assert_eq!(MachineFacts::parse(said), expected);
+        assert_eq!(MachineFacts::parse(stdout), expected);
     }
 }

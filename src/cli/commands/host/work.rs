@@ -41,11 +41,11 @@ pub(crate) fn read_binary(chosen: Option<&Path>) -> Result<(PathBuf, Binary), Cl
     };
     let bytes = std::fs::read(&path)
         .map_err(|error| CliError::user(format!("cannot read `{}`: {error}", path.display())))?;
-    let machine = elf_arch(&bytes).ok_or_else(|| {
+    let arch = elf_arch(&bytes).ok_or_else(|| {
         CliError::user(format!("`{}` is not a Linux binary for x86_64 or aarch64", path.display()))
             .hint("use the file `muster` that `cargo build --release` creates")
     })?;
-    Ok((path, Binary { hash: sha256_hex(&bytes), machine }))
+    Ok((path, Binary { hash: sha256_hex(&bytes), arch }))
 }
 
 /// Returns the processor of a binary as `uname -m` names it, see elf(5).
@@ -113,11 +113,11 @@ pub(crate) async fn prepare(
         let script = match step {
             // The last step needs the cluster.
             Step::Create | Step::Join => break,
-            Step::Program => None,
+            Step::Binary => None,
             Step::Packages { command, .. } => Some(command.clone()),
             Step::Docker => Some("systemctl enable --now docker".to_owned()),
             Step::Agent => Some(format!("{BINARY_PATH} agent install")),
-            Step::Open(firewall, ports) => Some(firewall.open_script(ports)),
+            Step::OpenPorts(firewall, ports) => Some(firewall.open_script(ports)),
         };
         line.set_message(&step.describe());
         match script {
@@ -148,8 +148,8 @@ pub(crate) async fn join(
     token: &str,
 ) -> Result<Status, CliError> {
     let script = format!("{BINARY_PATH} join - --json{}", naming.options());
-    let said = machine.run_with_text(&script, token).await?;
-    serde_json::from_str(&said).map_err(|error| {
+    let stdout = machine.run_with_text(&script, token).await?;
+    serde_json::from_str(&stdout).map_err(|error| {
         CliError::cluster(format!("unexpected response of `{}`: {error}", machine.target))
     })
 }
@@ -161,7 +161,7 @@ mod tests {
     #[test]
     fn architecture_is_read_from_the_elf_header() {
         let (_, program) = read_binary(None).unwrap();
-        assert_eq!(program.machine, std::env::consts::ARCH);
+        assert_eq!(program.arch, std::env::consts::ARCH);
         assert_eq!(elf_arch(b"#!/bin/sh\necho a script of more than 20 bytes\n"), None);
     }
 

@@ -88,9 +88,9 @@ fn report_state(all: &WebAddressesView, context: &Context) {
             printer.warn(&format!("host `{host}` does not serve all sites: {problem}"));
         }
     }
-    for one in &all.certificates {
-        let (name, expires) = (&one.name, show::time(one.expires));
-        match expires_soon(WallSeconds(one.expires), args::now()) {
+    for certificate in &all.certificates {
+        let (name, expires) = (&certificate.name, show::time(certificate.expires));
+        match expires_soon(WallSeconds(certificate.expires), args::now()) {
             true => printer.warn(&format!(
                 "the added certificate `{name}` expires at {expires}: replace it with `muster \
                  ingress certificate add`"

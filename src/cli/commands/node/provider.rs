@@ -154,12 +154,12 @@ fn render(view: &ProviderView, context: &Context) -> Result<Outcome, CliError> {
 /// Describes the current step.
 fn describe_step(step: &ProviderStepView) -> String {
     let ProviderStepView { stage, machine, host, reason } = step;
-    let of = match (host, machine) {
+    let subject = match (host, machine) {
         (Some(host), _) => format!(" `{host}`"),
         (None, Some(machine)) => format!(" {machine}"),
         (None, None) => String::new(),
     };
-    format!("{stage}{of}: {reason}")
+    format!("{stage}{subject}: {reason}")
 }
 
 /// Warns about problems with adding and removing hosts.

@@ -100,9 +100,9 @@ fn names(plans: &[RebootPlan]) -> String {
 async fn unready(client: &Client) -> Result<UnreadyCounts, ClientError> {
     let mut all = UnreadyCounts::new();
     for summary in client.apps().await?.iter().filter(|app| app.ready < app.wanted) {
-        for one in client.app(&summary.app).await?.services {
-            let name = format!("{}/{}", summary.app, one.service);
-            all.insert(name, one.wanted.saturating_sub(one.ready));
+        for service in client.app(&summary.app).await?.services {
+            let name = format!("{}/{}", summary.app, service.service);
+            all.insert(name, service.wanted.saturating_sub(service.ready));
         }
     }
     Ok(all)
@@ -115,8 +115,8 @@ async fn await_recovery(
     timeout: Duration,
     context: &Context,
 ) -> Result<(), CliError> {
-    let (client, host, begun) = (context.client(), &plan.host, Instant::now());
-    let (mut unhealthy_at, mut shown) = (begun, BTreeSet::new());
+    let (client, host, start) = (context.client(), &plan.host, Instant::now());
+    let (mut unhealthy_at, mut shown) = (start, BTreeSet::new());
     loop {
         let waiting = match tokio::try_join!(client.nodes(), unready(&client)) {
             Ok((nodes, now)) => waiting_for(plan, &nodes, before, &now),
@@ -127,14 +127,14 @@ async fn await_recovery(
             }
             Err(error) => return Err(error.into()),
         };
-        let time = show::elapsed(begun.elapsed());
+        let time = show::elapsed(start.elapsed());
         match waiting {
             None if unhealthy_at.elapsed() >= MONITOR_PERIOD => {
                 context.printer.say(&format!("rebooted `{host}` in {time}"));
                 return Ok(());
             }
             None => {}
-            Some(what) if begun.elapsed() >= timeout => {
+            Some(what) if start.elapsed() >= timeout => {
                 return Err(CliError::cluster(format!(
                     "timed out after {time} waiting for {what}"
                 )));

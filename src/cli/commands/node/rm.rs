@@ -29,8 +29,8 @@ pub(crate) async fn run(args: NodeRmArgs, context: &Context) -> Result<Outcome, 
     let NodeRmArgs { host, force, dry_run, yes: _ } = args;
     context.set_interrupt_hint("nothing was changed");
     let client = context.client();
-    let look = RemoveRequest { host, force, dry_run: true };
-    let planned = client.remove_node(&look).await?;
+    let preview = RemoveRequest { host, force, dry_run: true };
+    let planned = client.remove_node(&preview).await?;
     show_changes(&planned.changes, context);
     let done = if dry_run {
         planned

@@ -11,9 +11,9 @@ use muster_api::{Action, HostPlan, PinnedReplica};
 
 /// Changes the plan of a drain for replicas that can move with their volumes.
 pub(super) fn add_moves(plan: &mut HostPlan) {
-    let (moving, stays): (Vec<PinnedReplica>, Vec<PinnedReplica>) =
-        std::mem::take(&mut plan.stays).into_iter().partition(|one| one.fits.is_some());
-    plan.stays = stays;
+    let (moving, pinned): (Vec<PinnedReplica>, Vec<PinnedReplica>) =
+        std::mem::take(&mut plan.stays).into_iter().partition(|replica| replica.fits.is_some());
+    plan.stays = pinned;
     for PinnedReplica { replica, volume, fits, .. } in moving {
         let subject = replica.to_string();
         for change in plan.changes.iter_mut().filter(|change| change.subject == subject) {
@@ -38,8 +38,8 @@ pub(super) async fn move_all(
 ) -> Result<(), CliError> {
     let mut tried = BTreeSet::new();
     loop {
-        let stays = client.host(host).await?.stays.into_iter();
-        let mut movable = stays.filter_map(|one| Some((one.volume?, one.fits?)));
+        let pinned = client.host(host).await?.stays.into_iter();
+        let mut movable = pinned.filter_map(|replica| Some((replica.volume?, replica.fits?)));
         let Some((volume, to)) = movable.find(|(volume, _)| !tried.contains(volume)) else {
             return Ok(());
         };

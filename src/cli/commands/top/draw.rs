@@ -35,11 +35,11 @@ pub(super) fn render(frame: &mut Frame<'_>, state: &State) {
         Constraint::Length(1),
     ]);
     let [title, top, _, table, foot] = parts.areas(area);
-    let look = Theme { coloured: state.coloured };
-    frame.render_widget(Paragraph::new(look.title(state)), title);
-    look.hosts(frame, top, &hosts);
-    look.rows(frame, table, state);
-    frame.render_widget(Paragraph::new(look.footer(state)), foot);
+    let theme = Theme { coloured: state.coloured };
+    frame.render_widget(Paragraph::new(theme.title(state)), title);
+    theme.hosts(frame, top, &hosts);
+    theme.rows(frame, table, state);
+    frame.render_widget(Paragraph::new(theme.footer(state)), foot);
 }
 
 /// Style of the output.
@@ -85,9 +85,9 @@ impl Theme {
                 widths.remove(column);
             }
         }
-        let room = usize::from(area.height.saturating_sub(1));
-        let hidden = hosts.len().saturating_sub(room);
-        let shown = if hidden > 0 { room.saturating_sub(1) } else { room };
+        let height = usize::from(area.height.saturating_sub(1));
+        let hidden = hosts.len().saturating_sub(height);
+        let shown = if hidden > 0 { height.saturating_sub(1) } else { height };
         let row = |host: &Host| {
             let (state, colour) = match host.liveness {
                 Liveness::Alive => ("alive", Color::Green),
@@ -154,17 +154,17 @@ impl Theme {
             return frame.render_widget(Paragraph::new(message), area);
         }
         // For replicas, this column contains the host.
-        let longest = |of: fn(&Row) -> &str| {
-            let longest = rows.iter().map(|row| of(row).chars().count()).max();
+        let longest = |field: fn(&Row) -> &str| {
+            let longest = rows.iter().map(|row| field(row).chars().count()).max();
             u16::try_from(longest.unwrap_or(0)).unwrap_or(u16::MAX)
         };
-        let place = longest(|row| &row.place).clamp(7, 20);
+        let place_width = longest(|row| &row.placement).clamp(7, 20);
         let memory = if state.open.is_some() { 17 } else { 8 };
         let spacing = if area.width < 100 { 1 } else { 3 };
-        let numbers: u16 = [place, 8, memory, 8, 9, 9, 6 * spacing].iter().sum();
+        let numbers: u16 = [place_width, 8, memory, 8, 9, 9, 6 * spacing].iter().sum();
         let most = area.width.saturating_sub(numbers);
         let name = longest(|row| &row.name).max(12).min(most.max(8));
-        let mut widths = vec![name, place, 8, memory, 8, 9, 9];
+        let mut widths = vec![name, place_width, 8, memory, 8, 9, 9];
         let left = most.saturating_sub(name + spacing);
         let bar = if left < ROW_BAR_MIN { 0 } else { left.min(BAR_MAX) };
         widths.push(bar);
@@ -205,11 +205,11 @@ impl Theme {
             Some(_) => format!("{}", row.connections),
             None => format!("{:.1}", row.connections),
         };
-        let place = if row.is_short { self.style(Color::Yellow) } else { Style::new() };
+        let place_style = if row.is_degraded { self.style(Color::Yellow) } else { Style::new() };
         let right = |message: String| Cell::from(Line::from(message).right_aligned());
         [
             Cell::from(row.name.clone()),
-            Cell::from(Line::styled(row.place.clone(), place)),
+            Cell::from(Line::styled(row.placement.clone(), place_style)),
             right(row.cpus.map_or_else(|| "-".to_owned(), |cpus| format!("{:.1}%", cpus * 100.0))),
             right(memory),
             right(connections),
@@ -219,7 +219,7 @@ impl Theme {
     }
 
     fn footer(&self, state: &State) -> Line<'static> {
-        if let Some(why) = &state.trouble {
+        if let Some(why) = &state.error {
             let message = format!("data is out of date: {why}");
             return Line::styled(message, self.style(Color::Red));
         }
@@ -238,7 +238,7 @@ impl Theme {
 
 fn is_name(column: Column) -> bool {
     match column {
-        Column::Name | Column::Place => true,
+        Column::Name | Column::Placement => true,
         Column::Cpu | Column::Memory | Column::Connections | Column::Received | Column::Sent => {
             false
         }
@@ -249,8 +249,8 @@ fn heading(column: Column, of_replicas: bool) -> &'static str {
     match (column, of_replicas) {
         (Column::Name, false) => "SERVICE",
         (Column::Name, true) => "REPLICA",
-        (Column::Place, false) => "READY",
-        (Column::Place, true) => "HOST",
+        (Column::Placement, false) => "READY",
+        (Column::Placement, true) => "HOST",
         (Column::Cpu, _) => "CPU",
         (Column::Memory, _) => "MEMORY",
         (Column::Connections, false) => "CONN/S",

@@ -24,16 +24,16 @@ impl Snapshot {
     fn escaped(mut self) -> Self {
         for app in &mut self.stats {
             app.app = AppName::new(line(app.app.as_str()));
-            for one in &mut app.services {
-                one.service = ServiceName::new(line(one.service.as_str()));
+            for service in &mut app.services {
+                service.service = ServiceName::new(line(service.service.as_str()));
             }
-            for one in &mut app.replicas {
-                one.replica.app = AppName::new(line(one.replica.app.as_str()));
-                one.replica.service = ServiceName::new(line(one.replica.service.as_str()));
-                one.host = line(&one.host);
+            for replica in &mut app.replicas {
+                replica.replica.app = AppName::new(line(replica.replica.app.as_str()));
+                replica.replica.service = ServiceName::new(line(replica.replica.service.as_str()));
+                replica.host = line(&replica.host);
             }
-            for one in &mut app.silent {
-                one.host = line(&one.host);
+            for host in &mut app.silent {
+                host.host = line(&host.host);
             }
         }
         for node in &mut self.nodes {
@@ -55,7 +55,7 @@ pub(super) enum Key {
     Enter,
     Escape,
     Backspace,
-    Letter(char),
+    Char(char),
     /// Ctrl-C.
     Quit,
 }
@@ -65,7 +65,7 @@ pub(super) enum Key {
 pub(super) enum Column {
     Name,
     /// Ready replicas of a service, or the host of a replica.
-    Place,
+    Placement,
     Cpu,
     Memory,
     Connections,
@@ -76,7 +76,7 @@ pub(super) enum Column {
 impl Column {
     pub(super) const ALL: [Self; 7] = [
         Self::Name,
-        Self::Place,
+        Self::Placement,
         Self::Cpu,
         Self::Memory,
         Self::Connections,
@@ -87,7 +87,7 @@ impl Column {
     /// Returns true if the highest values come first.
     fn is_descending(self) -> bool {
         match self {
-            Self::Name | Self::Place => false,
+            Self::Name | Self::Placement => false,
             Self::Cpu | Self::Memory | Self::Connections | Self::Received | Self::Sent => true,
         }
     }
@@ -103,9 +103,9 @@ pub(super) struct Row {
     /// `web` or `web/1`, with the app if there are several.
     pub(super) name: String,
     /// `2/3`, or the name of the host.
-    pub(super) place: String,
+    pub(super) placement: String,
     /// Whether fewer replicas are ready than wanted.
-    pub(super) is_short: bool,
+    pub(super) is_degraded: bool,
     /// Used CPUs; `None` before the second measurement.
     pub(super) cpus: Option<f64>,
     /// Used memory in bytes.
@@ -123,7 +123,7 @@ impl Row {
     /// Returns the value of a column for sorting. For names, it is the CPU usage.
     pub(super) fn sort_value(&self, column: Column) -> f64 {
         match column {
-            Column::Name | Column::Place | Column::Cpu => self.cpus.unwrap_or_default(),
+            Column::Name | Column::Placement | Column::Cpu => self.cpus.unwrap_or_default(),
             Column::Memory => self.memory as f64,
             Column::Connections => self.connections,
             Column::Received => self.received,
@@ -146,7 +146,7 @@ pub(super) struct Host {
 /// The complete state.
 #[derive(Debug, Clone)]
 pub(super) struct State {
-    seen: Snapshot,
+    snapshot: Snapshot,
     /// Whether to use colours.
     pub(super) coloured: bool,
     pub(super) sort: Column,
@@ -159,13 +159,13 @@ pub(super) struct State {
     /// Whether the user is typing a filter.
     pub(super) typing: bool,
     /// Why the data is out of date.
-    pub(super) trouble: Option<String>,
+    pub(super) error: Option<String>,
 }
 
 impl State {
     pub(super) fn new(coloured: bool) -> Self {
         Self {
-            seen: Snapshot::default(),
+            snapshot: Snapshot::default(),
             coloured,
             sort: Column::Cpu,
             reversed: false,
@@ -173,26 +173,26 @@ impl State {
             selected: None,
             filter: String::new(),
             typing: false,
-            trouble: None,
+            error: None,
         }
     }
 
     /// Replaces the data.
     pub(super) fn update(&mut self, seen: Snapshot) {
-        self.trouble = None;
-        self.seen = seen.escaped();
+        self.error = None;
+        self.snapshot = seen.escaped();
         let is_there = |(app, service): &ServiceKey| {
-            let of_app = self.seen.stats.iter().filter(|one| one.app == *app);
-            of_app.flat_map(|one| &one.services).any(|one| one.service == *service)
+            let of_app = self.snapshot.stats.iter().filter(|stats| stats.app == *app);
+            of_app.flat_map(|stats| &stats.services).any(|one| one.service == *service)
         };
-        if self.open.as_ref().is_some_and(|place| !is_there(place)) {
+        if self.open.as_ref().is_some_and(|key| !is_there(key)) {
             self.open = None;
         }
     }
 
     /// Keeps the old data and sets the reason why it is out of date.
     pub(super) fn set_error(&mut self, why: String) {
-        self.trouble = Some(line(&why));
+        self.error = Some(line(&why));
     }
 
     /// Handles a key. Returns false to quit.
@@ -200,22 +200,22 @@ impl State {
         match key {
             Key::Quit => return false,
             // Rows contain escaped names, so the filter must match those.
-            Key::Letter(letter) if self.typing => self.filter.push_str(&line(&letter.to_string())),
+            Key::Char(letter) if self.typing => self.filter.push_str(&line(&letter.to_string())),
             Key::Backspace if self.typing => drop(self.filter.pop()),
             Key::Enter if self.typing => self.typing = false,
             Key::Escape if self.typing => (self.typing, self.filter) = (false, String::new()),
-            Key::Letter('q') => return false,
-            Key::Letter('/') => self.typing = true,
-            Key::Letter('r') => self.reversed = !self.reversed,
-            Key::Up | Key::Letter('k') => self.select(-1),
-            Key::Down | Key::Letter('j') => self.select(1),
+            Key::Char('q') => return false,
+            Key::Char('/') => self.typing = true,
+            Key::Char('r') => self.reversed = !self.reversed,
+            Key::Up | Key::Char('k') => self.select(-1),
+            Key::Down | Key::Char('j') => self.select(1),
             Key::PageUp => self.select(-(PAGE_ROWS as isize)),
             Key::PageDown => self.select(PAGE_ROWS as isize),
             Key::Left => self.sort_by(-1),
             Key::Right => self.sort_by(1),
             Key::Enter => self.open_selected(),
             Key::Escape => self.back(),
-            Key::Letter(_) | Key::Backspace => {}
+            Key::Char(_) | Key::Backspace => {}
         }
         true
     }
@@ -228,7 +228,7 @@ impl State {
         };
         let wanted = self.filter.to_lowercase();
         let is_wanted = |text: &str| text.to_lowercase().contains(&wanted);
-        rows.retain(|row| is_wanted(&row.name) || self.open.is_some() && is_wanted(&row.place));
+        rows.retain(|row| is_wanted(&row.name) || self.open.is_some() && is_wanted(&row.placement));
         let flips = self.sort.is_descending() != self.reversed;
         rows.sort_by(|a, b| {
             let order = compare(self.sort, a, b);
@@ -247,11 +247,11 @@ impl State {
     /// Returns the hosts by name.
     pub(super) fn hosts(&self) -> Vec<Host> {
         let mut taken: BTreeMap<&str, (usize, f64, u64)> = BTreeMap::new();
-        for one in self.seen.stats.iter().flat_map(|one| &one.replicas) {
-            let host = taken.entry(one.host.as_str()).or_default();
+        for replica in self.snapshot.stats.iter().flat_map(|stats| &stats.replicas) {
+            let host = taken.entry(replica.host.as_str()).or_default();
             host.0 += 1;
-            host.1 += one.cpus.unwrap_or_default();
-            host.2 = host.2.saturating_add(one.usage.memory);
+            host.1 += replica.cpus.unwrap_or_default();
+            host.2 = host.2.saturating_add(replica.usage.memory);
         }
         let one = |node: &Node| {
             let name = node.name.as_str();
@@ -264,15 +264,15 @@ impl State {
                 memory: (memory, node.capacity.memory),
             }
         };
-        let mut hosts: Vec<Host> = self.seen.nodes.iter().map(one).collect();
+        let mut hosts: Vec<Host> = self.snapshot.nodes.iter().map(one).collect();
         hosts.sort_by(|a, b| a.name.cmp(&b.name));
         hosts
     }
 
     /// Returns the hosts that did not respond.
     pub(super) fn silent_hosts(&self) -> Vec<String> {
-        let all = self.seen.stats.iter().flat_map(|one| &one.silent);
-        let mut names: Vec<String> = all.map(|one| one.host.clone()).collect();
+        let all = self.snapshot.stats.iter().flat_map(|stats| &stats.silent);
+        let mut names: Vec<String> = all.map(|host| host.host.clone()).collect();
         names.sort();
         names.dedup();
         names
@@ -280,24 +280,31 @@ impl State {
 
     /// Returns the numbers of apps and services, and of ready and wanted replicas.
     pub(super) fn totals(&self) -> [usize; 4] {
-        let services = || self.seen.stats.iter().flat_map(|one| &one.services);
-        let sum = |of: fn(&ServiceStats) -> u32| services().map(|one| of(one) as usize).sum();
+        let services = || self.snapshot.stats.iter().flat_map(|stats| &stats.services);
+        let sum = |field: fn(&ServiceStats) -> u32| {
+            services().map(|service| field(service) as usize).sum()
+        };
         let n_services = services().count();
-        [self.seen.stats.len(), n_services, sum(|one| one.ready), sum(|one| one.wanted)]
+        [
+            self.snapshot.stats.len(),
+            n_services,
+            sum(|service| service.ready),
+            sum(|service| service.wanted),
+        ]
     }
 
     fn services(&self) -> Vec<Row> {
-        let several = self.seen.stats.len() > 1;
-        let all = self.seen.stats.iter().flat_map(|app| {
-            app.services.iter().map(move |one| service_row(&app.app, one, several))
+        let several = self.snapshot.stats.len() > 1;
+        let all = self.snapshot.stats.iter().flat_map(|app| {
+            app.services.iter().map(move |service| service_row(&app.app, service, several))
         });
         all.collect()
     }
 
     fn replicas(&self, (app, service): &ServiceKey) -> Vec<Row> {
-        let of_app = self.seen.stats.iter().filter(|one| one.app == *app);
-        let all = of_app.flat_map(|one| &one.replicas);
-        all.filter(|one| one.replica.service == *service).map(replica_row).collect()
+        let of_app = self.snapshot.stats.iter().filter(|stats| stats.app == *app);
+        let all = of_app.flat_map(|stats| &stats.replicas);
+        all.filter(|replica| replica.replica.service == *service).map(replica_row).collect()
     }
 
     fn select(&mut self, by: isize) {
@@ -328,8 +335,8 @@ impl State {
     fn back(&mut self) {
         if !self.filter.is_empty() {
             self.filter.clear();
-        } else if let Some(place) = self.open.take() {
-            let row = self.rows().into_iter().find(|row| row.service == place);
+        } else if let Some(key) = self.open.take() {
+            let row = self.rows().into_iter().find(|row| row.service == key);
             self.selected = row.map(|row| row.name);
         }
     }
@@ -338,7 +345,7 @@ impl State {
 fn compare(column: Column, a: &Row, b: &Row) -> Ordering {
     match column {
         Column::Name => a.name.cmp(&b.name),
-        Column::Place => a.place.cmp(&b.place),
+        Column::Placement => a.placement.cmp(&b.placement),
         Column::Cpu => {
             let cpus = |row: &Row| row.cpus.unwrap_or(-1.0);
             cpus(a).total_cmp(&cpus(b))
@@ -355,8 +362,8 @@ fn service_row(app: &AppName, one: &ServiceStats, several: bool) -> Row {
     Row {
         service: (app.clone(), service.clone()),
         name: if several { format!("{app}/{service}") } else { service.to_string() },
-        place: format!("{}/{}", one.ready, one.wanted),
-        is_short: one.ready < one.wanted,
+        placement: format!("{}/{}", one.ready, one.wanted),
+        is_degraded: one.ready < one.wanted,
         cpus: (one.measured > 0).then_some(one.cpus),
         memory: one.memory,
         memory_limit: None,
@@ -371,8 +378,8 @@ fn replica_row(one: &ReplicaStats) -> Row {
     Row {
         service: (replica.app.clone(), replica.service.clone()),
         name: format!("{}/{}", replica.service, replica.index),
-        place: one.host.clone(),
-        is_short: false,
+        placement: one.host.clone(),
+        is_degraded: false,
         cpus: one.cpus,
         memory: one.usage.memory,
         memory_limit: Some(one.usage.memory_limit).filter(|limit| *limit > 0),

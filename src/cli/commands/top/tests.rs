@@ -96,7 +96,7 @@ fn screen(state: &State, width: u16, height: u16) -> Vec<String> {
 }
 
 fn press(state: &mut State, text: &str) {
-    text.chars().for_each(|letter| assert!(state.handle(Key::Letter(letter))));
+    text.chars().for_each(|letter| assert!(state.handle(Key::Char(letter))));
 }
 
 fn names(state: &State) -> Vec<String> {
@@ -218,7 +218,7 @@ fn filter_can_be_typed_applied_and_cleared() {
     press(&mut state, "/x");
     state.handle(Key::Escape);
     assert_eq!((state.typing, state.filter.as_str()), (false, ""));
-    assert!(!state.handle(Key::Letter('q')) && !state.handle(Key::Quit));
+    assert!(!state.handle(Key::Char('q')) && !state.handle(Key::Quit));
 }
 
 #[test]
@@ -235,7 +235,7 @@ fn app_names_and_unresponsive_hosts_are_shown() {
     state.set_error("no agent answers".to_owned());
     assert_eq!(screen(&state, 100, 20)[19], "data is out of date: no agent answers");
     state.update(snapshot());
-    assert!(state.trouble.is_none());
+    assert!(state.error.is_none());
 }
 
 #[test]
@@ -270,9 +270,9 @@ fn control_characters_are_escaped_wherever_they_are_drawn() {
     state.set_error(EVIL.to_owned());
     check(&state, 3);
     state.update(Snapshot::default());
-    state.handle(Key::Letter('/'));
+    state.handle(Key::Char('/'));
     for letter in EVIL.chars() {
-        state.handle(Key::Letter(letter));
+        state.handle(Key::Char(letter));
     }
     check(&state, 1);
 }

@@ -73,7 +73,7 @@ impl MoveSet {
         let mut volumes = Vec::new();
         for key in revision.volumes.keys() {
             let names = revision.volume_names(key, 0, None).into_iter();
-            let names = names.filter(|name| data.iter().any(|one| one.name == *name));
+            let names = names.filter(|name| data.iter().any(|data| data.name == *name));
             volumes.extend(
                 names.map(|name| MovedVolume { key: key.clone(), name: replica.map(|_| name) }),
             );
@@ -141,7 +141,7 @@ mod tests {
             Ok(moved) => {
                 let services = moved.services.iter().map(ToString::to_string);
                 let replica = moved.replica.map(|replica| replica.to_string());
-                let volumes = moved.volumes.iter().map(|one| one.display_name().to_owned());
+                let volumes = moved.volumes.iter().map(|volume| volume.display_name().to_owned());
                 services.chain(replica).chain(volumes).collect::<Vec<_>>().join(" ")
             }
             Err(error) => error.to_string(),

@@ -131,8 +131,8 @@ pub(crate) async fn move_volume(
 
 /// Returns true if a host has the current copy of a volume, and all of it.
 fn is_on(all: &ClusterVolumes, name: &str, host: &str) -> bool {
-    let there = all.hosts.iter().filter(|one| one.host == host).flat_map(|one| &one.volumes);
-    let find = |name: &str| there.clone().find(|view| view.volume.name == name);
+    let volumes = all.hosts.iter().filter(|one| one.host == host).flat_map(|one| &one.volumes);
+    let find = |name: &str| volumes.clone().find(|view| view.volume.name == name);
     find(name).is_some_and(|view| view.used_on.is_none()) && find(&moves::incoming(name)).is_none()
 }
 
@@ -150,7 +150,8 @@ fn has_own_data(
     service: &ServiceName,
     replica: Option<u32>,
 ) -> bool {
-    let given = revision.deployment(service).and_then(|one| one.container_name.as_ref());
+    let container_name =
+        revision.deployment(service).and_then(|deployment| deployment.container_name.as_ref());
     let prefix = format!("{}-{service}-", revision.app);
     // The number may be followed by a generation.
     let is_asked = |number: &str| {
@@ -158,7 +159,7 @@ fn has_own_data(
         replica.is_none_or(|index| number == index.to_string())
     };
     let is_its = |container: &String| {
-        given == Some(container) || container.strip_prefix(&prefix).is_some_and(is_asked)
+        container_name == Some(container) || container.strip_prefix(&prefix).is_some_and(is_asked)
     };
     all.hosts.iter().flat_map(|host| &host.volumes).any(|view| {
         let is_own = view.volume.app.as_ref() == Some(&revision.app) && view.apps.is_empty();
@@ -206,7 +207,7 @@ async fn copy(
     context: &Context,
 ) -> Result<(), CliError> {
     let names: Vec<String> =
-        volumes.iter().map(|one| format!("`{}`", one.display_name())).collect();
+        volumes.iter().map(|volume| format!("`{}`", volume.display_name())).collect();
     context.printer.say(&format!(
         "copying {} from host `{}` to `{}`; the services keep running",
         names.join(", "),
@@ -214,7 +215,7 @@ async fn copy(
         to.name
     ));
     for _ in 0..PASSES_MAX {
-        let (begun, mut size, mut sent) = (Instant::now(), 0, 0);
+        let (start, mut size, mut sent) = (Instant::now(), 0, 0);
         for MovedVolume { key, name } in volumes {
             let request = CopyVolume {
                 app: app.clone(),
@@ -243,7 +244,7 @@ async fn copy(
             "copied {} of {} in {}",
             show::decimal_bytes(sent),
             show::decimal_bytes(size),
-            show::elapsed(begun.elapsed())
+            show::elapsed(start.elapsed())
         ));
         if sent < CUTOVER_BYTES {
             break;

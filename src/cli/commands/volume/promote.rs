@@ -32,8 +32,8 @@ pub(super) struct PromoteArgs {
 pub(super) async fn run(args: PromoteArgs, context: &Context) -> Result<Outcome, CliError> {
     context.set_interrupt_hint("nothing was changed");
     let client = context.client();
-    let look = PromoteVolume { volume: args.volume, host: args.host, dry_run: true };
-    let found = client.promote_volume(&look).await?;
+    let preview = PromoteVolume { volume: args.volume, host: args.host, dry_run: true };
+    let found = client.promote_volume(&preview).await?;
     if args.dry_run && context.json {
         context.printer.json(&found)?;
         return Ok(Outcome::Done);
@@ -64,7 +64,7 @@ pub(super) async fn run(args: PromoteArgs, context: &Context) -> Result<Outcome,
         .set_interrupt_hint("the volume may already continue on the other host; run `muster ps`");
     // Exactly what was shown, even if another copy is newer by now.
     let host = Some(if is_standby { found.host } else { found.from });
-    let request = PromoteVolume { dry_run: false, host, ..look };
+    let request = PromoteVolume { dry_run: false, host, ..preview };
     let promoted = client.promote_volume(&request).await?;
     if context.json {
         context.printer.json(&promoted)?;

@@ -61,7 +61,7 @@ impl Replica {
                 }
             }
         }
-        let written = delivery.changes.iter().filter(|(_, _, change)| change.now.is_some());
+        let written = delivery.changes.iter().filter(|(_, _, change)| change.after.is_some());
         let items = written.map(|(target, source, _)| (PathBuf::from(source), target.clone()));
         self.write(items.collect(), &mut skipped).await?;
         Ok(skipped)
@@ -100,7 +100,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Runs a command, and passes each line of its output to `tell`. Returns its exit code.
+    /// Runs a command, and passes each line of its output to `on_line`. Returns its exit code.
     ///
     /// # Errors
     ///
@@ -108,7 +108,7 @@ impl Replica {
     pub(super) async fn run(
         &self,
         hook: Hook,
-        mut tell: impl FnMut(&str),
+        mut on_line: impl FnMut(&str),
     ) -> Result<i64, CliError> {
         let request = ExecRequest {
             app: self.app.clone(),
@@ -119,22 +119,22 @@ impl Replica {
             detach: false,
         };
         // Keep the sender alive, because dropping it ends the session.
-        let (typed, input) = mpsc::channel(1);
-        typed.send(Frame::InputEnd).await.map_err(|_| CliError::cluster("bug: closed input"))?;
-        let mut said = self.client.exec(&request, stream_of(input)).await?;
+        let (input_tx, input) = mpsc::channel(1);
+        input_tx.send(Frame::InputEnd).await.map_err(|_| CliError::cluster("bug: closed input"))?;
+        let mut output = self.client.exec(&request, stream_of(input)).await?;
         let mut held = Vec::new();
-        while let Some(frame) = said.next().await {
+        while let Some(frame) = output.next().await {
             match frame? {
                 Frame::Output(bytes) | Frame::Errors(bytes) => {
                     held.extend_from_slice(&bytes);
                     while let Some(length) = line_length(&held) {
                         let line: Vec<u8> = held.drain(..length).collect();
-                        tell(String::from_utf8_lossy(&line).trim_end_matches(['\n', '\r']));
+                        on_line(String::from_utf8_lossy(&line).trim_end_matches(['\n', '\r']));
                     }
                 }
                 Frame::Ended(code) => {
                     if !held.is_empty() {
-                        tell(&String::from_utf8_lossy(&held));
+                        on_line(&String::from_utf8_lossy(&held));
                     }
                     return Ok(code);
                 }

@@ -26,7 +26,7 @@ pub(super) struct ContainerKey {
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Entry {
     /// Its position among all changes.
-    number: u64,
+    sequence: u64,
     source: String,
     change: Change,
     rules: BTreeSet<usize>,
@@ -36,7 +36,7 @@ struct Entry {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Progress {
     /// It has all changes up to this number.
-    seen: u64,
+    synced: u64,
     /// Whether it can receive changes. It keeps its files during a restart.
     is_running: bool,
     is_busy: bool,
@@ -48,13 +48,13 @@ struct Progress {
 /// The changes that a container still needs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Delivery {
-    pub(super) place: ContainerKey,
+    pub(super) container: ContainerKey,
     /// Path in the container, path on this machine, and the change.
     pub(super) changes: Vec<(String, String, Change)>,
     /// Indices of the rules whose commands run afterwards.
     pub(super) rules: BTreeSet<usize>,
     /// Number of the last change.
-    upto: u64,
+    sequence: u64,
 }
 
 /// The changes of a service, and its containers.
@@ -62,7 +62,7 @@ pub(super) struct Delivery {
 pub(super) struct Deliveries {
     last: u64,
     entries: BTreeMap<String, Entry>,
-    places: BTreeMap<ContainerKey, Progress>,
+    containers: BTreeMap<ContainerKey, Progress>,
 }
 
 impl Deliveries {
@@ -78,18 +78,18 @@ impl Deliveries {
                 before = old.change.before.or(before);
                 rules.extend(old.rules);
             }
-            let change = Change { before, now: change.now };
-            self.entries.insert(target, Entry { number: self.last, source, change, rules });
+            let change = Change { before, after: change.after };
+            self.entries.insert(target, Entry { sequence: self.last, source, change, rules });
         }
     }
 
     /// Sets the running containers. New ones need all changes.
     pub(super) fn set_running(&mut self, places: BTreeSet<ContainerKey>) {
-        for (place, progress) in &mut self.places {
-            progress.is_running = places.contains(place);
+        for (target, progress) in &mut self.containers {
+            progress.is_running = places.contains(target);
         }
-        for place in places {
-            self.places.entry(place).or_default().is_running = true;
+        for target in places {
+            self.containers.entry(target).or_default().is_running = true;
         }
     }
 
@@ -100,34 +100,35 @@ impl Deliveries {
 
     /// Drops changes that a new image contains: those up to this number, if `is_built` returns true for the file.
     pub(super) fn forget(&mut self, upto: u64, is_built: impl Fn(&str) -> bool) {
-        self.entries.retain(|_, entry| entry.number > upto || !is_built(&entry.source));
+        self.entries.retain(|_, entry| entry.sequence > upto || !is_built(&entry.source));
     }
 
     /// Returns the next delivery that can start now, and marks its container as busy.
     pub(super) fn start(&mut self, now: Instant) -> Option<Delivery> {
         let entries = &self.entries;
-        let due = self.places.iter_mut().find(|(_, progress)| {
-            let lacks = entries.values().any(|entry| entry.number > progress.seen);
+        let due = self.containers.iter_mut().find(|(_, progress)| {
+            let is_behind = entries.values().any(|entry| entry.sequence > progress.synced);
             let may_start = progress.is_running && !progress.is_busy;
-            lacks && may_start && progress.not_before.is_none_or(|time| time <= now)
+            is_behind && may_start && progress.not_before.is_none_or(|time| time <= now)
         });
-        let (place, progress) = due?;
+        let (container, progress) = due?;
         progress.is_busy = true;
-        let seen = progress.seen;
-        let lacking = || entries.iter().filter(move |(_, entry)| entry.number > seen);
-        let changes = lacking()
+        let seen = progress.synced;
+        let pending = || entries.iter().filter(move |(_, entry)| entry.sequence > seen);
+        let changes = pending()
             .map(|(target, entry)| (target.clone(), entry.source.clone(), entry.change))
             .collect();
-        let rules = lacking().flat_map(|(_, entry)| entry.rules.iter().copied()).collect();
-        Some(Delivery { place: place.clone(), changes, rules, upto: self.last })
+        let rules = pending().flat_map(|(_, entry)| entry.rules.iter().copied()).collect();
+        Some(Delivery { container: container.clone(), changes, rules, sequence: self.last })
     }
 
     /// Records the result of a delivery. Returns the number of consecutive failures.
     pub(super) fn finish(&mut self, delivery: &Delivery, is_done: bool, now: Instant) -> u32 {
-        let Some(progress) = self.places.get_mut(&delivery.place) else { return 0 };
+        let Some(progress) = self.containers.get_mut(&delivery.container) else { return 0 };
         progress.is_busy = false;
         if is_done {
-            (progress.seen, progress.failures, progress.not_before) = (delivery.upto, 0, None);
+            (progress.synced, progress.failures, progress.not_before) =
+                (delivery.sequence, 0, None);
             return 0;
         }
         let pause = RETRY_BACKOFF_MIN
@@ -140,15 +141,16 @@ impl Deliveries {
 
     /// Returns true if every reachable container has all changes.
     pub(super) fn is_complete(&self) -> bool {
-        self.places.values().all(|progress| {
-            let lacks = self.entries.values().any(|entry| entry.number > progress.seen);
-            !progress.is_busy && (!lacks || !progress.is_running || progress.failures > 0)
+        self.containers.values().all(|progress| {
+            let is_behind = self.entries.values().any(|entry| entry.sequence > progress.synced);
+            !progress.is_busy && (!is_behind || !progress.is_running || progress.failures > 0)
         })
     }
 
     /// Returns when a failed delivery can start again.
     pub(super) fn retry_at(&self) -> Option<Instant> {
-        let waiting = self.places.values().filter(|one| one.is_running && !one.is_busy);
+        let waiting =
+            self.containers.values().filter(|progress| progress.is_running && !progress.is_busy);
         waiting.filter_map(|progress| progress.not_before).min()
     }
 }
@@ -169,7 +171,7 @@ impl Removals {
     pub(super) fn of(delivery: &Delivery) -> Self {
         let mut all = Self::default();
         for (target, _, change) in &delivery.changes {
-            match (change.before, change.now) {
+            match (change.before, change.after) {
                 (Some(EntryKind::Folder), None) => all.folders.push(target.clone()),
                 (_, None) | (Some(EntryKind::Folder), Some(EntryKind::File)) => {
                     all.trees.push(target.clone());
@@ -197,8 +199,8 @@ mod tests {
         ContainerKey { index, host: "alpha".to_owned(), container }
     }
 
-    fn copy(path: &str, before: Option<EntryKind>, now: Option<EntryKind>) -> FileCopy {
-        let change = Change { before, now };
+    fn copy(path: &str, before: Option<EntryKind>, after: Option<EntryKind>) -> FileCopy {
+        let change = Change { before, after };
         FileCopy { source: format!("/src{path}"), target: path.to_owned(), change, rule: 0 }
     }
 
@@ -217,12 +219,15 @@ mod tests {
         all.set_running([container_key(1, 1), container_key(2, 1)].into());
         assert_eq!(all.start(now), None);
         all.add(vec![written("/a")]);
-        let (one, two) = (all.start(now).unwrap(), all.start(now).unwrap());
-        assert_eq!((targets(&one), one.place.index, two.place.index), (vec!["/a"], 1, 2));
+        let (delivery, two) = (all.start(now).unwrap(), all.start(now).unwrap());
+        assert_eq!(
+            (targets(&delivery), delivery.container.index, two.container.index),
+            (vec!["/a"], 1, 2)
+        );
         // Changes that arrive during a delivery are delivered together afterwards.
         all.add(vec![written("/b"), written("/c")]);
         assert_eq!(all.start(now), None);
-        all.finish(&one, true, now);
+        all.finish(&delivery, true, now);
         assert_eq!(targets(&all.start(now).unwrap()), ["/b", "/c"]);
         all.finish(&two, true, now);
         all.set_running([container_key(1, 1), container_key(2, 2)].into());
@@ -340,7 +345,7 @@ mod tests {
         fn deliver(&mut self, succeeds: bool) -> bool {
             self.now += RETRY_BACKOFF_MAX;
             let Some(delivery) = self.all.start(self.now) else { return false };
-            let files = self.containers.get_mut(&delivery.place).expect("it exists");
+            let files = self.containers.get_mut(&delivery.container).expect("it exists");
             for (target, _, _) in delivery.changes.iter().filter(|_| succeeds) {
                 match self.source.get(target) {
                     Some(value) => files.insert(target.clone(), *value),
@@ -354,7 +359,7 @@ mod tests {
         fn run(&mut self, indices: impl Iterator<Item = u32>) {
             self.generation += 1;
             for index in indices {
-                self.containers.retain(|place, _| place.index != index);
+                self.containers.retain(|target, _| target.index != index);
                 self.containers.insert(container_key(index, self.generation), self.image.clone());
             }
             self.all.set_running(self.containers.keys().cloned().collect());
@@ -378,20 +383,22 @@ mod tests {
                     self.deliver(succeeds);
                 }
                 Step::Replace(index) => {
-                    let index = Some(index)
-                        .filter(|index| self.containers.keys().any(|place| place.index == *index));
+                    let index = Some(index).filter(|index| {
+                        self.containers.keys().any(|target| target.index == *index)
+                    });
                     self.run(index.into_iter());
                 }
                 Step::Scale(n) => {
-                    self.containers.retain(|place, _| place.index <= n);
-                    let has = |index: &u32| self.containers.keys().any(|one| one.index == *index);
-                    let new: Vec<u32> = (1..=n).filter(|index| !has(index)).collect();
+                    self.containers.retain(|target, _| target.index <= n);
+                    let exists =
+                        |index: &u32| self.containers.keys().any(|key| key.index == *index);
+                    let new: Vec<u32> = (1..=n).filter(|index| !exists(index)).collect();
                     self.run(new.into_iter());
                 }
                 Step::Build => {
                     self.image = self.source.clone();
                     self.all.forget(self.all.last(), |_| true);
-                    let all: Vec<u32> = self.containers.keys().map(|place| place.index).collect();
+                    let all: Vec<u32> = self.containers.keys().map(|target| target.index).collect();
                     self.run(all.into_iter());
                 }
             }
@@ -416,8 +423,8 @@ mod tests {
                 world.step(one);
             }
             while world.deliver(true) {}
-            for (place, files) in &world.containers {
-                prop_assert_eq!(files, &world.source, "{:?}", place);
+            for (target, files) in &world.containers {
+                prop_assert_eq!(files, &world.source, "{:?}", target);
             }
             prop_assert!(world.all.is_complete());
         }

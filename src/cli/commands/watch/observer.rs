@@ -23,7 +23,7 @@ const PATHS_MAX: usize = 20_000;
 /// The paths that were reported since they were last taken.
 #[derive(Debug, Default)]
 struct PendingPaths {
-    touched: DirtyPaths,
+    dirty: DirtyPaths,
     /// Time of the first and last report.
     times: Option<(Instant, Instant)>,
 }
@@ -31,13 +31,13 @@ struct PendingPaths {
 /// Receives the notifications.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Inbox {
-    collected: Arc<Mutex<PendingPaths>>,
-    news: Arc<Notify>,
+    pending: Arc<Mutex<PendingPaths>>,
+    notify: Arc<Notify>,
 }
 
 impl Inbox {
     fn lock(&self) -> MutexGuard<'_, PendingPaths> {
-        self.collected.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn receive(&self, event: notify::Result<Event>) {
@@ -53,15 +53,15 @@ impl Inbox {
 
     fn add(&self, paths: Vec<PathBuf>, all: bool, now: Instant) {
         let mut collected = self.lock();
-        let PendingPaths { touched, times } = &mut *collected;
-        touched.paths.extend(paths);
-        touched.all |= all || touched.paths.len() > PATHS_MAX;
-        if touched.all {
-            touched.paths.clear();
+        let PendingPaths { dirty, times } = &mut *collected;
+        dirty.paths.extend(paths);
+        dirty.all |= all || dirty.paths.len() > PATHS_MAX;
+        if dirty.all {
+            dirty.paths.clear();
         }
         *times = Some((times.map_or(now, |(first, _)| first), now));
         drop(collected);
-        self.news.notify_one();
+        self.notify.notify_one();
     }
 
     /// Waits for changes, and returns them once they are complete. Cancel-safe.
@@ -69,12 +69,12 @@ impl Inbox {
         loop {
             let times = self.lock().times;
             let Some((first, last)) = times else {
-                self.news.notified().await;
+                self.notify.notified().await;
                 continue;
             };
             let due = (last + DEBOUNCE_DELAY).min(first + DEBOUNCE_DELAY_MAX);
             if due <= Instant::now() {
-                return std::mem::take(&mut *self.lock()).touched;
+                return std::mem::take(&mut *self.lock()).dirty;
             }
             sleep_until(due).await;
         }
@@ -148,22 +148,22 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn changes_are_debounced() {
         let inbox = Inbox::default();
-        let begun = Instant::now();
+        let start = Instant::now();
         let paths = |name: &str| vec![PathBuf::from(name)];
-        inbox.add(paths("a"), false, begun);
+        inbox.add(paths("a"), false, start);
         let add = async {
-            sleep_until(begun + DEBOUNCE_DELAY / 2).await;
+            sleep_until(start + DEBOUNCE_DELAY / 2).await;
             inbox.add(paths("b"), false, Instant::now());
         };
         let (touched, ()) = tokio::join!(inbox.next(), add);
         assert_eq!(touched.paths, ["a", "b"].map(PathBuf::from).into());
-        assert!(begun.elapsed() >= DEBOUNCE_DELAY * 3 / 2);
+        assert!(start.elapsed() >= DEBOUNCE_DELAY * 3 / 2);
     }
 
     #[tokio::test(start_paused = true)]
     async fn debounce_is_bounded_under_continuous_changes() {
         let inbox = Inbox::default();
-        let begun = Instant::now();
+        let start = Instant::now();
         let write = async {
             loop {
                 inbox.add(vec![PathBuf::from("log")], false, Instant::now());
@@ -174,7 +174,7 @@ mod tests {
             _ = inbox.next() => {}
             () = write => {}
         }
-        assert!(begun.elapsed() >= DEBOUNCE_DELAY_MAX && begun.elapsed() < 2 * DEBOUNCE_DELAY_MAX);
+        assert!(start.elapsed() >= DEBOUNCE_DELAY_MAX && start.elapsed() < 2 * DEBOUNCE_DELAY_MAX);
     }
 
     #[tokio::test(start_paused = true)]

@@ -136,9 +136,9 @@ impl Rule {
         let invalid = |reason: &str| {
             CliError::user(format!("invalid rule in `services.{service}.develop.watch`: {reason}"))
         };
-        let given: RawRule =
+        let raw: RawRule =
             serde_json::from_value(rule.clone()).map_err(|error| invalid(&error.to_string()))?;
-        let RawRule { path, action, target, exec, ignore, include, initial_sync } = given;
+        let RawRule { path, action, target, exec, ignore, include, initial_sync } = raw;
         let action = action.ok_or_else(|| invalid("`action` is missing"))?;
         let hook = exec.and_then(ComposeHook::hook).filter(|_| action == Action::SyncExec);
         if action == Action::SyncExec && hook.is_none() {
@@ -235,7 +235,7 @@ pub(super) enum EntryKind {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Change {
     pub(super) before: Option<EntryKind>,
-    pub(super) now: Option<EntryKind>,
+    pub(super) after: Option<EntryKind>,
 }
 
 /// Changes by path on this machine.
@@ -266,7 +266,7 @@ pub(super) struct Work {
 pub(super) fn plan_work(rules: &[Rule], changes: &Changes) -> BTreeMap<ServiceName, Work> {
     let mut all: BTreeMap<ServiceName, Work> = BTreeMap::new();
     for (source, change) in changes {
-        let is_file = [change.before, change.now].contains(&Some(EntryKind::File));
+        let is_file = [change.before, change.after].contains(&Some(EntryKind::File));
         // The watched folder itself is the target, which the image may contain already.
         let concerns = |rule: &Rule| rule.applies_to(source) && (is_file || rule.path != *source);
         for (index, rule) in rules.iter().enumerate().filter(|(_, rule)| concerns(rule)) {
@@ -294,7 +294,7 @@ pub(super) fn initial_sync<'f>(
     files: impl Iterator<Item = &'f str>,
 ) -> BTreeMap<ServiceName, Work> {
     // The containers may have older versions.
-    let change = Change { before: Some(EntryKind::File), now: Some(EntryKind::File) };
+    let change = Change { before: Some(EntryKind::File), after: Some(EntryKind::File) };
     let changes = files.map(|file| (file.to_owned(), change)).collect();
     let mut all = plan_work(rules, &changes);
     for work in all.values_mut() {
@@ -331,16 +331,16 @@ mod tests {
     fn check(watch: Value, expected: &[(&str, &str)]) {
         let rules = rules(watch).unwrap();
         for (path, expected) in expected {
-            let change = Change { before: None, now: Some(EntryKind::File) };
+            let change = Change { before: None, after: Some(EntryKind::File) };
             let work = plan_work(&rules, &BTreeMap::from([((*path).to_owned(), change)]));
-            let said = work.values().map(|work| {
-                let mut words: Vec<String> =
+            let summaries = work.values().map(|work| {
+                let mut parts: Vec<String> =
                     work.copies.iter().map(|copy| copy.target.clone()).collect();
-                words.extend(work.restart.then(|| "restart".to_owned()));
-                words.extend(work.rebuild.then(|| "rebuild".to_owned()));
-                words.join(" ")
+                parts.extend(work.restart.then(|| "restart".to_owned()));
+                parts.extend(work.rebuild.then(|| "rebuild".to_owned()));
+                parts.join(" ")
             });
-            assert_eq!(said.collect::<Vec<_>>().join("; "), *expected, "{path}");
+            assert_eq!(summaries.collect::<Vec<_>>().join("; "), *expected, "{path}");
         }
     }
 

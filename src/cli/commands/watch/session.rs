@@ -40,9 +40,9 @@ const FAILURE_REPORT_THRESHOLD: u32 = 3;
 enum JobResult {
     Compared(Box<Tree<Observer>>, TreeDiff),
     /// The state of the app, and when it was requested.
-    Looked(Instant, Result<AppDetail, CliError>),
+    Polled(Instant, Result<AppDetail, CliError>),
     Delivered(ServiceName, Delivery, Result<Vec<CliError>, CliError>),
-    Commanded(Command),
+    CommandDone(Command),
     /// A restart or an update of services was submitted. For rebuilt services, includes the number of the last change
     /// before the build.
     Applied(BTreeMap<ServiceName, Option<u64>>, Result<(), CliError>),
@@ -62,8 +62,8 @@ struct Service {
     restart: bool,
     rebuild: bool,
     /// Changed paths that were not reported yet, and when the first delivery started.
-    untold: BTreeSet<String>,
-    begun: Option<Instant>,
+    unreported: BTreeSet<String>,
+    started: Option<Instant>,
     /// The last error, which is not repeated.
     error: Option<String>,
 }
@@ -72,14 +72,14 @@ struct Service {
 pub(super) struct Session<'c> {
     context: &'c Context,
     client: Client,
-    watching: WatchConfig,
+    config: WatchConfig,
     /// `None` during a comparison.
     tree: Option<Box<Tree<Observer>>>,
     inbox: Inbox,
     services: BTreeMap<ServiceName, Service>,
     jobs: FuturesUnordered<LocalBoxFuture<'c, JobResult>>,
     n_deliveries: usize,
-    is_looking: bool,
+    is_polling: bool,
     /// Whether an image is being built or a change of the app is being submitted. Only one runs at a time.
     is_applying: bool,
     update: Option<Update>,
@@ -93,12 +93,9 @@ impl<'c> Session<'c> {
     /// # Errors
     ///
     /// If not all folders can be watched.
-    pub(super) async fn begin(
-        watching: WatchConfig,
-        context: &'c Context,
-    ) -> Result<Self, CliError> {
+    pub(super) async fn begin(config: WatchConfig, context: &'c Context) -> Result<Self, CliError> {
         let inbox = Inbox::default();
-        let tree = Tree::new(Arc::clone(&watching.rules), Observer::new(inbox.clone())?);
+        let tree = Tree::new(Arc::clone(&config.rules), Observer::new(inbox.clone())?);
         let all = DirtyPaths { all: true, ..DirtyPaths::default() };
         let (tree, TreeDiff { changes: _, errors }) = compare(Box::new(tree), all).await?;
         for error in errors {
@@ -107,17 +104,17 @@ impl<'c> Session<'c> {
             }
             context.printer.error(&error);
         }
-        let services = watching.rules.iter().map(|rule| (rule.service.clone(), Service::default()));
+        let services = config.rules.iter().map(|rule| (rule.service.clone(), Service::default()));
         Ok(Self {
             context,
             client: context.client(),
             services: services.collect(),
-            watching,
+            config,
             tree: Some(tree),
             inbox,
             jobs: FuturesUnordered::new(),
             n_deliveries: 0,
-            is_looking: false,
+            is_polling: false,
             is_applying: false,
             update: None,
             commands: BTreeMap::new(),
@@ -136,20 +133,21 @@ impl<'c> Session<'c> {
         let files = show::count(n_files, "file");
         self.context.printer.say(&format!("watching {files} for {}", names.join(", ")));
         if let Some(tree) = &self.tree {
-            self.enqueue(initial_sync(&self.watching.rules, tree.files()));
+            self.enqueue(initial_sync(&self.config.rules, tree.files()));
         }
-        let mut look = Instant::now();
+        let mut next_poll = Instant::now();
         loop {
             self.start_jobs();
             let now = Instant::now();
-            let retries = self.services.values().filter_map(|one| one.deliveries.retry_at());
+            let retries =
+                self.services.values().filter_map(|service| service.deliveries.retry_at());
             // Earlier ones wait for another job.
             let retry = retries.filter(|time| *time > now).min();
             tokio::select! {
                 // All branches are cancel-safe.
                 Some(done) = self.jobs.next() => {
-                    if matches!(done, JobResult::Looked(..)) {
-                        look = Instant::now() + POLL_INTERVAL;
+                    if matches!(done, JobResult::Polled(..)) {
+                        next_poll = Instant::now() + POLL_INTERVAL;
                     }
                     self.finish_job(done);
                 }
@@ -164,12 +162,12 @@ impl<'c> Session<'c> {
                         }));
                     }
                 }
-                () = sleep_until(look), if !self.is_looking => {
-                    self.is_looking = true;
-                    let (client, app) = (self.client.clone(), self.watching.app.clone());
+                () = sleep_until(next_poll), if !self.is_polling => {
+                    self.is_polling = true;
+                    let (client, app) = (self.client.clone(), self.config.app.clone());
                     self.jobs.push(Box::pin(async move {
-                        let begun = Instant::now();
-                        JobResult::Looked(begun, client.app(&app).await.map_err(CliError::from))
+                        let start = Instant::now();
+                        JobResult::Polled(start, client.app(&app).await.map_err(CliError::from))
                     }));
                 }
                 () = wait_until(retry) => {}
@@ -185,9 +183,9 @@ impl<'c> Session<'c> {
                 && let Some(delivery) = service.deliveries.start(now)
             {
                 self.n_deliveries += 1;
-                service.begun.get_or_insert(now);
-                let (client, app) = (self.client.clone(), self.watching.app.clone());
-                let index = delivery.place.index;
+                service.started.get_or_insert(now);
+                let (client, app) = (self.client.clone(), self.config.app.clone());
+                let index = delivery.container.index;
                 let replica = Replica { client, app, service: name.clone(), index };
                 self.jobs.push(Box::pin(async move {
                     let result = replica.deliver(&delivery).await;
@@ -213,7 +211,7 @@ impl<'c> Session<'c> {
         let context = self.context;
         if !rebuild.is_empty() {
             self.is_applying = true;
-            let (project, scale) = (self.watching.project.clone(), self.watching.scale.clone());
+            let (project, scale) = (self.config.project.clone(), self.config.scale.clone());
             let names: Vec<String> = rebuild.keys().map(ToString::to_string).collect();
             self.jobs.push(Box::pin(async move {
                 let result = up::rebuild(project, names, scale, context).await;
@@ -231,7 +229,7 @@ impl<'c> Session<'c> {
             .collect();
         if !restart.is_empty() {
             self.is_applying = true;
-            let app = self.watching.app.clone();
+            let app = self.config.app.clone();
             self.jobs.push(Box::pin(async move {
                 let names: Vec<String> = restart.keys().map(ToString::to_string).collect();
                 let restarted = async {
@@ -249,15 +247,15 @@ impl<'c> Session<'c> {
             JobResult::Compared(tree, TreeDiff { changes, errors }) => {
                 self.tree = Some(tree);
                 errors.iter().for_each(|error| self.context.printer.error(error));
-                self.enqueue(plan_work(&self.watching.rules, &changes));
+                self.enqueue(plan_work(&self.config.rules, &changes));
             }
-            JobResult::Looked(begun, detail) => {
-                self.is_looking = false;
+            JobResult::Polled(start, detail) => {
+                self.is_polling = false;
                 match detail {
                     Ok(detail) => {
                         self.set_running(&detail);
                         let printer = &self.context.printer;
-                        self.update.take_if(|update| update.report(begun, &detail, printer));
+                        self.update.take_if(|update| update.report(start, &detail, printer));
                     }
                     Err(error) => self.context.printer.detail(&format!("no response: {error}")),
                 }
@@ -266,7 +264,7 @@ impl<'c> Session<'c> {
                 self.n_deliveries -= 1;
                 self.finish_delivery(&name, &delivery, result);
             }
-            JobResult::Commanded(command) => {
+            JobResult::CommandDone(command) => {
                 if self.commands.remove(&command) == Some(true) {
                     self.run_command(command);
                 }
@@ -284,7 +282,7 @@ impl<'c> Session<'c> {
                     let Some(service) = self.services.get_mut(&name) else { continue };
                     if let Some(upto) = built.filter(|_| is_done) {
                         let mut rules =
-                            self.watching.rules.iter().filter(|rule| rule.service == name);
+                            self.config.rules.iter().filter(|rule| rule.service == name);
                         let rule = rules.next();
                         let is_built = |path: &str| rule.is_some_and(|rule| rule.is_built(path));
                         service.deliveries.forget(upto, is_built);
@@ -300,21 +298,25 @@ impl<'c> Session<'c> {
             let Some(service) = self.services.get_mut(&name) else { continue };
             service.restart |= restart;
             service.rebuild |= rebuild;
-            service.untold.extend(copies.iter().map(|copy| copy.target.clone()));
+            service.unreported.extend(copies.iter().map(|copy| copy.target.clone()));
             service.deliveries.add(copies);
         }
     }
 
     fn set_running(&mut self, detail: &AppDetail) {
         for (name, service) in &mut self.services {
-            let mine = detail.replicas.iter().filter(|one| one.replica.service == *name);
+            let replicas =
+                detail.replicas.iter().filter(|replica| replica.replica.service == *name);
             let mut places: BTreeMap<u32, ContainerKey> = BTreeMap::new();
-            for one in mine.filter(|one| one.phase == Some(Phase::Running)) {
-                let Some(container) = one.container.clone() else { continue };
-                let index = one.replica.index;
+            for replica in replicas.filter(|replica| replica.phase == Some(Phase::Running)) {
+                let Some(container) = replica.container.clone() else { continue };
+                let index = replica.replica.index;
                 // During an update, the agent chooses the new container.
-                if one.current || !places.contains_key(&index) {
-                    places.insert(index, ContainerKey { index, host: one.host.clone(), container });
+                if replica.current || !places.contains_key(&index) {
+                    places.insert(
+                        index,
+                        ContainerKey { index, host: replica.host.clone(), container },
+                    );
                 }
             }
             service.deliveries.set_running(places.into_values().collect());
@@ -348,22 +350,22 @@ impl<'c> Session<'c> {
             return;
         }
         let actions = |action| {
-            let mine =
-                delivery.rules.iter().filter(|rule| self.watching.rules[**rule].action == action);
-            mine.copied().collect::<Vec<usize>>()
+            let replicas =
+                delivery.rules.iter().filter(|rule| self.config.rules[**rule].action == action);
+            replicas.copied().collect::<Vec<usize>>()
         };
         service.restart |= !actions(Action::SyncRestart).is_empty();
         let commands = actions(Action::SyncExec);
         if service.deliveries.is_complete()
-            && let Some(begun) = service.begun.take()
-            && !service.untold.is_empty()
+            && let Some(start) = service.started.take()
+            && !service.unreported.is_empty()
         {
-            let paths = std::mem::take(&mut service.untold);
-            report_copied(&self.context.printer, name, paths, begun);
+            let paths = std::mem::take(&mut service.unreported);
+            report_copied(&self.context.printer, name, paths, start);
             service.error = None;
         }
         for rule in commands {
-            self.run_command(Command { rule, index: delivery.place.index });
+            self.run_command(Command { rule, index: delivery.container.index });
         }
     }
 
@@ -374,17 +376,17 @@ impl<'c> Session<'c> {
             return;
         }
         let Command { rule, index } = command;
-        let Some(hook) = self.watching.rules[rule].hook.clone() else { return };
+        let Some(hook) = self.config.rules[rule].hook.clone() else { return };
         self.commands.insert(command, false);
-        let (client, app) = (self.client.clone(), self.watching.app.clone());
+        let (client, app) = (self.client.clone(), self.config.app.clone());
         let replica =
-            Replica { client, app, service: self.watching.rules[rule].service.clone(), index };
+            Replica { client, app, service: self.config.rules[rule].service.clone(), index };
         let printer = &self.context.printer;
         self.jobs.push(Box::pin(async move {
             let name = format!("{}/{index}", replica.service);
             let program = hook.command.first().cloned().unwrap_or_default();
-            let ended = replica.run(hook, |line| printer.say(&format!("{name}: {line}"))).await;
-            let message = match ended {
+            let result = replica.run(hook, |line| printer.say(&format!("{name}: {line}"))).await;
+            let message = match result {
                 Ok(0) => None,
                 Ok(code) => Some(format!("exited with code {code}")),
                 Err(error) => Some(format!("failed: {error}")),
@@ -392,7 +394,7 @@ impl<'c> Session<'c> {
             if let Some(message) = message {
                 printer.error(&CliError::user(format!("`{program}` in `{name}` {message}")));
             }
-            JobResult::Commanded(command)
+            JobResult::CommandDone(command)
         }));
     }
 }

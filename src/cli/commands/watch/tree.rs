@@ -148,12 +148,12 @@ impl<O: Observe> Tree<O> {
             let before = self.entries.insert(path.clone(), print);
             if before != Some(print) {
                 let before = before.map(|print| print.kind);
-                found.changes.insert(path, Change { before, now: Some(print.kind) });
+                found.changes.insert(path, Change { before, after: Some(print.kind) });
             }
         }
         for path in missing {
             let before = self.entries.remove(&path).map(|print| print.kind);
-            found.changes.insert(path, Change { before, now: None });
+            found.changes.insert(path, Change { before, after: None });
         }
     }
 
@@ -269,7 +269,7 @@ mod tests {
             let changes = compared.changes.into_iter().map(|(path, change)| {
                 let path =
                     relative_to(&path, self.folder.path().to_str().unwrap()).unwrap().to_owned();
-                format!("{path} {} {}", shown(change.before), shown(change.now))
+                format!("{path} {} {}", shown(change.before), shown(change.after))
             });
             changes.collect()
         }

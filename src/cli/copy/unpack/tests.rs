@@ -77,7 +77,7 @@ impl Sandbox {
                 shown.push(format!("{name} -> {}", fs::read_link(&path).unwrap().display()));
             } else if found.is_dir() {
                 shown.push(format!("{name}/ {mode:o}"));
-                waiting.extend(fs::read_dir(&path).unwrap().map(|one| one.unwrap().path()));
+                waiting.extend(fs::read_dir(&path).unwrap().map(|result| result.unwrap().path()));
             } else {
                 let text = fs::read_to_string(&path).unwrap();
                 shown.push(format!("{name} {mode:o} {text}"));
@@ -89,8 +89,10 @@ impl Sandbox {
 
     #[track_caller]
     fn is_intact(&self) {
-        let mut names: Vec<_> =
-            fs::read_dir(self.0.path()).unwrap().map(|one| one.unwrap().file_name()).collect();
+        let mut names: Vec<_> = fs::read_dir(self.0.path())
+            .unwrap()
+            .map(|result| result.unwrap().file_name())
+            .collect();
         names.sort();
         assert_eq!(names, ["here", "outside"]);
         assert_eq!(self.listing("outside")[1..], ["outside/victim 644 as it was"]);
@@ -169,8 +171,8 @@ fn entry_of_another_type_is_not_replaced() {
     let folder = [(FOLDER, 0o755, "x", "")];
     fs::write(disk.path("here/file"), "file").unwrap();
     symlink("../outside", disk.path("here/link")).unwrap();
-    for place in ["here/file", "here/link"] {
-        let error = disk.unpack((place, Some("x"), true), &folder).unwrap_err();
+    for full_path in ["here/file", "here/link"] {
+        let error = disk.unpack((full_path, Some("x"), true), &folder).unwrap_err();
         assert!(error.to_string().starts_with("cannot replace `"), "{error}");
         assert!(error.to_string().ends_with(" with a folder"), "{error}");
     }
@@ -316,8 +318,9 @@ fn destination_symlinks_are_resolved() {
     symlink("circle", disk.path("circle")).unwrap();
     let found = |path: &str| {
         let settled = resolve_path(disk.path(path).to_str().unwrap());
-        let name =
-            |place: PathBuf| place.strip_prefix(disk.0.path()).unwrap().display().to_string();
+        let name = |full_path: PathBuf| {
+            full_path.strip_prefix(disk.0.path()).unwrap().display().to_string()
+        };
         settled.map(|(place, target)| (name(place), target)).map_err(|error| error.to_string())
     };
     let is = |name: &str, target| Ok((name.to_owned(), target));

@@ -8,9 +8,9 @@ use muster_model::RestartPolicy;
 type ReplicaRow<'a> = (&'a str, u32, Phase, Option<i64>, u64);
 
 fn detail(all: &[ReplicaRow<'_>]) -> AppDetail {
-    let replica = |(service, index, phase, exit_code, began): &ReplicaRow<'_>| ReplicaView {
+    let replica = |(service, index, phase, exit_code, start): &ReplicaRow<'_>| ReplicaView {
         exit_code: *exit_code,
-        began: exit_code.map(|_| *began),
+        began: exit_code.map(|_| *start),
         phase: Some(*phase),
         ready: *phase == Phase::Running,
         ..samples::replica(service, *index)
@@ -108,8 +108,8 @@ fn earlier_exits_are_ignored() {
 #[test]
 fn restarting_container_reports_each_exit_without_finishing() {
     let mut exits = ExitTracker::new(rules(OnExit::Continue, None), None);
-    for began in [1, 2] {
-        let again = detail(&[("web", 1, Phase::Backoff, Some(1), began)]);
+    for start in [1, 2] {
+        let again = detail(&[("web", 1, Phase::Backoff, Some(1), start)]);
         let new = exits.observe(&again);
         assert_eq!(new[0].describe(), "web-1 exited with code 1 and restarts");
         assert_eq!(exits.observe(&again), []);

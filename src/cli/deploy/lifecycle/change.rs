@@ -134,7 +134,7 @@ impl Change {
         let names: Vec<String> = self.names.iter().map(|name| format!("`{name}`")).collect();
         let until = match wait {
             Wait::No => None,
-            Wait::UpTo(limit) => Some((Until::Settled, limit)),
+            Wait::Ready(limit) => Some((Until::Settled, limit)),
             Wait::Started(limit) => Some((Until::Started, limit)),
         };
         let applied = apply_until(context, &context.client(), self.request(command), until).await?;
@@ -145,7 +145,7 @@ impl Change {
         context.printer.say(&match (applied.submitted.changed, wait) {
             (false, _) => format!("nothing to do for {}", names.join(", ")),
             (true, Wait::No) => follow::status_hint(&app),
-            (true, Wait::UpTo(_) | Wait::Started(_)) => {
+            (true, Wait::Ready(_) | Wait::Started(_)) => {
                 format!("{done} {} after {time}", names.join(", "))
             }
         });

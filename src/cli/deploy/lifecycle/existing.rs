@@ -29,17 +29,18 @@ pub(crate) async fn existing(
         let name = ServiceName::new(name.as_str());
         running.is_some_and(|running| running.deployment(&name).is_some())
     };
-    let (there, missing): (Vec<String>, Vec<String>) = services.iter().cloned().partition(is_there);
+    let (existing, missing): (Vec<String>, Vec<String>) =
+        services.iter().cloned().partition(is_there);
     let is_complete = running.is_some() && missing.is_empty();
     // The file is only needed to tell a service without containers from a misspelt one.
     if is_complete || !has_all(project, &missing) {
         return Change::select(&current?, services).map(Some);
     }
-    if there.is_empty() {
+    if existing.is_empty() {
         context.printer.say("nothing to do: there are no containers");
         return Ok(None);
     }
-    Change::select(&current?, &there).map(Some)
+    Change::select(&current?, &existing).map(Some)
 }
 
 /// Like [`existing`], for commands that cannot achieve their goal without containers. Only Docker Compose succeeds then.

@@ -57,13 +57,13 @@ impl State {
 /// Adds the fields that come from the Compose file.
 pub(crate) fn add_spec(fields: &mut Row, replica: &ReplicaView, revision: &SealedRevision) {
     let deployment = revision.deployment(&replica.replica.service);
-    let spec = deployment.map(|one| &one.container);
-    let words = spec.into_iter().flat_map(|spec| spec.entrypoint.iter().chain(&spec.command));
-    let words: Vec<&str> = words.flatten().map(String::as_str).collect();
+    let spec = deployment.map(|deployment| &deployment.container);
+    let args = spec.into_iter().flat_map(|spec| spec.entrypoint.iter().chain(&spec.command));
+    let args: Vec<&str> = args.flatten().map(String::as_str).collect();
     let labels = spec.into_iter().flat_map(|spec| &spec.labels);
     let labels: Vec<String> = labels.map(|(key, value)| format!("{key}={value}")).collect();
     let mounts = spec.into_iter().flat_map(|spec| &spec.mounts);
-    let volumes = mounts.clone().filter(|one| matches!(one.source, MountSource::Volume { .. }));
+    let volumes = mounts.clone().filter(|mount| matches!(mount.source, MountSource::Volume { .. }));
     let volumes = volumes.count();
     let mounts = mounts.filter_map(|mount| match &mount.source {
         MountSource::Volume { name, .. } => {
@@ -73,14 +73,15 @@ pub(crate) fn add_spec(fields: &mut Row, replica: &ReplicaView, revision: &Seale
         MountSource::Tmpfs { .. } | MountSource::Anonymous => None,
     });
     let index = replica.replica.index;
-    let values = deployment.and_then(|one| one.template_values(&revision.app, index, None));
+    let values =
+        deployment.and_then(|deployment| deployment.template_values(&revision.app, index, None));
     let mounts = mounts.map(|name| match &values {
         Some(values) => values.fill(name),
         None => Cow::Borrowed(name),
     });
     fields.extend(row([
         // Quoted as in Docker Compose.
-        ("Command", format!("{:?}", words.join(" ")).into()),
+        ("Command", format!("{:?}", args.join(" ")).into()),
         ("Labels", labels.join(",").into()),
         ("LocalVolumes", volumes.to_string().into()),
         ("Mounts", mounts.collect::<Vec<_>>().join(",").into()),
@@ -119,8 +120,8 @@ pub(crate) fn health(replica: &ReplicaView) -> Health {
 /// Returns words such as `Up 5 minutes (healthy)`.
 pub(crate) fn status(replica: &ReplicaView, now: WallSeconds) -> String {
     let code = replica.exit_code.or(replica.past.last_exit).unwrap_or_default();
-    let ended = replica.past.ended.map(|ended| now.0.saturating_sub(ended.0));
-    let age = &elapsed(ended.unwrap_or(replica.age_seconds));
+    let ended_at = replica.past.ended.map(|ended_at| now.0.saturating_sub(ended_at.0));
+    let age = &elapsed(ended_at.unwrap_or(replica.age_seconds));
     match State::of(replica) {
         State::Running => match health(replica) {
             Health::None => format!("Up {age}"),
@@ -210,19 +211,19 @@ mod tests {
     #[test]
     fn status_includes_container_times() {
         let now = WallSeconds(100_000);
-        let mut one = samples::replica("web", 1);
-        one.age_seconds = 180;
-        assert_eq!(status(&one, now), "Up 3 minutes");
-        assert_eq!(ago(now, created(&one, now)), "3 minutes ago");
-        one.health = Health::Starting;
-        assert_eq!(status(&one, now), "Up 3 minutes (health: starting)");
-        one.past.awaits_ports = true;
-        assert_eq!(status(&one, now), "Up 3 minutes");
-        (one.phase, one.exit_code) = (Some(Phase::Failed), Some(2));
+        let mut replica = samples::replica("web", 1);
+        replica.age_seconds = 180;
+        assert_eq!(status(&replica, now), "Up 3 minutes");
+        assert_eq!(ago(now, created(&replica, now)), "3 minutes ago");
+        replica.health = Health::Starting;
+        assert_eq!(status(&replica, now), "Up 3 minutes (health: starting)");
+        replica.past.awaits_ports = true;
+        assert_eq!(status(&replica, now), "Up 3 minutes");
+        (replica.phase, replica.exit_code) = (Some(Phase::Failed), Some(2));
         let (created_at, ended) = (Some(WallSeconds(10_000)), Some(WallSeconds(100_000 - 7_200)));
-        one.past = Past { created: created_at, ended, ..Past::default() };
-        assert_eq!(status(&one, now), "Exited (2) 2 hours ago");
-        assert_eq!(ago(now, created(&one, now)), "25 hours ago");
+        replica.past = Past { created: created_at, ended, ..Past::default() };
+        assert_eq!(status(&replica, now), "Exited (2) 2 hours ago");
+        assert_eq!(ago(now, created(&replica, now)), "25 hours ago");
         assert!(date(WallSeconds(0)).starts_with("19"), "{}", date(WallSeconds(0)));
     }
 

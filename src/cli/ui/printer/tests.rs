@@ -72,8 +72,8 @@ proptest! {
             check(&text::message(&format!("{} {text}", Paint::Yellow.on("warning:"))), 1);
             check(&text::message(&progress::describe(&replica(&text))), 1);
         }
-        let complaint = ErrorMessage { message: text.clone(), hint: Some(text.clone()) };
-        let (complaints, excerpt) = (vec![complaint.clone(), complaint], Some(uncoloured(&text)));
+        let message = ErrorMessage { message: text.clone(), hint: Some(text.clone()) };
+        let (complaints, excerpt) = (vec![message.clone(), message], Some(uncoloured(&text)));
         check(&format_error(&CliError { kind: Kind::User, complaints, excerpt }), 5);
     }
 

@@ -10,7 +10,7 @@ pub(super) fn require_text(node: Node, path: &KeyPath, report: &mut Report) -> O
         return Some(node);
     }
     let message = format!("`{}` must be text, not {}", path.as_str(), node.describe());
-    drop(report.error(node.at, message).hint("write a size with its unit, such as `512m`"));
+    drop(report.error(node.span, message).hint("write a size with its unit, such as `512m`"));
     None
 }
 
@@ -19,7 +19,7 @@ pub(super) fn reject_text(node: Node, path: &KeyPath, report: &mut Report) -> Op
         return Some(node);
     }
     let message = format!("`{}` must not be text", path.as_str());
-    drop(report.error(node.at, message).hint("write it without quotes and without a variable"));
+    drop(report.error(node.span, message).hint("write it without quotes and without a variable"));
     None
 }
 
@@ -27,7 +27,7 @@ pub(super) fn reject_fraction(node: Node, path: &KeyPath, report: &mut Report) -
     match node.as_scalar().map(|scalar| scalar.kind) {
         Some(Kind::Float(value)) if value.fract() != 0.0 => {
             let message = format!("`{}` must be a whole number or text", path.as_str());
-            drop(report.error(node.at, message).hint("put the number in quotes"));
+            drop(report.error(node.span, message).hint("put the number in quotes"));
             None
         }
         _ => Some(node),
@@ -41,7 +41,7 @@ pub(super) fn distinct(node: &Node, path: &KeyPath, report: &mut Report) -> bool
         let Some(scalar) = item.as_scalar() else { continue };
         if !seen.insert((scalar.kind == Kind::Text, scalar.text.as_str())) {
             let message = format!("`{}` contains `{}` twice", path.as_str(), scalar.text);
-            drop(report.error(item.at, message).hint("remove one of them"));
+            drop(report.error(item.span, message).hint("remove one of them"));
             return false;
         }
     }

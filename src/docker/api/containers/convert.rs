@@ -45,7 +45,7 @@ pub(in crate::api) fn create_body(
         image: Some(spec.image.clone()),
         working_dir: spec.working_dir.clone(),
         // Docker interprets an empty list as "not set", and a list with an empty string as "none".
-        entrypoint: spec.entrypoint.as_ref().map(|words| match words.as_slice() {
+        entrypoint: spec.entrypoint.as_ref().map(|args| match args.as_slice() {
             [] => vec![String::new()],
             words => words.to_vec(),
         }),
@@ -92,13 +92,13 @@ fn labels(container: &CreateContainer) -> HashMap<String, String> {
     let devices = (!ids.is_empty()).then(|| (label::DEVICES, ids.join(",")));
     let step = container.step.map(|step| (label::STEP, step.to_string()));
     // Init containers have no pre-stop hook: they exit on their own or are no longer needed.
-    let farewell = PreStopHooks::of(&container.spec).filter(|_| container.step.is_none());
+    let pre_stop = PreStopHooks::of(&container.spec).filter(|_| container.step.is_none());
     // Always set: containers inherit the labels of their image, which could otherwise add a privileged hook.
-    let farewell = farewell.unwrap_or(PreStopHooks { hooks: Vec::new(), limit_ms: 0 });
-    let farewell = serde_json::to_string(&farewell).ok().map(|text| (label::PRE_STOP, text));
-    let given = container.spec.labels.iter().map(|(key, value)| (key.clone(), value.clone()));
-    let own = own.into_iter().chain(devices).chain(step).chain(farewell);
-    given.chain(own.map(|(key, value)| (key.to_owned(), value))).collect()
+    let pre_stop = pre_stop.unwrap_or(PreStopHooks { hooks: Vec::new(), limit_ms: 0 });
+    let pre_stop = serde_json::to_string(&pre_stop).ok().map(|text| (label::PRE_STOP, text));
+    let user_labels = container.spec.labels.iter().map(|(key, value)| (key.clone(), value.clone()));
+    let own = own.into_iter().chain(devices).chain(step).chain(pre_stop);
+    user_labels.chain(own.map(|(key, value)| (key.to_owned(), value))).collect()
 }
 
 /// Returns true if the container does not use the network of another one. If it does, Docker rejects all network

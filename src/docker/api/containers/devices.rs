@@ -29,7 +29,7 @@ pub(in crate::api) fn add_devices(
                     };
                     let all = config.devices.get_or_insert_default();
                     // Several GPUs can share a device node.
-                    let new = paths.iter().map(node).filter(|one| !all.contains(one));
+                    let new = paths.iter().map(node).filter(|mapping| !all.contains(mapping));
                     let new: Vec<DeviceMapping> = new.collect();
                     all.extend(new);
                     let known = config.group_add.get_or_insert_default();
@@ -49,8 +49,8 @@ pub(in crate::api) fn add_devices(
 
 /// Adds a device to the request for a driver.
 fn request_device(wanted: &mut Vec<Wanted>, driver: &str, id: &str, request: &DeviceRequest) {
-    let known = wanted.iter_mut().find(|one| one.driver.as_deref() == Some(driver));
-    if let Some(ids) = known.and_then(|one| one.device_ids.as_mut()) {
+    let known = wanted.iter_mut().find(|request| request.driver.as_deref() == Some(driver));
+    if let Some(ids) = known.and_then(|request| request.device_ids.as_mut()) {
         ids.push(id.to_owned());
         return;
     }

@@ -25,7 +25,7 @@ impl Freezer {
     /// Finds the freezer of a container by its full id. Returns `None` if none of its processes is visible.
     /// Tries `pid` first, and scans all processes only if it is unknown or from another PID namespace.
     pub(in crate::api) fn find(container: &str, pid: Option<i64>) -> Option<Self> {
-        let all = fs::read_dir("/proc").ok()?.flatten().map(|one| one.path());
+        let all = fs::read_dir("/proc").ok()?.flatten().map(|entry| entry.path());
         let processes = pid.map(|pid| PathBuf::from(format!("/proc/{pid}"))).into_iter().chain(all);
         let mut groups = processes.filter_map(|one| fs::read_to_string(one.join("cgroup")).ok());
         groups.find_map(|groups| Self::parse(&groups, container))

@@ -46,8 +46,8 @@ pub(in crate::api) fn convert(
                 create: _,
                 selinux: Some(label),
             } => {
-                let words = [propagation.as_deref(), Some(label)];
-                mounted.binds.push(bind_line(mount, path, words, container)?);
+                let flags = [propagation.as_deref(), Some(label)];
+                mounted.binds.push(bind_line(mount, path, flags, container)?);
             }
             MountSource::Bind {
                 path,
@@ -56,8 +56,8 @@ pub(in crate::api) fn convert(
                 recursive: None,
                 selinux: None,
             } if api < CREATE_MOUNTPOINT_SINCE => {
-                let words = [propagation.as_deref(), None];
-                mounted.binds.push(bind_line(mount, path, words, container)?);
+                let flags = [propagation.as_deref(), None];
+                mounted.binds.push(bind_line(mount, path, flags, container)?);
             }
             MountSource::Tmpfs { size, mode, options } if !options.is_empty() => {
                 let line = tmpfs_line(mount, *size, *mode, options);
@@ -89,7 +89,7 @@ fn convert_mount(
     container: &CreateContainer,
     api: ApiVersion,
 ) -> Result<Mount, EngineError> {
-    let mut made = Mount {
+    let mut converted = Mount {
         target: Some(mount.target.clone()),
         read_only: Some(mount.read_only),
         ..Mount::default()
@@ -106,17 +106,17 @@ fn convert_mount(
             let source = known.ok_or_else(|| {
                 bad_request(container, format!("bug: the volume `{name}` has no Docker name"))
             })?;
-            made.typ = Some(MountType::VOLUME);
-            made.source = Some(source.clone());
-            made.volume_options = Some(MountVolumeOptions {
+            converted.typ = Some(MountType::VOLUME);
+            converted.source = Some(source.clone());
+            converted.volume_options = Some(MountVolumeOptions {
                 no_copy: Some(*nocopy),
                 subpath: subpath.clone(),
                 ..MountVolumeOptions::default()
             });
         }
         MountSource::Bind { path, create, propagation, recursive, selinux: _ } => {
-            made.typ = Some(MountType::BIND);
-            made.source = Some(path.clone());
+            converted.typ = Some(MountType::BIND);
+            converted.source = Some(path.clone());
             let propagation = propagation
                 .as_deref()
                 .map(|word| parse_propagation(word, container))
@@ -138,19 +138,19 @@ fn convert_mount(
                 read_only_non_recursive: (recursive == Some("writable")).then_some(true),
                 read_only_force_recursive: (recursive == Some("readonly")).then_some(true),
             };
-            made.bind_options = (options != MountBindOptions::default()).then_some(options);
+            converted.bind_options = (options != MountBindOptions::default()).then_some(options);
         }
         MountSource::Tmpfs { size, mode, options: _ } => {
-            made.typ = Some(MountType::TMPFS);
-            made.tmpfs_options = Some(MountTmpfsOptions {
+            converted.typ = Some(MountType::TMPFS);
+            converted.tmpfs_options = Some(MountTmpfsOptions {
                 size_bytes: size.map(signed),
                 mode: mode.map(i64::from),
                 options: None,
             });
         }
-        MountSource::Anonymous => made.typ = Some(MountType::VOLUME),
+        MountSource::Anonymous => converted.typ = Some(MountType::VOLUME),
     }
-    Ok(made)
+    Ok(converted)
 }
 
 /// Formats options such as `exec,size=4096,mode=1777`.
@@ -163,16 +163,16 @@ fn tmpfs_line(
     let access = mount.read_only.then(|| "ro".to_owned());
     let size = size.map(|bytes| format!("size={bytes}"));
     let mode = mode.map(|bits| format!("mode={bits:o}"));
-    let words: Vec<String> =
+    let flags: Vec<String> =
         options.iter().cloned().chain(access).chain(size).chain(mode).collect();
-    words.join(",")
+    flags.join(",")
 }
 
 /// Returns the mount in the older format, which does not support colons in paths.
 fn bind_line(
     mount: &muster_model::Mount,
     path: &str,
-    words: [Option<&str>; 2],
+    flags: [Option<&str>; 2],
     container: &CreateContainer,
 ) -> Result<String, EngineError> {
     if path.contains(':') || mount.target.contains(':') {
@@ -180,7 +180,7 @@ fn bind_line(
         return Err(bad_request(container, detail));
     }
     let access = if mount.read_only { "ro" } else { "rw" };
-    let options: Vec<&str> = std::iter::once(access).chain(words.into_iter().flatten()).collect();
+    let options: Vec<&str> = std::iter::once(access).chain(flags.into_iter().flatten()).collect();
     Ok(format!("{path}:{}:{}", mount.target, options.join(",")))
 }
 

@@ -40,21 +40,21 @@ pub(in crate::api) async fn claim_default_name(
 /// not prevent another one.
 pub(in crate::api) async fn find_existing(
     link: &Daemon,
-    made: &CreateContainer,
+    request: &CreateContainer,
 ) -> Result<Option<Container>, EngineError> {
     let own = [
-        (label::APP, made.replica.app.to_string()),
-        (label::SERVICE, made.replica.service.to_string()),
-        (label::REPLICA, made.replica.index.to_string()),
-        (label::GENERATION, made.generation.to_string()),
+        (label::APP, request.replica.app.to_string()),
+        (label::SERVICE, request.replica.service.to_string()),
+        (label::REPLICA, request.replica.index.to_string()),
+        (label::GENERATION, request.generation.to_string()),
     ];
     let labels = own.iter().map(|(key, value)| format!("{key}={value}")).collect();
     let filters = HashMap::from([("label".to_owned(), labels)]);
     let found = link.list_containers("list containers", filters).await?;
-    for id in found.into_iter().filter_map(|one| one.id) {
-        let told = inspect(link, &id).await?;
-        let container = told.and_then(|told| observe::container(told).ok());
-        if let Some(container) = container.filter(|one| one.step == made.step) {
+    for id in found.into_iter().filter_map(|container| container.id) {
+        let info = inspect(link, &id).await?;
+        let container = info.and_then(|info| observe::container(info).ok());
+        if let Some(container) = container.filter(|container| container.step == request.step) {
             return Ok(Some(container));
         }
     }

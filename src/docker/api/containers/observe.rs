@@ -42,18 +42,18 @@ pub(in crate::api) fn listed_state(summary: &ContainerSummary) -> Option<ListedS
 }
 
 /// Returns the container, or an error if its labels are invalid.
-pub(in crate::api) fn container(told: ContainerInspectResponse) -> Result<Container, String> {
-    let config = told.config.unwrap_or_default();
+pub(in crate::api) fn container(info: ContainerInspectResponse) -> Result<Container, String> {
+    let config = info.config.unwrap_or_default();
     let exposes = lowest_tcp_port(config.exposed_ports.into_iter().flatten());
     let labels = config.labels.unwrap_or_default();
-    let state = told.state.unwrap_or_default();
-    let limits = told.host_config.as_ref().map(limits).unwrap_or_default();
-    let mode = told.host_config.and_then(|config| config.network_mode).unwrap_or_default();
+    let state = info.state.unwrap_or_default();
+    let limits = info.host_config.as_ref().map(limits).unwrap_or_default();
+    let mode = info.host_config.and_then(|config| config.network_mode).unwrap_or_default();
     let joins = mode.strip_prefix("container:").map(str::to_owned);
-    let networks = told.network_settings.and_then(|network| network.networks);
+    let networks = info.network_settings.and_then(|network| network.networks);
     Ok(Container {
-        id: told.id.unwrap_or_default(),
-        name: told.name.unwrap_or_default().trim_start_matches('/').to_owned(),
+        id: info.id.unwrap_or_default(),
+        name: info.name.unwrap_or_default().trim_start_matches('/').to_owned(),
         replica: replica(&labels)?,
         generation: generation(&labels)?,
         spec_hash: text(&labels, label::SPEC)?.to_owned(),
@@ -64,7 +64,7 @@ pub(in crate::api) fn container(told: ContainerInspectResponse) -> Result<Contai
         ipv6: networks.as_ref().map(ipv6_addresses).unwrap_or_default(),
         image: config.image.unwrap_or_default(),
         started: parse_nanos(state.started_at.as_deref()),
-        created: parse_nanos(told.created.as_deref()),
+        created: parse_nanos(info.created.as_deref()),
         ended: parse_nanos(state.finished_at.as_deref()),
         was_stopped: false,
         joins,

@@ -43,7 +43,7 @@ pub(in crate::api) async fn set(link: &Daemon, id: &str, paused: bool) -> Result
 
 /// Inspects a container, unblocking Docker if needed. If it is paused, ensures that its cgroup is frozen.
 async fn inspect_and_repair(link: &Daemon, id: &str) -> Result<ContainerState, EngineError> {
-    let told = match timeout(INSPECT_TIMEOUT, inspect(link, id)).await {
+    let info = match timeout(INSPECT_TIMEOUT, inspect(link, id)).await {
         Ok(told) => told,
         Err(_) => {
             if let Some(freezer) =
@@ -57,11 +57,11 @@ async fn inspect_and_repair(link: &Daemon, id: &str) -> Result<ContainerState, E
             inspect(link, id).await
         }
     };
-    let told = told?.unwrap_or_default();
-    let state = told.state.unwrap_or_default();
+    let info = info?.unwrap_or_default();
+    let state = info.state.unwrap_or_default();
     // Also after an earlier attempt that ended halfway: Docker cannot unpause a container that is not frozen.
     if state.paused == Some(true)
-        && let Some(freezer) = told.id.and_then(|id| Freezer::find(&id, state.pid))
+        && let Some(freezer) = info.id.and_then(|id| Freezer::find(&id, state.pid))
     {
         freezer.freeze().await.map_err(|error| EngineError::Refused {
             action: format!("freeze container `{id}`"),
@@ -82,8 +82,8 @@ async fn paused_id(link: &Daemon, id: &str) -> Result<Option<String>, EngineErro
         })
         .await?;
     let name = format!("/{id}");
-    Ok(paused.into_iter().find_map(|one| {
-        let is_named = one.names.is_some_and(|names| names.contains(&name));
-        one.id.filter(|full| is_named || full == id)
+    Ok(paused.into_iter().find_map(|container| {
+        let is_named = container.names.is_some_and(|names| names.contains(&name));
+        container.id.filter(|full| is_named || full == id)
     }))
 }

@@ -17,8 +17,8 @@ pub(in crate::api) async fn stop(
     id: &str,
     timeout: Option<u32>,
 ) -> Result<(), EngineError> {
-    let Some(told) = inspect(link, id).await? else { return Ok(()) };
-    let of_spec = told.config.and_then(|config| config.stop_timeout);
+    let Some(info) = inspect(link, id).await? else { return Ok(()) };
+    let of_spec = info.config.and_then(|config| config.stop_timeout);
     let grace = timeout.map(i64::from).or(of_spec);
     let grace = grace.and_then(|seconds| u64::try_from(seconds).ok()).map(Duration::from_secs);
     // The daemon enforces the grace period. The request timeout only has to be longer.

@@ -16,22 +16,22 @@ pub(in crate::api) async fn read(link: &Daemon, id: &str) -> Result<Option<Usage
     let answer = link.call(&action, QUERY_TIMEOUT, |docker| async move {
         std::pin::pin!(docker.stats(id, Some(options))).try_next().await
     });
-    let told = not_found_as_none(answer.await)?.flatten();
-    Ok(told.as_ref().and_then(usage))
+    let stats = not_found_as_none(answer.await)?.flatten();
+    Ok(stats.as_ref().and_then(usage))
 }
 
 /// Returns `None` if the container is not running; the daemon then returns zeros.
-pub(in crate::api) fn usage(told: &ContainerStatsResponse) -> Option<Usage> {
-    let cpu = told.cpu_stats.as_ref()?.cpu_usage.as_ref()?.total_usage?;
-    let memory = told.memory_stats.as_ref().filter(|_| cpu > 0)?;
-    let networks = || told.networks.iter().flat_map(|networks| networks.values());
+pub(in crate::api) fn usage(stats: &ContainerStatsResponse) -> Option<Usage> {
+    let cpu = stats.cpu_stats.as_ref()?.cpu_usage.as_ref()?.total_usage?;
+    let memory = stats.memory_stats.as_ref().filter(|_| cpu > 0)?;
+    let networks = || stats.networks.iter().flat_map(|networks| networks.values());
     Some(Usage {
         cpu_nanos: cpu,
         memory: working_set(memory),
         memory_limit: memory.limit.unwrap_or_default(),
         received: networks().filter_map(|network| network.rx_bytes).sum(),
         sent: networks().filter_map(|network| network.tx_bytes).sum(),
-        pids: told.pids_stats.as_ref().and_then(|pids| pids.current).unwrap_or_default(),
+        pids: stats.pids_stats.as_ref().and_then(|pids| pids.current).unwrap_or_default(),
     })
 }
 

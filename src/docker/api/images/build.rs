@@ -148,8 +148,9 @@ async fn build_classic(
     let progress = Progress::default();
     let body = bollard::body_stream(progress.watch(context));
     let credentials = Some(registries::for_build(logins).await);
-    let mut told = pin!(session.docker.build_image(build_options(build), credentials, Some(body)));
-    while let Some(info) = progress.next(&action, &mut told).await? {
+    let mut stream =
+        pin!(session.docker.build_image(build_options(build), credentials, Some(body)));
+    while let Some(info) = progress.next(&action, &mut stream).await? {
         let info = info.map_err(|error| link.map_error(&action, error))?;
         if let Some(message) = info.stream.or(info.status)
             && events.send(Ok(BuildEvent::Output(message))).await.is_err()

@@ -40,7 +40,10 @@ pub(in crate::api) async fn list(
     let used = |image: &LocalImage| {
         let is_used =
             |name: &Option<String>| name.as_ref().is_some_and(|name| image.is_called(name));
-        containers.iter().filter(|one| is_used(&one.image_id) || is_used(&one.image)).count()
+        containers
+            .iter()
+            .filter(|container| is_used(&container.image_id) || is_used(&container.image))
+            .count()
     };
     let images = summaries(link, with_own_size).await?.into_iter().map(local_image);
     let images = images.map(|image| {
@@ -112,7 +115,7 @@ pub(in crate::api) async fn push(
     // Docker requires the header, even if it contains nothing.
     let credentials = registries::credentials(&target, login).await.unwrap_or_default();
     let session = link.session().await?;
-    let told = session.docker.push_image(repository, Some(options), Some(credentials));
-    let pushed = drain(link, &action, told, &Progress::default()).await;
+    let stream = session.docker.push_image(repository, Some(options), Some(credentials));
+    let pushed = drain(link, &action, stream, &Progress::default()).await;
     pushed.map_err(|error| registries::or_denied(error, &target))
 }

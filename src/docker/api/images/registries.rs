@@ -88,7 +88,7 @@ fn is_denied(detail: &str) -> bool {
     let detail = detail.to_ascii_lowercase();
     let needs_login = ["no basic auth credentials", "unauthorized", "authentication required"];
     let denied = ["access denied", "access forbidden", "denied:", ": denied", "403 forbidden"];
-    let says = |words: &[&str]| words.iter().any(|word| detail.contains(word));
+    let says = |phrases: &[&str]| phrases.iter().any(|word| detail.contains(word));
     // Docker Hub says the same about private images and those that do not exist.
     says(&needs_login) || (says(&denied) && !detail.contains("does not exist"))
 }

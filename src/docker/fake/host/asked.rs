@@ -48,7 +48,7 @@ impl FakeHost {
         if !container.process.is_running(now) {
             return Err(refused(&action, 409, "the container is not running"));
         }
-        let image = container.made.spec.image.clone();
+        let image = container.request.spec.image.clone();
         self.executed.push((now, id.to_owned(), command.to_vec()));
         let execs = self.images.get(&image).map(|image| image.execs.as_slice());
         let scripted = execs.unwrap_or_default().iter().find(|(words, _)| words == command);

@@ -18,8 +18,8 @@ impl FakeHost {
     /// Implements [`ComposeEngine::alter`](crate::ComposeEngine::alter).
     pub fn alter(&mut self, id: &str, change: &Alteration) -> Result<(), EngineError> {
         self.check()?;
-        let mine = self.compose.iter_mut().find(|one| one.id == id);
-        match (mine, change) {
+        let container = self.compose.iter_mut().find(|one| one.id == id);
+        match (container, change) {
             (None, _) => {}
             (Some(mine), Alteration::Restart(policy)) => mine.restart.clone_from(policy),
             (Some(mine), Alteration::Rename(name)) => mine.name.clone_from(name),
@@ -30,7 +30,7 @@ impl FakeHost {
 
     /// Starts or stops a container of Docker Compose. Returns false if there is none with this id.
     pub(super) fn switch_compose(&mut self, id: &str, running: bool) -> bool {
-        let mine = self.compose.iter_mut().find(|one| one.id == id);
-        mine.map(|one| one.running = running).is_some()
+        let container = self.compose.iter_mut().find(|one| one.id == id);
+        container.map(|one| one.running = running).is_some()
     }
 }

@@ -38,7 +38,10 @@ impl FakeHost {
     pub fn local_images(&self) -> Result<Vec<LocalImage>, EngineError> {
         self.check()?;
         let image = |reference: &String| {
-            let users = self.containers.values().filter(|one| one.made.spec.image == *reference);
+            let users = self
+                .containers
+                .values()
+                .filter(|container| container.request.spec.image == *reference);
             LocalImage {
                 id: format!("fake:{reference}"),
                 references: [reference.clone()].into(),

@@ -11,17 +11,18 @@ impl FakeHost {
     /// If another container has the name.
     pub(super) fn find_existing(
         &self,
-        made: &CreateContainer,
+        request: &CreateContainer,
     ) -> Result<Option<String>, EngineError> {
-        let is_same = |of: &CreateContainer| {
-            (&of.replica, of.generation, of.step) == (&made.replica, made.generation, made.step)
+        let is_same = |other: &CreateContainer| {
+            (&other.replica, other.generation, other.step)
+                == (&request.replica, request.generation, request.step)
         };
         let mut all = self.containers.iter();
-        if let Some((id, _)) = all.find(|(_, container)| is_same(&container.made)) {
+        if let Some((id, _)) = all.find(|(_, container)| is_same(&container.request)) {
             return Ok(Some(id.clone()));
         }
-        let action = format!("create container `{}`", made.name);
-        self.check_name(&made.name, &action).map(|()| None)
+        let action = format!("create container `{}`", request.name);
+        self.check_name(&request.name, &action).map(|()| None)
     }
 
     fn check_name(&self, name: &str, action: &str) -> Result<(), EngineError> {
@@ -35,9 +36,9 @@ impl FakeHost {
     }
 
     /// Returns the name of a new container.
-    pub(super) fn name_for(&self, made: &CreateContainer) -> String {
-        let usual = made.usual_name.as_ref().filter(|name| self.check_name(name, "").is_ok());
-        usual.unwrap_or(&made.name).clone()
+    pub(super) fn name_for(&self, request: &CreateContainer) -> String {
+        let usual = request.usual_name.as_ref().filter(|name| self.check_name(name, "").is_ok());
+        usual.unwrap_or(&request.name).clone()
     }
 
     /// Implements [`Engine::rename`](crate::Engine::rename).

@@ -9,7 +9,7 @@ impl FakeHost {
     pub fn write_secrets(&mut self, id: &str, secrets: &[FileSpec]) -> Result<(), EngineError> {
         self.check()?;
         let Some(container) = self.containers.get_mut(id) else { return Ok(()) };
-        for file in container.made.spec.files.iter_mut().filter(|file| file.secret) {
+        for file in container.request.spec.files.iter_mut().filter(|file| file.secret) {
             if let Some(new) = secrets.iter().find(|secret| secret.target == file.target) {
                 file.clone_from(new);
             }
@@ -22,7 +22,7 @@ impl FakeHost {
         self.check()?;
         let now = self.now;
         let Some(container) = self.containers.get_mut(id) else { return Ok(()) };
-        container.made.spec.files.clone_from(&new.spec.files);
+        container.request.spec.files.clone_from(&new.spec.files);
         container.files = Some(String::new());
         if let Some(signal) = &new.signal {
             if !container.process.is_running(now) {

@@ -12,7 +12,7 @@ const FATAL_SIGNALS: [&str; 2] = ["SIGKILL", "9"];
 impl FakeHost {
     /// Stops a container within `timeout` seconds, or the grace period of its spec. Returns the time of its exit.
     pub fn stop_within(&mut self, id: &str, timeout: Option<u32>) -> Result<Moment, EngineError> {
-        let grace = self.made(id).map(|made| made.spec.stop_grace()).unwrap_or_default();
+        let grace = self.made(id).map(|request| request.spec.stop_grace()).unwrap_or_default();
         let grace = timeout.map_or(grace, |seconds| Duration::from_secs(seconds.into()));
         self.stop(id, grace)
     }
@@ -35,7 +35,11 @@ impl FakeHost {
         self.check()?;
         if FATAL_SIGNALS.contains(&signal) {
             self.kill(id);
-        } else if self.containers.get(id).is_some_and(|one| one.process.is_running(self.now)) {
+        } else if self
+            .containers
+            .get(id)
+            .is_some_and(|container| container.process.is_running(self.now))
+        {
             self.signals.push((id.to_owned(), signal.to_owned()));
         }
         Ok(())

@@ -36,9 +36,9 @@ impl FakeHost {
     /// Implements [`Engine::volume`](crate::Engine::volume); no volume has a folder.
     pub fn volume(&self, name: &str) -> Result<Option<VolumeInfo>, EngineError> {
         self.check()?;
-        Ok(self.volumes.get(name).map(|made| VolumeInfo {
-            driver: made.spec.driver.clone().unwrap_or_else(|| "local".to_owned()),
-            options: made.spec.driver_opts.clone(),
+        Ok(self.volumes.get(name).map(|volume| VolumeInfo {
+            driver: volume.spec.driver.clone().unwrap_or_else(|| "local".to_owned()),
+            options: volume.spec.driver_opts.clone(),
             folder: PathBuf::new(),
         }))
     }
@@ -58,7 +58,7 @@ impl FakeHost {
             driver: made.spec.driver.clone().unwrap_or_else(|| "local".to_owned()),
             app: Some(made.app.as_str().into()),
             size: None,
-            containers: self.users(name).map(|one| one.name.clone()).collect(),
+            containers: self.users(name).map(|container| container.name.clone()).collect(),
         });
         Ok(volumes.collect())
     }
@@ -66,29 +66,35 @@ impl FakeHost {
     /// Implements [`Engine::volume_users`](crate::Engine::volume_users).
     pub fn volume_users(&self, name: &str) -> Result<BTreeSet<String>, EngineError> {
         self.check()?;
-        let running = self.users(name).filter(|one| one.process.is_running(self.now));
-        Ok(running.map(|one| one.name.clone()).collect())
+        let running = self.users(name).filter(|container| container.process.is_running(self.now));
+        Ok(running.map(|container| container.name.clone()).collect())
     }
 
     /// Implements [`Engine::volume_writers`](crate::Engine::volume_writers).
     pub fn volume_writers(&self, name: &str) -> Result<BTreeSet<String>, EngineError> {
         self.check()?;
-        let writes = |one: &&FakeContainer| {
-            let key = one.made.volumes.iter().find(|(_, used)| *used == name).map(|(key, _)| key);
-            one.made.spec.mounts.iter().any(|mount| match &mount.source {
+        let writes = |container: &&FakeContainer| {
+            let key = container
+                .request
+                .volumes
+                .iter()
+                .find(|(_, used)| *used == name)
+                .map(|(key, _)| key);
+            container.request.spec.mounts.iter().any(|mount| match &mount.source {
                 MountSource::Volume { name, .. } => Some(name) == key && !mount.read_only,
                 MountSource::Bind { .. } | MountSource::Tmpfs { .. } | MountSource::Anonymous => {
                     false
                 }
             })
         };
-        let running =
-            self.users(name).filter(|one| one.process.state(self.now) == ContainerState::Running);
-        Ok(running.filter(writes).map(|one| one.name.clone()).collect())
+        let running = self
+            .users(name)
+            .filter(|container| container.process.state(self.now) == ContainerState::Running);
+        Ok(running.filter(writes).map(|container| container.name.clone()).collect())
     }
 
     fn users(&self, volume: &str) -> impl Iterator<Item = &FakeContainer> {
-        let uses = move |c: &&FakeContainer| c.made.volumes.values().any(|used| used == volume);
+        let uses = move |c: &&FakeContainer| c.request.volumes.values().any(|used| used == volume);
         self.containers.values().filter(uses)
     }
 }

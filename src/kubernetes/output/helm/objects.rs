@@ -21,7 +21,7 @@ pub(super) fn convert(
     let name = &entry.object.metadata.name;
     let mut object = yaml::value(&entry.object);
     let mut work =
-        TemplateBuilder { marks: Placeholders::for_object(&object), values, source, entry };
+        TemplateBuilder { placeholders: Placeholders::for_object(&object), values, source, entry };
     if let Some(metadata) = object["metadata"].as_object_mut() {
         metadata.remove("namespace");
     }
@@ -40,8 +40,8 @@ pub(super) fn convert(
         Body::VerticalPodAutoscaler { .. } => {
             let at = format!(".Values.{}.verticalAutoscaling", key(name));
             let mode = format!("{{{{ {at}.mode | quote }}}}");
-            object["spec"]["updatePolicy"]["updateMode"] = work.marks.inline(mode);
-            let template = work.marks.render(&object);
+            object["spec"]["updatePolicy"]["updateMode"] = work.placeholders.inline(mode);
+            let template = work.placeholders.render(&object);
             return (format!("{{{{- if {at}.enabled }}}}\n{template}{{{{- end }}}}\n"), Vec::new());
         }
         Body::HorizontalPodAutoscaler { spec } => {
@@ -57,7 +57,7 @@ pub(super) fn convert(
             let class = object.pointer("/spec/storageClassName").cloned();
             work.claim(&mut object["spec"], &at, class);
             object["metadata"]["annotations"]["helm.sh/resource-policy"] = json!("keep");
-            let template = work.marks.render(&object);
+            let template = work.placeholders.render(&object);
             return (
                 format!("{{{{- if not {at}.existingClaim }}}}\n{template}{{{{- end }}}}\n"),
                 Vec::new(),
@@ -65,9 +65,9 @@ pub(super) fn convert(
         }
         Body::Service { spec } if spec.cluster_ip.is_none() => {
             let at = format!(".Values.{}.service", key(name));
-            object["spec"]["type"] = work.marks.inline(format!("{{{{ {at}.type }}}}"));
+            object["spec"]["type"] = work.placeholders.inline(format!("{{{{ {at}.type }}}}"));
             object["metadata"]["annotations"] =
-                work.marks.line(texts::optional_key(&format!("{at}.annotations")));
+                work.placeholders.line(texts::optional_key(&format!("{at}.annotations")));
             work.selector(&mut object, "/spec/selector");
         }
         Body::Service { .. } => work.selector(&mut object, "/spec/selector"),
@@ -83,13 +83,13 @@ pub(super) fn convert(
         Body::CronJob { .. } => {
             let at = format!(".Values.{}", key(name));
             object["spec"]["schedule"] =
-                work.marks.inline(format!("{{{{ {at}.schedule | quote }}}}"));
-            object["spec"]["suspend"] = work.marks.inline(format!("{{{{ {at}.suspend }}}}"));
+                work.placeholders.inline(format!("{{{{ {at}.schedule | quote }}}}"));
+            object["spec"]["suspend"] = work.placeholders.inline(format!("{{{{ {at}.suspend }}}}"));
             work.workload(name, &mut object, "/spec/jobTemplate/spec/template");
         }
         Body::Namespace {} | Body::PersistentVolume { .. } => {}
     }
-    (work.marks.render(&object), Vec::new())
+    (work.placeholders.render(&object), Vec::new())
 }
 
 /// What stands in `app.kubernetes.io/name`.
@@ -127,7 +127,7 @@ fn referenced_names<'a>(value: &'a Value, found: &mut BTreeSet<&'a str>) {
 }
 
 struct TemplateBuilder<'a> {
-    marks: Placeholders,
+    placeholders: Placeholders,
     values: &'a mut Values,
     source: &'a ChartSource<'a>,
     entry: &'a Entry,
@@ -156,7 +156,7 @@ impl TemplateBuilder<'_> {
         {
             piece.push_str(&line(key, label));
         }
-        *value = self.marks.line(piece);
+        *value = self.placeholders.line(piece);
     }
 
     /// Inserts the settings of a workload.
@@ -170,11 +170,12 @@ impl TemplateBuilder<'_> {
                 );
                 // Before the selector, where people look for it.
                 let spec = take_keys(&mut object["spec"]).filter(|(key, _)| key != "replicas");
-                let first = ("replicas".to_owned(), self.marks.line(piece));
+                let first = ("replicas".to_owned(), self.placeholders.line(piece));
                 object["spec"] = std::iter::once(first).chain(spec).collect();
             }
             "StatefulSet" if object.pointer("/spec/replicas").is_some() => {
-                object["spec"]["replicas"] = self.marks.inline(format!("{{{{ {at}.replicas }}}}"));
+                object["spec"]["replicas"] =
+                    self.placeholders.inline(format!("{{{{ {at}.replicas }}}}"));
             }
             _ => {}
         }
@@ -225,20 +226,21 @@ impl TemplateBuilder<'_> {
             texts::optional_key(&more)
         };
         let labels = template["metadata"]["labels"].take();
-        template["metadata"] = json!({"annotations": self.marks.line(piece), "labels": labels});
+        template["metadata"] =
+            json!({"annotations": self.placeholders.line(piece), "labels": labels});
     }
 
     fn pod(&mut self, spec: &mut Value, at: &str) {
-        let mut first = json!({"imagePullSecrets": self.marks.line(texts::optional_key(".Values.imagePullSecrets"))});
+        let mut first = json!({"imagePullSecrets": self.placeholders.line(texts::optional_key(".Values.imagePullSecrets"))});
         for (key, value) in take_keys(spec) {
             if !matches!(key.as_str(), "nodeSelector" | "affinity") {
                 first[key] = value;
             }
         }
         first["securityContext"] =
-            self.marks.line(texts::optional_key(&format!("{at}.podSecurityContext")));
+            self.placeholders.line(texts::optional_key(&format!("{at}.podSecurityContext")));
         for key in ["nodeSelector", "affinity", "tolerations"] {
-            first[key] = self.marks.line(texts::optional_key(&format!("{at}.{key}")));
+            first[key] = self.placeholders.line(texts::optional_key(&format!("{at}.{key}")));
         }
         for list in ["initContainers", "containers"] {
             let containers = first.get_mut(list).and_then(Value::as_array_mut);
@@ -246,7 +248,7 @@ impl TemplateBuilder<'_> {
                 self.container(container);
             }
         }
-        switches::set(&mut first, self.entry, self.values, &mut self.marks);
+        switches::set(&mut first, self.entry, self.values, &mut self.placeholders);
         let volumes = first.get_mut("volumes").and_then(Value::as_array_mut);
         for volume in volumes.into_iter().flatten() {
             let Some(name) = volume.pointer_mut("/persistentVolumeClaim/claimName") else {
@@ -256,7 +258,7 @@ impl TemplateBuilder<'_> {
             if self.source.objects.find("PersistentVolumeClaim", &claim).is_some() {
                 let at = format!(".Values.persistence.{}", key(&claim));
                 *name = self
-                    .marks
+                    .placeholders
                     .inline(format!("{{{{ {at}.existingClaim | default \"{claim}\" | quote }}}}"));
             }
         }
@@ -272,16 +274,16 @@ impl TemplateBuilder<'_> {
         let mut first = json!({"name": name});
         if let Some(key) = of_image {
             let at = format!(".Values.{key}.image");
-            first["image"] = self.marks.inline(format!(
+            first["image"] = self.placeholders.inline(format!(
                 "{{{{ include \"{chart}.image\" (dict \"root\" $ \"image\" {at}) | quote }}}}"
             ));
-            first["imagePullPolicy"] = self.marks.line(format!(
+            first["imagePullPolicy"] = self.placeholders.line(format!(
                 "{{{{- with {at}.pullPolicy }}}}\n@KEY@: {{{{ . }}}}\n{{{{- end }}}}"
             ));
         }
         if let Some(own) = &own {
             let piece = texts::optional_key(&format!(".Values.{own}.securityContext"));
-            first["securityContext"] = self.marks.line(piece);
+            first["securityContext"] = self.placeholders.line(piece);
         }
         let before = ["command", "args", "workingDir", "stdin", "tty", "ports", "envFrom"];
         let mut rest: JsonMap<String, Value> = take_keys(container).collect();
@@ -293,7 +295,8 @@ impl TemplateBuilder<'_> {
         if let Some(own) = own {
             let at = format!(".Values.{own}");
             first["env"] = self.env(rest.get("env"), &format!("{at}.env"));
-            first["resources"] = self.marks.line(texts::optional_key(&format!("{at}.resources")));
+            first["resources"] =
+                self.placeholders.line(texts::optional_key(&format!("{at}.resources")));
         }
         for (key, value) in rest {
             if first.get(&key).is_none() {
@@ -312,24 +315,25 @@ impl TemplateBuilder<'_> {
         if fixed.is_empty() {
             let range = range.replace("@FROM@", ".");
             return self
-                .marks
+                .placeholders
                 .line(format!("{{{{- with {at} }}}}\n@KEY@:\n{range}\n{{{{- end }}}}"));
         }
         let range = range.replace("@FROM@", at).replace("\n  ", "\n");
-        let first = self.marks.item(range.trim_start());
+        let first = self.placeholders.item(range.trim_start());
         std::iter::once(first).chain(fixed.into_iter().cloned()).collect()
     }
 
     fn claim(&mut self, spec: &mut Value, at: &str, class: Option<Value>) {
-        spec["accessModes"] = self.marks.line(texts::optional_key(&format!("{at}.accessModes")));
+        spec["accessModes"] =
+            self.placeholders.line(texts::optional_key(&format!("{at}.accessModes")));
         spec["resources"]["requests"]["storage"] =
-            self.marks.inline(format!("{{{{ {at}.size | quote }}}}"));
+            self.placeholders.inline(format!("{{{{ {at}.size | quote }}}}"));
         // An empty class selects volumes without a class, and is no setting.
         if class != Some(json!("")) {
             let piece = format!(
                 "{{{{- with {at}.storageClass }}}}\n@KEY@: {{{{ . | quote }}}}\n{{{{- end }}}}"
             );
-            spec["storageClassName"] = self.marks.line(piece);
+            spec["storageClassName"] = self.placeholders.line(piece);
         }
     }
 
@@ -340,22 +344,22 @@ impl TemplateBuilder<'_> {
         config: &ConfigMap,
         mut object: Value,
     ) -> (String, Vec<File>) {
-        if self.values.of_variables.contains(name) {
+        if self.values.env_config_maps.contains(name) {
             let at = format!(".Values.config.{}", key(name));
-            object["data"] = self.marks.line(format!(
+            object["data"] = self.placeholders.line(format!(
                 "@KEY@:\n  {{{{- range $name, $value := {at} }}}}\n  {{{{ $name | quote }}}}: {{{{ toString $value | quote }}}}\n  {{{{- end }}}}"
             ));
-            return (self.marks.render(&object), Vec::new());
+            return (self.placeholders.render(&object), Vec::new());
         }
         for key in config.data.keys() {
             let content = format!("{{{{ .Files.Get \"files/{name}/{key}\" | toJson }}}}");
-            object["data"][key] = self.marks.inline(content);
+            object["data"][key] = self.placeholders.inline(content);
         }
         let file = |(key, text): (&String, &String)| File {
             path: format!("files/{name}/{key}"),
             text: text.clone(),
         };
-        (self.marks.render(&object), config.data.iter().map(file).collect())
+        (self.placeholders.render(&object), config.data.iter().map(file).collect())
     }
 
     fn secret(&mut self, name: &str, secret: &Secret, mut object: Value) -> String {
@@ -366,12 +370,12 @@ impl TemplateBuilder<'_> {
             )
         };
         if !secret.string_data.is_empty() {
-            object["stringData"] = self.marks.line(range("values"));
+            object["stringData"] = self.placeholders.line(range("values"));
         }
         if !secret.data.is_empty() {
-            object["data"] = self.marks.line(range("bytes"));
+            object["data"] = self.placeholders.line(range("bytes"));
         }
-        let template = self.marks.render(&object);
+        let template = self.placeholders.render(&object);
         format!("{{{{- if {at}.create }}}}\n{template}{{{{- end }}}}\n")
     }
 }

@@ -24,7 +24,7 @@ pub(super) fn generate(values: &Map<String, Value>) -> String {
     let schema = Section {
         schema: Some("http://json-schema.org/draft-07/schema#"),
         kind: "object",
-        properties: Properties { values, is_top: true },
+        properties: Properties { values, is_root: true },
         additional_properties: false,
     };
     let text = serde_json::to_string_pretty(&schema);
@@ -45,7 +45,7 @@ struct Section<'a> {
 
 struct Properties<'a> {
     values: &'a Map<String, Value>,
-    is_top: bool,
+    is_root: bool,
 }
 
 impl Serialize for Properties<'_> {
@@ -54,7 +54,7 @@ impl Serialize for Properties<'_> {
         for (key, value) in self.values {
             map.serialize_entry(key, &ValueSchema { key, value })?;
         }
-        if self.is_top {
+        if self.is_root {
             // Helm adds its own.
             map.serialize_entry("global", &json!({"type": "object"}))?;
         }
@@ -79,7 +79,7 @@ impl Serialize for ValueSchema<'_> {
                 let section = Section {
                     schema: None,
                     kind: "object",
-                    properties: Properties { values, is_top: false },
+                    properties: Properties { values, is_root: false },
                     // Templates also read keys without a default.
                     additional_properties: matches!(key, "variables" | "autoscaling" | "service"),
                 };

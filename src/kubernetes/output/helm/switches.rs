@@ -16,7 +16,7 @@ pub(super) fn set(spec: &mut Value, entry: &Entry, values: &Values, marks: &mut 
     let whole = values.enabled_condition(&entry.owners);
     let mut owners: BTreeMap<(&str, &str), BTreeSet<&String>> = BTreeMap::new();
     for container in template.spec.init_containers.iter().chain(&template.spec.containers) {
-        let of_container = entry.parts.get(&container.name).into_iter().flatten();
+        let of_container = entry.container_owners.get(&container.name).into_iter().flatten();
         owners.entry(("", &container.name)).or_default().extend(of_container.clone());
         for mount in &container.volume_mounts {
             owners.entry(("volumes", &mount.name)).or_default().extend(of_container.clone());
@@ -27,8 +27,8 @@ pub(super) fn set(spec: &mut Value, entry: &Entry, values: &Values, marks: &mut 
         let section = if list == "volumes" { list } else { "" };
         let condition = |item: &Value| {
             let owners = owners.get(&(section, item["name"].as_str()?))?;
-            let owners: Vec<String> = owners.iter().map(|it| (*it).clone()).collect();
-            values.enabled_condition(&owners).filter(|it| whole.as_ref() != Some(it))
+            let owners: Vec<String> = owners.iter().map(|owner| (*owner).clone()).collect();
+            values.enabled_condition(&owners).filter(|other| whole.as_ref() != Some(other))
         };
         let mut conditions = Vec::new();
         for item in std::mem::take(items) {
@@ -52,7 +52,7 @@ pub(super) fn set(spec: &mut Value, entry: &Entry, values: &Values, marks: &mut 
 
 /// Omits a list while all its items are disabled.
 fn guard(spec: &mut Value, list: &str, conditions: &[String], marks: &mut Placeholders) {
-    let any: Vec<String> = conditions.iter().map(|it| format!("({it})")).collect();
+    let any: Vec<String> = conditions.iter().map(|condition| format!("({condition})")).collect();
     let mut guarded = json!({});
     for (key, value) in spec.as_object().into_iter().flatten() {
         if key == list {

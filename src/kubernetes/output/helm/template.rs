@@ -11,8 +11,8 @@ use crate::output::yaml;
 #[derive(Debug)]
 pub(super) struct Placeholders {
     /// The prefix of all marks, which occurs nowhere in the object.
-    word: String,
-    places: Vec<Substitution>,
+    prefix: String,
+    substitutions: Vec<Substitution>,
 }
 
 #[derive(Debug)]
@@ -37,11 +37,11 @@ pub(super) fn text(text: &str) -> String {
 impl Placeholders {
     /// Marks for an object.
     pub(super) fn for_object(object: &Value) -> Self {
-        let mut word = "MUSTERMARK".to_owned();
-        while has_word(object, &word) {
-            word.push('X');
+        let mut prefix = "MUSTERMARK".to_owned();
+        while has_word(object, &prefix) {
+            prefix.push('X');
         }
-        Self { word, places: Vec::new() }
+        Self { prefix, substitutions: Vec::new() }
     }
 
     /// A value that is an expression: `{{ .Values.a | quote }}`.
@@ -59,16 +59,16 @@ impl Placeholders {
         self.mark(Substitution::Item(piece.into()))
     }
 
-    fn mark(&mut self, place: Substitution) -> Value {
-        self.places.push(place);
-        Value::String(format!("{}{:05}X", self.word, self.places.len() - 1))
+    fn mark(&mut self, substitution: Substitution) -> Value {
+        self.substitutions.push(substitution);
+        Value::String(format!("{}{:05}X", self.prefix, self.substitutions.len() - 1))
     }
 
     /// The value as a template.
     pub(super) fn render(&self, value: &Value) -> String {
         let mut text = String::new();
         for line in yaml::yaml(value).lines() {
-            let (before, place, after) = match self.find(line) {
+            let (before, substitution, after) = match self.find(line) {
                 Some(found) => found,
                 None => {
                     text.push_str(&escaped(line));
@@ -76,7 +76,7 @@ impl Placeholders {
                     continue;
                 }
             };
-            match place {
+            match substitution {
                 Substitution::Inline(expression) => {
                     text.extend([&escaped(before), expression.as_str(), &escaped(after), "\n"]);
                 }
@@ -90,9 +90,9 @@ impl Placeholders {
     }
 
     fn find<'a>(&'a self, line: &'a str) -> Option<(&'a str, &'a Substitution, &'a str)> {
-        let (before, rest) = line.split_once(&self.word)?;
+        let (before, rest) = line.split_once(&self.prefix)?;
         let (number, after) = rest.split_once('X')?;
-        Some((before, self.places.get(number.parse::<usize>().ok()?)?, after))
+        Some((before, self.substitutions.get(number.parse::<usize>().ok()?)?, after))
     }
 }
 

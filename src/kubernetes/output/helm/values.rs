@@ -46,15 +46,15 @@ const SECTIONS: [(&str, &str); 7] = [
 pub(super) struct Values {
     pub(super) chart: String,
     /// All values but those of secrets.
-    pub(super) whole: JsonMap<String, Value>,
+    pub(super) plain: JsonMap<String, Value>,
     secrets: JsonMap<String, Value>,
     /// Names of workloads and containers in values, by the name of the container.
     containers: BTreeMap<String, String>,
     images: BTreeMap<String, String>,
     /// Origins of sections.
-    places: BTreeMap<String, String>,
+    origins: BTreeMap<String, String>,
     /// ConfigMaps whose keys are variables.
-    pub(super) of_variables: BTreeSet<String>,
+    pub(super) env_config_maps: BTreeSet<String>,
     profiles: BTreeMap<String, Vec<String>>,
 }
 
@@ -62,11 +62,11 @@ impl Values {
     pub(super) fn new(source: &ChartSource<'_>, chart: &str) -> Self {
         let mut values = Self {
             chart: chart.to_owned(),
-            places: source_locations(source),
+            origins: source_locations(source),
             profiles: profiles(source),
             ..Self::default()
         };
-        values.whole.insert("imagePullSecrets".to_owned(), json!([]));
+        values.plain.insert("imagePullSecrets".to_owned(), json!([]));
         let mut variables = variables::Variables::new(source);
         for entry in &source.objects.entries {
             let name = entry.object.metadata.name.clone();
@@ -77,7 +77,7 @@ impl Values {
             values.add_object(&name, &entry.object.body);
         }
         for (name, port) in super::reachable(source) {
-            section(&mut values.whole, &key(name))["ingress"] = json!({
+            section(&mut values.plain, &key(name))["ingress"] = json!({
                 "enabled": false,
                 "className": "",
                 "annotations": {},
@@ -87,16 +87,16 @@ impl Values {
         }
         let used = variables.used();
         if used.as_object().is_some_and(|used| !used.is_empty()) {
-            values.whole.insert("variables".to_owned(), used);
+            values.plain.insert("variables".to_owned(), used);
         }
         let names: BTreeSet<&String> = values.profiles.values().flatten().collect();
         let switches =
             names.into_iter().map(|name| (key(name), Value::Bool(source.active.contains(name))));
         let switches: JsonMap<String, Value> = switches.collect();
         if !switches.is_empty() {
-            values.whole.insert("profiles".to_owned(), switches.into());
+            values.plain.insert("profiles".to_owned(), switches.into());
         }
-        values.whole.insert("tests".to_owned(), json!({"image": "busybox:1.37"}));
+        values.plain.insert("tests".to_owned(), json!({"image": "busybox:1.37"}));
         values
     }
 
@@ -106,13 +106,13 @@ impl Values {
         if all.is_empty() {
             return;
         }
-        for container in all.iter().filter(|it| !it.name.starts_with("wait-for-")) {
+        for container in all.iter().filter(|container| !container.name.starts_with("wait-for-")) {
             self.container(container, variables);
         }
         let value = yaml::value_of(body);
         let at = |pointer: &str| value.pointer(pointer).cloned();
         let key = self.containers.get(name).cloned().unwrap_or_else(|| key(name));
-        let own = section(&mut self.whole, &key);
+        let own = section(&mut self.plain, &key);
         if matches!(body, Body::Deployment { .. } | Body::StatefulSet { .. }) {
             own["replicas"] = at("/spec/replicas").unwrap_or(json!(1));
         }
@@ -135,7 +135,8 @@ impl Values {
         own["tolerations"] = json!([]);
         own["podAnnotations"] = json!({});
         for from in all.iter().flat_map(|container| &container.env_from) {
-            self.of_variables.extend(from.config_map_ref.iter().map(|it| it.name.clone()));
+            self.env_config_maps
+                .extend(from.config_map_ref.iter().map(|reference| reference.name.clone()));
         }
     }
 
@@ -143,7 +144,7 @@ impl Values {
         let name = key(&container.name);
         self.containers.insert(container.name.clone(), name.clone());
         self.images.entry(container.image.clone()).or_insert_with(|| name.clone());
-        let own = section(&mut self.whole, &name);
+        let own = section(&mut self.plain, &name);
         own["image"] = variables.image(&container.name, split_image(&container.image));
         own["image"]["pullPolicy"] = json!(container.image_pull_policy.clone().unwrap_or_default());
         let mut env = JsonMap::new();
@@ -165,18 +166,18 @@ impl Values {
             Body::StatefulSet { spec } => {
                 for claim in &spec.volume_claim_templates {
                     self.claim(&claim.metadata.name, &claim.spec);
-                    let all = section(&mut self.whole, "persistence");
+                    let all = section(&mut self.plain, "persistence");
                     // Each pod of it has a claim of its own.
                     if let Some(own) = all[key(&claim.metadata.name)].as_object_mut() {
                         own.remove("existingClaim");
                     }
                 }
             }
-            Body::ConfigMap(config) if self.of_variables.contains(name) => {
-                section(&mut self.whole, "config")[key(name)] = yaml::value_of(&config.data);
+            Body::ConfigMap(config) if self.env_config_maps.contains(name) => {
+                section(&mut self.plain, "config")[key(name)] = yaml::value_of(&config.data);
             }
             Body::Secret(secret) => {
-                let all = section(&mut self.whole, "secrets");
+                let all = section(&mut self.plain, "secrets");
                 let blank = |data: &crate::object::Map| {
                     let keys = data.keys().map(|key| (key.clone(), json!("")));
                     Value::Object(keys.collect())
@@ -190,7 +191,7 @@ impl Values {
                 self.secrets.insert(key(name), own);
             }
             Body::Service { spec } if spec.cluster_ip.is_none() => {
-                let own = section(&mut self.whole, &key(name));
+                let own = section(&mut self.plain, &key(name));
                 let kind = spec.kind.clone().unwrap_or_else(|| "ClusterIP".to_owned());
                 own["service"] = json!({"type": kind, "annotations": {}});
             }
@@ -205,7 +206,7 @@ impl Values {
                     });
                     json!({"host": rule["host"], "paths": paths.collect::<Vec<_>>()})
                 });
-                let own = section(&mut self.whole, &key(name));
+                let own = section(&mut self.plain, &key(name));
                 own["ingress"] = json!({
                     "enabled": true,
                     "className": spec.ingress_class_name.clone().unwrap_or_default(),
@@ -227,7 +228,7 @@ impl Values {
                     value
                 });
                 let rules: Vec<Value> = rules.collect();
-                section(&mut self.whole, &key(name))["httpRoute"] = json!({
+                section(&mut self.plain, &key(name))["httpRoute"] = json!({
                     "enabled": true,
                     "annotations": {},
                     "parentRefs": value["parentRefs"],
@@ -237,16 +238,16 @@ impl Values {
             }
             Body::VerticalPodAutoscaler { spec } => {
                 let mode = &spec.update_policy.update_mode;
-                section(&mut self.whole, &key(name))["verticalAutoscaling"] =
+                section(&mut self.plain, &key(name))["verticalAutoscaling"] =
                     json!({"enabled": true, "mode": mode});
             }
             Body::PodDisruptionBudget { spec } => {
-                section(&mut self.whole, &key(name))["podDisruptionBudget"] =
+                section(&mut self.plain, &key(name))["podDisruptionBudget"] =
                     json!({"enabled": true, "maxUnavailable": spec.max_unavailable});
             }
             Body::HorizontalPodAutoscaler { spec } => {
                 let value = yaml::value_of(spec);
-                let own = section(&mut self.whole, &key(name));
+                let own = section(&mut self.plain, &key(name));
                 let mut scaling = json!({
                     "enabled": true,
                     "minReplicas": value["minReplicas"],
@@ -273,7 +274,7 @@ impl Values {
     fn claim(&mut self, name: &str, spec: &ClaimSpec) {
         let size = spec.resources.requests.get("storage").cloned().unwrap_or_default();
         let class = spec.storage_class_name.clone().unwrap_or_default();
-        section(&mut self.whole, "persistence")[key(name)] = json!({
+        section(&mut self.plain, "persistence")[key(name)] = json!({
             "size": size,
             "storageClass": class,
             "accessModes": spec.access_modes,
@@ -323,9 +324,9 @@ impl Values {
             "# Settings of this chart. Put changes into a file of your own: -f mine.yaml\n\
              # The names of objects are fixed, so install it only once in a namespace.\n",
         );
-        for (key, value) in self.whole {
+        for (key, value) in self.plain {
             let head = SECTIONS.iter().find(|(name, _)| *name == key).map(|(_, message)| *message);
-            let head = head.or(self.places.get(&key).map(String::as_str));
+            let head = head.or(self.origins.get(&key).map(String::as_str));
             let _ = match head {
                 Some(message) => write!(text, "\n# {message}\n"),
                 None => writeln!(text),
@@ -358,13 +359,13 @@ fn source_locations(source: &ChartSource<'_>) -> BTreeMap<String, String> {
     let project = source.project;
     let services = project.services.keys().map(|name| format!("services.{name}"));
     let all = services.chain(project.jobs.keys().map(|name| format!("jobs.{name}")));
-    let words = all.map(|path| {
-        let place = source.places.find(&path);
-        let place = place.map(|at| format!(" ({}:{})", report::base_name(&at.file), at.line));
+    let descriptions = all.map(|path| {
+        let location = source.locations.find(&path);
+        let location = location.map(|at| format!(" ({}:{})", report::base_name(&at.file), at.line));
         let name = path.split_once('.').map_or("", |(_, name)| name);
-        (key(&names::label(name)), format!("`{path}`{}", place.unwrap_or_default()))
+        (key(&names::label(name)), format!("`{path}`{}", location.unwrap_or_default()))
     });
-    words.collect()
+    descriptions.collect()
 }
 
 /// Profiles by the services and jobs that have some.

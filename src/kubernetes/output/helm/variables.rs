@@ -76,9 +76,9 @@ impl<'a> Variables<'a> {
                     text.push_str(&escaped(&expand::literal(piece)));
                     filled.push_str(piece);
                 }
-                Segment::Variable { name, default, empty_too } => {
+                Segment::Variable { name, default, default_if_empty } => {
                     let set = self.source.project.environment.get(name).map(String::as_str);
-                    let set = set.filter(|value| !(empty_too && value.is_empty()));
+                    let set = set.filter(|value| !(default_if_empty && value.is_empty()));
                     let now = set.or(default).unwrap_or_default();
                     if secret_like::is_variable(name, now) || now.contains('$') {
                         return None;
@@ -90,7 +90,8 @@ impl<'a> Variables<'a> {
             }
         }
         // One variable with two defaults is two values.
-        let fits = used.iter().all(|(name, now)| self.used.get(name).is_none_or(|it| it == now));
+        let fits =
+            used.iter().all(|(name, now)| self.used.get(name).is_none_or(|other| other == now));
         if expand::literal(&filled) != value || used.is_empty() || !fits {
             return None;
         }
@@ -106,7 +107,7 @@ fn escaped(text: &str) -> String {
 
 enum Segment<'a> {
     Text(&'a str),
-    Variable { name: &'a str, default: Option<&'a str>, empty_too: bool },
+    Variable { name: &'a str, default: Option<&'a str>, default_if_empty: bool },
 }
 
 /// Splits a text at its variables. `None` if it has others than those with plain defaults.
@@ -123,7 +124,7 @@ fn split_segments(raw: &str) -> Option<Vec<Segment<'_>>> {
             let (inside, tail) = inner.split_once('}')?;
             let end = inside.find(|c| !is_name(c)).unwrap_or(inside.len());
             let (name, operator) = inside.split_at(end);
-            let (default, empty_too) = match operator {
+            let (default, default_if_empty) = match operator {
                 "" => (None, false),
                 text if text.starts_with(":-") => (Some(&text[2..]), true),
                 text if text.starts_with('-') => (Some(&text[1..]), false),
@@ -133,7 +134,7 @@ fn split_segments(raw: &str) -> Option<Vec<Segment<'_>>> {
             if default.is_some_and(|default| default.contains('$')) || name.is_empty() {
                 return None;
             }
-            found.push(Segment::Variable { name, default, empty_too });
+            found.push(Segment::Variable { name, default, default_if_empty });
             rest = tail;
         } else if let Some(tail) = after.strip_prefix('$') {
             found.push(Segment::Text("$"));
@@ -143,7 +144,11 @@ fn split_segments(raw: &str) -> Option<Vec<Segment<'_>>> {
             if end == 0 {
                 return None;
             }
-            found.push(Segment::Variable { name: &after[..end], default: None, empty_too: false });
+            found.push(Segment::Variable {
+                name: &after[..end],
+                default: None,
+                default_if_empty: false,
+            });
             rest = &after[end..];
         }
     }

@@ -32,7 +32,7 @@ pub(super) struct ClusterSnapshot<'a> {
     /// Number of live hosts.
     pub(super) alive: usize,
     /// Number of dead and suspected hosts.
-    pub(super) dead_or_silent: usize,
+    pub(super) dead_or_suspect: usize,
     /// Whether no host is dead or suspected.
     pub(super) all_alive: bool,
     /// Whether there are fewer live hosts than required.
@@ -46,7 +46,7 @@ impl<'a> ClusterSnapshot<'a> {
         let alive = view.hosts.values().filter(|h| h.liveness == Liveness::Alive).count();
         let not_dead = view.hosts.values().filter(|h| h.liveness != Liveness::Dead).count();
         let known = view.hosts.len();
-        let mut sight = Self {
+        let mut snapshot = Self {
             view,
             highest: machines.keys().next_back().copied().unwrap_or_default(),
             pending: BTreeMap::new(),
@@ -55,13 +55,13 @@ impl<'a> ClusterSnapshot<'a> {
             dead: BTreeMap::new(),
             known,
             alive,
-            dead_or_silent: known - alive,
+            dead_or_suspect: known - alive,
             all_alive: known == alive,
             too_few: not_dead < provider.hosts_min as usize,
             machines,
         };
         for (app, plan) in &view.plans {
-            sight.collect_waiting(app, plan, fleet);
+            snapshot.collect_waiting(app, plan, fleet);
         }
         let reachable = remote_volumes(view);
         let candidates: Vec<&HostId> = view
@@ -75,17 +75,17 @@ impl<'a> ClusterSnapshot<'a> {
             })
             .map(|(id, _)| *id)
             .collect();
-        let held = sight.pinned_hosts();
+        let held = snapshot.pinned_hosts();
         for id in candidates.into_iter().filter(|id| !held.contains(*id)) {
-            match (view.liveness(id), sight.machine_of(id)) {
-                (Liveness::Alive, _) if sight.is_empty(id) => sight.empty.push(id),
+            match (view.liveness(id), snapshot.machine_of(id)) {
+                (Liveness::Alive, _) if snapshot.is_empty(id) => snapshot.empty.push(id),
                 (Liveness::Dead, Some(machine)) => {
-                    sight.dead.insert(machine, id);
+                    snapshot.dead.insert(machine, id);
                 }
                 (Liveness::Alive | Liveness::Suspect | Liveness::Dead, _) => {}
             }
         }
-        sight
+        snapshot
     }
 
     pub(super) fn host(&self, id: &HostId) -> Option<&HostView<'a>> {
@@ -112,8 +112,8 @@ impl<'a> ClusterSnapshot<'a> {
             let Some((service, index)) = service_of(name) else { continue };
             let Some(deployment) = desired_spec(&targets, revision, &service) else { continue };
             let reserved = reserved(deployment);
-            let place = format!("{app}/{service}");
-            let futile = fleet.futile.get(&place) == Some(revision.id());
+            let key = format!("{app}/{service}");
+            let futile = fleet.futile.get(&key) == Some(revision.id());
             if futile || is_bound(deployment) || has_data(revision, plan, deployment, index) {
                 continue;
             }
@@ -125,11 +125,12 @@ impl<'a> ClusterSnapshot<'a> {
             need.total.cpu_millis = need.total.cpu_millis.saturating_add(reserved.cpu_millis);
             need.total.memory = need.total.memory.saturating_add(reserved.memory);
             let revision = revision.id().clone();
-            need.services.insert(place, ServiceNeed { reserves: reserved, revision });
-            let constraints = deployment.placement.constraints.iter().filter(|one| one.equal);
-            need.labels.extend(constraints.filter_map(|one| {
-                let label = one.attribute.strip_prefix("node.labels.")?;
-                Some((label.to_owned(), one.value.clone()))
+            need.services.insert(key, ServiceNeed { reserves: reserved, revision });
+            let constraints =
+                deployment.placement.constraints.iter().filter(|constraint| constraint.equal);
+            need.labels.extend(constraints.filter_map(|constraint| {
+                let label = constraint.attribute.strip_prefix("node.labels.")?;
+                Some((label.to_owned(), constraint.value.clone()))
             }));
         }
     }
@@ -150,8 +151,8 @@ impl<'a> ClusterSnapshot<'a> {
     }
 
     /// Returns the current revision of a service (`app/service`).
-    pub(super) fn revision_of(&self, place: &str) -> Option<&RevisionId> {
-        let (app, _) = place.split_once('/')?;
+    pub(super) fn revision_of(&self, key: &str) -> Option<&RevisionId> {
+        let (app, _) = key.split_once('/')?;
         self.view.state.winner(&AppName::new(app)).map(|revision| revision.id())
     }
 
@@ -171,15 +172,15 @@ impl<'a> ClusterSnapshot<'a> {
     /// Returns true if all replicas have left a drained host.
     pub(super) fn is_drained(&self, id: &HostId) -> bool {
         let planned = self.view.plans.values().any(|plan| {
-            let mine = plan.assignments.iter().filter(|a| a.host == *id);
-            mine.into_iter().any(|a| {
+            let assignments = plan.assignments.iter().filter(|a| a.host == *id);
+            assignments.into_iter().any(|a| {
                 let over = plan.run(&a.replica).is_some_and(|run| run.state.is_over());
                 !over && !a.is_over()
             })
         });
         let runs = |phase: Phase| !matches!(phase, Phase::Completed | Phase::Failed);
-        let there = self.view.statuses().any(|(host, status)| host == id && runs(status.phase));
-        !planned && !there
+        let is_busy = self.view.statuses().any(|(host, status)| host == id && runs(status.phase));
+        !planned && !is_busy
     }
 }
 
@@ -238,7 +239,11 @@ fn needs_capacity(waiting: &Waiting) -> bool {
 /// Returns true if it may only run on a specific existing host.
 fn is_bound(deployment: &Deployment) -> bool {
     let named = |attribute: &str| matches!(attribute, "node.id" | "node.hostname");
-    deployment.placement.constraints.iter().any(|one| one.equal && named(&one.attribute))
+    deployment
+        .placement
+        .constraints
+        .iter()
+        .any(|constraint| constraint.equal && named(&constraint.attribute))
 }
 
 fn has_data(revision: &SealedRevision, plan: &Plan, deployment: &Deployment, index: u32) -> bool {

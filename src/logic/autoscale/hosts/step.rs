@@ -26,14 +26,14 @@ impl DecisionContext<'_, '_> {
             (FleetStage::Add, Reply::Accepted(_)) => {
                 self.fleet.machines = self.fleet.machines.max(machine);
                 self.fleet.open.insert(machine);
-                self.keeper.step_since = self.now;
+                self.autoscaler.step_since = self.now;
                 self.fleet.step = Some(FleetStep { stage: FleetStage::Join, ..step });
             }
             (FleetStage::Remove, Reply::Accepted(_)) => self.handle_released(&step),
             (FleetStage::List, Reply::Accepted(machines)) => self.remove_lost_hosts(&machines),
             (stage, Reply::Refused { reason, retry_after }) => {
                 self.fail(format!("the provider refused: {reason}"), retry_after);
-                self.keeper.kept = stage == FleetStage::Remove;
+                self.autoscaler.kept = stage == FleetStage::Remove;
                 // Reactivate a drained host.
                 if step.host.is_none() {
                     self.fleet.step = None;
@@ -66,7 +66,7 @@ impl DecisionContext<'_, '_> {
     }
 
     fn advance_adding(&mut self, step: &FleetStep) {
-        if step.machine.is_some_and(|machine| self.sight.machines.contains_key(&machine)) {
+        if step.machine.is_some_and(|machine| self.snapshot.machines.contains_key(&machine)) {
             // The previous deciding host did not receive the response.
             return self.advance_joining(step);
         }
@@ -75,16 +75,16 @@ impl DecisionContext<'_, '_> {
 
     fn advance_joining(&mut self, step: &FleetStep) {
         let machine = step.machine.unwrap_or_default();
-        if let Some(host) = self.sight.machines.get(&machine).map(|host| (*host).clone())
-            && let Some(view) = self.sight.host(&host)
+        if let Some(host) = self.snapshot.machines.get(&machine).map(|host| (*host).clone())
+            && let Some(view) = self.snapshot.host(&host)
             && view.liveness == Liveness::Alive
             && !view.facts.engine_version.is_empty()
         {
-            let has = view.facts.capacity;
+            let capacity = view.facts.capacity;
             let services = || step.need.iter().flat_map(|need| &need.services);
-            let futile = services().filter(|(_, one)| exceeds(&one.reserves, &has));
+            let futile = services().filter(|(_, one)| exceeds(&one.reserves, &capacity));
             let futile: BTreeMap<String, RevisionId> = futile.map(need_key).collect();
-            let name = self.sight.name(&host);
+            let name = self.snapshot.name(&host);
             self.fleet.machines = self.fleet.machines.max(machine);
             self.fleet.unused.insert(machine, services().map(need_key).collect());
             self.complete(format!("`{name}` joined as machine {machine}"));
@@ -92,7 +92,7 @@ impl DecisionContext<'_, '_> {
                 .mark_unsatisfiable(futile, &format!("`{name}` does not have enough resources"));
         }
         let limit = Duration::from_millis(self.provider.join_ms);
-        let until = self.keeper.step_since + limit;
+        let until = self.autoscaler.step_since + limit;
         if self.now < until {
             return self.wake_at(until);
         }
@@ -115,57 +115,57 @@ impl DecisionContext<'_, '_> {
 
     fn advance_draining(&mut self, step: &FleetStep) {
         let Some(host) = &step.host else { return self.fleet.step = None };
-        let name = self.sight.name(host);
-        let Some(view) = self.sight.host(host) else {
+        let name = self.snapshot.name(host);
+        let Some(view) = self.snapshot.host(host) else {
             return self.complete(format!("`{name}` was removed by a user"));
         };
         // The request is recent, and the view does not include it yet.
         let asked_now =
-            self.follow.iter().any(|f| matches!(f, FleetAction::Want(of, _) if of == host));
+            self.actions.iter().any(|f| matches!(f, FleetAction::Want(of, _) if of == host));
         if view.availability() == Availability::Active && !asked_now {
             return self.complete(format!("`{name}` was reactivated by a user and stays"));
         }
         if view.liveness == Liveness::Dead {
-            self.follow.push(FleetAction::Want(host.clone(), Availability::Active));
+            self.actions.push(FleetAction::Want(host.clone(), Availability::Active));
             self.fleet.step = None;
             return self.fail(format!("`{name}` died while it was being drained"), None);
         }
-        if !self.sight.pending.is_empty() {
-            self.follow.push(FleetAction::Want(host.clone(), Availability::Active));
+        if !self.snapshot.pending.is_empty() {
+            self.actions.push(FleetAction::Want(host.clone(), Availability::Active));
             return self.complete(format!("`{name}` is needed again and stays"));
         }
-        if !asked_now && self.sight.is_drained(host) {
-            self.keeper.step_since = self.now;
+        if !asked_now && self.snapshot.is_drained(host) {
+            self.autoscaler.step_since = self.now;
             let step = FleetStep { stage: FleetStage::Remove, ..step.clone() };
             self.fleet.step = Some(step.clone());
             return self.advance_removing(&step);
         }
-        let until = self.keeper.step_since + DRAIN_TIMEOUT;
+        let until = self.autoscaler.step_since + DRAIN_TIMEOUT;
         if self.now < until {
             return self.wake_at(until);
         }
-        self.follow.push(FleetAction::Want(host.clone(), Availability::Active));
+        self.actions.push(FleetAction::Want(host.clone(), Availability::Active));
         self.fleet.step = None;
         let seconds = DRAIN_TIMEOUT.as_secs();
         self.fail(format!("`{name}` was not empty within {seconds} s"), None);
     }
 
     fn advance_removing(&mut self, step: &FleetStep) {
-        if self.keeper.asked.is_none() {
+        if self.autoscaler.asked.is_none() {
             if let Some(host) = &step.host {
-                let name = self.sight.name(host);
-                let view = self.sight.host(host);
+                let name = self.snapshot.name(host);
+                let view = self.snapshot.host(host);
                 if view.is_none() {
                     return self.complete(format!("`{name}` was removed by a user"));
                 }
                 if view.is_some_and(|view| view.availability() == Availability::Active) {
                     return self.complete(format!("`{name}` was reactivated by a user and stays"));
                 }
-                if self.keeper.kept && !self.sight.pending.is_empty() {
-                    self.follow.push(FleetAction::Want(host.clone(), Availability::Active));
+                if self.autoscaler.kept && !self.snapshot.pending.is_empty() {
+                    self.actions.push(FleetAction::Want(host.clone(), Availability::Active));
                     return self.complete(format!("`{name}` is needed again and stays"));
                 }
-            } else if step.machine.is_some_and(|one| self.sight.machines.contains_key(&one)) {
+            } else if step.machine.is_some_and(|one| self.snapshot.machines.contains_key(&one)) {
                 return self.complete("it joined late".to_owned());
             }
         }
@@ -181,62 +181,62 @@ impl DecisionContext<'_, '_> {
             let machine = step.machine.unwrap_or_default();
             self.log_decision(format!("machine {machine} was removed"));
             self.fleet.step = None;
-            self.keeper.pause_until = self.now + backoff_after(self.fleet.failures);
-            return self.wake_at(self.keeper.pause_until);
+            self.autoscaler.pause_until = self.now + backoff_after(self.fleet.failures);
+            return self.wake_at(self.autoscaler.pause_until);
         };
-        self.follow.push(FleetAction::Remove(host.clone()));
-        self.complete(format!("`{}` was removed", self.sight.name(host)));
+        self.actions.push(FleetAction::Remove(host.clone()));
+        self.complete(format!("`{}` was removed", self.snapshot.name(host)));
         let unused = step.machine.and_then(|machine| self.fleet.unused.remove(&machine));
         self.mark_unsatisfiable(unused.unwrap_or_default(), "it was not useful");
     }
 
     /// Removes dead hosts that the provider no longer has.
-    fn remove_lost_hosts(&mut self, there: &BTreeSet<u64>) {
+    fn remove_lost_hosts(&mut self, existing: &BTreeSet<u64>) {
         self.fleet.step = None;
-        let lost = self.sight.dead.iter().filter(|(machine, _)| !there.contains(machine));
+        let lost = self.snapshot.dead.iter().filter(|(machine, _)| !existing.contains(machine));
         let lost: Vec<HostId> = lost.map(|(_, host)| (*host).clone()).collect();
         for host in lost {
-            let name = self.sight.name(&host);
+            let name = self.snapshot.name(&host);
             self.log_decision(format!("`{name}` is dead and no longer exists at the provider"));
-            self.follow.push(FleetAction::Remove(host));
+            self.actions.push(FleetAction::Remove(host));
         }
     }
 
     /// Runs the program, unless it is already running or not due yet.
     fn call_provider(&mut self, verb: Verb, step: &FleetStep) {
-        if self.keeper.asked.is_some() || self.cooldown_until() {
+        if self.autoscaler.asked.is_some() || self.cooldown_until() {
             return;
         }
         let Some(command) = self.provider.command.clone() else { return };
-        let ask = ProviderRequest {
+        let request = ProviderRequest {
             verb,
             machine: step.machine,
-            host: step.host.as_ref().map(|host| (host.clone(), self.sight.name(host))),
+            host: step.host.as_ref().map(|host| (host.clone(), self.snapshot.name(host))),
             need: step.need.clone(),
             reason: step.reason.clone(),
             command,
             limit: Duration::from_millis(self.provider.answer_ms),
             join_within: Duration::from_millis(self.provider.join_ms),
         };
-        self.keeper.asked = Some(ask.clone());
-        self.follow.push(FleetAction::Ask(Box::new(ask)));
+        self.autoscaler.asked = Some(request.clone());
+        self.actions.push(FleetAction::Ask(Box::new(request)));
     }
 
     /// Completes the operation successfully.
-    fn complete(&mut self, what: String) {
-        self.log_decision(what);
+    fn complete(&mut self, message: String) {
+        self.log_decision(message);
         self.fleet.step = None;
         (self.fleet.failures, self.fleet.problem) = (0, None);
-        self.keeper.pause_until = self.now + Duration::from_millis(self.provider.pause_ms);
-        self.wake_at(self.keeper.pause_until);
+        self.autoscaler.pause_until = self.now + Duration::from_millis(self.provider.pause_ms);
+        self.wake_at(self.autoscaler.pause_until);
     }
 
     /// Ends the operation as failed. The pause before the next attempt increases with the number of failures.
     fn fail(&mut self, why: String, retry_after: Option<Duration>) {
         self.fleet.failures = self.fleet.failures.saturating_add(1);
         let pause = backoff_after(self.fleet.failures).max(retry_after.unwrap_or_default());
-        self.keeper.pause_until = self.now + pause.min(BACKOFF_MAX);
-        self.wake_at(self.keeper.pause_until);
+        self.autoscaler.pause_until = self.now + pause.min(BACKOFF_MAX);
+        self.wake_at(self.autoscaler.pause_until);
         self.log_decision(why.clone());
         self.fleet.problem = Some(why);
     }

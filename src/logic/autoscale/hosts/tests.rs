@@ -16,17 +16,17 @@ struct Harness {
     cluster: Cluster,
     provider: Provider,
     fleet: Option<Fleet>,
-    keeper: HostAutoscaler,
+    autoscaler: HostAutoscaler,
     now: Moment,
     /// Number of hosts.
-    n: usize,
+    n_hosts: usize,
 }
 
 impl Harness {
     /// Creates a cluster with this many hosts, all of which have the program.
-    fn new(n: usize) -> Self {
-        let mut cluster = Cluster::new(n);
-        for index in 1..=n {
+    fn new(n_hosts: usize) -> Self {
+        let mut cluster = Cluster::new(n_hosts);
+        for index in 1..=n_hosts {
             cluster.change(index, |facts| facts.inventory.provider = Some(PROGRAM.to_owned()));
         }
         let provider = Provider {
@@ -37,8 +37,8 @@ impl Harness {
         };
         // Host 1 makes the decisions, because it is called first.
         let fleet = Some(Fleet { number: 1, by: Some(host(1)), setting: 1, ..Fleet::default() });
-        let (keeper, now) = (HostAutoscaler::default(), Moment(1_000));
-        Self { cluster, provider, fleet, keeper, now, n }
+        let (autoscaler, now) = (HostAutoscaler::default(), Moment(1_000));
+        Self { cluster, provider, fleet, autoscaler, now, n_hosts }
     }
 
     /// Like `new`, with a running app of one service.
@@ -56,13 +56,14 @@ impl Harness {
     /// Makes a decision, and applies the resulting state.
     fn tick(&mut self) -> Vec<FleetAction> {
         let (now, fleet) = ((self.now, WallSeconds(7)), self.fleet.clone());
-        let (keeper, provider) = (&mut self.keeper, &self.provider);
-        let outcome = self.cluster.look(|view| keeper.look(view, provider, fleet.as_ref(), now));
+        let (autoscaler, provider) = (&mut self.autoscaler, &self.provider);
+        let outcome =
+            self.cluster.look(|view| autoscaler.look(view, provider, fleet.as_ref(), now));
         if let Some(fleet) = outcome.fleet {
             self.fleet = Some(fleet);
         }
-        for one in &outcome.follow {
-            match one {
+        for action in &outcome.follow {
+            match action {
                 FleetAction::Want(of, availability) => {
                     let index = of.as_str()[1..].parse().unwrap();
                     let number = self.now.0;
@@ -106,15 +107,15 @@ impl Harness {
         self.cluster.look(awaited).into_iter().collect()
     }
 
-    fn answer(&mut self, ask: &ProviderRequest, reply: Reply) -> Vec<FleetAction> {
-        self.keeper.answered(ask, reply);
+    fn answer(&mut self, request: &ProviderRequest, reply: Reply) -> Vec<FleetAction> {
+        self.autoscaler.answered(request, reply);
         self.tick()
     }
 
     /// Adds a host that joined as this machine.
     fn join(&mut self, machine: u64, change: impl FnOnce(&mut HostFacts)) -> usize {
-        self.n += 1;
-        let n = self.n;
+        self.n_hosts += 1;
+        let n = self.n_hosts;
         self.cluster.add(n, |facts| {
             facts.labels.insert(PROVIDER_LABEL.to_owned(), machine.to_string());
             facts.inventory.provider = Some(PROGRAM.to_owned());
@@ -137,18 +138,18 @@ impl Harness {
 
     /// Requests a machine, which the provider accepts.
     fn provision(&mut self) -> ProviderRequest {
-        let ask = only_request(self.wait(90));
-        assert_eq!(ask.verb, Verb::Add);
-        self.answer(&ask, accepted());
+        let request = only_request(self.wait(90));
+        assert_eq!(request.verb, Verb::Add);
+        self.answer(&request, accepted());
         assert_eq!(self.stage(), Some(FleetStage::Join));
-        ask
+        request
     }
 
     /// A third host, added by the provider, runs some replicas of `web`, which is then scaled down to this number.
     fn grow_then_scale(replicas: u32) -> Self {
         let mut field = Self::with(2, large_replicas(5));
-        let ask = field.provision();
-        field.join(ask.machine.unwrap(), |_| {});
+        let request = field.provision();
+        field.join(request.machine.unwrap(), |_| {});
         field.wait(5);
         field.cluster.settle();
         field.wait(90);
@@ -168,17 +169,17 @@ fn refused(reason: &str) -> Reply {
 
 #[track_caller]
 fn requests(follow: Vec<FleetAction>) -> Vec<ProviderRequest> {
-    let asks = follow.into_iter().filter_map(|one| match one {
+    let requests = follow.into_iter().filter_map(|action| match action {
         FleetAction::Ask(ask) => Some(*ask),
         FleetAction::Want(..) | FleetAction::Remove(_) => None,
     });
-    asks.collect()
+    requests.collect()
 }
 
 #[track_caller]
 fn only_request(follow: Vec<FleetAction>) -> ProviderRequest {
-    let asks = requests(follow);
-    let [ask] = asks.as_slice() else { panic!("one question: {asks:?}") };
+    let request_rx = requests(follow);
+    let [ask] = request_rx.as_slice() else { panic!("one question: {request_rx:?}") };
     ask.clone()
 }
 
@@ -194,18 +195,19 @@ fn sustained_lack_of_capacity_requests_one_machine() {
     let mut field = Harness::with(2, large_replicas(5));
     assert_eq!(field.awaited(), ["shop/web/5"]);
     assert_eq!(requests(field.wait(60)), []);
-    let ask = only_request(field.wait(600));
-    assert_eq!((ask.verb, ask.machine), (Verb::Add, Some(1)));
-    let need = ask.need.clone().unwrap();
+    let request = only_request(field.wait(600));
+    assert_eq!((request.verb, request.machine), (Verb::Add, Some(1)));
+    let need = request.need.clone().unwrap();
     assert_eq!((need.replicas, need.largest.cpu_millis), (1, 2000));
     assert!(
-        ask.reason
+        request
+            .reason
             .starts_with("`shop/web/5` cannot be scheduled: no suitable host: not enough free CPU"),
         "{}",
-        ask.reason
+        request.reason
     );
     // The provider accepted the request, so nothing more is requested until the machine joins.
-    field.answer(&ask, accepted());
+    field.answer(&request, accepted());
     assert_eq!(requests(field.wait(500)), []);
     field.join(1, |_| {});
     field.tick();
@@ -218,13 +220,13 @@ fn sustained_lack_of_capacity_requests_one_machine() {
 #[test]
 fn no_machine_is_requested_if_it_would_not_help() {
     #[track_caller]
-    fn check(what: &str, change: impl FnOnce(&mut Deployment)) {
+    fn check(case: &str, change: impl FnOnce(&mut Deployment)) {
         let mut service = large_replicas(1);
         change(&mut service);
         let mut field = Harness::with(2, service);
-        assert!(!field.cluster.current().waiting.is_empty(), "{what}: nothing waits");
-        assert_eq!(field.awaited(), [""; 0], "{what}");
-        assert_eq!(requests(field.wait(3600)), [], "{what}");
+        assert!(!field.cluster.current().waiting.is_empty(), "{case}: nothing waits");
+        assert_eq!(field.awaited(), [""; 0], "{case}");
+        assert_eq!(requests(field.wait(3600)), [], "{case}");
         assert_eq!(field.problem(), "");
     }
     let demand = |attribute: &str, value: &str| Constraint {
@@ -232,23 +234,25 @@ fn no_machine_is_requested_if_it_would_not_help() {
         equal: true,
         value: value.to_owned(),
     };
-    check("no host has the label", |one| {
-        one.placement.constraints.push(demand("node.labels.disk", "ssd"));
+    check("no host has the label", |deployment| {
+        deployment.placement.constraints.push(demand("node.labels.disk", "ssd"));
     });
-    check("a host that there is not", |one| {
-        one.placement.constraints.push(demand("node.hostname", "elsewhere"));
+    check("a host that there is not", |deployment| {
+        deployment.placement.constraints.push(demand("node.hostname", "elsewhere"));
     });
-    check("another platform", |one| one.placement.platform = Some("linux/arm64".to_owned()));
-    check("a generic resource", |one| {
-        one.placement.resources.insert("zigbee".to_owned(), 1);
+    check("another platform", |deployment| {
+        deployment.placement.platform = Some("linux/arm64".to_owned())
     });
-    check("data on one host, which is full", |one| {
-        one.replicas = Replicas::Count(3);
-        one.container.mounts.push(volume("data"));
+    check("a generic resource", |deployment| {
+        deployment.placement.resources.insert("zigbee".to_owned(), 1);
     });
-    check("a file of one host, which is full", |one| {
-        one.replicas = Replicas::Count(3);
-        one.container.mounts.push(bind("/srv"));
+    check("data on one host, which is full", |deployment| {
+        deployment.replicas = Replicas::Count(3);
+        deployment.container.mounts.push(volume("data"));
+    });
+    check("a file of one host, which is full", |deployment| {
+        deployment.replicas = Replicas::Count(3);
+        deployment.container.mounts.push(bind("/srv"));
     });
 }
 
@@ -281,33 +285,33 @@ fn request_includes_required_labels() {
         });
     }
     field.up(1, service);
-    let ask = only_request(field.wait(90));
-    assert_eq!(ask.need.unwrap().labels["disk"], "ssd");
+    let request = only_request(field.wait(90));
+    assert_eq!(request.need.unwrap().labels["disk"], "ssd");
 }
 
 #[test]
 fn refusals_double_the_backoff_up_to_30_minutes() {
     let mut field = Harness::with(2, large_replicas(5));
-    let mut ask = only_request(field.wait(90));
+    let mut request = only_request(field.wait(90));
     let mut pauses = Vec::new();
     for _ in 0..9 {
-        let began = field.now;
-        field.answer(&ask, refused("no machines left"));
+        let start = field.now;
+        field.answer(&request, refused("no machines left"));
         assert_eq!(field.problem(), "the provider refused: no machines left");
-        ask = loop {
+        request = loop {
             let mut next = requests(field.wait(1));
             if let Some(next) = next.pop() {
                 break next;
             }
-            assert!(field.now.since(began) < Duration::from_secs(4000));
+            assert!(field.now.since(start) < Duration::from_secs(4000));
         };
-        pauses.push(field.now.since(began).as_secs());
-        assert_eq!(ask.machine, Some(1), "nothing was made under that number");
+        pauses.push(field.now.since(start).as_secs());
+        assert_eq!(request.machine, Some(1), "nothing was made under that number");
     }
     assert_eq!(pauses, [30, 60, 120, 240, 480, 960, 1800, 1800, 1800]);
     assert!(field.fleet().decisions.len() <= FLEET_DECISIONS);
     // After a change of the settings, it is tried immediately.
-    field.answer(&ask, refused("no machines left"));
+    field.answer(&request, refused("no machines left"));
     field.provider.number += 1;
     assert_eq!(only_request(field.wait(2)).verb, Verb::Add);
 }
@@ -315,9 +319,9 @@ fn refusals_double_the_backoff_up_to_30_minutes() {
 #[test]
 fn retry_after_is_capped_at_30_minutes() {
     let mut field = Harness::with(2, large_replicas(5));
-    let ask = only_request(field.wait(90));
+    let request = only_request(field.wait(90));
     let retry_after = Some(Duration::from_secs(u64::MAX / 2));
-    field.answer(&ask, Reply::Refused { reason: "later".to_owned(), retry_after });
+    field.answer(&request, Reply::Refused { reason: "later".to_owned(), retry_after });
     assert_eq!(requests(field.wait(1799)), []);
     assert_eq!(only_request(field.wait(2)).verb, Verb::Add);
 }
@@ -340,8 +344,8 @@ fn machine_that_never_joins_is_released_and_replaced() {
 #[test]
 fn ambiguous_reply_counts_as_a_machine_until_released() {
     let mut field = Harness::with(2, large_replicas(5));
-    let ask = only_request(field.wait(90));
-    field.answer(&ask, Reply::Unclear("no answer".to_owned()));
+    let request = only_request(field.wait(90));
+    field.answer(&request, Reply::Unclear("no answer".to_owned()));
     assert_eq!(field.fleet().open, BTreeSet::from([1]));
     let back = only_request(field.wait(31));
     assert_eq!((back.verb, back.machine), (Verb::Remove, Some(1)));
@@ -353,9 +357,9 @@ fn dead_host_blocks_releases_and_pending_machines_cap_at_three() {
     field.provider.hosts_max = 100;
     field.cluster.kill(4);
     for machine in 1..=3 {
-        let ask = only_request(field.wait(3600));
-        assert_eq!((ask.verb, ask.machine), (Verb::Add, Some(machine)));
-        field.answer(&ask, Reply::Unclear("no answer".to_owned()));
+        let request = only_request(field.wait(3600));
+        assert_eq!((request.verb, request.machine), (Verb::Add, Some(machine)));
+        field.answer(&request, Reply::Unclear("no answer".to_owned()));
     }
     assert_eq!(requests(field.wait(7200)), []);
     assert!(field.problem().contains("3 machines have not joined"), "{}", field.problem());
@@ -392,9 +396,9 @@ fn host_count_never_exceeds_the_maximum() {
 fn host_count_below_the_minimum_scales_up() {
     let mut field = Harness::new(2);
     field.provider.hosts_min = 3;
-    let ask = only_request(field.wait(90));
-    assert_eq!(ask.reason, "2 hosts are alive, but at least 3 are required");
-    field.answer(&ask, accepted());
+    let request = only_request(field.wait(90));
+    assert_eq!(request.reason, "2 hosts are alive, but at least 3 are required");
+    field.answer(&request, accepted());
     field.join(1, |_| {});
     field.tick();
     // It is empty but still needed.
@@ -416,12 +420,12 @@ fn undersized_machine_is_not_requested_twice() {
     field.cluster.settle();
     // It is useless and is removed.
     let follow = field.wait(900);
-    let ask = only_request(follow);
-    assert_eq!((ask.verb, ask.host.unwrap().0), (Verb::Remove, host(small)));
+    let request = only_request(follow);
+    assert_eq!((request.verb, request.host.unwrap().0), (Verb::Remove, host(small)));
     // Another revision is tried again.
     let mut larger = deployment("web", 1);
     larger.container.resources.cpu_reserved_millis = 6000;
-    field.answer(&field.keeper.asked.clone().unwrap(), accepted());
+    field.answer(&field.autoscaler.asked.clone().unwrap(), accepted());
     field.up(3, larger);
     assert_eq!(only_request(field.wait(200)).verb, Verb::Add);
 }
@@ -439,10 +443,10 @@ fn port_conflict_on_every_machine_does_not_loop() {
     field.join(1, taken);
     field.tick();
     field.cluster.settle();
-    let ask = only_request(field.wait(1200));
-    assert_eq!(ask.verb, Verb::Remove, "{:?}", field.fleet());
+    let request = only_request(field.wait(1200));
+    assert_eq!(request.verb, Verb::Remove, "{:?}", field.fleet());
     assert!(field.fleet().futile.contains_key("shop/web"));
-    field.answer(&ask, accepted());
+    field.answer(&request, accepted());
     assert_eq!(requests(field.wait(7200)), []);
 }
 
@@ -453,10 +457,10 @@ fn empty_host_is_drained_released_and_removed() {
     assert_eq!(follow, [], "it may be of use yet");
     let mut follow = field.wait(5);
     assert_eq!(follow.remove(0), FleetAction::Want(host(3), Availability::Drain));
-    let ask = only_request(follow);
-    assert_eq!((ask.verb, ask.machine), (Verb::Remove, Some(1)));
-    assert_eq!(ask.host, Some((host(3), "name3".to_owned())));
-    assert_eq!(field.answer(&ask, accepted()), [FleetAction::Remove(host(3))]);
+    let request = only_request(follow);
+    assert_eq!((request.verb, request.machine), (Verb::Remove, Some(1)));
+    assert_eq!(request.host, Some((host(3), "name3".to_owned())));
+    assert_eq!(field.answer(&request, accepted()), [FleetAction::Remove(host(3))]);
     assert_eq!(field.fleet().step, None);
     // Existing hosts do not belong to the provider.
     assert_eq!(field.wait(3600), []);
@@ -469,10 +473,10 @@ fn manually_added_hosts_are_removed_only_if_allowed() {
     assert_eq!(field.wait(3600), []);
     field.provider.any_host = true;
     let follow = field.wait(700);
-    let ask = only_request(follow);
-    let (gone, _) = ask.host.clone().unwrap();
+    let request = only_request(follow);
+    let (gone, _) = request.host.clone().unwrap();
     assert!(gone != used && gone != host(1), "not one that is in use, nor the one that decides");
-    assert_eq!(ask.machine, None);
+    assert_eq!(request.machine, None);
 }
 
 #[test]
@@ -509,16 +513,18 @@ fn manual_host_settings_take_precedence() {
 #[test]
 fn new_decider_retries_with_the_same_key() {
     let mut field = Harness::with(2, large_replicas(5));
-    let ask = only_request(field.wait(90));
+    let request = only_request(field.wait(90));
     // The other host made decisions before, and died after writing this.
     let fleet = Fleet { number: 40, by: Some(host(2)), ..field.fleet().clone() };
     field.fleet = Some(fleet);
     assert_eq!(field.wait(10), [], "it lives");
     field.cluster.change(2, |facts| facts.inventory.provider = None);
     let again = only_request(field.wait(120));
-    assert_eq!((again.verb, again.machine), (ask.verb, ask.machine));
+    assert_eq!((again.verb, again.machine), (request.verb, request.machine));
     // A response to an earlier request is ignored after another host takes over.
-    field.keeper.answered(&ProviderRequest { reason: "another".to_owned(), ..again }, accepted());
+    field
+        .autoscaler
+        .answered(&ProviderRequest { reason: "another".to_owned(), ..again }, accepted());
     field.tick();
     assert_eq!(field.stage(), Some(FleetStage::Add));
 }
@@ -539,14 +545,14 @@ fn joined_machine_is_not_requested_again() {
 fn host_without_the_provider_program_does_not_decide() {
     let mut field = Harness::with(2, large_replicas(5));
     field.cluster.change(1, |facts| facts.inventory.provider = None);
-    let who =
+    let chosen =
         field.cluster.look(|view| decider(view, &field.provider, field.fleet.as_ref()).cloned());
-    assert_eq!(who, Some(host(2)));
+    assert_eq!(chosen, Some(host(2)));
     assert_eq!(field.wait(600), []);
     field.cluster.change(2, |facts| facts.inventory.provider = Some("/bin/other".to_owned()));
-    let who =
+    let chosen =
         field.cluster.look(|view| decider(view, &field.provider, field.fleet.as_ref()).cloned());
-    assert_eq!(who, None);
+    assert_eq!(chosen, None);
 }
 
 #[test]
@@ -560,29 +566,29 @@ fn provisioned_decider_hands_over_to_a_permanent_host_when_idle() {
         reason: String::new(),
     };
     let mut fleet = Fleet { by: Some(host(3)), step: Some(step), ..field.fleet().clone() };
-    let who = |field: &Harness, fleet: &Fleet| {
+    let decider_of = |field: &Harness, fleet: &Fleet| {
         field.cluster.look(|view| decider(view, &field.provider, Some(fleet)).cloned())
     };
-    assert_eq!(who(&field, &fleet), Some(host(3)));
+    assert_eq!(decider_of(&field, &fleet), Some(host(3)));
     fleet.step = None;
-    let next = who(&field, &fleet);
+    let next = decider_of(&field, &fleet);
     assert!(next == Some(host(1)) || next == Some(host(2)), "{next:?}");
     fleet.by = Some(host(2));
-    assert_eq!(who(&field, &fleet), Some(host(2)));
+    assert_eq!(decider_of(&field, &fleet), Some(host(2)));
     field.cluster.change(1, |facts| facts.inventory.provider = None);
     field.cluster.kill(2);
-    assert_eq!(who(&field, &fleet), Some(host(3)), "there is no other");
+    assert_eq!(decider_of(&field, &fleet), Some(host(3)), "there is no other");
 }
 
 #[test]
 fn dead_host_unknown_to_the_provider_is_removed() {
     let mut field = Harness::grow_then_scale(2);
     field.cluster.kill(3);
-    let ask = only_request(field.wait(302));
-    assert_eq!(ask.verb, Verb::List);
-    assert_eq!(field.answer(&ask, Reply::Accepted(BTreeSet::from([1]))), [], "it still has it");
-    let ask = only_request(field.wait(601));
-    let follow = field.answer(&ask, accepted());
+    let request = only_request(field.wait(302));
+    assert_eq!(request.verb, Verb::List);
+    assert_eq!(field.answer(&request, Reply::Accepted(BTreeSet::from([1]))), [], "it still has it");
+    let request = only_request(field.wait(601));
+    let follow = field.answer(&request, accepted());
     assert_eq!(follow, [FleetAction::Remove(host(3))]);
 }
 
@@ -590,20 +596,20 @@ fn dead_host_unknown_to_the_provider_is_removed() {
 fn refused_removal_is_retried_and_the_host_stays_drained() {
     let mut field = Harness::grow_then_scale(2);
     field.cluster.report(|_| {});
-    let ask = only_request(field.wait(604));
-    assert_eq!(ask.verb, Verb::Remove);
-    field.answer(&ask, refused("busy"));
+    let request = only_request(field.wait(604));
+    assert_eq!(request.verb, Verb::Remove);
+    field.answer(&request, refused("busy"));
     assert_eq!(field.stage(), Some(FleetStage::Remove));
     assert_eq!(requests(field.wait(29)), []);
-    assert_eq!(only_request(field.wait(2)), ask);
+    assert_eq!(only_request(field.wait(2)), request);
 }
 
 #[test]
 fn unreleased_host_takes_unschedulable_replicas() {
     let mut field = Harness::grow_then_scale(2);
     field.cluster.report(|_| {});
-    let ask = only_request(field.wait(604));
-    field.answer(&ask, refused("busy"));
+    let request = only_request(field.wait(604));
+    field.answer(&request, refused("busy"));
     field.up(3, large_replicas(5));
     assert_eq!(field.wait(1), [FleetAction::Want(host(3), Availability::Active)]);
     assert_eq!(field.stage(), None);
@@ -613,11 +619,11 @@ fn unreleased_host_takes_unschedulable_replicas() {
 fn host_stays_drained_during_removal() {
     let mut field = Harness::grow_then_scale(2);
     field.cluster.report(|_| {});
-    let ask = only_request(field.wait(604));
+    let request = only_request(field.wait(604));
     field.up(3, large_replicas(5));
     assert_eq!(field.wait(20), []);
-    field.answer(&ask, Reply::Unclear("no answer".to_owned()));
-    assert_eq!(only_request(field.wait(40)), ask, "it may be half gone");
+    field.answer(&request, Reply::Unclear("no answer".to_owned()));
+    assert_eq!(only_request(field.wait(40)), request, "it may be half gone");
 }
 
 #[test]

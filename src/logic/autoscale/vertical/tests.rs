@@ -42,9 +42,9 @@ struct Harness {
 }
 
 impl Harness {
-    fn new(began: Size) -> Self {
+    fn new(start: Size) -> Self {
         let now = Moment(1_000_000);
-        Self { vertical: rules(), sizer: Sizer::new(began, now), now }
+        Self { vertical: rules(), sizer: Sizer::new(start, now), now }
     }
 
     /// Makes repeated decisions for this duration with the same measurements.
@@ -71,11 +71,11 @@ fn limit_shrinks_after_a_window_of_low_usage() {
     assert_eq!(run.run_for(20 * WINDOW, idle), size(200, 100));
     assert_eq!(run.decisions(), 1);
     let sizing = run.sizer.sizing(run.now);
-    let made = &sizing.decisions[0];
-    assert_eq!((made.from, made.to), (size(1_000, 512), size(200, 100)));
+    let decision = &sizing.decisions[0];
+    assert_eq!((decision.from, decision.to), (size(1_000, 512), size(200, 100)));
     let message = "the busiest replica uses 0.1 CPUs; recommended: 0.2 CPUs; the busiest replica \
                  uses 80 MiB; recommended: 100 MiB";
-    assert_eq!(made.reason, message);
+    assert_eq!(decision.reason, message);
 }
 
 #[test]
@@ -149,8 +149,8 @@ fn only_configured_resources_change_and_bounds_apply_immediately() {
     let mut run = Harness::new(size(1_000, 512));
     run.vertical.memory = None;
     let idle = needs((200.0, 100.0), (100.0, 80.0));
-    let given = run.run_for(3 * WINDOW, idle);
-    assert_eq!(given, Size { cpu_millis: Some(200), memory: None });
+    let granted = run.run_for(3 * WINDOW, idle);
+    assert_eq!(granted, Size { cpu_millis: Some(200), memory: None });
     run.vertical.cpu_millis = Some(Bounds { min: 400, max: 500 });
     run.sizer.heed(&run.vertical, (run.now, WallSeconds(0)));
     assert_eq!(run.sizer.sizing(run.now).size.cpu_millis, Some(400));
@@ -182,8 +182,8 @@ proptest! {
         told in prop::collection::vec((any::<f64>(), any::<f64>(), any::<f64>(), any::<f64>()), 1..80),
         (cpu, mib) in (prop::option::of(10..9_000_u64), prop::option::of(6..9_000_u64)),
     ) {
-        let began = Size { cpu_millis: cpu, memory: mib.map(|mib| mib * MIB) };
-        let mut run = Harness::new(began);
+        let start = Size { cpu_millis: cpu, memory: mib.map(|mib| mib * MIB) };
+        let mut run = Harness::new(start);
         let mut changed: Option<Moment> = None;
         for (a, b, c, d) in told {
             let before = run.sizer.sizing(run.now).size;
@@ -191,14 +191,14 @@ proptest! {
                 cpu_millis: Need { recommended: a, now: b },
                 memory: Need { recommended: c, now: d },
             };
-            let given = run.run_for(Duration::from_millis(1), needs);
-            if given != before {
+            let size = run.run_for(Duration::from_millis(1), needs);
+            if size != before {
                 prop_assert!(changed.is_none_or(|at| run.now.since(at) >= WINDOW));
                 changed = Some(run.now);
             }
-            let cpu = given.cpu_millis.is_none_or(|millis| (50..=2_000).contains(&millis));
-            let memory = given.memory.is_none_or(|m| (32 * MIB..=1024 * MIB).contains(&m));
-            prop_assert!(cpu && memory, "{}", given);
+            let cpu = size.cpu_millis.is_none_or(|millis| (50..=2_000).contains(&millis));
+            let memory = size.memory.is_none_or(|m| (32 * MIB..=1024 * MIB).contains(&m));
+            prop_assert!(cpu && memory, "{}", size);
         }
     }
 }
@@ -220,14 +220,14 @@ mod of_a_cluster {
         let plan = cluster.settle();
         for assignment in plan.assignments {
             let index = (1..=3).find(|n| host(*n) == assignment.host).expect("one of three");
-            let one = MeasuredReplica {
+            let replica = MeasuredReplica {
                 replica: assignment.replica,
                 generation: assignment.generation,
                 cpus: Some(cpus),
                 memory,
             };
             let peaks = [("web".into(), Peak { cpus: 0.5, memory: 100e6 })].into();
-            let all = Measured { replicas: vec![one], peaks, ..Measured::default() };
+            let all = Measured { replicas: vec![replica], peaks, ..Measured::default() };
             cluster.measured(index, &all);
         }
     }
@@ -265,8 +265,8 @@ mod of_a_cluster {
         assert_eq!(plan.assignments, before.assignments, "nothing moves and nothing is replaced");
         let load = cluster.look(|view| crate::plan::load_of_others(view, None));
         let reserved: Vec<Capacity> = (1..=3).map(|n| load.reserved(&host(n))).collect();
-        let one = Capacity { cpu_millis: 700, memory: 256 * MIB };
-        assert_eq!(reserved.iter().filter(|on| **on == one).count(), 2, "{reserved:?}");
+        let capacity = Capacity { cpu_millis: 700, memory: 256 * MIB };
+        assert_eq!(reserved.iter().filter(|on| **on == capacity).count(), 2, "{reserved:?}");
         // Without the option, the limits in the file apply again.
         let web = deployment("web", 2);
         cluster.submit(revision(2, &[("web", web)]));
@@ -307,7 +307,7 @@ fn container_limits_come_from_the_size_or_the_spec() {
     let none = Size::default();
     let check = |spec: &ContainerSpec, size: Size, seen: Limits, cpu, memory| {
         let expected = Some(Resize { cpu_millis: cpu, memory });
-        let expected = expected.filter(|one| *one != Resize::default());
+        let expected = expected.filter(|resize| *resize != Resize::default());
         assert_eq!(resize(spec, size, HOST, seen), expected);
     };
     check(&file, none, limits(Some(500), Some(100)), None, None);
@@ -331,11 +331,11 @@ fn swap_limit_follows_memory_limit() {
     let check = |spec: &ContainerSpec, expected| {
         let found = resize(spec, size(500, 300), HOST, limits(Some(500), Some(100)));
         assert_eq!(found, Some(Resize { cpu_millis: None, memory: expected }));
-        let mut made = spec.clone();
-        size_spec(&mut made, size(500, 300), HOST);
-        assert_eq!(made.resources.memory_limit, Some(300 * MIB));
+        let mut resized = spec.clone();
+        size_spec(&mut resized, size(500, 300), HOST);
+        assert_eq!(resized.resources.memory_limit, Some(300 * MIB));
         let kept = spec.tuning.memory_swap.and(expected.map(|memory| memory.with_swap));
-        assert_eq!(made.tuning.memory_swap, kept);
+        assert_eq!(resized.tuning.memory_swap, kept);
     };
     check(&spec(None, Some(100), None), memory(300, 600));
     check(&spec(None, Some(100), Some(100)), memory(300, 300));

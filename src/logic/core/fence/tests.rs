@@ -11,7 +11,7 @@ struct Harness {
     cluster: Cluster,
     membership: Membership,
     fence: Fence,
-    runs: bool,
+    is_running: bool,
 }
 
 impl Harness {
@@ -31,7 +31,7 @@ impl Harness {
         for n in 2..=hosts {
             membership.introduce(Moment(0), host(n), facts(n).address);
         }
-        Self { cluster, membership, fence: Fence::new(Moment(0)), runs: false }
+        Self { cluster, membership, fence: Fence::new(Moment(0)), is_running: false }
     }
 
     fn answer(&mut self, at: u64, n: usize) {
@@ -47,10 +47,10 @@ impl Harness {
 
     /// Returns what happens to the service at this time, if it may not run.
     fn hold(&mut self, at: u64) -> Option<Held> {
-        let Self { cluster, membership, fence, runs } = self;
+        let Self { cluster, membership, fence, is_running } = self;
         let mut seen = Observation::default();
         let plan = cluster.current();
-        if *runs {
+        if *is_running {
             seen.set_containers(plan.assignments.iter().map(running).collect());
         }
         let (held, voters) = cluster.look(|view| {
@@ -59,7 +59,7 @@ impl Harness {
             (all[0].hold.map(|hold| hold.state), voters)
         });
         assert!(voters.is_empty() || voters.len() == membership.members().len() + 1);
-        *runs = held.is_none();
+        *is_running = held.is_none();
         held
     }
 }
@@ -97,11 +97,11 @@ fn isolated_services_stop_before_takeover() {
 #[test]
 fn service_is_killed_after_the_stop_timeout() {
     let mut bench = Harness::new(3, true);
-    bench.runs = true;
+    bench.is_running = true;
     bench.answer(10_000, 2);
     assert!(bench.may_run(10_000));
     for (at, held) in [(40_000, Held::Stopped), (55_000, Held::Killed)] {
-        bench.runs = true;
+        bench.is_running = true;
         assert_eq!(bench.hold(at), Some(held));
     }
     assert!(ISOLATION_TIMEOUT + KILL_TIMEOUT < crate::volumes::standby::TAKEOVER_DELAY);
@@ -112,12 +112,12 @@ fn services_keep_running_if_no_majority_can_take_over() {
     for (hosts, auto) in [(2, true), (3, false)] {
         let mut bench = Harness::new(hosts, auto);
         // They survived a restart of the agent.
-        bench.runs = true;
+        bench.is_running = true;
         assert!(bench.may_run(1));
         assert!(bench.may_run(1_000_000), "{hosts} hosts");
     }
     let mut cut_off = Harness::new(3, true);
-    cut_off.runs = true;
+    cut_off.is_running = true;
     assert!(cut_off.may_run(9_999));
     assert!(!cut_off.may_run(10_000), "the agent may have been off for a while");
 }

@@ -29,21 +29,21 @@ fn dump_state(core: &Core) -> String {
 
 /// Captures the messages about host 2 as it joins, runs a replica, is declared dead, and refutes that.
 fn capture(core: &Core) -> Vec<Message> {
-    let news = |n: usize, incarnation, liveness| MemberUpdate {
+    let update = |n: usize, incarnation, liveness| MemberUpdate {
         host: host(n),
         address: facts(n).address,
         incarnation,
         liveness,
     };
     let mut messages = vec![
-        ping(vec![news(2, 1, Liveness::Alive)]),
+        ping(vec![update(2, 1, Liveness::Alive)]),
         delta(vec![facts_record(2, 2), facts_record(3, 1)]),
-        ping(vec![news(3, 1, Liveness::Alive), news(3, 1, Liveness::Suspect)]),
-        ping(vec![news(3, 1, Liveness::Dead)]),
-        ping(vec![news(3, 2, Liveness::Alive)]),
+        ping(vec![update(3, 1, Liveness::Alive), update(3, 1, Liveness::Suspect)]),
+        ping(vec![update(3, 1, Liveness::Dead)]),
+        ping(vec![update(3, 2, Liveness::Alive)]),
         delta(vec![facts_record(3, 2)]),
     ];
-    let digest = core.state().digest(7, vec![news(3, 1, Liveness::Dead)], false);
+    let digest = core.state().digest(7, vec![update(3, 1, Liveness::Dead)], false);
     messages.push(Message::Digest(digest));
     messages
 }
@@ -88,24 +88,24 @@ fn row_36_peers_cannot_forge_the_receivers_records() {
         ];
         handle(&mut core, 10, from(2, delta(records)));
         assert_eq!(core.view().host_name(&host(1)), "name1", "{epoch}.{counter}");
-        let mine = core.state().records().filter(|record| record.owner == host(1));
-        let of_shop = mine.filter(|record| record.key == RecordKey::Replicas("shop".into()));
+        let own = core.state().records().filter(|record| record.owner == host(1));
+        let of_shop = own.filter(|record| record.key == RecordKey::Replicas("shop".into()));
         // It withdraws records with a higher version than others have.
-        let said: Vec<_> = of_shop.filter(|record| !record.body.is_null()).collect();
-        assert!(said.is_empty(), "{epoch}.{counter}: {said:?}");
+        let reported: Vec<_> = of_shop.filter(|record| !record.body.is_null()).collect();
+        assert!(reported.is_empty(), "{epoch}.{counter}: {reported:?}");
     }
 }
 
 #[test]
 fn row_36_peers_cannot_declare_the_receiver_dead() {
     let mut core = synced_core();
-    let news = MemberUpdate {
+    let update = MemberUpdate {
         host: host(1),
         address: facts(1).address,
         incarnation: 5,
         liveness: Liveness::Dead,
     };
-    let out = handle(&mut core, 10, from(2, ping(vec![news])));
+    let out = handle(&mut core, 10, from(2, ping(vec![update])));
     let contradicted = out.iter().any(|effect| {
         let Effect::Send { message: Message::Probe(probe), .. } = effect else { return false };
         probe
@@ -127,8 +127,8 @@ fn poison(value: &mut Value, n: &mut usize, with: &Value) -> bool {
             *n -= 1;
             false
         }
-        Value::Array(all) => all.iter_mut().any(|one| poison(one, n, with)),
-        Value::Object(all) => all.values_mut().any(|one| poison(one, n, with)),
+        Value::Array(all) => all.iter_mut().any(|value| poison(value, n, with)),
+        Value::Object(all) => all.values_mut().any(|value| poison(value, n, with)),
     }
 }
 
@@ -164,7 +164,7 @@ fn row_37_corrupt_message_values_never_panic() {
         records: [(host(9), RecordKey::Host)].into(),
         revisions: [(revision.app.clone(), revision.id().clone())].into(),
     }));
-    let ends = [
+    let extremes = [
         Value::from(u64::MAX),
         Value::from(0),
         Value::from(i64::MIN),
@@ -177,7 +177,7 @@ fn row_37_corrupt_message_values_never_panic() {
     let (mut read, mut tried) = (0, 0);
     for message in &messages {
         let plain = serde_json::to_value(message).unwrap();
-        for end in &ends {
+        for end in &extremes {
             for position in 0.. {
                 let mut value = plain.clone();
                 if !poison(&mut value, &mut { position }, end) {

@@ -62,13 +62,13 @@ fn new_host_fetches_each_record_once_without_gossiping() {
     let answer = sent(handle(&mut old, 1001, from(2, Message::Fetch(fetch.clone()))));
     let is_page = |message: &Message| matches!(message, Message::Page(_));
     let (_, page) = answer.into_iter().find(|(_, message)| is_page(message)).expect("an answer");
-    let told = sent(handle(&mut new, 2000, from(2, page)));
+    let outgoing = sent(handle(&mut new, 2000, from(2, page)));
     assert_eq!(new.state.records().filter(|record| record.owner != host(1)).count(), HOSTS - 1);
     let passes_on = |(_, message): &(HostId, Message)| match message {
         Message::Delta(delta) => delta.records.iter().any(|record| record.owner != host(1)),
         message => is_page(message),
     };
-    assert!(!told.iter().any(passes_on), "{told:?}");
+    assert!(!outgoing.iter().any(passes_on), "{outgoing:?}");
 }
 
 #[test]

@@ -88,7 +88,7 @@ pub fn steps(
 ) -> Vec<Step> {
     let public = needed.iter().filter(|(_, visibility)| **visibility == Visibility::Public);
     let names = public.map(|(host, _)| host).filter(|host| {
-        let is_own = |one: &Certificate| one.ordered.is_none();
+        let is_own = |cert: &Certificate| cert.ordered.is_none();
         certificate_name(account, needed, host) == *host
             && !needs_dns_hook(account, host)
             && !chosen(entries, host, Visibility::Public, now).is_some_and(is_own)
@@ -113,9 +113,9 @@ fn step(
     window: Option<&Window>,
     now: WallSeconds,
 ) -> Option<Step> {
-    let is_same = |of: &Ordered| of.directory == account.directory;
+    let is_same = |ordered: &Ordered| ordered.directory == account.directory;
     let known = entry.certificate.as_ref();
-    let known = known.filter(|one| one.ends > now && one.ordered.as_ref().is_some_and(is_same));
+    let known = known.filter(|cert| cert.ends > now && cert.ordered.as_ref().is_some_and(is_same));
     let window = window.filter(|window| known.is_some_and(|known| known.ends == window.of));
     if known.is_some_and(|known| now < renewal_time(known, window)) {
         let is_outdated = window.is_none_or(|window| window.until <= now);
@@ -142,7 +142,7 @@ fn next_challenge(account: &AcmeAccount, entry: &CertificateEntry) -> Proof {
     if account.dns_command.is_some() {
         return Proof::Dns;
     }
-    let ordered = entry.certificate.as_ref().and_then(|one| one.ordered.as_ref());
+    let ordered = entry.certificate.as_ref().and_then(|cert| cert.ordered.as_ref());
     let (usual, other) = match ordered.map(|ordered| ordered.proof) {
         Some(Proof::Tls) => (Proof::Tls, Proof::Http),
         Some(Proof::Http | Proof::Dns) | None => (Proof::Http, Proof::Tls),
@@ -155,15 +155,15 @@ fn next_challenge(account: &AcmeAccount, entry: &CertificateEntry) -> Proof {
 /// time.
 fn renewal_time(certificate: &Certificate, window: Option<&Window>) -> WallSeconds {
     let Certificate { names, begins, ends, .. } = certificate;
-    let life = ends.0.saturating_sub(begins.0);
+    let lifetime = ends.0.saturating_sub(begins.0);
     let within = |(start, end): (WallSeconds, WallSeconds)| {
         let names: Vec<&String> = names.iter().collect();
         // A different time for each certificate, as the CA asks for.
         start.0 + stable_hash(&names) % (end.0.saturating_sub(start.0) + 1)
     };
     let suggested = window.and_then(|window| window.suggested).map(within);
-    let latest = ends.0 - life / 10;
-    WallSeconds(suggested.unwrap_or(ends.0 - life / 3).min(latest))
+    let latest = ends.0 - lifetime / 10;
+    WallSeconds(suggested.unwrap_or(ends.0 - lifetime / 3).min(latest))
 }
 
 /// Returns the failure of an order, with the time of the next attempt.

@@ -53,9 +53,9 @@ fn certificate(names: &[&str], used: u64, directory: Option<&str>) -> Certificat
 }
 
 fn entries(all: &[Certificate]) -> Entries {
-    let entry = |one: &Certificate| {
-        let entry = CertificateEntry { certificate: Some(one.clone()), failure: None };
-        (one.names.first().unwrap().clone(), entry)
+    let entry = |cert: &Certificate| {
+        let entry = CertificateEntry { certificate: Some(cert.clone()), failure: None };
+        (cert.names.first().unwrap().clone(), entry)
     };
     all.iter().map(entry).collect()
 }
@@ -151,7 +151,7 @@ fn custom_certificates_win_and_expired_ones_are_ignored() {
         certificate(&["old.example.net"], 90, None),
     ]);
     let used = |host, visibility| {
-        chosen(&known, host, visibility, NOW).map(|one| one.names.first().unwrap().as_str())
+        chosen(&known, host, visibility, NOW).map(|cert| cert.names.first().unwrap().as_str())
     };
     assert_eq!(used("a.example.org", Visibility::Public), Some("*.example.org"));
     assert_eq!(used("a.example.org", Visibility::Local), Some("*.example.org"));
@@ -232,26 +232,26 @@ fn backoff_grows_and_honors_retry_after() {
         last = Some(next);
     }
     assert_eq!(pauses, [60, 600, 3600, 6 * 3600, DAY, DAY, DAY]);
-    let asked = |days| {
+    let backoff_days = |days| {
         let pause = Some(Duration::from_secs(days * DAY));
         (failed(None, NOW, String::new(), pause).retry.0 - NOW.0) / DAY
     };
-    assert_eq!((asked(2), asked(4000)), (2, 7));
+    assert_eq!((backoff_days(2), backoff_days(4000)), (2, 7));
 }
 
 #[test]
 fn renewal_follows_the_ca_window() {
-    let one = certificate(&["a.example.org"], 10, Some(DIRECTORY));
-    let (known, hosts) = (entries(std::slice::from_ref(&one)), public(&["a.example.org"]));
+    let cert = certificate(&["a.example.org"], 10, Some(DIRECTORY));
+    let (known, hosts) = (entries(std::slice::from_ref(&cert)), public(&["a.example.org"]));
     let with = |start: u64, end: u64, until: u64| {
         let suggested = Some((WallSeconds(start), WallSeconds(end)));
-        let window = Window { of: one.ends, suggested, until: WallSeconds(until) };
+        let window = Window { of: cert.ends, suggested, until: WallSeconds(until) };
         let windows = BTreeMap::from([("a.example.org".to_owned(), window)]);
         steps(&account(), &hosts, &known, &windows, NOW)
     };
     assert_eq!(with(NOW.0 + DAY, NOW.0 + 2 * DAY, NOW.0 + 1), []);
-    let ask = Step::AskWindow("a.example.org".to_owned());
-    assert_eq!(with(NOW.0 + DAY, NOW.0 + 2 * DAY, NOW.0), [ask]);
+    let step = Step::AskWindow("a.example.org".to_owned());
+    assert_eq!(with(NOW.0 + DAY, NOW.0 + 2 * DAY, NOW.0), [step]);
     let order = Order { host: "a.example.org".to_owned(), proof: Proof::Http, renews: true };
     assert_eq!(with(NOW.0 - 2 * DAY, NOW.0 - DAY, NOW.0 + 1), [Step::Order(order)]);
 }

@@ -74,9 +74,9 @@ fn multi_homed_container_sees_static_addresses_of_both_networks() {
     assert_eq!(known[&block], known[&Ipv4Net::from(*first)], "it is the same service");
 }
 
-/// Starts to update a single-replica service and returns the generations that receive traffic. `say` modifies the new
+/// Starts to update a single-replica service and returns the generations that receive traffic. `update` modifies the new
 /// replica's status.
-fn serving(expose: &[&str], say: fn(&mut ReplicaStatus)) -> Vec<u64> {
+fn serving(expose: &[&str], update: fn(&mut ReplicaStatus)) -> Vec<u64> {
     let web = |image| {
         let mut web = deployment(image, 1);
         web.container.expose = expose.iter().map(ToString::to_string).collect();
@@ -89,7 +89,7 @@ fn serving(expose: &[&str], say: fn(&mut ReplicaStatus)) -> Vec<u64> {
     cluster.plan();
     cluster.report(|status| {
         if status.generation.0 == 2 {
-            say(status);
+            update(status);
         }
     });
     let (app, service, network) = ("shop".into(), "web".into(), "default".into());

@@ -87,15 +87,15 @@ fn srv_records_list_every_ready_replica() {
 fn every_form_of_a_name_resolves() {
     let cluster = cluster();
     let stable = cluster.current().addresses[0].address;
-    let (one, two) = (address(&cluster, 1), address(&cluster, 2));
+    let (addr, two) = (address(&cluster, 1), address(&cluster, 2));
     let table = names(&cluster);
     let view = &table.views[&default_scope()];
     let cases = [
         ("web", BTreeSet::from([stable])),
         ("www", BTreeSet::from([stable])),
         ("shopfront", BTreeSet::from([stable])),
-        ("tasks.web", BTreeSet::from([one, two])),
-        ("1.web", BTreeSet::from([one])),
+        ("tasks.web", BTreeSet::from([addr, two])),
+        ("1.web", BTreeSet::from([addr])),
         ("2.web", BTreeSet::from([two])),
     ];
     for (name, expected) in cases {
@@ -103,7 +103,7 @@ fn every_form_of_a_name_resolves() {
             assert_eq!(view.get(&full), Some(&expected), "{full}");
         }
     }
-    assert_eq!(table.reverse[&one], "1.web.shop.internal");
+    assert_eq!(table.reverse[&addr], "1.web.shop.internal");
     let ours = ["muster.internal", "shop.internal", "shopfront.shop", "web.shop", "www.shop"];
     assert_eq!(table.suffixes, BTreeSet::from(ours.map(str::to_owned)));
 }
@@ -111,10 +111,10 @@ fn every_form_of_a_name_resolves() {
 #[test]
 fn only_local_containers_are_clients() {
     let cluster = cluster();
-    let here = cluster.current().assignments.iter().find(|a| a.host == host(1)).cloned().unwrap();
+    let local = cluster.current().assignments.iter().find(|a| a.host == host(1)).cloned().unwrap();
     let table = names(&cluster);
     let askers: Vec<_> = table.askers.into_iter().collect();
-    assert_eq!(askers, [(address(&cluster, here.replica.index), default_scope())]);
+    assert_eq!(askers, [(address(&cluster, local.replica.index), default_scope())]);
 }
 
 fn on(networks: &[&str]) -> muster_model::Deployment {
@@ -257,7 +257,7 @@ fn alias_resolves_only_on_its_network() {
     cluster.submit(revision(1, &[("app", on([&[], &[]])), ("db", db)]));
     cluster.settle();
     let addresses = cluster.current().addresses;
-    let of = |network: &str| {
+    let addresses_in = |network: &str| {
         let found = addresses
             .iter()
             .find(|item| item.service.as_str() == "db" && item.network.as_str() == network);
@@ -266,7 +266,7 @@ fn alias_resolves_only_on_its_network() {
     let networks = BTreeSet::from(["back".into(), "front".into()]);
     let view = &names(&cluster).views[&Scope { app: app(), networks }];
     for (name, network) in [("db", "back"), ("both", "back"), ("database", "front")] {
-        assert_eq!(view[name], of(network), "{name}");
+        assert_eq!(view[name], addresses_in(network), "{name}");
     }
 }
 
@@ -278,8 +278,9 @@ fn published_port_targets_all_or_only_local_replicas() {
         let mut published = intent.published.iter();
         published.find(|published| published.port == port).map(|found| found.endpoints.clone())
     };
-    let here = cluster.current().assignments.iter().find(|a| a.host == host(1)).cloned().unwrap();
-    let local = address(&cluster, here.replica.index);
+    let local_result =
+        cluster.current().assignments.iter().find(|a| a.host == host(1)).cloned().unwrap();
+    let local = address(&cluster, local_result.replica.index);
     let all = BTreeSet::from([(address(&cluster, 1), 8080), (address(&cluster, 2), 8080)]);
     assert_eq!(endpoints(80), Some(all));
     assert_eq!(endpoints(81), Some(BTreeSet::from([(local, 8080)])));
@@ -309,8 +310,8 @@ fn neighbours() -> Cluster {
     });
     let blocks = ["shop default", "shop front", "other default", "other front"];
     cluster.change(1, |facts| {
-        for (n, place) in blocks.into_iter().enumerate() {
-            let (app, network) = place.split_once(' ').unwrap();
+        for (n, block) in blocks.into_iter().enumerate() {
+            let (app, network) = block.split_once(' ').unwrap();
             let subnet = format!("10.208.16.{}/26", n * 64).parse().unwrap();
             facts.blocks.push(NetworkBlock { app: app.into(), network: network.into(), subnet });
         }
@@ -413,8 +414,8 @@ fn static_address_routes_like_the_service_address() {
     let cluster = with_static_address();
     let stable = cluster.current().addresses;
     let web = stable.iter().find(|item| item.service.as_str() == "web").unwrap();
-    let here: Ipv4Net = "10.208.16.64/26".parse().unwrap();
-    let expected = BTreeMap::from([((here, "172.28.5.5".parse().unwrap()), web.address)]);
+    let local: Ipv4Net = "10.208.16.64/26".parse().unwrap();
+    let expected = BTreeMap::from([((local, "172.28.5.5".parse().unwrap()), web.address)]);
     assert_eq!(network(&cluster).fixed, expected, "for this host's containers on the network");
 }
 

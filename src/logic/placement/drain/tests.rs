@@ -45,12 +45,16 @@ fn drain_reports_an_outcome_per_replica() {
     cluster.settle();
     assert_eq!(describe_drain(&cluster), [""; 0], "nothing leaves an active host");
     cluster.want(2, 1, drained(1));
-    let said = describe_drain(&cluster);
-    let begin = |message: &str| said.iter().filter(|line| line.contains(message)).count();
-    assert_eq!(begin("db/1: has shop_data, fits on h2"), 1, "{said:?}");
-    assert_eq!(begin("every/1: ends"), 1, "{said:?}");
-    assert_eq!(begin("drained (`name1`), not enough free CPU or memory (`name2`)"), 1, "{said:?}");
-    assert!(begin("moves to h2") >= 1, "{said:?}");
+    let description = describe_drain(&cluster);
+    let begin = |message: &str| description.iter().filter(|line| line.contains(message)).count();
+    assert_eq!(begin("db/1: has shop_data, fits on h2"), 1, "{description:?}");
+    assert_eq!(begin("every/1: ends"), 1, "{description:?}");
+    assert_eq!(
+        begin("drained (`name1`), not enough free CPU or memory (`name2`)"),
+        1,
+        "{description:?}"
+    );
+    assert!(begin("moves to h2") >= 1, "{description:?}");
 }
 
 #[test]

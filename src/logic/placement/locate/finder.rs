@@ -14,12 +14,12 @@ pub(super) type Hosts = BTreeSet<HostId>;
 
 /// The input for the rules.
 pub(super) struct Finder<'a> {
-    pub(super) question: LocateInput<'a>,
+    pub(super) input: LocateInput<'a>,
     pub(super) units: Vec<PlacementUnit<'a>>,
     /// The new hosts of services whose volumes are being moved.
     pub(super) arriving: BTreeMap<ServiceName, HostId>,
     /// Where each volume and path was last used.
-    pub(super) last: BTreeMap<String, HostId>,
+    pub(super) last_used: BTreeMap<String, HostId>,
 }
 
 impl<'a> Finder<'a> {
@@ -57,11 +57,11 @@ impl<'a> Finder<'a> {
             return Ok(None);
         };
         // No host has the data: create it where it was before, or where `up` is run.
-        let origin = &self.question.revision.origin.host;
+        let origin = &self.input.revision.origin.host;
         let origin = Some(origin).filter(|host| !host.as_str().is_empty());
-        let last = data.iter().find_map(|data| self.last.get(&data.name));
-        let Some(host) = last.or(self.question.here).or(origin) else {
-            if self.question.found.is_empty() {
+        let last = data.iter().find_map(|data| self.last_used.get(&data.name));
+        let Some(host) = last.or(self.input.here).or(origin) else {
+            if self.input.found.is_empty() {
                 return Ok(None);
             }
             // The user has created it there, and it is still empty.
@@ -78,7 +78,7 @@ impl<'a> Finder<'a> {
 
     /// Returns the hosts that mounted a path from a file server when the app was last changed.
     fn shared_before(&self, path: &str) -> Option<&'a Hosts> {
-        let winner = self.question.view.state.winner(&self.question.revision.app)?;
+        let winner = self.input.view.state.winner(&self.input.revision.app)?;
         let mut all = winner.all_deployments();
         all.find_map(|(_, deployment)| deployment.placement.shared.get(path))
     }
@@ -100,11 +100,11 @@ impl<'a> Finder<'a> {
         let is_path = data.path.is_some();
         // The user specified unreachable hosts, so assume that the data is there.
         let is_vouched_for = data.begins == DataOrigin::Before
-            && !allowed.iter().any(|host| self.question.found.contains_key(host));
+            && !allowed.iter().any(|host| self.input.found.contains_key(host));
         let (hosts, is_decided) = match self.current_copy(data, &copies) {
             CurrentCopy::Equal(hosts) => (hosts, true),
-            CurrentCopy::Open(hosts) => (hosts, false),
-            CurrentCopy::None if self.question.found.is_empty() => return Ok(None),
+            CurrentCopy::Diverged(hosts) => (hosts, false),
+            CurrentCopy::None if self.input.found.is_empty() => return Ok(None),
             CurrentCopy::None if data.begins == DataOrigin::Before && !is_path => {
                 if is_vouched_for {
                     return Ok(Some(allowed.clone()));
@@ -133,7 +133,7 @@ impl<'a> Finder<'a> {
             return Ok(Some(fit));
         }
         let changed = |host: &HostId| copies.get(host).and_then(|copy| copy.changed);
-        let was_used = |host: &HostId| self.last.get(&data.name) == Some(host);
+        let was_used = |host: &HostId| self.last_used.get(&data.name) == Some(host);
         let copies = fit.iter().map(|host| (was_used(host), changed(host), self.name_of(host)));
         // The hint suggests the last one: the copy that was used, or else the newest.
         let copies: BTreeSet<_> = copies.collect();
@@ -143,12 +143,12 @@ impl<'a> Finder<'a> {
 
     /// Returns the copy to use, ignoring constraints.
     pub(super) fn current_copy(&self, data: &LocalData, copies: &Copies<'_>) -> CurrentCopy {
-        let LocateInput { view, here, found, .. } = self.question;
+        let LocateInput { view, here, found, .. } = self.input;
         let hosts = |hosts: &mut dyn Iterator<Item = &HostId>| hosts.cloned().collect::<Hosts>();
         // All hosts that mount the file server have the copy that was last used.
         let mut shared = self.shared_before(key(data)).into_iter().flatten();
         let last = shared.find(|host| copies.get(*host).is_some_and(|copy| copy.shared));
-        let last = last.or(self.last.get(&data.name));
+        let last = last.or(self.last_used.get(&data.name));
         if copies.values().any(|copy| copy.system) {
             // A host with an older version cannot report that it has the data.
             let known = last.into_iter().chain(here);
@@ -191,7 +191,7 @@ impl<'a> Finder<'a> {
         }
         match last.filter(|last| here.is_none_or(|here| same(here, last))) {
             Some(last) => CurrentCopy::Equal([last.clone()].into()),
-            None => CurrentCopy::Open(hosts(&mut filled.keys().copied())),
+            None => CurrentCopy::Diverged(hosts(&mut filled.keys().copied())),
         }
     }
 
@@ -204,27 +204,27 @@ impl<'a> Finder<'a> {
         hosts: Hosts,
     ) -> Option<HostId> {
         let last: BTreeSet<&HostId> =
-            data.iter().filter_map(|data| self.last.get(&data.name)).collect();
+            data.iter().filter_map(|data| self.last_used.get(&data.name)).collect();
         let rank = |host: &HostId| {
-            let view = self.question.view.hosts.get(host);
-            let takes = view.is_some_and(|view| {
+            let view = self.input.view.hosts.get(host);
+            let accepts = view.is_some_and(|view| {
                 view.liveness == Liveness::Alive
                     && view.availability() == Availability::Active
                     && self
                         .units_of(services)
-                        .all(|one| schedule::reject_static(&one.deployment, host, view).is_none())
+                        .all(|unit| schedule::reject_static(&unit.deployment, host, view).is_none())
             });
-            (!takes, !last.contains(host), self.question.here != Some(host))
+            (!accepts, !last.contains(host), self.input.here != Some(host))
         };
         hosts.into_iter().min_by_key(rank)
     }
 
     /// Returns the hosts that satisfy the constraints of all services, or every host if there is none.
     pub(super) fn allowed_hosts(&self, services: &[&ServiceName]) -> Hosts {
-        let hosts = &self.question.view.hosts;
+        let hosts = &self.input.view.hosts;
         let holds = |(host, view): &(&&HostId, &HostView<'_>)| {
             self.units_of(services)
-                .all(|one| schedule::meets_constraints(&one.deployment, host, view))
+                .all(|unit| schedule::meets_constraints(&unit.deployment, host, view))
         };
         let allowed: Hosts = hosts.iter().filter(holds).map(|(host, _)| (*host).clone()).collect();
         match allowed.is_empty() {
@@ -251,23 +251,23 @@ impl<'a> Finder<'a> {
 
     /// Returns true if it belongs to the project, so the copy where `up` is run is used.
     fn is_project_file(&self, data: &LocalData) -> bool {
-        let both = data.path.as_ref().zip(self.question.folder);
+        let both = data.path.as_ref().zip(self.input.folder);
         both.is_some_and(|(path, folder)| is_within(path, folder))
     }
 
     /// Returns true if a copy was modified since the last `up`, probably by the service.
     fn has_changed(&self, copy: &DataCopy) -> bool {
-        let winner = self.question.view.state.winner(&self.question.revision.app);
+        let winner = self.input.view.state.winner(&self.input.revision.app);
         winner.is_some_and(|winner| copy.changed > Some(winner.origin.at))
     }
 
     /// Returns a note if another copy was used before, which stays behind.
     pub(super) fn stale_copy_note(&self, data: &LocalData, host: &HostId) -> Option<Note> {
         let last =
-            self.last.get(&data.name).filter(|last| *last != host && self.is_written(data))?;
+            self.last_used.get(&data.name).filter(|last| *last != host && self.is_written(data))?;
         let copies = self.copies(data);
         let (now, before) = (copies.get(host), copies.get(last));
-        let is_known = self.question.found.contains_key(last);
+        let is_known = self.input.found.contains_key(last);
         let is_same = now.zip(before).is_some_and(|(now, before)| {
             now.system || now.fingerprint.is_some() && now.fingerprint == before.fingerprint
         });
@@ -279,25 +279,26 @@ impl<'a> Finder<'a> {
     }
 
     pub(super) fn copies(&self, data: &LocalData) -> Copies<'a> {
-        let found = self.question.found.iter();
+        let found = self.input.found.iter();
         found.filter_map(|(host, all)| Some((host, all.get(key(data))?))).collect()
     }
 
     /// Returns true if no host is known to have the data, now or before.
     pub(super) fn is_new(&self, data: &LocalData) -> bool {
-        self.copies(data).values().all(|copy| copy.empty) && !self.last.contains_key(&data.name)
+        self.copies(data).values().all(|copy| copy.empty)
+            && !self.last_used.contains_key(&data.name)
     }
 
     /// Returns true if a host is considered down.
     pub(super) fn is_down(&self, host: &HostId) -> bool {
-        let LocateInput { view, found, .. } = self.question;
+        let LocateInput { view, found, .. } = self.input;
         !found.is_empty() && !found.contains_key(host) && view.liveness(host) != Liveness::Alive
     }
 
     /// Returns the names of hosts that did not respond.
     pub(super) fn unreachable_hosts(&self) -> BTreeSet<String> {
-        let hosts = self.question.view.hosts.keys();
-        let silent = hosts.filter(|host| !self.question.found.contains_key(**host));
+        let hosts = self.input.view.hosts.keys();
+        let silent = hosts.filter(|host| !self.input.found.contains_key(**host));
         silent.map(|host| self.name_of(host)).collect()
     }
 
@@ -306,7 +307,7 @@ impl<'a> Finder<'a> {
     }
 
     pub(super) fn name_of(&self, host: &HostId) -> String {
-        self.question.view.host_name(host)
+        self.input.view.host_name(host)
     }
 }
 
@@ -320,5 +321,5 @@ pub(super) enum CurrentCopy {
     /// Any of these hosts, as their copies are equal.
     Equal(Hosts),
     /// One of these hosts, whose copies differ.
-    Open(Hosts),
+    Diverged(Hosts),
 }

@@ -19,17 +19,17 @@ pub(super) fn names(view: &ClusterView<'_>, revision: &SealedRevision) -> BTreeS
 }
 
 pub(super) fn notes(finder: &Finder<'_>) -> Vec<Note> {
-    let (view, revision) = (finder.question.view, finder.question.revision);
+    let (view, revision) = (finder.input.view, finder.input.revision);
     let Some(before) = last_run(view, &revision.app) else {
         return rename_note(finder).into_iter().collect();
     };
     let now = mounts(revision);
     let mut notes = Vec::new();
-    let mut told = BTreeSet::new();
+    let mut notified = BTreeSet::new();
     for old in mounts(before) {
         let is_used = now.iter().any(|mount| mount.data.name == old.data.name);
         let hosts = hosts(finder, &old.data);
-        if is_used || hosts.is_empty() || !told.insert(old.data.name.clone()) {
+        if is_used || hosts.is_empty() || !notified.insert(old.data.name.clone()) {
             continue;
         }
         let successor =
@@ -87,14 +87,14 @@ fn mounts(revision: &SealedRevision) -> Vec<MountedData<'_>> {
 fn hosts(finder: &Finder<'_>, data: &LocalData) -> BTreeSet<String> {
     let copies = finder.copies(data);
     let filled = copies.iter().filter(|(_, copy)| !copy.empty).map(|(host, _)| *host);
-    let is_silent = |host: &&HostId| !finder.question.found.contains_key(*host);
-    let last = finder.last.get(&data.name).filter(is_silent);
+    let is_silent = |host: &&HostId| !finder.input.found.contains_key(*host);
+    let last = finder.last_used.get(&data.name).filter(is_silent);
     filled.chain(last).map(|host| finder.name_of(host)).collect()
 }
 
 /// Returns a note for a new app if it is probably a renamed one with existing data.
 fn rename_note(finder: &Finder<'_>) -> Option<Note> {
-    let (from, volumes) = similar_app(finder.question.view, finder.question.revision)?;
+    let (from, volumes) = similar_app(finder.input.view, finder.input.revision)?;
     volumes.into_iter().find_map(|(theirs, ours)| {
         let local = |name| LocalData { name, path: None, begins: DataOrigin::Anywhere };
         let (theirs, ours) = (local(theirs), local(ours));

@@ -335,8 +335,8 @@ fn quoted(names: &BTreeSet<String>) -> String {
 }
 
 /// Formats `a`, `a and b`, or `a, b and c`.
-fn format_list(words: Vec<String>) -> String {
-    match words.as_slice() {
+fn format_list(items: Vec<String>) -> String {
+    match items.as_slice() {
         [] => String::new(),
         [one] => one.clone(),
         [all @ .., last] => format!("{} and {last}", all.join(", ")),

@@ -20,7 +20,7 @@ pub(super) fn units(revision: &SealedRevision) -> Vec<PlacementUnit<'_>> {
         for index in 1..=count {
             let mut data = revision.replica_data(&deployment, index);
             // The names of volumes that depend on the host are only known there.
-            data.retain(|one| one.begins != DataOrigin::InMemory && !is_of_any_host(&one.name));
+            data.retain(|data| data.begins != DataOrigin::InMemory && !is_of_any_host(&data.name));
             if !data.is_empty() {
                 let deployment = Cow::clone(&deployment);
                 units.push(PlacementUnit { name, deployment, index: Some(index), data });
@@ -71,7 +71,7 @@ pub(super) fn locate(
 ) -> BTreeSet<String> {
     let mut fresh = BTreeSet::new();
     for unit in replicas.iter().filter(|unit| !unit.data.is_empty()) {
-        let place = match moving(finder, unit) {
+        let location = match moving(finder, unit) {
             Some(place) => Some(place),
             None => match finder.place(&[unit.name], &unit.data) {
                 Ok(found) => found.map(|(host, reason)| {
@@ -89,13 +89,13 @@ pub(super) fn locate(
                 }
             },
         };
-        let is_silent = |place: &ReplicaData| !finder.question.found.contains_key(&place.host);
-        if !place.as_ref().is_some_and(is_silent) {
+        let is_silent = |location: &ReplicaData| !finder.input.found.contains_key(&location.host);
+        if !location.as_ref().is_some_and(is_silent) {
             let new = unit.data.iter().filter(|data| finder.is_new(data));
             fresh.extend(new.map(|data| key(data).to_owned()));
         }
-        if let Some(place) = place {
-            let data = unit.data.iter().map(|data| (data.name.clone(), place.clone()));
+        if let Some(location) = location {
+            let data = unit.data.iter().map(|data| (data.name.clone(), location.clone()));
             located.replica_data.extend(data);
         }
     }
@@ -104,41 +104,37 @@ pub(super) fn locate(
 
 /// Returns the name of a replica for users, such as `db-2`.
 fn hostname(finder: &Finder<'_>, unit: &PlacementUnit<'_>) -> String {
-    let app = finder.question.revision.app.clone();
+    let app = finder.input.revision.app.clone();
     ReplicaId { app, service: unit.name.clone(), index: unit.index.unwrap_or_default() }.hostname()
 }
 
 /// Returns the hosts between which the data of a replica moves: as requested by this revision, or by an earlier one
 /// whose move is not complete.
 fn moving(finder: &Finder<'_>, unit: &PlacementUnit<'_>) -> Option<ReplicaData> {
-    let LocateInput { view, revision, .. } = finder.question;
-    let place = |all: &BTreeMap<String, ReplicaData>| {
+    let LocateInput { view, revision, .. } = finder.input;
+    let find_moving = |all: &BTreeMap<String, ReplicaData>| {
         let mut places = unit.data.iter().filter_map(|data| all.get(&data.name).cloned());
-        places.find(|place| place.from.is_some())
+        places.find(|location| location.from.is_some())
     };
-    if let Some(place) = place(&unit.deployment.placement.replica_data) {
-        return Some(place);
+    if let Some(location) = find_moving(&unit.deployment.placement.replica_data) {
+        return Some(location);
     }
     let before = view.state.winner(&revision.app)?.deployment(unit.name)?;
-    let before = place(&before.placement.replica_data)?;
-    super::is_in_flight(&finder.question, &unit.data, &before.host).then_some(before)
+    let before = find_moving(&before.placement.replica_data)?;
+    super::is_in_flight(&finder.input, &unit.data, &before.host).then_some(before)
 }
 
 /// Adds the locations to a revision, and paths on file servers. Omits locations that follow from the plan.
-pub(super) fn apply_locations(
-    located: &Located,
-    question: LocateInput<'_>,
-    revision: &mut Revision,
-) {
-    let LocateInput { view, .. } = question;
+pub(super) fn apply_locations(located: &Located, input: LocateInput<'_>, revision: &mut Revision) {
+    let LocateInput { view, .. } = input;
     let winner = view.state.winner(&revision.app);
     let pins = view.plans.get(&revision.app).map(|plan| &plan.pins);
     for deployment in revision.deployments.values_mut() {
         deployment.placement.replica_data.clear();
     }
-    for unit in units(question.revision) {
+    for unit in units(input.revision) {
         let mut place_all = |set: &dyn Fn(&mut Placement)| {
-            let members = question.revision.companions(unit.name).iter().chain([unit.name]);
+            let members = input.revision.companions(unit.name).iter().chain([unit.name]);
             let members: BTreeSet<&ServiceName> = members.collect();
             let all = revision.deployments.iter_mut().filter(|(name, _)| members.contains(name));
             all.for_each(|(_, deployment)| set(&mut deployment.placement));
@@ -151,13 +147,13 @@ pub(super) fn apply_locations(
                     placement.shared.insert(path.clone(), hosts.clone());
                 });
             }
-            let Some(place) = located.replica_data.get(&data.name) else { continue };
+            let Some(location) = located.replica_data.get(&data.name) else { continue };
             let known = pins.and_then(|pins| pins.get(&data.name));
             let known: Option<&HostId> = known.or_else(|| view.volume_host(&data.name));
-            let is_same = before.and_then(|before| before.get(&data.name)) == Some(place);
-            if known != Some(&place.host) || place.from.is_some() || is_same {
+            let is_same = before.and_then(|before| before.get(&data.name)) == Some(location);
+            if known != Some(&location.host) || location.from.is_some() || is_same {
                 place_all(&|placement| {
-                    placement.replica_data.insert(data.name.clone(), place.clone());
+                    placement.replica_data.insert(data.name.clone(), location.clone());
                 });
             }
         }

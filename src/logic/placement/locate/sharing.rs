@@ -23,7 +23,7 @@ pub fn sharing(revision: &SealedRevision, volume: &str) -> Option<Sharing> {
     let mut groups = groups(&mounted).into_iter();
     let group = groups.find(|group| group.data.iter().any(|data| data.name == volume))?;
     let services = group.services.into_iter();
-    let services = services.flat_map(|one| revision.companions(one).iter().chain([one]));
+    let services = services.flat_map(|name| revision.companions(name).iter().chain([name]));
     Some(Sharing { services: services.cloned().collect(), data: group.data })
 }
 
@@ -54,7 +54,7 @@ mod tests {
         for volume in ["shop_archive", "shop_logs"] {
             let Sharing { services, data } = sharing(&revision, volume).unwrap();
             assert!(services.iter().eq(&["backup", "db", "sidecar"].map(ServiceName::from)));
-            let names: Vec<&str> = data.iter().map(|one| one.name.as_str()).collect();
+            let names: Vec<&str> = data.iter().map(|data| data.name.as_str()).collect();
             assert_eq!(names, ["shop_archive", "shop_data", "shop_logs"]);
         }
         assert_eq!(sharing(&revision, "unknown"), None);

@@ -43,10 +43,10 @@ fn app(mounts: &[Mount]) -> Revision {
 fn run_locate(
     cluster: &Cluster,
     revision: &Revision,
-    here: Option<usize>,
+    origin_host: Option<usize>,
     found: &BTreeMap<HostId, DataCopies>,
 ) -> (Located, Revision) {
-    run_locate_in(None, cluster, revision, here, found)
+    run_locate_in(None, cluster, revision, origin_host, found)
 }
 
 /// The same for a project in this folder.
@@ -54,14 +54,15 @@ fn run_locate_in(
     folder: Option<&str>,
     cluster: &Cluster,
     revision: &Revision,
-    here: Option<usize>,
+    origin_host: Option<usize>,
     found: &BTreeMap<HostId, DataCopies>,
 ) -> (Located, Revision) {
-    let (sealed, here) = (SealedRevision::new(revision.clone()), here.map(host));
+    let (sealed, origin_host) = (SealedRevision::new(revision.clone()), origin_host.map(host));
     cluster.look(|view| {
-        let question = LocateInput { view, revision: &sealed, here: here.as_ref(), folder, found };
-        let located = locate(question);
-        let settled = located.settle(question, revision.clone());
+        let input =
+            LocateInput { view, revision: &sealed, here: origin_host.as_ref(), folder, found };
+        let located = locate(input);
+        let settled = located.settle(input, revision.clone());
         (located, settled)
     })
 }
@@ -82,19 +83,20 @@ fn check_from(
 ) {
     for (text, last, expected) in cases {
         let mut cluster = Cluster::new(3);
-        let mut asked = app(std::slice::from_ref(mount));
-        asked.volumes.values_mut().for_each(|spec| spec.external = external);
+        let mut requested = app(std::slice::from_ref(mount));
+        requested.volumes.values_mut().for_each(|spec| spec.external = external);
         if let Some(last) = last {
-            let mut before = asked.clone();
+            let mut before = requested.clone();
             before.origin.host = host(*last);
             let notes = before.deployments.get_mut(&"notes".into()).unwrap();
             notes.placement.data_host = Some(host(*last));
             cluster.submit(before);
             cluster.settle();
         }
-        let name = asked.volumes.values().next().map_or("/srv/notes", |spec| spec.name.as_str());
+        let name =
+            requested.volumes.values().next().map_or("/srv/notes", |spec| spec.name.as_str());
         let (located, _) =
-            run_locate_in(folder, &cluster, &asked, Some(LOCAL_HOST), &found(name, text));
+            run_locate_in(folder, &cluster, &requested, Some(LOCAL_HOST), &found(name, text));
         let message = match (located.unplaced.first(), located.data.values().next()) {
             (Some(unplaced), _) => unplaced.to_string(),
             (None, Some(host)) => host.to_string(),
@@ -135,7 +137,7 @@ fn writable_path_stays_on_the_host_with_its_content() {
 #[test]
 fn shared_path_is_usable_on_all_hosts_that_mount_it() {
     let mut cluster = Cluster::new(3);
-    let asked = app(&[bind("/mnt/nas")]);
+    let requested = app(&[bind("/mnt/nas")]);
     for (text, expected) in [
         ("1:nas 2: 3:", &[1][..]),
         ("1:nas 3:nas", &[1, 3]),
@@ -143,7 +145,7 @@ fn shared_path_is_usable_on_all_hosts_that_mount_it() {
         ("1:nas 2:a 3?", &[1, 3]),
     ] {
         let found = found("/mnt/nas", text);
-        let (located, settled) = run_locate(&cluster, &asked, Some(LOCAL_HOST), &found);
+        let (located, settled) = run_locate(&cluster, &requested, Some(LOCAL_HOST), &found);
         let hosts: Vec<HostId> = expected.iter().map(|n| host(*n)).collect();
         let shared: Vec<HostId> = located.shared.into_values().flatten().collect();
         assert_eq!(shared, hosts, "{text}");
@@ -151,15 +153,18 @@ fn shared_path_is_usable_on_all_hosts_that_mount_it() {
         if hosts.len() > 1 {
             cluster.submit(settled);
             cluster.settle();
-            let plan = cluster.look(|view| view.plans[&asked.app].clone());
-            assert!(plan.assignments.iter().all(|one| hosts.contains(&one.host)), "{text}");
+            let plan = cluster.look(|view| view.plans[&requested.app].clone());
+            assert!(
+                plan.assignments.iter().all(|assignment| hosts.contains(&assignment.host)),
+                "{text}"
+            );
         }
     }
 }
 
 #[test]
 fn unmounted_share_falls_back_to_local_files_only_after_down() {
-    let asked = app(&[bind("/mnt/nas")]);
+    let requested = app(&[bind("/mnt/nas")]);
     for (is_down, text, is_shared) in [
         (false, "", true),
         (false, "1:", true),
@@ -170,17 +175,19 @@ fn unmounted_share_falls_back_to_local_files_only_after_down() {
     ] {
         let mut cluster = Cluster::new(3);
         let (_, settled) =
-            run_locate(&cluster, &asked, Some(LOCAL_HOST), &found("/mnt/nas", "1:nas"));
+            run_locate(&cluster, &requested, Some(LOCAL_HOST), &found("/mnt/nas", "1:nas"));
         cluster.submit(settled);
         cluster.settle();
         if is_down {
             cluster.submit(Revision { intent: Intent::Remove, ..revision(2, &[]) });
         }
         let (located, settled) =
-            run_locate(&cluster, &asked, Some(LOCAL_HOST), &found("/mnt/nas", text));
+            run_locate(&cluster, &requested, Some(LOCAL_HOST), &found("/mnt/nas", text));
         assert_eq!(located.unplaced, [], "{text}");
-        let hosts =
-            settled.deployments.values().find_map(|one| one.placement.shared.get("/mnt/nas"));
+        let hosts = settled
+            .deployments
+            .values()
+            .find_map(|deployment| deployment.placement.shared.get("/mnt/nas"));
         assert_eq!(
             hosts.map(|hosts| hosts.contains(&host(1))),
             is_shared.then_some(true),
@@ -225,8 +232,8 @@ fn project_files_use_the_submitting_host() {
 #[test]
 fn modified_project_folder_counts_as_data() {
     let mut cluster = Cluster::new(3);
-    let asked = app(&[bind("/srv/notes")]);
-    let mut before = asked.clone();
+    let requested = app(&[bind("/srv/notes")]);
+    let mut before = requested.clone();
     (before.origin.host, before.origin.at) = (host(3), WallSeconds(100));
     cluster.submit(before);
     cluster.settle();
@@ -234,7 +241,8 @@ fn modified_project_folder_counts_as_data() {
         let mut all = found("/srv/notes", "1:a 3:b");
         let copy = all.get_mut(&host(3)).unwrap().get_mut("/srv/notes").unwrap();
         copy.changed = Some(WallSeconds(changed));
-        let (located, _) = run_locate_in(Some("/srv"), &cluster, &asked, Some(LOCAL_HOST), &all);
+        let (located, _) =
+            run_locate_in(Some("/srv"), &cluster, &requested, Some(LOCAL_HOST), &all);
         assert_eq!(located.data.values().next(), expected.as_ref(), "changed at {changed}");
         assert_eq!(located.unplaced.is_empty(), expected.is_some(), "changed at {changed}");
     }
@@ -243,14 +251,15 @@ fn modified_project_folder_counts_as_data() {
 #[test]
 fn abandoned_copy_is_reported() {
     let mut cluster = Cluster::new(3);
-    let asked = app(&[bind("/srv/notes")]);
-    let mut before = asked.clone();
+    let requested = app(&[bind("/srv/notes")]);
+    let mut before = requested.clone();
     before.origin.host = host(3);
     cluster.submit(before);
     cluster.settle();
     let notes = |text: &str| {
         let all = found("/srv/notes", text);
-        let (located, _) = run_locate_in(Some("/srv"), &cluster, &asked, Some(LOCAL_HOST), &all);
+        let (located, _) =
+            run_locate_in(Some("/srv"), &cluster, &requested, Some(LOCAL_HOST), &all);
         located.notes.iter().map(ToString::to_string).collect::<Vec<_>>()
     };
     let expected = "`/srv/notes` will be used on `name1`; the copy on `name3`, which was used \
@@ -311,10 +320,10 @@ fn constraint_selects_the_host() {
         ("1:a 3?", "h3"),
     ];
     for (text, expected) in cases {
-        let mut asked = app(&[bind("/srv/notes")]);
-        asked.deployments.get_mut(&"notes".into()).unwrap().placement = on("name3");
+        let mut requested = app(&[bind("/srv/notes")]);
+        requested.deployments.get_mut(&"notes".into()).unwrap().placement = on("name3");
         let (located, _) =
-            run_locate(&Cluster::new(3), &asked, Some(LOCAL_HOST), &found("/srv/notes", text));
+            run_locate(&Cluster::new(3), &requested, Some(LOCAL_HOST), &found("/srv/notes", text));
         let message = match located.unplaced.first() {
             Some(unplaced) => unplaced.to_string(),
             None => located.data.values().next().unwrap().to_string(),
@@ -325,16 +334,17 @@ fn constraint_selects_the_host() {
 
 #[test]
 fn constraint_may_select_an_unreachable_host() {
-    let mut asked = app(&[volume("data")]);
-    asked.volumes.values_mut().for_each(|spec| spec.external = true);
+    let mut requested = app(&[volume("data")]);
+    requested.volumes.values_mut().for_each(|spec| spec.external = true);
     let all = found("shop_data", "3?");
-    let place = |asked: &Revision| run_locate(&Cluster::new(3), asked, Some(LOCAL_HOST), &all).0;
+    let locate_for =
+        |requested: &Revision| run_locate(&Cluster::new(3), requested, Some(LOCAL_HOST), &all).0;
     let expected = "if it is on `name3`, select that host: `deploy: {placement: {constraints: \
                     [node.hostname == name3]}}`; otherwise, create it on another one: `docker \
                     volume create shop_data`";
-    assert_eq!(place(&asked).unplaced[0].hint(), expected);
-    asked.deployments.get_mut(&"notes".into()).unwrap().placement = on("name3");
-    let located = place(&asked);
+    assert_eq!(locate_for(&requested).unplaced[0].hint(), expected);
+    requested.deployments.get_mut(&"notes".into()).unwrap().placement = on("name3");
+    let located = locate_for(&requested);
     assert_eq!((located.data.values().next(), located.notes.len()), (Some(&host(3)), 0));
 }
 
@@ -345,28 +355,28 @@ fn services_sharing_data_are_colocated_or_rejected() {
         deployment.container.mounts.extend(mounts.iter().cloned());
         deployment
     };
-    let asked = revision(
+    let requested = revision(
         1,
         &[
             ("app", with(&[volume("static")])),
             ("proxy", with(&[volume("static"), bind("/root/shop/proxy.py")])),
         ],
     );
-    let asked = Revision { origin: app(&[]).origin, ..asked };
+    let requested = Revision { origin: app(&[]).origin, ..requested };
     let mut all = found("/root/shop/proxy.py", "1:a 3:a");
-    let (located, settled) = run_locate(&Cluster::new(3), &asked, Some(LOCAL_HOST), &all);
+    let (located, settled) = run_locate(&Cluster::new(3), &requested, Some(LOCAL_HOST), &all);
     assert!(located.data.values().all(|on| *on == host(1)), "{located:?}");
-    let said = |settled: &Revision, service: &str| {
+    let data_host_of = |settled: &Revision, service: &str| {
         settled.deployments[&service.into()].placement.data_host.clone()
     };
-    assert_eq!((&settled.origin.host, said(&settled, "app")), (&host(1), None));
+    assert_eq!((&settled.origin.host, data_host_of(&settled, "app")), (&host(1), None));
     let copy = DataCopy::default();
     all.get_mut(&host(3)).unwrap().insert("shop_static".to_owned(), copy.clone());
-    let (located, settled) = run_locate(&Cluster::new(3), &asked, Some(LOCAL_HOST), &all);
+    let (located, settled) = run_locate(&Cluster::new(3), &requested, Some(LOCAL_HOST), &all);
     assert_eq!(located.bound[&"app".into()], "shop_static");
-    assert_eq!((&settled.origin.host, said(&settled, "app")), (&host(3), Some(host(3))));
+    assert_eq!((&settled.origin.host, data_host_of(&settled, "app")), (&host(3), Some(host(3))));
     all.get_mut(&host(3)).unwrap().remove("/root/shop/proxy.py");
-    let (located, _) = run_locate(&Cluster::new(3), &asked, Some(LOCAL_HOST), &all);
+    let (located, _) = run_locate(&Cluster::new(3), &requested, Some(LOCAL_HOST), &all);
     let expected = "services `app` and `proxy` share data and have to run on one host, but need \
                     `/root/shop/proxy.py`, which is on `name1`, and `shop_static`, which is on \
                     `name3`";
@@ -376,20 +386,20 @@ fn services_sharing_data_are_colocated_or_rejected() {
 #[test]
 fn revision_without_data_changes_is_unmodified() {
     let mut cluster = Cluster::new(3);
-    let asked = app(&[bind("/srv/notes"), volume("data")]);
+    let requested = app(&[bind("/srv/notes"), volume("data")]);
     let all = found("/srv/notes", "3:a");
-    let (_, mut first) = run_locate(&cluster, &asked, Some(LOCAL_HOST), &all);
+    let (_, mut first) = run_locate(&cluster, &requested, Some(LOCAL_HOST), &all);
     assert_eq!(first.origin.host, host(3));
     first.origin.asked = Some(host(LOCAL_HOST));
     cluster.submit(first.clone());
     let plan = cluster.settle();
-    assert!(plan.assignments.iter().all(|one| one.host == host(3)), "{plan:?}");
-    for here in [Some(1), Some(2), Some(3), None] {
-        let (located, again) = run_locate(&cluster, &asked, here, &all);
+    assert!(plan.assignments.iter().all(|assignment| assignment.host == host(3)), "{plan:?}");
+    for origin_host in [Some(1), Some(2), Some(3), None] {
+        let (located, again) = run_locate(&cluster, &requested, origin_host, &all);
         assert_eq!(
             (&again.origin.host, &again.deployments),
             (&host(3), &first.deployments),
-            "{here:?}"
+            "{origin_host:?}"
         );
         assert_eq!(located.notes, []);
     }
@@ -409,9 +419,9 @@ fn compose_volume_is_used_in_place() {
 #[test]
 fn per_replica_volumes_are_used_in_place() {
     let mut cluster = Cluster::new(3);
-    let mut asked = app(&[volume("data")]);
-    asked.volumes.get_mut("data").unwrap().name = "data-{{.Task.Slot}}".to_owned();
-    let notes = asked.deployments.get_mut(&"notes".into()).unwrap();
+    let mut requested = app(&[volume("data")]);
+    requested.volumes.get_mut("data").unwrap().name = "data-{{.Task.Slot}}".to_owned();
+    let notes = requested.deployments.get_mut(&"notes".into()).unwrap();
     notes.replicas = Replicas::Count(3);
     notes.container.templates =
         Some(Templates { service: "notes".into(), slot: None, labels: BTreeMap::new() });
@@ -421,23 +431,24 @@ fn per_replica_volumes_are_used_in_place() {
         let places = &revision.deployments[&"notes".into()].placement.replica_data;
         places.iter().map(|(name, place)| (name.clone(), place.host.clone())).collect::<Vec<_>>()
     };
-    let (located, settled) = run_locate(&cluster, &asked, Some(LOCAL_HOST), &all);
+    let (located, settled) = run_locate(&cluster, &requested, Some(LOCAL_HOST), &all);
     assert_eq!(located.unplaced, []);
     let expected = [("data-1".to_owned(), host(3)), ("data-2".to_owned(), host(1))];
     assert_eq!(places(&settled), expected);
     cluster.submit(settled);
     let plan = cluster.settle();
-    for (name, place) in expected {
+    for (name, location) in expected {
         let index: u32 = name.strip_prefix("data-").unwrap().parse().unwrap();
-        let replica = plan.assignments.iter().find(|one| one.replica.index == index).unwrap();
-        assert_eq!((&replica.host, &plan.pins[&name]), (&place, &place));
+        let replica =
+            plan.assignments.iter().find(|assignment| assignment.replica.index == index).unwrap();
+        assert_eq!((&replica.host, &plan.pins[&name]), (&location, &location));
     }
     // Another `up` changes nothing.
-    assert_eq!(places(&run_locate(&cluster, &asked, Some(LOCAL_HOST), &all).1).len(), 2);
+    assert_eq!(places(&run_locate(&cluster, &requested, Some(LOCAL_HOST), &all).1).len(), 2);
     // A silent host may have the third volume.
     cluster.kill(3);
     let silent = found("data-1", "3?");
-    let notes = notes_of(&run_locate(&cluster, &asked, Some(LOCAL_HOST), &silent).0);
+    let notes = notes_of(&run_locate(&cluster, &requested, Some(LOCAL_HOST), &silent).0);
     assert!(
         notes.iter().any(|note| note.contains("service `notes-1` waits for `name3`")),
         "{notes:?}"
@@ -451,38 +462,38 @@ fn notes_of(located: &Located) -> Vec<String> {
 #[test]
 fn remote_client_requires_existing_files() {
     let cluster = Cluster::new(3);
-    let asked = app(&[bind("/srv/notes")]);
+    let requested = app(&[bind("/srv/notes")]);
     for copies in ["2:a", "2:", "1: 2:a"] {
-        let (located, _) = run_locate(&cluster, &asked, None, &found("/srv/notes", copies));
+        let (located, _) = run_locate(&cluster, &requested, None, &found("/srv/notes", copies));
         assert_eq!(located.data.values().next(), Some(&host(2)), "{copies}");
     }
-    let (located, _) = run_locate(&cluster, &asked, None, &found("/srv/notes", ""));
+    let (located, _) = run_locate(&cluster, &requested, None, &found("/srv/notes", ""));
     let expected = "service `notes` mounts `/srv/notes`, which does not exist on any host";
     assert_eq!(located.unplaced[0].to_string(), expected);
     // Hosts may not be queried on behalf of a viewer.
-    let (located, _) = run_locate(&cluster, &asked, None, &BTreeMap::new());
+    let (located, _) = run_locate(&cluster, &requested, None, &BTreeMap::new());
     assert_eq!(located, Located::default());
 }
 
 #[test]
 fn unreachable_hosts_are_reported_once() {
     let mut cluster = Cluster::new(3);
-    let asked = app(&[bind("/srv/notes"), volume("data")]);
+    let requested = app(&[bind("/srv/notes"), volume("data")]);
     let all = found("", "3?");
-    let (located, settled) = run_locate(&cluster, &asked, Some(LOCAL_HOST), &all);
+    let (located, settled) = run_locate(&cluster, &requested, Some(LOCAL_HOST), &all);
     let expected = "`/srv/notes` and `shop_data` are not on any host that responded, and start \
                     empty; `name3` did not respond, and it may have the data";
     assert_eq!(located.notes.iter().map(ToString::to_string).collect::<Vec<_>>(), [expected]);
     cluster.submit(settled);
     cluster.settle();
-    assert_eq!(run_locate(&cluster, &asked, Some(LOCAL_HOST), &all).0.notes, []);
+    assert_eq!(run_locate(&cluster, &requested, Some(LOCAL_HOST), &all).0.notes, []);
 }
 
 #[test]
 fn service_waits_for_a_dead_host_with_its_data() {
     let mut cluster = Cluster::new(3);
-    let asked = app(&[bind("/srv/notes")]);
-    let mut before = asked.clone();
+    let requested = app(&[bind("/srv/notes")]);
+    let mut before = requested.clone();
     before.origin.host = host(3);
     cluster.submit(before);
     cluster.settle();
@@ -491,8 +502,8 @@ fn service_waits_for_a_dead_host_with_its_data() {
                     respond: to continue without this data, create it empty on another host \
                     (`mkdir -p /srv/notes`) and select that host: `deploy: {placement: \
                     {constraints: [node.hostname == HOST]}}`";
-    assert_eq!(notes(&cluster, &asked, &found("", "3?")), [expected]);
-    let mut decided = asked;
+    assert_eq!(notes(&cluster, &requested, &found("", "3?")), [expected]);
+    let mut decided = requested;
     decided.deployments.get_mut(&"notes".into()).unwrap().placement = on("name1");
     let (located, settled) =
         run_locate(&cluster, &decided, Some(LOCAL_HOST), &found("/srv/notes", "1: 3?"));
@@ -502,8 +513,12 @@ fn service_waits_for_a_dead_host_with_its_data() {
     assert_eq!(plan.assignments[0].host, host(1), "{plan:?}");
 }
 
-fn notes(cluster: &Cluster, asked: &Revision, found: &BTreeMap<HostId, DataCopies>) -> Vec<String> {
-    let (located, _) = run_locate(cluster, asked, Some(LOCAL_HOST), found);
+fn notes(
+    cluster: &Cluster,
+    requested: &Revision,
+    found: &BTreeMap<HostId, DataCopies>,
+) -> Vec<String> {
+    let (located, _) = run_locate(cluster, requested, Some(LOCAL_HOST), found);
     let notes = located.notes.iter();
     notes.map(|note| format!("{note}: {}", note.hint().unwrap_or_default())).collect()
 }

@@ -22,7 +22,7 @@ pub(super) fn grant(
         };
         (rank, driver.is_none(), std::cmp::Reverse(capabilities.len()))
     });
-    let mut given = vec![Vec::new(); requests.len()];
+    let mut granted = vec![Vec::new(); requests.len()];
     let mut free: Vec<&HostDevice> =
         devices.iter().filter(|device| !taken.contains(&device.id)).collect();
     for index in order {
@@ -47,7 +47,7 @@ pub(super) fn grant(
             DeviceShare::All => {
                 // `all` includes devices that are already in use, so a host on which some are is unsuitable.
                 let all = devices.iter().filter(|device| request.fits(device));
-                let others: BTreeSet<&String> = given.iter().flatten().collect();
+                let others: BTreeSet<&String> = granted.iter().flatten().collect();
                 let all = all.filter(|device| !others.contains(&device.id));
                 let all: Vec<String> = all.map(|device| device.id.clone()).collect();
                 if all.is_empty() || all.iter().any(|id| taken.contains(id)) {
@@ -57,9 +57,9 @@ pub(super) fn grant(
             }
         };
         free.retain(|device| !chosen.contains(&device.id));
-        given[index] = chosen;
+        granted[index] = chosen;
     }
-    Some(given)
+    Some(granted)
 }
 
 #[cfg(test)]
@@ -91,11 +91,11 @@ mod tests {
     fn check(requests: &[DeviceRequest], taken: &[&str], expected: Option<&[&[&str]]>) {
         let devices = [gpu("n0", "nvidia"), gpu("n1", "nvidia"), gpu("a2", "amd")];
         let taken = taken.iter().map(|id| (*id).to_owned()).collect();
-        let given = grant(requests, &devices, &taken);
+        let granted = grant(requests, &devices, &taken);
         let expected = expected.map(|all| {
             all.iter().map(|ids| ids.iter().map(|id| (*id).to_owned()).collect()).collect()
         });
-        assert_eq!(given, expected);
+        assert_eq!(granted, expected);
     }
 
     #[test]

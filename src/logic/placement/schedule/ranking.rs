@@ -14,19 +14,19 @@ use muster_model::{Deployment, HostId, Liveness, ReplicaId};
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Rank {
     /// Number of replicas of the same deployment.
-    same: u32,
+    siblings: u32,
     /// Whether the replica currently runs on another host.
     elsewhere: bool,
     /// Whether the host is under high load.
-    strained: bool,
+    overloaded: bool,
     /// Total number of replicas.
-    all: u32,
+    replicas: u32,
     /// Load in quarters.
-    busy: u8,
+    load: u8,
     /// Reserved memory in thousandths.
     memory: u64,
     /// Breaks ties: the same on every host, but different for each deployment.
-    tie: Reverse<u64>,
+    tiebreak: Reverse<u64>,
 }
 
 impl Rank {
@@ -35,13 +35,13 @@ impl Rank {
     pub(super) fn new(service: &str, tie: u64, view: &HostView<'_>, carried: &HostLoad) -> Self {
         let memory = view.facts.capacity.memory.max(1);
         Self {
-            same: carried.of_service(service),
+            siblings: carried.of_service(service),
             elsewhere: true,
-            strained: is_strained(view),
-            all: carried.replicas,
-            busy: view.facts.inventory.busy,
+            overloaded: is_strained(view),
+            replicas: carried.replicas,
+            load: view.facts.inventory.busy,
             memory: carried.reserved.memory.saturating_mul(1000) / memory,
-            tie: Reverse(tie),
+            tiebreak: Reverse(tie),
         }
     }
 }
@@ -53,7 +53,7 @@ type Priority = (bool, Vec<u32>);
 #[derive(Debug, Default)]
 struct Group {
     /// Their disks are full, so they cannot store missing images, or replicas failed to start there.
-    last: bool,
+    last_resort: bool,
     /// Their values of the attributes to spread over.
     values: Vec<Option<String>>,
     /// Suitable hosts by index. Entries whose rank is outdated are skipped when they reach the top.
@@ -65,12 +65,12 @@ struct Group {
 struct RankedHost<'a> {
     host: &'a HostId,
     /// Number of the deployment's replicas on it.
-    counted: u32,
+    n_replicas: u32,
     /// `None` if the host is not alive.
     group: Option<usize>,
     /// `None` if a filter rejects it.
     rank: Option<Rank>,
-    tie: u64,
+    tiebreak: u64,
 }
 
 /// Ranked hosts for replicas of a deployment that are not tied to a host.
@@ -129,36 +129,37 @@ impl<'a> Ranking<'a> {
             while loads.next_if(|(other, _)| *other < host).is_some() {}
             let carried = loads.next_if(|(other, _)| *other == host);
             let carried = carried.map_or(&EMPTY_LOAD, |(_, carried)| carried);
-            let counted = carried.of_service(&service);
+            let n_replicas = carried.of_service(&service);
             for (counts, value) in spread.iter_mut().zip(&values) {
-                *counts.entry(value.clone()).or_default() += counted;
+                *counts.entry(value.clone()).or_default() += n_replicas;
             }
-            let mut place = RankedHost { host, counted, group: None, rank: None, tie: 0 };
+            let mut ranked = RankedHost { host, n_replicas, group: None, rank: None, tiebreak: 0 };
             if host_view.liveness == Liveness::Alive {
                 let is_last = host_view.facts.disk_full || load.avoids(&service, host);
                 let group = *kinds.entry((is_last, values)).or_insert_with(|| {
                     best.push(Vec::new());
                     best.len() - 1
                 });
-                place.group = Some(group);
-                place.tie = weight(&service, host);
+                ranked.group = Some(group);
+                ranked.tiebreak = weight(&service, host);
                 let carried = (carried, load.brake);
-                place.rank = rank((deployment, &service), host, host_view, place.tie, carried);
+                ranked.rank =
+                    rank((deployment, &service), host, host_view, ranked.tiebreak, carried);
                 let index = places.len();
-                best[group].extend(place.rank.clone().map(|rank| Reverse((rank, index))));
+                best[group].extend(ranked.rank.clone().map(|rank| Reverse((rank, index))));
             }
-            places.push(place);
+            places.push(ranked);
         }
         let mut groups: Vec<Group> =
             best.into_iter().map(|best| Group { best: best.into(), ..Group::default() }).collect();
         for ((last, values), group) in kinds {
-            (groups[group].last, groups[group].values) = (last, values);
+            (groups[group].last_resort, groups[group].values) = (last, values);
         }
         Self { service, groups, places, spread, seen: load.n_changes(), refusal: None }
     }
 
     fn index(&self, host: &HostId) -> Option<usize> {
-        self.places.binary_search_by(|place| place.host.cmp(host)).ok()
+        self.places.binary_search_by(|ranked| ranked.host.cmp(host)).ok()
     }
 
     /// Returns the best host for a replica that runs on `current`, if anywhere.
@@ -179,12 +180,12 @@ impl<'a> Ranking<'a> {
             Some((self.priority(&self.groups[group]), rank, index))
         });
         let others: Vec<(Priority, Rank, usize)> = others.collect();
-        let stays = current.and_then(|index| {
-            let place = &self.places[index];
-            let rank = Rank { elsewhere: false, ..place.rank.clone()? };
-            Some((self.priority(&self.groups[place.group?]), rank, index))
+        let current_rank = current.and_then(|index| {
+            let ranked = &self.places[index];
+            let rank = Rank { elsewhere: false, ..ranked.rank.clone()? };
+            Some((self.priority(&self.groups[ranked.group?]), rank, index))
         });
-        others.into_iter().chain(stays).min().map(|(.., index)| self.places[index].host)
+        others.into_iter().chain(current_rank).min().map(|(.., index)| self.places[index].host)
     }
 
     /// Returns the best host of a group other than `current`.
@@ -206,9 +207,9 @@ impl<'a> Ranking<'a> {
     /// Returns the number of replicas on equivalent hosts, by spread attribute, and on the host itself; lower is
     /// better.
     pub fn evenness(&self, host: &HostId) -> Option<(Vec<u32>, u32)> {
-        let place = &self.places[self.index(host)?];
-        let (_, counts) = self.priority(&self.groups[place.group?]);
-        Some((counts, place.counted))
+        let ranked = &self.places[self.index(host)?];
+        let (_, counts) = self.priority(&self.groups[ranked.group?]);
+        Some((counts, ranked.n_replicas))
     }
 
     /// Returns why no host is suitable.
@@ -248,9 +249,9 @@ impl<'a> Ranking<'a> {
 
     /// Updates the number of the deployment's replicas on a host.
     fn update_count(&mut self, index: usize, values: &[Option<String>], load: &Load) {
-        let place = &mut self.places[index];
-        let now = load.on(place.host).of_service(&self.service);
-        let before = std::mem::replace(&mut place.counted, now);
+        let ranked = &mut self.places[index];
+        let now = load.on(ranked.host).of_service(&self.service);
+        let before = std::mem::replace(&mut ranked.n_replicas, now);
         for (counts, value) in self.spread.iter_mut().zip(values) {
             let count = counts.entry(value.clone()).or_default();
             *count = (*count + now).saturating_sub(before);
@@ -258,19 +259,19 @@ impl<'a> Ranking<'a> {
     }
 
     fn rank(&mut self, index: usize, view: &HostView<'_>, deployment: &Deployment, load: &Load) {
-        let place = &mut self.places[index];
-        let Some(group) = place.group else { return };
-        let carried = (load.on(place.host), load.brake);
-        let rank = rank((deployment, &self.service), place.host, view, place.tie, carried);
-        if rank != place.rank {
+        let ranked = &mut self.places[index];
+        let Some(group) = ranked.group else { return };
+        let carried = (load.on(ranked.host), load.brake);
+        let rank = rank((deployment, &self.service), ranked.host, view, ranked.tiebreak, carried);
+        if rank != ranked.rank {
             self.groups[group].best.extend(rank.clone().map(|rank| Reverse((rank, index))));
-            place.rank = rank;
+            ranked.rank = rank;
         }
     }
 
     fn priority(&self, group: &Group) -> Priority {
         let counts = self.spread.iter().zip(&group.values);
         let counts = counts.map(|(counts, value)| counts.get(value).copied().unwrap_or_default());
-        (group.last, counts.collect())
+        (group.last_resort, counts.collect())
     }
 }

@@ -67,12 +67,12 @@ fn each_filter_counts_its_rejected_hosts() {
         (|_| {}, |d| d.container.resources.cpu_reserved_millis = 4_001, Filter::Resources),
         (|_| {}, |d| d.container.resources.cpu_limit_millis = Some(4_001), Filter::Resources),
     ];
-    for (change, ask, filter) in cases {
+    for (change, require, filter) in cases {
         let mut cluster = Cluster::new(2);
         cluster.change(1, change);
         cluster.change(2, change);
         let mut deployment = deployment("web", 1);
-        ask(&mut deployment);
+        require(&mut deployment);
         let placed = placements(&cluster, &deployment, &Load::default(), None);
         assert_eq!(placed, Err(vec![(filter, 2)]));
     }
@@ -248,8 +248,8 @@ fn row_33_more_replicas_than_ports_wait_with_the_reason() {
     let plan = cluster.settle();
     assert_eq!(plan.assignments.len(), 2);
     let message = "no suitable host: port taken (`name1`, `name2`)";
-    let said: Vec<String> = plan.waiting.values().map(ToString::to_string).collect();
-    assert_eq!(said, [message, message]);
+    let reasons: Vec<String> = plan.waiting.values().map(ToString::to_string).collect();
+    assert_eq!(reasons, [message, message]);
     cluster.report(|_| {});
     assert_eq!(cluster.plan(), None);
 }
@@ -277,7 +277,7 @@ fn incremental_ranking_equals_a_fresh_one() {
     cluster.look(|view| {
         let mut load = Load::default();
         let mut ranking = Ranking::new(view, &replica(1), &web, &load);
-        let mut there: Vec<HostId> = Vec::new();
+        let mut hosts: Vec<HostId> = Vec::new();
         for round in 0..300 {
             let current = (rng.below(2) == 0).then(|| host(1 + rng.below(12) as usize));
             let best = ranking.best(view, &web, &load, current.as_ref());
@@ -285,8 +285,8 @@ fn incremental_ranking_equals_a_fresh_one() {
             let expected = anew.best(view, &web, &load, current.as_ref());
             assert_eq!(best, expected, "round {round}");
             match (rng.below(4), best) {
-                (0, _) if !there.is_empty() => {
-                    let left = there.swap_remove(rng.below(there.len() as u64) as usize);
+                (0, _) if !hosts.is_empty() => {
+                    let left = hosts.swap_remove(rng.below(hosts.len() as u64) as usize);
                     load.remove(&left, &replica(1), &web, &[]);
                 }
                 (1, _) => {
@@ -294,7 +294,7 @@ fn incremental_ranking_equals_a_fresh_one() {
                 }
                 (_, Some(best)) => {
                     load.add(best, &replica(1), &web, &[]);
-                    there.push(best.clone());
+                    hosts.push(best.clone());
                 }
                 (_, None) => {}
             }

@@ -41,8 +41,8 @@ pub fn place_together<'a>(
             rejected(parts, most, (host, host_view), (bound, running), load).is_none()
         });
         let ranks = fits.map(|(host, host_view)| {
-            let here = running.get(*host).copied().unwrap_or_default();
-            (rank(parts, (host, host_view), here, load), *host)
+            let n_running = running.get(*host).copied().unwrap_or_default();
+            (rank(parts, (host, host_view), n_running, load), *host)
         });
         if let Some((_, host)) = ranks.min() {
             return Ok(host);

@@ -22,9 +22,9 @@ fn gang(plan: &Plan) -> GangState {
     plan.gangs[&"train".into()].clone()
 }
 
-fn phases(cluster: &mut Cluster, of: impl Fn(u32) -> (Phase, Option<i64>)) {
+fn phases(cluster: &mut Cluster, phase_of: impl Fn(u32) -> (Phase, Option<i64>)) {
     cluster.report(|status| {
-        let (phase, code) = of(status.replica.index);
+        let (phase, code) = phase_of(status.replica.index);
         (status.phase, status.exit_code) = (phase, code);
         status.ready = phase == Phase::Running;
         status.container = Some("c".to_owned());
@@ -122,14 +122,17 @@ fn members_get_their_rank_and_leader_address() {
     let revision = train(4, GIB, None);
     let deployment = &revision.deployments[&"train".into()];
     let replica = ReplicaId { app: "shop".into(), service: "train".into(), index: 3 };
-    let told = environment(deployment, &replica, "1.train.shop.internal");
+    let variables = environment(deployment, &replica, "1.train.shop.internal");
     for (name, value) in [
         ("RANK", "2"),
         ("WORLD_SIZE", "4"),
         ("MASTER_ADDR", "1.train.shop.internal"),
         ("MASTER_PORT", "29500"),
     ] {
-        assert_eq!((told[name].as_str(), told[&format!("MUSTER_{name}")].as_str()), (value, value));
+        assert_eq!(
+            (variables[name].as_str(), variables[&format!("MUSTER_{name}")].as_str()),
+            (value, value)
+        );
     }
 }
 

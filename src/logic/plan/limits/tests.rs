@@ -67,11 +67,15 @@ fn lowered_limit_does_not_block_replicas_updates_or_failover() {
     assert_eq!(cluster.plan(), None);
     cluster.submit(revision(2, &[("web", sized("b", 3, 500))]));
     let updated = cluster.settle();
-    assert!(updated.assignments.iter().all(|one| one.generation.0 == 2), "{:?}", short(&updated));
+    assert!(
+        updated.assignments.iter().all(|assignment| assignment.generation.0 == 2),
+        "{:?}",
+        short(&updated)
+    );
     cluster.kill(3);
     let moved = cluster.settle();
     assert_eq!((moved.assignments.len(), waiting(&moved)), (3, Vec::new()));
-    assert!(moved.assignments.iter().all(|one| one.host != host(3)));
+    assert!(moved.assignments.iter().all(|assignment| assignment.host != host(3)));
 }
 
 #[test]
@@ -103,8 +107,8 @@ fn runs_wait_for_quota() {
     limit(&mut cluster, |limits| limits.replicas = Some(2));
     cluster.submit(revision(1, &[("web", deployment("a", 1))]));
     cluster.settle();
-    let wish = RunAction::Run { of: "web".into(), variant: Variant::default() };
-    cluster.ask(1, &[1, 2].map(|number| RunRequest { number, wish: wish.clone(), by: None }));
+    let action = RunAction::Run { of: "web".into(), variant: Variant::default() };
+    cluster.ask(1, &[1, 2].map(|number| RunRequest { number, wish: action.clone(), by: None }));
     assert_eq!(
         waiting(&cluster.settle()),
         ["shop/web-run/2: waiting until `web-run` fits into the project's limit of 2 replicas"]
@@ -130,10 +134,10 @@ fn quota_caps_vertical_scaling_but_never_forces_a_shrink() {
     let bounds = Some(Bounds { min: 100, max: 4000 });
     let vertical = Vertical { cpu_millis: bounds, memory: None, window_ms: 0 };
     let used = Cost { cpu_millis: 1000, ..Cost::default() };
-    let given = Size { cpu_millis: Some(500), memory: None };
+    let current = Size { cpu_millis: Some(500), memory: None };
     for (limit, max) in [(None, 4000), (Some(2000), 1000), (Some(1000), 500), (Some(10), 500)] {
         let limits = ProjectAmounts { cpu_millis: limit, ..ProjectAmounts::default() };
-        let narrowed = Quota { limits, volume_size: None }.narrow(used, vertical, given, 2);
+        let narrowed = Quota { limits, volume_size: None }.narrow(used, vertical, current, 2);
         assert_eq!(narrowed.cpu_millis, Some(Bounds { min: 100, max }), "{limit:?}");
     }
 }

@@ -27,9 +27,9 @@ fn pod(
 
 /// Returns host and generation of a service's replicas.
 fn placements(plan: &Plan, service: &str) -> Vec<String> {
-    let mine = plan.assignments.iter().filter(|a| a.replica.service.as_str() == service);
-    let place = |a: &Assignment| format!("{}@{}.g{}", a.replica.index, a.host, a.generation);
-    mine.map(place).collect()
+    let assignments = plan.assignments.iter().filter(|a| a.replica.service.as_str() == service);
+    let describe = |a: &Assignment| format!("{}@{}.g{}", a.replica.index, a.host, a.generation);
+    assignments.map(describe).collect()
 }
 
 fn depends(on: &str, condition: Condition) -> BTreeMap<ServiceName, Dependency> {
@@ -161,20 +161,20 @@ fn failed_companion_rolls_back_the_pod() {
 #[test]
 fn joining_a_pod_starts_above_both_generations() {
     let mut cluster = Cluster::new(1);
-    let alone = |sequence, image: &str| {
+    let separate = |sequence, image: &str| {
         revision(sequence, &[("vpn", deployment("vpn:1", 1)), ("app", deployment(image, 1))])
     };
-    cluster.submit(alone(1, "app:1"));
+    cluster.submit(separate(1, "app:1"));
     cluster.settle();
     for sequence in 2..5 {
-        cluster.submit(alone(sequence, &format!("app:{sequence}")));
+        cluster.submit(separate(sequence, &format!("app:{sequence}")));
         cluster.settle();
     }
     assert_eq!(short(&cluster.current()), ["app/1@h1.g4", "vpn/1@h1.g1"]);
     cluster.submit(pod(5, 1, "app:4", |_| {}));
     assert_eq!(short(&cluster.settle()), ["app/1@h1.g5", "vpn/1@h1.g5"]);
     // They are separated again.
-    cluster.submit(alone(6, "app:4"));
+    cluster.submit(separate(6, "app:4"));
     let apart = cluster.settle();
     assert!(apart.assignments.iter().all(|a| a.generation > Generation(5)), "{:?}", short(&apart));
 }

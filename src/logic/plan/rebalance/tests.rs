@@ -105,13 +105,13 @@ fn unhealthy_or_starting_replicas_block_rebalancing() {
 
 /// Reports replicas on host `n` as failing, and all others as healthy.
 fn report_unhealthy_on(cluster: &mut Cluster, n: usize) {
-    let there = cluster.current().assignments;
-    let there: Vec<_> = there.into_iter().filter(|a| a.host == host(n)).collect();
+    let assignments = cluster.current().assignments;
+    let assignments: Vec<_> = assignments.into_iter().filter(|a| a.host == host(n)).collect();
     cluster.report(|status| {
         let is_there = |a: &muster_model::Assignment| {
             a.replica == status.replica && a.generation == status.generation
         };
-        if there.iter().any(is_there) {
+        if assignments.iter().any(is_there) {
             (status.ready, status.phase, status.failures) = (false, Phase::Failed, 5);
             status.reason = Some("no such image".to_owned());
         }
@@ -129,11 +129,16 @@ fn failed_move_is_cancelled_and_others_continue() {
     assert_eq!((moved.host.clone(), moved.replica.service.as_str()), (host(3), "web"));
     report_unhealthy_on(&mut cluster, 3);
     let given_up = cluster.plan().expect("it is given up");
-    let of = |plan: &Plan| plan.of_replica(&moved.replica).to_vec();
-    assert_eq!(of(&given_up), of(&before), "it stays as it was: {:?}", short(&given_up));
-    let setback = &given_up.setbacks[&ServiceName::from("web")][&host(3)];
-    assert_eq!((setback.times, setback.index), (1, moved.replica.index));
-    assert_eq!(setback.reason, "cannot start: no such image");
+    let copies_in = |plan: &Plan| plan.of_replica(&moved.replica).to_vec();
+    assert_eq!(
+        copies_in(&given_up),
+        copies_in(&before),
+        "it stays as it was: {:?}",
+        short(&given_up)
+    );
+    let backoff = &given_up.setbacks[&ServiceName::from("web")][&host(3)];
+    assert_eq!((backoff.times, backoff.index), (1, moved.replica.index));
+    assert_eq!(backoff.reason, "cannot start: no such image");
     assert_eq!(
         given_up.given_up[&ServiceName::from("web")][&moved.replica.index],
         moved.generation
@@ -142,13 +147,13 @@ fn failed_move_is_cancelled_and_others_continue() {
     let (plan, moves) = settle(&mut cluster);
     assert_eq!((moves, counts(&plan, 3)[2]), (0, 0), "{:?}", short(&plan));
     // A replica that is placed there later because no other host is suitable has a higher generation.
-    assert_eq!(of(&plan)[0].host, host(2));
+    assert_eq!(copies_in(&plan)[0].host, host(2));
     cluster.kill(2);
     cluster.change(1, |facts| facts.availability = muster_model::Availability::Drain);
     let plan = cluster.settle();
-    let one = of(&plan).pop().expect("it runs");
-    assert_eq!(one.host, host(3), "a last choice is one: {:?}", short(&plan));
-    assert!(one.generation > moved.generation, "{:?}", short(&plan));
+    let assignment = copies_in(&plan).pop().expect("it runs");
+    assert_eq!(assignment.host, host(3), "a last choice is one: {:?}", short(&plan));
+    assert!(assignment.generation > moved.generation, "{:?}", short(&plan));
     assert!(plan.given_up.is_empty() && plan.setbacks.is_empty(), "{plan:?}");
 }
 
@@ -217,7 +222,7 @@ fn only_small_replicas_move_off_a_crowded_host() {
     let small: Vec<(String, Deployment)> =
         (0..12).map(|n| (format!("s{n}"), reserving(600 << 20, 1))).collect();
     let small: Vec<(&str, Deployment)> =
-        small.iter().map(|(name, one)| (name.as_str(), one.clone())).collect();
+        small.iter().map(|(name, deployment)| (name.as_str(), deployment.clone())).collect();
     let mut cluster = joined(2, &small);
     let (plan, moves) = settle(&mut cluster);
     let on = counts(&plan, 2);
@@ -235,16 +240,16 @@ fn rebalancing_always_terminates() {
         let n = 2 + rng.below(4) as usize;
         let services: BTreeMap<String, Deployment> = (0..1 + rng.below(4))
             .map(|index| {
-                let mut one = reserving(rng.below(900) << 20, 1 + rng.below(7) as u32);
+                let mut deployment = reserving(rng.below(900) << 20, 1 + rng.below(7) as u32);
                 if rng.below(3) == 0 {
-                    one.placement.spread = vec!["node.labels.zone".to_owned()];
+                    deployment.placement.spread = vec!["node.labels.zone".to_owned()];
                 }
-                one.placement.max_replicas_per_host = (rng.below(4) == 0).then_some(3);
-                (format!("s{index}"), one)
+                deployment.placement.max_replicas_per_host = (rng.below(4) == 0).then_some(3);
+                (format!("s{index}"), deployment)
             })
             .collect();
         let services: Vec<(&str, Deployment)> =
-            services.iter().map(|(name, one)| (name.as_str(), one.clone())).collect();
+            services.iter().map(|(name, deployment)| (name.as_str(), deployment.clone())).collect();
         let mut cluster = Cluster::new(n);
         for index in 1..=n {
             let zone = format!("z{}", rng.below(2));

@@ -81,7 +81,7 @@ fn non_file_changes_replace_the_container() {
     moved.container.files[0].target = "/key".to_owned();
     let mut image = web("new", hup);
     image.container.image = "b".to_owned();
-    for (what, next) in
+    for (case, next) in
         [("no signal", web("new", None)), ("another place", moved), ("another image", image)]
     {
         let mut cluster = cluster(hup);
@@ -89,8 +89,8 @@ fn non_file_changes_replace_the_container() {
         cluster.submit(with(2, next));
         let after = cluster.settle();
         let is_newer = generations(&after).iter().zip(generations(&before)).all(|(a, b)| *a > b);
-        assert!(is_newer, "{what}: {:?}", short(&after));
-        assert!(after.assignments.iter().all(|a| a.reload.is_none()), "{what}");
+        assert!(is_newer, "{case}: {:?}", short(&after));
+        assert!(after.assignments.iter().all(|a| a.reload.is_none()), "{case}");
     }
 }
 

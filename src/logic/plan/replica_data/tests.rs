@@ -36,10 +36,11 @@ fn cluster() -> Cluster {
 
 /// The host of each replica, and of its volume.
 fn placements(plan: &Plan) -> BTreeMap<u32, (HostId, HostId)> {
-    let current = plan.assignments.iter().filter(|one| !one.outgoing);
-    let place = |index: u32| plan.pins[&format!("data-{index}")].clone();
-    let places =
-        current.map(|one| (one.replica.index, (one.host.clone(), place(one.replica.index))));
+    let current = plan.assignments.iter().filter(|assignment| !assignment.outgoing);
+    let pin_of = |index: u32| plan.pins[&format!("data-{index}")].clone();
+    let places = current.map(|assignment| {
+        (assignment.replica.index, (assignment.host.clone(), pin_of(assignment.replica.index)))
+    });
     places.collect()
 }
 
@@ -53,7 +54,7 @@ fn replicas_are_spread_and_each_keeps_its_volume() {
     // An update replaces them in place, one after the other, and never runs two copies.
     cluster.submit(app(2, &[("db", db("db:2"))]));
     let plan = cluster.plan().unwrap();
-    assert!(plan.assignments.iter().all(|one| !one.outgoing), "{:?}", short(&plan));
+    assert!(plan.assignments.iter().all(|assignment| !assignment.outgoing), "{:?}", short(&plan));
     let n_later = plan.waiting.values().filter(|why| **why == Waiting::RollingUpdate).count();
     assert_eq!(n_later, 2, "{:?}", plan.waiting);
     assert_eq!(placements(&cluster.settle()), first);
@@ -115,9 +116,9 @@ fn replica_follows_its_volume_to_another_host() {
     let (index, (from, _)) = before.first_key_value().unwrap();
     let to = before.values().map(|(on, _)| on).find(|on| *on != from).unwrap();
     let mut moved = app(2, &[("db", db("db:1"))]);
-    let place = ReplicaData { host: to.clone(), from: Some(from.clone()) };
+    let location = ReplicaData { host: to.clone(), from: Some(from.clone()) };
     let placement = &mut moved.deployments.get_mut(&"db".into()).unwrap().placement;
-    placement.replica_data.insert(format!("data-{index}"), place);
+    placement.replica_data.insert(format!("data-{index}"), location);
     cluster.submit(moved);
     let mut expected = before.clone();
     expected.insert(*index, (to.clone(), to.clone()));
@@ -191,8 +192,8 @@ fn one_off_run_uses_the_first_replicas_volume() {
         exit_code: None,
         reason: None,
     };
-    let one = run_of(revision, &run).unwrap();
-    let data: Vec<String> = revision.local_data(&one).into_iter().map(|data| data.name).collect();
+    let cow = run_of(revision, &run).unwrap();
+    let data: Vec<String> = revision.local_data(&cow).into_iter().map(|data| data.name).collect();
     assert_eq!(data, ["data-1"]);
 }
 

@@ -47,7 +47,7 @@ fn dependents_stop_first_and_start_last() {
     let mut cluster = Cluster::new(2);
     cluster.submit(shop(1, |_| {}));
     cluster.settle();
-    cluster.submit(shop(2, |one| one.held = STOPPED));
+    cluster.submit(shop(2, |deployment| deployment.held = STOPPED));
     assert_eq!(held(&cluster.plan().expect("it changed")), ["web"]);
     cluster.report(|status| {
         if status.replica.service.as_str() == "web" {
@@ -75,12 +75,12 @@ fn dependents_stop_first_and_start_last() {
 #[test]
 fn service_starts_without_a_dependency_that_stays_stopped() {
     let mut cluster = Cluster::new(1);
-    cluster.submit(shop(1, |one| one.held = STOPPED));
+    cluster.submit(shop(1, |deployment| deployment.held = STOPPED));
     cluster.plan();
     cluster.report(stop);
     cluster.plan();
-    let only_db = |one: &mut Deployment| {
-        one.held = STOPPED.filter(|_| one.container.image == "db");
+    let only_db = |deployment: &mut Deployment| {
+        deployment.held = STOPPED.filter(|_| deployment.container.image == "db");
     };
     cluster.submit(shop(2, only_db));
     assert_eq!(held(&cluster.plan().expect("it changed")), ["db"]);
@@ -89,7 +89,7 @@ fn service_starts_without_a_dependency_that_stays_stopped() {
 #[test]
 fn stopped_replica_moves_off_a_dead_host_and_stays_stopped() {
     let mut cluster = Cluster::new(2);
-    cluster.submit(shop(1, |one| one.held = STOPPED));
+    cluster.submit(shop(1, |deployment| deployment.held = STOPPED));
     cluster.plan();
     cluster.report(stop);
     cluster.kill(2);
@@ -106,9 +106,9 @@ fn stopped_service_is_updated_without_a_rollout() {
     let mut cluster = Cluster::new(1);
     cluster.submit(shop(1, |_| {}));
     cluster.settle();
-    cluster.submit(shop(2, |one| {
-        one.held = STOPPED;
-        one.container.image.push('2');
+    cluster.submit(shop(2, |deployment| {
+        deployment.held = STOPPED;
+        deployment.container.image.push('2');
     }));
     for _ in 0..4 {
         cluster.report(stop);
@@ -125,7 +125,7 @@ fn replicas_restart_sequentially_after_their_dependency() {
     let mut cluster = Cluster::new(2);
     cluster.submit(shop(1, |_| {}));
     cluster.settle();
-    cluster.submit(shop(2, |one| one.request = restart(2)));
+    cluster.submit(shop(2, |deployment| deployment.request = restart(2)));
     let plan = cluster.plan().expect("it changed");
     assert_eq!((due(&plan, "db"), due(&plan, "web")), (vec![1], vec![]));
     cluster.report(|_| {});
@@ -176,7 +176,7 @@ fn restart_reruns_a_one_shot() {
         let restart = RestartPolicy::Never;
         revision(1, &[("job", Deployment { restart, request, ..deployment("a", 1) })])
     };
-    let ends = |request| {
+    let exited = |request| {
         move |status: &mut ReplicaStatus| {
             (status.phase, status.ready, status.exit_code) = (Phase::Completed, false, Some(0));
             status.request = request;
@@ -184,14 +184,14 @@ fn restart_reruns_a_one_shot() {
     };
     cluster.submit(job(None));
     cluster.plan();
-    cluster.report(ends(0));
+    cluster.report(exited(0));
     cluster.plan();
     assert!(cluster.current().assignments[0].done);
     cluster.submit(Revision { sequence: 2, ..job(restart(2)) });
     assert!(!cluster.plan().expect("it changed").assignments[0].done);
-    cluster.report(ends(0));
+    cluster.report(exited(0));
     assert_eq!(cluster.plan(), None, "that was the run before");
-    cluster.report(ends(2));
+    cluster.report(exited(2));
     assert!(cluster.plan().expect("it has ended again").assignments[0].done);
 }
 
@@ -209,7 +209,7 @@ fn dependents_wait_for_a_one_shot_rerun() {
             &[("job", job), ("web", Deployment { held, depends_on, ..deployment("b", 1) })],
         )
     };
-    let ends = |request| {
+    let exited = |request| {
         move |status: &mut ReplicaStatus| match status.replica.service.as_str() {
             "job" => {
                 (status.phase, status.ready, status.exit_code) = (Phase::Completed, false, Some(0));
@@ -222,17 +222,17 @@ fn dependents_wait_for_a_one_shot_rerun() {
     cluster.plan();
     cluster.submit(app(2, None, None));
     cluster.plan();
-    cluster.report(ends(0));
+    cluster.report(exited(0));
     cluster.plan();
     cluster.submit(app(3, STOPPED, None));
     cluster.plan();
-    cluster.report(ends(0));
+    cluster.report(exited(0));
     cluster.plan();
 
     cluster.submit(app(4, None, restart(4)));
     assert_eq!(held(&cluster.plan().expect("it changed")), ["web"]);
-    cluster.report(ends(0));
+    cluster.report(exited(0));
     assert_eq!(cluster.plan(), None, "that was the run before");
-    cluster.report(ends(4));
+    cluster.report(exited(4));
     assert_eq!(held(&cluster.plan().expect("it has ended again")), [""; 0]);
 }

@@ -93,7 +93,7 @@ fn rollout_is_retried_on_request() {
 #[test]
 fn row_28_29_rollout_tolerates_one_exit_but_not_two() {
     let (mut cluster, old, new) = updating(UpdatePolicy::default());
-    let ended = |restarts, failures| {
+    let exited = |restarts, failures| {
         let new = new.clone();
         move |status: &mut ReplicaStatus| {
             if status.spec_hash == new {
@@ -104,9 +104,9 @@ fn row_28_29_rollout_tolerates_one_exit_but_not_two() {
             }
         }
     };
-    cluster.report(ended(0, 1));
+    cluster.report(exited(0, 1));
     assert_eq!(cluster.plan(), None, "once is forgiven");
-    cluster.report(ended(1, 2));
+    cluster.report(exited(1, 2));
     let plan = cluster.plan().unwrap();
     assert_eq!(stage(&plan), Some(Stage::RollingBack));
     let reason = plan.rollouts[&"web".into()].reason.clone().unwrap();
@@ -171,7 +171,7 @@ fn paused_rollout_waits_for_a_user_decision() {
 #[test]
 fn rollout_honors_max_failure_ratio() {
     let policy = |max_failure_ratio| UpdatePolicy { max_failure_ratio, ..UpdatePolicy::default() };
-    for (ratio, ends) in [(0.0, Some(Stage::RolledBack)), (0.25, Some(Stage::Rolling))] {
+    for (ratio, final_stage) in [(0.0, Some(Stage::RolledBack)), (0.25, Some(Stage::Rolling))] {
         let (mut cluster, _, new) = updating(policy(ratio));
         for _ in 0..50 {
             cluster.report(|status| {
@@ -184,7 +184,7 @@ fn rollout_honors_max_failure_ratio() {
             }
         }
         let plan = cluster.current();
-        assert_eq!(stage(&plan), ends, "{ratio}: {:?}", short(&plan));
+        assert_eq!(stage(&plan), final_stage, "{ratio}: {:?}", short(&plan));
         if ratio > 0.0 {
             assert_eq!(count(&plan, &new), (4, 0), "the others were replaced all the same");
         }
@@ -264,7 +264,7 @@ fn replica_with_anonymous_volumes_is_replaced_on_the_same_host() {
         cluster.report(|status| status.own_data = own_data);
         cluster.submit(web(2, 1, "b", UpdatePolicy::default()));
         let plan = cluster.plan().expect("it is another spec");
-        let outgoing = plan.assignments.iter().filter(|one| one.outgoing).count();
+        let outgoing = plan.assignments.iter().filter(|assignment| assignment.outgoing).count();
         assert_eq!(outgoing, expected, "copies that still run: {:?}", short(&plan));
         if own_data {
             assert_eq!(plan.assignments[0].host, before);

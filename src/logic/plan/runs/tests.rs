@@ -44,10 +44,10 @@ fn cluster(change: impl FnOnce(&mut Job)) -> Cluster {
     cluster
 }
 
-fn request_run(number: u64, of: &str, command: Option<&[&str]>) -> RunRequest {
-    let command = command.map(|words| words.iter().map(|word| (*word).to_owned()).collect());
+fn request_run(number: u64, service: &str, command: Option<&[&str]>) -> RunRequest {
+    let command = command.map(|args| args.iter().map(|word| (*word).to_owned()).collect());
     let variant = Variant { command, ..Variant::default() };
-    let wish = RunAction::Run { of: of.into(), variant };
+    let wish = RunAction::Run { of: service.into(), variant };
     RunRequest { number, wish, by: None }
 }
 
@@ -82,9 +82,9 @@ fn job_runs_on_schedule_with_unique_numbers() {
     let first = later(&mut cluster, 2).expect("it is due");
     assert_eq!(runs(&first, "tidy"), ["1 announced"]);
     assert!(first.assignments.iter().all(|a| a.replica.service.as_str() == "web"));
-    let begun = cluster.plan().expect("it was told to all");
-    assert_eq!(runs(&begun, "tidy"), ["1 running"]);
-    let run = begun.run(&ReplicaId { app: app(), service: "tidy".into(), index: 1 }).unwrap();
+    let start = cluster.plan().expect("it was told to all");
+    assert_eq!(runs(&start, "tidy"), ["1 running"]);
+    let run = start.run(&ReplicaId { app: app(), service: "tidy".into(), index: 1 }).unwrap();
     assert_eq!(run.cause, Cause::Clock { due: WallSeconds(DAY + 600) });
     assert_eq!(cluster.plan(), None, "once");
     report_runs(&mut cluster, Phase::Completed, Some(0));
@@ -104,8 +104,8 @@ fn new_coordinator_does_not_repeat_a_scheduled_run() {
     cluster.planned_by(2, Plan { number: announced.number + 1, ..announced });
     cluster.kill(2);
     cluster.wall = Some(WallSeconds(DAY + 598));
-    let begun = cluster.plan().unwrap();
-    assert_eq!(runs(&begun, "tidy"), ["1 running"]);
+    let start = cluster.plan().unwrap();
+    assert_eq!(runs(&start, "tidy"), ["1 running"]);
     assert_eq!(later(&mut cluster, 30), None);
 }
 
@@ -130,9 +130,10 @@ fn run_first_seen_after_exit_has_a_start_time() {
 fn failed_run_is_reported_and_not_retried() {
     let mut cluster = cluster(|_| {});
     later(&mut cluster, 600);
-    let begun = cluster.plan().unwrap();
-    let place = begun.assignments.iter().find(|a| a.replica.service.as_str() == "tidy").unwrap();
-    let index = (1..=3).find(|n| host(*n) == place.host).unwrap();
+    let start = cluster.plan().unwrap();
+    let assignment =
+        start.assignments.iter().find(|a| a.replica.service.as_str() == "tidy").unwrap();
+    let index = (1..=3).find(|n| host(*n) == assignment.host).unwrap();
     report_runs(&mut cluster, Phase::Failed, Some(3));
     let over = cluster.plan().unwrap();
     let run = &over.runs[&"tidy".into()].runs[&1];
@@ -153,11 +154,11 @@ fn run_fails_over_with_the_same_number() {
     let mut cluster = cluster(|_| {});
     cluster.change(1, |_| {});
     later(&mut cluster, 600);
-    let begun = cluster.plan().unwrap();
-    let place = |plan: &Plan| {
+    let start = cluster.plan().unwrap();
+    let assignment_in = |plan: &Plan| {
         plan.assignments.iter().find(|a| a.replica.service.as_str() == "tidy").cloned().unwrap()
     };
-    let first = place(&begun);
+    let first = assignment_in(&start);
     report_runs(&mut cluster, Phase::Running, None);
     cluster.plan();
     let index = (1..=3).find(|n| host(*n) == first.host).unwrap();
@@ -167,8 +168,8 @@ fn run_fails_over_with_the_same_number() {
     cluster.kill(index);
     let moved = cluster.plan().unwrap();
     assert_eq!(runs(&moved, "tidy"), ["1 running"]);
-    assert_eq!(place(&moved).generation, Generation(2));
-    assert_ne!(place(&moved).host, first.host);
+    assert_eq!(assignment_in(&moved).generation, Generation(2));
+    assert_ne!(assignment_in(&moved).host, first.host);
 }
 
 #[test]
@@ -216,7 +217,7 @@ fn missed_fires_trigger_one_run_or_none() {
         let plan = cluster.current();
         assert_eq!(runs(&plan, "tidy").len(), expected, "{missed_fires:?}");
         let left_out = plan.runs[&"tidy".into()].left_out.as_ref();
-        assert_eq!(left_out.map(|one| &one.why), (expected == 0).then_some(&SkipReason::Missed));
+        assert_eq!(left_out.map(|run| &run.why), (expected == 0).then_some(&SkipReason::Missed));
         // The next one is on time.
         report_runs(&mut cluster, Phase::Completed, Some(0));
         cluster.plan();
@@ -264,10 +265,10 @@ fn one_off_runs_under_a_separate_name_and_can_be_removed() {
     let plan = cluster.plan().unwrap();
     assert_eq!(runs(&plan, "web-run"), ["1 running"]);
     let replica = ReplicaId { app: app(), service: "web-run".into(), index: 1 };
-    let one = plan.assignments.iter().find(|a| a.replica == replica).unwrap().clone();
-    let spec = crate::plan::targets::spec_of(&cluster.state, &plan, &one).unwrap();
+    let assignment = plan.assignments.iter().find(|a| a.replica == replica).unwrap().clone();
+    let spec = crate::plan::targets::spec_of(&cluster.state, &plan, &assignment).unwrap();
     assert_eq!(spec.container.command.as_deref().unwrap().join(" "), "sh -c true");
-    assert_eq!((spec.restart, spec.container_hash()), (RestartPolicy::Never, one.spec_hash));
+    assert_eq!((spec.restart, spec.container_hash()), (RestartPolicy::Never, assignment.spec_hash));
     let forget = RunAction::Forget { name: "web-run".into(), run: 1 };
     cluster.ask(3, &[RunRequest { number: 2, wish: forget, by: None }]);
     let plan = cluster.plan().unwrap();
@@ -306,15 +307,15 @@ fn run_history_is_bounded_and_removed_with_its_job() {
 fn run_keeps_its_spec_when_the_job_changes() {
     let mut cluster = cluster(|_| {});
     cluster.ask(2, &[request_run(1, "tidy", None)]);
-    let begun = cluster.plan().unwrap();
+    let start = cluster.plan().unwrap();
     let mut changed = job(true, &["*/10 * * * *"]);
     changed.deployment.container.image = "job:2".to_owned();
     cluster.submit(Revision { sequence: 2, ..with_jobs(&[("tidy", changed)]) });
     let plan = cluster.plan().unwrap();
-    let of = |plan: &Plan| {
+    let assignment_in = |plan: &Plan| {
         plan.assignments.iter().find(|a| a.replica.service.as_str() == "tidy").cloned().unwrap()
     };
-    assert_eq!(of(&plan), of(&begun));
+    assert_eq!(assignment_in(&plan), assignment_in(&start));
     cluster.ask(2, &[request_run(2, "tidy", None)]);
     let plan = cluster.plan().unwrap();
     let hashes: Vec<&String> = plan
@@ -343,8 +344,8 @@ fn run_waits_for_dependencies_and_data() {
     let waits = cluster.plan().unwrap();
     assert!(matches!(waits.waiting["shop/tidy/1"], Waiting::Dependency { .. }));
     cluster.report(|_| {});
-    let begun = cluster.plan().unwrap();
-    let run = begun.assignments.iter().find(|a| a.replica.service.as_str() == "tidy").unwrap();
+    let start = cluster.plan().unwrap();
+    let run = start.assignments.iter().find(|a| a.replica.service.as_str() == "tidy").unwrap();
     assert_eq!(run.host, pinned);
     let index = (1..=3).find(|n| host(*n) == pinned).unwrap();
     if index != 1 {

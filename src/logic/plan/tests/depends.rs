@@ -12,8 +12,8 @@ fn with_restart_dependency(sequence: u64, db: &str, web: &str) -> Revision {
 }
 
 fn generations(plan: &Plan, service: &str) -> Vec<u64> {
-    let mine = plan.assignments.iter().filter(|a| a.replica.service.as_str() == service);
-    mine.map(|a| a.generation.0).collect()
+    let assignments = plan.assignments.iter().filter(|a| a.replica.service.as_str() == service);
+    assignments.map(|a| a.generation.0).collect()
 }
 
 #[test]
@@ -235,13 +235,13 @@ fn removed_services_stop_in_reverse_order_ignoring_dead_hosts() {
     cluster.submit(rest);
     let next = cluster.plan().unwrap();
     assert_eq!(services(&next), ["api", "db", "other"]);
-    let of = |service: &str| {
+    let host_of = |service: &str| {
         let mut all = plan.assignments.iter();
         all.find(|a| a.replica.service.as_str() == service).unwrap().host.clone()
     };
     // The host of `web` dies while it is being stopped.
-    let web = (1..=3).find(|n| host(*n) == of("web")).unwrap();
-    assert!(of("api") != of("web"), "one a host");
+    let web = (1..=3).find(|n| host(*n) == host_of("web")).unwrap();
+    assert!(host_of("api") != host_of("web"), "one a host");
     if web != 1 {
         cluster.kill(web);
         let next = cluster.settle();

@@ -11,9 +11,9 @@ use muster_model::{
 const GIB: u64 = 1 << 30;
 
 fn with_memory(gib: u64, mounts: &[Mount]) -> Deployment {
-    let mut one = mounting(mounts);
-    one.container.resources.memory_reserved = gib * GIB;
-    one
+    let mut deployment = mounting(mounts);
+    deployment.container.resources.memory_reserved = gib * GIB;
+    deployment
 }
 
 fn on_label(label: &str, deployment: Deployment) -> Deployment {
@@ -99,16 +99,19 @@ fn chosen_host_fits_the_whole_group() {
 
 #[test]
 fn replicas_are_colocated_with_data_up_to_capacity() {
-    let mut one = with_memory(3, &[volume("data")]);
-    one.replicas = Replicas::Count(4);
+    let mut deployment = with_memory(3, &[volume("data")]);
+    deployment.replicas = Replicas::Count(4);
     let mut cluster = Cluster::new(3);
-    cluster.submit(revision(1, &[("a", one.clone()), ("b", with_memory(1, &[volume("data")]))]));
+    cluster.submit(revision(
+        1,
+        &[("a", deployment.clone()), ("b", with_memory(1, &[volume("data")]))],
+    ));
     cluster.settle();
     assert_eq!((hosts(&cluster).len(), cluster.current().assignments.len()), (1, 3));
     // A host with enough resources for all is preferred.
     let mut cluster = Cluster::new(3);
     cluster.change(2, |facts| facts.capacity.memory = 16 * GIB);
-    cluster.submit(revision(1, &[("a", one), ("b", with_memory(1, &[volume("data")]))]));
+    cluster.submit(revision(1, &[("a", deployment), ("b", with_memory(1, &[volume("data")]))]));
     cluster.settle();
     assert_eq!(hosts(&cluster), [host(2)].into());
     assert_eq!(cluster.current().assignments.len(), 5);
@@ -219,9 +222,9 @@ fn non_local_data_does_not_pin_services() {
         bind("/sys"),
         volume("nas"),
     ];
-    let mut one = mounting(&mounts);
-    one.replicas = Replicas::Count(3);
-    let mut all = revision(1, &[("a", one.clone()), ("b", one)]);
+    let mut deployment = mounting(&mounts);
+    deployment.replicas = Replicas::Count(3);
+    let mut all = revision(1, &[("a", deployment.clone()), ("b", deployment)]);
     let options = [("type", "nfs"), ("o", "addr=10.0.0.5,rw"), ("device", ":/export")];
     let options = options.map(|(key, value)| (key.to_owned(), value.to_owned()));
     let nas = all.volumes.get_mut("nas").unwrap();
@@ -249,8 +252,8 @@ fn non_local_data_does_not_pin_services() {
 
 #[test]
 fn shared_tmpfs_stays_on_one_host_and_moves_with_its_services() {
-    let one = mounting(&[volume("sockets")]);
-    let mut all = revision(1, &[("a", one.clone()), ("b", one)]);
+    let deployment = mounting(&[volume("sockets")]);
+    let mut all = revision(1, &[("a", deployment.clone()), ("b", deployment)]);
     let sockets = all.volumes.get_mut("sockets").unwrap();
     sockets.driver_opts.insert("type".to_owned(), "tmpfs".to_owned());
     let mut cluster = Cluster::new(3);
@@ -272,9 +275,10 @@ fn shared_tmpfs_stays_on_one_host_and_moves_with_its_services() {
 #[test]
 fn single_writer_never_overlaps_during_an_update() {
     let submit = |cluster: &mut Cluster, sequence, replicas, image: &str| {
-        let mut one = mounting(&[volume("nas")]);
-        (one.replicas, one.container.image) = (Replicas::Count(replicas), image.to_owned());
-        let mut all = revision(sequence, &[("a", one)]);
+        let mut deployment = mounting(&[volume("nas")]);
+        (deployment.replicas, deployment.container.image) =
+            (Replicas::Count(replicas), image.to_owned());
+        let mut all = revision(sequence, &[("a", deployment)]);
         let nas = all.volumes.get_mut("nas").unwrap();
         nas.driver_opts.insert("type".to_owned(), "nfs4".to_owned());
         cluster.submit(all);

@@ -45,7 +45,7 @@ fn backup_lists_its_contents_and_excluded_data() {
     let cluster = shop();
     let contents = Contents::of(&backup_of(&cluster.state));
     assert_eq!(contents.apps(), [app()]);
-    let names: Vec<&str> = contents.hosts().iter().map(|(_, one)| one.name.as_str()).collect();
+    let names: Vec<&str> = contents.hosts().iter().map(|(_, facts)| facts.name.as_str()).collect();
     assert_eq!(names, ["name1", "name2"]);
     let left = ExcludedData {
         app: app(),

@@ -25,7 +25,7 @@ fn zone_comes_from_the_label_or_nearby_hosts() {
     let hosts = [(1, ""), (1, ""), (2, ""), (4, ""), (4, "home"), (4, "attic"), (0, ""), (0, "x")];
     cluster(&hosts).look(|view| {
         let first = view.host_name(&host(1));
-        let zones: Vec<&str> = view.hosts.values().map(|one| one.zone.unwrap_or("-")).collect();
+        let zones: Vec<&str> = view.hosts.values().map(|host| host.zone.unwrap_or("-")).collect();
         assert_eq!(zones, [&first, &first, &first, "home", "home", "attic", "-", "x"]);
     });
 }
@@ -54,7 +54,13 @@ fn traffic_stays_in_the_zone_until_its_replicas_are_overloaded_or_gone() {
         assert_eq!(n_endpoints(&cluster), expected, "with {overloaded} overloaded hosts");
     }
     let plan = cluster.look(|view| view.plans.values().next().map(|plan| (*plan).clone())).unwrap();
-    let far = plan.assignments.iter().find(|one| one.host == host(3)).unwrap().replica.clone();
+    let far = plan
+        .assignments
+        .iter()
+        .find(|assignment| assignment.host == host(3))
+        .unwrap()
+        .replica
+        .clone();
     cluster.report(|status| status.ready = status.replica == far);
     assert_eq!(n_endpoints(&cluster), 1);
 }
@@ -72,6 +78,7 @@ fn replicas_spread_over_measured_zones() {
     web.placement.spread = vec![ZONE_ATTRIBUTE.to_owned()];
     cluster.submit(revision(1, &[("web", web)]));
     let plan = cluster.plan().unwrap();
-    let hosts: BTreeSet<_> = plan.assignments.iter().map(|one| one.host.clone()).collect();
+    let hosts: BTreeSet<_> =
+        plan.assignments.iter().map(|assignment| assignment.host.clone()).collect();
     assert!(hosts.len() == 3 && hosts.is_superset(&[host(5), host(6)].into()), "{hosts:?}");
 }

@@ -20,17 +20,18 @@ pub struct Images {
 /// Returns the name under which this host saves the images of an app, such as `shop/images-amd64`. No volume can have
 /// it.
 pub fn snapshot_name(view: &ClusterView<'_>, app: &AppName) -> String {
-    let platform = view.hosts.get(view.me).map_or("", |here| &here.facts.platform);
+    let platform = view.hosts.get(view.me).map_or("", |local_host| &local_host.facts.platform);
     format!("{app}/images-{}", platform.trim_start_matches("linux/").replace('/', "-"))
 }
 
 /// Returns what this host has to back up for some apps, or for all if `apps` is empty. For each app and platform,
 /// one of the hosts that hold its images is elected to back up all of them.
 pub fn local_only(view: &ClusterView<'_>, apps: &BTreeSet<AppName>) -> Vec<Images> {
-    let Some(here) = view.hosts.get(view.me) else { return Vec::new() };
-    let peers = || view.hosts.iter().filter(|(_, host)| host.facts.platform == here.facts.platform);
-    let asked = view.state.apps().filter(|app| apps.is_empty() || apps.contains(*app));
-    let running = asked.filter_map(|app| view.state.winner(app));
+    let Some(local_host) = view.hosts.get(view.me) else { return Vec::new() };
+    let peers =
+        || view.hosts.iter().filter(|(_, host)| host.facts.platform == local_host.facts.platform);
+    let requested = view.state.apps().filter(|app| apps.is_empty() || apps.contains(*app));
+    let running = requested.filter_map(|app| view.state.winner(app));
     let of_app = |revision: &Revision| {
         let mut references = local_images(revision);
         references.retain(|image| peers().any(|(_, host)| has_image(host.facts, image)));
@@ -45,7 +46,10 @@ pub fn local_only(view: &ClusterView<'_>, apps: &BTreeSet<AppName>) -> Vec<Image
         let source = Source { name, apps: [revision.app.clone()].into(), ..Source::default() };
         (*chosen == view.me).then_some(Images { source, references })
     };
-    running.filter(|one| one.intent == Intent::Run).filter_map(|one| of_app(one)).collect()
+    running
+        .filter(|revision| revision.intent == Intent::Run)
+        .filter_map(|revision| of_app(revision))
+        .collect()
 }
 
 /// Returns the images of an app that only a backup can bring back, because no live host has them.
@@ -57,9 +61,10 @@ pub fn lost(view: &ClusterView<'_>, revision: &Revision) -> BTreeSet<String> {
 }
 
 fn local_images(revision: &Revision) -> BTreeSet<String> {
-    let included = revision.all_deployments().filter(|(_, one)| !one.backup.volumes.skip);
-    let containers = included.flat_map(|(_, one)| one.containers());
-    containers.filter(|one| is_local(one)).map(|one| one.image.clone()).collect()
+    let included =
+        revision.all_deployments().filter(|(_, deployment)| !deployment.backup.volumes.skip);
+    let containers = included.flat_map(|(_, deployment)| deployment.containers());
+    containers.filter(|spec| is_local(spec)).map(|spec| spec.image.clone()).collect()
 }
 
 fn has_image(host: &HostFacts, image: &str) -> bool {
@@ -90,7 +95,7 @@ mod tests {
 
     fn saved(cluster: &Cluster) -> Vec<BTreeSet<String>> {
         let all = cluster.look(|view| local_only(view, &BTreeSet::new()));
-        all.into_iter().map(|one| one.references).collect()
+        all.into_iter().map(|images| images.references).collect()
     }
 
     #[test]

@@ -16,12 +16,12 @@ pub(super) fn replica_volumes(
     let spec = revision.volumes.get(key).filter(|spec| !placeholders(&spec.name).is_empty());
     let Some(spec) = spec else { return Vec::new() };
     let mut found: BTreeMap<(String, HostId), VolumeSpec> = BTreeMap::new();
-    for assignment in plan.assignments.iter().filter(|one| !one.outgoing) {
+    for assignment in plan.assignments.iter().filter(|assignment| !assignment.outgoing) {
         let deployment = spec_of(view.state, plan, assignment);
-        let deployment = deployment.filter(|one| one.volumes().contains(key));
+        let deployment = deployment.filter(|cow| cow.volumes().contains(key));
         let host = view.hosts.get_key_value(&assignment.host).map(|(id, host)| (*id, host.facts));
         let values = deployment
-            .and_then(|one| revision.volume_values(&assignment.replica, &one, host))
+            .and_then(|cow| revision.volume_values(&assignment.replica, &cow, host))
             .filter(|_| host.is_some());
         if let Some(values) = values {
             let spec = values.fill_volume(spec);

@@ -115,7 +115,7 @@ impl RestoreError {
 pub fn choose(
     view: &ClusterView<'_>,
     (revision, plan): (&SealedRevision, &Plan),
-    wish: &SnapshotSelector,
+    selector: &SnapshotSelector,
     snapshots: &[Snapshot],
 ) -> Result<Chosen, RestoreError> {
     let app = || revision.app.clone();
@@ -125,44 +125,50 @@ pub fn choose(
         .flat_map(|(key, spec)| locations(view, (revision, plan), key, spec));
     let mut all: Vec<VolumeLocation<'_>> = all.collect();
     let (lost, archive) = (images::lost(view, revision), images::snapshot_name(view, &app()));
-    let wants_images = !lost.is_empty() && wish.volume.as_ref().is_none_or(|one| *one == archive);
-    if let Some(volume) = &wish.volume {
-        let is_wanted =
-            |one: &VolumeLocation<'_>| [one.key, &one.spec.name, &one.name].contains(&volume);
+    let wants_images =
+        !lost.is_empty() && selector.volume.as_ref().is_none_or(|one| *one == archive);
+    if let Some(volume) = &selector.volume {
+        let is_wanted = |location: &VolumeLocation<'_>| {
+            [location.key, &location.spec.name, &location.name].contains(&volume)
+        };
         if !wants_images && !all.iter().any(is_wanted) {
-            let known: BTreeSet<String> = all.into_iter().map(|one| one.name).collect();
+            let known: BTreeSet<String> = all.into_iter().map(|location| location.name).collect();
             let known = known.into_iter().collect();
             return Err(RestoreError::NoVolume { app: app(), volume: volume.clone(), known });
         }
         all.retain(is_wanted);
     }
     let named = |one: &&Snapshot| {
-        wish.at
+        selector
+            .at
             .as_ref()
             .is_some_and(|at| at.len() >= ID_DIGITS_MIN && one.id.starts_with(at.as_str()))
     };
     let named = snapshots.iter().find(named);
-    if named.is_none() && wish.at.is_some() && wish.until.is_none() {
+    if named.is_none() && selector.at.is_some() && selector.until.is_none() {
         return Err(RestoreError::NoSnapshot { app: app() });
     }
     let newest = |volume: &str, host: Option<&String>| {
-        let matching = snapshots.iter().filter(|one| {
+        let matching = snapshots.iter().filter(|snapshot| {
             let is_in_time = match named {
-                Some(named) => one.id == named.id,
-                None => wish.until.is_none_or(|until| one.at <= until),
+                Some(named) => snapshot.id == named.id,
+                None => selector.until.is_none_or(|until| snapshot.at <= until),
             };
-            one.volume == volume && is_in_time && host.is_none_or(|host| one.host == *host)
+            snapshot.volume == volume
+                && is_in_time
+                && host.is_none_or(|host| snapshot.host == *host)
         });
-        matching.max_by_key(|one| (one.cluster == wish.cluster, one.at)).cloned()
+        matching.max_by_key(|snapshot| (snapshot.cluster == selector.cluster, snapshot.at)).cloned()
     };
-    let images = newest(&archive, wish.host.as_ref()).filter(|_| wants_images);
-    let mut chosen = Chosen { images: images.map(|one| (lost, one)), ..Chosen::default() };
-    for VolumeLocation { key, name: volume, host, is_on_each, .. } in all {
+    let images = newest(&archive, selector.host.as_ref()).filter(|_| wants_images);
+    let mut chosen =
+        Chosen { images: images.map(|snapshot| (lost, snapshot)), ..Chosen::default() };
+    for VolumeLocation { key, name: volume, host, is_per_host, .. } in all {
         let host_name = host.as_ref().map(|host| view.host_name(host));
-        if is_on_each && wish.host.is_some() && wish.host != host_name {
+        if is_per_host && selector.host.is_some() && selector.host != host_name {
             continue;
         }
-        let from = if is_on_each { host_name.as_ref() } else { wish.host.as_ref() };
+        let from = if is_per_host { host_name.as_ref() } else { selector.host.as_ref() };
         let Some(snapshot) = newest(&volume, from) else {
             chosen.without.insert(volume);
             continue;
@@ -216,15 +222,17 @@ pub fn is_moving(
 /// Returns true if each host has its own volume under a key.
 fn is_per_host(revision: &SealedRevision, key: &str) -> bool {
     let mut all = revision.all_deployments();
-    all.any(|(_, one)| one.replicas == Replicas::Global && one.volumes().contains(key))
+    all.any(|(_, deployment)| {
+        deployment.replicas == Replicas::Global && deployment.volumes().contains(key)
+    })
 }
 
 /// Returns the snapshot for a test: the last one of a volume, on each day of another.
 pub fn sample(snapshots: &[Snapshot], now: WallSeconds) -> Option<&Snapshot> {
     let mut last: BTreeMap<(&str, &str), &Snapshot> = BTreeMap::new();
     for snapshot in snapshots {
-        let of = last.entry((&snapshot.volume, &snapshot.host)).or_insert(snapshot);
-        *of = if snapshot.at > of.at { snapshot } else { of };
+        let latest = last.entry((&snapshot.volume, &snapshot.host)).or_insert(snapshot);
+        *latest = if snapshot.at > latest.at { snapshot } else { latest };
     }
     let day = usize::try_from(now.0 / 86_400).unwrap_or_default();
     last.values().nth(day.checked_rem(last.len())?).copied()
@@ -238,7 +246,7 @@ struct VolumeLocation<'r> {
     name: String,
     host: Option<HostId>,
     /// Whether each host has its own volume with this name.
-    is_on_each: bool,
+    is_per_host: bool,
 }
 
 /// Returns the volumes under a key of the Compose file: one, or that of each replica or host.
@@ -249,27 +257,27 @@ fn locations<'r>(
     spec: &'r VolumeSpec,
 ) -> Vec<VolumeLocation<'r>> {
     let is_on_each = is_per_host(revision, key);
-    let place = |name: &str, host: Option<HostId>| VolumeLocation {
+    let location = |name: &str, host: Option<HostId>| VolumeLocation {
         key,
         spec,
         name: name.to_owned(),
         host,
-        is_on_each,
+        is_per_host: is_on_each,
     };
     let own = replica_volumes(view, (revision, plan), key);
     if !own.is_empty() {
-        return own.into_iter().map(|(own, host)| place(&own.name, Some(host))).collect();
+        return own.into_iter().map(|(own, host)| location(&own.name, Some(host))).collect();
     }
-    let planned = plan.assignments.iter().filter(|one| {
-        let deployment = spec_of(view.state, plan, one);
-        !one.outgoing && deployment.is_some_and(|one| one.volumes().contains(key.as_str()))
+    let planned = plan.assignments.iter().filter(|assignment| {
+        let deployment = spec_of(view.state, plan, assignment);
+        !assignment.outgoing && deployment.is_some_and(|cow| cow.volumes().contains(key.as_str()))
     });
-    let mut hosts: BTreeSet<HostId> = planned.map(|one| one.host.clone()).collect();
+    let mut hosts: BTreeSet<HostId> = planned.map(|assignment| assignment.host.clone()).collect();
     if hosts.is_empty() {
         hosts.extend(plan.pins.get(&spec.name).cloned());
     }
     match is_on_each {
-        true => hosts.into_iter().map(|host| place(&spec.name, Some(host))).collect(),
-        false => vec![place(&spec.name, hosts.pop_first())],
+        true => hosts.into_iter().map(|host| location(&spec.name, Some(host))).collect(),
+        false => vec![location(&spec.name, hosts.pop_first())],
     }
 }

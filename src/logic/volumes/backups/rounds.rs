@@ -69,12 +69,12 @@ mod tests {
         let (first, none) = due(&daily(), &HostBackups::default(), at(1));
         assert_eq!((first.finished, none), (at(1), None), "it begins with the next time");
         assert_eq!(due(&daily(), &first, at(2)), (first.clone(), None));
-        let (begun, time) = due(&daily(), &first, at(4));
+        let (start, time) = due(&daily(), &first, at(4));
         assert_eq!(time, Some(at(3)));
-        assert_eq!(due(&daily(), &begun, at(5)), (begun.clone(), Some(at(3))), "it did not end");
-        let ended = HostBackups { finished: at(3), ..begun };
-        assert_eq!(due(&daily(), &ended, at(5)).1, None);
-        assert_eq!(due(&daily(), &ended, at(200)).1, Some(at(195)), "one for all missed times");
+        assert_eq!(due(&daily(), &start, at(5)), (start.clone(), Some(at(3))), "it did not end");
+        let finished = HostBackups { finished: at(3), ..start };
+        assert_eq!(due(&daily(), &finished, at(5)).1, None);
+        assert_eq!(due(&daily(), &finished, at(200)).1, Some(at(195)), "one for all missed times");
     }
 
     #[test]

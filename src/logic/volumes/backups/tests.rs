@@ -54,8 +54,8 @@ fn writers_stop_together_for_all_their_volumes() {
 #[test]
 fn service_and_volume_rules_apply() {
     let db = |rules: ServiceRules| {
-        let one = mounting(&[volume("data"), volume("dumps")]);
-        [("db", Deployment { backup: rules, ..one })]
+        let deployment = mounting(&[volume("data"), volume("dumps")]);
+        [("db", Deployment { backup: rules, ..deployment })]
     };
     let rules = |stop| VolumeRules { stop, ..VolumeRules::default() };
     let dump = ServiceRules { before: vec![hook("pg_dumpall")], ..ServiceRules::default() };
@@ -97,7 +97,7 @@ fn excluded_data_has_a_reason() {
         revision.volumes.get_mut("nas").unwrap().driver_opts = options.into();
     });
     let work = cluster.look(|view| work(view, &BTreeSet::new()));
-    let data: Vec<&str> = work.left_out.iter().map(|one| one.data.as_str()).collect();
+    let data: Vec<&str> = work.left_out.iter().map(|up| up.data.as_str()).collect();
     assert!(data.contains(&"volume `shop_nas`") && data.contains(&"`/srv/photos`"), "{data:?}");
     assert_eq!(work.groups, []);
     let other = cluster.look(|view| super::work(view, &[AppName::from("other")].into()));
@@ -121,15 +121,15 @@ fn members(hosts: usize, rules: ServiceRules) -> Cluster {
 
 #[test]
 fn replicas_with_separate_volumes_stop_together() {
-    let look = |cluster: &Cluster| cluster.look(|view| work(view, &BTreeSet::new())).groups;
+    let groups_of = |cluster: &Cluster| cluster.look(|view| work(view, &BTreeSet::new())).groups;
     let one_host = members(1, ServiceRules::default());
     assert_eq!(groups(&one_host), ["data-1! data-2! data-3!"]);
-    assert_eq!(look(&one_host)[0].members.len(), 3);
-    let three_hosts = look(&members(3, ServiceRules::default()));
+    assert_eq!(groups_of(&one_host)[0].members.len(), 3);
+    let three_hosts = groups_of(&members(3, ServiceRules::default()));
     assert_eq!((three_hosts[0].volumes.len(), three_hosts[0].members.len()), (1, 1));
     let dump = ServiceRules { before: vec![hook("dump")], ..ServiceRules::default() };
-    let group = look(&members(1, dump)).remove(0);
-    let callers: Vec<u32> = group.callers.iter().map(|one| one.replica.index).collect();
+    let group = groups_of(&members(1, dump)).remove(0);
+    let callers: Vec<u32> = group.callers.iter().map(|caller| caller.replica.index).collect();
     assert_eq!(callers, [1, 2, 3], "each has its own data");
     assert!(group.members.is_empty(), "they do not stop");
 }
@@ -143,22 +143,24 @@ fn each_replica_gets_the_snapshot_of_its_own_volume() {
             ..snapshot(&format!("{n}{n}{n}{n}"), 100, "lost")
         })
         .collect();
-    let choose = |wish: SnapshotSelector| {
+    let choose = |selector: SnapshotSelector| {
         cluster.look(|view| {
             let (revision, plan) = (view.state.winner(&app()), view.state.plan(&app()));
-            choose(view, (revision.unwrap(), plan.unwrap()), &wish, &all)
+            choose(view, (revision.unwrap(), plan.unwrap()), &selector, &all)
         })
     };
     let chosen = choose(SnapshotSelector::default()).unwrap();
     let found: Vec<(&str, &str)> =
-        chosen.volumes.iter().map(|one| (&*one.volume, &*one.snapshot.id)).collect();
+        chosen.volumes.iter().map(|restore| (&*restore.volume, &*restore.snapshot.id)).collect();
     assert_eq!(found, [("data-1", "1111"), ("data-2", "2222")]);
     assert_eq!(chosen.without, ["data-3".to_owned()].into());
-    for one in &chosen.volumes {
+    for restore in &chosen.volumes {
         let plan = cluster.current();
-        let replica =
-            plan.assignments.iter().find(|it| one.volume.ends_with(&it.replica.index.to_string()));
-        assert_eq!(replica.map(|it| &it.host), Some(&one.host));
+        let replica = plan
+            .assignments
+            .iter()
+            .find(|assignment| restore.volume.ends_with(&assignment.replica.index.to_string()));
+        assert_eq!(replica.map(|assignment| &assignment.host), Some(&restore.host));
     }
     let only = |volume: &str| SnapshotSelector {
         volume: Some(volume.to_owned()),
@@ -186,7 +188,7 @@ fn snapshot(id: &str, at: u64, host: &str) -> Snapshot {
 /// Returns the chosen snapshots with their hosts.
 fn restored(
     cluster: &Cluster,
-    wish: SnapshotSelector,
+    selector: SnapshotSelector,
 ) -> Result<Vec<(String, HostId)>, RestoreError> {
     let all = [
         snapshot("aaaa1", 100, "name1"),
@@ -196,9 +198,9 @@ fn restored(
     let chosen = cluster.look(|view| {
         let revision = view.state.winner(&app()).unwrap();
         let plan = view.state.plan(&app()).unwrap();
-        choose(view, (revision, plan), &wish, &all)
+        choose(view, (revision, plan), &selector, &all)
     })?;
-    Ok(chosen.volumes.into_iter().map(|one| (one.snapshot.id, one.host)).collect())
+    Ok(chosen.volumes.into_iter().map(|restore| (restore.snapshot.id, restore.host)).collect())
 }
 
 #[test]
@@ -206,7 +208,7 @@ fn newest_matching_snapshot_is_restored_on_the_volume_host() {
     let cluster = cluster(&[("db", mounting(&[volume("data")]))], |_| {});
     let text = |text: &str| Some(text.to_owned());
     let none = SnapshotSelector::default;
-    for (wish, expected) in [
+    for (selector, expected) in [
         (none(), Some("cccc3")),
         (
             SnapshotSelector { until: Some(WallSeconds(250)), at: text("1d"), ..none() },
@@ -224,9 +226,9 @@ fn newest_matching_snapshot_is_restored_on_the_volume_host() {
         (SnapshotSelector { until: Some(WallSeconds(50)), ..none() }, None),
         (SnapshotSelector { host: text("name3"), ..none() }, None),
     ] {
-        let found = restored(&cluster, wish.clone()).ok();
+        let found = restored(&cluster, selector.clone()).ok();
         let expected = expected.map(|id| vec![(id.to_owned(), host(1))]);
-        assert_eq!(found, expected, "{wish:?}");
+        assert_eq!(found, expected, "{selector:?}");
     }
 }
 
@@ -238,8 +240,9 @@ fn global_service_restores_each_hosts_volumes() {
     cluster.settle();
     let all = restored(&cluster, SnapshotSelector::default()).unwrap();
     assert_eq!(all, [("cccc3".to_owned(), host(1)), ("bbbb2".to_owned(), host(2))]);
-    let one = SnapshotSelector { host: Some("name2".to_owned()), ..SnapshotSelector::default() };
-    assert_eq!(restored(&cluster, one).unwrap(), [("bbbb2".to_owned(), host(2))]);
+    let selector =
+        SnapshotSelector { host: Some("name2".to_owned()), ..SnapshotSelector::default() };
+    assert_eq!(restored(&cluster, selector).unwrap(), [("bbbb2".to_owned(), host(2))]);
 }
 
 #[test]
@@ -289,28 +292,30 @@ fn volume_is_not_restored_during_a_move_or_a_takeover() {
 #[test]
 fn cluster_prefers_its_own_snapshots() {
     let cluster = cluster(&[("db", mounting(&[volume("data")]))], |_| {});
-    let of = |id: &str, at, cluster: &str| Snapshot {
+    let snapshot_of = |id: &str, at, cluster: &str| Snapshot {
         cluster: cluster.to_owned(),
         ..snapshot(id, at, "name1")
     };
     let restored = |all: &[Snapshot]| {
-        let wish = SnapshotSelector { cluster: "mine".to_owned(), ..SnapshotSelector::default() };
+        let selector =
+            SnapshotSelector { cluster: "mine".to_owned(), ..SnapshotSelector::default() };
         let chosen = cluster.look(|view| {
             let (revision, plan) = (view.state.winner(&app()), view.state.plan(&app()));
-            choose(view, (revision.unwrap(), plan.unwrap()), &wish, all)
+            choose(view, (revision.unwrap(), plan.unwrap()), &selector, all)
         });
         chosen.unwrap().volumes[0].snapshot.id.clone()
     };
-    let other = of("bbbb", 200, "other");
-    assert_eq!(restored(&[of("aaaa", 100, "mine"), other.clone()]), "aaaa");
+    let other = snapshot_of("bbbb", 200, "other");
+    assert_eq!(restored(&[snapshot_of("aaaa", 100, "mine"), other.clone()]), "aaaa");
     assert_eq!(restored(&[other]), "bbbb", "a new cluster gets the data of a lost one");
 }
 
 #[test]
 fn restore_test_rotates_volumes_daily() {
     let mut all = vec![snapshot("old", 1, "a"), snapshot("a", 3, "a"), snapshot("b", 2, "b")];
-    let on =
-        |all: &[Snapshot], day: u64| sample(all, WallSeconds(day * 86_400)).map(|it| it.id.clone());
+    let on = |all: &[Snapshot], day: u64| {
+        sample(all, WallSeconds(day * 86_400)).map(|snapshot| snapshot.id.clone())
+    };
     assert_eq!([0, 1, 2].map(|day| on(&all, day).unwrap()), ["a", "b", "a"]);
     all.clear();
     assert_eq!(on(&all, 1), None);

@@ -31,7 +31,7 @@ impl Barriers {
             steps.clear();
         }
         steps.insert(host.clone(), step);
-        hosts.iter().all(|one| steps.get(one).is_some_and(|last| *last >= step))
+        hosts.iter().all(|host| steps.get(host).is_some_and(|last| *last >= step))
     }
 }
 

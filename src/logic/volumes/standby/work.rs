@@ -78,7 +78,8 @@ pub fn work(view: &ClusterView<'_>, now: WallSeconds) -> Work {
             if group.host(&plan.pins) == Some(view.me) && !has_container(revision, &group.services)
             {
                 let due = continues(view, revision, group.volumes.keys()).unwrap_or_default();
-                work.takeovers.extend(due.into_iter().map(|one| (revision.app.clone(), one)));
+                work.takeovers
+                    .extend(due.into_iter().map(|promotion| (revision.app.clone(), promotion)));
             }
             let Some(from) = group.host(&plan.pins).filter(|from| *from != view.me) else {
                 continue;
@@ -160,17 +161,19 @@ pub fn continues<'n>(
     let mut found: Vec<StandbyPromotion> = Vec::new();
     for name in volumes {
         let Some(takeover) = incoming_takeover(view, &revision.app, name) else { continue };
-        let is_found = found.iter().any(|one| one.volumes.values().any(|it| it.name == *name));
+        let is_found = found
+            .iter()
+            .any(|promotion| promotion.volumes.values().any(|volume| volume.name == *name));
         if is_found || is_taken_over(view, name, takeover) {
             continue;
         }
         let number = takeover.number;
         let copies = own.into_iter().flat_map(|own| &own.copies);
         let mut copies = copies.filter(|(_, copy)| copy.volumes.contains(name));
-        let (copy, of) = copies
+        let (copy, info) = copies
             .find(|(_, copy)| copy.from == takeover.from && copy.number + 1 == number)
             .ok_or_else(|| format!("this host has lost its copy of volume `{name}`"))?;
-        let all = revision.volumes.iter().filter(|(_, spec)| of.volumes.contains(&spec.name));
+        let all = revision.volumes.iter().filter(|(_, spec)| info.volumes.contains(&spec.name));
         let volumes = all.map(|(key, spec)| (key.clone(), spec.clone())).collect();
         found.push(StandbyPromotion { copy: copy.clone(), volumes, number, at: takeover.at });
     }

@@ -48,21 +48,22 @@ fn push(text: &mut String, more: &str) -> std::result::Result<(), TemplateError>
 
 /// A missing label is empty, as in Go.
 fn index(values: &[Value]) -> Result {
-    let (of, keys) = values.split_first().ok_or_else(|| error("`index` of nothing".to_owned()))?;
-    let found = keys.iter().try_fold(of.clone(), |found, key| found.index(key))?;
+    let (collection, keys) =
+        values.split_first().ok_or_else(|| error("`index` of nothing".to_owned()))?;
+    let found = keys.iter().try_fold(collection.clone(), |found, key| found.index(key))?;
     Ok(if found == Value::Nil { Value::from("") } else { found })
 }
 
 fn join(values: &[Value]) -> Result {
     // The separator comes first.
-    let (separator, words) =
+    let (separator, items) =
         values.split_first().ok_or_else(|| error("`join` of nothing".to_owned()))?;
-    joined(words, &separator.to_string()).map(Value::from)
+    joined(items, &separator.to_string()).map(Value::from)
 }
 
-fn joined(words: &[Value], separator: &str) -> std::result::Result<String, TemplateError> {
+fn joined(items: &[Value], separator: &str) -> std::result::Result<String, TemplateError> {
     let mut text = String::new();
-    for (n, word) in words.iter().enumerate() {
+    for (n, word) in items.iter().enumerate() {
         push(&mut text, if n == 0 { "" } else { separator })?;
         push(&mut text, &word.to_string())?;
     }

@@ -6,33 +6,33 @@ use muster_model::{HostBackups, VolumeBackup};
 
 /// Returns the events between two reports of this host.
 pub(super) fn backup_events(before: &HostBackups, now: &HostBackups) -> Vec<EventDraft> {
-    let mut news = Vec::new();
+    let mut events = Vec::new();
     let none = VolumeBackup::default();
     for (volume, backup) in &now.volumes {
         let known = before.volumes.get(volume).unwrap_or(&none);
-        let mut tell = |kind, message| {
+        let mut emit = |kind, message| {
             let (subject, app) = (volume.clone(), backup.apps.first().cloned());
-            news.push(EventDraft { kind, subject, app, message });
+            events.push(EventDraft { kind, subject, app, message });
         };
         if backup.last != known.last {
-            tell(ClusterEventKind::BackedUp, format!("volume `{volume}` was backed up"));
+            emit(ClusterEventKind::BackedUp, format!("volume `{volume}` was backed up"));
         }
         if let Some((_, reason)) =
             backup.failure.as_ref().filter(|_| backup.failure != known.failure)
         {
             let message = format!("the backup of volume `{volume}` failed: {reason}");
-            tell(ClusterEventKind::BackupFailed, message);
+            emit(ClusterEventKind::BackupFailed, message);
         }
     }
     if let Some(reason) = now.problem.as_ref().filter(|_| now.problem != before.problem) {
-        news.push(EventDraft {
+        events.push(EventDraft {
             kind: ClusterEventKind::BackupFailed,
             subject: "backups".to_owned(),
             app: None,
             message: format!("cannot remove old backups: {reason}"),
         });
     }
-    news
+    events
 }
 
 #[cfg(test)]
@@ -50,16 +50,16 @@ mod tests {
 
     #[test]
     fn each_result_is_reported_once() {
-        let said = |before: &HostBackups, now: &HostBackups| {
-            let news = backup_events(before, now).into_iter();
-            news.map(|one| one.message).collect::<Vec<_>>()
+        let messages = |before: &HostBackups, now: &HostBackups| {
+            let events = backup_events(before, now).into_iter();
+            events.map(|draft| draft.message).collect::<Vec<_>>()
         };
         let (first, failed) = (report(1, None), report(1, Some((2, "no space"))));
-        assert_eq!(said(&HostBackups::default(), &first), ["volume `shop_data` was backed up"]);
-        assert_eq!(said(&first, &first), [""; 0]);
+        assert_eq!(messages(&HostBackups::default(), &first), ["volume `shop_data` was backed up"]);
+        assert_eq!(messages(&first, &first), [""; 0]);
         let message = "the backup of volume `shop_data` failed: no space";
-        assert_eq!(said(&first, &failed), [message]);
-        assert_eq!(said(&failed, &report(1, Some((3, "no space")))), [message], "again");
-        assert_eq!(said(&failed, &report(4, None)), ["volume `shop_data` was backed up"]);
+        assert_eq!(messages(&first, &failed), [message]);
+        assert_eq!(messages(&failed, &report(1, Some((3, "no space")))), [message], "again");
+        assert_eq!(messages(&failed, &report(4, None)), ["volume `shop_data` was backed up"]);
     }
 }

@@ -10,12 +10,12 @@ pub(super) fn status_events(
     core: &Core,
     before: Option<&ReplicaStatus>,
     now: &ReplicaStatus,
-    news: &mut Vec<EventDraft>,
+    events: &mut Vec<EventDraft>,
 ) {
     let replica = &now.replica;
     let why = now.reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
-    let mut tell = |kind, message: String| {
-        news.push(replica_event(kind, replica, format!("`{replica}` {message}")));
+    let mut emit = |kind, message: String| {
+        events.push(replica_event(kind, replica, format!("`{replica}` {message}")));
     };
     let was_ready = before.is_some_and(|before| before.ready);
     let restarts = before.map_or(0, |before| before.restarts);
@@ -23,7 +23,7 @@ pub(super) fn status_events(
         match now.phase {
             Phase::Pending => {}
             Phase::Pulling => {
-                tell(
+                emit(
                     ClusterEventKind::ReplicaPulling,
                     format!("is pulling its image{}", image(core, replica)),
                 );
@@ -32,18 +32,18 @@ pub(super) fn status_events(
                 let pulled = before.is_some_and(|before| before.phase == Phase::Pulling);
                 let message =
                     if pulled { "has pulled its image and is starting" } else { "is starting" };
-                tell(ClusterEventKind::ReplicaStarting, message.to_owned());
+                emit(ClusterEventKind::ReplicaStarting, message.to_owned());
             }
             Phase::Running if now.restarts > 0 => {
                 let message = format!("is running again after {} restarts", now.restarts);
-                tell(ClusterEventKind::ReplicaRunning, message);
+                emit(ClusterEventKind::ReplicaRunning, message);
             }
-            Phase::Running => tell(ClusterEventKind::ReplicaRunning, "runs".to_owned()),
-            Phase::Stopping => tell(ClusterEventKind::ReplicaStopping, "is stopping".to_owned()),
-            Phase::Completed => tell(ClusterEventKind::ReplicaCompleted, "completed".to_owned()),
-            Phase::Failed => tell(ClusterEventKind::ReplicaFailed, format!("failed{why}")),
+            Phase::Running => emit(ClusterEventKind::ReplicaRunning, "runs".to_owned()),
+            Phase::Stopping => emit(ClusterEventKind::ReplicaStopping, "is stopping".to_owned()),
+            Phase::Completed => emit(ClusterEventKind::ReplicaCompleted, "completed".to_owned()),
+            Phase::Failed => emit(ClusterEventKind::ReplicaFailed, format!("failed{why}")),
             Phase::Backoff => {
-                tell(
+                emit(
                     ClusterEventKind::ReplicaRestarting,
                     format!("exited and will be restarted{why}"),
                 );
@@ -52,14 +52,14 @@ pub(super) fn status_events(
     }
     let refused = before.and_then(|before| before.not_resized.as_ref());
     if let Some(why) = now.not_resized.as_ref().filter(|why| refused != Some(why)) {
-        tell(ClusterEventKind::NotResized, format!("keeps its limits: {why}"));
+        emit(ClusterEventKind::NotResized, format!("keeps its limits: {why}"));
     }
     if now.ready && !was_ready {
         let message = if now.health == Health::Healthy { "is healthy" } else { "is ready" };
-        tell(ClusterEventKind::ReplicaReady, message.to_owned());
+        emit(ClusterEventKind::ReplicaReady, message.to_owned());
     }
     if was_ready && !now.ready && now.phase == Phase::Running {
-        tell(ClusterEventKind::ReplicaUnready, format!("is not ready{why}"));
+        emit(ClusterEventKind::ReplicaUnready, format!("is not ready{why}"));
     }
 }
 

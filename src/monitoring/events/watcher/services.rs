@@ -24,7 +24,7 @@ pub(super) fn scale_event(
     service: &ServiceName,
     before: Option<(Option<ScaleDecision>, Option<String>)>,
     now: &Scaling,
-    news: &mut Vec<EventDraft>,
+    events: &mut Vec<EventDraft>,
 ) {
     let (decided, held) = before.unwrap_or_default();
     if let Some(last) = now.decisions.last().filter(|last| Some(*last) != decided.as_ref()) {
@@ -32,22 +32,22 @@ pub(super) fn scale_event(
         let message = format!(
             "service `{service}` of app `{app}` scales from {from} to {to} replicas: {reason}"
         );
-        news.push(service_event(ClusterEventKind::Scaled, app, service, message));
+        events.push(service_event(ClusterEventKind::Scaled, app, service, message));
     }
     if let Some(reason) = now.hold.as_ref().filter(|_| held.is_none()) {
         let target = now.target;
         let message =
             format!("service `{service}` of app `{app}` stays at {target} replicas: {reason}");
-        news.push(service_event(ClusterEventKind::ScalingHeld, app, service, message));
+        events.push(service_event(ClusterEventKind::ScalingHeld, app, service, message));
     }
 }
 
 pub(super) fn resize_event(
     app: &AppName,
     service: &ServiceName,
-    made: &SizeDecision,
+    decision: &SizeDecision,
 ) -> EventDraft {
-    let SizeDecision { at: _, from, to, reason } = made;
+    let SizeDecision { at: _, from, to, reason } = decision;
     let message = format!(
         "the limits of service `{service}` of app `{app}` change from {from} to {to} per replica: \
          {reason}"

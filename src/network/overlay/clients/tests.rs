@@ -55,8 +55,8 @@ fn reply_returns_through_the_entry_host() {
     for protocol in [TCP, UDP] {
         assert_eq!(clients.origin(&reply(protocol, 5000)), None, "nothing is known yet");
         for (via, port) in [(1, 5000), (2, 5001)] {
-            let asked = request(protocol, port);
-            assert_eq!(clients.track(host(via), asked.clone()), Some(asked));
+            let packet = request(protocol, port);
+            assert_eq!(clients.track(host(via), packet.clone()), Some(packet));
             let origin = clients.origin(&reply(protocol, port)).unwrap();
             assert_eq!(origin.host, host(via));
             assert_eq!(origin.restore(&reply(protocol, port)), reply(protocol, port));
@@ -87,10 +87,10 @@ fn same_source_port_through_several_hosts_does_not_collide() {
 #[test]
 fn zero_udp_checksum_is_preserved() {
     let mut clients = Clients::default();
-    let mut asked = request(UDP, 5000).to_vec();
-    asked[26..28].fill(0);
+    let mut packet = request(UDP, 5000).to_vec();
+    packet[26..28].fill(0);
     clients.track(host(1), request(UDP, 5000)).unwrap();
-    let seen = clients.track(host(2), asked.into()).unwrap();
+    let seen = clients.track(host(2), packet.into()).unwrap();
     assert_ne!(ports(&seen).0, 5000);
     assert_eq!(seen[26..28], [0, 0]);
 }

@@ -142,7 +142,7 @@ fn unreadable_files_are_reported_and_kept() {
 
 #[test]
 fn newer_format_is_rejected() {
-    let mut head = FrameWriter::new(Kind::Head);
+    let mut head = FrameWriter::new(Kind::Header);
     head.push(INTERNAL_KEY.0, INTERNAL_KEY.1, Some(&7_u32.to_le_bytes()));
     let files = FakeFiles::of(BTreeMap::from([(1, head.finish(0))]));
     let error = Journal::open(files, Encryption::default()).unwrap_err();
@@ -158,10 +158,10 @@ fn file_full_of_frame_markers_is_read_in_bounded_time() {
         bytes.extend(900_000_u32.to_le_bytes());
         bytes.extend([0; 12]);
     }
-    let began = std::time::Instant::now();
+    let start = std::time::Instant::now();
     assert!(frame::read(&bytes).frames.is_empty());
     // Without a limit, it would take minutes.
-    assert!(began.elapsed().as_secs() < 30);
+    assert!(start.elapsed().as_secs() < 30);
 }
 
 #[test]

@@ -52,9 +52,9 @@ async fn serve(host: &mut Host) {
         match incoming {
             Incoming::Call { caller, mut stream } => {
                 let message = format!("{} {} {}", caller.id, caller.name, caller.role);
-                let mut said = [0; 2];
+                let mut buffer = [0; 2];
                 // The caller may be gone.
-                if stream.read_exact(&mut said).await.is_ok() {
+                if stream.read_exact(&mut buffer).await.is_ok() {
                     let _ = stream.write_all(message.as_bytes()).await;
                     let _ = stream.shutdown().await;
                 }
@@ -71,9 +71,9 @@ async fn serve(host: &mut Host) {
 }
 
 /// Runs something while the host serves requests.
-async fn while_serving<T>(host: &mut Host, what: impl Future<Output = T>) -> T {
+async fn while_serving<T>(host: &mut Host, future: impl Future<Output = T>) -> T {
     tokio::select! {
-        done = with_timeout("an answer", what) => done,
+        done = with_timeout("an answer", future) => done,
         () = serve(host) => panic!("the inbox ended"),
     }
 }
@@ -103,9 +103,12 @@ fn at(host: &Host) -> (HostId, SocketAddr) {
     (host.id().clone(), host.address())
 }
 
-fn audit_results(host: &Host, what: &str) -> Vec<String> {
+fn audit_results(host: &Host, action: &str) -> Vec<String> {
     let entries = host.audit().check(99).unwrap().entries.into_iter();
-    entries.filter(|one| one.mutation.what == what).map(|one| one.mutation.result).collect()
+    entries
+        .filter(|entry| entry.mutation.what == action)
+        .map(|entry| entry.mutation.result)
+        .collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -130,29 +133,29 @@ async fn invitation_grants_its_name_and_role_but_not_the_ca_key() {
         assert!(text.contains(file["authority_certificate"].as_str().unwrap()));
         let kept: Credentials = serde_json::from_str(&text).unwrap();
         let another = [(HostId::from("00000000000000aa"), issuer_address)];
-        let said = while_serving(&mut a, connect_and_call(&kept, &another)).await;
-        assert!(matches!(said, Err(RemoteError::Refused { .. })), "another host's id");
+        let response = while_serving(&mut a, connect_and_call(&kept, &another)).await;
+        assert!(matches!(response, Err(RemoteError::Refused { .. })), "another host's id");
         let members = [at(&a)];
-        let said = while_serving(&mut a, connect_and_call(&kept, &members)).await.unwrap();
-        assert_eq!(said, format!("{} anna {role}", credentials.id()));
+        let response = while_serving(&mut a, connect_and_call(&kept, &members)).await.unwrap();
+        assert_eq!(response, format!("{} anna {role}", credentials.id()));
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn row_34_token_is_valid_only_for_its_purpose() {
     let mut a = founder();
-    let ask =
+    let params =
         || JoinParams { name: None, port: 7400, advertise: None, agent_version: String::new() };
     let (for_host, for_viewer) = (host_token(&a), invitation(&a, Role::Viewer, now()));
     let error = while_serving(&mut a, enrol(&for_host)).await.unwrap_err();
     assert_eq!(error.to_string(), "this token is for a host");
-    let error = while_serving(&mut a, join(&for_viewer, ask())).await.unwrap_err();
+    let error = while_serving(&mut a, join(&for_viewer, params())).await.unwrap_err();
     assert_eq!(error.to_string(), "this token is for an operator");
     assert!(error.hint().unwrap().contains("muster context add"), "{:?}", error.hint());
     let expected = ["refused: this token is for a host", "refused: this token is for an operator"];
     assert_eq!(audit_results(&a, "token redeem"), expected);
     // Neither token is used up.
-    while_serving(&mut a, join(&for_host, ask())).await.unwrap();
+    while_serving(&mut a, join(&for_host, params())).await.unwrap();
     let enrolled = while_serving(&mut a, enrol(&for_viewer)).await.unwrap();
     assert_eq!(enrolled.credentials.role(), Role::Viewer);
     let error = while_serving(&mut a, enrol(&for_viewer)).await.unwrap_err();
@@ -172,9 +175,9 @@ async fn row_34_expired_or_wrong_cluster_invitation_is_reported() {
     let error = while_serving(&mut a, enrol(&stray)).await.unwrap_err();
     assert!(matches!(error, JoinError::OtherCluster { .. }), "{error:?}");
     let b = member(&a);
-    let elsewhere = invitation(&b, Role::Operator, now());
-    let elsewhere = Token { addresses: vec![a.address()], ..elsewhere };
-    let error = while_serving(&mut a, enrol(&elsewhere)).await.unwrap_err();
+    let foreign = invitation(&b, Role::Operator, now());
+    let foreign = Token { addresses: vec![a.address()], ..foreign };
+    let error = while_serving(&mut a, enrol(&foreign)).await.unwrap_err();
     assert!(matches!(error, JoinError::Unknown { .. }), "{error:?}");
 }
 
@@ -209,9 +212,9 @@ async fn try_connect(
     let (_members, members) = tokio::sync::watch::channel(Members::default());
     let mut config = match show {
         Some(key) => {
-            let (_, shown) = tokio::sync::watch::channel(Arc::new(key.into()));
-            let ground = TlsContext { trust, shown, members, clock: WallClock::system() };
-            tls::client(&ground, alpn).unwrap()
+            let (_, certificates) = tokio::sync::watch::channel(Arc::new(key.into()));
+            let context = TlsContext { trust, certificates, members, clock: WallClock::system() };
+            tls::client(&context, alpn).unwrap()
         }
         None => {
             let pin = Arc::new(tls::PinVerifier::new(a.identity.pin()));
@@ -250,9 +253,12 @@ async fn row_36_only_operators_use_the_api_protocol_and_no_other() {
         Some(tls::certified_key(&identity.private_key(), identity.chain()).unwrap())
     };
     for role in Role::ALL {
-        let one = operator(&a, role, now());
-        assert!(try_connect(&mut a, client_certificate(&one), ALPN_API).await, "{role}");
-        assert!(!try_connect(&mut a, client_certificate(&one), ALPN_MEMBER).await, "{role}");
+        let credentials = operator(&a, role, now());
+        assert!(try_connect(&mut a, client_certificate(&credentials), ALPN_API).await, "{role}");
+        assert!(
+            !try_connect(&mut a, client_certificate(&credentials), ALPN_MEMBER).await,
+            "{role}"
+        );
     }
     assert!(try_connect(&mut a, as_host(&b.identity), ALPN_MEMBER).await);
     assert!(!try_connect(&mut a, as_host(&b.identity), ALPN_API).await, "a member");
@@ -295,12 +301,12 @@ async fn row_35_removed_operator_is_disconnected_within_5_s_and_blocked() {
     // A long response, such as followed logs.
     let mut open = anna_calls.open().await.unwrap();
     open.write_all(b"h").await.unwrap();
-    let begun = Instant::now();
+    let start = Instant::now();
     a.transport.set_refused(BTreeSet::from([anna.id().clone()]));
     let mut rest = Vec::new();
     let cut = with_timeout("the end of the stream", open.read_to_end(&mut rest)).await;
     assert!(cut.is_err());
-    assert!(begun.elapsed() < Duration::from_secs(5), "{:?}", begun.elapsed());
+    assert!(start.elapsed() < Duration::from_secs(5), "{:?}", start.elapsed());
     assert!(matches!(anna_calls.end(), Some(RemoteError::Removed)), "{:?}", anna_calls.end());
     let again = while_serving(&mut a, connect_and_call(&anna, &members)).await;
     assert!(matches!(again, Err(RemoteError::Removed)), "{again:?}");
@@ -343,12 +349,12 @@ fn public_key_of(certificate: &rustls::pki_types::CertificateDer<'static>) -> [u
 #[test]
 fn credentials_reject_host_certificates_and_mismatched_keys() {
     let identity = crate::Identity::make(now()).unwrap();
-    let (one, two) = (HostKey::generate().unwrap(), HostKey::generate().unwrap());
-    let public_key = one.public_key().try_into().unwrap();
+    let (key, two) = (HostKey::generate().unwrap(), HostKey::generate().unwrap());
+    let public_key = key.public_key().try_into().unwrap();
     let grant = identity.grant(public_key, "anna", Role::Viewer, now()).unwrap();
     let error = Credentials::new(two, grant.clone()).unwrap_err();
     assert_eq!(error.to_string(), "the certificate belongs to another key");
-    assert!(Credentials::new(one, grant).is_ok());
+    assert!(Credentials::new(key, grant).is_ok());
     let message = format!("{:?}", identity);
     assert!(!message.contains("key"), "{message}");
 }
@@ -362,10 +368,10 @@ async fn next_member_is_tried_on_timeout_or_wrong_identity() {
     // Another cluster now uses the address of a former member.
     let moved = (HostId::from("00000000000000bb"), b.address());
     for members in [vec![dead.clone(), at(&a)], vec![moved.clone(), dead.clone(), at(&a)]] {
-        let begun = Instant::now();
+        let start = Instant::now();
         let remote = while_serving(&mut a, Remote::reach(&anna, &members)).await.unwrap();
         assert_eq!(remote.host(), a.id());
-        assert!(begun.elapsed() < Duration::from_secs(5), "{:?}", begun.elapsed());
+        assert!(start.elapsed() < Duration::from_secs(5), "{:?}", start.elapsed());
     }
     let error = with_timeout("an end", Remote::reach(&anna, &[moved])).await.unwrap_err();
     assert!(matches!(error, RemoteError::Refused { .. }), "{error:?}");
@@ -393,14 +399,14 @@ async fn row_37_connections_and_streams_are_limited_per_operator() {
     // Other operators and members are not affected by the limit.
     while_serving(&mut a, connect_and_call(&ben, &members)).await.unwrap();
     b.transport.send(a.id(), a.address(), Bytes::from_static(b"undisturbed"));
-    let heard = async {
+    let received = async {
         loop {
             if let Some(Incoming::Message { bytes, .. }) = a.inbox.recv().await {
                 return bytes;
             }
         }
     };
-    assert_eq!(with_timeout("a message", heard).await, "undisturbed");
+    assert_eq!(with_timeout("a message", received).await, "undisturbed");
     let mut streams = Vec::new();
     let flood = async {
         loop {

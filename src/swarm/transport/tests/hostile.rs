@@ -99,7 +99,7 @@ async fn row_37_malformed_requests_do_not_consume_the_token() {
     let mut a = founder();
     let terms = crate::TokenLimits { now: now(), lifetime: REQUEST_TIMEOUT, uses: 1 };
     let token = a.tokens.issue(&a.identity, vec![a.address()], terms, &Actor::local()).unwrap();
-    for question in [&b""[..], b"{", b"{\"version\":1}", &[0xff; 70_000], b"[1,2,3]"] {
+    for bytes in [&b""[..], b"{", b"{\"version\":1}", &[0xff; 70_000], b"[1,2,3]"] {
         let tls = tls::join_client(Arc::new(PinVerifier::new(a.identity.pin()))).unwrap();
         let client = quinn::Endpoint::client("127.0.0.1:0".parse().unwrap()).unwrap();
         let config = endpoint::client_config(tls).unwrap();
@@ -107,11 +107,12 @@ async fn row_37_malformed_requests_do_not_consume_the_token() {
         let connection = with_timeout("a connection", connecting).await.unwrap();
         let (mut send, mut receive) = connection.open_bi().await.unwrap();
         // It may be reset while data is still being sent.
-        let _ = send.write_all(question).await;
+        let _ = send.write_all(bytes).await;
         let _ = send.finish();
         let _ = with_timeout("an end", receive.read_to_end(10_000)).await;
     }
-    let ask = JoinParams { name: None, port: 7400, advertise: None, agent_version: String::new() };
+    let params =
+        JoinParams { name: None, port: 7400, advertise: None, agent_version: String::new() };
     let agent = async {
         while let Some(incoming) = a.inbox.recv().await {
             if let Incoming::Join { reply, .. } = incoming {
@@ -120,7 +121,7 @@ async fn row_37_malformed_requests_do_not_consume_the_token() {
         }
     };
     tokio::select! {
-        joined = with_timeout("an answer", join(&token, ask)) => { joined.unwrap(); }
+        joined = with_timeout("an answer", join(&token, params)) => { joined.unwrap(); }
         () = agent => panic!("the inbox ended"),
     }
 }

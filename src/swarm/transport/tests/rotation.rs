@@ -170,16 +170,16 @@ async fn concurrent_rotations_converge_on_one_ca() {
         let mut a = founder();
         let (mut b, mut c) = (member(&a), member(&a));
         let known = ids(&[&a, &b, &c]);
-        let made = [rotate(&mut a, known.clone()), rotate(&mut b, known)];
+        let rotated = [rotate(&mut a, known.clone()), rotate(&mut b, known)];
         // They connect before the new CA is sent.
         for host in [&mut a, &mut b] {
             close_connections(host).await;
         }
         assert!(is_accepted(&a, &mut b).await && is_accepted(&b, &mut a).await);
         for index in order {
-            adopt(&mut c, &made[index]);
+            adopt(&mut c, &rotated[index]);
         }
-        let (took_a, took_b) = (adopt(&mut a, &made[1]), adopt(&mut b, &made[0]));
+        let (took_a, took_b) = (adopt(&mut a, &rotated[1]), adopt(&mut b, &rotated[0]));
         assert_ne!(took_a, took_b, "one of them counts");
         let winner = a.identity.authority_id();
         assert_eq!(
@@ -202,12 +202,12 @@ async fn rotation_invalidates_old_tokens_and_new_tokens_work() {
         let terms = TokenLimits { now: now(), lifetime: REQUEST_TIMEOUT, uses: 1 };
         host.tokens.issue(&host.identity, vec![host.address()], terms, &Actor::local()).unwrap()
     };
-    let ask =
+    let params =
         || JoinParams { name: None, port: 7400, advertise: None, agent_version: String::new() };
     let old = token(&a);
     let known = ids(&[&a, &b]);
     rotate(&mut a, known);
-    let error = with_timeout("an answer", join(&old, ask())).await.unwrap_err();
+    let error = with_timeout("an answer", join(&old, params())).await.unwrap_err();
     assert!(matches!(error, JoinError::OtherCluster { .. }), "{error:?}");
     assert!(error.hint().unwrap().contains("`muster ca rotate` invalidates"), "{:?}", error.hint());
     let new = token(&a);
@@ -219,7 +219,7 @@ async fn rotation_invalidates_old_tokens_and_new_tokens_work() {
         }
     };
     let joined = tokio::select! {
-        joined = with_timeout("an answer", join(&new, ask())) => joined.unwrap(),
+        joined = with_timeout("an answer", join(&new, params())) => joined.unwrap(),
         () = agent => panic!("the inbox ended"),
     };
     assert_eq!(joined.identity.authority_id(), a.identity.authority_id());
@@ -250,18 +250,20 @@ fn crash_during_rotation_leaves_a_matching_ca_and_certificate() {
 
 #[test]
 fn foreign_or_inconsistent_ca_is_rejected() {
-    let (one, two) = (Identity::make(now()).unwrap(), Identity::make(now()).unwrap());
-    let known = || BTreeSet::from([one.host().clone()]);
+    let (identity, two) = (Identity::make(now()).unwrap(), Identity::make(now()).unwrap());
+    let known = || BTreeSet::from([identity.host().clone()]);
     let stray = two.rotated(known(), now()).unwrap().succession();
-    one.adopting(&stray, BTreeSet::new(), now()).unwrap_err();
-    let good = serde_json::to_value(one.rotated(known(), now()).unwrap().succession()).unwrap();
-    let other = serde_json::to_value(one.rotated(known(), now()).unwrap().succession()).unwrap();
+    identity.adopting(&stray, BTreeSet::new(), now()).unwrap_err();
+    let good =
+        serde_json::to_value(identity.rotated(known(), now()).unwrap().succession()).unwrap();
+    let other =
+        serde_json::to_value(identity.rotated(known(), now()).unwrap().succession()).unwrap();
     for part in ["authority_key", "authority_certificate"] {
         let mut mixed = good.clone();
         mixed[part] = other[part].clone();
         let mixed: Succession = serde_json::from_value(mixed).unwrap();
-        one.adopting(&mixed, BTreeSet::new(), now()).unwrap_err();
+        identity.adopting(&mixed, BTreeSet::new(), now()).unwrap_err();
     }
-    let message = format!("{:?}", one.succession());
+    let message = format!("{:?}", identity.succession());
     assert!(!message.contains(good["authority_key"].as_str().unwrap()), "{message}");
 }

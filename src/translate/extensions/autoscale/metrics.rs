@@ -104,7 +104,9 @@ pub(super) fn format() -> Format<Vec<ScaleRule>> {
         });
     let builtin = Builtin::format(CPU).keyword("minProperties", 1).keyword("maxProperties", 1);
     builtin
-        .then(|one, _, _| one.cpu.or(one.memory).or(one.connections).or(one.requests))
+        .then(|builtin, _, _| {
+            builtin.cpu.or(builtin.memory).or(builtin.connections).or(builtin.requests)
+        })
         .or_if(|value| value.get("prometheus").is_some(), prometheus)
         .or_if(|value| value.get("json").is_some(), json)
         .or_if(|value| value.get("exec").is_some(), exec)
@@ -203,6 +205,6 @@ fn labels() -> Format<BTreeMap<String, String>> {
 
 /// Parses a command. A string is split into words, and runs without a shell.
 fn command(value: &Value) -> Option<Vec<String>> {
-    let words = as_words(value).or_else(|| shell_words::split(value.as_str()?).ok())?;
-    (!words.first()?.is_empty()).then_some(words)
+    let args = as_words(value).or_else(|| shell_words::split(value.as_str()?).ok())?;
+    (!args.first()?.is_empty()).then_some(args)
 }

@@ -25,15 +25,15 @@ pub(crate) fn add(
         let path = format!("jobs.{key}.{KEY}");
         notes.add(path, Verdict::Ignored, "jobs have no sites", "use a service");
     }
-    let asks = |service: &Service| {
+    let wants_ingress = |service: &Service| {
         extension_of(service).is_some() || labels::all(service).any(|(key, _)| is_proxy_label(key))
     };
-    if !project.services.values().any(asks) {
+    if !project.services.values().any(wants_ingress) {
         return;
     }
     let reader = Reader::of(project);
     let proxy = Proxy::find(project, deployments);
-    for (key, service) in project.services.iter().filter(|(_, service)| asks(service)) {
+    for (key, service) in project.services.iter().filter(|(_, service)| wants_ingress(service)) {
         let Some(deployment) = deployments.get_mut(&ServiceName::new(key)) else { continue };
         let path = format!("services.{key}");
         let mut own_notes = Notes::default();
@@ -42,26 +42,26 @@ pub(crate) fn add(
             continue;
         }
         let is_extension = extension_of(service).is_some();
-        let place = match is_extension {
+        let key_path = match is_extension {
             true => KEY,
             false if service.labels.keys().any(|key| is_proxy_label(key)) => "labels",
             false => "deploy.labels",
         };
-        let place = format!("{path}.{place}");
+        let key_path = format!("{path}.{key_path}");
         if let Some(proxy) = proxy.as_ref().filter(|proxy| !is_extension || proxy.port.is_some()) {
-            proxy.add_note(key, place, is_extension, notes);
+            proxy.add_note(key, key_path, is_extension, notes);
             continue;
         }
         if let Some((reason, remedy)) = unreachable_reason(deployment) {
             let reason = format!("{reason}, so it has no site");
-            notes.add(place, Verdict::Ignored, reason, &remedy);
+            notes.add(key_path, Verdict::Ignored, reason, &remedy);
             // Routers of other services must not serve what these protect.
             let protected = found
                 .into_iter()
-                .map(|it| it.route)
-                .filter(|it| !is_extension && it.is_protected());
+                .map(|address| address.route)
+                .filter(|route| !is_extension && route.is_protected());
             deployment.routes =
-                protected.map(|it| Route { filters: Filters::deny_all(), ..it }).collect();
+                protected.map(|route| Route { filters: Filters::deny_all(), ..route }).collect();
             continue;
         }
         let mut routes: Vec<Route> = found.into_iter().map(|address| address.route).collect();
@@ -69,7 +69,7 @@ pub(crate) fn add(
             route.port = route.port.or_else(|| port(deployment, route.upstream));
         }
         if own_notes.all().iter().all(|note| note.verdict != Verdict::Refused) {
-            announce(place, &routes, notes);
+            announce(key_path, &routes, notes);
         }
         notes.extend(own_notes);
         deployment.routes = routes;
@@ -111,19 +111,19 @@ impl Proxy {
     /// Notes that it takes the place of the ingress for a service.
     fn add_note(&self, key: &str, path: String, is_extension: bool, notes: &mut Notes) {
         let Self { service, port } = self;
-        let what = match port {
+        let cause = match port {
             Some(port) => format!("service `{service}` publishes port {port}"),
             None => format!("service `{service}` reads the labels itself"),
         };
         if !is_extension {
-            let reason = format!("muster does not serve the addresses in them: {what}");
+            let reason = format!("muster does not serve the addresses in them: {cause}");
             let remedy = match port {
                 Some(_) => format!("to let muster serve them, remove this port from `{service}`"),
                 None => format!("to let muster serve them, remove `{service}`"),
             };
             return notes.add(path, Verdict::Done, reason, &remedy);
         }
-        let reason = format!("{what}, which the ingress of muster needs");
+        let reason = format!("{cause}, which the ingress of muster needs");
         let remedy = match service.as_str() == key {
             true => {
                 "remove the published port: the ingress connects to the container itself".into()
@@ -217,7 +217,10 @@ fn note_conflicts(deployments: &BTreeMap<ServiceName, Deployment>, notes: &mut N
     let mut seen: BTreeMap<String, (&ServiceName, &Route)> = BTreeMap::new();
     let all = deployments.iter().flat_map(|(service, deployment)| {
         // Matchers tell routes with the same address apart.
-        let plain = deployment.routes.iter().filter(|it| it.matcher().is_none() && !it.is_closed());
+        let plain = deployment
+            .routes
+            .iter()
+            .filter(|route| route.matcher().is_none() && !route.is_closed());
         plain.map(move |route| (service, route))
     });
     for (service, route) in all {

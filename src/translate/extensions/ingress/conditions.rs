@@ -71,7 +71,8 @@ pub(super) fn hosts(matcher: &Matcher) -> BTreeSet<String> {
         Matcher::Any(parts) => parts.iter().flat_map(hosts).collect(),
         Matcher::All(parts) => parts.iter().map(hosts).fold(every(), |one, other| {
             let within = |inner: &BTreeSet<String>, outer: &BTreeSet<String>| {
-                let is_inside = |host: &&String| outer.iter().any(|it| host_matches(it, host));
+                let is_inside =
+                    |host: &&String| outer.iter().any(|pattern| host_matches(pattern, host));
                 inner.iter().filter(is_inside).cloned().collect::<BTreeSet<_>>()
             };
             &within(&one, &other) | &within(&other, &one)
@@ -93,7 +94,7 @@ fn split_wildcard(pattern: &str) -> Option<(&str, String)> {
     let label = label.strip_prefix("(?:").and_then(|it| it.strip_suffix(')')).unwrap_or(label);
     let wildcard = format!("*.{}", parent.replace(r"\.", ".").replace(r"\-", "-"));
     let is_wide = regex(&format!("^(?:{label})$"))
-        .is_some_and(|label| ["a", "shop", "example"].iter().all(|it| label.is_match(it)));
+        .is_some_and(|label| ["a", "shop", "example"].iter().all(|sample| label.is_match(sample)));
     (is_wide && is_host(&wildcard)).then_some((label, wildcard))
 }
 

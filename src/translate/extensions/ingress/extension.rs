@@ -134,7 +134,7 @@ impl Settings {
         }
         if self.tls == RouteTls::Passthrough {
             for key in
-                value.as_object()?.keys().filter(|it| !PASSTHROUGH_KEYS.contains(&it.as_str()))
+                value.as_object()?.keys().filter(|key| !PASSTHROUGH_KEYS.contains(&key.as_str()))
             {
                 let reason = "with `tls: passthrough`, only the container can read the requests";
                 at.refuse(key, reason, "remove it, or use `tls: true`");
@@ -143,7 +143,8 @@ impl Settings {
             let remedy = "remove it; the container finds the client's address in `X-Forwarded-For`";
             at.refuse("proxy_protocol", "it needs `tls: passthrough`", remedy);
         }
-        if self.tls != RouteTls::Http && self.host.iter().chain(&self.hosts).any(|it| it == "*") {
+        if self.tls != RouteTls::Http && self.host.iter().chain(&self.hosts).any(|host| host == "*")
+        {
             let reason = "there are no certificates for all names";
             at.refuse("host", reason, "set `tls: false`, or name the hosts");
         }
@@ -197,7 +198,9 @@ impl Settings {
 fn hosts() -> Format<Vec<String>> {
     let remedy = "use a name such as `photos.example.org`, without `https://` and port; a path \
                   belongs under `path`";
-    each(("a host name", remedy), |text| Some(text.to_ascii_lowercase()).filter(|it| is_host(it)))
+    each(("a host name", remedy), |text| {
+        Some(text.to_ascii_lowercase()).filter(|host| is_host(host))
+    })
 }
 
 fn tls() -> Format<RouteTls> {
@@ -290,9 +293,10 @@ mod tests {
 
     #[test]
     fn exports_use_tls_only_if_set_explicitly() {
-        for (value, asks) in [(json!("a.de"), false), (json!({"host": "a.de", "tls": true}), true)]
+        for (value, wants_ingress) in
+            [(json!("a.de"), false), (json!({"host": "a.de", "tls": true}), true)]
         {
-            assert_eq!(read(value).0[0].asks_for_tls, asks);
+            assert_eq!(read(value).0[0].asks_for_tls, wants_ingress);
         }
     }
 

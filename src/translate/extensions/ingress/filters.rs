@@ -100,7 +100,10 @@ pub(super) fn forward_auth() -> Format<ForwardAuth> {
     auth_url()
         .map(|address| AuthSettings { address, headers: Vec::new() })
         .or_if(Value::is_object, AuthSettings::format(AUTH_HINT).strict())
-        .map(|it| ForwardAuth { address: it.address, headers: it.headers.into_iter().collect() })
+        .map(|auth| ForwardAuth {
+            address: auth.address,
+            headers: auth.headers.into_iter().collect(),
+        })
 }
 
 /// The URL is checked later, against the services of the project.

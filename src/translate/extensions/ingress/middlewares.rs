@@ -64,7 +64,9 @@ impl<'a> Middlewares<'a> {
     pub(super) fn of(project: &'a Project) -> Self {
         let mut all = BTreeMap::new();
         let services = project.services.values();
-        for (name, options) in services.flat_map(|it| objects(it, "traefik.http.middlewares.")) {
+        for (name, options) in
+            services.flat_map(|service| objects(service, "traefik.http.middlewares."))
+        {
             let is_consistent =
                 all.get(&name).is_none_or(|known: &Option<_>| known.as_ref() == Some(&options));
             all.insert(name, is_consistent.then_some(options));
@@ -174,7 +176,7 @@ impl<'a> Middleware<'_, 'a> {
             "headers" => {
                 let allowed = self.strings("allowedhosts");
                 if !allowed.is_empty()
-                    && !allowed.iter().any(|it| it.eq_ignore_ascii_case(&visit.host))
+                    && !allowed.iter().any(|host| host.eq_ignore_ascii_case(&visit.host))
                 {
                     return Err(format!("does not allow the host `{}`", visit.host));
                 }

@@ -32,10 +32,10 @@ pub(super) fn redirect(
     let pattern = regex(pattern)?;
     let host = host.replace('*', LABEL);
     let scheme = if is_secure { "https" } else { "http" };
-    let asked = |path: &str| format!("{scheme}://{host}{path}");
-    let after = |path: &str| pattern.replace_all(&asked(path), replacement).into_owned();
+    let url_for = |path: &str| format!("{scheme}://{host}{path}");
+    let after = |path: &str| pattern.replace_all(&url_for(path), replacement).into_owned();
     let new = after(PROBE_PATH);
-    if new == asked(PROBE_PATH) {
+    if new == url_for(PROBE_PATH) {
         return Some(Target::Partial);
     }
     if !is_secure && new == format!("https://{host}{PROBE_PATH}") {

@@ -32,9 +32,9 @@ fn shared() -> Cluster {
     cluster
 }
 
-fn messages(cluster: &Cluster, asked: &Revision) -> Vec<String> {
+fn messages(cluster: &Cluster, requested: &Revision) -> Vec<String> {
     let from = cluster.state.winner(&app()).map(SealedRevision::id);
-    violations(&cluster.state, asked, from).into_iter().map(|refusal| refusal.message).collect()
+    violations(&cluster.state, requested, from).into_iter().map(|refusal| refusal.message).collect()
 }
 
 /// Checks that exactly one refusal is returned and contains `words`, or none if `words` is empty.
@@ -159,12 +159,12 @@ fn api_only_settings_are_also_refused() {
         external: None,
         mount: Some("/app".to_owned()),
     };
-    let mut asked = file("shop", "", "");
-    let mut web = asked.deployments.remove(&"web".into()).unwrap();
+    let mut requested = file("shop", "", "");
+    let mut web = requested.deployments.remove(&"web".into()).unwrap();
     web.container.files.push(stray);
     web.container.labels.insert("muster.step".to_owned(), "0".to_owned());
-    asked.deployments.insert("../web".into(), web);
-    let found = messages(&shared(), &asked).join("\n");
+    requested.deployments.insert("../web".into(), web);
+    let found = messages(&shared(), &requested).join("\n");
     for message in ["irregular path", "reserved label `muster.step`", "service name `../web`"] {
         assert!(found.contains(message), "{found}");
     }
@@ -228,9 +228,9 @@ fn project_only_builds_images_under_its_own_name() {
 fn api_only_paths_and_networks_are_refused() {
     let check_changed = |change: &dyn Fn(&mut Deployment), message: &str| {
         let keys = "volumes: [data:/a], x-health: {ready: {tcp: {port: 80}}}";
-        let mut asked = file("shop", keys, "volumes: {data: }");
-        change(asked.deployments.get_mut(&"web".into()).unwrap());
-        let found = messages(&shared(), &asked).join("\n");
+        let mut requested = file("shop", keys, "volumes: {data: }");
+        change(requested.deployments.get_mut(&"web".into()).unwrap());
+        let found = messages(&shared(), &requested).join("\n");
         assert!(
             found.contains(message) && found.is_empty() == message.is_empty(),
             "{message}: {found}"

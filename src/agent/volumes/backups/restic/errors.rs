@@ -203,8 +203,10 @@ fn retry_reason(line: &str) -> Option<&str> {
 
 /// Returns true if there is no repository, or no bucket that could have one.
 fn is_missing(reason: &str) -> bool {
-    let is_absent = ["does not exist", "no such file"].iter().any(|words| reason.contains(words));
-    ["repository does not exist", "bucket does not exist"].iter().any(|it| reason.contains(it))
+    let is_absent = ["does not exist", "no such file"].iter().any(|phrase| reason.contains(phrase));
+    ["repository does not exist", "bucket does not exist"]
+        .iter()
+        .any(|needle| reason.contains(needle))
         || is_absent && reason.contains("unable to open config file")
 }
 

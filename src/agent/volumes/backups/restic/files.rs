@@ -38,23 +38,24 @@ pub(super) fn files(settings: &BackupSettings) -> Vec<FileSpec> {
         mount: None,
     };
     let BackupSettings { ca_certificate, client_certificate, ssh_key, known_hosts, .. } = settings;
-    let given = [
+    let provided = [
         ("RESTIC_CACERT", CA_FILE, ca_certificate),
         ("RESTIC_TLS_CLIENT_CERT", CLIENT_CERT_FILE, client_certificate),
     ];
-    let given = given.iter().filter_map(|(name, path, text)| Some((*name, *path, text.as_ref()?)));
+    let provided =
+        provided.iter().filter_map(|(name, path, text)| Some((*name, *path, text.as_ref()?)));
     let own = [
         ("RESTIC_REPOSITORY", settings.repository.as_str()),
         ("RESTIC_PASSWORD", settings.password.as_str()),
     ];
     let all = settings.environment.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-    let all = all.chain(given.clone().map(|(name, path, _)| (name, path))).chain(own);
+    let all = all.chain(provided.clone().map(|(name, path, _)| (name, path))).chain(own);
     let lines = all.map(|(name, value)| {
         let value = value.replace('\'', r"'\''");
         format!("export {name}='{value}'\n")
     });
     let mut files = vec![file(ENV_FILE, &lines.collect::<String>())];
-    files.extend(given.map(|(_, path, text)| file(path, text)));
+    files.extend(provided.map(|(_, path, text)| file(path, text)));
     if settings.is_sftp() {
         files.push(file("/root/.ssh/config", &ssh_config(settings)));
         // OpenSSH reads no key without its last line end.

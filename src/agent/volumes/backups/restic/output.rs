@@ -28,7 +28,7 @@ pub(super) struct Output {
     /// Complete lines, without status messages.
     lines: String,
     partial: Vec<u8>,
-    errors: String,
+    stderr: String,
     partial_error: Vec<u8>,
     skipped: Skipped,
     /// Progress according to the last status message.
@@ -165,15 +165,15 @@ impl Output {
                 self.partial_error.push(*byte);
             }
         }
-        self.errors.push_str(&String::from_utf8_lossy(bytes));
-        let excess = self.errors.len().saturating_sub(ERRORS_MAX);
-        let start = (excess..self.errors.len()).find(|at| self.errors.is_char_boundary(*at));
-        self.errors.drain(..start.unwrap_or_default());
+        self.stderr.push_str(&String::from_utf8_lossy(bytes));
+        let excess = self.stderr.len().saturating_sub(ERRORS_MAX);
+        let start = (excess..self.stderr.len()).find(|at| self.stderr.is_char_boundary(*at));
+        self.stderr.drain(..start.unwrap_or_default());
     }
 
     /// Returns what restic is repeating.
     pub(super) fn retried_request(&self) -> Option<RetriedRequest> {
-        retried_request(&self.errors)
+        retried_request(&self.stderr)
     }
 
     /// Returns the whole output after the program has exited.
@@ -181,7 +181,7 @@ impl Output {
         if !self.partial.is_empty() {
             self.end_line();
         }
-        RunResult { code, output: self.lines, errors: self.errors, skipped: self.skipped }
+        RunResult { code, stdout: self.lines, stderr: self.stderr, skipped: self.skipped }
     }
 }
 
@@ -191,8 +191,8 @@ pub(super) struct RunResult {
     /// Exit code.
     pub(super) code: i64,
     /// Standard output without status messages.
-    pub(super) output: String,
-    errors: String,
+    pub(super) stdout: String,
+    stderr: String,
     skipped: Skipped,
 }
 
@@ -204,7 +204,7 @@ impl RunResult {
 
     /// Returns true if another program has locked the repository.
     pub(super) fn is_locked(&self) -> bool {
-        self.code == EXIT_LOCKED || self.code != 0 && self.errors.contains("already locked")
+        self.code == EXIT_LOCKED || self.code != 0 && self.stderr.contains("already locked")
     }
 
     /// Returns the reason for the exit code.
@@ -214,7 +214,7 @@ impl RunResult {
                 ResticError::Incomplete(reason.clone())
             }
             Skipped::None | Skipped::Removed | Skipped::Unreadable(_) => {
-                explain(self.code, &self.errors)
+                explain(self.code, &self.stderr)
             }
         }
     }
@@ -243,25 +243,25 @@ struct Size {
 pub(super) fn snapshots(output: &str) -> Result<Vec<Snapshot>, ResticError> {
     let listed: Option<Vec<ListedSnapshot>> = serde_json::from_str(output)
         .map_err(|error| ResticError::NotRun(format!("unexpected output: {error}")))?;
-    let one = |one: ListedSnapshot| {
+    let one = |snapshot: ListedSnapshot| {
         let tagged = |key: &str| {
-            let values = one.tags.iter().filter_map(|tag| tag.strip_prefix(key));
+            let values = snapshot.tags.iter().filter_map(|tag| tag.strip_prefix(key));
             values.map(str::to_owned).collect::<Vec<String>>()
         };
-        let at = one.time.parse::<Timestamp>().ok()?.as_second();
+        let at = snapshot.time.parse::<Timestamp>().ok()?.as_second();
         Some(Snapshot {
             at: WallSeconds(u64::try_from(at).ok()?),
             volume: tagged("volume=").pop()?,
             apps: tagged("app=").into_iter().map(AppName::new).collect::<BTreeSet<_>>(),
-            size: one.summary.as_ref().and_then(|summary| summary.total_bytes_processed),
-            path: one.paths.first()?.clone(),
+            size: snapshot.summary.as_ref().and_then(|summary| summary.total_bytes_processed),
+            path: snapshot.paths.first()?.clone(),
             cluster: tagged("cluster=").pop().unwrap_or_default(),
-            host: one.hostname.clone(),
-            id: one.id.clone(),
+            host: snapshot.hostname.clone(),
+            id: snapshot.id.clone(),
         })
     };
     let mut all: Vec<Snapshot> = listed.unwrap_or_default().into_iter().filter_map(one).collect();
-    all.sort_by_key(|one| one.at);
+    all.sort_by_key(|snapshot| snapshot.at);
     Ok(all)
 }
 
@@ -283,9 +283,9 @@ mod tests {
             "\n{\"message_type\":\"summary\",\"files_new\":1,\"data_added\":7,",
             "\"total_bytes_processed\":42,\"snapshot_id\":\"abcd\"}\n",
         ];
-        let ended = run_result(0, &pieces, "");
+        let result = run_result(0, &pieces, "");
         let saved = SavedSnapshot { id: "abcd".to_owned(), size: 42, added: 7 };
-        assert_eq!(Summary::parse(&ended.output), Some(saved));
+        assert_eq!(Summary::parse(&result.stdout), Some(saved));
         assert_eq!(Summary::parse("no files\n"), None);
         let mut output = Output::default();
         output.add(format!("{}\n", pieces[0]).as_bytes()).unwrap();
@@ -308,10 +308,10 @@ mod tests {
         let shown = format!("/data/{}…{}/end", "é".repeat(94), "é".repeat(96));
         for (path, shown) in [("/data/photo", "/data/photo"), (&long, &shown)] {
             let errors = format!("{removed}{}{removed}", error(path, "input/output error"));
-            let ended = run_result(3, &[], &errors);
-            assert!(!ended.only_lacks_removed_files());
+            let output = run_result(3, &[], &errors);
+            assert!(!output.only_lacks_removed_files());
             let expected = format!("cannot read `{shown}`: input/output error");
-            assert_eq!(ended.error().to_string(), expected);
+            assert_eq!(output.error().to_string(), expected);
         }
     }
 
@@ -324,8 +324,8 @@ mod tests {
 
     #[test]
     fn long_errors_keep_their_tail() {
-        let ended = run_result(1, &[], &format!("{}\nlast", "é".repeat(ERRORS_MAX)));
-        assert!(ended.errors.len() <= ERRORS_MAX && ended.errors.ends_with("\nlast"));
+        let output = run_result(1, &[], &format!("{}\nlast", "é".repeat(ERRORS_MAX)));
+        assert!(output.stderr.len() <= ERRORS_MAX && output.stderr.ends_with("\nlast"));
     }
 
     #[test]
@@ -339,7 +339,7 @@ mod tests {
             {"time": "2026-12-23T02:00:00Z", "paths": ["/home"], "id": "other", "tags": ["muster"]}
         ]"#;
         let all = snapshots(text).unwrap();
-        let ids: Vec<&str> = all.iter().map(|one| one.id.as_str()).collect();
+        let ids: Vec<&str> = all.iter().map(|snapshot| snapshot.id.as_str()).collect();
         assert_eq!(ids, ["aa", "bb"]);
         assert_eq!((all[1].size, all[1].at.0 % 86_400), (Some(42), 2 * 3600));
         assert_eq!(all[1].apps, ["shop".into()].into());

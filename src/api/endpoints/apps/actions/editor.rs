@@ -32,9 +32,9 @@ pub(super) async fn translate(
         return Err(ApiError::user("the Compose file and its variables are larger than 1 MiB")
             .hint("deploy it with `muster up`"));
     }
-    let (app, turn) = (app.clone(), TRANSLATION_LOCK.acquire().await);
+    let (app, permit) = (app.clone(), TRANSLATION_LOCK.acquire().await);
     let work = move || {
-        let _turn = turn;
+        let _turn = permit;
         check(&app, compose, &env)
     };
     let checked = tokio::task::spawn_blocking(work).await;

@@ -84,32 +84,32 @@ fn unescape(text: &str) -> String {
 /// Messages received in a call.
 pub(super) struct Inbox {
     stream: RecvStream,
-    held: BytesMut,
+    buffer: BytesMut,
 }
 
 impl Inbox {
     pub(super) fn new(stream: RecvStream) -> Self {
-        Self { stream, held: BytesMut::new() }
+        Self { stream, buffer: BytesMut::new() }
     }
 
     /// Returns the next message without decoding it, or `None` at the end.
     pub(super) async fn next_bytes(&mut self) -> Result<Option<Bytes>, Status> {
         loop {
-            if let Some(mut head) = self.held.get(..HEADER_LEN) {
+            if let Some(mut head) = self.buffer.get(..HEADER_LEN) {
                 let (is_compressed, length) = (head.get_u8() != 0, head.get_u32() as usize);
                 if is_compressed || length > MESSAGE_MAX {
                     return Err(Status::new(INTERNAL, "invalid message"));
                 }
-                if self.held.len() >= HEADER_LEN + length {
-                    self.held.advance(HEADER_LEN);
-                    return Ok(Some(self.held.split_to(length).freeze()));
+                if self.buffer.len() >= HEADER_LEN + length {
+                    self.buffer.advance(HEADER_LEN);
+                    return Ok(Some(self.buffer.split_to(length).freeze()));
                 }
             }
             match self.stream.data().await {
                 Some(piece) => {
                     let piece = piece?;
                     self.stream.flow_control().release_capacity(piece.len())?;
-                    self.held.extend_from_slice(&piece);
+                    self.buffer.extend_from_slice(&piece);
                 }
                 None => return Ok(None),
             }

@@ -73,7 +73,7 @@ pub(super) async fn serve(
 }
 
 async fn handle_call(
-    offer: &SessionData,
+    session: &SessionData,
     request: Request<RecvStream>,
     mut response: SendResponse<Bytes>,
 ) {
@@ -82,7 +82,7 @@ async fn handle_call(
     // Fails only if the call was cancelled.
     let Ok(stream) = response.send_response(head, false) else { return };
     let (parts, body) = request.into_parts();
-    let mut call = Call { offer, parts, inbox: Inbox::new(body), outbox: Outbox(stream) };
+    let mut call = Call { session, parts, inbox: Inbox::new(body), outbox: Outbox(stream) };
     let result = call.run().await;
     if let Err(status) = &result {
         tracing::debug!(method = call.parts.uri.path(), %status, "did not answer the builder");
@@ -92,7 +92,7 @@ async fn handle_call(
 }
 
 struct Call<'o> {
-    offer: &'o SessionData,
+    session: &'o SessionData,
     parts: Parts,
     inbox: Inbox,
     outbox: Outbox,
@@ -142,7 +142,7 @@ impl Call<'_> {
     /// Returns the login for a registry, from the cluster, this host or the machine that requested the build, in this
     /// order.
     async fn login(&self, registry: &str) -> Result<Option<RegistryLogin>, Status> {
-        if let Some(login) = self.offer.logins.iter().find(|login| login.registry == registry) {
+        if let Some(login) = self.session.logins.iter().find(|login| login.registry == registry) {
             return Ok(Some(login.clone()));
         }
         match logins::find(registry).await {
@@ -157,7 +157,7 @@ impl Call<'_> {
 
     async fn secret(&mut self) -> Result<(), Status> {
         let id = self.name().await?;
-        if !self.offer.secrets.contains(&id) {
+        if !self.session.secrets.contains(&id) {
             return Err(Status::new(NOT_FOUND, format!("the build has no secret `{id}`")));
         }
         let data = self.collect(BuildInput::Secret(id)).await?;
@@ -167,7 +167,7 @@ impl Call<'_> {
     /// Returns the id of the requested SSH agent. Build steps may omit it.
     fn ssh_agent_id(&self, id: String) -> Result<String, Status> {
         let id = if id.is_empty() { "default".to_owned() } else { id };
-        match self.offer.ssh.contains(&id) {
+        match self.session.ssh.contains(&id) {
             true => Ok(id),
             false => Err(Status::new(NOT_FOUND, format!("the build has no SSH agent `{id}`"))),
         }
@@ -200,15 +200,16 @@ impl Call<'_> {
     async fn upload(&mut self) -> Result<(), Status> {
         let path = self.header("urlpath").unwrap_or_default();
         let unknown = || Status::new(NOT_FOUND, format!("unknown context `{path}`"));
-        if path == self.offer.context_path {
-            let context = self.offer.context.lock().unwrap_or_else(PoisonError::into_inner).take();
+        if path == self.session.context_path {
+            let context =
+                self.session.context.lock().unwrap_or_else(PoisonError::into_inner).take();
             let mut context = context.ok_or_else(unknown)?;
             while let Some(piece) = context.next().await {
                 self.send_context(piece).await?;
             }
             return Ok(());
         }
-        let name = self.offer.contexts.get(&path).ok_or_else(unknown)?;
+        let name = self.session.contexts.get(&path).ok_or_else(unknown)?;
         let (_typing, mut answers) = self.request_data(BuildInput::Context(name.clone())).await?;
         while let Some(piece) = next_chunk(answers.recv().await)? {
             self.send_context(piece).await?;
@@ -230,8 +231,8 @@ impl Call<'_> {
     ) -> Result<(mpsc::Sender<Bytes>, mpsc::Receiver<Answer>), Status> {
         let (input_sender, input) = mpsc::channel(CHUNK_QUEUE_MAX);
         let (output, answers) = mpsc::channel(CHUNK_QUEUE_MAX);
-        let ask = BuildEvent::Ask(BuildInputRequest { wanted, input, output });
-        let sent = self.offer.events.send(Ok(ask)).await;
+        let event = BuildEvent::Ask(BuildInputRequest { wanted, input, output });
+        let sent = self.session.events.send(Ok(event)).await;
         sent.map_err(|_| Status::new(INTERNAL, "the build was cancelled"))?;
         Ok((input_sender, answers))
     }

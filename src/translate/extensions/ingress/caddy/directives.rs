@@ -59,16 +59,16 @@ pub(super) fn forward_auth(
     (directive, arguments): (&Directive<'_>, &str),
     names: &BTreeSet<&str>,
 ) -> Result<ForwardAuth, String> {
-    let of = |option: &str| {
+    let option_value = |option: &str| {
         let all = directive.block.iter().filter(|(key, _)| name(key) == option);
         all.map(|(_, option)| option).collect::<Vec<_>>()
     };
-    let uri = of("uri").first().map_or("", |uri| uri.arguments);
+    let uri = option_value("uri").first().map_or("", |uri| uri.arguments);
     let address = format!("http://{}{uri}", arguments.trim_start_matches("http://"));
     if let Some(reason) = auth_server_problem(&address, names) {
         return Err(format!("the ingress cannot reach its `forward_auth`: {reason}"));
     }
-    let copied = of("copy_headers").into_iter().flat_map(|list| {
+    let copied = option_value("copy_headers").into_iter().flat_map(|list| {
         list.arguments.split_whitespace().chain(list.block.keys().map(|key| name(key)))
     });
     let headers: BTreeSet<String> = copied.map(str::to_owned).collect();
