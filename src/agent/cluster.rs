@@ -11,7 +11,6 @@ use tokio::sync::{Semaphore, watch};
 
 use super::images::ImageFetcher;
 use super::images::cleanup::ManagedImages;
-use super::images::rate::RateLimit;
 use super::ingress::Ingress;
 use super::volumes::Mover;
 use crate::containers::adoption::Adoptions;
@@ -21,8 +20,9 @@ use crate::dns::Resolver;
 use crate::event_loop::changes::ChangeWriter;
 use crate::event_loop::core_handle::CoreHandle;
 use crate::event_loop::counters::GossipCounters;
-use crate::hosts::admission::given::ReservedSubnets;
+use crate::hosts::admission::reserved_subnets::ReservedSubnets;
 use crate::hosts::renewal::Keys;
+use crate::images::rate_limit::RateLimit;
 use crate::ingress::certificates::cache::CertificateCache;
 use crate::volumes::backups::coordinator::BackupCoordinator;
 use crate::volumes::standby::pauses::PausedContainers;

@@ -2,8 +2,8 @@
 //! work the same way. All buffers are limited, so a slow side slows down the other. A session ends with the program,
 //! the user's connection or the agent, whichever ends first.
 
-mod copies;
-mod fill;
+mod copy;
+mod fill_volume;
 mod forward;
 pub(crate) mod limiter;
 mod pump;
@@ -16,8 +16,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
-use self::copies::{CopyOperation, CopySession, run};
-use self::fill::{FillSession, fill};
+use self::copy::{CopyOperation, CopySession, run};
+use self::fill_volume::{FillSession, fill};
 use self::forward::{ForwardSession, forward};
 use self::pump::{Pump, pump};
 use self::target::{ReplicaLocation, ReplicaSelector, RequiredState};
@@ -116,7 +116,7 @@ impl Consoles for Agent {
         step.check()?;
         let (target, replica) =
             find(&cluster, principal, (&app, &service, index), RequiredState::Exists).await?;
-        let what = copies::audit_description(&step, app.as_str(), &replica);
+        let what = copy::audit_description(&step, app.as_str(), &replica);
         self.open_session(&cluster, principal, (target, ExecOperation::Copy(step), what), input)
             .await
     }
@@ -301,9 +301,7 @@ async fn start_operation(
     let (engine, core, host) = (&*cluster.engine, &cluster.core, cluster.settings.name.as_str());
     let ReplicaId { service, index, .. } = &order.replica;
     match &order.wish {
-        ExecOperation::Copy(step) => {
-            copies::start(engine, core, host, (&order.replica, step)).await
-        }
+        ExecOperation::Copy(step) => copy::start(engine, core, host, (&order.replica, step)).await,
         ExecOperation::Fill(request) => Ok(StartedOperation::Fill(request.clone())),
         ExecOperation::Forward { ready } => {
             Ok(StartedOperation::Forward { replica: order.replica.clone(), ready: *ready })

@@ -6,7 +6,7 @@
 
 mod checkout;
 mod confined;
-pub(super) mod local;
+pub(crate) mod poller_state;
 mod records;
 mod remote;
 mod repository;

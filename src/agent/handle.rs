@@ -9,12 +9,12 @@ use tokio::sync::{Semaphore, watch};
 
 use super::cluster::Cluster;
 use super::images::registry::RegistryCache;
-use crate::access::audit::refusals::DenialLimiter;
+use crate::access::audit::denials::DenialLimiter;
 use crate::event_loop::clock::wall_millis;
+use crate::event_loop::exit_reason::ExitReason;
 use crate::event_loop::panics::Panics;
-use crate::event_loop::stop_reason::ExitReason;
 use crate::exec::limiter::ExecLimiter;
-use crate::git::local::PollerState;
+use crate::git::poller_state::PollerState;
 use muster_api::{ApiError, ErrorKind};
 use muster_docker::dynamic::Engine;
 use muster_runtime::config::AgentConfig;

@@ -4,11 +4,11 @@
 mod admin;
 pub(crate) mod builds;
 pub(super) mod cleanup;
+mod digests;
 pub(crate) mod logins;
-mod pulled;
-pub(super) mod rate;
+pub(crate) mod rate_limit;
 pub(super) mod registry;
-pub(super) mod spares;
+pub(crate) mod replication;
 mod transfer;
 
 use std::collections::BTreeMap;
@@ -19,7 +19,7 @@ use std::time::Duration;
 use tokio::sync::{OnceCell, mpsc, oneshot};
 
 use self::cleanup::ManagedImages;
-use self::rate::RateLimit;
+use self::rate_limit::RateLimit;
 pub(super) use self::transfer::serve;
 use self::transfer::{Counter, Receiver, Source};
 use crate::event_loop::progress::Progress;

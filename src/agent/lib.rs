@@ -41,8 +41,8 @@ use tokio::signal::unix::{SignalKind, signal};
 pub use self::embedded::Agent;
 pub use crate::deprecated::root::*;
 
+use self::event_loop::exit_reason::{ExitReason, await_restart};
 use self::event_loop::panics::Panics;
-use self::event_loop::stop_reason::{ExitReason, await_restart};
 use self::event_loop::watchdog::{Notification, ServiceManager};
 use self::hosts::shutdown;
 use muster_api::server::{Listener, ServeError};

@@ -3,17 +3,17 @@
 //! name. So that volume is always complete.
 
 mod admin;
-pub(super) mod arrivals;
 pub(super) mod aside;
 pub(crate) mod backups;
 pub(super) mod expiry;
+pub(crate) mod incoming_moves;
 pub(crate) mod locate;
 mod recovery;
-pub(super) mod serving;
+pub(crate) mod send;
 pub(crate) mod shares;
 pub(super) mod size;
 pub(crate) mod standby;
-pub(super) mod starts;
+pub(crate) mod start_gate;
 
 use std::collections::BTreeSet;
 use std::io;
@@ -30,7 +30,7 @@ use tokio_util::io::SyncIoBridge;
 
 use self::aside::{Reason, set_aside};
 use self::size::disk_usage;
-use self::starts::StartGate;
+use self::start_gate::StartGate;
 use super::rpc::{StreamHeader, encode};
 use crate::event_loop::core_handle::CoreHandle;
 use crate::event_loop::progress::Progress;
@@ -122,8 +122,8 @@ impl Mover {
         self.busy().contains(name)
     }
 
-    /// Copies a volume that containers on another host may still be using. If `replace` has the current time, an existing
-    /// copy is set aside.
+    /// Copies a volume that containers on another host may still be using. If `replace` has the current time, an
+    /// existing copy is set aside.
     ///
     /// # Errors
     ///
@@ -264,7 +264,8 @@ impl Mover {
         self.install(volume, folder).await
     }
 
-    /// Returns the temporary volume of a copy. A volume of the user with that name has other labels, and does not count.
+    /// Returns the temporary volume of a copy. A volume of the user with that name has other labels, and does not
+    /// count.
     async fn find_incoming(&self, volume: &CreateVolume) -> Result<Option<VolumeInfo>, Failure> {
         let name = moves::incoming(&volume.spec.name);
         let all = self.engine.volumes().await?;

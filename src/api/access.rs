@@ -214,8 +214,8 @@ async fn check_access(State(guard): State<Guard>, mut request: Request, next: Ne
     }
 }
 
-/// Suggests a similar name if the error is [`ApiError::unknown_app`]. Backends never name other apps themselves, because
-/// only this layer knows which ones the client may see.
+/// Suggests a similar name if the error is [`ApiError::unknown_app`]. Backends never name other apps themselves,
+/// because only this layer knows which ones the client may see.
 pub(super) async fn with_similar_app(
     error: ApiError,
     app: &AppName,

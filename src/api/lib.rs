@@ -23,6 +23,8 @@ pub mod client;
 pub mod console;
 pub mod edits;
 pub mod fake;
+mod not_found;
+mod redact;
 pub mod router;
 pub mod scrape;
 pub mod server;
@@ -35,10 +37,9 @@ mod error;
 mod follow;
 mod handler;
 mod permissions;
-mod secrets;
-mod unknown;
 
 pub use self::endpoints::*;
+pub use self::not_found::*;
 pub use access::{Access, Principal};
 pub use console::{AttachRequest, ExecRequest, Frame, Frames};
 pub use error::{ApiError, ErrorKind};
@@ -46,7 +47,6 @@ pub use follow::*;
 pub use muster_model::Liveness;
 pub use permissions::{Permissions, forbidden};
 pub use tunnel::ForwardRequest;
-pub use unknown::*;
 
 // The signatures of `Backend` are resolved here, not in the files that declare them.
 use bytes::Bytes;

@@ -21,9 +21,9 @@
 /// `unsupported`, it fails by default with "this agent cannot …". Every new method needs that: the fake then needs no
 /// stub, and backends of other programs still compile.
 ///
-/// A route has a method, a path and a variant of [`Access`](crate::Access). Its handler passes the client as `principal`,
-/// the path parameters as the references with their names, and the JSON body as the last argument. A method that ends
-/// with `input: Frames` is an interactive session. The options of a route, in this order:
+/// A route has a method, a path and a variant of [`Access`](crate::Access). Its handler passes the client as
+/// `principal`, the path parameters as the references with their names, and the JSON body as the last argument. A
+/// method that ends with `input: Frames` is an interactive session. The options of a route, in this order:
 ///
 /// | option | effect |
 /// |---|---|

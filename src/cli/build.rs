@@ -3,10 +3,10 @@
 mod builders;
 mod git;
 pub(crate) mod ignore;
-mod keys;
+mod inputs;
 pub(crate) mod pack;
 mod progress;
-mod supply;
+mod ssh_agent;
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -17,9 +17,9 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
 use self::builders::{Builder, Builders};
+use self::inputs::{BuildInputs, file_stream};
 use self::pack::{PackedContext, Source, pack, tag};
 use self::progress::Progress;
-use self::supply::{BuildInputs, file_stream};
 use super::Context;
 use super::errors::{CliError, Kind};
 use crate::ui::show;

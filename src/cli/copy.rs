@@ -1,21 +1,21 @@
 //! Copies files between this machine and containers or volumes, for `cp`, `watch` and `up`.
 //!
-//! [`rules`] determines the destination paths. [`out`] copies files out of a container, and [`into`] copies them into
-//! one. [`unpack`] and [`pack`] read and write local files, and [`wire`] handles the connection. [`each`] copies
+//! [`rules`] determines the destination paths. [`download`] copies files out of a container, and [`upload`] copies them
+//! into one. [`unpack`] and [`pack`] read and write local files, and [`wire`] handles the connection. [`batch`] copies
 //! individual files for `muster watch`, and [`volume`] whole folders to new volumes.
 
-mod each;
-pub(crate) mod into;
-pub(crate) mod out;
+mod batch;
+pub(crate) mod download;
 mod pack;
 pub(crate) mod rules;
 mod unpack;
+pub(crate) mod upload;
 mod volume;
 pub(crate) mod wire;
 
 use indicatif::{ProgressBar, ProgressStyle};
 
-pub(crate) use self::each::write_each;
+pub(crate) use self::batch::write_each;
 pub(crate) use self::volume::fill;
 use crate::Context;
 use crate::errors::CliError;

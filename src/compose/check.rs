@@ -8,10 +8,10 @@ use std::collections::HashMap;
 
 use serde_json::Value as Json;
 
-use super::nearest::nearest;
 use super::project::{MountType, Project, Service};
 use super::read::SpanIndex;
 use super::source::Report;
+use crate::suggest::nearest;
 
 /// Reports every inconsistency of the enabled services and the top level.
 pub(crate) fn check(project: &Project, spans: &SpanIndex, report: &mut Report) {

@@ -7,7 +7,7 @@ use super::LoadOptions;
 use super::diagnostic::Diagnostic;
 use super::paths::{Base, display_name};
 use super::source::{Report, Span};
-use super::variables::read_text;
+use crate::env_files::read_text;
 use crate::syntax::tree::Node;
 
 const FILE_NAMES: [&str; 4] =

@@ -1,8 +1,8 @@
 //! Hints for errors in Compose files. Pure.
 
-use super::nearest::nearest;
 use super::schema::{Object, PROJECT, SERVICE, Shape};
-use crate::syntax::pasted::is_odd_space;
+use crate::suggest::nearest;
+use crate::syntax::paste_artifacts::is_odd_space;
 use crate::syntax::tree::{Kind, Node, Value};
 
 /// Maximum depth to search for the right place of a key.

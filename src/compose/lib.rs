@@ -13,15 +13,16 @@
 mod budget;
 mod check;
 mod diagnostic;
-mod extract;
+mod env_files;
 mod files;
 #[doc(hidden)]
 pub mod fuzzing;
 mod hash;
 mod hints;
+mod list_variables;
 mod load;
-mod nearest;
 mod paths;
+mod pre_start;
 pub mod print;
 mod profiles;
 pub mod project;
@@ -29,27 +30,26 @@ mod raw;
 mod read;
 mod schema;
 mod source;
-mod steps;
+mod suggest;
 mod syntax;
-mod variables;
 mod yaml;
 
-use self::load::{complete, merge, normalise};
+use self::load::{merge, normalise, validate};
 use self::syntax::{dotenv, interpolate, tree};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+pub use self::list_variables::{Variable, variables};
+pub use self::suggest::nearest;
 pub use self::syntax::mounts::{ShortMount, short_mount};
 pub use self::syntax::ports::{LongPort, parse as parse_port};
 pub use check::is_container_name;
 pub use diagnostic::{
     Diagnostic, Excerpt, Location, Related, Severity, render_all, render_all_within,
 };
-pub use extract::{Variable, variables};
 pub use files::has_project;
 pub use hash::service_hash;
 use load::Loader;
-pub use nearest::nearest;
 pub use profiles::{NoService, select};
 use project::Project;
 pub use schema::key_paths;
@@ -205,14 +205,14 @@ pub fn load_uninterpolated(
         let MergedTree { name, mut tree, .. } = merged;
         merge::strip(&mut tree);
         if !options.skip.normalisation {
-            steps::inherit(&mut tree, true, &mut loader.report);
+            pre_start::inherit(&mut tree, true, &mut loader.report);
         }
-        let asked = complete::CheckOptions {
+        let asked = validate::CheckOptions {
             values: !any_value,
             paths: !options.skip.paths,
             consistency: false,
         };
-        complete::check(&tree, asked, &mut loader.report);
+        validate::check(&tree, asked, &mut loader.report);
         let no_variables = BTreeMap::new();
         normalise::fill_defaults(&mut tree, &no_variables, true);
         if !options.skip.normalisation {
@@ -280,18 +280,18 @@ fn run(options: &LoadOptions, loader: &mut Loader<'_>) -> Option<(Project, read:
     let MergedTree { sources, name, mut tree } = merge_files(options, loader)?;
     merge::strip(&mut tree);
     if !options.skip.normalisation {
-        steps::inherit(&mut tree, false, &mut loader.report);
+        pre_start::inherit(&mut tree, false, &mut loader.report);
     }
     if loader.report.has_errors() {
         return None;
     }
     let places = read::SpanIndex::from_tree(&tree);
-    let asked = complete::CheckOptions {
+    let asked = validate::CheckOptions {
         values: true,
         paths: !options.skip.paths,
         consistency: !options.skip.consistency,
     };
-    if !complete::check(&tree, asked, &mut loader.report) {
+    if !validate::check(&tree, asked, &mut loader.report) {
         read::check_values(&tree, &mut loader.report);
         return None;
     }
@@ -319,6 +319,6 @@ fn run(options: &LoadOptions, loader: &mut Loader<'_>) -> Option<(Project, read:
     }
     let working = &options.working_directory;
     let files = !options.skip.env_files;
-    variables::resolve(&mut project, working, &places, files, &mut loader.report);
+    env_files::resolve(&mut project, working, &places, files, &mut loader.report);
     Some((project, places))
 }

@@ -2,13 +2,13 @@
 //! merge.
 
 pub(crate) mod canonical;
-pub(crate) mod complete;
 pub(crate) mod expand;
 pub(crate) mod extends;
 pub(crate) mod include;
 pub(crate) mod merge;
 pub(crate) mod normalise;
 pub(crate) mod unique;
+pub(crate) mod validate;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::{Path, PathBuf};

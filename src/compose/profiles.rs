@@ -7,8 +7,8 @@ use indexmap::IndexMap;
 use serde_json::Value as Json;
 
 use super::LoadOptions;
-use super::nearest::nearest;
 use super::project::{Project, Service};
+use crate::suggest::nearest;
 
 /// Moves services without an active profile to `disabled_services`.
 pub(crate) fn apply(project: &mut Project, options: &LoadOptions) {

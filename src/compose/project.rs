@@ -50,13 +50,13 @@ mod build;
 mod deploy;
 mod service;
 mod service_parts;
-mod text;
+mod units;
 
+pub use self::units::{format_duration, parse_bytes, parse_duration};
 pub use build::*;
 pub use deploy::*;
 pub use service::*;
 pub use service_parts::*;
-pub use text::{format_duration, parse_bytes, parse_duration};
 
 /// A loaded Compose project.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]

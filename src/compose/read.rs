@@ -2,7 +2,7 @@
 
 mod command;
 mod convert;
-mod places;
+mod spans;
 
 use serde::de::DeserializeOwned;
 use serde_json::{Map as JsonMap, Value as Json};
@@ -12,8 +12,8 @@ use super::schema::PROJECT;
 use super::source::{Report, Span};
 use crate::syntax::tree::{KeyPath, Node};
 
+pub(crate) use self::spans::SpanIndex;
 pub(crate) use command::split;
-pub(crate) use places::SpanIndex;
 
 /// Maximum number of services in a project.
 const SERVICES_MAX: usize = 10_000;

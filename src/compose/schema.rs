@@ -6,12 +6,12 @@ mod container;
 mod parts;
 mod service;
 mod shape;
-mod top;
+mod top_level;
 mod values;
 
+pub(crate) use self::top_level::PROJECT;
 pub(crate) use service::{PRE_START, SERVICE};
 pub(crate) use shape::{Expand, Merge, Object, Shape};
-pub(crate) use top::PROJECT;
 
 /// Returns every key path. `*` stands for a name from the file. Items of a list have the path of
 /// the list.

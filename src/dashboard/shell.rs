@@ -1,5 +1,5 @@
-//! Connects a WebSocket to a command in a container. Browsers cannot use `/v1/exec`, because they do not read a response
-//! while they send the request.
+//! Connects a WebSocket to a command in a container. Browsers cannot use `/v1/exec`, because they do not read a
+//! response while they send the request.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -2,15 +2,15 @@
 //! decisions, and keeps no state except for caches.
 
 mod compose;
-mod consoles;
 mod containers;
-mod copies;
-mod direct;
+mod copy;
+mod direct_write;
 mod error;
 mod exec;
 mod files;
 mod hijack;
 mod images;
+mod interactive;
 mod local_volumes;
 mod logs;
 mod networks;
@@ -29,8 +29,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use self::containers::stops::StopRequests;
-use self::containers::{InspectCache, names, pauses, signals, usage};
+use self::containers::stop_tracker::StopRequests;
+use self::containers::{InspectCache, names, pause, signals, usage};
 use self::hijack::PendingAttaches;
 use self::images::{build, layers, local, registries};
 use self::networks::compose_networks;
@@ -284,7 +284,7 @@ impl Engine for DockerApi {
     }
 
     async fn pause(&self, id: &str, paused: bool) -> Result<(), EngineError> {
-        pauses::set(&self.link, id, paused).await
+        pause::set(&self.link, id, paused).await
     }
 
     async fn signal(&self, id: &str, signal: &str) -> Result<(), EngineError> {
@@ -305,15 +305,15 @@ impl Engine for DockerApi {
     }
 
     async fn open(&self, id: &str, program: &Program) -> Result<Console, EngineError> {
-        consoles::open(&self.link, id, program).await
+        interactive::open(&self.link, id, program).await
     }
 
     async fn launch(&self, id: &str, hook: &Hook) -> Result<(), EngineError> {
-        consoles::launch(&self.link, id, hook).await
+        interactive::launch(&self.link, id, hook).await
     }
 
     async fn attach(&self, id: &str) -> Result<Option<Console>, EngineError> {
-        Ok(consoles::attach(&self.link, &self.held, id))
+        Ok(interactive::attach(&self.link, &self.held, id))
     }
 
     async fn resize_terminal(
@@ -321,19 +321,19 @@ impl Engine for DockerApi {
         target: &ConsoleTarget,
         size: TerminalSize,
     ) -> Result<(), EngineError> {
-        consoles::resize(&self.link, target, size).await
+        interactive::resize(&self.link, target, size).await
     }
 
     async fn hang_up(&self, target: &ConsoleTarget) -> Result<(), EngineError> {
-        consoles::hang_up(&self.link, target).await
+        interactive::hang_up(&self.link, target).await
     }
 
     async fn path_stat(&self, id: &str, path: &str) -> Result<Option<PathStat>, EngineError> {
-        copies::path_stat(&self.link, id, path).await
+        copy::path_stat(&self.link, id, path).await
     }
 
     fn read_path(&self, id: &str, path: &str) -> BoxStream<Result<Bytes, EngineError>> {
-        copies::read(Arc::clone(&self.link), id.to_owned(), path.to_owned())
+        copy::read(Arc::clone(&self.link), id.to_owned(), path.to_owned())
     }
 
     async fn write_folder(
@@ -342,7 +342,7 @@ impl Engine for DockerApi {
         folder: &str,
         tar: BoxStream<io::Result<Bytes>>,
     ) -> Result<(), EngineError> {
-        copies::write(&self.link, id, folder, tar).await
+        copy::write(&self.link, id, folder, tar).await
     }
 
     async fn usage(&self, id: &str) -> Result<Option<Usage>, EngineError> {

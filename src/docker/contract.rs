@@ -3,10 +3,10 @@
 //! remove images.
 
 mod builds;
-mod consoles;
-mod copies;
+mod copy;
 mod hints;
 mod images;
+mod interactive;
 mod lifecycle;
 mod logs;
 mod networks;
@@ -96,8 +96,8 @@ pub async fn run_all(engine: &impl Engine, base: &Base) -> Vec<Outcome> {
     outcomes.extend(networks::run_all(engine, base).await);
     outcomes.extend(images::run_all(engine, base).await);
     outcomes.extend(logs::run_all(engine, base).await);
-    outcomes.extend(consoles::run_all(engine, base).await);
-    outcomes.extend(copies::run_all(engine, base).await);
+    outcomes.extend(interactive::run_all(engine, base).await);
+    outcomes.extend(copy::run_all(engine, base).await);
     match base.programs {
         Programs::Real => {
             outcomes.extend(shell::run_all(engine, base).await);

@@ -2,13 +2,13 @@
 //! its async wrapper for tests. Not used by a running agent.
 
 mod compose;
-mod consoles;
 mod files;
 mod host;
 mod image;
+mod interactive;
 mod process;
 
-pub use consoles::FakeConsoles;
+pub use self::interactive::FakeConsoles;
 pub use files::{FakeFile, FakeNode, FakeTree};
 pub use host::{FakeHost, FakeLine};
 pub use image::{Answers, Behaviour, FakeExec, FakeExit, FakeHealth, FakeImage};

@@ -5,6 +5,8 @@
 
 pub mod api;
 pub mod contract;
+mod exec;
+mod timestamps;
 #[macro_use]
 pub mod dynamic;
 pub mod fake;
@@ -19,20 +21,18 @@ mod deprecated;
 mod error;
 mod installation;
 mod objects;
-mod programs;
 mod store;
 mod stream;
-mod times;
 
+pub use self::exec::*;
+pub use self::timestamps::leading_time;
 pub use builds::*;
 pub use compose::*;
 pub use error::*;
 pub use installation::{EngineInfo, Offers, Unsupported};
 pub use objects::*;
-pub use programs::*;
 pub use store::{ImageOutline, Layer};
 pub use stream::{generate, stream_of};
-pub use times::leading_time;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;

@@ -7,16 +7,16 @@
 //! blame the others. Sends nothing itself: it returns the messages in `out`.
 
 pub mod coordinator;
+mod gossip_queue;
 pub mod location;
-mod silence;
-mod spread;
+mod timeouts;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use self::silence::Silence;
-use self::spread::GossipQueue;
+use self::gossip_queue::GossipQueue;
+use self::timeouts::Silence;
 use crate::message::{MemberUpdate, Probe, ProbeKind};
 use muster_model::{HostId, Liveness, Moment, Rng, stable_hash};
 
@@ -315,8 +315,8 @@ impl Membership {
         self.watched = hosts;
     }
 
-    /// Returns when more than half of some members, including this host, were last known to receive its packets. Returns
-    /// `None` if they never were.
+    /// Returns when more than half of some members, including this host, were last known to receive its packets.
+    /// Returns `None` if they never were.
     pub fn last_majority(&self, hosts: &BTreeSet<HostId>) -> Option<Moment> {
         let others = hosts.iter().filter_map(|host| self.members.get(host)?.answered);
         let mut others: Vec<Moment> = others.collect();

@@ -9,11 +9,11 @@ mod ignored;
 mod merge;
 pub mod parts;
 mod registers;
-mod removed;
 mod revisions;
 mod stored;
 pub mod suspect;
 mod sync;
+mod tombstones;
 pub mod transfers;
 pub mod unwritten;
 
@@ -172,8 +172,8 @@ impl State {
         } else if key == RecordKey::Host {
             self.stepped_aside.remove(&record.owner);
         }
-        // Measurements are considered at the coordinator's next scheduled decision. Only requests that wait for a service
-        // without replicas trigger one.
+        // Measurements are considered at the coordinator's next scheduled decision. Only requests that wait for a
+        // service without replicas trigger one.
         let is_news = match record.fact() {
             Some(Fact::Measured(measured)) => !measured.awaited.is_empty(),
             Some(_) | None => !matches!(key, RecordKey::Measured(_)),

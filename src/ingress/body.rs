@@ -9,7 +9,7 @@ use tower_http::compression::CompressionBody;
 
 use crate::access::Entry;
 use crate::pool::ActiveRequest;
-use crate::upload::BoxError;
+use crate::request_body::BoxError;
 
 /// Body of a response. The request is over when it is dropped.
 pub(crate) struct ResponseBody {

@@ -19,8 +19,8 @@ use tokio::time::{sleep, timeout};
 use crate::middleware::headers::cookie;
 use crate::pages::accepts_html;
 use crate::pool::{ActiveRequest, Purpose, Sender};
+use crate::request_body::{RequestBody, TooLarge};
 use crate::routing::table::Site;
-use crate::upload::{RequestBody, TooLarge};
 use crate::worker::Worker;
 
 /// How long a request waits for a replica of a service that runs.
@@ -145,8 +145,8 @@ fn protocol(site: &Site, parts: &Parts) -> Upstream {
 /// and the request, if it was not sent.
 type SendError = (Option<StatusCode>, Option<Request<RequestBody>>);
 
-/// Waits until a replica has been removed and its host is unreachable. While the host responds, the replica may still be
-/// finishing its requests.
+/// Waits until a replica has been removed and its host is unreachable. While the host responds, the replica may still
+/// be finishing its requests.
 async fn wait_until_lost(address: SocketAddr, busy: &ActiveRequest, purpose: Purpose) {
     busy.wait_until_gone().await;
     while is_reachable(address).await {

@@ -20,8 +20,10 @@ pub mod certificate;
 pub mod control;
 pub mod fuzzing;
 pub mod insecure_tls;
+mod local_tasks;
 mod middleware;
 pub mod report;
+mod request_body;
 mod routing;
 
 mod body;
@@ -29,7 +31,6 @@ mod counters;
 mod deprecated;
 mod forward;
 mod listen;
-mod local;
 mod pages;
 mod pool;
 mod serve;
@@ -37,7 +38,6 @@ mod server;
 mod thread;
 mod tls;
 mod tunnel;
-mod upload;
 mod worker;
 
 pub use crate::deprecated::root::*;

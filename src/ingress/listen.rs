@@ -17,7 +17,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
-use crate::local::LocalExecutor;
+use crate::local_tasks::LocalExecutor;
 use crate::middleware::headers::Client;
 use crate::routing::table::Site;
 use crate::serve::serve;
@@ -186,7 +186,8 @@ where
     result.map_err(io::Error::other)
 }
 
-/// Connects a client with a container that terminates TLS. `addresses` are the addresses of the client and of this host.
+/// Connects a client with a container that terminates TLS. `addresses` are the addresses of the client and of this
+/// host.
 async fn serve_passthrough<T>(
     worker: &Worker,
     site: &Site,

@@ -18,8 +18,8 @@ use tokio::sync::Notify;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
-use crate::local::LocalExecutor;
-use crate::upload::RequestBody;
+use crate::local_tasks::LocalExecutor;
+use crate::request_body::RequestBody;
 
 /// Maximum time until a replica accepts a connection. A lost packet is repeated after a second.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(2500);

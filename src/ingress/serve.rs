@@ -15,7 +15,7 @@ use crate::access::Entry;
 use crate::body::ResponseBody;
 use crate::counters::GaugeGuard;
 use crate::forward::{Failure, UpstreamResponse, forward};
-use crate::local::LocalExecutor;
+use crate::local_tasks::LocalExecutor;
 use crate::middleware::compress::AcceptedEncodings;
 use crate::middleware::filter::{self, Rejection};
 use crate::middleware::headers::{
@@ -23,12 +23,12 @@ use crate::middleware::headers::{
 };
 use crate::pages::{accepts_html, not_ready, plain, redirect};
 use crate::pool::ActiveRequest;
+use crate::request_body::RequestBody;
 use crate::routing::ambiguity::is_ambiguous;
 use crate::routing::lookup::{Lookup, PathComparison};
 use crate::routing::table::{RouteMatch, Site, Table};
 use crate::routing::target::{self, Target};
 use crate::tunnel::copy_bidirectional;
-use crate::upload::RequestBody;
 use crate::worker::Worker;
 
 /// Path of the answers to challenges of CAs (RFC 8555, section 8.3).

@@ -54,8 +54,8 @@ impl Certificates {
         Ok(Arc::new(config))
     }
 
-    /// Replaces all certificates. The first one wins for a name that several cover. Returns what is wrong; a certificate
-    /// with an error is left out.
+    /// Replaces all certificates. The first one wins for a name that several cover. Returns what is wrong; a
+    /// certificate with an error is left out.
     pub(crate) fn set(&self, certificates: &[KeyPair]) -> Vec<String> {
         let mut problems = Vec::new();
         let (mut of, mut first) = (HashMap::new(), None);

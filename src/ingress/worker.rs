@@ -1,5 +1,5 @@
-//! The state of a thread that serves connections. There is one per processor, and nothing that a request needs is locked
-//! by another thread.
+//! The state of a thread that serves connections. There is one per processor, and nothing that a request needs is
+//! locked by another thread.
 
 use std::cell::RefCell;
 use std::collections::HashMap;

@@ -7,12 +7,12 @@ use indexmap::IndexSet;
 use super::disk::Disk;
 use super::names::{self, Names};
 use super::object::{Body, ConfigMap, Map, Metadata, Object, Secret};
-use super::secret_like::SecretValues;
 use super::storage::Storage;
 use super::unit::Unit;
 use super::{Objects, Options, Secrets};
-use crate::network::calls::ServiceRefs;
+use crate::network::references::ServiceRefs;
 use crate::output::yaml::is_printable;
+use crate::secret_detection::SecretValues;
 use muster_compose::project::Project;
 use muster_translate::{LocationIndex, Notes, Verdict};
 

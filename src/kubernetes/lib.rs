@@ -22,15 +22,15 @@ mod object;
 mod output;
 mod quantity;
 mod report;
-mod secret_like;
+mod secret_detection;
 mod service;
 mod storage;
 mod unit;
 mod validate;
 mod workloads;
 
-use self::network::{calls, policies, routes, services};
-use self::output::{helm, kustomize, plain};
+use self::network::{policies, references, routes, services};
+use self::output::{helm, kustomize, manifests};
 use self::storage::{claims, copy};
 use self::workloads::{replicas, workload};
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,6 +41,7 @@ pub use disk::{Disk, Found, RealDisk};
 pub use report::Report;
 pub use validate::{Finding, validate};
 
+use self::secret_detection::SecretValues;
 pub use crate::deprecated::*;
 use draft::{Draft, Entry};
 use indexmap::IndexSet;
@@ -48,7 +49,6 @@ use muster_compose::Loaded;
 use muster_compose::project::Project;
 use muster_translate::extensions::ingress::Reader;
 use muster_translate::{LocationIndex, Notes};
-use secret_like::SecretValues;
 use storage::Storage;
 use unit::{Profiles, Units};
 
@@ -180,7 +180,7 @@ pub fn export(loaded: &Loaded, disk: &dyn Disk, options: &Options) -> Export {
     let places = LocationIndex::of(loaded);
     let objects = Objects::from_project(&loaded.project, &places, disk, options);
     let report = report::from_objects(loaded, &objects, options);
-    let files = plain::files(&objects, &places, options, &report);
+    let files = manifests::files(&objects, &places, options, &report);
     Export { files, report }
 }
 
@@ -295,7 +295,7 @@ impl Objects {
             omitted: BTreeSet::new(),
             levels: BTreeMap::new(),
             storage: Storage::collect(&units),
-            references: calls::find(project, &units, disk),
+            references: references::find(project, &units, disk),
             templates: BTreeMap::new(),
             numbered: BTreeSet::new(),
             awaited: BTreeMap::new(),

@@ -31,14 +31,14 @@ macro_rules! object {
     };
 }
 
+mod config_storage;
+mod networking;
 mod pod;
-mod settings;
-mod traffic;
 mod workload;
 
+pub(super) use self::config_storage::*;
+pub(super) use self::networking::*;
 pub(super) use pod::*;
-pub(super) use settings::*;
-pub(super) use traffic::*;
 pub(super) use workload::*;
 
 /// Keys and values, sorted.

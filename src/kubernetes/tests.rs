@@ -1,10 +1,10 @@
 //! Whole exports: the examples against what is expected of them, and rules that several rooms share.
 
+mod escaping;
 mod examples;
 mod options;
 mod rules;
-mod table_is_true;
-mod texts;
+mod table_conformance;
 mod validation;
 
 use std::collections::BTreeMap;

@@ -7,9 +7,9 @@
 //! Does not measure, start or stop anything: `readings` provides the metrics, `advice` evaluates each rule, and the
 //! plan contains the result.
 
-mod advice;
 pub mod hosts;
 mod readings;
+mod recommendation;
 pub mod recommender;
 pub mod usage;
 pub mod vertical;
@@ -17,9 +17,9 @@ mod window;
 
 use std::time::Duration;
 
-pub use self::advice::{Reading, advise, aim, amount, describe_reading, describe_target};
 pub use self::readings::{Basis, is_awaited, peaks, readings, rounded, serving};
 pub(super) use self::readings::{live_reports, peaks_of, service_replicas};
+pub use self::recommendation::{Reading, advise, aim, amount, describe_reading, describe_target};
 use self::window::Window;
 pub use crate::deprecated::autoscale::*;
 use muster_model::{

@@ -11,19 +11,19 @@
 //! volumes are copied, `fence` those whose volumes another host may have taken over, and `standby` notes what this host
 //! does for copies. `shares` keeps data on file servers to one writer.
 
-mod applied;
+mod acknowledgements;
+mod anti_entropy;
 mod change;
-mod compare;
 mod derive;
 mod event;
 mod exchange;
 mod fence;
 mod freeze;
+mod gossip;
 mod handover;
 mod host_autoscaler;
-mod news;
+mod network_changes;
 mod prepare;
-mod published;
 mod read;
 mod removal;
 mod requests;
@@ -33,7 +33,7 @@ mod standby;
 mod start;
 mod stored;
 mod subnets;
-mod watched;
+mod timestamps;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -42,7 +42,7 @@ use std::time::Duration;
 
 use ipnet::Ipv4Net;
 
-use self::applied::Acknowledgements;
+use self::acknowledgements::Acknowledgements;
 pub use self::event::{Effect, Event, Now};
 use self::fence::Fence;
 pub use self::freeze::Freeze;

@@ -3,13 +3,14 @@
 //! A pure function of the view: every host computes the same plan from the same view, and returns none if the desired
 //! state is already reached.
 //!
-//! - Existing replicas: [`keep`] leaves them in place, [`returns`] handles hosts that come back, [`moves`] cancels
+//! - Existing replicas: [`eviction`] leaves them in place, [`rejoin`] handles hosts that come back, [`moves`] cancels
 //!   moves that fail.
-//! - Desired specs: [`rollout_health`] evaluates rollouts; [`rollout`] and [`reload`] replace replicas with other specs.
-//! - Missing replicas: [`fill`] places them with [`place`], after their dependencies ([`depends`]) and one-time init
-//!   containers ([`first`]). [`failover_limit`] slows this down after a mass failure. [`volume_affinity`] keeps
-//!   replicas with the data of their service, [`replica_data`] with their own, and [`pods`] with those whose network
-//!   they share.
+//! - Desired specs: [`rollout_health`] evaluates rollouts; [`rollout`] and [`reload`] replace replicas with other
+//!   specs.
+//! - Missing replicas: [`fill`] places them with [`place`], after their dependencies ([`dependencies`]) and one-time
+//!   init containers ([`one_time_init`]). [`failover_limit`] slows this down after a mass failure. [`volume_affinity`]
+//!   keeps replicas with the data of their service, [`replica_data`] with their own, and [`pods`] with those whose
+//!   network they share.
 //! - Projects: [`limits`] holds back replicas that would exceed a project's limits.
 //! - Requests of users: [`requests`] stops, starts and restarts containers in order.
 //! - Failed hosts with data: [`takeover`] continues with standby copies.
@@ -17,21 +18,21 @@
 //!   replicas.
 
 mod addresses;
-mod depends;
+mod dependencies;
+mod eviction;
 mod failover_limit;
 mod fill;
-mod first;
 pub mod gang;
-mod keep;
 mod limits;
 mod moves;
+mod one_time_init;
 mod place;
 mod pods;
 mod rebalance;
+mod rejoin;
 pub mod reload;
 pub(super) mod replica_data;
 mod requests;
-mod returns;
 mod rollout;
 mod rollout_health;
 pub mod runs;

@@ -1,20 +1,20 @@
 //! Prometheus metrics of this agent. Names follow Prometheus' conventions: base units, and `_total` for counters.
 //! Cluster metrics show this agent's view; container and connection metrics cover its own host only.
 
+mod autoscaling;
 mod backups;
 mod certificates;
 mod network;
 mod requests;
-mod scalings;
 mod text;
 
 use std::collections::BTreeMap;
 
+use self::autoscaling::write_scalings;
 use self::backups::write_backups;
 use self::certificates::write_certificates;
 use self::network::{write_resolver, write_tunnels};
 use self::requests::write_requests;
-use self::scalings::write_scalings;
 use self::text::{Kind, TextEncoder};
 use muster_api::{HostBackupsView, HostStats, ReplicaStats, ReplicaView, ServiceView};
 use muster_ingress::report::Report;

@@ -15,7 +15,8 @@ use rtnetlink::{Handle, IpVersion, RouteMessageBuilder};
 
 use super::netlink::{failed, with_handle};
 use super::routes::{self, Kind, PROTOCOL, REPLY_TABLE};
-use super::{NetworkError, clients, device, nft, sysctl};
+use super::{NetworkError, device, nft, sysctl};
+use crate::client_ip;
 use crate::firewall::iptables::{self, Family};
 use crate::overlay::DEVICE as TUN;
 use muster_model::{NetworkIntent, ipv6_range};
@@ -36,7 +37,7 @@ pub(super) async fn ensure(intent: &NetworkIntent) -> Result<(), NetworkError> {
         sysctl::enable_ipv6_forwarding(links.iter().map(|link| link.name.as_str()))?;
         // The kernel turns IPv6 off on a device whose MTU is below 1280.
         sysctl::enable_ipv6(TUN).map_err(|_| NetworkError::TooNarrow)?;
-        clients::ensure(&handle, IpVersion::V6).await?;
+        client_ip::ensure(&handle, IpVersion::V6).await?;
         set_routes(&handle, desired_routes(intent, tun.index)).await
     })
     .await
@@ -52,7 +53,7 @@ pub(super) async fn remove() -> Result<(), NetworkError> {
     iptables::remove(Family::Ipv6).await?;
     nft::remove(nft::IPV6_TABLE).await?;
     with_handle(|handle| async move {
-        clients::remove_rule(&handle, IpVersion::V6).await?;
+        client_ip::remove_rule(&handle, IpVersion::V6).await?;
         set_routes(&handle, BTreeSet::new()).await
     })
     .await

@@ -2,20 +2,21 @@
 //! the result. Makes no decisions and knows nothing about apps.
 //!
 //! Reading order: [`reconcile`] is the main loop. [`ruleset`] generates rules from an intent (pure, with
-//! [`ruleset::load_balancing`] for load balancing, [`ruleset::senders`] for containers on several networks and
-//! [`ruleset::guard`] for packets from the wrong place), and [`nft`] applies them. [`clients`] preserves the address of
-//! clients outside the cluster. [`firewall::iptables`] and [`firewall::firewalld`] handle other firewalls. [`device`],
-//! [`routes`] and [`sysctl`] set up the kernel. [`published`] reserves published ports, and [`listeners`] finds out
-//! which program uses one (both use [`sockets`]). [`ipv6`] sets up IPv6 for containers, and [`relay`] handles the other
-//! IPv6 connections. [`conntrack`] deletes entries for removed endpoints, and [`refusals`] lets clients retry another
-//! endpoint. [`counters`] counts connections. [`mod@probe`] tests whether packets reach another host. [`netlink`] and
-//! [`program`] are the interfaces to the kernel. [`local`] reads this host's addresses, and [`port_mapping`] talks to
-//! its router.
+//! [`ruleset::load_balancing`] for load balancing, [`ruleset::multihomed`] for containers on several networks and
+//! [`ruleset::source_filter`] for packets from the wrong place), and [`nft`] applies them. [`client_ip`] preserves the
+//! address of clients outside the cluster. [`firewall::iptables`] and [`firewall::firewalld`] handle other firewalls.
+//! [`device`], [`routes`] and [`sysctl`] set up the kernel. [`published`] reserves published ports, and [`listeners`]
+//! finds out which program uses one (both use [`sockets`]). [`ipv6`] sets up IPv6 for containers, and [`relay`] handles
+//! the other IPv6 connections. [`conntrack`] deletes entries for removed endpoints, and [`connect_retry`] lets clients
+//! retry another endpoint. [`counters`] counts connections. [`mod@probe`] tests whether packets reach another host.
+//! [`netlink`] and [`subprocess`] are the interfaces to the kernel. [`local`] reads this host's addresses, and
+//! [`port_mapping`] talks to its router.
 //!
 //! Except for [`relay`], everything keeps working while the agent is stopped: rules and routes stay, so a restart does
 //! not interrupt connections. Only [`remove_all`] deletes them.
 
-mod clients;
+mod client_ip;
+mod connect_retry;
 mod conntrack;
 mod counters;
 mod deprecated;
@@ -29,14 +30,13 @@ mod nft;
 pub mod overlay;
 mod port_mapping;
 mod probe;
-mod program;
 mod published;
 mod reconcile;
-mod refusals;
 mod relay;
 mod routes;
 mod ruleset;
 mod sockets;
+mod subprocess;
 mod sysctl;
 mod table;
 
@@ -130,7 +130,7 @@ pub fn preflight_host() -> Result<(), NetworkError> {
     if !rustix::process::geteuid().is_root() {
         return Err(NetworkError::NotRoot);
     }
-    if !program::is_installed(nft::PROGRAM) {
+    if !subprocess::is_installed(nft::PROGRAM) {
         return Err(NetworkError::Missing { program: nft::PROGRAM });
     }
     Ok(())
@@ -138,7 +138,7 @@ pub fn preflight_host() -> Result<(), NetworkError> {
 
 /// Returns true if `nft` is installed.
 pub fn has_nft() -> bool {
-    program::is_installed(nft::PROGRAM)
+    subprocess::is_installed(nft::PROGRAM)
 }
 
 /// Returns true if the kernel supports SCTP. Loads the kernel module if there is one.
@@ -210,7 +210,7 @@ pub async fn remove_all() -> Result<(), NetworkError> {
     let ipv6 = ipv6::remove().await;
     let table = nft::remove(nft::TABLE).await;
     let counters = nft::remove(nft::COUNTERS_TABLE).await;
-    let clients = clients::remove().await;
+    let clients = client_ip::remove().await;
     let links = device::remove().await;
     chains.and(zone).and(ipv6).and(table).and(counters).and(clients).and(links)
 }

@@ -3,9 +3,10 @@
 
 use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 
+use super::NetworkError;
 use super::netlink::{ACKNOWLEDGE, BlockingSocket, attributes};
 use super::table::Ruleset;
-use super::{NetworkError, program};
+use crate::subprocess;
 
 /// The nftables command.
 pub(super) const PROGRAM: &str = "nft";
@@ -30,7 +31,7 @@ impl Writer {
     /// Applies a script to one of our tables. Established connections keep their translation, which is stored in
     /// conntrack.
     pub(super) async fn apply(&mut self, ruleset: &Ruleset) -> Result<(), NetworkError> {
-        program::run(PROGRAM, &["-f", "-"], Some(&ruleset.text)).await?;
+        subprocess::run(PROGRAM, &["-f", "-"], Some(&ruleset.text)).await?;
         self.n_transactions = self.n_transactions.wrapping_add(1);
         Ok(())
     }
@@ -63,7 +64,7 @@ fn kernel_generation() -> Option<u32> {
 
 /// Returns the current content of a table in comparable form, or `None` if it does not exist.
 pub(super) async fn listing(table: [&str; 2]) -> Result<Option<Listing>, NetworkError> {
-    match program::run(PROGRAM, &["-s", "list", "table", table[0], table[1]], None).await {
+    match subprocess::run(PROGRAM, &["-s", "list", "table", table[0], table[1]], None).await {
         Ok(text) => Ok(Some(Listing::new(&text))),
         Err(NetworkError::Program { detail, .. }) if is_absent(&detail) => Ok(None),
         Err(error) => Err(error),
@@ -74,12 +75,12 @@ pub(super) async fn listing(table: [&str; 2]) -> Result<Option<Listing>, Network
 pub(super) async fn remove(table: [&str; 2]) -> Result<(), NetworkError> {
     // Deleting a missing table is an error, so add it first.
     let text = format!("add table {0} {1}\ndelete table {0} {1}\n", table[0], table[1]);
-    program::run(PROGRAM, &["-f", "-"], Some(&text)).await.map(|_| ())
+    subprocess::run(PROGRAM, &["-f", "-"], Some(&text)).await.map(|_| ())
 }
 
 /// Returns true if Docker uses its nftables backend.
 pub(super) async fn docker_uses_nftables() -> Result<bool, NetworkError> {
-    let tables = program::run(PROGRAM, &["list", "tables"], None).await?;
+    let tables = subprocess::run(PROGRAM, &["list", "tables"], None).await?;
     Ok(tables.lines().any(|line| line.trim() == DOCKER_TABLE))
 }
 

@@ -24,9 +24,9 @@ use super::ruleset::{needs_loopback, ruleset};
 use super::sysctl::{self, BridgeFiltering};
 use super::table::Ruleset;
 use super::{
-    Applied, NetworkError, clients, conntrack, counters, ipv6, is_docker_bridge, routes,
-    send_if_changed,
+    Applied, NetworkError, conntrack, counters, ipv6, is_docker_bridge, routes, send_if_changed,
 };
+use crate::client_ip;
 use crate::firewall::firewalld::Zone;
 use crate::firewall::iptables::{Chains, Family};
 use crate::overlay::DEVICE as TUN;
@@ -54,7 +54,7 @@ pub(super) async fn run(
         let is_stopping = announced.is_cancelled();
         if let Some(wanted) = wanted {
             let mut now =
-                if is_stopping { clients::masqueraded(wanted.clone()) } else { wanted.clone() };
+                if is_stopping { client_ip::masqueraded(wanted.clone()) } else { wanted.clone() };
             let lent = lent.borrow().clone();
             now.published.retain(|item| !lent.contains(&(item.port, item.protocol)));
             if network.reconcile(&now).await {
@@ -175,7 +175,7 @@ impl Reconciler {
 
         if self.tunnel_port.is_some() {
             let rules = Rules { writer: &mut self.writer, table: &mut self.clients_table };
-            let wanted = clients::accept(&intent, &self.docker_bridges);
+            let wanted = client_ip::accept(&intent, &self.docker_bridges);
             let rules = self.clients.attempt(rules.ensure(wanted)).await;
             let are_there = matches!(rules, Attempt::Done(_)) && self.clients_table.is_some();
             self.own_addresses = own_addresses.filter(|_| are_there);
@@ -296,7 +296,8 @@ async fn ensure_base(intent: &NetworkIntent, tunnels: bool) -> Result<BaseSetup,
         let mut problems = Vec::new();
         // Before the routes: without routing rules, the routes for replies would be in the main table and redirect all
         // traffic into the tunnels.
-        let rule = if tunnels { Some(clients::ensure(&handle, IpVersion::V4).await) } else { None };
+        let rule =
+            if tunnels { Some(client_ip::ensure(&handle, IpVersion::V4).await) } else { None };
         let replies = matches!(rule, Some(Ok(())));
         problems.extend(rule.and_then(Result::err));
         problems.extend(routes::ensure(&handle, intent, index, mode, replies).await?);
@@ -304,7 +305,7 @@ async fn ensure_base(intent: &NetworkIntent, tunnels: bool) -> Result<BaseSetup,
         problems.extend(ensure_loopback(&handle, intent, &links).await.err());
         let own_addresses = match mode {
             RoutingMode::Tun(_) if replies => {
-                let admitted = clients::admit(&handle, intent.pool).await;
+                let admitted = client_ip::admit(&handle, intent.pool).await;
                 admitted.map_err(|problem| problems.push(problem)).ok()
             }
             RoutingMode::Tun(_) | RoutingMode::Routes | RoutingMode::None => None,

@@ -1,5 +1,5 @@
 //! Kernel routes: one per subnet of another host, one that directs service addresses to our rules, and one that rejects
-//! unassigned addresses of the pool. With tunnels, there is a second table, which [`super::clients`] selects for
+//! unassigned addresses of the pool. With tunnels, there is a second table, which [`crate::client_ip`] selects for
 //! replies to clients. All routes have our protocol number, so that obsolete ones can be found.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -2,7 +2,8 @@
 //!
 //! The chains, in the order in which a packet meets them:
 //! - `source_guard` drops packets from outside that are addressed to the pool or to 127.0.0.0/8, or have the source
-//!   address of a container. `container_guard` drops those of containers that use a foreign address. See [`guard`].
+//!   address of a container. `container_guard` drops those of containers that use a foreign address. See
+//!   [`source_filter`].
 //! - `nat_prerouting` (for received packets) and `nat_output` (for packets from this host) choose the endpoint of a new
 //!   connection: by service address, or by published port if it is for an address of this host. Both run before
 //!   Docker's chains (-100). Containers also reach a service by the static address in its Compose file. Only containers
@@ -11,11 +12,11 @@
 //!   `filter_output` and `filter_input` reject it immediately. If there is an endpoint, the packet arrived while the
 //!   table was being replaced, as the kernel does not switch all chains and maps at the same instant. It is dropped, so
 //!   that the sender repeats it.
-//! - The first refusal by a replica is dropped if another replica is available; see [`refusals`].
+//! - The first refusal by a replica is dropped if another replica is available; see [`connect_retry`].
 //! - `into_pool` drops every packet for a container that no rule allows. `between_containers` rejects connections
 //!   between containers that share no network, on this host and on others, unless they use a published port. See
-//!   [`senders`] for containers on several networks.
-//! - `nat_clients` preserves the address of clients outside the cluster; see [`clients`].
+//!   [`multihomed`] for containers on several networks.
+//! - `nat_clients` preserves the address of clients outside the cluster; see [`client_ip`].
 //! - `nat_postrouting` rewrites the source address where the reply would take another path or the receiver would not
 //!   know the sender, and masquerades packets that leave the pool.
 //!
@@ -28,20 +29,20 @@
 //!
 //! All names contain an underscore to avoid keywords of nft, which gains new ones with each version.
 
-pub(crate) mod guard;
 pub(crate) mod load_balancing;
-pub(crate) mod senders;
+pub(crate) mod multihomed;
+pub(crate) mod source_filter;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
 use self::load_balancing::{port_rules, service_rules};
-use self::senders::JoinedNetwork;
+use self::multihomed::JoinedNetwork;
 use super::listeners::{DNS_PORT, STUB_RESOLVERS};
 use super::nft::TABLE;
 use super::sysctl::BridgeFiltering;
 use super::table::{Port, Ruleset, Table};
-use super::{BRIDGE_PREFIX, DEVICE, clients, refusals};
+use super::{BRIDGE_PREFIX, DEVICE, client_ip, connect_retry};
 use crate::overlay::DEVICE as TUN;
 use muster_model::addresses::{resolver_address, service_range};
 use muster_model::{NetworkIntent, Published};
@@ -88,9 +89,9 @@ pub(super) fn ruleset(
     let mut table = Table::new(TABLE);
     sets(&mut table, intent, &ports);
     network_sets(&mut table, intent);
-    let joined = senders::joined_networks(intent);
+    let joined = multihomed::joined_networks(intent);
     sender_sets(&mut table, intent, &joined);
-    refusals::prepare(&mut table, intent, &ports);
+    connect_retry::prepare(&mut table, intent, &ports);
     guards(&mut table, intent, tunnels.is_some());
     let local_subnet = tunnels.map(|_| intent.subnet);
     if tunnels.is_some() {
@@ -98,7 +99,7 @@ pub(super) fn ruleset(
         let kind =
             format!("typeof ip version\n  flags dynamic,timeout\n  timeout {HEARTBEAT_TIMEOUT}");
         table.set("set agent_alive", &kind, std::iter::once("4".to_owned()));
-        clients::preserve_sources(&mut table, intent);
+        client_ip::preserve_sources(&mut table, intent);
     }
     // Matches any packet of a container. It must be the last set, as the kernel fills them in this order. Two halves
     // instead of /0 are ordinary prefixes for every version of nft.
@@ -108,11 +109,8 @@ pub(super) fn ruleset(
     for (address, endpoints) in &intent.services {
         let affinity = intent.affinity(*address);
         if !endpoints.is_empty() {
-            table.chain(
-                &service_chain(*address),
-                None,
-                &service_rules(endpoints, affinity, local_subnet),
-            );
+            let rules = service_rules(endpoints, affinity, local_subnet);
+            table.chain(&service_chain(*address), None, &rules);
         }
     }
     for (port, item) in &ports {
@@ -163,7 +161,7 @@ fn sets(table: &mut Table, intent: &NetworkIntent, ports: &BTreeMap<Port, &Publi
     let local: BTreeSet<Ipv4Addr> =
         endpoints.chain(published).filter(|at| intent.subnet.contains(at)).collect();
     let itself = local.iter().flat_map(|endpoint| {
-        let sources = senders::container_addresses(intent, *endpoint);
+        let sources = multihomed::container_addresses(intent, *endpoint);
         sources.into_iter().map(move |source| format!("{source} . {endpoint}"))
     });
     table.set("set same_container", "type ipv4_addr . ipv4_addr", itself);
@@ -187,7 +185,7 @@ fn static_address_sets(table: &mut Table, intent: &NetworkIntent) {
 /// Which containers on this host may communicate with each other and with those on other hosts.
 fn network_sets(table: &mut Table, intent: &NetworkIntent) {
     let kind = "type ipv4_addr . ipv4_addr\n  flags interval";
-    let together = senders::block_pairs(intent).into_iter().map(|(a, b)| format!("{a} . {b}"));
+    let together = multihomed::block_pairs(intent).into_iter().map(|(a, b)| format!("{a} . {b}"));
     table.set("set same_network", kind, together);
     let subnets = intent.routes.keys().chain([&intent.subnet]);
     let hosts = subnets.map(|subnet| resolver_address(*subnet).to_string());
@@ -283,11 +281,11 @@ fn guards(table: &mut Table, intent: &NetworkIntent, has_tunnels: bool) {
         // Packets with the address of a host are accepted by every network.
         format!("iifname \"{BRIDGE_PREFIX}*\" ip saddr @host_addresses drop"),
     ];
-    rules.extend(guard::from_outside(pool.into(), has_tunnels));
+    rules.extend(source_filter::from_outside(pool.into(), has_tunnels));
     table.chain("source_guard", Some("type filter hook prerouting priority -300"), &rules);
     let destinations = [pool.to_string(), "@fixed_addresses".to_owned()];
-    let multihomed = senders::multihomed(intent).into_iter().map(ToString::to_string);
-    guard::from_containers(table, pool.into(), &destinations, multihomed);
+    let multihomed = multihomed::multihomed(intent).into_iter().map(ToString::to_string);
+    source_filter::from_containers(table, pool.into(), &destinations, multihomed);
 }
 
 /// Adds the chains that decide who may reach a container.
@@ -360,7 +358,7 @@ fn filter_chains(table: &mut Table, intent: &NetworkIntent, tunnels: Option<u16>
         let first = "tcp flags & (syn | rst) == syn";
         forward.push(format!("oifname \"{TUN}\" {first} tcp option maxseg size set rt mtu"));
     }
-    forward.push(refusals::rule());
+    forward.push(connect_retry::rule());
     // Nearly all packets match here. The following rules are for new connections.
     forward.push("ct state established accept".to_owned());
     // After replacing the table, the kernel needs some time to fill sets with concatenated ranges. Until then,
@@ -390,7 +388,7 @@ fn filter_chains(table: &mut Table, intent: &NetworkIntent, tunnels: Option<u16>
     let at = "ct state new ip daddr . meta l4proto . th dport";
     let any = format!("ct state new ip daddr != {resolver} meta l4proto . th dport");
     let input = [
-        refusals::rule(),
+        connect_retry::rule(),
         format!("{} accept", to_stub()),
         format!("{at} @served_at drop"),
         format!("{any} @served_any drop"),

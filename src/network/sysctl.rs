@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 use std::{fs, io};
 
-use super::{NetworkError, is_internal, program};
+use super::{NetworkError, is_internal};
+use crate::subprocess;
 
 const ON: &str = "1";
 
@@ -64,7 +65,7 @@ pub(super) fn has_bridge_filter() -> BridgeFiltering {
 
 /// Loads the kernel module that [`has_bridge_filter`] requires.
 pub(super) async fn load_bridge_filter() {
-    if let Err(error) = program::run("modprobe", &["br_netfilter"], None).await {
+    if let Err(error) = subprocess::run("modprobe", &["br_netfilter"], None).await {
         tracing::debug!(error = error.describe(), "frames on bridges cannot pass the rules");
         return;
     }

@@ -96,8 +96,8 @@ impl HostMachine {
         (!is_taken).then(|| desired.name.clone())
     }
 
-    /// Returns true if another container refers to the network of this one by its name, so that it could not start again
-    /// after a change. Older versions created such containers.
+    /// Returns true if another container refers to the network of this one by its name, so that it could not start
+    /// again after a change. Older versions created such containers.
     fn is_joined_by_name(&self, container: &Container) -> bool {
         let mut all = self.seen.containers.iter().chain(&self.seen.steps);
         all.any(|one| one.joins.as_ref() == Some(&container.name))

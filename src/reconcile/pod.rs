@@ -60,8 +60,8 @@ impl HostMachine {
         })
     }
 
-    /// Returns true if a container refers to the network of a container that was replaced. It cannot start again, and has
-    /// to be replaced too, unless it runs to completion.
+    /// Returns true if a container refers to the network of a container that was replaced. It cannot start again, and
+    /// has to be replaced too, unless it runs to completion.
     pub(super) fn has_stale_network(&self, desired: &Desired<'_>, own: &Container) -> bool {
         let leader = desired.deployment.joins.as_ref();
         let leader = leader.and_then(|leader| self.joined(desired, leader));

@@ -1,5 +1,7 @@
 //! The status of replicas that a host reports to others.
 
+mod history;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
@@ -8,6 +10,7 @@ use muster_model::{
     ReplicaId, ReplicaStatus, WallSeconds,
 };
 
+use self::history::{container_history, is_stopped_manually, last_start_time};
 use super::health::Verdict;
 use super::hooks::{InitState, POST_START_EXIT_CODE, needs_post_start};
 use super::{Desired, HostMachine, Instance, Target, exit_reasons, key, may_rerun, should_restart};
@@ -182,7 +185,7 @@ impl HostMachine {
             },
             since: {
                 let since = phase_since(&mut self.phases, key, phase, wall);
-                let started = container.as_ref().and_then(started).filter(|_| runs);
+                let started = container.as_ref().and_then(history::start_time).filter(|_| runs);
                 // It may have been started before this agent.
                 started.map_or(since, |started| started.min(since))
             },
@@ -359,40 +362,6 @@ fn addresses(
         .iter()
         .filter_map(|(name, address)| Some((networks.get(name)?.clone(), *address)));
     known.collect()
-}
-
-/// Returns the start time of an exited process. For a running one, the phase already implies it.
-fn last_start_time(container: &Container) -> Option<WallSeconds> {
-    container.state.exit_code()?;
-    started(container)
-}
-
-fn started(container: &Container) -> Option<WallSeconds> {
-    seconds(container.started)
-}
-
-/// Converts the engine's time. It returns 0 for events that have not happened.
-fn seconds(nanos: i64) -> Option<WallSeconds> {
-    let seconds = u64::try_from(nanos).ok()? / 1_000_000_000;
-    (seconds > 0).then_some(WallSeconds(seconds))
-}
-
-fn is_stopped_manually(container: &Container, instance: &Instance) -> bool {
-    let has_ended = matches!(container.state, ContainerState::Exited { .. });
-    has_ended && instance.stopped_by_hand == Some(container.started)
-}
-
-fn container_history(container: &Container, instance: &Instance, stopped_by_hand: bool) -> Past {
-    let has_ended = container.state.exit_code().is_some();
-    Past {
-        id: Some(container.id.clone()),
-        created: seconds(container.created),
-        ended: seconds(container.ended).filter(|_| has_ended),
-        last_exit: instance.last_exit.filter(|_| !has_ended),
-        stopped_by_hand,
-        awaits_ports: false,
-        exposes: container.exposes,
-    }
 }
 
 fn unplanned_status(

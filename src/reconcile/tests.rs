@@ -1,12 +1,12 @@
 //! Tests the host machine with a simulated engine.
 
-mod by_hand;
 mod hold;
 mod hooks;
+mod manual_stop;
 mod names;
 mod pod;
 mod reload;
-mod size;
+mod resize;
 
 use super::*;
 use muster_model::testing::{app, deployment, host};

@@ -1,5 +1,5 @@
-//! Removes volumes from this host: those of apps after `down -v`, and anonymous ones. A replica keeps the latter while it
-//! stays on this host, as with Docker Compose.
+//! Removes volumes from this host: those of apps after `down -v`, and anonymous ones. A replica keeps the latter while
+//! it stays on this host, as with Docker Compose.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -23,18 +23,18 @@ use crate::store::encryption::recovery_hint;
 use muster_model::{HostId, WallSeconds, sha256_hex};
 
 mod authority;
+mod backup;
 mod credentials;
 mod file;
-mod saved;
-mod succession;
+mod rotation;
 
+pub(super) use self::backup::FormerHost;
+pub use self::backup::SavedKeys;
+pub use self::rotation::Succession;
 use authority::{Authority, BACKDATE_PERIOD, PublicKey, Subject};
 pub use credentials::{Credentials, Grant};
 use file::FORMAT_ENCRYPTED;
 pub(super) use file::key_file;
-pub(super) use saved::FormerHost;
-pub use saved::SavedKeys;
-pub use succession::Succession;
 
 /// Lifetime of a host certificate, which is renewed after half of it.
 pub(super) const HOST_CERTIFICATE_TTL: Duration = Duration::from_secs(30 * 24 * 3600);

@@ -14,11 +14,12 @@
 //! 6. [`mod@join`]: both sides of joining, for hosts and operators.
 //! 7. [`transport::operator_connections`]: connections from operators. [`remote`]: the operator's side.
 //! 8. [`tunnel`]: container packets between members. [`tunnels`] opens them.
-//! 9. [`notice`]: notifies hosts that were removed.
+//! 9. [`removal_notice`]: notifies hosts that were removed.
 
 mod clock;
 mod identity;
 mod key_files;
+mod removal_notice;
 mod subject;
 mod token;
 
@@ -36,7 +37,6 @@ mod transport;
 mod tunnel;
 mod tunnels;
 
-mod notice;
 mod tcp_liveness;
 
 mod join;
@@ -49,6 +49,7 @@ mod deprecated;
 #[cfg(test)]
 mod testing;
 
+pub use self::removal_notice::ask_removed;
 pub use self::store::encryption::{Encryption, StateKey};
 pub use self::store::state_key::{StateKeyError, state_encryption};
 pub use self::transport::peer::{QUEUE_BYTES_MAX, QUEUE_MAX};
@@ -60,7 +61,6 @@ pub use identity::{Credentials, Grant, Identity, IdentityError, SavedKeys, Succe
 pub use incoming::{Caller, Incoming};
 pub use join::{Enrolled, JoinError, JoinHello, JoinParams, JoinRefused, Joined, enrol, join};
 pub use key_files::write_private;
-pub use notice::ask_removed;
 pub use paths::{Path, Paths, Route};
 pub use remote::{Remote, RemoteError, reachable_members};
 pub use store::{Durability, Saved, Store, StoreError};

@@ -6,7 +6,7 @@
 
 mod cipher;
 mod datagrams;
-mod no_pace;
+mod no_congestion;
 mod sealed;
 
 use std::fmt;
@@ -17,7 +17,7 @@ use bytes::Bytes;
 use quinn::Connection;
 
 use self::datagrams::Datagrams;
-pub(super) use self::no_pace::NoCongestionControl;
+pub(super) use self::no_congestion::NoCongestionControl;
 use self::sealed::SealedChannel;
 use super::codes::DUPLICATE;
 use super::paths::Paths;
@@ -90,7 +90,8 @@ impl Tunnel {
         self.connection.rtt()
     }
 
-    /// Returns the number of QUIC packets sent and lost. With current agents, these are probes: a sample of the traffic.
+    /// Returns the number of QUIC packets sent and lost. With current agents, these are probes: a sample of the
+    /// traffic.
     pub fn sent_and_lost(&self) -> (u64, u64) {
         let path = self.connection.stats().path;
         (path.sent_packets, path.lost_packets)

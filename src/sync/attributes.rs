@@ -14,7 +14,7 @@ use rustix::fs::{
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 
-use crate::name::RelativePath;
+use crate::relative_path::RelativePath;
 
 /// Two changes within this number of seconds may get the same timestamp.
 const TIMESTAMP_GRANULARITY: u64 = 2;

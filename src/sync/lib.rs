@@ -23,11 +23,11 @@ mod draft;
 mod files;
 mod index;
 mod journal;
-mod name;
 mod open_beneath;
 mod pass;
 mod receive;
 mod record;
+mod relative_path;
 mod send;
 #[cfg(test)]
 mod tests;

@@ -1,8 +1,8 @@
 //! Copies real folders, which change between the passes.
 
-mod bench;
 mod changes;
 mod errors;
+mod harness;
 mod sizes;
 
 use std::collections::BTreeMap;

@@ -10,7 +10,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use crate::attributes::Attributes;
 use crate::blocks::Hashes;
 use crate::index::Stamp;
-pub(crate) use crate::name::{RelativePath, invalid};
+pub(crate) use crate::relative_path::{RelativePath, invalid};
 
 /// Maximum size of the blocks that are compared in bytes, and the usual one.
 pub(crate) const BLOCK_SIZE: usize = 128 * 1024;

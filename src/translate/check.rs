@@ -5,9 +5,9 @@ use std::collections::{HashMap, HashSet};
 
 use serde::Serialize;
 
-use super::used::{LocationIndex, used_keys};
 use super::verdict::{Cell, Note, Row, Verdict};
 use super::{Context, translate};
+use crate::used_keys::{LocationIndex, used_keys};
 use muster_compose::{Loaded, Location};
 use muster_model::{HostId, WallSeconds};
 

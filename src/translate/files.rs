@@ -8,9 +8,9 @@ use std::path::Path;
 use data_encoding::BASE64;
 
 use self::contents::read_for;
-use super::in_use::UsedObjects;
 use super::scope::Scope;
 use super::verdict::{Notes, Verdict};
+use crate::used_objects::UsedObjects;
 use muster_compose::project::{FileObject, FileReference, Project};
 use muster_model::{FileSpec, StoredKind, StoredName, clean_path};
 

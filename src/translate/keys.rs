@@ -2,9 +2,9 @@
 
 use serde_json::Value;
 
-use super::in_use::UsedObjects;
 use super::table::{self, join};
 use super::verdict::{AppliedBy, Cell, Notes, Row, Verdict};
+use crate::used_objects::UsedObjects;
 use muster_compose::project::Project;
 
 /// Adds a note for every key with a verdict other than "done".

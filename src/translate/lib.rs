@@ -8,6 +8,8 @@ pub mod check;
 mod deprecated;
 pub mod extensions;
 pub mod table;
+mod used_keys;
+mod used_objects;
 mod verdict;
 
 mod build;
@@ -15,7 +17,6 @@ mod container;
 mod deployment;
 mod files;
 mod folders;
-mod in_use;
 mod jobs;
 mod keys;
 mod limits;
@@ -25,7 +26,6 @@ mod pods;
 mod scope;
 mod service;
 mod templates;
-mod used;
 mod volumes;
 
 use std::borrow::Cow;
@@ -34,10 +34,10 @@ use std::path::Path;
 
 pub use self::container::hooks::ComposeHook;
 pub use self::extensions::health::read as read_checks;
+pub use self::used_keys::LocationIndex;
 pub use build::{Build, BuildContext, SecretSource};
 pub use files::content_of;
 pub use folders::Folder;
-pub use used::LocationIndex;
 pub use verdict::{AppliedBy, Cell, Note, Notes, Row, Verdict};
 
 use self::files::project_files::ProjectFiles;

@@ -10,7 +10,7 @@ mod build;
 mod deploy;
 mod kubernetes;
 mod service;
-mod top;
+mod top_level;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
@@ -19,7 +19,7 @@ use super::verdict::{AppliedBy, Cell, Row, Verdict};
 
 /// Returns all rows, in the order of the Specification.
 pub fn rows() -> impl Iterator<Item = &'static Row> {
-    top::ROWS.iter().chain(service::ROWS).chain(deploy::ROWS).chain(build::ROWS)
+    top_level::ROWS.iter().chain(service::ROWS).chain(deploy::ROWS).chain(build::ROWS)
 }
 
 /// Returns the row of a key itself.

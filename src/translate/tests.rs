@@ -4,11 +4,11 @@ mod autoscale;
 mod examples;
 mod extension_reference;
 mod ingress;
-mod page;
 mod pods;
 mod project_files;
+mod reference_pages;
 mod rules;
-mod table_is_true;
+mod table_conformance;
 
 use serde_json::{Value, json};
 

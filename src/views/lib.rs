@@ -1,32 +1,32 @@
 //! Pure functions from the state of a cluster to the responses of the API. This file describes apps and their replicas.
 
 mod age;
+mod autoscaling;
+mod completion;
 mod deprecated;
-mod end;
 pub mod history;
 pub mod hosts;
 mod inventory;
 pub mod networks;
 mod nodes;
 pub mod preview;
-mod reach;
+mod reachability;
 mod replicas;
 mod rollouts;
-mod scalings;
 mod standbys;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use self::age::format_age;
-use self::end::{
+pub use self::autoscaling::autoscale;
+use self::autoscaling::scaling;
+use self::completion::{
     RolloutProgress, all_started, has_failed, leftover_replicas, monitored_services,
     rollout_progress, stuck_networks,
 };
 pub use self::nodes::nodes;
 use self::replicas::{image, parse_replica};
 use self::rollouts::{current_targets, rollout};
-pub use self::scalings::autoscale;
-use self::scalings::scaling;
 use self::standbys::annotate_standbys;
 pub use crate::deprecated::views::*;
 use muster_api::{ApiError, AppDetail, AppSummary, ReplicaView, ServiceView};
@@ -94,7 +94,9 @@ pub fn app(core: &Core, app: &AppName, wall: WallSeconds) -> Result<AppDetail, A
     let watched = watched.into_iter().flatten().collect();
     let failed = has_failed(&view, revision, plan);
     let warnings = match revision.intent {
-        Intent::Run => plan.map(|plan| reach::warnings(&view, revision, plan)).unwrap_or_default(),
+        Intent::Run => {
+            plan.map(|plan| reachability::warnings(&view, revision, plan)).unwrap_or_default()
+        }
         Intent::Remove | Intent::RemoveWithVolumes => stuck_networks(&view, app),
     };
     Ok(AppDetail {

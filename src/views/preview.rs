@@ -1,12 +1,12 @@
 //! Determines the effects of a revision by planning it without storing the plan. Pure.
 
+mod build_revision;
 mod causes;
-mod next;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub use self::build_revision::{SubmitOptions, next_revision, unseal};
 use self::causes::Causes;
-pub use self::next::{SubmitOptions, next_revision, unseal};
 pub use crate::deprecated::preview::*;
 use muster_api::{Action, ApiError, Change, PlanPreview};
 use muster_logic::core::Core;

@@ -13,7 +13,7 @@ use muster::api::{Liveness, Node};
 use muster::model::AppName;
 
 use crate::access::operators::{Host, assert_ok, laptop};
-use crate::exec::consoles::Terminal;
+use crate::exec::interactive::Terminal;
 use crate::harness::{Cluster, isolated, wait_until};
 
 const VARIABLE: &str = "MUSTER_BACKUP_PASSPHRASE";

@@ -9,7 +9,7 @@ use muster::docker::fake::{Behaviour, FakeExit, FakeImage};
 use muster::model::{Intent, Revision, SealedRevision, Stage};
 
 use crate::access::operators::Host;
-use crate::exec::consoles::Terminal;
+use crate::exec::interactive::Terminal;
 use crate::harness::{Cluster, Ended, isolated, wait_until};
 
 /// Commands that wait until the replicas of a running app have started.

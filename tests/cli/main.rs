@@ -13,7 +13,7 @@ mod compose;
 mod exec;
 mod exit_codes;
 mod export;
-mod files;
+mod file_access;
 mod git_deploys;
 mod harness;
 mod history;

@@ -7,7 +7,7 @@ use muster::api::client::Client;
 use muster::model::{AppName, ServiceName};
 
 use crate::access::operators::{Host, assert_ok, assert_refused, laptop};
-use crate::exec::consoles::Terminal;
+use crate::exec::interactive::Terminal;
 use crate::harness::{Cluster, Ended, Sandbox, check, isolated, wait_until};
 
 const SHOP: &str = "\

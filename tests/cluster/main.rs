@@ -27,7 +27,7 @@ mod apps {
     mod reload;
     mod scaling;
     mod secrets;
-    mod single;
+    mod single_host;
     mod stacks;
     mod stored;
     pub(crate) mod updates;
@@ -35,15 +35,15 @@ mod apps {
 }
 
 mod exec {
-    mod consoles;
-    mod copies;
+    mod cp;
+    mod interactive;
 }
 
 mod faults {
-    mod cuts;
-    mod deaths;
+    mod corrupt_state;
+    mod crashes;
     mod matrix;
-    mod poison;
+    mod outages;
 }
 
 mod hosts {
@@ -70,9 +70,9 @@ mod monitoring {
 }
 
 mod network {
-    mod clients;
+    mod client_ip;
+    mod dns;
     mod ipv6;
-    mod names;
     mod networks;
     pub(crate) mod overlay;
     mod ports;
@@ -84,11 +84,11 @@ mod network {
 }
 
 mod volumes {
-    mod copier;
-    mod data;
+    mod command_sequences;
     mod expiry;
+    mod file_sync;
+    mod locality;
     pub(crate) mod moves;
-    mod orders;
     mod repositories;
     mod shares;
     pub(crate) mod snapshots;

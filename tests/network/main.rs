@@ -14,11 +14,11 @@
 
 #![expect(clippy::unwrap_used, reason = "what fails here fails the test, and says where")]
 
-mod clients;
+mod client_ip;
+mod connect_retry;
 mod lab;
 mod measurements;
-mod mending;
-mod publishing;
-mod refusals;
-mod senders;
+mod multihomed;
+mod published_ports;
+mod repair;
 mod services;

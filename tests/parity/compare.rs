@@ -2,9 +2,9 @@
 
 use serde_json::{Map, Value};
 
-use crate::forms::{Invocation, OutputFormat};
-use crate::meant;
-use crate::programs::RunResult;
+use crate::invocations::{Invocation, OutputFormat};
+use crate::known_differences;
+use crate::runner::RunResult;
 
 /// How the two answers stand to each other.
 #[derive(Debug)]
@@ -123,7 +123,7 @@ impl DiffWalker<'_> {
     }
 
     fn found(&mut self, ours: Option<&Value>, theirs: Option<&Value>) -> Option<String> {
-        match meant::reason(self.invocation, &self.path) {
+        match known_differences::reason(self.invocation, &self.path) {
             Some(reason) => {
                 self.intentional = Some(reason);
                 None

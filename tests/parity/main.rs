@@ -15,10 +15,10 @@
 
 mod compare;
 mod files;
-mod forms;
-mod meant;
+mod invocations;
+mod known_differences;
 mod options;
-mod programs;
+mod runner;
 mod table;
 
 use std::path::PathBuf;
@@ -26,10 +26,10 @@ use std::process::ExitCode;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use self::invocations::Invocation;
+use self::runner::{Program, RunResult};
 use compare::Outcome;
 use files::File;
-use forms::Invocation;
-use programs::{Program, RunResult};
 use table::Table;
 
 /// Files at work at a time; each starts one process after the other.
@@ -64,7 +64,7 @@ fn main() -> ExitCode {
     let mut jobs = Vec::new();
     for (index, file) in files.iter().enumerate() {
         let all = index < n_own || (index - n_own) % SAMPLE_STRIDE == 0;
-        let forms = forms::INVOCATIONS.iter().enumerate().filter(|(at, _)| *at == 0 || all);
+        let forms = invocations::INVOCATIONS.iter().enumerate().filter(|(at, _)| *at == 0 || all);
         jobs.extend(forms.map(|(at, form)| (at, form, file)));
     }
     let table = run(&jobs, &ours, &theirs);
@@ -109,9 +109,10 @@ fn compare_file(form: &Invocation, file: &File, ours: &Program, theirs: &Program
 
 /// A name to choose by; one that no service has where there is none.
 fn first_service(form: &Invocation, file: &File, ours: &Program) -> String {
-    const NAMES: Invocation = forms::invocation(&["--services"], forms::OutputFormat::Lines);
+    const NAMES: Invocation =
+        invocations::invocation(&["--services"], invocations::OutputFormat::Lines);
     let mut names = String::new();
-    if form.args.contains(&forms::SERVICE)
+    if form.args.contains(&invocations::SERVICE)
         && let RunResult::Accepted(text) = ours.run(file, &NAMES, "")
     {
         names = text;

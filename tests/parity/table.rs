@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use crate::compare::Outcome;
-use crate::forms::Invocation;
+use crate::invocations::Invocation;
 
 /// One row of counts.
 #[derive(Debug, Default)]

@@ -2,7 +2,7 @@
 //! writes, and these invariants must hold throughout:
 //!
 //! 1. Every confirmed write stays on disk and visible to containers, unless a command announced its loss.
-//! 2. The volume is written on one host at a time ([`crate::simulator::checks`]).
+//! 2. The volume is written on one host at a time ([`crate::simulator::invariants`]).
 //! 3. A move or removal that was accepted completes, a backup has the last write, services get restored data, and the
 //!    app runs again once all faults are over.
 //!

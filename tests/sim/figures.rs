@@ -11,7 +11,7 @@ use crate::field::{Loss, MembershipSim};
 use crate::hosts::healing::{self, HealStats};
 use crate::planning::{self, Size};
 use crate::workloads::scaling;
-use crate::{leaving, weight};
+use crate::{endpoint_removal, weight};
 
 /// Minimum number of seeds that enables the measurements that take minutes.
 const FULL_RUN_SEEDS: u64 = 1_000;
@@ -267,7 +267,7 @@ fn endpoints(figures: &mut Figures, seeds: u64, seed: u64) {
         return not_measured("an endpoint that is no longer ready, at 50 hosts");
     }
     for (loss, name) in [(0, "no loss"), (100, "10 % loss")] {
-        let left = leaving::measure_removal(50, times as usize, loss, seed);
+        let left = endpoint_removal::measure_removal(50, times as usize, loss, seed);
         let name =
             format!("an endpoint not ready to not handed out, 50 hosts, {name}, p99 of {times}");
         figures.add(&format!("{name}, its host"), Detection::p99(&left.local), 0.25, "s", "-");

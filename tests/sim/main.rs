@@ -11,10 +11,10 @@
 )]
 
 mod data;
+mod endpoint_removal;
 mod field;
 mod figures;
 mod hosts;
-mod leaving;
 mod planning;
 mod regressions;
 mod scale;
@@ -29,13 +29,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use self::hosts::{balance, fleet, healing, large, months, partitions, poison, subnets, unwritten};
+use self::hosts::{
+    fleet, healing, large_state, partitions, poison, rebalance, subnets, tombstones, write_failures,
+};
 use self::simulator::fault_counts::FaultCounts;
 use self::simulator::run::{Scenario, run};
 use self::simulator::{disk, faults, run, scenario};
 use self::workloads::{
-    gangs, hooks, jobs, members, order, pods, probes, reload, requests, rollouts, scaling, sizes,
-    stored,
+    dependencies, gangs, hooks, jobs, pods, probes, reload, requests, rollouts, scaling, stateful,
+    stored, vertical_scaling,
 };
 
 /// Seeds per scenario in `make test`. Set `MUSTER_SIM_SEEDS` for more.
@@ -113,7 +115,7 @@ fn calm_cluster_runs_scales_updates_and_removes() {
 
 #[test]
 fn large_configs_reach_every_host_and_are_sent_once() {
-    run_sampled(ONE_IN_50, 1, "large_configs", large::large_configs, &[2, 3, 5]);
+    run_sampled(ONE_IN_50, 1, "large_configs", large_state::large_configs, &[2, 3, 5]);
 }
 
 #[test]
@@ -128,7 +130,7 @@ fn containers_restart_once_and_one_after_another() {
 
 #[test]
 fn offline_host_catches_up_without_duplicate_transfers() {
-    run_sampled(ONE_IN_50, 1, "large_and_late", large::large_catch_up, &[3, 5]);
+    run_sampled(ONE_IN_50, 1, "large_and_late", large_state::large_catch_up, &[3, 5]);
 }
 
 #[test]
@@ -204,7 +206,7 @@ fn file_server_never_has_two_writers() {
 
 #[test]
 fn removed_app_is_purged_and_never_resurrected() {
-    let faults = run_seeds("months", months::months, &[1, 2, 3, 5]);
+    let faults = run_seeds("months", tombstones::months, &[1, 2, 3, 5]);
     faults.require(&[("hosts back", faults.returns)]);
 }
 
@@ -218,19 +220,19 @@ fn row_06_07_host_deaths_reschedule_replicas() {
 
 #[test]
 fn row_07_cluster_rebalances_once_when_a_host_returns() {
-    let faults = run_seeds("row_07", balance::host_returns, &[2, 3, 5]);
+    let faults = run_seeds("row_07", rebalance::host_returns, &[2, 3, 5]);
     faults.require(&[("deaths", faults.deaths), ("moved replicas", faults.moved)]);
 }
 
 #[test]
 fn row_07_replicas_on_a_single_host_are_spread_quickly() {
-    let faults = run_seeds("row_07_exposed", balance::all_on_one_host, &[2]);
+    let faults = run_seeds("row_07_exposed", rebalance::all_on_one_host, &[2]);
     faults.require(&[("deaths", faults.deaths)]);
 }
 
 #[test]
 fn row_07_move_is_abandoned_if_the_replica_fails_to_start() {
-    let faults = run_seeds("row_07_setbacks", balance::bad_host, &[2, 3, 5]);
+    let faults = run_seeds("row_07_setbacks", rebalance::bad_host, &[2, 3, 5]);
     faults.require(&[("setbacks", faults.failed_moves)]);
 }
 
@@ -326,7 +328,7 @@ fn pods_stay_together_under_faults() {
 
 #[test]
 fn replicas_stay_with_their_volumes_under_faults() {
-    let faults = run_seeds("members", members::members, &[3, 5]);
+    let faults = run_seeds("members", stateful::members, &[3, 5]);
     if has_enough_seeds() {
         faults.require(&[("partitions", faults.partitions), ("deaths", faults.deaths)]);
     }
@@ -403,13 +405,13 @@ fn rotated_secret_reaches_running_replicas() {
 
 #[test]
 fn down_stops_dependents_first() {
-    let faults = run_seeds("order_down", order::down, &[1, 2, 3]);
+    let faults = run_seeds("order_down", dependencies::down, &[1, 2, 3]);
     faults.require(&[("crashes", faults.crashes)]);
 }
 
 #[test]
 fn dependents_follow_a_replaced_dependency() {
-    let faults = run_seeds("order_follow", order::cascading_update, &[1, 2, 3]);
+    let faults = run_seeds("order_follow", dependencies::cascading_update, &[1, 2, 3]);
     faults.require(&[("crashes", faults.crashes), ("killed containers", faults.killed)]);
 }
 
@@ -524,7 +526,7 @@ fn row_20_22_unwritable_disks_lose_nothing() {
 
 #[test]
 fn row_20_22_unwritten_decisions_are_not_gossiped() {
-    let faults = run_seeds("row_20_22_what", unwritten::transient_write_failures, &[2, 3, 5]);
+    let faults = run_seeds("row_20_22_what", write_failures::transient_write_failures, &[2, 3, 5]);
     faults.require(&[("refused writes", faults.refused_writes)]);
 }
 
@@ -598,7 +600,8 @@ fn row_53_autoscaling_survives_coordinator_and_metric_loss() {
 
 #[test]
 fn row_53_replicas_are_resized_without_a_restart() {
-    let faults = run_sampled(ONE_IN_50, SEEDS, "row_53_sizes", sizes::lifecycle, &[1, 3, 5]);
+    let faults =
+        run_sampled(ONE_IN_50, SEEDS, "row_53_sizes", vertical_scaling::lifecycle, &[1, 3, 5]);
     faults.require(&[
         ("killed coordinators", faults.coordinators_killed),
         ("refusals", faults.refused_resizes),

@@ -1,6 +1,6 @@
 //! Regression tests: seeds that once failed, each named after the case that it exposed.
 
-use crate::hosts::{fleet, healing, months};
+use crate::hosts::{fleet, healing, tombstones};
 use crate::simulator::run::run;
 use crate::simulator::{faults, scenario};
 use crate::standby;
@@ -61,7 +61,7 @@ fn gossip_is_not_mistaken_for_a_response() {
 
 #[test]
 fn history_is_purged_despite_a_slow_clock() {
-    run("months", months::months, 4, 1);
+    run("months", tombstones::months, 4, 1);
 }
 
 #[test]

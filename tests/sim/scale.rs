@@ -6,7 +6,7 @@ use std::time::Duration;
 use muster::model::Liveness;
 
 use crate::figures::{AGENT_BASELINE_MB, Figures};
-use crate::hosts::large::configs;
+use crate::hosts::large_state::configs;
 use crate::planning::{peak_memory, timed};
 use crate::simulator::apps::{images, registry};
 use crate::simulator::world::World;

@@ -1,5 +1,5 @@
-//! A single replica writes to a folder on a file server that every host mounts. [`crate::simulator::checks`] looks for
-//! a second writer after every event.
+//! A single replica writes to a folder on a file server that every host mounts. [`crate::simulator::invariants`] looks
+//! for a second writer after every event.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

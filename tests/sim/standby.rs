@@ -1,4 +1,4 @@
-//! Standby copies take over from hosts that fail, are partitioned, or only seem to be. [`crate::simulator::checks`]
+//! Standby copies take over from hosts that fail, are partitioned, or only seem to be. [`crate::simulator::invariants`]
 //! looks for two writers after every event. The scenarios create the copies, which have a timestamp but no content.
 
 use std::time::Duration;

@@ -12,7 +12,7 @@ use muster::swarm::{Durability, Encryption, Store};
 
 use crate::scale::is_converged;
 use crate::simulator::apps::{images, registry, shop};
-use crate::simulator::checks::settled;
+use crate::simulator::invariants::settled;
 use crate::simulator::run::SETTLE_TIMEOUT;
 use crate::simulator::world::{World, host_id};
 use crate::weight::{self, record, statuses, subprocess_args};

@@ -1,6 +1,6 @@
 //! Writes changes to the audit log, and reads it for users.
 
-pub(crate) mod refusals;
+pub(crate) mod denials;
 
 use crate::event_loop::clock::Clock;
 use crate::handle::Agent;

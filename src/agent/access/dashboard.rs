@@ -4,13 +4,13 @@
 //! `stored` defines what is stored, `links` creates links, `sessions` signs browsers in, and `serving` runs the server.
 
 mod links;
-mod serving;
+mod server;
 mod sessions;
 pub(crate) mod stored;
 
 use async_trait::async_trait;
 
-pub(crate) use self::serving::start;
+pub(crate) use self::server::start;
 use self::stored::{Session, Settings};
 use super::audit::AuditChange;
 use crate::cluster::Cluster;
@@ -112,7 +112,7 @@ async fn enable(
     }
     let old = cluster.core.query(|core| Settings::of(core.state())).await?;
     if old.as_ref().is_none_or(|old| old.served.port != served.port) {
-        serving::await_port(served.port).await?;
+        server::await_port(served.port).await?;
     }
     local::ensure_authority(agent, cluster, &served.names).await?;
     let epoch = old.map_or_else(secret::create, |old| old.epoch);

@@ -1,5 +1,5 @@
-//! Creates, lists and revokes join tokens and invitations, and checks them when they are used. Only the host that issued a
-//! token stores it. `validity` decides whether its creator still has access.
+//! Creates, lists and revokes join tokens and invitations, and checks them when they are used. Only the host that
+//! issued a token stores it. `validity` decides whether its creator still has access.
 
 pub(crate) mod validity;
 
@@ -116,8 +116,8 @@ impl Agent {
         if is_of_the_host && token.is_since_start == Some(true) {
             return Ok(());
         }
-        // New tokens work without other hosts, so that the last host of a cluster can admit replacements. So do the join
-        // tokens that an older version issued on its socket, as they did before the upgrade.
+        // New tokens work without other hosts, so that the last host of a cluster can admit replacements. So do the
+        // join tokens that an older version issued on its socket, as they did before the upgrade.
         let works_offline = token.is_since_start.unwrap_or(is_of_the_host);
         cluster.await_members().await;
         let query = |core: &Core| (live_members(core), core.membership().members().is_empty());

@@ -1,5 +1,5 @@
-//! Stores configs and secrets for Compose files with `external: true`, and puts their contents into submitted revisions.
-//! Never shows the content of a secret.
+//! Stores configs and secrets for Compose files with `external: true`, and puts their contents into submitted
+//! revisions. Never shows the content of a secret.
 
 pub(crate) mod managed;
 

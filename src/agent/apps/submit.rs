@@ -2,14 +2,14 @@
 //! it to other disks before reporting success.
 
 mod addresses;
-mod asking;
-mod fixed;
+mod fan_out;
 mod handover;
 mod images;
+mod port_availability;
 mod ports;
 mod proxies;
-mod published;
 mod runs;
+mod static_addresses;
 mod templates;
 
 pub(crate) use self::images::not_in_registry;
@@ -162,7 +162,8 @@ impl Agent {
         cluster.core.on_snapshot(shown).await?
     }
 
-    /// Completes and checks a revision that would replace `from`. Plans and submits share this, so they cannot disagree.
+    /// Completes and checks a revision that would replace `from`. Plans and submits share this, so they cannot
+    /// disagree.
     async fn validate(
         &self,
         cluster: &Cluster,
@@ -352,7 +353,7 @@ impl Agent {
             self.port_refusals(cluster, revision),
             cluster.core.on_snapshot(move |core| {
                 let old = templates::check(&core.view(), &requested);
-                fixed::check(core, &requested).into_iter().chain(old).collect::<Vec<_>>()
+                static_addresses::check(core, &requested).into_iter().chain(old).collect::<Vec<_>>()
             }),
             self.image_refusals(cluster, revision),
         )?;

@@ -6,7 +6,7 @@ pub(crate) mod core_handle;
 pub(crate) mod counters;
 pub(crate) mod driver;
 pub(crate) mod effect_queue;
+pub(crate) mod exit_reason;
 pub(crate) mod panics;
 pub(crate) mod progress;
-pub(crate) mod stop_reason;
 pub(crate) mod watchdog;

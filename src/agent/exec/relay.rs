@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use tokio_util::io::ReaderStream;
 
 use super::target::{ReplicaLocation, unreachable_error};
-use super::{copies, program_name, start_operation};
+use super::{copy, program_name, start_operation};
 use crate::access::audit::AuditChange;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
@@ -85,7 +85,7 @@ impl Agent {
             }
             ExecOperation::Attach => Some(format!("attach {app} {service}/{index}")),
             ExecOperation::Copy(step) => {
-                copies::audit_description(step, app.as_str(), &format!("{service}/{index}"))
+                copy::audit_description(step, app.as_str(), &format!("{service}/{index}"))
             }
             ExecOperation::Fill(request) => Some(format!("create volume {}", request.name)),
             ExecOperation::Forward { ready: _ } => Some(format!("forward {app} {service}/{index}")),

@@ -1,5 +1,5 @@
-//! Downloads a commit into a temporary folder, and plans or applies it with `muster deploy checkout`. A separate process
-//! can use the code of `muster up`, and keeps the memory for build contexts out of the agent.
+//! Downloads a commit into a temporary folder, and plans or applies it with `muster deploy checkout`. A separate
+//! process can use the code of `muster up`, and keeps the memory for build contexts out of the agent.
 
 use std::fs::{self, Permissions};
 use std::io;
@@ -63,8 +63,8 @@ impl<'a> Checkout<'a> {
         Ok((subject, self.run_job(self.settings.app.clone(), command).await?))
     }
 
-    /// Returns the path of the repository's files below the folder. In a jail, a repository named `bin` or `etc` must not
-    /// become a folder in which programs are searched or configured.
+    /// Returns the path of the repository's files below the folder. In a jail, a repository named `bin` or `etc` must
+    /// not become a folder in which programs are searched or configured.
     fn inner_root(&self) -> PathBuf {
         Path::new(if self.settings.confined { JAIL_FILES } else { "" })
             .join(folder_name(&self.settings.url))

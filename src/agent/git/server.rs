@@ -1,5 +1,5 @@
-//! Resolves the server of a repository that a member chose. Git runs in the host's network, so the name must not lead to
-//! the host itself.
+//! Resolves the server of a repository that a member chose. Git runs in the host's network, so the name must not lead
+//! to the host itself.
 
 use std::net::IpAddr;
 

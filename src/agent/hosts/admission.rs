@@ -1,6 +1,6 @@
 //! Admits joining hosts: decides on behalf of the token's issuer once the token was verified.
 
-pub(crate) mod given;
+pub(crate) mod reserved_subnets;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

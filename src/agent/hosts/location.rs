@@ -1,8 +1,8 @@
 //! Tracks this host's addresses and reports them to the core. Passes the addresses of other hosts to the transport.
-//! [`advertised`] handles `--advertise`, and [`router`] asks for a port mapping.
+//! [`advertised`] handles `--advertise`, and [`port_mapping`] asks for a port mapping.
 
 pub(crate) mod advertised;
-mod router;
+mod port_mapping;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
@@ -107,7 +107,8 @@ pub(crate) fn start(
         .keep_running("names", move || advertised::follow(Arc::clone(&own), followed.clone()));
     if config.port_mapping {
         let own = Arc::clone(cluster);
-        supervisor.keep_running("port mapping", move || router::run(Arc::clone(&own), listen));
+        supervisor
+            .keep_running("port mapping", move || port_mapping::run(Arc::clone(&own), listen));
     }
     let locator = Locator {
         cluster: Arc::clone(cluster),

@@ -1,9 +1,9 @@
 //! Runs the provider's program when `logic::fleet` requests it, and checks whether it is installed. Makes no decisions.
 //!
-//! [`protocol`] defines requests and responses, and [`setting`] changes and shows the settings.
+//! [`protocol`] defines requests and responses, and [`settings`] changes and shows the settings.
 
 mod protocol;
-mod setting;
+mod settings;
 
 use std::sync::Arc;
 use std::time::Duration;

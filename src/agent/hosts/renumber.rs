@@ -10,7 +10,7 @@ use std::time::Duration;
 use ipnet::Ipv4Net;
 
 use crate::cluster::{Cluster, Settings};
-use crate::event_loop::stop_reason::ExitReason;
+use crate::event_loop::exit_reason::ExitReason;
 use crate::handle::Agent;
 use crate::rpc::encode;
 use muster_api::ApiError;

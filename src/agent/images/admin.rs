@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use super::cleanup::needed;
 use super::logins::login;
 use super::transfer::{Counter, Receiver, Source};
-use super::{ImageRequest, pulled};
+use super::{ImageRequest, digests};
 use crate::access::audit::AuditChange;
 use crate::access::projects::confine::check_pull;
 use crate::apps::submit::not_in_registry;
@@ -172,8 +172,8 @@ impl Agent {
         let (now, name, newest) = (cluster.core.now().wall, reference.clone(), digest.clone());
         let change = move |core: &Core| {
             let state = core.state();
-            let is_new = pulled::digest(state, &name).as_ref() != Some(&newest);
-            is_new.then(|| pulled::changes(state, (&name, &newest), now))
+            let is_new = digests::digest(state, &name).as_ref() != Some(&newest);
+            is_new.then(|| digests::changes(state, (&name, &newest), now))
         };
         let changes = cluster.core.query(change).await?;
         let changed = changes.is_some();

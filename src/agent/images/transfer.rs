@@ -11,7 +11,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use super::rate::RateLimit;
+use super::rate_limit::RateLimit;
 use crate::rpc::{Outcome, StreamHeader, decode, encode};
 use muster_docker::dynamic::Engine;
 use muster_docker::{BoxStream, EngineError, ImageExport, ImageOutline, stream_of};

@@ -73,8 +73,8 @@ impl Agent {
         Ok(response?)
     }
 
-    /// Sends a request to all other members. Returns their responses and that of this host, `local`, sorted by host name,
-    /// and the hosts that failed or did not respond.
+    /// Sends a request to all other members. Returns their responses and that of this host, `local`, sorted by host
+    /// name, and the hosts that failed or did not respond.
     ///
     /// # Errors
     ///

@@ -12,7 +12,7 @@ use super::{StreamHeader, decode};
 use crate::cluster::Cluster;
 use crate::handle::Agent;
 use crate::monitoring::logs;
-use crate::volumes::standby::serving;
+use crate::volumes::standby::quiesce;
 use crate::{images, volumes};
 use muster_api::{
     ApiError, ClusterEvent, EventsQuery, EventsReader, FollowItem, LogLine, LogsQuery, LogsReader,
@@ -157,12 +157,12 @@ impl Agent {
             Ok(StreamHeader::Volume { name, last }) => {
                 let cluster = Arc::clone(cluster);
                 supervisor.spawn_until_stop("volume-out", async move {
-                    volumes::serving::serve(&cluster, from, (&name, last), send, receive).await;
+                    volumes::send::serve(&cluster, from, (&name, last), send, receive).await;
                 });
             }
             Ok(StreamHeader::Pause { volumes }) => {
                 // Runs to completion, so that services continue when the agent stops.
-                let serve = serving::serve(Arc::clone(cluster), volumes, (send, receive));
+                let serve = quiesce::serve(Arc::clone(cluster), volumes, (send, receive));
                 drop(supervisor.spawn("pause", serve));
             }
             Ok(StreamHeader::Logs(query)) => {

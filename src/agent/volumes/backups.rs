@@ -2,18 +2,18 @@
 //! and when.
 //!
 //! `restic` runs the program in a container, `copies` keeps services away from their volumes while these are copied to
-//! `temporary` ones, `saving` backs up the volumes of this host, `restoring` fetches their files and `swap` puts them in
-//! place, `images` does both for built images, `meetings` waits for other hosts, `rounds` follows the schedule, and
+//! `temporary` ones, `saving` backs up the volumes of this host, `restoring` fetches their files and `swap` puts them
+//! in place, `images` does both for built images, `meetings` waits for other hosts, `rounds` follows the schedule, and
 //! `settings` stores the repository with its credentials.
 
 mod barriers;
 pub(crate) mod coordinator;
-mod copies;
 mod images;
 mod restic;
 mod restore;
 mod save;
 mod settings;
+mod staging;
 pub(crate) mod swap;
 pub(crate) mod task;
 mod temporary;
@@ -164,7 +164,7 @@ impl Agent {
 }
 
 impl Cluster {
-    /// Changes what this host reports about its backups. The caller holds [`Cluster::backing_up`].
+    /// Changes what this host reports about its backups. The caller holds [`Cluster::backup_lock`].
     async fn report_backups(&self, change: impl FnOnce(&mut HostBackups)) -> Result<(), ApiError> {
         let mut report = self.core.query(local_report).await?;
         change(&mut report);

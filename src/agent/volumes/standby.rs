@@ -8,7 +8,7 @@
 mod copies;
 pub(crate) mod pauses;
 mod promotion;
-pub(crate) mod serving;
+pub(crate) mod quiesce;
 pub(crate) mod takeover;
 pub(crate) mod task;
 

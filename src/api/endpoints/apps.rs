@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use crate::client::LOCAL_TIMEOUT;
 use crate::handler::RequestContext;
 use crate::handler::bodies::json;
-use crate::secrets::{alias, are_hidden_from};
+use crate::redact::{alias, are_hidden_from};
 use crate::{Permissions, RolloutView, ScalingView};
 use muster_model::{
     AppName, Health, Held, HostId, Intent, NetworkName, Past, Phase, PublishedPort, ReplicaId,

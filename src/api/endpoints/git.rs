@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::client::{CLUSTER_TIMEOUT, Client, ClientError, LOCAL_TIMEOUT};
 use crate::handler::RequestContext;
 use crate::handler::bodies::{json, with_body};
-use crate::secrets::{alias, are_hidden_from, credentials};
+use crate::redact::{alias, are_hidden_from, credentials};
 use crate::{Change, NameRequest, Permissions, Principal, StoredChanged};
 use muster_model::{AppName, RevisionId};
 
@@ -82,8 +82,8 @@ pub struct GitRequest {
     /// Whether each commit waits for approval.
     #[serde(default)]
     pub approve: bool,
-    /// Whether commits are deployed with the rights of a member, and can read no files of the hosts. Older agents ignore
-    /// this field, so set it by using the routes below `/v1/git/confined`.
+    /// Whether commits are deployed with the rights of a member, and can read no files of the hosts. Older agents
+    /// ignore this field, so set it by using the routes below `/v1/git/confined`.
     #[serde(default)]
     pub confined: bool,
     /// `None` uses the stored credential for the same URL, if there is one.

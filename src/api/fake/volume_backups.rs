@@ -1,5 +1,5 @@
-//! Volume backups of the fake agent. The first host has the volume of `shop`, with two snapshots; the second host fails,
-//! and cannot reach servers.
+//! Volume backups of the fake agent. The first host has the volume of `shop`, with two snapshots; the second host
+//! fails, and cannot reach servers.
 
 use async_trait::async_trait;
 

@@ -27,7 +27,7 @@ enum Token {
     Star,
     /// `**` at the end of a name: any characters.
     DoubleStar,
-    /// `**/`: nothing, or the [`Token::Inside`] after it.
+    /// `**/`: nothing, or the [`Token::DirPrefix`] after it.
     OptionalDirs,
     /// Any characters followed by `/`.
     DirPrefix,

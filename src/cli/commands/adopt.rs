@@ -1,10 +1,10 @@
 //! `muster adopt`. The agent replaces the containers, and decides who runs the project in the end.
 
-mod survey;
+mod preflight;
 
 use std::time::{Duration, Instant};
 
-use self::survey::{Project, Survey, projects};
+use self::preflight::{Project, Survey, projects};
 use super::{down, up};
 use crate::Context;
 use crate::args::{self, ProjectArgs};
@@ -16,7 +16,7 @@ use crate::deploy::load::TranslatedProject;
 use crate::deploy::submit::{self, Wait, apply};
 use crate::deploy::{autostart, load};
 use crate::errors::{CliError, Outcome};
-use crate::ui::bars::Bars;
+use crate::ui::progress_bars::Bars;
 use crate::ui::show::{self, Column};
 use crate::ui::{printer, terminal};
 use muster_api::client::{Client, ClientError};
@@ -27,8 +27,8 @@ use muster_translate::Translation;
 
 /// Take over a project that `docker compose up` started on this host
 ///
-/// muster replaces its containers and keeps their volumes, ports and names. Each service is interrupted for a moment. If
-/// one does not start, the old containers run again. Lists all projects if there is no Compose file in the current
+/// muster replaces its containers and keeps their volumes, ports and names. Each service is interrupted for a moment.
+/// If one does not start, the old containers run again. Lists all projects if there is no Compose file in the current
 /// folder.
 #[derive(Debug, clap::Args)]
 pub(crate) struct AdoptArgs {
@@ -143,7 +143,7 @@ impl Takeover<'_> {
         let (project, services) = (app.clone(), survey.services);
         let request = AdoptProject { project, services, seconds: timeout.as_secs() };
         let images = client.adopt(&request).await?.images;
-        survey::keep_images(containers, &images, &mut translation);
+        preflight::keep_images(containers, &images, &mut translation);
         build::build_images(context, client, &mut translation, Mode::Missing).await?;
         let host = client.status().await?.host.unwrap_or_else(|| HostId::new(""));
         pin_to_host(&host, &mut translation);

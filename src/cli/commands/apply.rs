@@ -17,7 +17,7 @@ use crate::deploy::desired::{DesiredApp, Selection};
 use crate::deploy::follow::{Until, follow_current};
 use crate::deploy::submit::{Wait, check_refusals, show_notes};
 use crate::errors::{CliError, Outcome};
-use crate::ui::line::ProgressLine;
+use crate::ui::progress_line::ProgressLine;
 use crate::ui::{printer, show};
 use crate::{Context, args};
 use muster_api::PlanPreview;

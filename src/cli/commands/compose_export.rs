@@ -8,7 +8,7 @@ use tokio::fs::File;
 use crate::Context;
 use crate::args::ProjectArgs;
 use crate::copy::bar;
-use crate::copy::out::{check_stream, to_output};
+use crate::copy::download::{check_stream, to_output};
 use crate::copy::wire::Replicas;
 use crate::deploy::load;
 use crate::errors::{CliError, Outcome};

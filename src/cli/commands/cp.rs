@@ -8,7 +8,7 @@ use crate::Context;
 use crate::args::ProjectArgs;
 use crate::copy::rules::Direction;
 use crate::copy::wire::Replicas;
-use crate::copy::{CopyOptions, CopyStats, Ownership, into, out, warn_of_skipped};
+use crate::copy::{CopyOptions, CopyStats, Ownership, download, upload, warn_of_skipped};
 use crate::deploy::load;
 use crate::errors::{CliError, Outcome};
 use crate::ui::show;
@@ -84,7 +84,7 @@ pub(crate) async fn run(
     };
     let (stats, done, files) = match &direction {
         Direction::Download { service, from, to } => {
-            out::run(context, &replicas_of(service), (args.index, from), to, options).await?
+            download::run(context, &replicas_of(service), (args.index, from), to, options).await?
         }
         Direction::Upload { from, service, to } => {
             let replicas = replicas_of(service);
@@ -93,7 +93,7 @@ pub(crate) async fn run(
                 // The same as in Docker Compose.
                 None => running_replicas(&replicas).await?,
             };
-            into::run(context, &replicas, (&indices, to), from, options).await?
+            upload::run(context, &replicas, (&indices, to), from, options).await?
         }
     };
     finish(context, (args.from, args.to), stats, (&done, files))?;

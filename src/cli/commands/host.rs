@@ -1,11 +1,11 @@
 //! `muster host`: makes machines members of a cluster over SSH.
 
 mod add;
+pub(crate) mod facts;
+pub(crate) mod provision;
 pub(crate) mod rm;
 pub(crate) mod ssh;
 pub(crate) mod steps;
-pub(crate) mod survey;
-pub(crate) mod work;
 
 use crate::Context;
 use crate::errors::{CliError, Outcome};

@@ -14,7 +14,7 @@ use crate::deploy::follow::{Until, earlier_failures};
 use crate::deploy::foreground::{OutputArgs, Session};
 use crate::deploy::lifecycle::manually_stopped;
 use crate::deploy::submit::{self, ApplyOutput, Wait, plan_and_apply};
-use crate::deploy::{autostart, exits, folders, one_host};
+use crate::deploy::{autostart, exits, folders, single_host};
 use crate::errors::{CliError, Outcome};
 use muster_api::client::Client;
 use muster_api::edits::{ApplyOptions, Recreate};
@@ -289,7 +289,7 @@ async fn bring_up(
     for warning in applied.app.iter().flat_map(|app| &app.warnings) {
         context.printer.warn(warning);
     }
-    one_host::report_remote(applied.app.as_ref(), &client, context).await?;
+    single_host::report_remote(applied.app.as_ref(), &client, context).await?;
     Ok(Outcome::Done)
 }
 

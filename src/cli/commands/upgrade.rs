@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 
 use serde::Serialize;
 
+use super::host::facts::MachineFacts;
+use super::host::provision::{copy, read_binary};
 use super::host::ssh::{ControlSockets, Machine, shell_quote};
 use super::host::steps::Binary;
-use super::host::survey::MachineFacts;
-use super::host::work::{copy, read_binary};
 use crate::deploy::follow::is_transient;
 use crate::errors::{CliError, ErrorMessage, Outcome};
-use crate::ui::line::ProgressLine;
+use crate::ui::progress_line::ProgressLine;
 use crate::ui::show;
 use crate::{Context, args};
 use muster_api::client::{Client, ClientError};

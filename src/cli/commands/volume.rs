@@ -1,6 +1,6 @@
 //! `muster volume`.
 
-mod moved;
+mod move_set;
 pub(crate) mod mv;
 mod promote;
 

@@ -94,7 +94,8 @@ pub(crate) async fn await_exits(
     }
 }
 
-/// Returns true if all replicas are in `exit_codes`. A service that was just deployed has no replicas until it is planned.
+/// Returns true if all replicas are in `exit_codes`. A service that was just deployed has no replicas until it is
+/// planned.
 fn have_all_exited(detail: &AppDetail, exit_codes: &BTreeMap<String, i64>) -> bool {
     let is_planned = |service: &ServiceView| {
         let has_replicas =

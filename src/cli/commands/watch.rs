@@ -1,16 +1,16 @@
 //! `muster watch`, and `muster up --watch`: keeps containers up to date while somebody edits the source.
 //!
 //! [`observer`] reports that files have changed, and [`tree`] finds out which. [`rules`] decides what to do about it.
-//! [`deliveries`] tracks which container needs which changes, and [`deliver`] copies them. [`session`] is the main
+//! [`sync_state`] tracks which container needs which changes, and [`sync`] copies them. [`session`] is the main
 //! loop, and [`report`] prints the messages.
 
-mod deliver;
-mod deliveries;
 mod load;
 mod observer;
 mod report;
 mod rules;
 mod session;
+mod sync;
+mod sync_state;
 mod tree;
 
 use std::sync::Arc;

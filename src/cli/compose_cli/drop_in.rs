@@ -8,7 +8,7 @@ use std::path::Path;
 use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, Command};
 
-use super::switches;
+use super::bool_flags;
 use crate::Context;
 use crate::errors::{CliError, Outcome};
 
@@ -129,7 +129,7 @@ fn command_index(parser: &Command, arguments: &[OsString]) -> Option<usize> {
             return Some(at);
         }
         let is_followed =
-            switches::find_option(parser, text).is_some_and(switches::has_separate_value);
+            bool_flags::find_option(parser, text).is_some_and(bool_flags::has_separate_value);
         at += if is_followed { 2 } else { 1 };
     }
 }

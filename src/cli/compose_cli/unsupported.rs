@@ -8,8 +8,8 @@ use clap::builder::ValueRange;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command, CommandFactory, FromArgMatches};
 
+use super::bool_flags;
 use super::drop_in::{self, Dialect};
-use super::switches;
 use crate::errors::{CliError, Kind};
 use crate::ui::printer;
 use crate::{Cli, Context};
@@ -238,7 +238,7 @@ pub fn parse_from(
         drop_in::replace(&parser, &mut arguments);
         parser = drop_in::adapt(parser);
     }
-    let arguments = switches::without_values(&parser, arguments);
+    let arguments = bool_flags::without_values(&parser, arguments);
     let program = arguments.first().cloned().unwrap_or_default();
     let matches = match parser.try_get_matches_from_mut(arguments) {
         // Without a command, Docker Compose prints its help and succeeds.

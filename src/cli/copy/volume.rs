@@ -4,8 +4,8 @@ use std::path::Path;
 
 use tokio::sync::mpsc;
 
-use super::into::from_disk;
 use super::pack::{PackOptions, pack};
+use super::upload::from_disk;
 use super::{Ownership, bar, warn_of_skipped};
 use crate::Context;
 use crate::errors::CliError;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::load::TranslatedProject;
-use super::{folders, load, one_host};
+use super::{folders, load, single_host};
 use crate::args::ProjectArgs;
 use crate::errors::CliError;
 use crate::{Context, build};
@@ -45,7 +45,7 @@ pub(crate) struct DesiredApp {
     pub(crate) folder: String,
     /// The selected services; empty means all.
     pub(crate) selected: Vec<String>,
-    /// The only host for the app, see [`one_host`].
+    /// The only host for the app, see [`single_host`].
     pub(crate) host: Option<String>,
     /// See [`TranslatedProject::monitored`].
     pub(crate) monitored: BTreeSet<ServiceName>,
@@ -67,7 +67,7 @@ impl DesiredApp {
         let TranslatedProject { mut translation, folder, host, monitored } =
             load::translate_project(&global.merge(project), &services, command, context)?;
         if let Some(host) = &host {
-            one_host::pin_to(host, &mut translation.revision);
+            single_host::pin_to(host, &mut translation.revision);
         }
         if !services.is_empty() {
             let names = edits::dependency_closure(&translation.revision, &services, no_deps)?;
@@ -111,7 +111,7 @@ impl DesiredApp {
         options: &ApplyOptions,
     ) -> Result<SealedRevision, CliError> {
         if let Some(host) = &self.host {
-            one_host::check(host, client).await?;
+            single_host::check(host, client).await?;
         }
         let is_partial = !self.selected.is_empty();
         let current = match is_partial || options.needs_current() {

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use super::failure_logs::{self, failure_logs};
-use super::started::StartTracker;
+use super::start_tracker::StartTracker;
 use super::volume_users::VolumeUsers;
 use crate::Context;
 use crate::errors::{CliError, ErrorMessage, Kind};
-use crate::ui::bars::Bars;
 use crate::ui::progress::describe;
+use crate::ui::progress_bars::Bars;
 use crate::ui::show;
 use muster_api::client::{Client, ClientError};
 use muster_api::{AppDetail, AppProgress, AppSummary, ReplicaView, ServiceView, Submitted};

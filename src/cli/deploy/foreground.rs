@@ -16,9 +16,9 @@ use super::lifecycle::Change;
 use super::submit::{Wait, apply, plan_and_submit};
 use crate::Context;
 use crate::errors::{CliError, Outcome};
-use crate::ui::bars::Bars;
 use crate::ui::interactive::exit_outcome;
 use crate::ui::logs::Output;
+use crate::ui::progress_bars::Bars;
 use crate::ui::show;
 use muster_api::client::Client;
 use muster_api::{AppDetail, AppProgress, SubmitRequest};
@@ -285,8 +285,8 @@ impl<'c> AppWatcher<'c> {
         }
     }
 
-    /// Ends after another command has removed the app. That is a failure if the app had not started, or if the exit code
-    /// was to be that of a container.
+    /// Ends after another command has removed the app. That is a failure if the app had not started, or if the exit
+    /// code was to be that of a container.
     fn on_removed(&self, exits: &ExitTracker) -> Result<Event, CliError> {
         if self.bars.is_some() || exits.sets_exit_code() {
             return Err(follow::removed_error(&self.app));

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::one_host;
+use super::single_host;
 use crate::Context;
 use crate::args::{ProjectArgs, now};
 use crate::errors::{CliError, ErrorMessage, Kind};
@@ -177,7 +177,7 @@ pub(crate) struct TranslatedProject {
     pub(crate) translation: Translation,
     /// See [`muster_api::SubmitRequest::folder`].
     pub(crate) folder: String,
-    /// The only host for the app, see [`one_host`].
+    /// The only host for the app, see [`single_host`].
     pub(crate) host: Option<String>,
     /// Services for which the file says how updates are judged.
     pub(crate) monitored: BTreeSet<ServiceName>,
@@ -218,7 +218,7 @@ pub(crate) fn translate_project(
             reject_local_data(&translation.revision, remote.name())?;
         }
         let folder = loaded.project.working_dir.to_string_lossy().into_owned();
-        let host = one_host::selected_host(&loaded.project.environment);
+        let host = single_host::selected_host(&loaded.project.environment);
         let monitored = monitored_services(&loaded);
         return Ok(TranslatedProject { translation, folder, host, monitored });
     }

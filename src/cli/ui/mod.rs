@@ -1,15 +1,15 @@
 //! Terminal input and output: messages, tables, progress and interactive sessions.
 
-pub(crate) mod bars;
 pub(crate) mod destinations;
 pub(crate) mod follow_run;
 pub(crate) mod format;
 pub(crate) mod interactive;
-pub(crate) mod line;
 pub(crate) mod logs;
 pub(crate) mod paths;
 pub mod printer;
 pub(crate) mod progress;
+pub(crate) mod progress_bars;
+pub(crate) mod progress_line;
 pub(crate) mod reconnect;
 pub(crate) mod show;
 pub(crate) mod terminal;

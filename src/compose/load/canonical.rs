@@ -9,9 +9,9 @@
 
 use super::unique::{UniqueBy, dedupe};
 use crate::budget::take_ports;
-use crate::nearest::nearest;
 use crate::schema::{Expand, Merge, Object, Shape};
 use crate::source::{Report, Span};
+use crate::suggest::nearest;
 use crate::syntax::tree::{KeyPath, Kind, Node, Tag, Value};
 use crate::{hints, raw};
 

@@ -1,9 +1,9 @@
 //! Expands short forms to long forms, with one function for each. Long forms are returned
 //! unchanged.
 
-mod refuse;
+mod reject;
 
-use refuse::{distinct, reject_fraction, reject_text, require_text};
+use self::reject::{distinct, reject_fraction, reject_text, require_text};
 
 use crate::hints;
 use crate::schema::Expand;

@@ -7,10 +7,10 @@ use super::merge::strip;
 use super::{Loader, ParsedFile, Scope};
 use crate::budget::COPIED_NODES_MAX;
 use crate::files::Input;
-use crate::nearest::nearest;
 use crate::paths::{Base, display_name};
 use crate::schema::{Merge, PROJECT, SERVICE, Shape};
 use crate::source::Span;
+use crate::suggest::nearest;
 use crate::syntax::interpolate::Interpolator;
 use crate::syntax::tree::{Map, Node};
 

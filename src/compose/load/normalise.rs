@@ -242,7 +242,7 @@ fn imply_dependencies(container: &mut Map) {
 fn assign_names(tree: &mut Node, section: &str, project: &str) {
     let Some(resources) = tree.as_map_mut().and_then(|top| child_map(top, section)) else { return };
     for (key, entry) in resources {
-        let external = super::complete::is_external(&entry.value);
+        let external = super::validate::is_external(&entry.value);
         if entry.value.is_null() {
             entry.value = Node::map([], entry.key);
         }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{FileReference, Ulimit, text};
+use super::{FileReference, Ulimit, units};
 
 object! {
     /// How an image is built, `build`.
@@ -44,7 +44,7 @@ object! {
         /// Secrets that the build can read.
         pub secrets: Vec<FileReference>,
         /// Size of /dev/shm in bytes.
-        #[serde(with = "text::bytes")]
+        #[serde(with = "units::bytes")]
         pub shm_size: Option<u64>,
         /// Additional tags.
         pub tags: Vec<String>,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::text;
+use super::units;
 
 object! {
     /// How a service is deployed, `deploy`.
@@ -35,15 +35,15 @@ object! {
         /// Number of replicas to update at a time; 0 means all.
         pub parallelism: Option<u32>,
         /// Pause between batches.
-        #[serde(with = "text::duration")]
+        #[serde(with = "units::duration")]
         pub delay: Option<Duration>,
         /// `continue`, `pause`, `rollback`.
         pub failure_action: Option<String>,
         /// How long to monitor a new replica for failures.
-        #[serde(with = "text::duration")]
+        #[serde(with = "units::duration")]
         pub monitor: Option<Duration>,
         /// Fraction of replicas that may fail.
-        #[serde(with = "text::decimal")]
+        #[serde(with = "units::decimal")]
         pub max_failure_ratio: Option<f64>,
         /// `stop-first` or `start-first`.
         pub order: Option<String>,
@@ -64,10 +64,10 @@ object! {
     /// An amount of resources.
     pub struct DeployResource {
         /// CPUs.
-        #[serde(with = "text::decimal")]
+        #[serde(with = "units::decimal")]
         pub cpus: Option<f64>,
         /// Bytes.
-        #[serde(with = "text::bytes")]
+        #[serde(with = "units::bytes")]
         pub memory: Option<u64>,
         /// Processes; -1 means no limit.
         pub pids: Option<i64>,
@@ -100,12 +100,12 @@ object! {
         /// `none`, `on-failure`, `any`.
         pub condition: Option<String>,
         /// Delay before a restart.
-        #[serde(with = "text::duration")]
+        #[serde(with = "units::duration")]
         pub delay: Option<Duration>,
         /// Maximum number of restarts.
         pub max_attempts: Option<u32>,
         /// How long a replica must run for a restart to count as successful.
-        #[serde(with = "text::duration")]
+        #[serde(with = "units::duration")]
         pub window: Option<Duration>,
     }
 }

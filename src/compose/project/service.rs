@@ -7,7 +7,7 @@ use indexmap::IndexMap;
 
 use super::{
     Attachment, BlkioConfig, Build, DependsOn, Deploy, Device, EnvFile, FileReference, Healthcheck,
-    Logging, Port, Ulimit, VolumeMount, text,
+    Logging, Port, Ulimit, VolumeMount, units,
 };
 
 object! {
@@ -47,7 +47,7 @@ object! {
         /// Relative CPU weight.
         pub cpu_shares: Option<i64>,
         /// Maximum number of CPUs.
-        #[serde(with = "text::decimal")]
+        #[serde(with = "units::decimal")]
         pub cpus: Option<f64>,
         /// Allowed CPUs: `0-3,5`.
         pub cpuset: Option<String>,
@@ -99,21 +99,21 @@ object! {
         /// MAC address on the first network.
         pub mac_address: Option<String>,
         /// Memory limit in bytes.
-        #[serde(with = "text::bytes")]
+        #[serde(with = "units::bytes")]
         pub mem_limit: Option<u64>,
         /// Reserved memory in bytes.
-        #[serde(with = "text::bytes")]
+        #[serde(with = "units::bytes")]
         pub mem_reservation: Option<u64>,
         /// Swappiness, 0 to 100.
-        #[serde(with = "text::signed_bytes")]
+        #[serde(with = "units::signed_bytes")]
         pub mem_swappiness: Option<i64>,
         /// Limit for memory and swap in bytes; -1 means no limit.
-        #[serde(with = "text::signed_bytes")]
+        #[serde(with = "units::signed_bytes")]
         pub memswap_limit: Option<i64>,
         /// `host`, `none`, `bridge`, `service:name`, `container:name`.
         pub network_mode: Option<String>,
         /// Networks by key. `default` if the file has neither `networks` nor `network_mode`.
-        #[serde(with = "text::nullable")]
+        #[serde(with = "units::nullable")]
         pub networks: IndexMap<String, Attachment>,
         /// Disable the OOM killer.
         pub oom_kill_disable: bool,
@@ -144,12 +144,12 @@ object! {
         /// Security options.
         pub security_opt: Vec<String>,
         /// Size of /dev/shm in bytes.
-        #[serde(with = "text::bytes")]
+        #[serde(with = "units::bytes")]
         pub shm_size: Option<u64>,
         /// Keep standard input open.
         pub stdin_open: bool,
         /// Time between the stop signal and SIGKILL.
-        #[serde(with = "text::duration")]
+        #[serde(with = "units::duration")]
         pub stop_grace_period: Option<Duration>,
         /// Signal that asks the container to stop.
         pub stop_signal: Option<String>,

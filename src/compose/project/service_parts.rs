@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Other, text};
+use super::{Other, units};
 
 object! {
     /// A published or exposed port. Ranges are already expanded.
@@ -112,7 +112,7 @@ object! {
     /// Options of a tmpfs.
     pub struct TmpfsOptions {
         /// Size in bytes; `None` means no limit.
-        #[serde(with = "text::bytes")]
+        #[serde(with = "units::bytes")]
         pub size: Option<u64>,
         /// Permission bits.
         pub mode: Option<u32>,
@@ -199,18 +199,18 @@ object! {
         /// `["CMD", …]`, `["CMD-SHELL", line]` or `["NONE"]`. A text is already in the second form.
         pub test: Option<Vec<String>>,
         /// Time between checks.
-        #[serde(with = "text::duration")]
+        #[serde(with = "units::duration")]
         pub interval: Option<Duration>,
         /// Timeout of a check.
-        #[serde(with = "text::duration")]
+        #[serde(with = "units::duration")]
         pub timeout: Option<Duration>,
         /// Consecutive failures until the container is unhealthy.
         pub retries: Option<u32>,
         /// Grace period after the start, in which failures do not count.
-        #[serde(with = "text::duration")]
+        #[serde(with = "units::duration")]
         pub start_period: Option<Duration>,
         /// Interval during the start period.
-        #[serde(with = "text::duration")]
+        #[serde(with = "units::duration")]
         pub start_interval: Option<Duration>,
         /// Disable all checks, including that of the image.
         pub disable: bool,
@@ -242,7 +242,7 @@ object! {
         /// Group.
         pub gid: Option<String>,
         /// Permission bits.
-        #[serde(with = "text::mode")]
+        #[serde(with = "units::mode")]
         pub mode: Option<u32>,
     }
 }
@@ -305,7 +305,7 @@ pub struct ThrottleDevice {
     #[serde(rename = "Path", alias = "path")]
     pub path: String,
     /// Bytes or operations per second.
-    #[serde(rename = "Rate", alias = "rate", default, with = "text::bytes")]
+    #[serde(rename = "Rate", alias = "rate", default, with = "units::bytes")]
     pub rate: Option<u64>,
 }
 

@@ -5,7 +5,7 @@ mod errors;
 pub(crate) mod interpolate;
 pub(crate) mod mounts;
 pub(crate) mod parse;
-pub(crate) mod pasted;
+pub(crate) mod paste_artifacts;
 pub(crate) mod ports;
 pub(crate) mod scalar;
 pub(crate) mod tree;

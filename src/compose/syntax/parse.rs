@@ -9,7 +9,7 @@ use granit_parser::{ErrorKind, Event, Parser, ScalarStyle, ScanError};
 use indexmap::map::Entry as Slot;
 
 use super::errors::{TAB_MESSAGE, explain};
-use super::pasted;
+use super::paste_artifacts;
 use super::scalar::resolve_plain;
 use super::tree::{Entry, Kind, Map, Node, Scalar, Tag, Value};
 use crate::source::{Report, Span};
@@ -44,7 +44,12 @@ pub(crate) fn parse(file: u32, text: &str, report: &mut Report) -> Vec<Node> {
                 }
             }
             Err(error) => {
-                if pasted::explains_error(text, file, error.marker().line(), builder.report) {
+                if paste_artifacts::explains_error(
+                    text,
+                    file,
+                    error.marker().line(),
+                    builder.report,
+                ) {
                     return Vec::new();
                 }
                 builder.syntax_error(&error);
@@ -233,10 +238,10 @@ impl<'r> Builder<'r> {
         parent.n_nodes += n_nodes;
         parent.height = parent.height.max(height + 1);
         if let Items::Map { key: None, .. } = &parent.items
-            && let Some(space) = node.as_text().and_then(pasted::leading_odd_space)
+            && let Some(space) = node.as_text().and_then(paste_artifacts::leading_odd_space)
         {
             // Everything after it is misplaced as well.
-            pasted::refuse_odd_space(node.span, space, self.report);
+            paste_artifacts::refuse_odd_space(node.span, space, self.report);
             return Flow::Break(());
         }
         match &mut parent.items {

@@ -6,9 +6,9 @@ pub(super) mod freezer;
 pub(super) mod mounts;
 pub(super) mod names;
 pub(super) mod observe;
-pub(super) mod pauses;
+pub(super) mod pause;
 pub(super) mod signals;
-pub(super) mod stops;
+pub(super) mod stop_tracker;
 pub(super) mod usage;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -28,7 +28,7 @@ use super::error::{not_found_as_none, or_no_image};
 use super::hijack::PendingAttaches;
 use super::secrets::SecretFolder;
 use super::session::{CREATE_TIMEOUT, Daemon, QUERY_TIMEOUT, START_TIMEOUT};
-use super::{consoles, files, images};
+use super::{files, images, interactive};
 use crate::{CreateContainer, EngineError, label};
 use muster_model::{Container, ContainerSpec, ContainerState, FileSpec, Resize};
 
@@ -291,7 +291,7 @@ async fn finish_setup(
         return start_named(link, id, &container.name).await;
     }
     // Attach before the start, so that no output is lost.
-    let connection = consoles::attach_before_start(link, id).await?;
+    let connection = interactive::attach_before_start(link, id).await?;
     start_named(link, id, &container.name).await?;
     held.put(id, connection, container.spec.tty);
     Ok(())

@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
 use super::containers::managed_filter;
-use super::containers::stops::StopRequests;
+use super::containers::stop_tracker::StopRequests;
 use super::session::{CREATE_TIMEOUT, Daemon, QUERY_TIMEOUT, Session};
 use crate::stream::generate;
 use crate::{BoxStream, EngineError, LogChunk, LogOptions, leading_time};
@@ -108,8 +108,8 @@ fn join_partial_lines(mut bytes: Bytes) -> Bytes {
     line.freeze()
 }
 
-/// Sends hints forever: one at each start and end of a connection, and one per event or group of events. Keeps `stops` up
-/// to date.
+/// Sends hints forever: one at each start and end of a connection, and one per event or group of events. Keeps `stops`
+/// up to date.
 pub(super) fn changes(link: Arc<Daemon>, stops: Arc<StopRequests>) -> BoxStream<()> {
     generate(|sender| async move {
         let mut pause = BACKOFF_MIN;

@@ -33,7 +33,7 @@ const MASQUERADE: &str = "com.docker.network.bridge.enable_ip_masquerade";
 
 /// Bridge driver option: whether packets from other hosts may be sent directly to a container's address. By default,
 /// Docker drops them before our rules apply. This mode accepts them from anywhere, so only our rules keep out machines
-/// that are not in the cluster (`network::ruleset::guard`).
+/// that are not in the cluster (`network::ruleset::source_filter`).
 const GATEWAY_MODE: (&str, &str) =
     ("com.docker.network.bridge.gateway_mode_ipv4", "nat-unprotected");
 /// The same for IPv6.

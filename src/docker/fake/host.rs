@@ -3,18 +3,18 @@
 //!
 //! No processes are started. The image or command of a container defines its behaviour.
 
-mod asked;
 mod compose;
+mod exec;
 mod images;
 mod limits;
-mod moved;
+mod logs;
 mod names;
+mod renumber;
 mod secrets;
 mod signals;
 mod volumes;
-mod written;
 
-pub use written::FakeLine;
+pub use self::logs::FakeLine;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;

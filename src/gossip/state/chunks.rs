@@ -16,8 +16,8 @@ const SHARED_STRING_MIN: usize = 4 * 1024;
 pub const CHUNK_MAX: usize = 128 * 1024;
 /// Idle time after which a split revision is dropped from memory.
 const CACHE_TTL: Duration = Duration::from_secs(10);
-/// Maximum size of all cached revisions in bytes, unless a single one is larger. A host that was offline fetches several
-/// of them in turn, and splitting a revision again for each page would take longer than sending the page.
+/// Maximum size of all cached revisions in bytes, unless a single one is larger. A host that was offline fetches
+/// several of them in turn, and splitting a revision again for each page would take longer than sending the page.
 const CACHE_MAX: usize = 64 * 1024 * 1024;
 
 /// The chunks of a revision, in order.

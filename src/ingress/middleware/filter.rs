@@ -23,9 +23,9 @@ use super::{headers, password};
 use crate::body::ResponseBody;
 use crate::pages::{plain, redirect};
 use crate::pool::{Purpose, Sender};
+use crate::request_body::RequestBody;
 use crate::routing::table::Site;
 use crate::routing::target::{TargetError, with_path};
-use crate::upload::RequestBody;
 use crate::worker::Worker;
 
 /// Maximum time for the response of an authentication server.

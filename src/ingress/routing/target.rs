@@ -73,7 +73,7 @@ fn is_host(host: &str) -> bool {
     is_valid && !host.is_empty()
 }
 
-/// Returns [`Target::is_guess`].
+/// Returns [`Target::is_ambiguous`].
 fn normalize_uri(request: &mut Parts) -> Option<bool> {
     let uri = &request.uri;
     let raw = uri.path();

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use super::calls;
+use super::references;
 use crate::draft::{self, Draft};
 use crate::object::{Body, ServicePort, ServiceSpec};
 use crate::service::{exposed, protocol};
@@ -109,7 +109,7 @@ fn aliases(draft: &mut Draft<'_>, units: &Units, unit: &Unit, spec: &ServiceSpec
     let called = draft.references.get(&unit.key).map(|call| call.names.clone()).unwrap_or_default();
     let optional = [&unit.service.container_name, &unit.service.hostname];
     let mut seen = BTreeSet::from([unit.name.clone(), unit.key.clone()]);
-    for name in calls::names_of(units, unit) {
+    for name in references::names_of(units, unit) {
         if !seen.insert(name.clone()) {
             continue;
         }

@@ -3,11 +3,11 @@
 //! Names do not depend on the release, as services call each other by them. So a chart can be installed once in a
 //! namespace.
 
+mod boilerplate;
 mod objects;
+mod profiles;
 mod schema;
-mod switches;
 mod template;
-mod texts;
 mod values;
 mod variables;
 
@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map as JsonMap, Value, json};
 
-use super::plain;
+use super::manifests;
 use crate::draft::Entry;
 use crate::object::{Body, Container};
 use crate::report::{self, Report};
@@ -48,7 +48,7 @@ pub(crate) fn files(source: &ChartSource<'_>, report: &Report) -> Vec<File> {
         files.extend(extra);
         let (_, kind) = entry.object.body.kind();
         let name = format!("{}-{}.yaml", entry.object.metadata.name, kind.to_ascii_lowercase());
-        let head = plain::header_comment(entry, source.locations).replace("{{", "{ {");
+        let head = manifests::header_comment(entry, source.locations).replace("{{", "{ {");
         let text = format!("{head}{}", values.guarded((&entry.owners, &entry.replaced_by), &text));
         files.push(File { path: format!("templates/{name}"), text });
     }
@@ -56,12 +56,12 @@ pub(crate) fn files(source: &ChartSource<'_>, report: &Report) -> Vec<File> {
     let mut add = |path: &str, text: String| {
         files.push(File { path: path.to_owned(), text });
     };
-    add("Chart.yaml", texts::chart(&chart, &source.project.name));
-    add("templates/_helpers.tpl", texts::helpers(&chart));
-    add("templates/NOTES.txt", texts::notes(source));
-    add("templates/tests/connection.yaml", texts::test(source, &chart, &values));
-    add(".helmignore", texts::HELMIGNORE.to_owned());
-    add(".gitignore", plain::GITIGNORE.to_owned());
+    add("Chart.yaml", boilerplate::chart(&chart, &source.project.name));
+    add("templates/_helpers.tpl", boilerplate::helpers(&chart));
+    add("templates/NOTES.txt", boilerplate::notes(source));
+    add("templates/tests/connection.yaml", boilerplate::test(source, &chart, &values));
+    add(".helmignore", boilerplate::HELMIGNORE.to_owned());
+    add(".gitignore", manifests::GITIGNORE.to_owned());
     add("values.schema.json", schema::generate(&values.plain));
     let secrets = values.secret_text();
     add("values.yaml", values.text());
@@ -90,18 +90,18 @@ fn optional_templates(source: &ChartSource<'_>, values: &Values) -> Vec<File> {
         let name = &entry.object.metadata.name;
         let key = values::key(name);
         if !has(source, "HorizontalPodAutoscaler", name) {
-            let text = texts::autoscaler(&values.chart, name, &key);
+            let text = boilerplate::autoscaler(&values.chart, name, &key);
             add(entry, "horizontalpodautoscaler", text);
         }
         if !has(source, "PodDisruptionBudget", name) {
-            let text = texts::disruption_budget(&values.chart, name, &key);
+            let text = boilerplate::disruption_budget(&values.chart, name, &key);
             add(entry, "poddisruptionbudget", text);
         }
     }
     for (name, _) in reachable(source) {
         let Some(entry) = source.objects.find("Service", name) else { continue };
-        let labels = texts::labels(&values.chart, name);
-        add(entry, "ingress", texts::ingress(name, &values::key(name), &labels));
+        let labels = boilerplate::labels(&values.chart, name);
+        add(entry, "ingress", boilerplate::ingress(name, &values::key(name), &labels));
     }
     files
 }

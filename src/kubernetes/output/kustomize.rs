@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use super::yaml::{self, is_printable};
-use super::{patch, plain};
+use super::{manifests, patch};
 use crate::draft::Entry;
 use crate::object::{Body, Map, Object};
 use crate::report::{self, Report};
@@ -38,7 +38,7 @@ pub(crate) fn files(
     }
     if let Some(name) = &options.namespace {
         folder.settings.insert("namespace", json!(name));
-        folder.resource("namespace.yaml", yaml::yaml(&yaml::value(&plain::namespace(name))));
+        folder.resource("namespace.yaml", yaml::yaml(&yaml::value(&manifests::namespace(name))));
     }
     let mut files = folder.finish();
     for variant in variants {
@@ -130,9 +130,12 @@ impl Folder {
             _ => match before {
                 Some(before) => self.patch(&object, &before.object),
                 None => {
-                    let path = plain::path(&object);
+                    let path = manifests::path(&object);
                     let text = yaml::yaml(&yaml::value(&object));
-                    self.resource(&path, format!("{}{text}", plain::header_comment(entry, places)));
+                    self.resource(
+                        &path,
+                        format!("{}{text}", manifests::header_comment(entry, places)),
+                    );
                 }
             },
         }

@@ -2,7 +2,7 @@
 
 pub(crate) mod helm;
 pub(crate) mod kustomize;
-pub(crate) mod omit;
+pub(crate) mod manifests;
+pub(crate) mod omit_secrets;
 pub(crate) mod patch;
-pub(crate) mod plain;
 pub(crate) mod yaml;

@@ -12,7 +12,7 @@ use crate::object::{ClaimSource, EmptyDir, HostPath, ImageSource, KeyToPath, Vol
 use crate::service::is_database;
 use crate::unit::Unit;
 use crate::workloads::pod::{Pod, content_volume};
-use crate::{names, quantity, secret_like};
+use crate::{names, quantity, secret_detection};
 use muster_compose::project::{MountType, VolumeMount as Mount, parse_bytes};
 
 /// Permissions of a script.
@@ -253,7 +253,7 @@ fn file(
         }
     };
     report_read_only(draft, unit, mount, &base);
-    let is_secret = secret_like::is_file(source, &content);
+    let is_secret = secret_detection::is_file(source, &content);
     let mode = content.starts_with(b"#!").then_some(SCRIPT_MODE);
     let key = names::key(source.rsplit('/').next().unwrap_or(source));
     let name = pod.content(draft, unit, (is_secret, mode), (&key, content));
@@ -270,7 +270,7 @@ fn config_folder(
 ) -> Option<VolumeMount> {
     let Found::Folder(found) = draft.disk.look(Path::new(source)) else { return None };
     report_read_only(draft, unit, mount, &base);
-    let is_secret = found.iter().any(|(path, content)| secret_like::is_file(path, content));
+    let is_secret = found.iter().any(|(path, content)| secret_detection::is_file(path, content));
     let mode = found.iter().any(|(_, content)| content.starts_with(b"#!")).then_some(SCRIPT_MODE);
     let mut items = Vec::new();
     let mut content = Vec::new();

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::expand::literals;
+use super::escape::literals;
 use super::pod::Pod;
 use super::task::Task;
 use super::{env, probes, resources, security};

@@ -1,13 +1,13 @@
 //! Environment variables: plain ones in the pod, secrets as references, and those of `env_file` in a ConfigMap and a
 //! Secret.
 
-use super::expand::literal;
+use super::escape::literal;
 use super::replicas;
 use crate::draft::{Draft, list};
 use crate::network::rename;
 use crate::object::{EnvFrom, EnvSource, EnvVar, KeyRef, LocalName};
 use crate::unit::Unit;
-use crate::{names, secret_like};
+use crate::{names, secret_detection};
 
 /// `envFrom` and `env` of a container. The latter takes precedence.
 pub(crate) fn convert(draft: &mut Draft<'_>, unit: &Unit) -> (Vec<EnvFrom>, Vec<EnvVar>) {
@@ -34,7 +34,8 @@ pub(crate) fn convert(draft: &mut Draft<'_>, unit: &Unit) -> (Vec<EnvFrom>, Vec<
             && !draft.locations.is_written(&path)
             && names::is_key(name);
         let is_secret = names::is_key(name)
-            && (secret_like::is_variable(name, &value) || draft.secret_values.occur_in(&value));
+            && (secret_detection::is_variable(name, &value)
+                || draft.secret_values.occur_in(&value));
         match (is_secret, is_of_file) {
             (true, true) => of_file.1.push((name.clone(), value.into_bytes())),
             (false, true) => of_file.0.push((name.clone(), value.into_bytes())),

@@ -5,7 +5,7 @@ pub(crate) mod container;
 pub(crate) mod cron;
 pub(crate) mod cron_job;
 pub(crate) mod env;
-pub(crate) mod expand;
+pub(crate) mod escape;
 pub(crate) mod init_containers;
 pub(crate) mod placement;
 pub(crate) mod pod;

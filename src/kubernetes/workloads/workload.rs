@@ -10,7 +10,7 @@ use crate::object::{
     Amount, Body, DaemonSetSpec, DeploymentSpec, DisruptionSpec, JobSpec, LabelSelector, Map,
     Ordinals, PodSpec, PodTemplate, RollingUpdate, StatefulSetSpec, Strategy,
 };
-use crate::output::omit;
+use crate::output::omit_secrets;
 use crate::service::replicas;
 use crate::storage::claims;
 use crate::unit::{Unit, Units};
@@ -51,7 +51,7 @@ pub(crate) fn add(draft: &mut Draft<'_>, units: &Units, own: &[&Unit]) {
     let (owned, parts) =
         (std::mem::take(&mut pod.owned), std::mem::take(&mut pod.container_owners));
     spec.volumes = pod.finish(draft);
-    omit::strip(draft, leader, &mut spec);
+    omit_secrets::strip(draft, leader, &mut spec);
     spec.security_context = Some(security::pod(draft, own, &spec, &owned));
     draft.levels.insert(leader.name.clone(), security::level(&spec));
     metadata.namespace = None;

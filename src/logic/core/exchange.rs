@@ -1,6 +1,6 @@
 //! Messages between hosts: membership probes and state.
 
-use super::compare::MemberDetail;
+use super::anti_entropy::MemberDetail;
 use super::{Core, Effect, Now, SETTLE_TIMEOUT, STALL_THRESHOLD, SYNC_INTERVAL};
 use crate::membership::Outgoing;
 use crate::state::Merged;

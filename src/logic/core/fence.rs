@@ -1,9 +1,9 @@
-//! Decides when services of this host may write to volumes that have standby copies, or to data on a file server of which
-//! they are the only writer. Another host may have taken over while this one was off or cut off, so there would be two
-//! writers.
+//! Decides when services of this host may write to volumes that have standby copies, or to data on a file server of
+//! which they are the only writer. Another host may have taken over while this one was off or cut off, so there would
+//! be two writers.
 //!
-//! After a start of the agent, such services wait until more than half of the members have answered. If another host can
-//! take over by itself, they also stop without contact to as many, long before this happens.
+//! After a start of the agent, such services wait until more than half of the members have answered. If another host
+//! can take over by itself, they also stop without contact to as many, long before this happens.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -24,7 +24,8 @@ const STARTUP_ISOLATION_TIMEOUT: Duration = Duration::from_secs(10);
 /// Seconds for services to stop. Together with [`ISOLATION_TIMEOUT`], this is less than a copy waits before it takes
 /// over.
 const STOP_TIMEOUT_SECS: u32 = 10;
-/// Time after which services are killed if they are still stopping. Hooks or an earlier stop may allow them much longer.
+/// Time after which services are killed if they are still stopping. Hooks or an earlier stop may allow them much
+/// longer.
 const KILL_TIMEOUT: Duration = Duration::from_secs(15);
 /// A member that has not answered for this long may be out of reach.
 const CONTACT_TIMEOUT: Duration = Duration::from_secs(15);

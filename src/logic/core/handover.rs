@@ -53,8 +53,8 @@ impl Core {
         )
     }
 
-    /// Ends takeovers from this host whose volume is in use here again, for example after `down -v` and `up`. Otherwise,
-    /// the next move would set the current data aside.
+    /// Ends takeovers from this host whose volume is in use here again, for example after `down -v` and `up`.
+    /// Otherwise, the next move would set the current data aside.
     pub(super) fn close_takeovers(&mut self, out: &mut Vec<Effect>) {
         let own = self.state.standbys_of(&self.me);
         let back = self.state.plans().flat_map(|plan| {

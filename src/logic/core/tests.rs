@@ -1,7 +1,7 @@
 //! Effects of a single core.
 
-mod hostile;
-mod large;
+mod large_cluster;
+mod malicious;
 
 use super::*;
 use crate::host::operation::{Observation, Operation};

@@ -212,8 +212,8 @@ pub fn expires_soon(not_after: WallSeconds, now: WallSeconds) -> bool {
     not_after.0.saturating_sub(now.0) < EXPIRY_WARNING_PERIOD.as_secs()
 }
 
-/// Returns the names of entries that can be deleted: ordered certificates that have expired, and failed orders, of names
-/// without a site. Certificates of users are kept until they remove them.
+/// Returns the names of entries that can be deleted: ordered certificates that have expired, and failed orders, of
+/// names without a site. Certificates of users are kept until they remove them.
 pub fn obsolete(
     needed: &BTreeMap<String, Visibility>,
     entries: &Entries,

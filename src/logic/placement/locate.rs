@@ -18,22 +18,22 @@
 //!
 //! The same rules apply to volumes and paths of single replicas.
 
+mod colocation;
 mod finder;
-mod left;
+mod orphaned;
 mod reasons;
 mod replicas;
 mod shares;
-mod sharing;
 #[cfg(test)]
 mod tests;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
+pub use self::colocation::{Sharing, sharing};
 use self::finder::Finder;
 pub use self::reasons::{LocateError, Note};
 pub use self::replicas::{OwnData, own_data_of};
-pub use self::sharing::{Sharing, sharing};
 use super::groups::groups;
 pub use crate::deprecated::locate::*;
 use crate::view::ClusterView;
@@ -88,7 +88,7 @@ pub fn names(view: &ClusterView<'_>, revision: &SealedRevision) -> BTreeSet<Stri
     let own = own.map(|data| key(&data).to_owned());
     let arriving = view.state.winner(&revision.app).into_iter().flat_map(moves::ordered);
     let arriving = arriving.map(|one| moves::incoming(&one.spec.name));
-    own.chain(left::names(view, revision)).chain(arriving).collect()
+    own.chain(orphaned::names(view, revision)).chain(arriving).collect()
 }
 
 /// Locates everything that services mount.
@@ -155,7 +155,7 @@ pub fn locate(input: LocateInput<'_>) -> Located {
     if !input.found.is_empty() && !fresh.is_empty() && !silent.is_empty() {
         located.notes.push(Note::MayBeElsewhere { names: fresh, hosts: silent });
     }
-    located.notes.extend(left::notes(&finder));
+    located.notes.extend(orphaned::notes(&finder));
     located
 }
 
@@ -316,8 +316,8 @@ fn has_failed_over(view: &ClusterView<'_>, winner: &Revision, data: &BTreeSet<Lo
     found.any(|takeover| winner.sequence <= takeover.sequence)
 }
 
-/// Returns the host on which each volume and path was last used, by the name of the data. For a volume that is new to the
-/// app, another app may know.
+/// Returns the host on which each volume and path was last used, by the name of the data. For a volume that is new to
+/// the app, another app may know.
 fn last_locations(view: &ClusterView<'_>, revision: &SealedRevision) -> BTreeMap<String, HostId> {
     let mut last = locations_of(view, &revision.app);
     let mut new = mounted(view, revision);

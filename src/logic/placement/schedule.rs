@@ -1,17 +1,19 @@
 //! Selects the host for a replica: filters reject unsuitable hosts with a reason, then a score ranks the others.
 //! Stateless, so the same input always gives the same host.
 
+mod colocation;
+#[cfg(test)]
+mod device_tests;
 mod devices;
 mod load;
 mod ranking;
-mod together;
 
 use std::collections::BTreeMap;
 
+pub use self::colocation::{Part, place_together};
 use self::load::{HostLoad, host_ports, service_key};
 pub use self::load::{Load, Refusal};
 pub use self::ranking::Ranking;
-pub use self::together::{Part, place_together};
 use crate::view::{ClusterView, HostView};
 use muster_model::{
     Architecture, Availability, Constraint, Deployment, Filter, HostId, Liveness, Protocol,
@@ -294,7 +296,5 @@ fn attribute<'v>(name: &str, host: &'v HostId, view: &HostView<'v>) -> Option<&'
     }
 }
 
-#[cfg(test)]
-mod holding;
 #[cfg(test)]
 mod tests;

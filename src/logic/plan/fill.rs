@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Planner;
 use super::failover_limit::mass_failure;
-use super::first::{self, OneTimeInit};
 use super::gang::gang_of;
+use super::one_time_init::{self, OneTimeInit};
 use super::targets::Target;
 use crate::placement::schedule::{self, Request};
 use muster_model::{HostId, Liveness, ReplicaId, Replicas, RevisionId, ServiceName, Waiting};
@@ -100,7 +100,7 @@ impl<'a> Planner<'a> {
                 return;
             }
             if self.one_time_init(&replica, target) == OneTimeInit::Wait {
-                self.waiting.insert(replica.to_string(), first::waiting(service));
+                self.waiting.insert(replica.to_string(), one_time_init::waiting(service));
                 return;
             }
             taken.insert(index);

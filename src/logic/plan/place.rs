@@ -1,7 +1,7 @@
 //! Assigns a replica to the best host, with a new generation.
 
 use super::Planner;
-use super::first::{self, OneTimeInit};
+use super::one_time_init::{self, OneTimeInit};
 use super::targets::Target;
 use crate::placement::schedule::{self, Ranking, Rejections, Request};
 use muster_model::{
@@ -19,7 +19,7 @@ impl<'a> Planner<'a> {
     ) -> bool {
         let deployment = &*target.deployment;
         if self.one_time_init(replica, target) == OneTimeInit::Wait {
-            self.waiting.insert(replica.to_string(), first::waiting(&replica.service));
+            self.waiting.insert(replica.to_string(), one_time_init::waiting(&replica.service));
             return false;
         }
         if let Some(waiting) = self.over_limit(std::slice::from_ref(replica), target) {

@@ -6,12 +6,12 @@
 //! partition, two coordinators may each start a run for the same time; for a job with local data, only the side with
 //! the data does.
 
-mod ends;
+mod outcome;
 
 use std::borrow::Cow;
 use std::time::Duration;
 
-use self::ends::mark_completed;
+use self::outcome::mark_completed;
 use super::Planner;
 use super::targets::{Target, Targets, run_of};
 use crate::cron;
@@ -286,8 +286,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Returns true if a volume of a run has moved away. Docker could not replace or remove the old copy while the run's
-    /// container exists.
+    /// Returns true if a volume of a run has moved away. Docker could not replace or remove the old copy while the
+    /// run's container exists.
     fn holds_old_copy(&self, assignment: &Assignment, run: &Run) -> bool {
         let own = self.view.state.revision(self.app, &assignment.revision);
         let data = own.and_then(|own| Some(own.local_data(&*run_of(own, run)?)));
@@ -325,7 +325,7 @@ impl<'a> Planner<'a> {
     fn check_run(&mut self, prior: Assignment, run: &mut Run) {
         run.host = Some(prior.host.clone());
         if let Some(status) = self.view.last_status(&prior) {
-            ends::apply_status(run, status);
+            outcome::apply_status(run, status);
             if run.state.is_over() {
                 return self.keep_run(mark_completed(prior, run));
             }

@@ -6,8 +6,8 @@ use crate::view::ClusterView;
 use muster_model::{Assignment, Health, Plan, ReplicaId};
 
 impl ClusterView<'_> {
-    /// Returns true if a replica has passed a check or opened its ports, and has never been restarted. For a replica with
-    /// no check or ports, "ready" only means that the process is running.
+    /// Returns true if a replica has passed a check or opened its ports, and has never been restarted. For a replica
+    /// with no check or ports, "ready" only means that the process is running.
     pub fn has_answered(&self, assignment: &Assignment) -> bool {
         let ReplicaId { app, service, index: _ } = &assignment.replica;
         let has_ports = || {

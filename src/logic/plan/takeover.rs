@@ -82,8 +82,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Returns true if a host has been silent for so long that its services no longer write, and this side of a possible
-    /// partition may decide.
+    /// Returns true if a host has been silent for so long that its services no longer write, and this side of a
+    /// possible partition may decide.
     fn is_lost(&mut self, host: &HostId) -> bool {
         let Some(left) = time_until_fenced(self.view, host) else { return false };
         if !left.is_zero() {

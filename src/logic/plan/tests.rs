@@ -1,6 +1,6 @@
 //! Plans for small clusters.
 
-mod depends;
+mod dependencies;
 
 use std::collections::{BTreeMap, BTreeSet};
 

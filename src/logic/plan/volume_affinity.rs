@@ -123,8 +123,8 @@ impl Planner<'_> {
         }
     }
 
-    /// Moves a replica if its host had its data when it was placed, or is the source of a move. Data that is elsewhere for other reasons, such as
-    /// two plans during a partition, moves no replica.
+    /// Moves a replica if its host had its data when it was placed, or is the source of a move. Data that is elsewhere
+    /// for other reasons, such as two plans during a partition, moves no replica.
     fn move_with_data(&mut self, mut stray: Assignment, target: &Target<'_>) {
         let before = self.previous.into_iter().flat_map(|plan| plan.of_replica(&stray.replica));
         let mut before = before.filter(|assignment| assignment.generation == stray.generation);

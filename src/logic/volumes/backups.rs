@@ -1,9 +1,9 @@
 //! Decides which volumes of this host are backed up, which of them together, and whether services stop for it.
-//! [`rounds`] follows the schedule, [`restore`] chooses snapshots, [`together`] coordinates hosts, and [`images`] selects
-//! the built images to include. Copies nothing.
+//! [`rounds`] follows the schedule, [`restore`] chooses snapshots, [`together`] coordinates hosts, and [`images`]
+//! selects the built images to include. Copies nothing.
 
 pub mod images;
-mod own;
+mod per_replica;
 pub mod restore;
 pub mod rounds;
 pub mod together;
@@ -11,7 +11,7 @@ pub mod together;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use self::own::replica_volumes;
+use self::per_replica::replica_volumes;
 use super::handover::is_in_transit;
 use crate::plan::targets::spec_of;
 use crate::view::ClusterView;

@@ -48,8 +48,8 @@ pub fn moved_to<'a>(view: &ClusterView<'a>, volume: &str, host: &HostId) -> Opti
     }
 }
 
-/// Returns the member that got a volume from a host, unless a standby copy is bringing it back. Until a host has recorded
-/// a takeover, the plan says so.
+/// Returns the member that got a volume from a host, unless a standby copy is bringing it back. Until a host has
+/// recorded a takeover, the plan says so.
 fn recipient<'a>(view: &ClusterView<'a>, volume: &str, host: &HostId) -> Option<&'a HostId> {
     let recorded = view.state.standbys_of(host).and_then(|report| report.handed_over.get(volume));
     let mut takeovers =
@@ -193,8 +193,8 @@ pub fn may_be_outdated(view: &ClusterView<'_>, host: &HostId) -> bool {
         })
 }
 
-/// Returns the host that has or gets this host's volume, unless that is `to` and the move is not complete. The copy here
-/// must then not be handed over again.
+/// Returns the host that has or gets this host's volume, unless that is `to` and the move is not complete. The copy
+/// here must then not be handed over again.
 pub fn other_recipient<'a>(
     view: &ClusterView<'a>,
     volume: &str,

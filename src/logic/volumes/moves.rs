@@ -167,7 +167,8 @@ impl Move {
                 && self.services.contains(service)
                 && self.replica.is_none_or(|index| index == replica.index)
         };
-        // A replica that has ended for good stays in the plan, and one with an earlier revision may not have the volume.
+        // A replica that has ended for good stays in the plan, and one with an earlier revision may not have the
+        // volume.
         let assignments = plan
             .assignments
             .iter()

@@ -1,7 +1,7 @@
 //! Data on file servers: which replicas have to be its only writer, and whether such a replica may still run on a host.
 //!
-//! Any host that mounts a share could run the replica, so two rules keep it on one. The planner leaves it on a dead host
-//! until it [`has_stopped`] there. And whatever a plan says, a host does not start it while another one is its
+//! Any host that mounts a share could run the replica, so two rules keep it on one. The planner leaves it on a dead
+//! host until it [`has_stopped`] there. And whatever a plan says, a host does not start it while another one is its
 //! [`holder`]. Stopping it on a host that is cut off is the job of `core::fence`.
 
 use std::collections::BTreeSet;

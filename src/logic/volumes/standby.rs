@@ -184,7 +184,8 @@ pub(crate) fn writes(revision: &Revision, deployment: &Deployment, group: &Group
     })
 }
 
-/// Returns the hosts that keep copies of the volumes on `from`: those that have one, then the first in rendezvous order.
+/// Returns the hosts that keep copies of the volumes on `from`: those that have one, then the first in rendezvous
+/// order.
 pub fn keepers<'a>(
     view: &ClusterView<'a>,
     (revision, group): (&Revision, &Group),
@@ -208,8 +209,8 @@ pub fn keepers<'a>(
     ranked.into_iter().take(count).map(|(_, _, _, host)| host).collect()
 }
 
-/// Returns the newest copy from which the volumes can continue, optionally only on one host. `from` had the volumes, and
-/// `number` counts earlier takeovers.
+/// Returns the newest copy from which the volumes can continue, optionally only on one host. `from` had the volumes,
+/// and `number` counts earlier takeovers.
 pub fn successor<'a>(
     view: &ClusterView<'a>,
     (revision, group): (&Revision, &Group),

@@ -1,5 +1,6 @@
-//! Templates such as `{{.Task.Slot}}`, which give each replica texts of its own: names of volumes, environment variables
-//! and others. They have the syntax of Go's `text/template`, and the values and meaning of those of Docker Swarm.
+//! Templates such as `{{.Task.Slot}}`, which give each replica texts of its own: names of volumes, environment
+//! variables and others. They have the syntax of Go's `text/template`, and the values and meaning of those of Docker
+//! Swarm.
 
 mod functions;
 

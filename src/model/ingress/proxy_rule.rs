@@ -119,8 +119,8 @@ impl Matcher {
     }
 }
 
-/// Returns true if a pattern includes a host name or another pattern. `*.example.org` stands for exactly one more label,
-/// and `*` for every name.
+/// Returns true if a pattern includes a host name or another pattern. `*.example.org` stands for exactly one more
+/// label, and `*` for every name.
 pub fn host_matches(pattern: &str, host: &str) -> bool {
     let parent = host.find('.').map(|at| &host[at..]);
     pattern == host || pattern == "*" || parent.is_some() && pattern.strip_prefix('*') == parent

@@ -228,8 +228,8 @@ pub struct Redirect {
 }
 
 /// A server that decides on each request, such as Authelia or oauth2-proxy. It gets the headers of the request, with
-/// `X-Forwarded-Method`, `-Proto`, `-Host`, `-Uri` and `-For`. A status of 2xx admits the request; otherwise, the client
-/// gets its response.
+/// `X-Forwarded-Method`, `-Proto`, `-Host`, `-Uri` and `-For`. A status of 2xx admits the request; otherwise, the
+/// client gets its response.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ForwardAuth {
     /// Its URL. The host may be a service of the same app.

@@ -1,5 +1,5 @@
-//! Measures JSON without parsing or storing it. Two bytes of it can become a hundred in memory, so its length alone says
-//! little.
+//! Measures JSON without parsing or storing it. Two bytes of it can become a hundred in memory, so its length alone
+//! says little.
 
 use std::io::{self, BufRead, Write};
 

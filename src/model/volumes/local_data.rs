@@ -134,8 +134,8 @@ impl Placement {
 }
 
 impl Revision {
-    /// Returns the data that ties all replicas of a deployment to a host. Excludes anonymous volumes, private memory, file
-    /// servers and system paths.
+    /// Returns the data that ties all replicas of a deployment to a host. Excludes anonymous volumes, private memory,
+    /// file servers and system paths.
     ///
     /// Whether a path is on a file server is only known after the data has been located.
     pub fn local_data(&self, deployment: &Deployment) -> BTreeSet<LocalData> {

@@ -30,8 +30,8 @@ pub struct HostStandbys {
     /// Its complete copies, by the first volume of each.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub copies: BTreeMap<String, StandbyCopy>,
-    /// The last [`Takeover`] of each volume that this host has carried out, by its number: the copy is the actual volume,
-    /// or the former volume was put aside.
+    /// The last [`Takeover`] of each volume that this host has carried out, by its number: the copy is the actual
+    /// volume, or the former volume was put aside.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub done: BTreeMap<String, u64>,
     /// All members of the cluster as this host knows them, if a copy of its volumes may take over by itself. This host
@@ -42,8 +42,8 @@ pub struct HostStandbys {
     /// same way.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub writers: BTreeSet<ReplicaId>,
-    /// Hosts that have been silent for so long that their `writers` have stopped, with the version of their last record.
-    /// A later record shows that the host has returned since.
+    /// Hosts that have been silent for so long that their `writers` have stopped, with the version of their last
+    /// record. A later record shows that the host has returned since.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub lost: BTreeMap<HostId, Version>,
     /// Volumes that `down -v` did not delete, each with the sequence of that revision. It never deletes them later.

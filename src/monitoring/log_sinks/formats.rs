@@ -8,7 +8,8 @@ use serde_json::json;
 use muster_api::LogLine;
 use muster_docker::leading_time;
 
-/// Priorities of syslog: the facility `daemon`, with the severities `info` and `err`, as Docker's own driver sends them.
+/// Priorities of syslog: the facility `daemon`, with the severities `info` and `err`, as Docker's own driver sends
+/// them.
 const INFO: u8 = 3 * 8 + 6;
 const ERROR: u8 = 3 * 8 + 3;
 /// Maximum lengths of the fields HOSTNAME and APP-NAME in RFC 5424.

@@ -2,7 +2,7 @@
 //! rules cannot override its rejects. Only changes the runtime configuration.
 
 use crate::overlay::DEVICE as TUN;
-use crate::{NetworkError, nft, program};
+use crate::{NetworkError, nft, subprocess};
 
 const PROGRAM: &str = "firewall-cmd";
 /// Family and name of firewalld's table.
@@ -23,7 +23,7 @@ impl Zone {
         let generation = writer.generation();
         if generation.is_none() || generation != self.checked {
             if has_zone().await? == Some(false) {
-                program::run(PROGRAM, &[TRUSTED_ZONE, &format!("--add-interface={TUN}")], None)
+                subprocess::run(PROGRAM, &[TRUSTED_ZONE, &format!("--add-interface={TUN}")], None)
                     .await?;
             }
             self.checked = generation;
@@ -35,14 +35,14 @@ impl Zone {
 /// Removes the device from [`TRUSTED_ZONE`].
 pub(crate) async fn remove() -> Result<(), NetworkError> {
     if has_zone().await? == Some(true) {
-        program::run(PROGRAM, &[&format!("--remove-interface={TUN}")], None).await?;
+        subprocess::run(PROGRAM, &[&format!("--remove-interface={TUN}")], None).await?;
     }
     Ok(())
 }
 
 /// Returns whether the device is in a zone, or `None` without firewalld. Reads nftables, as `firewall-cmd` is slow.
 async fn has_zone() -> Result<Option<bool>, NetworkError> {
-    if !program::is_installed(PROGRAM) {
+    if !subprocess::is_installed(PROGRAM) {
         return Ok(None);
     }
     Ok(nft::listing(TABLE).await?.map(|table| table.contains(&format!("\"{TUN}\""))))

@@ -9,7 +9,7 @@
 //! If a firewall such as `ufw` filters packets to the host itself, another chain lets containers reach the resolver.
 
 use crate::overlay::DEVICE as TUN;
-use crate::{BRIDGE_PREFIX, NetworkError, nft, program};
+use crate::{BRIDGE_PREFIX, NetworkError, nft, subprocess};
 use muster_model::addresses::resolver_address;
 use muster_model::{NetworkIntent, ipv6_range};
 
@@ -41,17 +41,17 @@ impl Family {
     }
 
     fn is_installed(self) -> bool {
-        program::is_installed(self.programs().0)
+        subprocess::is_installed(self.programs().0)
     }
 
     /// Returns a number that changes with its rules. Legacy iptables has none.
     fn generation(self, writer: &nft::Writer) -> Option<u32> {
-        let file = program::find(self.programs().0)?.canonicalize().ok()?;
+        let file = subprocess::find(self.programs().0)?.canonicalize().ok()?;
         file.ends_with("xtables-nft-multi").then(|| writer.generation())?
     }
 
     async fn run(self, arguments: &[&str]) -> Result<String, NetworkError> {
-        program::run(self.programs().0, &[WAIT_ARGS.as_slice(), arguments].concat(), None).await
+        subprocess::run(self.programs().0, &[WAIT_ARGS.as_slice(), arguments].concat(), None).await
     }
 }
 
@@ -102,7 +102,7 @@ impl Chains {
             matches!(&self.applied, Some((made, rules)) if *made == text && *rules == found);
         if !is_right && forward.or(input).is_some() {
             let arguments = [WAIT_ARGS.as_slice(), &["--noflush"]].concat();
-            program::run(family.programs().1, &arguments, Some(&text)).await?;
+            subprocess::run(family.programs().1, &arguments, Some(&text)).await?;
             self.applied = Some((text, Filter::read(family).await?.managed_rules()));
         }
         for (parent, chain) in forward.into_iter().chain(input) {

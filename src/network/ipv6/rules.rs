@@ -9,30 +9,30 @@ use ipnet::{Ipv4Net, Ipv6Net};
 
 use crate::overlay::DEVICE as TUN;
 use crate::ruleset::load_balancing::spread;
-use crate::ruleset::{guard, senders};
+use crate::ruleset::{multihomed, source_filter};
 use crate::sysctl::BridgeFiltering;
 use crate::table::{Ruleset, Table};
-use crate::{BRIDGE_PREFIX, clients, nft};
+use crate::{BRIDGE_PREFIX, client_ip, nft};
 use muster_model::{NetworkIntent, Protocol, Published, ipv6_range, ipv6_subnet};
 
 const PAIRS: &str = "type ipv6_addr . ipv6_addr\n  flags interval";
 /// Destinations that never leave a bridge.
 const ON_LINK: &str = "fe80::/10, ff00::/8";
 
-/// Generates the table for an intent. See [`clients::docker_bridges`] for `bridges`.
+/// Generates the table for an intent. See [`client_ip::docker_bridges`] for `bridges`.
 pub(crate) fn ruleset(
     intent: &NetworkIntent,
     bridged: BridgeFiltering,
     bridges: &BTreeSet<String>,
 ) -> Ruleset {
     let mut table = Table::new(nft::IPV6_TABLE);
-    clients::docker_bridges(&mut table, bridges);
+    client_ip::docker_bridges(&mut table, bridges);
     sets(&mut table, intent);
     services(&mut table, intent);
     nat_chains(&mut table, intent, bridged);
     filter_chains(&mut table, intent);
     let ranges = (ipv6_range(intent.pool).into(), ipv6_range(intent.subnet).into());
-    clients::mark(&mut table, ranges);
+    client_ip::mark(&mut table, ranges);
     table.finish()
 }
 
@@ -72,7 +72,7 @@ fn sets(table: &mut Table, intent: &NetworkIntent) {
         kind,
         sources.iter().map(|(key, own)| format!("{} : {own}", pair(key))),
     );
-    let together = senders::block_pairs(intent).into_iter();
+    let together = multihomed::block_pairs(intent).into_iter();
     let together = together.map(|(a, b)| format!("{} . {}", ipv6_subnet(a), ipv6_subnet(b)));
     table.set("set same_network", PAIRS, together);
     // As for IPv4, the kernel fills this set last.
@@ -83,7 +83,7 @@ fn sets(table: &mut Table, intent: &NetworkIntent) {
 /// For containers on several networks, returns the source address to use, by their other address and the destination.
 fn sources(intent: &NetworkIntent) -> BTreeMap<(Ipv6Addr, Ipv6Net), Ipv6Addr> {
     let mut sources = BTreeMap::new();
-    for network in senders::joined_networks(intent) {
+    for network in multihomed::joined_networks(intent) {
         for (other, own) in &network.own {
             let (Some(other), Some(own)) = (intent.ipv6.get(other), intent.ipv6.get(own)) else {
                 continue;
@@ -156,10 +156,10 @@ fn nat_chains(table: &mut Table, intent: &NetworkIntent, bridged: BridgeFilterin
 
 fn filter_chains(table: &mut Table, intent: &NetworkIntent) {
     let (pool, subnet) = (ipv6_range(intent.pool), ipv6_range(intent.subnet));
-    let outside = guard::from_outside(pool.into(), true);
+    let outside = source_filter::from_outside(pool.into(), true);
     table.chain("source_guard", Some("type filter hook prerouting priority -300"), &outside);
-    let multihomed = ipv6(intent, senders::multihomed(intent)).map(ToString::to_string);
-    guard::from_containers(table, pool.into(), &[pool.to_string()], multihomed);
+    let multihomed = ipv6(intent, multihomed::multihomed(intent)).map(ToString::to_string);
+    source_filter::from_containers(table, pool.into(), &[pool.to_string()], multihomed);
     let refuse = [
         // The container has just started, and its networks are not known yet.
         format!("ip6 saddr {subnet} ip6 saddr != @local_containers drop"),

@@ -14,7 +14,7 @@ use tokio::sync::Mutex;
 use tun_rs::{AsyncDevice, GROTable, VIRTIO_NET_HDR_LEN};
 
 use super::clients::{Clients, Origin};
-use super::merge::Merged;
+use super::gro::Merged;
 use super::peers::{Peer, Peers, count};
 use super::table::{
     ExternalPacket, admits, classify_external, is_client, packet_addresses, routing_address,
@@ -77,8 +77,8 @@ impl Gateway {
         }
     }
 
-    /// Sends a reply to all hosts, because the agent has restarted and lost its entry. One packet is enough: the client's
-    /// response reveals the host.
+    /// Sends a reply to all hosts, because the agent has restarted and lost its entry. One packet is enough: the
+    /// client's response reveals the host.
     async fn broadcast(&self, peers: &Peers, reply: &[u8], buffer: &mut Vec<u8>) {
         if self.with_clients(|clients| clients.may_broadcast(Instant::now())) {
             let table = peers.table();

@@ -7,7 +7,7 @@
 //! host. Does not set up routes ([`crate`] does) and knows nothing about apps. The only user of tun-rs.
 //!
 //! Reading order: [`tunnel_manager`] maintains the tunnels; [`datapath`] moves packets; [`peers`] is the state shared
-//! by both. [`table`] routes packets to hosts, [`clients`] routes replies to outside clients, and [`merge`] coalesces
+//! by both. [`table`] routes packets to hosts, [`clients`] routes replies to outside clients, and [`gro`] coalesces
 //! TCP segments. All three are pure.
 //!
 //! The device outlives the agent, so that routes stay and connections only pause while the agent restarts.
@@ -15,7 +15,7 @@
 mod clients;
 mod datapath;
 pub mod fuzzing;
-mod merge;
+mod gro;
 mod peers;
 mod table;
 mod tunnel_manager;

@@ -26,8 +26,8 @@ impl Targets {
         self.endpoints.contains(endpoint)
     }
 
-    /// Returns all endpoints in the order in which to try them: round-robin by `rotation`, or always the same order for a
-    /// client with session affinity.
+    /// Returns all endpoints in the order in which to try them: round-robin by `rotation`, or always the same order for
+    /// a client with session affinity.
     pub(super) fn order(&self, client: IpAddr, rotation: usize) -> Vec<SocketAddrV4> {
         let mut order = self.endpoints.clone();
         match self.affinity {

@@ -355,8 +355,8 @@ impl Peer {
         self.candidates.iter().find(|candidate| candidate.address == path)
     }
 
-    /// Returns the candidate for `address`, inserting it if missing. At [`LEARNED_MAX`], evicts the learned path with the
-    /// oldest response.
+    /// Returns the candidate for `address`, inserting it if missing. At [`LEARNED_MAX`], evicts the learned path with
+    /// the oldest response.
     fn entry(&mut self, address: PathAddress) -> &mut Candidate {
         if let Some(at) = self.candidates.iter().position(|candidate| candidate.address == address)
         {

@@ -54,8 +54,8 @@ impl Sessions {
         Some(receiver)
     }
 
-    /// Queues packets of `stride` bytes, each of which starts after `skip` bytes. Drops them if the session is unknown or
-    /// its queue is full.
+    /// Queues packets of `stride` bytes, each of which starts after `skip` bytes. Drops them if the session is unknown
+    /// or its queue is full.
     pub(super) fn deliver(&self, session: Session, packets: &[u8], stride: usize, skip: usize) {
         if let Some(Ok(slot)) = self.queues().get(&session).map(mpsc::Sender::try_reserve) {
             slot.send(Batch { bytes: packets.into(), stride, skip });

@@ -50,8 +50,8 @@ const TUNNEL_BUFFER: usize = 2 * 1024 * 1024;
 /// Largest packet that path MTU discovery tries in a tunnel, for paths with jumbo frames. quinn passes ten packets to
 /// the kernel at once (GSO), which accepts at most 65507 bytes. Above that, all ten would be lost silently.
 const TUNNEL_MTU_MAX: u16 = 6550;
-/// MTU that is tried on every path: that of Ethernet. The kernel's cached MTU of a temporarily narrow path must not limit
-/// a tunnel forever.
+/// MTU that is tried on every path: that of Ethernet. The kernel's cached MTU of a temporarily narrow path must not
+/// limit a tunnel forever.
 const ETHERNET_MTU: u32 = 1500;
 /// Interval between attempts to use larger packets after the path has changed.
 const MTU_DISCOVERY_INTERVAL: Duration = Duration::from_secs(60);

@@ -1,6 +1,6 @@
 //! Communication between hosts on loopback, and rejection of others.
 
-mod hostile;
+mod malicious;
 mod rotation;
 
 use std::sync::Arc;

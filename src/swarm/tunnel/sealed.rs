@@ -55,8 +55,8 @@ fn n_segments(size: usize, others: &[&[u8]]) -> usize {
 }
 
 impl SealedChannel {
-    /// Starts to receive packets. Call it only once per connection; see [`Sealer::new`]. Returns `None` in the rare case
-    /// that another tunnel has the same session.
+    /// Starts to receive packets. Call it only once per connection; see [`Sealer::new`]. Returns `None` in the rare
+    /// case that another tunnel has the same session.
     pub(super) fn new(connection: &Connection, paths: &Arc<Paths>) -> Option<Self> {
         let (theirs, secret) = export(connection, !connection.side())?;
         let incoming = (Opener::new(&secret), paths.sessions().add(theirs)?);
@@ -135,8 +135,8 @@ impl SealedChannel {
         }
     }
 
-    /// Sends a probe if one is due: a large one after large packets, or else an empty one. It is sent alone, because QUIC
-    /// only suspects the MTU if no small packet is lost along with it.
+    /// Sends a probe if one is due: a large one after large packets, or else an empty one. It is sent alone, because
+    /// QUIC only suspects the MTU if no small packet is lost along with it.
     fn probe(&self, connection: &Connection, large: Option<usize>) {
         let now = Instant::now();
         let next = &mut self.outgoing().next_probes[usize::from(large.is_some())];

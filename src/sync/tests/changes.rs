@@ -1,6 +1,6 @@
 //! Which files are compared again, and which are not.
 
-use super::bench::{Fixture, UpdateMode};
+use super::harness::{Fixture, UpdateMode};
 use super::*;
 
 const NOTHING: [&str; 0] = [];

@@ -1,6 +1,6 @@
 //! Errors fail the copy and name the path.
 
-use super::bench::{Fixture, UpdateMode, run_isolated};
+use super::harness::{Fixture, UpdateMode, run_isolated};
 use super::*;
 use crate::wire::{Item, ReceiverMessage, RelativePath};
 

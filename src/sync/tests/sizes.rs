@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use rustix::process::{Resource, Rlimit, setrlimit};
 
-use super::bench::{Fixture, UpdateMode, run_isolated};
+use super::harness::{Fixture, UpdateMode, run_isolated};
 use super::*;
 use crate::blocks::{Hashes, zero_fill};
 use crate::files::{entry_path, open_folder};

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::page::check;
+use super::reference_pages::check;
 use crate::extensions::*;
 
 /// Returns each key with its schema.

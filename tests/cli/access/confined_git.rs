@@ -13,8 +13,7 @@ const SERVER: &str = "192.0.2.1";
 fn cluster() -> Host {
     let added = Command::new("ip").args(["address", "add", SERVER, "dev", "lo"]).status();
     assert!(added.unwrap().success());
-    let host = Host::initialized();
-    host
+    Host::initialized()
 }
 
 #[test]

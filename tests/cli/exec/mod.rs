@@ -1,5 +1,5 @@
 //! Commands that reach into containers.
 
-pub(crate) mod consoles;
-mod copies;
+mod cp;
 mod develop;
+pub(crate) mod interactive;

@@ -6,7 +6,7 @@ use std::os::unix::net::UnixStream;
 use muster::api::{Advice, ApiError, ClusterEvent, ClusterEventKind, HostNote, RolloutView};
 use muster::model::Stage;
 
-use crate::exec::consoles::Terminal;
+use crate::exec::interactive::Terminal;
 use crate::harness::{Cluster, check, wait_until};
 
 const SHOP: &str = "\

@@ -91,8 +91,8 @@ fn upgrade_from_1daf47a_moves_a_volume_between_versions() {
     }
 }
 
-/// Each upgrade of an agent may reset `n_resets_max` connections. The start of a released agent in place of this one may
-/// fail the request that is in flight.
+/// Each upgrade of an agent may reset `n_resets_max` connections. The start of a released agent in place of this one
+/// may fail the request that is in flight.
 fn upgrade_and_back(released: String, state: StateFormat, n_resets_max: usize) {
     let cluster = Cluster::bare(HOSTS.len());
     let binaries = HOSTS.map(|_| released.clone());

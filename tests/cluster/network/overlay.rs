@@ -274,8 +274,8 @@ fn row_18_packets_cross_an_mtu_black_hole() {
         mtu.parse().is_ok_and(|mtu: u32| mtu > 1400)
     };
     wait_for("a wide tunnel", LONG_TIMEOUT, wide);
-    // The server's kernel may remember the narrow path for ten minutes. It would send no large packets, so none would be
-    // lost, and the tunnel would have no reason to shrink.
+    // The server's kernel may remember the narrow path for ten minutes. It would send no large packets, so none would
+    // be lost, and the tunnel would have no reason to shrink.
     let server = &cluster.containers("h2", "server")[0];
     let pid = cluster.docker("h2", &["inspect", "-f", "{{.State.Pid}}", server]);
     cluster.exec("h2", &["nsenter", "-t", &pid, "-n", "ip", "route", "flush", "cache"]).success();

@@ -116,7 +116,13 @@ fn subnet_conflict_renumbers_one_host_and_its_containers() {
             "for n in $(seq 40); do wget -qO- http://page:8000/ || exit 1; done | sort -u | wc -l";
         wait_for(&format!("the container on {name} reaches all four"), SHORT_TIMEOUT, || {
             let found = cluster.exec(&name, &["docker", "exec", &id, "sh", "-c", all]);
-            found.code == 0 && found.stdout.trim() == "4"
+            let reaches_all = found.code == 0 && found.stdout.trim() == "4";
+            if !reaches_all {
+                let nodes = cluster.muster(&name, &["nodes"]).stdout;
+                let replicas = cluster.muster(&name, &["ps", "-p", "page"]).stdout;
+                eprintln!("{}{}{nodes}{replicas}", found.stdout, found.stderr);
+            }
+            reaches_all
         });
     }
 }

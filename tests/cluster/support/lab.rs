@@ -212,8 +212,8 @@ impl Lab {
         }
     }
 
-    /// Restarts Docker on a host as a version of `engine.sh`, with the same disk. Skips the test and returns false if that
-    /// version is not available here.
+    /// Restarts Docker on a host as a version of `engine.sh`, with the same disk. Skips the test and returns false if
+    /// that version is not available here.
     #[track_caller]
     pub(crate) fn upgrade(&self, host: &str, version: &str) -> bool {
         let number = version.split('-').next().unwrap_or(version);

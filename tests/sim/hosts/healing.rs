@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::simulator::apps::shop;
-use crate::simulator::checks::agree;
+use crate::simulator::invariants::agree;
 use crate::simulator::run::{Run, SETTLE_TIMEOUT};
 use crate::weight;
 

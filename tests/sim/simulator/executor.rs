@@ -72,7 +72,7 @@ impl World {
         let now = self.now;
         self.dirty = true;
         if let Operation::Remove { container, .. } = &operation {
-            super::checks::check_drained(self, index, container);
+            super::invariants::check_drained(self, index, container);
         }
         let host = &mut self.hosts[index];
         host.engine.tick(now);

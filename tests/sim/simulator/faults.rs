@@ -6,7 +6,7 @@ use std::time::Duration;
 use muster::model::{ContainerState, Intent, SealedRevision};
 
 use super::apps::{removed, shop, shop_name};
-use super::checks::{serving, settled};
+use super::invariants::{serving, settled};
 use super::run::{Run, SETTLE_TIMEOUT};
 use super::world::SubmitOutcome;
 
@@ -146,7 +146,7 @@ pub(crate) fn cold_start(run: &mut Run) {
     let start = run.world.now;
     let healthy = run.world.wait_for(Duration::from_secs(30), |world| {
         let running = world.running_of("web").count() + world.running_of("db").count();
-        running == 4 && super::checks::settled(world, &shop_name())
+        running == 4 && super::invariants::settled(world, &shop_name())
     });
     let took = healthy.unwrap_or_else(|| panic!("not healthy within 30 s: {}", run.describe()));
     assert_eq!(took, run.world.now.since(start));

@@ -7,8 +7,8 @@ use muster::logic::Rng;
 use muster::model::{AppName, Assignment, Liveness, Revision, WallSeconds};
 
 use super::apps::{images, registry, shop, shop_name};
-use super::checks::{agree, converged, serving, settled};
 use super::fault_counts::FaultCounts;
+use super::invariants::{agree, converged, serving, settled};
 use super::world::World;
 
 /// Timeout for a cluster to form or recover.

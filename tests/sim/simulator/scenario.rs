@@ -6,7 +6,7 @@ use muster::logic::core::Event;
 use muster::model::{Availability, Intent, UpdatePolicy, Waiting};
 
 use super::apps::{removed, shop, shop_of, with_update_policy};
-use super::checks::serving;
+use super::invariants::serving;
 use super::run::Run;
 
 /// Scales, updates in two ways, removes and redeploys the app, without faults.

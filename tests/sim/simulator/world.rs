@@ -30,7 +30,7 @@ use super::fault_counts::FaultCounts;
 use super::network::SimNetwork;
 use crate::data::contents::Contents;
 use crate::hosts::fleet::Cloud;
-use crate::hosts::unwritten::WriteTracker;
+use crate::hosts::write_failures::WriteTracker;
 
 /// One simulated host.
 pub(crate) struct SimHost {
@@ -250,10 +250,10 @@ impl World {
             };
             if is_due {
                 self.dirty = false;
-                super::checks::check_invariants(self);
+                super::invariants::check_invariants(self);
             }
             if let Some(floor) = self.serving_min {
-                super::checks::check_min_serving(self, floor);
+                super::invariants::check_min_serving(self, floor);
             }
             if done(self) {
                 return true;

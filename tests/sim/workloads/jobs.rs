@@ -10,7 +10,7 @@ use muster::model::{
 };
 
 use crate::simulator::apps::{deployment, shop, shop_name};
-use crate::simulator::checks::settled;
+use crate::simulator::invariants::settled;
 use crate::simulator::run::{Run, SETTLE_TIMEOUT};
 use crate::simulator::world::World;
 

@@ -6,7 +6,7 @@ use muster::agent::apps::views;
 use muster::model::{Check, Phase, ReplicaStatus, WallSeconds};
 
 use crate::simulator::apps::{check, shop, shop_name, shop_of, with_probes};
-use crate::simulator::checks::serving;
+use crate::simulator::invariants::serving;
 use crate::simulator::run::Run;
 
 /// A running container of `web` and the host it is on.

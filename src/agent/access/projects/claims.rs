@@ -19,7 +19,8 @@ const PORT_MIN: u16 = 1024;
 pub(super) struct Claim {
     /// What it is, as in "members may not use …".
     pub(super) description: String,
-    /// Distinguishes claims with the same text that give different access. It is not shown, and may contain credentials.
+    /// Distinguishes claims with the same text that give different access. It is not shown, and may contain
+    /// credentials.
     pub(super) detail: String,
     /// What the member can do instead.
     pub(super) hint: String,

@@ -167,8 +167,8 @@ pub(crate) fn check_volume(state: &State, app: &AppName, name: &str) -> Result<(
         .hint(format!("use a name that starts with `{app}_`")))
 }
 
-/// Returns true if a member may replace an image: it is allowed for one of the projects in which the member deploys, and
-/// no locked service of that project has it.
+/// Returns true if a member may replace an image: it is allowed for one of the projects in which the member deploys,
+/// and no locked service of that project has it.
 fn may_replace(
     state: &State,
     member: &str,

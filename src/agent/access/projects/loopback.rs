@@ -12,8 +12,8 @@ pub(crate) fn is_host_only(address: IpAddr) -> bool {
     }
 }
 
-/// Returns the address that a host name stands for without any lookup: it is a literal in any notation, or a name of the
-/// loopback.
+/// Returns the address that a host name stands for without any lookup: it is a literal in any notation, or a name of
+/// the loopback.
 pub(super) fn fixed_address(host: &str) -> Option<IpAddr> {
     match Host::parse(host).ok()? {
         Host::Ipv4(address) => Some(address.into()),

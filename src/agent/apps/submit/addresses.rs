@@ -1,6 +1,6 @@
 //! Checks that the addresses of published ports exist.
 
-use super::asking::query_all;
+use super::fan_out::query_all;
 use super::ports;
 use crate::cluster::Cluster;
 use crate::handle::Agent;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::asking::query_all;
+use super::fan_out::query_all;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
 use crate::rpc::calls;

@@ -54,8 +54,8 @@ impl ChallengeSolver for ClusterSolver<'_> {
 }
 
 impl ClusterSolver<'_> {
-    /// Has all live hosts answer a challenge, or no longer if it `is_over`. Returns which of them do not: the others may
-    /// suffice.
+    /// Has all live hosts answer a challenge, or no longer if it `is_over`. Returns which of them do not: the others
+    /// may suffice.
     async fn serve(&self, challenge: &Challenge, is_over: bool) -> Option<String> {
         let Self { agent, cluster, program: _ } = self;
         let others = cluster.core.query(ingress_peers).await.unwrap_or_default();

@@ -23,7 +23,7 @@ const NOT_IN_BACKUP: &str =
 const CHUNK_SIZE: usize = 256 << 10;
 
 impl Cluster {
-    /// Backs up the images of an app. The caller holds [`Cluster::backing_up`].
+    /// Backs up the images of an app. The caller holds [`Cluster::backup_lock`].
     pub(super) async fn back_up_images(
         &self,
         restic: &Restic<'_>,

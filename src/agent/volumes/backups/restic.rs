@@ -1,5 +1,5 @@
-//! Runs restic in a container of its own, and reads its output. Credentials are in a file in memory, so that they appear
-//! neither in arguments nor in `docker inspect`.
+//! Runs restic in a container of its own, and reads its output. Credentials are in a file in memory, so that they
+//! appear neither in arguments nor in `docker inspect`.
 
 mod errors;
 mod files;
@@ -45,8 +45,8 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(40 * 60);
 const LOCK_RETRY_DELAY: Duration = Duration::from_secs(10);
 /// How often the progress is reported.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
-/// After so many failed attempts to reach the repository, a user who waits is told. Backups by schedule go on trying for
-/// a quarter of an hour.
+/// After so many failed attempts to reach the repository, a user who waits is told. Backups by schedule go on trying
+/// for a quarter of an hour.
 const ATTEMPTS: usize = 3;
 /// Stands for the exit code of a call that was ended because its repository cannot be used.
 const EXIT_ABORTED: i64 = -1;
@@ -72,7 +72,7 @@ struct Invocation {
     usage: DiskUsage,
     /// Whether a user is waiting, so that it must fail quickly if the server does not respond.
     fail_fast: bool,
-    /// Describes the call to users. Only set by callers that hold [`Cluster::backing_up`].
+    /// Describes the call to users. Only set by callers that hold [`Cluster::backup_lock`].
     activity: Option<String>,
 }
 
@@ -133,7 +133,7 @@ impl<'r> Restic<'r> {
         self.run(&Invocation::quick(&["cat", "config", "--no-lock"])).await.map(|_| ())
     }
 
-    /// Does the same, but waits for a server that does not respond. The caller holds [`Cluster::backing_up`].
+    /// Does the same, but waits for a server that does not respond. The caller holds [`Cluster::backup_lock`].
     pub(super) async fn await_open(&self) -> Result<(), ResticError> {
         let mut call = Invocation::new(&["cat", "config", "--no-lock"]);
         call.activity = Some("opening the repository".to_owned());
@@ -342,7 +342,8 @@ impl<'r> Restic<'r> {
         let environment = environment.iter().chain(memory::variables(call.usage));
         let spec = ContainerSpec {
             image: settings.image.clone(),
-            // restic takes a lock with its own host name for stale if it cannot see the process, and a container sees none.
+            // restic takes a lock with its own host name for stale if it cannot see the process, and a container sees
+            // none.
             hostname: Some(format!("muster-restic-{:016x}", rand::random::<u64>())),
             entrypoint: Some(to_strings(&["/bin/sh", "-c", &script, "restic"])),
             command: Some(call.arguments.clone()),

@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::copies::{flush, folder};
 use super::restic::Restic;
+use super::staging::{flush, folder};
 use super::temporary::TempVolume;
 use crate::apps::jobs::running;
 use crate::cluster::Cluster;
@@ -14,7 +14,7 @@ use crate::handle::Agent;
 use crate::rpc::calls::{self, HostRestore};
 use crate::rpc::client::RPC_TIMEOUT;
 use crate::volumes::STOP_TIMEOUT;
-use crate::volumes::starts::await_all;
+use crate::volumes::start_gate::await_all;
 use muster_api::{ApiError, BackupsChecked, RestoreVolumes, RestoredVolume, VolumesRestored};
 use muster_docker::CreateVolume;
 use muster_logic::Delta;

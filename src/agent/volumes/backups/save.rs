@@ -33,8 +33,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 type Outcome = Result<(WallSeconds, SavedSnapshot), String>;
 
 impl Agent {
-    /// Backs up the volumes of this host, or only those of some apps. Failures are part of the result. If the repository
-    /// does not respond, a scheduled backup waits for it longer.
+    /// Backs up the volumes of this host, or only those of some apps. Failures are part of the result. If the
+    /// repository does not respond, a scheduled backup waits for it longer.
     pub(crate) async fn back_up_local(
         &self,
         cluster: &Cluster,

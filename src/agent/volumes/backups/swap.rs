@@ -74,7 +74,7 @@ fn read(data_dir: &Path) -> io::Result<Option<Swap>> {
     }
 }
 
-/// Callers hold [`Cluster::backing_up`].
+/// Callers hold [`Cluster::backup_lock`].
 impl Agent {
     /// Replaces the content of frozen volumes with that of their temporary ones.
     ///

@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use super::copies::folder;
 use super::restic::APP;
+use super::staging::folder;
 use crate::volumes::blocking;
 use muster_docker::CreateVolume;
 use muster_docker::dynamic::Engine;
@@ -65,8 +65,8 @@ async fn remove(engine: &dyn Engine, name: &str) {
     }
 }
 
-/// Deletes the files of an unused volume. Docker would lock all other volumes while it deletes them, which takes minutes
-/// for millions of files.
+/// Deletes the files of an unused volume. Docker would lock all other volumes while it deletes them, which takes
+/// minutes for millions of files.
 async fn delete_contents(engine: &dyn Engine, name: &str) -> Result<(), String> {
     let users = engine.volume_users(name).await.map_err(|error| error.sentence())?;
     if let Some(user) = users.first() {

@@ -1,5 +1,5 @@
-//! Turns a standby copy into the actual volumes, and puts aside what is there under their names. Each step is a rename on
-//! one file system, so volumes are complete at every moment, and the next attempt continues after a crash.
+//! Turns a standby copy into the actual volumes, and puts aside what is there under their names. Each step is a rename
+//! on one file system, so volumes are complete at every moment, and the next attempt continues after a crash.
 
 use std::path::Path;
 

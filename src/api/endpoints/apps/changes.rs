@@ -11,7 +11,7 @@ use crate::RolloutDecision;
 use crate::client::{CLUSTER_TIMEOUT, Client, ClientError, escape};
 use crate::handler::RequestContext;
 use crate::handler::bodies::{json, parse, read_with_revision};
-use crate::secrets::{alias, are_hidden_from, without_guesses};
+use crate::redact::{alias, are_hidden_from, without_guesses};
 use muster_model::{AppName, HostId, ProjectRole, Revision, RevisionId, SealedRevision};
 
 endpoints! {

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::client::LOCAL_TIMEOUT;
 use crate::handler::RequestContext;
 use crate::handler::bodies::json;
-use crate::secrets::{REDACTED, alias, are_hidden_from, credentials};
+use crate::redact::{REDACTED, alias, are_hidden_from, credentials};
 use crate::{ApiError, Backend, ErrorKind, Permissions};
 use muster_model::{AppName, Intent, RevisionId, RolloutOrder, SealedRevision, ServiceName, Stage};
 

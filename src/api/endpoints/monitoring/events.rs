@@ -10,7 +10,7 @@ use crate::client::{CLUSTER_TIMEOUT, Client, ClientError, pieces, post_json};
 use crate::handler::RequestContext;
 use crate::handler::bodies::stream_with_body;
 use crate::handler::revocation::{Needed, while_allowed};
-use crate::secrets::are_hidden_from;
+use crate::redact::are_hidden_from;
 use crate::wire::decode_items;
 use crate::{ApiError, FollowItem, Permissions};
 use muster_docker::BoxStream;

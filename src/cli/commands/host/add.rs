@@ -9,15 +9,15 @@ use std::time::{Duration, Instant};
 use futures_util::future::{join_all, try_join_all};
 use serde::Serialize;
 
+use super::facts::{BINARY_PATH, MachineFacts};
+use super::provision::{self, HostOptions};
 use super::ssh::{ControlSockets, Machine, shell_quote};
 use super::steps::{Binary, SetupOptions, Step, steps};
-use super::survey::{BINARY_PATH, MachineFacts};
-use super::work::{self, HostOptions};
 use crate::commands::context as accounts;
 use crate::connection::contexts::ContextStore;
 use crate::connection::remote::RemoteCluster;
 use crate::errors::{CliError, Outcome};
-use crate::ui::line::ProgressLine;
+use crate::ui::progress_line::ProgressLine;
 use crate::ui::show;
 use crate::{Context, args};
 use muster_api::client::{Client, ClientError};
@@ -36,8 +36,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Add machines to the cluster
 ///
-/// Connects with `ssh`, checks each machine, shows what is missing, and installs it: muster, the agent as a service, and
-/// firewall rules. Then the machines join the cluster. After an interruption, run it again.
+/// Connects with `ssh`, checks each machine, shows what is missing, and installs it: muster, the agent as a service,
+/// and firewall rules. Then the machines join the cluster. After an interruption, run it again.
 ///
 /// If there is no cluster yet, it creates one from these machines, and a context to manage it from here.
 #[derive(Debug, clap::Args)]
@@ -114,7 +114,7 @@ pub(crate) async fn run(args: AddArgs, context: &Context) -> Result<Outcome, Cli
     }
     let start = Instant::now();
     context.set_interrupt_hint("nothing was changed");
-    let (path, program) = work::read_binary(args.program.as_deref())?;
+    let (path, program) = provision::read_binary(args.program.as_deref())?;
     let cluster = Cluster::find(context).await?;
     let sockets = ControlSockets::create()?;
     let mut machines = Vec::new();
@@ -179,7 +179,7 @@ async fn add(
         .map(|machine| ProgressLine::new(&context.printer, &machine.target))
         .collect();
     let prepared = candidates.iter().zip(&lines).map(async |(candidate, line)| {
-        work::prepare(candidate.machine, &candidate.steps, path, line).await
+        provision::prepare(candidate.machine, &candidate.steps, path, line).await
     });
     let mut results = join_all(prepared).await;
     let naming =
@@ -275,7 +275,7 @@ async fn bootstrap(
         // A rented server may not know its public address.
         let outside = machine.address().await.filter(|ip| !facts.addresses.contains(ip));
         let advertise = outside.map(|ip| SocketAddr::from((ip, DEFAULT_PORT)));
-        work::create(machine, &HostOptions { advertise, ..naming.clone() }).await?;
+        provision::create(machine, &HostOptions { advertise, ..naming.clone() }).await?;
     }
     let user = std::env::var("USER").ok().filter(|user| !user.is_empty());
     let user = user.unwrap_or_else(|| "admin".to_owned());
@@ -295,7 +295,7 @@ async fn bootstrap(
 async fn join(machine: &Machine, naming: &HostOptions, client: &Client) -> Result<(), CliError> {
     let request = TokenRequest { ttl_seconds: TOKEN_TTL.as_secs(), uses: 1 };
     let token = client.create_token(&request).await?.token;
-    let status = work::join(machine, naming, &token).await?;
+    let status = provision::join(machine, naming, &token).await?;
     let start = Instant::now();
     loop {
         let nodes = client.nodes().await?;

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use super::facts::{BINARY_PATH, MachineFacts};
 use super::ssh::{ControlSockets, Machine};
-use super::survey::{BINARY_PATH, MachineFacts};
 use crate::deploy::drain;
 use crate::deploy::submit::show_changes;
 use crate::errors::{CliError, Outcome};

@@ -1,4 +1,5 @@
-//! Runs commands on other machines with the `ssh` program, so that the user's configuration, keys and known hosts apply.
+//! Runs commands on other machines with the `ssh` program, so that the user's configuration, keys and known hosts
+//! apply.
 
 use std::ffi::OsString;
 use std::fs::{self, DirBuilder, File};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::survey::MachineFacts;
+use super::facts::MachineFacts;
 use crate::commands::dashboard;
 use crate::errors::{CliError, ErrorMessage, Kind};
 use muster_doctor::{Firewall, Port};

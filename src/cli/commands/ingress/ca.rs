@@ -7,8 +7,8 @@ use muster_api::{LocalAuthorityRotated, LocalAuthorityView, PermittedNames, Rota
 
 /// Print the certificate of the cluster's own CA
 ///
-/// Install it on your devices, so that they trust the certificates that the cluster signs itself. They only trust it for
-/// the names that this command lists.
+/// Install it on your devices, so that they trust the certificates that the cluster signs itself. They only trust it
+/// for the names that this command lists.
 #[derive(Debug, clap::Args)]
 pub(super) struct CaArgs {
     #[command(subcommand)]
@@ -20,7 +20,8 @@ enum CaCommand {
     /// Replace the CA, and the certificates that it has signed
     ///
     /// The new one is valid for local names such as `.lan`, for private addresses, and for the hosts and sites
-    /// that need it now. Devices warn about these sites until you install it, and trust the old one until you remove it.
+    /// that need it now. Devices warn about these sites until you install it, and trust the old one until you remove
+    /// it.
     Rotate {
         /// Also permit a domain with all names below it, an address or a network; can be repeated
         #[arg(long = "name", value_name = "NAME")]

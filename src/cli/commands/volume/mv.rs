@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::moved::{MoveSet, MovedVolume};
+use super::move_set::{MoveSet, MovedVolume};
 use crate::deploy::follow::Until;
 use crate::deploy::load;
 use crate::deploy::submit::{self, ApplyOutput, apply_until};

@@ -25,8 +25,8 @@ impl Update {
         Self { started: Instant::now(), reported: BTreeSet::new() }
     }
 
-    /// Reports new problems or the end of the update. Returns true at the end. `requested_at` is when the state of the app was
-    /// requested: a state from before the update says nothing about it.
+    /// Reports new problems or the end of the update. Returns true at the end. `requested_at` is when the state of the
+    /// app was requested: a state from before the update says nothing about it.
     pub(super) fn report(
         &mut self,
         requested_at: Instant,

@@ -212,7 +212,8 @@ impl Rule {
     }
 }
 
-/// Returns true for names that are never watched: version control, and temporary files of JetBrains IDEs, Emacs and Vim.
+/// Returns true for names that are never watched: version control, and temporary files of JetBrains IDEs, Emacs and
+/// Vim.
 fn is_temporary(name: &str) -> bool {
     let swap = || [".swp", ".swo", ".swn", ".swx"].iter().any(|end| name.ends_with(end));
     [".git", ".idea", "4913"].contains(&name)

@@ -13,11 +13,11 @@ use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep_until};
 
 use super::WatchConfig;
-use super::deliver::Replica;
-use super::deliveries::{ContainerKey, Deliveries, Delivery};
 use super::observer::{Inbox, Observer};
 use super::report::{Update, report_copied};
 use super::rules::{Action, Work, initial_sync, plan_work};
+use super::sync::Replica;
+use super::sync_state::{ContainerKey, Deliveries, Delivery};
 use super::tree::{DirtyPaths, Tree, TreeDiff};
 use crate::Context;
 use crate::commands::up;

@@ -8,8 +8,8 @@ use crate::deploy::load;
 use crate::errors::CliError;
 use muster_model::{Intent, ServiceName};
 
-/// Selects the named services that the app has, or all if none are named. If only the Compose file has them, prints that
-/// there is nothing to do and returns `None`.
+/// Selects the named services that the app has, or all if none are named. If only the Compose file has them, prints
+/// that there is nothing to do and returns `None`.
 ///
 /// # Errors
 ///
@@ -43,7 +43,8 @@ pub(crate) async fn existing(
     Change::select(&current?, &existing).map(Some)
 }
 
-/// Like [`existing`], for commands that cannot achieve their goal without containers. Only Docker Compose succeeds then.
+/// Like [`existing`], for commands that cannot achieve their goal without containers. Only Docker Compose succeeds
+/// then.
 ///
 /// # Errors
 ///

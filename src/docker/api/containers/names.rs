@@ -36,8 +36,8 @@ pub(in crate::api) async fn claim_default_name(
     }
 }
 
-/// Returns the existing container of a replica with the same generation. It may have been renamed, so that its name does
-/// not prevent another one.
+/// Returns the existing container of a replica with the same generation. It may have been renamed, so that its name
+/// does not prevent another one.
 pub(in crate::api) async fn find_existing(
     link: &Daemon,
     request: &CreateContainer,

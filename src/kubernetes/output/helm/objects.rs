@@ -6,7 +6,7 @@ use serde_json::{Map as JsonMap, Value, json};
 
 use super::template::{Placeholders, text};
 use super::values::{Values, key};
-use super::{ChartSource, switches, texts};
+use super::{ChartSource, boilerplate, profiles};
 use crate::File;
 use crate::draft::Entry;
 use crate::object::{Body, ConfigMap, Secret};
@@ -28,14 +28,14 @@ pub(super) fn convert(
     work.labels(&mut object, "/metadata/labels");
     match &entry.object.body {
         Body::Ingress { .. } => {
-            let labels = texts::labels(&work.values.chart, &label(entry));
-            return (texts::ingress(name, &key(name), &labels), Vec::new());
+            let labels = boilerplate::labels(&work.values.chart, &label(entry));
+            return (boilerplate::ingress(name, &key(name), &labels), Vec::new());
         }
         Body::HttpRoute { .. } => {
-            let labels = texts::labels(&work.values.chart, &label(entry));
+            let labels = boilerplate::labels(&work.values.chart, &label(entry));
             let service = entry.object.metadata.labels.get("app.kubernetes.io/name");
             let service = service.map_or(name.as_str(), String::as_str);
-            return (texts::route((name, service), &key(name), &labels), Vec::new());
+            return (boilerplate::route((name, service), &key(name), &labels), Vec::new());
         }
         Body::VerticalPodAutoscaler { .. } => {
             let at = format!(".Values.{}.verticalAutoscaling", key(name));
@@ -47,7 +47,7 @@ pub(super) fn convert(
         Body::HorizontalPodAutoscaler { spec } => {
             let chart = work.values.chart.clone();
             let kind = spec.scale_target_ref.kind.clone();
-            let template = texts::autoscaler(&chart, name, &key(name));
+            let template = boilerplate::autoscaler(&chart, name, &key(name));
             return (template.replace("kind: Deployment", &format!("kind: {kind}")), Vec::new());
         }
         Body::ConfigMap(config) => return work.config_map(name, config, object),
@@ -67,12 +67,15 @@ pub(super) fn convert(
             let at = format!(".Values.{}.service", key(name));
             object["spec"]["type"] = work.placeholders.inline(format!("{{{{ {at}.type }}}}"));
             object["metadata"]["annotations"] =
-                work.placeholders.line(texts::optional_key(&format!("{at}.annotations")));
+                work.placeholders.line(boilerplate::optional_key(&format!("{at}.annotations")));
             work.selector(&mut object, "/spec/selector");
         }
         Body::Service { .. } => work.selector(&mut object, "/spec/selector"),
         Body::PodDisruptionBudget { .. } => {
-            return (texts::disruption_budget(&work.values.chart, name, &key(name)), Vec::new());
+            return (
+                boilerplate::disruption_budget(&work.values.chart, name, &key(name)),
+                Vec::new(),
+            );
         }
         Body::NetworkPolicy { .. } => work.selector(&mut object, "/spec/podSelector/matchLabels"),
         Body::Deployment { .. } | Body::StatefulSet { .. } | Body::DaemonSet { .. } => {
@@ -223,7 +226,7 @@ impl TemplateBuilder<'_> {
                 "{piece}\n{{{{- with {more} }}}}\n  {{{{- toYaml . | nindent @INDENT@ }}}}\n{{{{- end }}}}"
             )
         } else {
-            texts::optional_key(&more)
+            boilerplate::optional_key(&more)
         };
         let labels = template["metadata"]["labels"].take();
         template["metadata"] =
@@ -231,16 +234,16 @@ impl TemplateBuilder<'_> {
     }
 
     fn pod(&mut self, spec: &mut Value, at: &str) {
-        let mut first = json!({"imagePullSecrets": self.placeholders.line(texts::optional_key(".Values.imagePullSecrets"))});
+        let mut first = json!({"imagePullSecrets": self.placeholders.line(boilerplate::optional_key(".Values.imagePullSecrets"))});
         for (key, value) in take_keys(spec) {
             if !matches!(key.as_str(), "nodeSelector" | "affinity") {
                 first[key] = value;
             }
         }
         first["securityContext"] =
-            self.placeholders.line(texts::optional_key(&format!("{at}.podSecurityContext")));
+            self.placeholders.line(boilerplate::optional_key(&format!("{at}.podSecurityContext")));
         for key in ["nodeSelector", "affinity", "tolerations"] {
-            first[key] = self.placeholders.line(texts::optional_key(&format!("{at}.{key}")));
+            first[key] = self.placeholders.line(boilerplate::optional_key(&format!("{at}.{key}")));
         }
         for list in ["initContainers", "containers"] {
             let containers = first.get_mut(list).and_then(Value::as_array_mut);
@@ -248,7 +251,7 @@ impl TemplateBuilder<'_> {
                 self.container(container);
             }
         }
-        switches::set(&mut first, self.entry, self.values, &mut self.placeholders);
+        profiles::set(&mut first, self.entry, self.values, &mut self.placeholders);
         let volumes = first.get_mut("volumes").and_then(Value::as_array_mut);
         for volume in volumes.into_iter().flatten() {
             let Some(name) = volume.pointer_mut("/persistentVolumeClaim/claimName") else {
@@ -282,7 +285,7 @@ impl TemplateBuilder<'_> {
             ));
         }
         if let Some(own) = &own {
-            let piece = texts::optional_key(&format!(".Values.{own}.securityContext"));
+            let piece = boilerplate::optional_key(&format!(".Values.{own}.securityContext"));
             first["securityContext"] = self.placeholders.line(piece);
         }
         let before = ["command", "args", "workingDir", "stdin", "tty", "ports", "envFrom"];
@@ -296,7 +299,7 @@ impl TemplateBuilder<'_> {
             let at = format!(".Values.{own}");
             first["env"] = self.env(rest.get("env"), &format!("{at}.env"));
             first["resources"] =
-                self.placeholders.line(texts::optional_key(&format!("{at}.resources")));
+                self.placeholders.line(boilerplate::optional_key(&format!("{at}.resources")));
         }
         for (key, value) in rest {
             if first.get(&key).is_none() {
@@ -325,7 +328,7 @@ impl TemplateBuilder<'_> {
 
     fn claim(&mut self, spec: &mut Value, at: &str, class: Option<Value>) {
         spec["accessModes"] =
-            self.placeholders.line(texts::optional_key(&format!("{at}.accessModes")));
+            self.placeholders.line(boilerplate::optional_key(&format!("{at}.accessModes")));
         spec["resources"]["requests"]["storage"] =
             self.placeholders.inline(format!("{{{{ {at}.size | quote }}}}"));
         // An empty class selects volumes without a class, and is no setting.

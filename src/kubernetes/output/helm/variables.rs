@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use super::ChartSource;
-use crate::workloads::expand;
-use crate::{names, secret_like};
+use crate::workloads::escape;
+use crate::{names, secret_detection};
 
 /// Variables in use.
 pub(super) struct Variables<'a> {
@@ -73,14 +73,14 @@ impl<'a> Variables<'a> {
         for piece in split_segments(raw)? {
             match piece {
                 Segment::Text(piece) => {
-                    text.push_str(&escaped(&expand::literal(piece)));
+                    text.push_str(&escaped(&escape::literal(piece)));
                     filled.push_str(piece);
                 }
                 Segment::Variable { name, default, default_if_empty } => {
                     let set = self.source.project.environment.get(name).map(String::as_str);
                     let set = set.filter(|value| !(default_if_empty && value.is_empty()));
                     let now = set.or(default).unwrap_or_default();
-                    if secret_like::is_variable(name, now) || now.contains('$') {
+                    if secret_detection::is_variable(name, now) || now.contains('$') {
                         return None;
                     }
                     text.push_str(&format!("{{{{ .Values.variables.{name} }}}}"));
@@ -92,7 +92,7 @@ impl<'a> Variables<'a> {
         // One variable with two defaults is two values.
         let fits =
             used.iter().all(|(name, now)| self.used.get(name).is_none_or(|other| other == now));
-        if expand::literal(&filled) != value || used.is_empty() || !fits {
+        if escape::literal(&filled) != value || used.is_empty() || !fits {
             return None;
         }
         self.used.extend(used);

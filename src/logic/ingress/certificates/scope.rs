@@ -75,8 +75,8 @@ impl Scope {
         Ok(())
     }
 
-    /// Adds the names of sites and hosts in this order, as far as there is room. Users of a project choose them, so they
-    /// never add a top-level domain.
+    /// Adds the names of sites and hosts in this order, as far as there is room. Users of a project choose them, so
+    /// they never add a top-level domain.
     pub fn include<'n>(&mut self, names: impl IntoIterator<Item = &'n String>) {
         for name in names {
             let name = name.to_ascii_lowercase();

@@ -74,8 +74,8 @@ fn multi_homed_container_sees_static_addresses_of_both_networks() {
     assert_eq!(known[&block], known[&Ipv4Net::from(*first)], "it is the same service");
 }
 
-/// Starts to update a single-replica service and returns the generations that receive traffic. `update` modifies the new
-/// replica's status.
+/// Starts to update a single-replica service and returns the generations that receive traffic. `update` modifies the
+/// new replica's status.
 fn serving(expose: &[&str], update: fn(&mut ReplicaStatus)) -> Vec<u64> {
     let web = |image| {
         let mut web = deployment(image, 1);

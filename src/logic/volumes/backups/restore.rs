@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::images;
-use super::own::replica_volumes;
+use super::per_replica::replica_volumes;
 pub use crate::deprecated::volume_backup_restore::*;
 use crate::plan::targets::spec_of;
 use crate::view::ClusterView;

@@ -1,5 +1,5 @@
-//! Coordinates hosts that stop replicas of the same service for a backup or restore, so that all copies are from the same
-//! moment. Otherwise, members of a clustered database could disagree about acknowledged writes.
+//! Coordinates hosts that stop replicas of the same service for a backup or restore, so that all copies are from the
+//! same moment. Otherwise, members of a clustered database could disagree about acknowledged writes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,8 +13,8 @@ use muster_model::{AppName, HostId, ServiceName};
 pub struct Barriers(BTreeMap<(AppName, ServiceName), BTreeMap<HostId, Step>>);
 
 impl Barriers {
-    /// Notes that a host has completed a step, or `None` if it has failed. Returns true if all of `hosts` have completed
-    /// the step.
+    /// Notes that a host has completed a step, or `None` if it has failed. Returns true if all of `hosts` have
+    /// completed the step.
     pub fn complete(
         &mut self,
         service: (AppName, ServiceName),

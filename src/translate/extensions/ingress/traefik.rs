@@ -2,13 +2,13 @@
 //!
 //! A router that cannot be translated becomes a closed route, so that no other router serves its requests.
 
-mod entry;
+mod entry_points;
 mod router;
 mod services;
 
 use std::collections::BTreeSet;
 
-use self::entry::EntryPoints;
+use self::entry_points::EntryPoints;
 use self::router::{Context, RouterOutcome, passthrough};
 use self::services::Services;
 use super::budget::Budget;

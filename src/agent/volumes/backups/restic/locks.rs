@@ -1,5 +1,5 @@
-//! Decides when restic may remove stale locks. restic only compares the time in a lock with its own clock, so the lock of
-//! a machine whose clock is behind looks stale although it is being renewed. Pure.
+//! Decides when restic may remove stale locks. restic only compares the time in a lock with its own clock, so the lock
+//! of a machine whose clock is behind looks stale although it is being renewed. Pure.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

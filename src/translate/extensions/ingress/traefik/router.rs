@@ -8,7 +8,7 @@ use super::super::conditions::{self, any, for_host, group_by_hosts, is_impossibl
 use super::super::labels::{Options, is_true};
 use super::super::middlewares::{Effect, Middlewares, RequestTarget};
 use super::super::rule::{self, Rule};
-use super::entry::EntryPoints;
+use super::entry_points::EntryPoints;
 use super::services::{Backend, Services};
 use muster_model::{
     Filters, Matcher, Redirect, RegexRedirect, Route, RouteOrigin, RouteTls, host_matches,

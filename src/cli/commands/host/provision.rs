@@ -4,11 +4,11 @@ use std::fs::File;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use super::facts::BINARY_PATH;
 use super::ssh::{Machine, shell_quote};
 use super::steps::{Binary, Step};
-use super::survey::BINARY_PATH;
 use crate::errors::CliError;
-use crate::ui::line::ProgressLine;
+use crate::ui::progress_line::ProgressLine;
 use muster_api::Status;
 use muster_model::sha256_hex;
 

@@ -10,8 +10,8 @@ use muster::logic::{Delta, Message};
 use muster::model::{Availability, HostId, HostWanted, Record, RecordKey, StoreWrite, Version};
 
 use crate::simulator::apps::{shop, shop_name};
-use crate::simulator::checks::settled;
 use crate::simulator::faults::kill_all;
+use crate::simulator::invariants::settled;
 use crate::simulator::run::{Run, SETTLE_TIMEOUT};
 use crate::simulator::world::{SimEvent, World};
 

@@ -4,8 +4,8 @@ use std::ffi::OsString;
 
 use clap::{Arg, ArgAction, Command};
 
-/// Removes the values of switches, and switches with the value `false`. Values that are neither true nor false are left to
-/// the parser.
+/// Removes the values of switches, and switches with the value `false`. Values that are neither true nor false are left
+/// to the parser.
 pub(crate) fn without_values(parser: &Command, arguments: Vec<OsString>) -> Vec<OsString> {
     let mut commands = vec![parser];
     let mut plain = Vec::with_capacity(arguments.len());

@@ -12,8 +12,8 @@ use crate::{
 const ID_LENGTH: usize = 25;
 
 impl Deployment {
-    /// Returns the values for the templates of a replica, or `None` if its texts are literal. Without a host, names that
-    /// contain its values satisfy [`crate::is_of_any_host`].
+    /// Returns the values for the templates of a replica, or `None` if its texts are literal. Without a host, names
+    /// that contain its values satisfy [`crate::is_of_any_host`].
     pub fn template_values(
         &self,
         app: &AppName,

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use futures_util::StreamExt;
 use tokio::sync::mpsc;
 
-use super::deliveries::{Delivery, Removals};
+use super::sync_state::{Delivery, Removals};
 use crate::copy::write_each;
 use crate::errors::{CliError, Kind};
 use muster_api::client::Client;

@@ -58,7 +58,8 @@ impl Cluster {
     }
 
     /// Copies volumes to temporary ones. The services that write to them are stopped while the last changes are copied,
-    /// `members` at the same time as on other hosts. Returns the time of the copy, and a temporary volume for each source.
+    /// `members` at the same time as on other hosts. Returns the time of the copy, and a temporary volume for each
+    /// source.
     pub(super) async fn copy_volumes(
         &self,
         agent: &Agent,

@@ -4,9 +4,9 @@
 use std::net::IpAddr;
 
 use crate::check::{PULL_POLICIES, is_container_name, is_pull_policy, may_be_container_name};
-use crate::nearest::nearest;
 use crate::schema::{PROJECT, Shape};
 use crate::source::{Report, Span};
+use crate::suggest::nearest;
 use crate::syntax::tree::{Entry, KeyPath, Kind, Map, Node};
 
 /// Which checks to run.

@@ -3,8 +3,8 @@
 //!
 //! - H1 translates the destination and leaves the source as it is ([`preserve_sources`]).
 //! - H2 marks the connection when its first packet leaves the tunnel ([`accept`]). Marked packets use a separate
-//!   routing table, [`super::routes::REPLY_TABLE`], whose default route leads into the tunnels. [`crate::overlay`] finds
-//!   the host that the reply has to go to.
+//!   routing table, [`super::routes::REPLY_TABLE`], whose default route leads into the tunnels. [`crate::overlay`]
+//!   finds the host that the reply has to go to.
 //! - H1's connection tracking recognizes the reply and translates it back.
 //!
 //! H1 masquerades a client with its own pool address, as `super::ruleset` does for all others, if H2 does not support

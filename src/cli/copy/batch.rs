@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use indicatif::ProgressBar;
 
-use super::into::from_disk;
 use super::pack::pack_each;
+use super::upload::from_disk;
 use super::wire::Replicas;
 use crate::errors::CliError;
 use muster_api::client::Client;

@@ -12,8 +12,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio_util::io::ReaderStream;
 
-use super::keys::SshAgent;
 use super::scratch_error;
+use super::ssh_agent::SshAgent;
 use crate::errors::CliError;
 use muster_docker::{Answer, BoxStream, BuildImage, BuildInput, BuildInputRequest, logins};
 use muster_model::DOCKER_HUB;

@@ -13,7 +13,7 @@ use futures_util::{StreamExt, stream};
 use tokio::time::timeout;
 
 use super::containers::inspect;
-use super::direct;
+use super::direct_write;
 use super::error::not_found_as_none;
 use super::images::{Progress, stalled};
 use super::session::{Daemon, QUERY_TIMEOUT, STALL_TIMEOUT};
@@ -134,7 +134,7 @@ pub(super) async fn write(
 enum ArchivePrefix {
     /// It is small, and complete.
     Complete(Bytes),
-    /// It is larger than [`direct::SIZE_MAX`], or incomplete.
+    /// It is larger than [`direct_write::SIZE_MAX`], or incomplete.
     Partial(BoxStream<io::Result<Bytes>>),
 }
 
@@ -143,7 +143,7 @@ async fn read_prefix(
     mut tar: BoxStream<io::Result<Bytes>>,
 ) -> Result<ArchivePrefix, EngineError> {
     let (mut pieces, mut size) = (Vec::new(), 0);
-    while size <= direct::SIZE_MAX {
+    while size <= direct_write::SIZE_MAX {
         match timeout(STALL_TIMEOUT, tar.next()).await.map_err(|_| stalled(action))? {
             Some(Ok(piece)) => {
                 size += piece.len();
@@ -169,7 +169,7 @@ async fn write_directly(link: &Daemon, id: &str, folder: &str, tar: &Bytes) -> b
         return false;
     };
     let (container, folder, tar) = (id.to_owned(), folder.to_owned(), tar.clone());
-    let write = move || direct::write(pid, &container, &folder, &tar);
+    let write = move || direct_write::write(pid, &container, &folder, &tar);
     match tokio::task::spawn_blocking(write).await {
         Ok(Ok(())) => true,
         Ok(Err(error)) => {

@@ -1,6 +1,6 @@
 //! Differences from the reference that are meant.
 
-use crate::forms::{Invocation, OutputFormat};
+use crate::invocations::{Invocation, OutputFormat};
 
 /// Rows of a kind of output, key paths, and a reason, tab between them. `*` in a path is anything.
 const ROWS: &str = include_str!("meant.tsv");

@@ -1,5 +1,5 @@
-//! Finds what has to move together with a volume: the services and volumes that share data, or a single replica with its
-//! own volumes. Pure.
+//! Finds what has to move together with a volume: the services and volumes that share data, or a single replica with
+//! its own volumes. Pure.
 
 use std::collections::BTreeSet;
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::asking::query_all;
+use super::fan_out::query_all;
 use super::ports::{port_conflicts, ports_of, unknown_address, without_sctp};
 use crate::cluster::Cluster;
 use crate::handle::Agent;

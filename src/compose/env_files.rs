@@ -13,7 +13,7 @@ use super::project::{EnvFile, Project, Service};
 use super::read::SpanIndex;
 use super::source::{Report, Span};
 use crate::syntax::dotenv::{self, DotenvError, UnsetVariable};
-use crate::syntax::pasted::fence;
+use crate::syntax::paste_artifacts::fence;
 
 /// Reads the files of all enabled services. Skips `env_file` unless `env_files` is set.
 pub(crate) fn resolve(

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::rules::object;
 use super::*;
-use crate::workloads::expand::literal;
+use crate::workloads::escape::literal;
 use muster_compose::print::yaml_documents;
 
 /// The objects of the files of an export, by kind.

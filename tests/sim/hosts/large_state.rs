@@ -6,7 +6,7 @@ use muster::model::{FileSpec, Revision};
 use muster::swarm::MESSAGE_MAX;
 
 use crate::simulator::apps::shop;
-use crate::simulator::checks::agree;
+use crate::simulator::invariants::agree;
 use crate::simulator::run::Run;
 
 /// Size of a 1 MB config in base64.

@@ -6,8 +6,8 @@ use crate::plan::targets::spec_of;
 use crate::view::ClusterView;
 use muster_model::{HostId, Plan, Replicas, SealedRevision, VolumeSpec, placeholders};
 
-/// Returns the volumes under a key whose name has templates, as their replicas create them, each with its host. Includes
-/// those of replicas that `muster scale` has removed.
+/// Returns the volumes under a key whose name has templates, as their replicas create them, each with its host.
+/// Includes those of replicas that `muster scale` has removed.
 pub(super) fn replica_volumes(
     view: &ClusterView<'_>,
     (revision, plan): (&SealedRevision, &Plan),

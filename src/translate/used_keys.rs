@@ -3,9 +3,9 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use super::in_use::UsedObjects;
 use super::table::{self, join};
 use super::verdict::{AppliedBy, Row};
+use crate::used_objects::UsedObjects;
 use muster_compose::{Loaded, Location};
 
 /// A key in the file.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use muster::docker::fake::{Behaviour, FakeHealth, FakeImage};
 use muster::model::{Assignment, Health, HostId, Plan, ServiceName};
 
-use crate::simulator::checks;
+use crate::simulator::invariants;
 use crate::simulator::run::Run;
 use crate::simulator::world::World;
 
@@ -23,7 +23,7 @@ const FAILOVER_TIMEOUT: Duration = Duration::from_secs(60);
 fn expect_failover(run: &mut Run, replicas: u32) {
     let found = run.world.wait_for(FAILOVER_TIMEOUT, |world| {
         let mut hosts = (0..world.hosts.len()).filter(|host| world.hosts[*host].core.is_some());
-        hosts.all(|host| checks::serving(world, host, &Run::app()) >= replicas)
+        hosts.all(|host| invariants::serving(world, host, &Run::app()) >= replicas)
     });
     assert!(found.is_some(), "not {replicas} serve without the dead host: {}", run.describe());
 }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 
 use crate::files::File;
-use crate::forms::{Invocation, OUTPUT, SERVICE};
+use crate::invocations::{Invocation, OUTPUT, SERVICE};
 
 /// The reference answers within a second; on some cycles it never does.
 const RUN_TIMEOUT: Duration = Duration::from_secs(10);
