@@ -278,18 +278,3 @@ async fn bind_rejects_a_live_socket_and_replaces_a_stale_one() {
     assert!(matches!(Listener::bind(&file).await, Err(ServeError::NotASocket { .. })));
     assert_eq!(std::fs::read_to_string(&file).unwrap(), "mine");
 }
-
-#[tokio::test]
-async fn up_submits_only_a_plan_without_refusals() {
-    let server = TestServer::new().await;
-    let request = SubmitRequest::new(revision("shop"), None, "up");
-    let up = || server.client.up(&request, |_| Ok::<_, ClientError>(()));
-    let refusal = Refusal { message: "port 80 is in use".to_owned(), hint: None, image: None };
-    server.backend.state().refusals.push(refusal);
-    assert!(up().await.is_err() && server.backend.state().submitted.is_empty());
-    server.backend.state().refusals.clear();
-    let current = revision("shop");
-    server.backend.state().apps.insert("shop".into(), (current.clone(), 0));
-    up().await.unwrap();
-    assert_eq!(server.backend.state().submitted[0].expected.as_ref(), Some(current.id()));
-}

@@ -53,7 +53,7 @@ where
     Reader::decode(pieces, LINE_MAX)
 }
 
-/// Like [`decode_items`], for items that are whole responses, such as plans. Their size depends on the app.
+/// Like [`decode_items`], for items that are whole responses. Their size depends on the app.
 pub(crate) fn decode_responses<T: DeserializeOwned + Send + 'static>(
     pieces: impl Stream<Item = Result<Bytes, String>> + Send + Unpin + 'static,
 ) -> BoxStream<Result<FollowItem<T>, ApiError>> {

@@ -113,10 +113,8 @@ pub(super) fn ruleset(
             table.chain(&service_chain(*address), None, &rules);
         }
     }
-    for (port, item) in &ports {
-        if !item.endpoints.is_empty() {
-            table.chain(&port_chain(port), None, &port_rules(item, local_subnet));
-        }
+    for (port, item) in ports.iter().filter(|(_, item)| !item.endpoints.is_empty()) {
+        table.chain(&port_chain(port), None, &port_rules(item, local_subnet));
     }
     for network in &joined {
         table.chain(&network.entry_chain(), None, &network.entry_rules());

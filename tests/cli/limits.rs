@@ -101,9 +101,7 @@ fn agent_checks_requests_itself() {
                 "origin": {"host": "", "command": "up", "at": 0},
             });
             let submit = json!({"revision": revision, "expected": null, "command": "up"});
-            for (path, body) in
-                [("/v1/plan", &revision), ("/v1/submit", &submit), ("/v1/up", &submit)]
-            {
+            for (path, body) in [("/v1/plan", &revision), ("/v1/submit", &submit)] {
                 let response = post(&host, path, body);
                 assert!(response.contains(" 400 ") && response.contains(message), "{response}");
             }

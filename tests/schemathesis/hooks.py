@@ -102,7 +102,7 @@ def app_of(case: Any) -> object:
     body = case.body if isinstance(case.body, dict) else {}
     if "{app}" in case.path:
         return case.path_parameters["app"]
-    if case.path in ("/v1/submit", "/v1/up") and isinstance(body.get("revision"), dict):
+    if case.path == "/v1/submit" and isinstance(body.get("revision"), dict):
         return body["revision"].get("app")
     return body.get("app") if case.path != "/v1/dashboard/link" else None
 

@@ -76,7 +76,6 @@ const PERMISSIONS: &[(&str, u8)] = &[
     ("/v1/forward", WRITERS),
     ("/v1/plan", ALL),
     ("/v1/submit", WRITERS),
-    ("/v1/up", WRITERS),
     ("/v1/logs", ALL),
     ("/v1/events", ALL),
     ("/v1/build", WRITERS),

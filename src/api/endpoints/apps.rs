@@ -6,7 +6,6 @@ pub(crate) mod history;
 pub(crate) mod jobs;
 pub(crate) mod progress;
 pub(crate) mod stored;
-pub(crate) mod up;
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;

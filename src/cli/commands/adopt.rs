@@ -150,12 +150,8 @@ impl Takeover<'_> {
         let options = ApplyOptions { scale: survey.scale, ..ApplyOptions::default() };
         let wanted =
             DesiredApp { translation, folder, selected: Vec::new(), host: None, monitored };
-        let folder = wanted.folder.clone();
-        let mut submit =
+        let submit =
             up::prepare_request(wanted, (&options, false), "adopt", client, context).await?;
-        let plan = client.plan_project(&submit.revision, &folder).await?;
-        crate::deploy::submit::show_plan(&plan, context)?;
-        submit.expected = plan.from;
         terminal::confirm(yes, &context.printer).await?;
         // The time starts now.
         client.adopt(&request).await?;

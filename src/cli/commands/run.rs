@@ -12,7 +12,7 @@ use crate::args::ProjectArgs;
 use crate::build::{Mode, build_images};
 use crate::compose_cli::drop_in::Dialect;
 use crate::deploy::desired::{DesiredApp, Selection};
-use crate::deploy::submit::plan_and_apply;
+use crate::deploy::submit::{Wait, apply};
 use crate::deploy::{autostart, load};
 use crate::errors::{CliError, Outcome};
 use crate::ui::follow_run::{attach, attach_terminal, outcome};
@@ -237,7 +237,7 @@ async fn deploy(
     };
     let request = up::prepare_request(wanted, (&options, false), "run", &client, context).await?;
     // The container waits for its dependencies itself.
-    plan_and_apply(context, &client, request, None).await?;
+    apply(context, &client, request, Wait::No).await?;
     context.set_interrupt_hint("nothing was run");
     Ok(image)
 }

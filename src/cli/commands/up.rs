@@ -13,7 +13,7 @@ use crate::deploy::desired::{DesiredApp, Selection};
 use crate::deploy::follow::{Until, earlier_failures};
 use crate::deploy::foreground::{OutputArgs, Session};
 use crate::deploy::lifecycle::manually_stopped;
-use crate::deploy::submit::{self, ApplyOutput, Wait, plan_and_apply};
+use crate::deploy::submit::{self, ApplyOutput, Wait, apply, apply_until};
 use crate::deploy::{autostart, exits, folders, single_host};
 use crate::errors::{CliError, Outcome};
 use muster_api::client::Client;
@@ -275,13 +275,15 @@ async fn bring_up(
     let app = request.revision.app.clone();
     // Scripts rely on the exit code, and those that read the JSON on the final state of the app.
     let returns_early = args.no_monitor || io::stderr().is_terminal();
-    let until = match wait {
+    let applied = match wait {
         Wait::Ready(limit) if returns_early && !args.wait && !context.json => {
-            Some((Until::Serving(&monitored), limit))
+            let until = Some((Until::Serving(&monitored), limit));
+            apply_until(context, &client, request, until).await?
         }
-        Wait::Ready(_) | Wait::Started(_) | Wait::No => wait.until(request.revision.intent),
+        Wait::Ready(_) | Wait::Started(_) | Wait::No => {
+            apply(context, &client, request, wait).await?
+        }
     };
-    let applied = plan_and_apply(context, &client, request, until).await?;
     if detach {
         context.printer.say(&crate::deploy::follow::status_hint(&app));
     }
@@ -293,12 +295,12 @@ async fn bring_up(
     Ok(Outcome::Done)
 }
 
-/// Pulls images, copies folders from a laptop, and returns the request that applies the project. With
+/// Pulls images, copies folders from a laptop, prints the changes, and returns the request to apply them. With
 /// `pulls_all`, also pulls images that a host already has.
 ///
 /// # Errors
 ///
-/// If an image cannot be pulled, or a folder cannot be copied.
+/// If an image cannot be pulled, or the plan has refusals.
 pub(crate) async fn prepare_request(
     wanted: DesiredApp,
     (options, pulls_all): (&ApplyOptions, bool),
@@ -310,7 +312,10 @@ pub(crate) async fn prepare_request(
     registry::share(&revision, client, context).await?;
     pull::for_up(&wanted.translation, pulls_all, client, context).await?;
     folders::send(&wanted, &revision, client, context).await?;
-    let request = SubmitRequest::new(revision, None, command).retrying();
+    let preview = client.plan_project(&revision, &wanted.folder).await?;
+    submit::show_plan(&preview, context)?;
+    // Refers to the revision of the plan, so that the shown changes are applied.
+    let request = SubmitRequest::new(revision, preview.from, command).retrying();
     Ok(SubmitRequest { folder: Some(wanted.folder), ..request })
 }
 
@@ -331,7 +336,7 @@ pub(crate) async fn apply_project(
     let stopped = before.as_ref().map(manually_stopped).unwrap_or_default();
     let options = ApplyOptions { stopped, ..ApplyOptions::default() };
     let request = prepare_request(wanted, (&options, false), command, &client, context).await?;
-    plan_and_apply(context, &client, request, until).await
+    apply_until(context, &client, request, until).await
 }
 
 /// Returns the current state of an app, or `None` if it does not exist.

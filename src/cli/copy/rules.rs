@@ -253,9 +253,9 @@ mod tests {
 
     #[test]
     fn file_destination_matches_docker() {
-        check("/f", false, "/d", Target::Missing, "At");
+        check("/f", false, "/d", Target::Missing, "Exact");
         check("/f", false, "/d/", Target::Missing, "folder `/d` does not exist");
-        check("/f", false, "/d", Target::Other, "At");
+        check("/f", false, "/d", Target::Other, "Exact");
         check("/f", false, "/d/", Target::Other, "`/d` is not a folder");
         check("/f", false, "/d", Target::Folder, "Below");
         check("/f", false, "/d/", Target::Folder, "Below");
@@ -268,12 +268,12 @@ mod tests {
     fn folder_destination_matches_docker() {
         let onto = "cannot copy folder `/s` to `/d`, which is not a folder";
         for source in ["/s", "/s/"] {
-            check(source, true, "/d", Target::Missing, "At");
-            check(source, true, "/d/", Target::Missing, "At");
+            check(source, true, "/d", Target::Missing, "Exact");
+            check(source, true, "/d/", Target::Missing, "Exact");
             check(source, true, "/d", Target::Folder, "Below");
             check(source, true, "/d", Target::Other, onto);
         }
-        check("/s/.", true, "/d", Target::Missing, "At");
+        check("/s/.", true, "/d", Target::Missing, "Exact");
         check("/s/.", true, "/d", Target::Folder, "Content");
         check("/s/.", true, "/d", Target::Other, onto);
         check("/", true, "/d", Target::Folder, "Content");

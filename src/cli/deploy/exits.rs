@@ -1,6 +1,7 @@
 //! Decides when `muster up` in the foreground ends, and with which exit code. Pure.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use super::{failure_logs, follow};
 use crate::errors::CliError;
@@ -156,6 +157,13 @@ fn replicas<'d>(
     service: &'d ServiceName,
 ) -> impl Iterator<Item = &'d ReplicaView> + Clone {
     detail.replicas.iter().filter(move |replica| replica.replica.service == *service)
+}
+
+/// Returns how long to wait before containers run again. Runs are identified by their start time in whole seconds, so
+/// the exit of one that started in the same second as its predecessor would be missed.
+pub(crate) fn rerun_delay(before: &AppDetail) -> Duration {
+    let is_recent = |replica: &ReplicaView| replica.began.is_some() && replica.age_seconds <= 1;
+    Duration::from_secs(before.replicas.iter().any(is_recent).into())
 }
 
 fn run(replica: &ReplicaView) -> Run {

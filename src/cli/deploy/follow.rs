@@ -113,6 +113,7 @@ pub(crate) async fn follow(
     let mut start = (goal.until == Until::Started).then(StartTracker::default);
     let mut updates = AppProgress::new(client, goal.app);
     let result = loop {
+        let mut connection_error = None;
         match updates.next().await {
             Ok(mut detail) => {
                 last_heard = Instant::now();
@@ -157,6 +158,7 @@ pub(crate) async fn follow(
             }
             Err(error) if is_transient(&error) && last_heard.elapsed() < RESPONSE_TIMEOUT => {
                 context.printer.detail(&error.to_string());
+                connection_error = Some(error);
             }
             Err(error) => {
                 let error = CliError::from(error);
@@ -164,6 +166,9 @@ pub(crate) async fn follow(
             }
         }
         if let Some(limit) = goal.timeout.filter(|limit| started.elapsed() >= *limit) {
+            if let Some(error) = connection_error {
+                context.printer.warn(&error.to_string());
+            }
             break Err(timeout_error(goal.app, limit));
         }
     };

@@ -13,7 +13,7 @@ use super::exits;
 use super::exits::{Exit, ExitRules, ExitTracker};
 use super::follow::{self, RESPONSE_TIMEOUT, is_transient};
 use super::lifecycle::Change;
-use super::submit::{Wait, apply, plan_and_submit};
+use super::submit::{Wait, apply, submit};
 use crate::Context;
 use crate::errors::{CliError, Outcome};
 use crate::ui::interactive::exit_outcome;
@@ -38,7 +38,8 @@ pub(crate) struct Session<'c> {
     grace: Option<u32>,
     /// `None` if no output is printed.
     output: Option<Output<'c>>,
-    app_exists: bool,
+    /// See [`exits::rerun_delay`].
+    submit_at: Instant,
     exits: ExitTracker,
 }
 
@@ -89,7 +90,7 @@ impl<'c> Session<'c> {
             selected,
             grace: args.grace,
             output,
-            app_exists: before.is_some(),
+            submit_at: Instant::now() + before.map(exits::rerun_delay).unwrap_or_default(),
             exits: ExitTracker::new(rules, before),
         })
     }
@@ -105,10 +106,11 @@ impl<'c> Session<'c> {
         request: SubmitRequest,
         limit: Option<Duration>,
     ) -> Result<Outcome, CliError> {
-        if let Some(output) = self.output.as_mut().filter(|_| self.app_exists) {
+        if let Some(output) = self.output.as_mut().filter(|_| request.expected.is_some()) {
             output.skip().await?;
         }
-        let submitted = plan_and_submit(self.context, &self.client, &request).await?;
+        tokio::time::sleep_until(self.submit_at.into()).await;
+        let submitted = submit(self.context, &self.client, &request).await?;
         let mut signals = Signals::install(self.context)?;
         let mut watch = AppWatcher::new(self.context, &self.app, submitted.sequence, limit);
         let mut updates = AppProgress::new(&self.client, &self.app);

@@ -31,18 +31,6 @@ impl Wait {
         if detach { Self::No } else { Self::Ready(timeout) }
     }
 
-    /// Returns the goal for a revision with this intent, and the timeout.
-    pub(crate) fn until(self, intent: Intent) -> Option<(Until<'static>, Duration)> {
-        match self {
-            Self::No => None,
-            Self::Ready(limit) | Self::Started(limit) if intent != Intent::Run => {
-                Some((Until::Removed, limit))
-            }
-            Self::Ready(limit) => Some((Until::Ready, limit)),
-            Self::Started(limit) => Some((Until::Started, limit)),
-        }
-    }
-
     /// Does not wait for ready replicas if the command is one of Docker Compose, which only starts containers.
     pub(crate) fn for_dialect(self, dialect: Dialect) -> Self {
         match (self, dialect) {
@@ -126,10 +114,11 @@ pub(crate) fn check_refusals(preview: &PlanPreview) -> Result<(), CliError> {
     }
     let mut complaints: Vec<ErrorMessage> = Vec::new();
     for refusal in &preview.refusals {
-        let message = ErrorMessage { message: refusal.message.clone(), hint: refusal.hint.clone() };
+        let complaint =
+            ErrorMessage { message: refusal.message.clone(), hint: refusal.hint.clone() };
         // Several images can have the same problem, such as an unreachable Docker.
-        if !complaints.contains(&message) {
-            complaints.push(message);
+        if !complaints.contains(&complaint) {
+            complaints.push(complaint);
         }
     }
     Err(CliError { kind: Kind::User, complaints, excerpt: None })
@@ -146,7 +135,14 @@ pub(crate) async fn apply(
     request: SubmitRequest,
     wait: Wait,
 ) -> Result<ApplyOutput, CliError> {
-    let until = wait.until(request.revision.intent);
+    let until = match wait {
+        Wait::No => None,
+        Wait::Ready(limit) | Wait::Started(limit) if request.revision.intent != Intent::Run => {
+            Some((Until::Removed, limit))
+        }
+        Wait::Ready(limit) => Some((Until::Ready, limit)),
+        Wait::Started(limit) => Some((Until::Started, limit)),
+    };
     apply_until(context, client, request, until).await
 }
 
@@ -161,39 +157,9 @@ pub(crate) async fn apply_until(
     request: SubmitRequest,
     until: Option<(Until<'_>, Duration)>,
 ) -> Result<ApplyOutput, CliError> {
-    let send = async { Ok(client.submit(&request).await?) };
-    await_result(context, client, &request, submit(context, &request, send), until).await
-}
-
-/// Like [`apply_until`], but prints the plan first.
-pub(crate) async fn plan_and_apply(
-    context: &Context,
-    client: &Client,
-    request: SubmitRequest,
-    until: Option<(Until<'_>, Duration)>,
-) -> Result<ApplyOutput, CliError> {
-    await_result(context, client, &request, plan_and_submit(context, client, &request), until).await
-}
-
-/// Prints the plan of a revision, and submits it unless the plan has refusals.
-pub(crate) async fn plan_and_submit(
-    context: &Context,
-    client: &Client,
-    request: &SubmitRequest,
-) -> Result<Submitted, CliError> {
-    submit(context, request, client.up(request, |plan| show_plan(plan, context))).await
-}
-
-async fn await_result(
-    context: &Context,
-    client: &Client,
-    request: &SubmitRequest,
-    submit: impl Future<Output = Result<Submitted, CliError>>,
-    until: Option<(Until<'_>, Duration)>,
-) -> Result<ApplyOutput, CliError> {
     let start = Instant::now();
     let app = request.revision.app.clone();
-    let submitted = submit.await?;
+    let submitted = submit(context, client, &request).await?;
     let detail = match until {
         None if request.revision.intent != Intent::Run => None,
         None => {
@@ -209,14 +175,18 @@ async fn await_result(
 }
 
 /// Submits a revision, and reports where it is stored. The agent may not have it yet.
-async fn submit(
+///
+/// # Errors
+///
+/// If it is refused.
+pub(crate) async fn submit(
     context: &Context,
+    client: &Client,
     request: &SubmitRequest,
-    send: impl Future<Output = Result<Submitted, CliError>>,
 ) -> Result<Submitted, CliError> {
     let hint = status_hint(&request.revision.app);
     context.set_interrupt_hint(format!("it may have been submitted; {hint}"));
-    let submitted = send.await?;
+    let submitted = client.submit(request).await?;
     context.set_interrupt_hint(hint);
     if submitted.changed {
         report_stored(&submitted, context);
@@ -251,9 +221,7 @@ pub(crate) fn finish(applied: &ApplyOutput, app: &str, context: &Context) -> Res
 /// Reports the result of an update to the user.
 pub(crate) fn report(applied: &ApplyOutput, app: &str, context: &Context) {
     let Some(detail) = &applied.app else { return };
-    for service in
-        detail.services.iter().filter(|service| !detail.watched.contains(&service.service))
-    {
+    for service in detail.services.iter().filter(|one| !detail.watched.contains(&one.service)) {
         if let Some(message) = show::rollout(service) {
             context.printer.say(&message);
         }

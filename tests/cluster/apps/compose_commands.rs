@@ -110,6 +110,21 @@ const PIPELINE: &str = "services:
 ";
 
 #[test]
+fn foreground_up_sees_each_exit_of_consecutive_short_runs() {
+    let cluster = Cluster::with_images(1, &["busybox:1"]);
+    let file = "services: {job: {image: 'busybox:1', command: sh -c 'exit 7', network_mode: none}}";
+    let folder = cluster.compose("short", file);
+    for _ in 0..8 {
+        let output = cluster.muster_in(
+            "h1",
+            &folder,
+            &["up", "--exit-code-from", "job", "--timeout", "60s"],
+        );
+        assert_eq!(output.code, 7, "{output:?}");
+    }
+}
+
+#[test]
 fn pipeline_gets_the_output_and_the_exit_code_of_its_tests() {
     let cluster = Cluster::with_images(2, &["busybox:1"]);
     let args = ["up", "--abort-on-container-exit", "--exit-code-from", "tests"];

@@ -42,7 +42,6 @@ const PROJECT_ROUTES: &[(&str, ProjectRole)] = &[
     ("/v1/logs", Viewer),
     ("/v1/events", Viewer),
     ("/v1/submit", Deployer),
-    ("/v1/up", Deployer),
     ("/v1/runs/start", Deployer),
     ("/v1/runs/forget", Deployer),
     ("/v1/exec", Deployer),
@@ -68,7 +67,7 @@ const GIT_ROUTES: [&str; 3] = ["/v1/git/confined/plan", "/v1/git/confined/set", 
 fn body(path: &str) -> Value {
     match path {
         "/v1/plan" => json!(revision("")),
-        "/v1/submit" | "/v1/up" => {
+        "/v1/submit" => {
             json!({"revision": revision(""), "expected": null, "command": "up"})
         }
         _ => json!({

@@ -206,18 +206,13 @@ async fn plan(
 }
 
 async fn submit(cx: RequestContext, body: Body) -> Response {
-    json(async { cx.backend.submit(&cx.principal, read_submit(&cx, body).await?).await }.await)
-}
-
-/// Reads a request, and checks that the client may submit it.
-pub(super) async fn read_submit(
-    cx: &RequestContext,
-    body: Body,
-) -> Result<SubmitRequest, crate::ApiError> {
-    let revision_of = |bytes: &[u8]| Ok(parse::<Unsealed>(bytes)?.revision);
-    let request: SubmitRequest = read_with_revision(body, revision_of).await?;
-    cx.permissions.require_submit(&request.revision)?;
-    Ok(request)
+    let submit = async {
+        let revision_of = |bytes: &[u8]| Ok(parse::<Unsealed>(bytes)?.revision);
+        let request: SubmitRequest = read_with_revision(body, revision_of).await?;
+        cx.permissions.require_submit(&request.revision)?;
+        cx.backend.submit(&cx.principal, request).await
+    };
+    json(submit.await)
 }
 
 /// The part of a [`SubmitRequest`] that has limits.
