@@ -251,7 +251,7 @@ async fn reconcile(
         let problems =
             result.unwrap_or_else(|error| vec![format!("the process does not respond: {error}")]);
         if !problems.is_empty() && problems != done.borrow().problems {
-            tracing::warn!(?problems, "sites are not served completely");
+            tracing::warn!(?problems, "sites are not being fully served");
         }
         done.send_replace(ApplyResult { version, problems });
     }

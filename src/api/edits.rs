@@ -20,7 +20,7 @@ use muster_model::{
 pub fn open(sealed: &SealedRevision) -> Result<Revision, ApiError> {
     sealed.open().map_err(|error| {
         ApiError::user(format!("app `{}` cannot be changed from here: {error}", sealed.app))
-            .hint("update muster on this host, then repeat")
+            .hint("update muster on this host, then try again")
     })
 }
 
@@ -54,7 +54,7 @@ pub fn select(revision: &Revision, services: &[String]) -> Result<BTreeSet<Servi
     };
     for name in &names {
         if revision.jobs.contains_key(name) {
-            return Err(ApiError::user(format!("`{name}` is a job and not a service"))
+            return Err(ApiError::user(format!("`{name}` is a job, not a service"))
                 .hint("manage its runs with `muster job`"));
         }
         if !revision.deployments.contains_key(name) {

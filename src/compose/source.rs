@@ -106,7 +106,7 @@ impl Report {
         if !fits {
             let message =
                 format!("the project repeats more than {} MiB of text", COPIED_BYTES_MAX >> 20);
-            drop(self.error(at, message).hint("put long texts into an image or a volume"));
+            drop(self.error(at, message).hint("move large content into an image or a volume"));
         }
         fits
     }

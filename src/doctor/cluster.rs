@@ -36,7 +36,7 @@ pub fn judge_certificates(all: &WebAddressesView) -> Vec<Finding> {
     let problems = all.sites.iter().filter_map(|site| Some((&site.host, site.problem.as_ref()?)));
     let problem = |(host, problem)| {
         let remedy =
-            "run `muster ingress ls` for details; `muster ingress set` repeats failed orders";
+            "run `muster ingress ls` for details; `muster ingress set` retries failed orders";
         Finding::problem("certificates", format!("`{host}`: {problem}"), remedy)
     };
     let mut findings: Vec<Finding> =
@@ -69,7 +69,7 @@ pub fn judge_backups(all: &ClusterBackups) -> Vec<Finding> {
                 backup.failure.as_ref()?
             ))
         });
-        let remedy = "remove the cause, then run `muster backup run`";
+        let remedy = "fix the cause, then run `muster backup run`";
         findings.extend(failed.map(|found| Finding::problem("backups", found, remedy).on(host)));
         findings.extend(report.problem.iter().map(|reason| {
             let found = format!("cannot remove old backups: {reason}");
@@ -78,7 +78,7 @@ pub fn judge_backups(all: &ClusterBackups) -> Vec<Finding> {
     }
     if settings.schedule.is_none() {
         let remedy = "set one with `muster backup set --schedule`";
-        findings.push(Finding::warning("backups", "backups have no schedule", remedy));
+        findings.push(Finding::warning("backups", "backups are not scheduled", remedy));
     }
     if findings.is_empty() {
         findings.push(Finding::ok("backups", "backups are scheduled, and none has failed"));

@@ -172,7 +172,7 @@ impl Firewall {
             }
             Err(error) => {
                 let found = format!("cannot open ports in `{self}`: {error}");
-                Some(Finding::problem("firewall", found, "open them by hand"))
+                Some(Finding::problem("firewall", found, "open them manually"))
             }
         }
     }

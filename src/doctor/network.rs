@@ -106,8 +106,8 @@ fn check_path(report: &NetworkReport, from: &HostPaths, path: &PathReport) -> Ve
         findings.push(Finding::warning(
             "packets",
             format!("of {} packets from `{from}` to `{to}`, {lost} were lost", packets.sent),
-            "run the check again; if packets are still lost, look for a saturated link, a bad \
-             cable or a weak wireless connection",
+            "run the check again; if packet loss persists, look for a saturated link, a bad cable \
+             or a weak wireless connection",
         ));
     }
     if packets.avg_us.is_some_and(|micros| micros > ROUND_TRIP_MAX_US) {

@@ -89,10 +89,10 @@ fn check_peer(report: &PeerReport) -> Vec<Finding> {
         ),
     }];
     findings.push(match skew.unsigned_abs() > SKEW_MAX_MS {
-        false => Finding::ok("clocks", format!("the clock of `{name}` differs by {skew} ms")),
+        false => Finding::ok("clocks", format!("the clock on `{name}` is off by {skew} ms")),
         true => Finding::warning(
             "clocks",
-            format!("the clock of `{name}` differs by {skew} ms"),
+            format!("the clock on `{name}` is off by {skew} ms"),
             "synchronize the clock of every host, for example with `timedatectl set-ntp true`",
         ),
     });
@@ -100,7 +100,7 @@ fn check_peer(report: &PeerReport) -> Vec<Finding> {
         false => Finding::ok("mtu", format!("packets of {mtu} bytes reach `{name}`")),
         true => Finding::warning(
             "mtu",
-            format!("`{name}` was only reached with packets of up to {mtu} bytes"),
+            format!("`{name}` was only reachable with packets of up to {mtu} bytes"),
             "run the check again once the host has been up for a minute; if the result stays, a \
              tunnel or VLAN on the path has a smaller MTU: set `\"mtu\"` in \
              /etc/docker/daemon.json to that value on every host",

@@ -212,5 +212,5 @@ where
         }
         tried.push(address);
     }
-    Err(io::Error::other("no replica accepts connections"))
+    Err(io::Error::other("no replica is accepting connections"))
 }

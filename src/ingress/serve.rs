@@ -182,7 +182,7 @@ fn error_response(status: StatusCode) -> Response<ResponseBody> {
         StatusCode::GATEWAY_TIMEOUT => "The service does not respond in time.",
         StatusCode::PAYLOAD_TOO_LARGE => "The request is too large.",
         StatusCode::BAD_REQUEST => "The request is invalid.",
-        StatusCode::NOT_FOUND => "There is no site with this address.",
+        StatusCode::NOT_FOUND => "There is no site at this address.",
         _ => "The service does not respond.",
     };
     plain(status, text)

@@ -180,7 +180,7 @@ impl Ingress {
                         }
                     });
                 }
-                Err(error) => problems.push(format!("connections cannot be accepted: {error}")),
+                Err(error) => problems.push(format!("cannot accept connections: {error}")),
             }
         }
         *self.listeners.lock().unwrap_or_else(PoisonError::into_inner) = listeners;

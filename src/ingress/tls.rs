@@ -82,7 +82,7 @@ impl Certificates {
         for challenge in challenges {
             match challenge_certificate(challenge) {
                 Ok(key) => _ = proofs.insert(challenge.host.clone(), key),
-                Err(reason) => problems.push(format!("a challenge cannot be answered: {reason}")),
+                Err(reason) => problems.push(format!("cannot answer a challenge: {reason}")),
             }
         }
         self.current.write().unwrap_or_else(PoisonError::into_inner).challenges = proofs;

@@ -233,7 +233,7 @@ fn check_requests(manifest: &Manifest, requests: &Value, limits: &Value, finding
                 findings.add(manifest, format!("the request for `{name}` exceeds its limit"));
             }
             if name.contains('/') && (request - limit).abs() > f64::EPSILON {
-                findings.add(manifest, format!("request and limit of `{name}` must be equal"));
+                findings.add(manifest, format!("the request and limit for `{name}` must be equal"));
             }
         }
     }
@@ -274,7 +274,7 @@ fn check_kind(manifest: &Manifest, findings: &mut Findings) {
             let schedule = manifest.text("/spec/schedule").unwrap_or_default();
             let is_word = schedule.starts_with('@');
             if !is_word && schedule.split_whitespace().count() != 5 {
-                findings.add(manifest, format!("`{schedule}` is no schedule of five fields"));
+                findings.add(manifest, format!("`{schedule}` is not a five-field schedule"));
             }
         }
         "Deployment" => {

@@ -73,15 +73,15 @@ pub enum Limit {
     Replicas,
     #[error("an app can have at most {APP_REPLICAS_MAX} replicas")]
     AppReplicas,
-    #[error("the settings of all replicas can be at most {} MiB together", EXPANDED_MAX >> 20)]
+    #[error("the settings of all replicas can total at most {} MiB", EXPANDED_MAX >> 20)]
     Expanded,
-    #[error("the files of all replicas can be at most {} GiB together", EXPANDED_FILES_MAX >> 30)]
+    #[error("the files of all replicas can total at most {} GiB", EXPANDED_FILES_MAX >> 30)]
     ExpandedFiles,
     #[error("a container can have at most {MOUNTS_MAX} mounts")]
     Mounts,
     #[error("a service can use the volumes of at most {VOLUMES_FROM_MAX} others")]
     VolumesFrom,
-    #[error("replicas with templates can have at most {REPLICA_MOUNTS_MAX} mounts together")]
+    #[error("replicas with templates can have at most {REPLICA_MOUNTS_MAX} mounts in total")]
     ReplicaMounts,
     #[error("an app can publish at most {PORTS_MAX} ports")]
     Ports,
@@ -95,7 +95,7 @@ pub enum Limit {
     Schedules,
     #[error("autoscaling can have at most {SCALE_RULES_MAX} rules, and an interval of 1 s to 1 h")]
     Autoscale,
-    #[error("a health check can have an interval of 100 ms to 24 h")]
+    #[error("a health check interval must be between 100 ms and 24 h")]
     CheckInterval,
     #[error("a volume can have 1 to {} standby copies", STANDBY_COPIES.end())]
     StandbyCopies,
@@ -106,7 +106,7 @@ impl Limit {
     pub fn hint(self) -> &'static str {
         match self {
             Self::Bytes | Self::ExpandedFiles => {
-                "put large files into an image or a volume; a file counts for each container"
+                "put large files in an image or a volume; a file counts once per container"
             }
             Self::Name => "use a shorter name",
             Self::Replicas | Self::AppReplicas | Self::Expanded | Self::ReplicaMounts => {

@@ -181,7 +181,7 @@ fn write_hosts(text: &mut TextEncoder, hosts: &[(String, Liveness)]) {
         };
         metric.sample(&[("liveness", word)], n);
     }
-    let help = "Whether a host responds, as seen by this one.";
+    let help = "Whether a host is responding, as seen by this one.";
     let mut metric = text.metric("muster_host_up", Kind::Gauge, help);
     for (host, liveness) in hosts {
         metric.sample(&[("host", host)], *liveness == Liveness::Alive);
@@ -258,7 +258,7 @@ fn write_replicas(text: &mut TextEncoder, replicas: &[ReplicaView]) {
             *known = one;
         }
     }
-    let help = "Whether a replica on this host receives traffic.";
+    let help = "Whether a replica on this host is receiving traffic.";
     let mut metric = text.metric("muster_replica_ready", Kind::Gauge, help);
     for (replica, one) in &newest {
         with_labels(replica, |labels| metric.sample(labels, one.ready));
@@ -282,7 +282,7 @@ fn write_usage(text: &mut TextEncoder, replicas: &[ReplicaStats]) {
         (
             "muster_replica_memory_bytes",
             Kind::Gauge,
-            "Memory usage of a container on this host, without inactive file cache.",
+            "Memory usage of a container on this host, excluding inactive file cache.",
             |replica| replica.usage.memory.into(),
         ),
         (

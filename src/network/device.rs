@@ -184,7 +184,7 @@ pub(super) async fn ensure_bridges(handle: &Handle, links: &[Link]) -> Result<()
             let message = LinkMessageBuilder::<LinkBridge>::new(&bridge.name);
             let message = message.nf_call_iptables(true).nf_call_ip6tables(true).build();
             let set = handle.link().change(message).execute().await;
-            set.map_err(failed(format!("enable filtering of frames on `{}`", bridge.name)))?;
+            set.map_err(failed(format!("enable frame filtering on `{}`", bridge.name)))?;
         }
         sysctl::loosen_rp_filter(&bridge.name)?;
     }

@@ -251,7 +251,7 @@ pub enum NetworkError {
     )]
     NoDevice,
     /// IPv4 keeps working.
-    #[error("containers cannot use IPv6 between hosts: a tunnel carries less than 1280 bytes")]
+    #[error("containers cannot use IPv6 between hosts: a tunnel's MTU is below 1280 bytes")]
     TooNarrow,
     /// A program failed. Its changes were not applied.
     #[error("`{program}` failed: {detail}")]
@@ -312,7 +312,7 @@ pub enum NetworkError {
         address: SocketAddr,
     },
     /// Nothing would keep containers closed if another program deleted muster's table.
-    #[error("`iptables` is missing, which muster also needs with Docker's nftables backend")]
+    #[error("`iptables` is missing; muster needs it even with Docker's nftables backend")]
     DockerNftables,
 }
 
@@ -322,7 +322,7 @@ impl NetworkError {
         match self {
             Self::NotRoot => Some("run the agent as root"),
             Self::Missing { .. } => {
-                Some("install the package `nftables` (and `iproute2`) of your distribution")
+                Some("install your distribution's `nftables` (and `iproute2`) package")
             }
             Self::Overlap { .. } => Some(
                 "choose another pool for the cluster with `muster init --pool`, or remove that \

@@ -29,7 +29,7 @@ pub enum TokenError {
     #[error("this is not a join token")]
     NotAToken,
     /// Characters are wrong or missing.
-    #[error("this join token has a typing mistake or is incomplete")]
+    #[error("this join token has a typo or is incomplete")]
     Mistyped,
     /// It was created by a newer version of muster.
     #[error("this join token has version {0}, which this version of muster does not support")]

@@ -210,7 +210,8 @@ impl<'r, W: Write> Receiver<'r, W> {
 
     /// Returns a short path to an entry of the current folder.
     fn entry(&mut self, name: &RelativePath) -> io::Result<PathBuf> {
-        let folder = self.current.as_mut().ok_or_else(|| invalid("an entry is in no folder"))?;
+        let folder =
+            self.current.as_mut().ok_or_else(|| invalid("an entry is not in any folder"))?;
         folder.listed.push(wire::hash(name.0.as_os_str().as_bytes()));
         Ok(entry_path(&folder.file, name.entry()?))
     }

@@ -126,7 +126,7 @@ impl<'j, W: Write> Recorder<'j, W> {
                 self.progress.received.fetch_add(bytes.len() as u64, Ordering::Relaxed);
                 let (_, draft) = self.open.as_mut().ok_or_else(unexpected)?;
                 if !offset.is_multiple_of(draft.block as u64) || bytes.len() > draft.block {
-                    return Err(invalid("a block has an invalid place or size"));
+                    return Err(invalid("a block has an invalid offset or size"));
                 }
                 draft.add(*offset, self.journal.store(bytes)?);
                 Ok(())
@@ -239,5 +239,5 @@ impl<'j, W: Write> Recorder<'j, W> {
 }
 
 fn unexpected() -> io::Error {
-    invalid("content was sent that was not requested")
+    invalid("unrequested content was sent")
 }

@@ -144,7 +144,7 @@ fn security_opt(scope: &mut Scope<'_>) -> Vec<String> {
             Some(("seccomp", file)) if !matches!(file, "unconfined" | "builtin") => {
                 match seccomp(scope, file) {
                     Ok(profile) => options.push(format!("seccomp={profile}")),
-                    Err(reason) => scope.refused("security_opt", reason, "use a profile in JSON"),
+                    Err(reason) => scope.refused("security_opt", reason, "use a JSON profile"),
                 }
             }
             Some((key, value)) => options.push(format!("{key}={value}")),

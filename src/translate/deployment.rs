@@ -71,7 +71,7 @@ fn replicas(scope: &mut Scope<'_>) -> Replicas {
         "global" | "global-job" => Replicas::Global,
         "replicated" | "replicated-job" => Replicas::Count(count),
         other => {
-            let reason = format!("`{other}` is not a mode");
+            let reason = format!("`{other}` is not a valid mode");
             scope.refused("deploy.mode", reason, "use `replicated` or `global`");
             Replicas::Count(count)
         }
@@ -144,7 +144,7 @@ fn restart(scope: &mut Scope<'_>) -> RestartPolicy {
                 RestartPolicy::Always
             }
             Some(other) => {
-                let reason = format!("`{other}` is not a condition");
+                let reason = format!("`{other}` is not a valid condition");
                 let remedy = "use `none`, `on-failure` or `any`";
                 scope.refused("deploy.restart_policy.condition", reason, remedy);
                 RestartPolicy::Always
@@ -251,7 +251,7 @@ fn policy(
         scope.refused(
             &key("max_failure_ratio"),
             reason,
-            "use a value such as `0.3` for three of ten",
+            "use a value such as `0.3` for three in ten",
         );
     }
     UpdatePolicy {

@@ -28,8 +28,7 @@ pub(super) fn attachments(scope: &mut Scope<'_>) -> BTreeMap<NetworkName, Attach
         None | Some("" | "default") => {}
         Some("bridge") => scope.approximated(
             "network_mode",
-            "projects have no common bridge; the service joins the `default` network of its \
-             project",
+            "projects do not share a bridge; the service joins its project's `default` network",
             "",
         ),
         Some(mode) if is_shared(mode) => {
@@ -104,7 +103,7 @@ pub(super) fn add_links(
             if shared.is_empty() {
                 add_note(
                     Verdict::Ignored,
-                    "the services share no network",
+                    "the services do not share a network",
                     "add both to the same network",
                 );
                 continue;

@@ -111,7 +111,7 @@ pub(super) fn refuse(scope: &mut Scope<'_>, mode: &str) {
     let is_long = chain.take(CHAIN_MAX + 1).collect::<BTreeSet<_>>().len() > CHAIN_MAX;
     let (reason, remedy) = match mode.strip_prefix("container:") {
         _ if is_long => (
-            format!("`{mode}` leads through more than {CHAIN_MAX} services"),
+            format!("`{mode}` chains through more than {CHAIN_MAX} services"),
             "name the service that has the network",
         ),
         Some(name) => (

@@ -73,7 +73,7 @@ pub fn find<'v, 'a>(
     let mut found = view.hosts.iter().filter(|(id, view)| is_it(id, view));
     match (found.next(), found.next()) {
         (Some((id, view)), None) => Ok((*id, view)),
-        (Some(_), Some(_)) => Err(ApiError::user(format!("several hosts are called `{host}`"))
+        (Some(_), Some(_)) => Err(ApiError::user(format!("multiple hosts are named `{host}`"))
             .hint("use the host's id, which `muster nodes --json` shows")),
         (None, _) => Err(ApiError {
             kind: ErrorKind::NotFound,

@@ -65,7 +65,7 @@ fn annotate_pending_hosts(view: &ClusterView<'_>, replicas: &mut [ReplicaView]) 
         replicas.iter_mut().filter(|replica| awaited.contains(&replica.replica.to_string()))
     {
         replica.stuck = false;
-        replica.reason.get_or_insert_default().push_str("; the provider adds a host");
+        replica.reason.get_or_insert_default().push_str("; the provider is adding a host");
     }
 }
 
@@ -151,7 +151,7 @@ fn annotate_drains(view: &ClusterView<'_>, replicas: &mut [ReplicaView]) {
                     format!("`{name}` is being drained, but no other host is suitable")
                 }
                 Some(DrainOutcome::Moves(_) | DrainOutcome::Ends) => {
-                    format!("is moving away from `{name}`, which is being drained")
+                    format!("is moving off `{name}`, which is being drained")
                 }
                 None => continue,
             };

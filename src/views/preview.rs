@@ -290,7 +290,7 @@ fn jobs(old: Option<&SealedRevision>, new: &SealedRevision) -> Vec<Change> {
             changes.push(change(
                 Action::Replace,
                 name,
-                "its spec changed, which affects its next runs",
+                "its spec changed, which affects future runs",
             ));
         } else if (before.manual, &before.schedule) != (job.manual, &job.schedule) {
             changes.push(change(Action::Replace, name, "its schedule or `manual` changed"));

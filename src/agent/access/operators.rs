@@ -230,7 +230,7 @@ fn find(core: &Core, wanted: &str) -> Result<(HostId, String), ApiError> {
         }),
         several => {
             let ids: Vec<&str> = several.iter().map(|(id, _)| id.as_str()).collect();
-            Err(ApiError::user(format!("several operators are called `{wanted}`"))
+            Err(ApiError::user(format!("multiple operators are named `{wanted}`"))
                 .hint(format!("use the id of one of them: {}", ids.join(", "))))
         }
     }

@@ -259,7 +259,7 @@ fn check_runnable(
         None if revision.deployments.contains_key(service) => run_name(service),
         None => {
             let known = revision.all_deployments().map(|(name, _)| name.as_str());
-            let message = format!("app `{app}` has no job and no service `{service}`");
+            let message = format!("app `{app}` has no job or service `{service}`");
             return Err(not_found(message, one_of(service.as_str(), known)));
         }
     };

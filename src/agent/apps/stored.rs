@@ -189,7 +189,8 @@ pub(crate) fn check_name(name: &StoredName) -> Result<(), ApiError> {
     }
     let message = format!("`{}` is not a valid name for a {}", name.name, name.kind);
     Err(ApiError::user(message).hint(
-        "use up to 64 letters, digits, `-`, `_` and `.`, with a letter or digit at both ends",
+        "use up to 64 letters, digits, `-`, `_` and `.`, starting and ending with a letter or \
+         digit",
     ))
 }
 

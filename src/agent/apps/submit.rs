@@ -116,7 +116,7 @@ impl Agent {
         loop {
             match self.submit_to_coordinator(cluster, principal, &request).await {
                 Err(RpcError::Unreachable(error)) if Instant::now() < deadline => {
-                    tracing::info!(%error, "no response from the app's coordinator; trying again");
+                    tracing::info!(%error, "no response from the app's coordinator; retrying");
                     tokio::time::sleep(RETRY_DELAY).await;
                 }
                 Err(error) => return Err(error.into()),

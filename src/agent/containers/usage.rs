@@ -261,7 +261,7 @@ impl Sampler {
             Err(_) => {
                 tracing::debug!(
                     replica = %container.replica,
-                    "timeout while measuring a container"
+                    "timed out measuring a container"
                 );
                 None
             }

@@ -212,7 +212,7 @@ pub(super) async fn check_installed() -> Result<(), ApiError> {
     command.arg("--version").current_dir("/");
     subprocess::run(command, "git", "", LOOKUP_TIMEOUT).await.map(|_| ()).map_err(|reason| {
         ApiError::user(format!("the agent's host needs Git to follow a branch: {reason}"))
-            .hint("install the package `git` there")
+            .hint("install the `git` package there")
     })
 }
 

@@ -67,7 +67,7 @@ pub(crate) async fn admit(
     }
     if let Some(other) = namesake {
         return Err(JoinRefused {
-            message: format!("a live host is already called `{name}` (id {other})"),
+            message: format!("a live host is already named `{name}` (id {other})"),
             hint: Some("choose another name for this one with `--name`".to_owned()),
         });
     }

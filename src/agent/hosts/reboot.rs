@@ -91,7 +91,8 @@ fn plan(view: &ClusterView<'_>, host: &str) -> Result<RebootPlan, ApiError> {
             ),
             Outcome::LeavesData => (
                 Action::Move,
-                "stops with the host; after a few seconds, restarts elsewhere without its unnamed volumes",
+                "stops with the host; after a few seconds, restarts elsewhere without its \
+                 anonymous volumes",
             ),
         };
         let (subject, reason) = (replica.to_string(), reason.to_owned());

@@ -91,7 +91,7 @@ fn plan_removal(core: &Core, wanted: &str) -> Result<(Removal, Vec<LostVolume>),
     changes.extend(volumes.iter().map(|volume| {
         let next = match &volume.copy_on {
             Some(host) => format!(
-                "uses the volume of the same name on `{host}`, which has older or other data"
+                "uses the volume of the same name on `{host}`, which has older or different data"
             ),
             None => "starts with an empty volume".to_owned(),
         };
@@ -162,7 +162,7 @@ fn find(core: &Core, wanted: &str) -> Result<(HostId, String), ApiError> {
         }
         several => {
             let ids: Vec<&str> = several.iter().map(|id| id.as_str()).collect();
-            return Err(ApiError::user(format!("several hosts are called `{wanted}`"))
+            return Err(ApiError::user(format!("multiple hosts are named `{wanted}`"))
                 .hint(format!("use the id of one of them: {}", ids.join(", "))));
         }
     };

@@ -32,7 +32,7 @@ pub(crate) async fn watch(agent: Agent, cluster: Arc<Cluster>) {
             Ok(()) => {
                 tracing::warn!(
                     %before, %next,
-                    "another host has the same subnet; changing to another one"
+                    "another host has the same subnet; switching to a new one"
                 );
                 agent.exit.send_replace(Some(ExitReason::SubnetChanged));
                 // The supervisor would take a return for a failure, and restart this task.

@@ -263,7 +263,7 @@ fn convert(identity: &Identity, directory: &Path, encryption: &Encryption) {
 #[derive(Debug, thiserror::Error)]
 enum DiskError {
     /// The folder.
-    #[error("cannot make the data directory")]
+    #[error("cannot create the data directory")]
     Folder(#[from] std::io::Error),
     /// The store.
     #[error(transparent)]

@@ -33,6 +33,6 @@ pub(crate) async fn drain_if_shutting_down(agent: &Agent, manager: &ServiceManag
         }
     };
     if timeout(DRAIN_TIMEOUT, drain).await.is_err() {
-        tracing::warn!("some replicas have not moved in time; they move once this host is down");
+        tracing::warn!("some replicas did not move in time; they will move once this host is down");
     }
 }

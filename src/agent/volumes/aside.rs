@@ -77,7 +77,7 @@ pub(crate) async fn set_aside(
         return Ok(None);
     }
     if let Some(user) = engine.volume_users(name).await?.first() {
-        return Err(format!("container `{user}` still uses volume `{name}`").into());
+        return Err(format!("container `{user}` is still using volume `{name}`").into());
     }
     let volume = find(engine, name).await?;
     if volume.driver != "local" {

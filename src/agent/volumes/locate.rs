@@ -115,7 +115,7 @@ impl LocatedData {
         for name in &self.0.removal.shared {
             preview.changes.retain(|change| change.subject != subject(name));
             preview.notes.push(Advice {
-                message: format!("volume `{name}` stays, because another app uses it"),
+                message: format!("volume `{name}` is kept because another app uses it"),
                 hint: Some(format!("once no app needs it, run `muster volume rm {name}`")),
             });
         }

@@ -82,7 +82,7 @@ fn prepare(
     let (from, source) = match sources[..] {
         [one] => one,
         [] => {
-            return Err(ApiError::user(format!("no host that responds has volume `{name}`"))
+            return Err(ApiError::user(format!("no reachable host has volume `{name}`"))
                 .hint("run `muster volume ls` to see all volumes"));
         }
         [..] => {

@@ -74,7 +74,7 @@ pub(crate) fn check_removal(view: &ClusterView<'_>, host: &HostId) -> Result<(),
     let Some((replica, data)) = writers_on(view, host).into_iter().next() else { return Ok(()) };
     let name = view.host_name(host);
     Err(ApiError::user(format!("`{replica}` may still be writing to `{data}` on `{name}`"))
-        .hint("switch the host off, so that there are never two writers, then add `--force`"))
+        .hint("power off the host so that there are never two writers, then add `--force`"))
 }
 
 /// Returns the location of a path on a file server, if it is on one. It is the same for every host that mounts it.

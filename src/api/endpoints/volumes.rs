@@ -252,7 +252,7 @@ async fn check_removal(
 ) -> Result<(), ApiError> {
     if request.unused {
         return Err(forbidden("permission denied: members may not remove all unused volumes")
-            .hint("name the volumes in `muster volume rm`"));
+            .hint("specify the volumes in `muster volume rm`"));
     }
     let all = backend.volumes().await?;
     if let Some(silent) = all.silent.first() {

@@ -56,7 +56,7 @@ pub(crate) fn session<T: DeserializeOwned + Send + 'static>(
 fn question<T: DeserializeOwned>(headers: &HeaderMap) -> Result<T, ApiError> {
     match headers.get(CONSOLE_HEADER) {
         Some(value) => from_header(value.as_bytes()),
-        None => Err(ApiError::user(format!("the header `{CONSOLE_HEADER}` is missing"))),
+        None => Err(ApiError::user(format!("the `{CONSOLE_HEADER}` header is missing"))),
     }
 }
 

@@ -135,7 +135,7 @@ impl Takeover<'_> {
         // The project stays on the host where it runs.
         let TranslatedProject { mut translation, folder, host: _, monitored } =
             load::translate_project(&files, &services, "adopt", context)
-                .map_err(|error| error.hint("if the files have moved, name them with `-f`"))?;
+                .map_err(|error| error.hint("if the files have moved, specify them with `-f`"))?;
         let loaded = load::load(&files, &services, None)?;
         let hashes = muster_compose::service_hash(&loaded.project).unwrap_or_default();
         let survey = Survey::of(containers, &translation.revision, &hashes);

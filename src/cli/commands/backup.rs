@@ -72,7 +72,8 @@ pub(crate) async fn run(args: BackupArgs, context: &Context) -> Result<Outcome, 
 }
 
 async fn back_up(apps: Vec<AppName>, context: &Context) -> Result<Outcome, CliError> {
-    context.set_interrupt_hint("the backup continues; `muster backup ls` shows its progress");
+    context
+        .set_interrupt_hint("the backup is still running; `muster backup ls` shows its progress");
     let request = BackUp { apps: apps.into_iter().collect() };
     let client = context.client();
     let done = with_progress(context, client.back_up(&request)).await?;

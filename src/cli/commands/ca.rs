@@ -50,7 +50,7 @@ pub(crate) async fn run(args: CaArgs, context: &Context) -> Result<Outcome, CliE
     let without = hosts.iter().filter(|host| !host.has_it).count();
     if without > 0 {
         let count = show::count(without, "host");
-        context.printer.warn(&format!("{count} without it; they get it automatically"));
+        context.printer.warn(&format!("{count} without it; they will get it automatically"));
     }
     Ok(Outcome::Done)
 }

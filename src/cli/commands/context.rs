@@ -145,13 +145,13 @@ async fn add(
     }
     let ContextView { operator, role, cluster, .. } = &shown;
     context.printer.say(&format!(
-        "you are `{operator}`, {role} of cluster `{cluster}`, until {}; the certificate renews \
-         itself when commands run",
+        "you are `{operator}`, {role} of cluster `{cluster}`, until {}; the certificate \
+         auto-renews when you run commands",
         shown.expires()
     ));
-    context
-        .printer
-        .say(&format!("use it with `--context {name}`, or always: `muster context use {name}`"));
+    context.printer.say(&format!(
+        "use it with `--context {name}`, or make it the default: `muster context use {name}`"
+    ));
     Ok(Outcome::Done)
 }
 

@@ -91,8 +91,11 @@ pub(crate) async fn run(
         }
         DeployCommand::Rm { app } => {
             let removed = client.remove_git(&AppName::new(&app)).await?;
-            let outcome =
-                stored::finish(removed, &format!("the Git source of `{app}` is removed"), context);
+            let outcome = stored::finish(
+                removed,
+                &format!("the Git source for `{app}` was removed"),
+                context,
+            );
             context
                 .printer
                 .say(&format!("the app is unchanged; `muster down -p {app}` removes it"));

@@ -34,7 +34,7 @@ pub(crate) async fn run(
     if context.json {
         context.printer.json(&all)?;
     } else if all.is_empty() {
-        context.printer.say(&format!("revisions {} and {} are equal", args.from, args.to));
+        context.printer.say(&format!("revisions {} and {} are identical", args.from, args.to));
     } else {
         let columns = [
             Column::new("SERVICE"),

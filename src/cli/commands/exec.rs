@@ -90,6 +90,8 @@ pub(crate) async fn run(
     };
     let (input_tx, input) = input_channel();
     let output = context.client().exec(&request, input).await?;
-    context.set_interrupt_hint(format!("the input of `{program}` was closed, but it may continue"));
+    context.set_interrupt_hint(format!(
+        "the input to `{program}` was closed, but it may still be running"
+    ));
     Ok(exit_outcome(interact(front, input_tx, output).await?))
 }

@@ -70,7 +70,7 @@ pub(crate) async fn run(args: LogSinkArgs, context: &Context) -> Result<Outcome,
             Ok(Outcome::Done)
         }
         LogSinkCommand::Rm { name } => {
-            let message = format!("log sink `{name}` is removed");
+            let message = format!("log sink `{name}` was removed");
             stored::finish(client.remove_log_sink(&NameRequest { name }).await?, &message, context)
         }
     }

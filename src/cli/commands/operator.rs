@@ -138,7 +138,8 @@ async fn remove(operator: String, context: &Context) -> Result<Outcome, CliError
     context.printer.say(&format!("removed operator `{name}`; stored on {stored} of {hosts}"));
     if stored < 2.min(removed.alive) {
         context.printer.warn(
-            "only this host has stored the removal; the others are informed as soon as possible",
+            "only this host has stored the removal; the others will be notified as soon as \
+             possible",
         );
     }
     Ok(Outcome::Done)

@@ -91,7 +91,7 @@ async fn login(args: LoginArgs, context: &Context) -> Result<Outcome, CliError> 
             let question = format!("user name for `{registry}`: ");
             terminal::prompt(&context.printer, &question, false).await?
         }
-        None => return Err(CliError::new(Kind::Usage, "name the user with `--username`")),
+        None => return Err(CliError::new(Kind::Usage, "specify the user with `--username`")),
     };
     let password = if args.password_stdin {
         terminal::secret_from_stdin("password")?

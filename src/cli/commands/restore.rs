@@ -99,7 +99,8 @@ pub(crate) async fn run(
     if replaced().next().is_some() {
         terminal::confirm(args.yes, &context.printer).await?;
     }
-    context.set_interrupt_hint("the restore continues; `muster backup ls` shows its progress");
+    context
+        .set_interrupt_hint("the restore is still running; `muster backup ls` shows its progress");
     // Exactly what was shown, even if there is a newer backup by now.
     let until = plan.volumes.iter().map(|volume| volume.snapshot.at.0).max();
     let request = RestoreVolumes { dry_run: false, until: preview.until.or(until), ..preview };
@@ -115,7 +116,7 @@ pub(crate) async fn run(
     });
     if let Some(first) = failures.next() {
         failures.for_each(|other| context.printer.warn(&other));
-        let hint = "remove the cause and try again; a host restores all of its volumes or none";
+        let hint = "fix the cause and try again; a host restores all of its volumes or none";
         return Err(CliError::cluster(first).hint(hint));
     }
     context.printer.say(&format!("restored {}", show::count(restored.volumes.len(), "volume")));

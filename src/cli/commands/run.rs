@@ -176,7 +176,7 @@ pub(crate) async fn run(
         return context.printer.data(&shown).map(|()| Outcome::Done);
     }
     context.set_interrupt_hint(format!(
-        "`{name}` continues; show its output with `muster job logs {} {}`, or stop it with \
+        "`{name}` is still running; show its output with `muster job logs {} {}`, or stop it with \
          `muster job rm {} {}`",
         run.name, run.run, run.name, run.run
     ));

@@ -159,9 +159,11 @@ impl Host {
                 .hint("run `muster agent install` there, or replace the binary by hand"));
         };
         if let Some(new) = new.filter(|new| new.arch != survey.arch) {
-            let message = format!("has the processor {}, not {}", survey.arch, new.arch);
-            return Err(refuse(&message)
-                .hint("upgrade hosts with another processor separately, with `--program FILE`"));
+            let message = format!("has architecture {}, not {}", survey.arch, new.arch);
+            return Err(refuse(&message).hint(
+                "upgrade hosts with a different architecture separately, with `--program \
+                       FILE`",
+            ));
         }
         let id = node.id.clone();
         let is_current = new.is_some_and(|new| survey.service_hash.as_ref() == Some(&new.hash));
@@ -208,7 +210,7 @@ async fn upgrade(
                 host.run(REPLACE_SCRIPT).await
             }
             None => {
-                line.set_message("putting back the previous binary");
+                line.set_message("restoring the previous binary");
                 host.run(ROLLBACK_SCRIPT).await
             }
         };
@@ -222,10 +224,10 @@ async fn upgrade(
             continue;
         };
         if !args.back {
-            line.set_message("putting back the previous binary");
+            line.set_message("restoring the previous binary");
             let message = match host.run(ROLLBACK_SCRIPT).await {
                 Ok(()) => format!("`{target}` runs its previous binary again"),
-                Err(error) => format!("the previous binary could not be put back: {error}"),
+                Err(error) => format!("the previous binary could not be restored: {error}"),
             };
             let hint = Some(format!("see `journalctl -u muster` on `{target}`"));
             error.complaints.push(ErrorMessage { message, hint });

@@ -246,7 +246,7 @@ impl<'u> Unpacker<'u> {
         };
         put.map_err(|error| match error.kind() {
             io::ErrorKind::PermissionDenied if keeps => {
-                failed(error).hint("remove `--archive`, because only root can keep owners")
+                failed(error).hint("remove `--archive`, because only root can preserve ownership")
             }
             // `ErrorKind` is non-exhaustive.
             _ => failed(error),

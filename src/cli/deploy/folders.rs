@@ -194,7 +194,7 @@ async fn find<'w>(
         }
         if one.is_copied() && one.stats.bytes > BYTES_MAX {
             let (bytes, most) = (show::bytes(one.stats.bytes), show::bytes(BYTES_MAX));
-            let message = format!("`{}` has {bytes}, but at most {most} are copied", folder.path);
+            let message = format!("`{}` is {bytes}, but at most {most} can be copied", folder.path);
             return Err(CliError::user(message)
                 .hint("copy it to a host, and run `up` there, or use a named volume"));
         }

@@ -99,7 +99,7 @@ pub(crate) async fn interact(
 
 fn signal_error(signal: &str) -> CliError {
     CliError::new(Kind::Interrupted, format!("ended by {signal}"))
-        .hint("the remote program was informed, but may continue")
+        .hint("the remote program was notified, but may still be running")
 }
 
 struct Signals {

@@ -104,7 +104,7 @@ const SIGNIFICANT_ZERO_KEYS: &[(&str, &[&str])] = &[
     ("env_file", &["path", "required"]),
     ("healthcheck", &["interval", "retries", "start_interval", "start_period", "timeout"]),
     ("job", &["init", "stop_grace_period"]),
-    ("limit of a device", &["path", "rate"]),
+    ("device limit", &["path", "rate"]),
     ("network", &["enable_ipv4", "enable_ipv6"]),
     ("port", &["host_ip"]),
     ("pre_start", &["init", "stop_grace_period"]),
@@ -114,7 +114,7 @@ const SIGNIFICANT_ZERO_KEYS: &[(&str, &[&str])] = &[
     ("triggers", &["manual"]),
     ("ulimit", &["hard", "soft"]),
     ("update_config", &["parallelism"]),
-    ("weight of a device", &["path", "weight"]),
+    ("device weight", &["path", "weight"]),
 ];
 
 /// Returns true if a value is the same as a missing key. Docker Compose drops such values.

@@ -25,12 +25,12 @@ pub(super) static BLKIO_CONFIG: Object = closed(object(
 const THROTTLES: Shape = Shape::List(&Shape::Object(&BLKIO_LIMIT));
 
 static BLKIO_LIMIT: Object = closed(with_required(
-    object("limit of a device", &[&[key("path", Shape::Text), key("rate", BYTES)]]),
+    object("device limit", &[&[key("path", Shape::Text), key("rate", BYTES)]]),
     &["path"],
 ));
 
 static BLKIO_WEIGHT: Object = closed(with_required(
-    object("weight of a device", &[&[key("path", Shape::Text), key("weight", WEIGHT)]]),
+    object("device weight", &[&[key("path", Shape::Text), key("weight", WEIGHT)]]),
     &["path", "weight"],
 ));
 

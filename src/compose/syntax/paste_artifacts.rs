@@ -39,7 +39,7 @@ pub(crate) fn is_odd_space(character: char) -> bool {
 pub(crate) fn refuse_odd_space(at: Span, character: char, report: &mut Report) {
     let code = u32::from(character);
     let message = format!("the character U+{code:04X} looks like a space, but is not one");
-    let hint = "replace it with a space, also in other lines; copied text often contains it";
+    let hint = "replace it with a space, here and on other lines; pasted text often contains it";
     drop(report.error(Span { length: 1, ..at }, message).hint(hint));
 }
 
@@ -110,7 +110,7 @@ impl Fence<'_> {
                 let (open, close) = (shown(open), shown(close));
                 format!("keep only what is between the fences in lines {open} and {close}")
             }
-            None => format!("remove the fence in line {}", shown(open)),
+            None => format!("remove the fence on line {}", shown(open)),
         };
         let length = count(open.text);
         let at = Span { file, line: open.number, column: open.indent + 1, length };

@@ -262,7 +262,7 @@ impl PendingAttaches {
         if let Some(oldest) = oldest.filter(|_| all.len() >= PENDING_MAX) {
             tracing::warn!(
                 container = oldest,
-                "nobody attached to it, and the limit of waiting containers is reached"
+                "no client attached to it, and the limit on waiting containers was reached"
             );
             all.remove(&oldest);
         }

@@ -150,7 +150,7 @@ pub(super) fn is_managed(labels: Option<&HashMap<String, String>>) -> bool {
 
 /// Rejects the operation, because the object belongs to somebody else.
 pub(super) fn unmanaged_error(action: String, kind: &str, name: &str) -> EngineError {
-    let detail = format!("a {kind} `{name}` exists that was not created by muster");
+    let detail = format!("a {kind} `{name}` exists but was not created by muster");
     EngineError::Refused { action, status: 409, detail }
 }
 

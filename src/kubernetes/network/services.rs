@@ -120,7 +120,7 @@ fn aliases(draft: &mut Draft<'_>, units: &Units, unit: &Unit, spec: &ServiceSpec
         let lower = name.to_ascii_lowercase();
         if !names::is_label(&lower) {
             let reason = format!("`{name}` is not a valid Service name, so it does not resolve");
-            draft.ignored(unit, "networks", reason, "call the service by its own name");
+            draft.ignored(unit, "networks", reason, "refer to the service by its own name");
             continue;
         }
         if units.has_name(&lower) || units.has_name(&name) || draft.contains("Service", &lower) {

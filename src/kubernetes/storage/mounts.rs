@@ -59,8 +59,8 @@ fn convert_mount(
     mount: &Mount,
 ) -> Option<VolumeMount> {
     let Some(target) = path(&mount.target) else {
-        let reason = format!("`{}` is no path that Kubernetes mounts at", mount.target);
-        draft.ignored(unit, "volumes.target", reason, "give an absolute path");
+        let reason = format!("`{}` is not a valid mount path on Kubernetes", mount.target);
+        draft.ignored(unit, "volumes.target", reason, "use an absolute path");
         return None;
     };
     let base = VolumeMount {
@@ -125,7 +125,7 @@ fn tmpfs(draft: &mut Draft<'_>, unit: &Unit, pod: &mut Pod, text: &str) -> Optio
     }
     if !lost.is_empty() {
         let reason = format!(
-            "volumes in memory do not support these options: {}",
+            "in-memory volumes do not support these options: {}",
             crate::draft::list(&lost)
         );
         draft.ignored(unit, "tmpfs", reason, "");
@@ -178,7 +178,7 @@ fn bind(
     }
     match kind {
         BindKind::Timezone => {
-            let reason = format!("`{source}` of the node is not mounted: the time zone is UTC");
+            let reason = format!("the node's `{source}` is not mounted: the time zone is UTC");
             draft.approximated(unit, "volumes", reason, "set `TZ` in `environment`");
             None
         }
@@ -305,6 +305,6 @@ fn report_read_only(draft: &mut Draft<'_>, unit: &Unit, mount: &Mount, base: &Vo
         unit,
         "volumes",
         reason,
-        "mount it `:ro`, or use a named volume for what is written",
+        "mount it `:ro`, or use a named volume for writable data",
     );
 }

@@ -142,7 +142,7 @@ fn check_ports(manifest: &Manifest, container: &Value, findings: &mut Findings) 
             );
         }
         if !named.insert(name) {
-            findings.add(manifest, format!("a container has two ports `{name}`"));
+            findings.add(manifest, format!("a container has two ports named `{name}`"));
         }
     }
 }
@@ -295,7 +295,7 @@ fn check_selector(manifest: &Manifest, findings: &mut Findings) {
 fn check_host(manifest: &Manifest, spec: &Value, findings: &mut Findings) {
     let is = |key: &str| spec.get(key).and_then(Value::as_bool) == Some(true);
     if is("hostPID") && is("shareProcessNamespace") {
-        findings.add(manifest, "`hostPID` and `shareProcessNamespace` exclude each other");
+        findings.add(manifest, "`hostPID` and `shareProcessNamespace` are mutually exclusive");
     }
     if let Some(name) = text(spec, "hostname")
         && (!names::is_domain(name) || name.contains('.') || name.len() > 63)

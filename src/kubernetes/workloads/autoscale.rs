@@ -56,15 +56,16 @@ fn metrics(draft: &mut Draft<'_>, unit: &Unit, rules: &Autoscale) -> Vec<Metric>
             (ScaleMetric::Cpu, ScaleTarget::Utilization(percent)) => ("cpu", percent),
             (ScaleMetric::Memory, ScaleTarget::Utilization(percent)) => ("memory", percent),
             (metric, _) => {
-                let reason =
-                    format!("the autoscaler cannot read `{metric}`: it only knows CPU and memory");
+                let reason = format!(
+                    "the autoscaler cannot read `{metric}`: it only supports CPU and memory"
+                );
                 let remedy = "install a metrics adapter, or use KEDA";
                 draft.ignored(unit, KEY, reason, remedy);
                 continue;
             }
         };
         if !resources.requests.contains_key(key) && !resources.limits.contains_key(key) {
-            let reason = format!("`{key}` has no request that a percentage could refer to");
+            let reason = format!("`{key}` has no request to base a percentage on");
             draft.ignored(unit, KEY, reason, "set it under `deploy.resources.reservations`");
             continue;
         }

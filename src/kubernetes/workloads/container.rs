@@ -106,7 +106,7 @@ fn set_custom_probes(draft: &mut Draft<'_>, unit: &Unit, container: &mut Contain
             draft.approximated(
                 unit,
                 KEY,
-                format!("the kubelet accepts every status from {from} to {to}"),
+                format!("the kubelet accepts any status from {from} to {to}"),
                 "",
             );
         }

@@ -128,7 +128,7 @@ fn platform(draft: &mut Draft<'_>, unit: &Unit, selector: &mut Map) {
         }
     }
     if let Some(variant) = parts.next() {
-        let reason = format!("no node label tells the variant `{variant}`");
+        let reason = format!("no node label identifies the variant `{variant}`");
         draft.approximated(unit, "platform", reason, "");
     }
 }

@@ -110,7 +110,8 @@ fn devices(draft: &mut Draft<'_>, unit: &Unit, resources: &mut Resources) {
         };
         if request.count.is_none_or(|count| count < 0) || n_named > 0 {
             let reason = format!(
-                "it requests {count} of any GPU, as Kubernetes cannot select certain ones or all"
+                "it requests {count} of any GPU, as Kubernetes cannot select specific GPUs or all \
+                 of them"
             );
             draft.approximated(unit, key, reason, "set the number under `resources.limits`");
         }

@@ -231,11 +231,11 @@ fn report_owners(draft: &mut Draft<'_>, group: Option<u64>, owned: &[OwnedFile])
             }
             Some(group) => {
                 let reason = format!("`{target}` belongs to root and to {group}, the pod's group");
-                (reason, "make it readable for others with `mode`")
+                (reason, "make it world-readable with `mode`")
             }
             None => (
                 format!("`{target}` belongs to root"),
-                "make it readable for others with `mode`, or set a numeric `user`",
+                "make it world-readable with `mode`, or set a numeric `user`",
             ),
         };
         draft.notes.add(file.path.clone(), Verdict::Approximated, reason, remedy);
@@ -303,7 +303,7 @@ pub(crate) fn level(spec: &PodSpec) -> SecurityLevel {
             privileged(format!("`{name}` has `{capability}`"));
         }
         for port in container.ports.iter().filter_map(|port| port.host_port) {
-            privileged(format!("`{name}` opens port {port} of the node"));
+            privileged(format!("`{name}` opens port {port} on the node"));
         }
         let profiles = [&own.seccomp_profile, &own.app_armor_profile];
         if profiles.into_iter().flatten().any(|profile| profile.kind == "Unconfined") {

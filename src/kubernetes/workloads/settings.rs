@@ -135,8 +135,7 @@ fn name_servers(draft: &mut Draft<'_>, unit: &Unit, spec: &mut PodSpec) {
                 config.nameservers.push(address.clone());
             }
         } else {
-            let reason =
-                format!("`{address}` is not an address, or exceeds the limit of name servers");
+            let reason = format!("`{address}` is not an address, or exceeds the DNS server limit");
             draft.ignored(unit, "dns", reason, "");
         }
     }

@@ -320,7 +320,7 @@ fn report_restart(draft: &mut Draft<'_>, unit: &Unit, kind: Kind) {
         let key = if unit.service.restart.is_some() { "restart" } else { "deploy.restart_policy" };
         let reason = match again {
             RestartMode::Never => "other services use it, so it is always restarted",
-            _ => "it may not be meant to end, so it is always restarted",
+            _ => "it may not be meant to exit, so it is always restarted",
         };
         draft.approximated(unit, key, reason, "add `x-workload: job` if it runs to completion");
     }

@@ -253,7 +253,7 @@ impl DecisionContext<'_, '_> {
             Some(Ok((need, _))) if !self.snapshot.too_few && self.has_unused() => {
                 // A replica that does not fit onto an empty machine would not fit onto another one either.
                 let services = need.services.iter().map(need_key).collect();
-                self.mark_unsatisfiable(services, "it does not even fit onto an empty machine");
+                self.mark_unsatisfiable(services, "it does not fit even on an empty machine");
             }
             Some(Ok((need, reason))) => {
                 let machine = self.fleet.machines.max(self.snapshot.highest).saturating_add(1);

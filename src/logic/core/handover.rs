@@ -21,9 +21,7 @@ pub(super) fn hold_outdated(desired: &mut [Desired<'_>], view: &ClusterView<'_>)
         let planned = || moves::planned(view, &replica.app);
         let reason = data.find_map(|data| {
             if awaits_takeover(view, &data.name, view.me).is_some_and(|app| *app != replica.app) {
-                return Some(
-                    "waiting for another app to continue with the standby copy of its volume",
-                );
+                return Some("waiting for another app to switch to the standby copy of its volume");
             }
             outdated(view, &data.name, view.me, planned).map(|found| match found {
                 Handover::Done(_) => "its volume has moved to another host",

@@ -185,7 +185,7 @@ pub fn explain(view: &ClusterView<'_>, assignment: &Assignment) -> Option<String
     }
     let next = match time_until_fenced(view, host).filter(|_| is_fenced(view, host, replica)) {
         Some(_) => format!("failing over after {} s of silence", TAKEOVER_DELAY.as_secs()),
-        None => format!("bring it back, or switch it off and run `muster node rm --force {name}`"),
+        None => format!("bring it back, or power it off and run `muster node rm --force {name}`"),
     };
     Some(format!("`{name}` does not respond and may still write to `{data}`; {next}"))
 }

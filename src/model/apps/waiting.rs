@@ -138,7 +138,7 @@ impl fmt::Display for Waiting {
                 write!(f, "not moved yet: on `{host}`, it {reason}")
             }
             Self::RollingUpdate => f.write_str("waiting for its turn in the rolling update"),
-            Self::Run { run } => write!(f, "waiting for run {run} to end"),
+            Self::Run { run } => write!(f, "waiting for run {run} to finish"),
             Self::MassFailure { dead, known } => {
                 write!(f, "{dead} of {known} hosts are dead; the others take over gradually")
             }

@@ -158,11 +158,11 @@ pub fn declared_resource<'l>(key: &'l str, value: &str) -> Result<Option<(&'l st
     let Some(kind) = key.strip_prefix(RESOURCE_LABEL) else { return Ok(None) };
     if kind.is_empty() {
         return Err(format!(
-            "`{key}` does not name a resource; write for example `{RESOURCE_LABEL}zigbee=1`"
+            "`{key}` does not name a resource; use a label such as `{RESOURCE_LABEL}zigbee=1`"
         ));
     }
     let amount = value.parse().map_err(|_| {
-        format!("`{value}` is not a valid amount of `{kind}`; write for example `{key}=1`")
+        format!("`{value}` is not a valid amount of `{kind}`; use a label such as `{key}=1`")
     })?;
     Ok(Some((kind, amount)))
 }

@@ -135,7 +135,7 @@ impl BackupSettings {
                 });
             if is_locked {
                 let hint = "create a key for the backups with `ssh-keygen -N '' -f FILE`";
-                return no("the SSH key has a passphrase, which hosts cannot type", hint);
+                return no("the SSH key has a passphrase, which hosts cannot enter", hint);
             }
         }
         if let Some(known) = &self.known_hosts {

@@ -68,8 +68,8 @@ impl StoreError {
     pub fn hint(&self) -> String {
         match self {
             Self::InUse { .. } => {
-                "another agent uses the same data directory: stop it, or choose another one with \
-                 `--data-dir`"
+                "another agent is using the same data directory: stop it, or choose another one \
+                 with `--data-dir`"
                     .to_owned()
             }
             Self::Damaged { path, .. } => format!(

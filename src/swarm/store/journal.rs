@@ -237,7 +237,7 @@ impl<F: Files> Journal<F> {
             false => Some(bytes),
         };
         value.filter(|_| is_same).ok_or_else(|| {
-            io::Error::new(io::ErrorKind::InvalidData, "a stored value has a wrong checksum")
+            io::Error::new(io::ErrorKind::InvalidData, "a stored value has a bad checksum")
         })
     }
 
@@ -334,7 +334,7 @@ impl<F: Files> Journal<F> {
                 _ => match self.value(position) {
                     Err(error) if error.kind() == io::ErrorKind::InvalidData => {
                         // Skip it: aborting would lose all other entries too.
-                        tracing::error!(table, key, "lost an entry of the store");
+                        tracing::error!(table, key, "lost a store entry");
                         continue;
                     }
                     value => value?,

@@ -34,7 +34,7 @@ pub enum StateKeyError {
         folder: PathBuf,
     },
     /// The file has invalid content.
-    #[error("`{file}` does not contain a state key, which has 64 hexadecimal digits")]
+    #[error("`{file}` does not contain a state key (64 hexadecimal digits)")]
     Invalid {
         /// Key file.
         file: PathBuf,

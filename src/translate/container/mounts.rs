@@ -129,7 +129,7 @@ fn bind(scope: &mut Scope<'_>, path: &str, options: Option<&BindOptions>) -> Mou
     let non_empty = |value: Option<&String>| value.filter(|value| !value.is_empty()).cloned();
     let propagation = non_empty(options.and_then(|options| options.propagation.as_ref()));
     if let Some(word) = propagation.as_deref().filter(|word| !PROPAGATIONS.contains(word)) {
-        let reason = format!("`{word}` is not a propagation");
+        let reason = format!("`{word}` is not a propagation mode");
         scope.refused("volumes.bind.propagation", reason, "use `rprivate`, `rshared` or `rslave`");
     }
     let recursive = non_empty(options.and_then(|options| options.recursive.as_ref()));

@@ -70,7 +70,7 @@ pub(crate) fn volume_rules(project: &Project, key: &str, notes: &mut Notes) -> V
     let rules = value.and_then(|value| FORMAT.read(&path, value, notes)).unwrap_or_default();
     if !(rules.before.is_empty() && rules.after.is_empty()) {
         let reason = "a volume has no container that could run commands";
-        let remedy = "set `before` and `after` at a service that mounts the volume";
+        let remedy = "set `before` and `after` on a service that mounts the volume";
         notes.add(path, Verdict::Refused, reason, remedy);
     }
     rules.volumes

@@ -64,7 +64,7 @@ fn listen(
         None | Some("" | "ingress") => PortMode::Ingress,
         Some("host") => PortMode::Host,
         Some(other) => {
-            let reason = format!("`{other}` is not a mode");
+            let reason = format!("`{other}` is not a valid mode");
             scope.refused("ports.mode", reason, "use `ingress` or `host`");
             return None;
         }

@@ -192,7 +192,7 @@ impl<'s> Neighbors<'s> {
         let name = format!("port {}/{}", port.published, port.protocol.as_str());
         if port.published < PORT_MIN {
             let hint =
-                format!("publish a port from {PORT_MIN} up, use `x-ingress`, or ask an operator");
+                format!("publish port {PORT_MIN} or higher, use `x-ingress`, or ask an operator");
             return Some(claim(format!("the privileged {name}"), hint));
         }
         let is_taken = self

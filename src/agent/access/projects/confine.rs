@@ -202,7 +202,7 @@ pub(crate) fn check_pull(state: &State, member: &str, reference: &str) -> Result
         "members may not update the image `{reference}`: another project or a service with access \
          to its host uses it"
     ))
-    .hint("name a version or a digest in `image`, without `pull_policy: always`"))
+    .hint("specify a version or digest in `image`, without `pull_policy: always`"))
 }
 
 /// Checks that a member may build an image.

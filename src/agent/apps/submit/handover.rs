@@ -26,8 +26,7 @@ pub(super) fn check_permitted(principal: &Principal) -> Result<(), ApiError> {
 pub(super) fn check_supported(view: &ClusterView<'_>, revision: &Revision) -> Result<(), ApiError> {
     let app = &revision.app;
     if !has_label_routes(revision) {
-        let message =
-            format!("app `{app}` has no labels of Traefik or Caddy that muster can serve");
+        let message = format!("app `{app}` has no Traefik or Caddy labels that muster can serve");
         return Err(ApiError::user(message).hint("run `muster check` in its project to see why"));
     }
     let Some(proxy) = proxy_app(view) else { return Ok(()) };

@@ -30,7 +30,7 @@ pub(crate) fn not_in_registry(error: &EngineError) -> (String, String) {
         }
         error => {
             let hint = "check the name, or load the image on one host with `docker load`; the \
-                        others copy it from there";
+                        others will copy it from there";
             (error.sentence(), hint.to_owned())
         }
     }

@@ -118,7 +118,7 @@ impl Adoptions {
 
 fn unfinished(app: &AppName) -> ApiError {
     ApiError::user(format!("muster is still taking over project `{app}`"))
-        .hint("try again once this has ended")
+        .hint("try again once that has finished")
 }
 
 fn failed(error: EngineError) -> ApiError {

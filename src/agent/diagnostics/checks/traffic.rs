@@ -94,13 +94,13 @@ impl Containers {
             })
         });
         match select_ok(attempts).await {
-            Ok(_) => Finding::ok("container dns", "a container resolves a cluster name"),
+            Ok(_) => Finding::ok("container dns", "a container can resolve a cluster name"),
             Err((source, error)) => Finding::problem(
                 "container dns",
                 format!("`{}` cannot resolve names: {error}", source.replica),
                 format!(
-                    "let the host's firewall accept port 53 of {resolver} from the interfaces `mst*`; \
-                     if firewalld was started after Docker, restart Docker"
+                    "allow port 53 on {resolver} from the `mst*` interfaces in the host's \
+                     firewall; if firewalld was started after Docker, restart Docker"
                 ),
             ),
         }
@@ -110,12 +110,15 @@ impl Containers {
         let hosts = replicas.iter().map(|(host, attempts)| async move {
             let attempts = attempts.iter().map(|(from, to)| Box::pin(self.connect(from, *to)));
             match select_ok(attempts).await {
-                Ok(_) => Finding::ok("containers", format!("a container reaches a replica on `{host}`")),
+                Ok(_) => Finding::ok(
+                    "containers",
+                    format!("a container can reach a replica on `{host}`"),
+                ),
                 Err(reason) => Finding::problem(
                     "containers",
                     format!("containers cannot reach replicas on `{host}`: {reason}"),
-                    "run `muster doctor --network`; if that passes, let the firewalls of both hosts \
-                     forward packets of the interfaces `mst*` and `muster1`",
+                    "run `muster doctor --network`; if that passes, allow forwarding for the \
+                     `mst*` and `muster1` interfaces in both hosts' firewalls",
                 ),
             }
         });
@@ -163,7 +166,8 @@ async fn probe_ports(check: &str, host: &Peer, ports: &BTreeSet<u16>) -> Vec<Fin
         let found = format!("cannot connect to port {port} of `{name}`: {error}");
         if error == ErrorKind::ConnectionRefused {
             let remedy =
-                "check that the service listens on this port, and that no firewall rejects it";
+                "check that the service is listening on this port, and that no firewall is \
+                 blocking it";
             return Some(Finding::warning(check, found, remedy));
         }
         let remedy =

@@ -45,7 +45,10 @@ pub(crate) async fn check(
     let all = all.collect::<Result<Vec<String>, _>>()?;
     if all.len() > ADVERTISED_MAX {
         return Err(ApiError::user(format!("more than {ADVERTISED_MAX} addresses to advertise"))
-            .hint("leave out the addresses of this host's own devices; muster finds them itself"));
+            .hint(
+                "omit the addresses of this host's own interfaces; muster detects them \
+                   automatically",
+            ));
     }
     let mut primary = None;
     for entry in &all {

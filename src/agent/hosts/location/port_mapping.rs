@@ -29,13 +29,13 @@ pub(super) async fn run(cluster: Arc<Cluster>, listen: SocketAddr) {
         let Some(local) = address_towards(listen, router.into()) else { continue };
         match PortMapping::request(router, local).await {
             Ok(mapping) => {
-                tracing::info!(%router, port = mapping.port(), "the router forwards a port");
+                tracing::info!(%router, port = mapping.port(), "the router is forwarding a port");
                 maintain_mapping(&cluster, mapping).await;
                 backoff = BACKOFF_RANGE.0;
             }
             Err(error) => {
                 if backoff == BACKOFF_RANGE.0 {
-                    tracing::info!(%router, %error, "the router does not forward a port");
+                    tracing::info!(%router, %error, "the router is not forwarding a port");
                 }
                 tokio::time::sleep(backoff).await;
                 backoff = BACKOFF_RANGE.1.min(backoff * 2);
@@ -55,7 +55,7 @@ async fn maintain_mapping(cluster: &Cluster, mut mapping: PortMapping) {
             break;
         }
         if let Err(error) = mapping.renew().await {
-            tracing::info!(%error, "the router no longer forwards a port");
+            tracing::info!(%error, "the router is no longer forwarding a port");
             break;
         }
     }

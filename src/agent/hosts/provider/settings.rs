@@ -122,8 +122,8 @@ fn view(core: &Core) -> ProviderView {
     } = fleet;
     let nobody = command.as_ref().filter(|_| decides.is_none()).map(|command| {
         format!(
-            "no hosts are added: no live host has `{command}` installed with write permission for \
-             root only"
+            "no hosts will be added: no live host has `{command}` installed and writable only by \
+             root"
         )
     });
     ProviderView {

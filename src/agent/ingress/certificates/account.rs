@@ -166,7 +166,7 @@ fn api_error(settings: &AcmeAccount, error: &Error) -> ApiError {
     match error {
         Error::Api(Problem { r#type: Some(kind), .. }) if kind == EXTERNAL_ACCOUNT_REQUIRED => {
             ApiError::user(message).hint(
-                "create an account on the website of the CA, and use `--eab-key-id` and \
+                "create an account on the CA's website, and use `--eab-key-id` and \
                  `--eab-key-file`",
             )
         }

@@ -127,7 +127,7 @@ async fn authorize(
     let reason = match (rejection_reason(start).await, status) {
         (Some(reason), _) => reason,
         (None, Err(error)) => error_message(&error),
-        (None, Ok(_)) => "the CA refused the order without a reason".to_owned(),
+        (None, Ok(_)) => "the CA rejected the order without giving a reason".to_owned(),
     };
     Err(std::iter::once(reason).chain(notes).collect::<Vec<_>>().join("; "))
 }
@@ -169,7 +169,7 @@ pub(super) fn error_message(error: &Error) -> String {
 
 fn explain(problem: &Problem) -> String {
     let detail = problem.detail.as_ref().or(problem.r#type.as_ref());
-    let detail = detail.map_or("the CA refused without a reason", String::as_str);
+    let detail = detail.map_or("the CA refused without giving a reason", String::as_str);
     let parts = problem.subproblems.iter().filter_map(|part| part.detail.as_deref());
     std::iter::once(detail).chain(parts).collect::<Vec<_>>().join("; ")
 }

@@ -48,7 +48,7 @@ impl ChallengeSolver for ClusterSolver<'_> {
             }
         };
         if let Some(problem) = problem {
-            tracing::warn!(problem, "cannot withdraw a proof for a CA");
+            tracing::warn!(problem, "cannot clean up a CA challenge");
         }
     }
 }
@@ -75,7 +75,7 @@ impl ClusterSolver<'_> {
     }
 
     async fn run(&self, verb: &str, name: &str, value: &str) -> Result<(), String> {
-        let program = self.program.ok_or("no program for DNS records is set")?;
+        let program = self.program.ok_or("no DNS record program is set")?;
         check_executable(program)?;
         let output = call(program, &[verb, name, value], "", PROGRAM_TIMEOUT).await?;
         if output.code == Some(0) {

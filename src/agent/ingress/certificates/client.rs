@@ -39,7 +39,7 @@ impl AcmeHttpClient {
         let tls =
             roots.map(parse_roots).transpose()?.map_or(TlsPolicy::SystemRoots, TlsPolicy::Roots);
         let client = http_client::new(tls).map_err(|error| {
-            format!("cannot use the trusted certificates of the system: {}", chain(&error))
+            format!("cannot use the system's trusted certificates: {}", chain(&error))
         })?;
         Ok(Self { client, retry_after: Arc::default() })
     }

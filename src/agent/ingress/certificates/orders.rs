@@ -50,7 +50,7 @@ impl OrderWorker {
             Ok(http) => {
                 let obtained = tokio::time::timeout(ORDER_TIMEOUT, self.obtain(order, &http)).await;
                 let late =
-                    || Err(format!("not finished within {} min", ORDER_TIMEOUT.as_secs() / 60));
+                    || Err(format!("did not finish within {} min", ORDER_TIMEOUT.as_secs() / 60));
                 (obtained.unwrap_or_else(|_| late()), http.retry_after())
             }
             Err(reason) => (Err(reason), None),

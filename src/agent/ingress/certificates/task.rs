@@ -42,7 +42,7 @@ pub(crate) async fn run(agent: Agent, cluster: Arc<Cluster>) {
         ticker.tick().await;
         let problem = rounds.reconcile().await.err().map(|error| error.to_string());
         if let Some(problem) = problem.as_ref().filter(|_| problem != last_problem) {
-            tracing::warn!(problem, "certificates of sites are not up to date");
+            tracing::warn!(problem, "site certificates are not up to date");
         }
         last_problem = problem;
     }

@@ -97,7 +97,7 @@ impl AlertSender {
         self.tracker.observe(now, found, &open);
         self.deliver(cluster, &channels, &mut open).await;
         if let Err(error) = save(agent, cluster, &saved, &open).await {
-            tracing::debug!(%error, "cannot store which alerts were sent");
+            tracing::debug!(%error, "cannot record which alerts were sent");
             self.unsaved = Some(open);
         }
         Ok(())

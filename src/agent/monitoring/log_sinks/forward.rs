@@ -161,7 +161,7 @@ impl Forwarder {
         }
         match self.cursors.save(&self.file).await {
             Ok(()) => self.saved = self.cursors.clone(),
-            Err(error) => tracing::debug!(%error, "cannot store which lines were forwarded"),
+            Err(error) => tracing::debug!(%error, "cannot record which lines were forwarded"),
         }
     }
 }

@@ -277,7 +277,7 @@ impl<'r> Restic<'r> {
     }
 
     async fn collect_output(&self, id: &str, call: &Invocation) -> Result<RunResult, ResticError> {
-        let lost = || ResticError::NotRun("the connection to the container broke".to_owned());
+        let lost = || ResticError::NotRun("the connection to the container was lost".to_owned());
         let console = self.agent.engine.attach(id).await?.ok_or_else(lost)?;
         // Dropping the input would end the connection of some engines.
         let Console { input: _input, output: mut said, .. } = console;
@@ -298,8 +298,7 @@ impl<'r> Restic<'r> {
                     return Ok(output.finish(EXIT_ABORTED));
                 }
                 if let Some(doing) = call.activity.as_ref().filter(|_| trouble != before) {
-                    let message =
-                        format!("{doing}, and trying again after an error: {}", now.reason);
+                    let message = format!("{doing}, retrying after an error: {}", now.reason);
                     self.cluster.report_backup_progress(Some(message)).await;
                 }
                 continue;

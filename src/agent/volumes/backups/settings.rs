@@ -150,7 +150,7 @@ fn next_settings(
     if let Some(schedule) = &next.schedule {
         Times::of(schedule).map_err(|problem| {
             ApiError::user(format!("invalid schedule `{schedule}`: {problem}"))
-                .hint("use five fields, such as `0 3 * * *` for every night at three")
+                .hint("use five fields, such as `0 3 * * *` for every night at 03:00")
         })?;
     }
     Ok(next)

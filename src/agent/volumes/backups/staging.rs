@@ -85,7 +85,7 @@ impl Cluster {
             }
         }
         agent.await_barrier(self, members, Step::Ready).await?;
-        self.report_backup_progress(Some(format!("copying the last changes of {names}"))).await;
+        self.report_backup_progress(Some(format!("copying the final changes in {names}"))).await;
         let frozen = sources.iter().map(|source| (source.name.clone(), Freeze::Writers));
         let copy = async {
             for source in sources {

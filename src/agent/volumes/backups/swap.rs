@@ -121,7 +121,7 @@ impl Agent {
                 guards.push(guard.map_err(|failure| failure.reason)?);
             }
             let outcome = self.settle(cluster, &swap).await;
-            tracing::info!(?outcome, "continued an interrupted restore");
+            tracing::info!(?outcome, "resumed an interrupted restore");
             cluster.core.event(Event::Frozen(BTreeMap::new())).await;
         }
         self.clean_up().await;

@@ -34,7 +34,7 @@ pub(crate) async fn run(agent: Agent, cluster: Arc<Cluster>) {
         };
         match result {
             Ok(()) => is_tidy = true,
-            Err(error) => tracing::warn!(%error, "cannot make scheduled backups at the moment"),
+            Err(error) => tracing::warn!(%error, "cannot run scheduled backups at the moment"),
         }
     }
 }

@@ -75,7 +75,7 @@ impl Agent {
             }
             if Instant::now() > deadline {
                 return Err(ApiError::cluster("the app's coordinator did not plan the change")
-                    .hint("run `muster nodes` to see which hosts respond, and try again"));
+                    .hint("run `muster nodes` to see which hosts are responding, and try again"));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -182,7 +182,8 @@ pub(crate) fn advice(
                  since no majority is left after a failure"
             );
             let hint = format!(
-                "if a host fails for good, run `muster volume promote {name}`, or add a third host"
+                "if a host fails permanently, run `muster volume promote {name}`, or add a third \
+                 host"
             );
             all.push(Advice { message, hint: Some(hint) });
         }
@@ -194,7 +195,7 @@ pub(crate) fn advice(
         });
         if let Some((host, copy)) = copy {
             let message = describe(view, name, host, copy, now);
-            let hint = format!("to continue with it, run `muster volume promote {name}`");
+            let hint = format!("to fail over to it, run `muster volume promote {name}`");
             all.push(Advice { message, hint: Some(hint) });
         }
     }

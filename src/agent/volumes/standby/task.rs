@@ -105,7 +105,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
 }
 
 fn log(reason: &str) {
-    tracing::info!(reason, "cannot tidy up standby copies yet");
+    tracing::info!(reason, "cannot clean up standby copies yet");
 }
 
 /// Updates a copy. Returns its name and when it is due again.

@@ -69,7 +69,7 @@ async fn interactive(
 fn options(headers: &HeaderMap) -> Result<BuildOptions, ApiError> {
     match headers.get(BUILD_HEADER) {
         Some(value) => BuildOptions::from_header(value.as_bytes()),
-        None => Err(ApiError::user(format!("the header `{BUILD_HEADER}` is missing"))),
+        None => Err(ApiError::user(format!("the `{BUILD_HEADER}` header is missing"))),
     }
 }
 
@@ -80,7 +80,7 @@ fn context(body: Body) -> BoxStream<Bytes> {
         match pieces.next().await? {
             Ok(piece) => Some((piece, pieces)),
             Err(error) => {
-                tracing::debug!(%error, "a build context was not completely received");
+                tracing::debug!(%error, "a build context was only partially received");
                 std::future::pending().await
             }
         }

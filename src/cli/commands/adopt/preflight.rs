@@ -106,7 +106,7 @@ impl Survey {
             }
             containers.retain(|container| container.running);
             let Some(first) = containers.first() else {
-                survey.notes.push(format!("`{service}` is not running now; muster starts it"));
+                survey.notes.push(format!("`{service}` is not running; muster will start it"));
                 continue;
             };
             let is_same =
@@ -114,7 +114,7 @@ impl Survey {
             if !hashes.iter().any(is_same) {
                 survey.notes.push(format!(
                     "`{service}` may have been started from another version of the Compose file; \
-                     muster uses the current one"
+                     muster will use the current one"
                 ));
             }
             if containers

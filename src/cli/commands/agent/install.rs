@@ -69,7 +69,7 @@ pub(crate) async fn install(args: &InstallArgs, context: &Context) -> Result<Out
         stop_agent(other).await?;
         context
             .printer
-            .say("stopped the agent that `muster up` had started; systemd starts a new one");
+            .say("stopped the agent that `muster up` had started; systemd will start a new one");
     }
     systemctl(&["restart", UNIT_NAME])?;
     context.printer.say(&format!(
@@ -192,7 +192,7 @@ async fn stop_agent(agent: Pid) -> Result<(), CliError> {
     while fs::read_link(format!("/proc/{number}/exe")).is_ok() {
         if start.elapsed() >= STOP_TIMEOUT {
             let message =
-                format!("the agent that `muster up` started does not stop (process {number})");
+                format!("the agent that `muster up` started is not stopping (process {number})");
             return Err(
                 CliError::cluster(message).hint(format!("run `kill -9 {number}`, then repeat"))
             );

@@ -127,7 +127,7 @@ pub(super) async fn run(args: SetArgs, context: &Context) -> Result<Outcome, Cli
         keep: args.keep.retention(),
         image: args.image,
     };
-    context.set_interrupt_hint("the settings may be stored; check with `muster backup ls`");
+    context.set_interrupt_hint("the settings may have been stored; check with `muster backup ls`");
     let view = client.set_backups(&request).await?;
     if context.json {
         context.printer.json(&view)?;

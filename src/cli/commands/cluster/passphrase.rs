@@ -64,7 +64,7 @@ pub(crate) async fn prompt(
     let (question, again) = (format!("{what}: "), format!("repeat the {what}: "));
     let secret = terminal::prompt(&context.printer, &question, true).await?;
     if is_new && terminal::prompt(&context.printer, &again, true).await? != secret {
-        return Err(CliError::user(format!("the two {what}s differ")));
+        return Err(CliError::user(format!("the {what}s do not match")));
     }
     Ok(secret)
 }

@@ -63,7 +63,7 @@ pub(super) async fn run(args: RestoreArgs, context: &Context) -> Result<Outcome,
     }
     context
         .printer
-        .say("this host becomes the first member of that cluster; other hosts can join it");
+        .say("this host will become the first member of that cluster; other hosts can join it");
     terminal::confirm(args.yes, &context.printer).await?;
     let request = RestoreRequest {
         name: args.name,

@@ -73,7 +73,7 @@ async fn execute(job: CheckoutJob, context: &Context) -> Result<CheckoutResult, 
 fn enter_jail(jail: &Path) -> Result<(), CliError> {
     chroot(jail).and_then(|()| chdir("/")).map_err(|error| {
         CliError::cluster(format!("cannot confine the checkout: {error}"))
-            .hint("give the agent the capability `CAP_SYS_CHROOT`")
+            .hint("give the agent the `CAP_SYS_CHROOT` capability")
     })
 }
 
@@ -109,7 +109,7 @@ fn project(job: &CheckoutJob) -> Result<ProjectArgs, CliError> {
         let location =
             if path.is_empty() { "at its top".to_owned() } else { format!("in `{path}`") };
         return Err(CliError::user(format!("the repository has no Compose file {location}"))
-            .hint("name its folder or the file with `--path`"));
+            .hint("specify the file or its folder with `--path`"));
     }
     variables.entry("PWD".to_owned()).or_insert_with(|| folder.display().to_string());
     let rest = CommonProjectArgs {

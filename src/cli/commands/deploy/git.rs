@@ -78,7 +78,7 @@ pub(super) async fn run(
     context.set_interrupt_hint("nothing was changed");
     let client = context.client();
     let request = args.request(global, context).await?;
-    context.printer.say("fetching the newest commit");
+    context.printer.say("fetching the latest commit");
     let preview = client.plan_git(&request).await.map_err(|error| match error {
         ClientError::Refused(error) if error.message.contains('\n') => failure(&error.message),
         ClientError::Refused(error)
@@ -101,7 +101,7 @@ pub(super) async fn run(
         return Ok(Outcome::Done);
     }
     if !args.approve && takes_over(&plan, &client).await? {
-        context.printer.say(&format!("this changes app `{}`, which is running", plan.app));
+        context.printer.say(&format!("this will change app `{}`, which is running", plan.app));
         terminal::confirm(args.yes, &context.printer).await?;
     }
     let app = plan.app;

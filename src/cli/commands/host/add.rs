@@ -109,7 +109,7 @@ impl Cluster {
 
 pub(crate) async fn run(args: AddArgs, context: &Context) -> Result<Outcome, CliError> {
     if args.name.is_some() && args.machines.len() > 1 {
-        let error = CliError::user("`--name` is for one machine");
+        let error = CliError::user("`--name` only applies to a single machine");
         return Err(error.hint("add the machines one by one"));
     }
     let start = Instant::now();

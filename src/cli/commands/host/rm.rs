@@ -71,7 +71,8 @@ async fn remove(args: &RmArgs, machine: &Machine, context: &Context) -> Result<(
     }
     let is_last = survey.nodes.len() == 1;
     if is_last && survey.nodes[0].replicas > 0 {
-        let message = format!("`{}` is the last host, and still runs containers", machine.target);
+        let message =
+            format!("`{}` is the last host and is still running containers", machine.target);
         return Err(CliError::user(message).hint("run `muster down` for each app first"));
     }
     if let Some(host) = host.filter(|_| !is_last) {

@@ -154,17 +154,17 @@ fn blockers(
     }
     if survey.arch != wanted.binary.arch {
         let text = format!(
-            "its processor is {}, and this muster is for {}",
+            "its architecture is {}, but this muster is built for {}",
             survey.arch, wanted.binary.arch
         );
-        refuse(text, "use `--program FILE` with a build for that processor");
+        refuse(text, "use `--program FILE` with a build for that architecture");
     }
     if !survey.has_systemd {
         let hint =
             "install muster by hand, and run `muster agent` with the machine's service manager";
         refuse("it does not use systemd".to_owned(), hint);
     }
-    let by_hand = "install Docker Engine (https://docs.docker.com/engine/install), then repeat";
+    let by_hand = "install Docker Engine (https://docs.docker.com/engine/install), then try again";
     match &survey.docker {
         None if family.is_none() => refuse("it has no Docker".to_owned(), by_hand),
         None if !wanted.install_docker => {

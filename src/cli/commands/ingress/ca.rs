@@ -100,7 +100,7 @@ fn warn(authority: &LocalAuthorityView, context: &Context) {
     }
     if !authority.uncovered.is_empty() {
         context.printer.warn(&format!(
-            "the cluster's CA is not valid for `{}`, so browsers warn there; replace it \
+            "the cluster's CA is not valid for `{}`, so browsers will show a warning; replace it \
              with `muster ingress ca rotate`",
             authority.uncovered.join("`, `")
         ));

@@ -170,7 +170,7 @@ fn warn(view: &ProviderView, context: &Context) {
     if let (Some(command), Some(_)) = (&view.command, view.lacking.first()) {
         let hosts = view.lacking.iter().map(|host| format!("`{host}`")).collect::<Vec<_>>();
         let message =
-            format!("`{command}` is missing on {}, so other hosts run it", hosts.join(", "));
+            format!("`{command}` is missing on {}, so other hosts will run it", hosts.join(", "));
         context.printer.detail(&message);
     }
 }

@@ -55,7 +55,8 @@ pub(crate) async fn run(args: NodeRmArgs, context: &Context) -> Result<Outcome, 
         .say("if someone may have copied its keys, run `muster ca rotate` to make them useless");
     if stored < 2.min(done.alive) {
         context.printer.warn(
-            "only this host has stored the removal; the others are informed as soon as possible",
+            "only this host has stored the removal; the others will be notified as soon as \
+             possible",
         );
     }
     Ok(Outcome::Done)

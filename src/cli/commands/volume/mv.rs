@@ -117,7 +117,7 @@ pub(crate) async fn move_volume(
                 to.name
             )),
             None => CliError::user(format!("`{volume}` is not complete on host `{}` yet", to.name))
-                .hint("the move goes on; check it with `muster volume ls`"),
+                .hint("the move is still running; check it with `muster volume ls`"),
         });
     }
     if from.id != to.id {

@@ -61,7 +61,7 @@ pub(super) async fn run(args: PromoteArgs, context: &Context) -> Result<Outcome,
     });
     terminal::confirm(args.yes, &context.printer).await?;
     context
-        .set_interrupt_hint("the volume may already continue on the other host; run `muster ps`");
+        .set_interrupt_hint("the volume may already be active on the other host; run `muster ps`");
     // Exactly what was shown, even if another copy is newer by now.
     let host = Some(if is_standby { found.host } else { found.from });
     let request = PromoteVolume { dry_run: false, host, ..preview };

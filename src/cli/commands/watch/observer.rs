@@ -124,7 +124,7 @@ fn watch_error(folder: &Path, error: &notify::Error) -> CliError {
     let folder = folder.display();
     match &error.kind {
         ErrorKind::MaxFilesWatch => CliError::cluster(format!(
-            "cannot watch `{folder}`: this machine watches too many folders"
+            "cannot watch `{folder}`: this machine is watching too many folders"
         ))
         .hint(
             "raise the limit with `sudo sysctl fs.inotify.max_user_watches=1048576`, or \

@@ -56,7 +56,7 @@ impl Replica {
                         "cannot delete files in `{}/{}`: its image has no `{}`",
                         self.service, self.index, program[0]
                     );
-                    skipped.push(CliError::user(message).hint("use the action `rebuild` instead"));
+                    skipped.push(CliError::user(message).hint("use the `rebuild` action instead"));
                     break;
                 }
             }

@@ -97,7 +97,7 @@ pub(in crate::api) async fn build(
     let served = async {
         // The build fails as well, and its error explains more.
         if let Err(error) = session.serve(&ids.session, &offer).await {
-            tracing::debug!(%error, "the session of a build broke");
+            tracing::debug!(%error, "a build session was interrupted");
         }
         std::future::pending().await
     };

@@ -36,9 +36,9 @@ const SECTIONS: [(&str, &str); 7] = [
     ("imagePullSecrets", "Secrets for private registries: [{name: my-secret}]"),
     ("variables", "Variables of the Compose file: values below use them"),
     ("profiles", "Profiles of the Compose file: true installs their services"),
-    ("persistence", "Claims; existingClaim uses one that exists"),
+    ("persistence", "Claims; existingClaim reuses an existing one"),
     ("config", "Variables from files of the Compose file (env_file)"),
-    ("secrets", "Values are in secrets/values.yaml, or in a Secret of yours (create: false)"),
+    ("secrets", "Values are in secrets/values.yaml, or in your own Secret (create: false)"),
 ];
 
 /// The values, with lookups for templates.

@@ -132,7 +132,7 @@ impl DecisionContext<'_, '_> {
         }
         if !self.snapshot.pending.is_empty() {
             self.actions.push(FleetAction::Want(host.clone(), Availability::Active));
-            return self.complete(format!("`{name}` is needed again and stays"));
+            return self.complete(format!("`{name}` is needed again and will be kept"));
         }
         if !asked_now && self.snapshot.is_drained(host) {
             self.autoscaler.step_since = self.now;
@@ -147,7 +147,7 @@ impl DecisionContext<'_, '_> {
         self.actions.push(FleetAction::Want(host.clone(), Availability::Active));
         self.fleet.step = None;
         let seconds = DRAIN_TIMEOUT.as_secs();
-        self.fail(format!("`{name}` was not empty within {seconds} s"), None);
+        self.fail(format!("`{name}` did not drain within {seconds} s"), None);
     }
 
     fn advance_removing(&mut self, step: &FleetStep) {
@@ -163,7 +163,7 @@ impl DecisionContext<'_, '_> {
                 }
                 if self.autoscaler.kept && !self.snapshot.pending.is_empty() {
                     self.actions.push(FleetAction::Want(host.clone(), Availability::Active));
-                    return self.complete(format!("`{name}` is needed again and stays"));
+                    return self.complete(format!("`{name}` is needed again and will be kept"));
                 }
             } else if step.machine.is_some_and(|one| self.snapshot.machines.contains_key(&one)) {
                 return self.complete("it joined late".to_owned());

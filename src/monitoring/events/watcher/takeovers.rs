@@ -15,8 +15,8 @@ pub(super) fn takeover_event(
     let [host, from] = [&takeover.host, &takeover.from].map(|host| view.host_name(host));
     let age = format_age(takeover.at.0.saturating_sub(takeover.copied.0));
     let message = format!(
-        "volume `{volume}` continues on `{host}` with a copy that is {age} old, because `{from}` has \
-         failed"
+        "volume `{volume}` failed over to `{host}` with a copy that is {age} old, because \
+         `{from}` went down"
     );
     let (kind, subject) = (ClusterEventKind::TookOver, volume.to_owned());
     EventDraft { kind, subject, app: Some(app.clone()), message }

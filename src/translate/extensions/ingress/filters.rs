@@ -67,7 +67,7 @@ pub(super) fn each<T: Clone + Shared>(
 /// A key that protects the address. Without content, such as from an unset variable, it is a mistake.
 pub(super) fn guard<T: Clone + Shared>(format: Format<T>) -> Format<T> {
     format.after(|value, at| match strings(value).as_deref() {
-        Some([]) => at.fail("", "it is empty", "fill it in, or remove the key to admit everybody"),
+        Some([]) => at.fail("", "it is empty", "fill it in, or remove the key to allow everyone"),
         _ => Some(()),
     })
 }

@@ -209,7 +209,7 @@ impl<'a> Middleware<'_, 'a> {
                     _ => vec![self.get("regex").to_owned()],
                 };
                 if patterns.iter().any(|pattern| changes_any_path(pattern)) {
-                    return Err("changes paths in a way that muster does not support".to_owned());
+                    return Err("rewrites paths in a way that muster does not support".to_owned());
                 }
                 effect.lost.insert(self.kind.to_owned());
                 Ok(())
@@ -229,7 +229,7 @@ impl<'a> Middleware<'_, 'a> {
     ) -> Result<(), String> {
         let is_usual = matches!(self.get("port"), "" | "443");
         if !self.get("scheme").eq_ignore_ascii_case("https") || !is_usual {
-            return Err("redirects to another port than that of HTTPS".to_owned());
+            return Err("redirects to a port other than the HTTPS port".to_owned());
         }
         effect.only_https |= !visit.is_secure;
         Ok(())
@@ -277,17 +277,17 @@ impl<'a> Middleware<'_, 'a> {
     fn server(&self, visit: &RequestTarget<'_>, effect: &mut Effect) -> Result<(), String> {
         let address = self.get("address").to_owned();
         if let Some(reason) = auth_server_problem(&address, visit.names) {
-            return Err(format!("asks a server that the ingress cannot reach: {reason}"));
+            return Err(format!("queries a server that the ingress cannot reach: {reason}"));
         }
         if effect.filters.forward_auth.is_some() {
-            return Err("asks a second server".to_owned());
+            return Err("queries a second server".to_owned());
         }
         // Clients could send the headers that the container expects from the server.
         if !self.get("authresponseheadersregex").is_empty() {
             return Err("selects headers with `authResponseHeadersRegex`".to_owned());
         }
         if !effect.filters.strip_prefixes.is_empty() || !effect.filters.add_prefix.is_empty() {
-            effect.lost.insert("the changed path for forwardauth".to_owned());
+            effect.lost.insert("the rewritten path for forwardauth".to_owned());
         }
         let headers = self.strings("authresponseheaders").into_iter();
         let headers = headers.filter(|name| is_token(name)).collect();
@@ -323,7 +323,7 @@ impl<'a> Middleware<'_, 'a> {
         let is_free = add_prefix.is_empty() && (is_added || strip_prefixes.is_empty());
         let is_valid = !prefixes.is_empty() && prefixes.iter().all(|prefix| is_path(prefix));
         if !is_free || !is_valid {
-            return Err("changes paths in a way that muster does not support".to_owned());
+            return Err("rewrites paths in a way that muster does not support".to_owned());
         }
         match is_added {
             true => *add_prefix = prefixes.concat(),

@@ -128,11 +128,11 @@ fn report_losses(name: &str, routed: &RouterOutcome, remedy: &str, remarks: &mut
 fn note_unsupported(service: &Service, is_enabled: bool, remarks: &mut KeyNotes<'_>) {
     let has = |prefix| labels::all(service).any(|(key, _)| labels::starts_with(key, prefix));
     let (reason, remedy) = if has("traefik.frontend.") {
-        ("labels of Traefik 1 are not supported", REMEDY)
+        ("Traefik 1 labels are not supported", REMEDY)
     } else if has("traefik.udp.") {
-        ("muster does not forward UDP with labels of Traefik", PUBLISH_REMEDY)
+        ("muster does not forward UDP based on Traefik labels", PUBLISH_REMEDY)
     } else if is_enabled || has("traefik.http.services.") {
-        ("no router has a rule, and the default rule of your Traefik is not known", REMEDY)
+        ("no router has a rule, and your Traefik default rule is unknown", REMEDY)
     } else {
         return;
     };

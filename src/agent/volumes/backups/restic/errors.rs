@@ -136,8 +136,7 @@ impl Cause {
                  SERVER`, check them, and run `muster backup set` with `--known-hosts FILE`"
             }
             Self::Certificate => {
-                "if it is from a CA of your own, run `muster backup set` with `--cacert \
-                 FILE`"
+                "if it is from your own CA, run `muster backup set` with `--cacert FILE`"
             }
             Self::ClientCertificate => "run `muster backup set` with `--tls-client-cert FILE`",
             Self::PlainHttp => "use `http://` in the address",

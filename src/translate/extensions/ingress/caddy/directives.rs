@@ -15,7 +15,7 @@ pub(super) fn proxy(
     route: &mut Route,
     lost: &mut BTreeSet<String>,
 ) -> Result<(), String> {
-    let unknown = || format!("`reverse_proxy {arguments}` does not lead to this service");
+    let unknown = || format!("`reverse_proxy {arguments}` does not point to this service");
     let (before, rest) = arguments.split_once("{{").ok_or_else(unknown)?;
     let (inside, after) = rest.split_once("}}").ok_or_else(unknown)?;
     let options = inside.trim().strip_prefix("upstreams").ok_or_else(unknown)?;

@@ -41,7 +41,7 @@ impl<'a> Services<'a> {
                 options.ok_or_else(|| format!("its service `{name}` is not defined here"))?
             }
             None if self.all.len() > 1 => {
-                return Err("it does not say which service it uses".to_owned());
+                return Err("it does not specify which service it uses".to_owned());
             }
             None => self.all.values().next().unwrap_or(&none),
         };
