@@ -153,7 +153,7 @@ fn passphrase_is_typed_twice_and_never_shown() {
     let (first, again) = ("passphrase: ", "repeat the passphrase: ");
     let save = "MUSTER cluster backup save.age";
     let shown = run_in_terminal(save, &[(first, PASSPHRASE), (again, "a horse")], 1);
-    assert!(shown.contains("the two passphrases differ"), "{shown}");
+    assert!(shown.contains("the passphrases do not match"), "{shown}");
     assert!(!path(&cluster, "save.age").exists());
     run_in_terminal(save, &[(first, PASSPHRASE), (again, PASSPHRASE)], 0);
     cluster.agent.state().in_cluster = false;

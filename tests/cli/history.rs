@@ -97,7 +97,7 @@ SERVICE   KEY     BEFORE       AFTER
 web       image   nginx:1.27   nginx:1.28
 ";
     check(&cluster.run("diff 1 2"), 0, table, "");
-    check(&cluster.run("diff 2 2"), 0, "", "revisions 2 and 2 are equal\n");
+    check(&cluster.run("diff 2 2"), 0, "", "revisions 2 and 2 are identical\n");
 }
 
 #[test]

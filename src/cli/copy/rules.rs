@@ -257,9 +257,9 @@ mod tests {
         check("/f", false, "/d/", Target::Missing, "folder `/d` does not exist");
         check("/f", false, "/d", Target::Other, "Exact");
         check("/f", false, "/d/", Target::Other, "`/d` is not a folder");
-        check("/f", false, "/d", Target::Folder, "Below");
-        check("/f", false, "/d/", Target::Folder, "Below");
-        check("/f", false, "/d/.", Target::Folder, "Below");
+        check("/f", false, "/d", Target::Folder, "Child");
+        check("/f", false, "/d/", Target::Folder, "Child");
+        check("/f", false, "/d/.", Target::Folder, "Child");
         check("/f/", false, "/d", Target::Folder, "`/f` is not a folder");
         check("/f/.", false, "/d", Target::Missing, "`/f` is not a folder");
     }
@@ -270,7 +270,7 @@ mod tests {
         for source in ["/s", "/s/"] {
             check(source, true, "/d", Target::Missing, "Exact");
             check(source, true, "/d/", Target::Missing, "Exact");
-            check(source, true, "/d", Target::Folder, "Below");
+            check(source, true, "/d", Target::Folder, "Child");
             check(source, true, "/d", Target::Other, onto);
         }
         check("/s/.", true, "/d", Target::Missing, "Exact");
