@@ -139,7 +139,7 @@ fn moves_and_removals_keep_the_data_of_stopped_and_other_apps() {
     let external = SHOP.replace("  data:\n", "  data: {external: true, name: shop_data}\n");
     let blog = App::new(&cluster, "blog", &external);
     blog.run("up --no-monitor").success();
-    shop.run("down -v").assert_exit(0, "`shop_data` stays");
+    shop.run("down -v").assert_exit(0, "`shop_data` is kept");
     blog.run("down -v").success();
     blog.run("up --no-monitor").success();
     assert_eq!(blog.log(), "one two");

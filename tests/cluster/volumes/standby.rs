@@ -97,7 +97,7 @@ fn database_fails_over_to_its_standby() {
     wait_for("the writer ends", SHORT_TIMEOUT, || !cluster.is_running("h1", "writer"));
     assert_has_all(&rows(&sql(&cluster, &folder, "SELECT n FROM log")), &copied);
     let events = cluster.muster("h1", &["events"]).success();
-    assert!(events.contains("volume `shop_data` continues on"), "{events}");
+    assert!(events.contains("volume `shop_data` failed over to"), "{events}");
 
     cluster.boot(&lost);
     let mut aside = String::new();
