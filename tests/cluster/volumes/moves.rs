@@ -4,12 +4,13 @@ use std::path::Path;
 
 use crate::support::{Cluster, LONG_TIMEOUT, MUSTER, SHORT_TIMEOUT, wait_for};
 
+/// The health check uses TCP, because the temporary server that initializes the database only listens on the socket.
 pub(crate) const DATABASE: &str = "services:
   db:
     image: postgres:15
     environment: { POSTGRES_PASSWORD: secret }
     volumes: ['data:/var/lib/postgresql/data']
-    healthcheck: { test: [CMD, pg_isready, -U, postgres], interval: 1s, retries: 30 }
+    healthcheck: { test: [CMD, pg_isready, -h, 127.0.0.1], interval: 1s, retries: 30 }
 volumes:
   data:
 ";
