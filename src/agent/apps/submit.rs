@@ -54,7 +54,7 @@ const REPLICATION_FACTOR: u32 = 2;
 /// Maximum length of the command of a submit in bytes. The history and the audit log keep it.
 const COMMAND_MAX: usize = 64 * 1024;
 
-/// Result of the checks of a revision.
+/// Result of validating a revision.
 struct Validation {
     /// The revision with the location of its data; `None` if it reaches outside a member's project.
     data: Option<LocatedData>,
@@ -178,7 +178,7 @@ impl Agent {
         check_size(cluster, &principal.me(self).await?.redact(revision.clone())).await?;
         let refusals = self.project_violations(cluster, principal, &revision, from).await?;
         if !refusals.is_empty() {
-            // The other checks would tell a member about the hosts' files and about other projects.
+            // The remaining checks would leak details of host files and other projects to a member.
             return Ok(Validation { data: None, refusals });
         }
         let origin = PathOrigin::new(&cluster.host, principal, &revision, folder);

@@ -159,8 +159,8 @@ fn replicas<'d>(
     detail.replicas.iter().filter(move |replica| replica.replica.service == *service)
 }
 
-/// Returns how long to wait before containers run again. Runs are identified by their start time in whole seconds, so
-/// the exit of one that started in the same second as its predecessor would be missed.
+/// Returns the delay before rerunning containers. Runs are identified by their start time in seconds, so two runs
+/// within one second would be indistinguishable.
 pub(crate) fn rerun_delay(before: &AppDetail) -> Duration {
     let is_recent = |replica: &ReplicaView| replica.began.is_some() && replica.age_seconds <= 1;
     Duration::from_secs(before.replicas.iter().any(is_recent).into())

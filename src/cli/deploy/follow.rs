@@ -18,7 +18,7 @@ use muster_model::{AppName, Intent, ServiceName, Stage};
 /// Polling interval.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Polling interval while a revision propagates.
-const POLL_INTERVAL_MIN: Duration = Duration::from_millis(20);
+const PROPAGATION_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How long a command that could return early waits before it prints the reason for waiting.
 const EXPLAIN_DELAY: Duration = Duration::from_secs(1);
 /// Maximum time without a response, as an agent may be restarting or its host may be busy.
@@ -87,7 +87,7 @@ pub(crate) async fn await_revision(client: &Client, app: &AppName, submitted: &S
     let is_it = |one: &AppSummary| one.app == *app && one.sequence >= submitted.sequence;
     let arrival = async {
         while client.apps().await.is_ok_and(|apps| !apps.iter().any(is_it)) {
-            tokio::time::sleep(POLL_INTERVAL_MIN).await;
+            tokio::time::sleep(PROPAGATION_POLL_INTERVAL).await;
         }
     };
     let _ = tokio::time::timeout(PROPAGATION_TIMEOUT, arrival).await;

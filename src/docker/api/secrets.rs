@@ -27,8 +27,8 @@ pub(super) fn secret_files(spec: &ContainerSpec) -> impl Iterator<Item = &FileSp
     spec.files.iter().filter(|file| file.secret)
 }
 
-/// Returns the name of a container's subfolder. It does not depend on the name of the container, which can change, but
-/// on the generation, as containers of two generations can exist at the same time.
+/// Returns a container's subfolder name. It ignores the container name, which can change, and includes the generation,
+/// because two generations can coexist.
 fn name_of(replica: &ReplicaId, generation: Generation, step: Option<u32>) -> String {
     let step = step.map(|step| format!("-pre{}", step + 1)).unwrap_or_default();
     format!("{}{step}.{generation}", replica.unique_name(generation))

@@ -12,8 +12,8 @@ use crate::{
 const ID_LENGTH: usize = 25;
 
 impl Deployment {
-    /// Returns the values for the templates of a replica, or `None` if its texts are literal. Without a host, names
-    /// that contain its values satisfy [`crate::is_of_any_host`].
+    /// Returns a replica's template values, or `None` if it uses no templates. Without a host, names rendered from host
+    /// values satisfy [`crate::is_of_any_host`].
     pub fn template_values(
         &self,
         app: &AppName,
@@ -26,7 +26,8 @@ impl Deployment {
 }
 
 impl SealedRevision {
-    /// Returns the values for the templates in the volumes of a replica, or `None` if their names are literal.
+    /// Returns a replica's template values, or `None` if it uses no templates. Without a host, names rendered from host
+    /// values satisfy [`crate::is_of_any_host`].
     pub fn volume_values(
         &self,
         replica: &ReplicaId,

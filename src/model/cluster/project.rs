@@ -126,8 +126,8 @@ impl ProjectAmounts {
     }
 }
 
-/// Content of a stored object of the kind [`StoredKind::Project`]. Each entry is an object of its own, so that a grant
-/// on one host cannot undo a concurrent revocation or limit on another.
+/// Content of a [`StoredKind::Project`] object. Entries are stored separately, so a grant on one host cannot undo a
+/// concurrent revocation or limit on another.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ProjectEntry {

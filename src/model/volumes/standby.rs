@@ -30,8 +30,8 @@ pub struct HostStandbys {
     /// Its complete copies, by the first volume of each.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub copies: BTreeMap<String, StandbyCopy>,
-    /// The last [`Takeover`] of each volume that this host has carried out, by its number: the copy is the actual
-    /// volume, or the former volume was put aside.
+    /// Number of the last [`Takeover`] that this host applied to each volume, either by promoting its copy or by
+    /// setting the old volume aside.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub done: BTreeMap<String, u64>,
     /// All members of the cluster as this host knows them, if a copy of its volumes may take over by itself. This host

@@ -55,7 +55,7 @@ fn n_segments(size: usize, others: &[&[u8]]) -> usize {
 }
 
 impl SealedChannel {
-    /// Starts to receive packets. Call it only once per connection; see [`Sealer::new`]. Returns `None` in the rare
+    /// Starts receiving packets. Call it only once per connection; see [`Sealer::new`]. Returns `None` in the rare
     /// case that another tunnel has the same session.
     pub(super) fn new(connection: &Connection, paths: &Arc<Paths>) -> Option<Self> {
         let (theirs, secret) = export(connection, !connection.side())?;

@@ -17,9 +17,9 @@ use crate::{ApiError, AppDetail, FollowItem};
 use muster_docker::BoxStream;
 use muster_model::{AppName, ProjectRole};
 
-/// Minimum time between two reads of an app, which merges bursts of changes.
+/// Minimum interval between reads, to coalesce bursts of changes.
 const READ_INTERVAL_MIN: Duration = Duration::from_millis(25);
-/// Interval between reads without a notification. A replica also becomes stable just because time passes.
+/// Fallback polling interval: a monitor period can expire without a notification.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// An unchanged state is repeated after this time, so that clients can tell a quiet agent from a hung one.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
@@ -40,7 +40,7 @@ endpoints! {
 async fn progress(cx: RequestContext, Path(app): Path<String>) -> Result<Response, ApiError> {
     let (app, backend, me) = (AppName::new(app), cx.backend.clone(), cx.permissions.clone());
     let changes = backend.state_changes().await?;
-    // An unknown app is an error of the request, not of the stream.
+    // Return 404 for an unknown app before the stream starts.
     backend.app(&app).await?;
     let needed = [(app.clone(), ProjectRole::Viewer)].into();
     let read = move || {
