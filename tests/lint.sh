@@ -10,9 +10,10 @@ has() { # TOOL WHAT HOW
   return 1
 }
 
+# Its cache ignores new folders, although they can change the order of imports.
 if has ruff "style of Python" "pipx install ruff"; then
-  ruff check --quiet
-  ruff format --check --quiet
+  ruff check --no-cache --quiet
+  ruff format --no-cache --check --quiet
 fi
 if has mypy "types of Python" "pipx install mypy"; then
   for tool in tests/behave tests/chaos tests/bench/ingress_rate.py tests/lab/times.py \
