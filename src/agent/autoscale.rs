@@ -37,7 +37,6 @@ const FAILURES_MAX: u32 = 3;
 /// Maximum number of metrics fetched in parallel.
 const CONCURRENCY: usize = 8;
 
-/// Starts to collect metrics.
 pub(super) fn start(
     engine: Arc<dyn Engine>,
     core: CoreHandle,
@@ -45,8 +44,8 @@ pub(super) fn start(
     ingress: Ingress,
     supervisor: &Supervisor,
 ) {
-    let gauge = Collector { engine, core, usage, ingress };
-    supervisor.spawn_essential("scaling", gauge.run());
+    let collector = Collector { engine, core, usage, ingress };
+    supervisor.spawn_essential("scaling", collector.run());
 }
 
 struct Collector {
@@ -80,7 +79,6 @@ struct UsageTarget {
     memory: Option<f64>,
 }
 
-/// A custom metric to fetch.
 #[derive(Debug)]
 struct MetricTarget {
     app: AppName,
@@ -96,26 +94,26 @@ impl Collector {
         let mut has_reported = true;
         loop {
             // The core only stops with the agent.
-            let Ok(wishes) = self.core.query(collection_plan).await else { return };
-            if wishes.is_empty() {
+            let Ok(wanted) = self.core.query(collection_plan).await else { return };
+            if wanted.is_empty() {
                 if std::mem::take(&mut has_reported) {
                     self.core.event(Event::Measured(BTreeMap::new())).await;
                 }
                 sleep(IDLE_INTERVAL).await;
                 continue;
             }
-            let every = wishes.interval;
-            let measured = self.collect(wishes).await;
+            let interval = wanted.interval;
+            let measured = self.collect(wanted).await;
             has_reported = true;
             self.core.event(Event::Measured(measured)).await;
             tokio::select! {
-                () = sleep(every) => {}
+                () = sleep(interval) => {}
                 () = self.ingress.await_wakeup() => {}
             }
         }
     }
 
-    async fn collect(&self, wishes: CollectionPlan) -> BTreeMap<AppName, Measured> {
+    async fn collect(&self, wanted: CollectionPlan) -> BTreeMap<AppName, Measured> {
         let CollectionPlan {
             interval,
             replicas,
@@ -123,7 +121,7 @@ impl Collector {
             requests,
             custom_metrics,
             local_services,
-        } = wishes;
+        } = wanted;
         let mut all: BTreeMap<AppName, Measured> = BTreeMap::new();
         if !(replicas.is_empty() && connections.is_empty()) {
             self.usage.refresh().await;
@@ -198,41 +196,36 @@ fn measured(target: &UsageTarget, taken: ResourceUsage) -> MeasuredReplica {
     }
 }
 
-/// Returns true if the service is autoscaled.
 fn is_autoscaled(revision: &Revision) -> bool {
     with_rules(revision).next().is_some() || with_sizes(revision).next().is_some()
 }
 
 /// Returns the metrics that this host has to collect for all rules.
 fn collection_plan(core: &Core) -> CollectionPlan {
-    let mut wishes = CollectionPlan { interval: REPORT_INTERVAL_MAX, ..CollectionPlan::default() };
+    let mut wanted = CollectionPlan { interval: REPORT_INTERVAL_MAX, ..CollectionPlan::default() };
     let state = core.state();
     // Most clusters have no rules, so return early.
-    let apps: Vec<&AppName> = state
+    let apps: Vec<_> = state
         .apps()
-        .filter(|app| {
-            let revision = state.winner(app).filter(|winner| winner.intent == Intent::Run);
-            revision.is_some_and(|revision| is_autoscaled(revision))
-        })
+        .filter_map(|app| Some((app, state.winner(app)?)))
+        .filter(|(_, revision)| revision.intent == Intent::Run && is_autoscaled(revision))
         .collect();
     if apps.is_empty() {
-        return wishes;
+        return wanted;
     }
     let view = core.view();
-    for app in apps {
-        let Some(revision) = state.winner(app) else { continue };
+    for (app, revision) in apps {
         let plan = view.plans.get(app).copied();
         let context = AppContext { core, view: &view, app, revision, plan };
         let sized = with_sizes(revision).map(|(service, ..)| service);
         let all: BTreeSet<_> = with_rules(revision).map(|(s, ..)| s).chain(sized).collect();
         for service in all {
-            context.add(service, &mut wishes);
+            context.add(service, &mut wanted);
         }
     }
-    wishes
+    wanted
 }
 
-/// The context of one app.
 struct AppContext<'a> {
     core: &'a Core,
     view: &'a ClusterView<'a>,
@@ -242,13 +235,13 @@ struct AppContext<'a> {
 }
 
 impl AppContext<'_> {
-    fn add(&self, service: &ServiceName, wishes: &mut CollectionPlan) {
+    fn add(&self, service: &ServiceName, wanted: &mut CollectionPlan) {
         let deployment = &self.revision.deployments[service];
         let (rules, vertical) = (deployment.autoscale.as_ref(), deployment.vertical);
         let intervals =
             [rules.map(Autoscale::interval), vertical.map(|vertical| vertical.interval())];
         for interval in intervals.into_iter().flatten() {
-            wishes.interval = wishes.interval.min((interval / 3).max(REPORT_INTERVAL_MIN));
+            wanted.interval = wanted.interval.min((interval / 3).max(REPORT_INTERVAL_MIN));
         }
         let resources = &deployment.container.resources;
         let basis = Basis::of(resources);
@@ -266,10 +259,10 @@ impl AppContext<'_> {
                 && container.state == ContainerState::Running
         });
         if local.clone().next().is_some() {
-            wishes.local_services.push((self.app.clone(), service.clone()));
+            wanted.local_services.push((self.app.clone(), service.clone()));
         }
         if cpus.is_some() || memory.is_some() {
-            wishes.replicas.extend(local.map(|container| UsageTarget {
+            wanted.replicas.extend(local.map(|container| UsageTarget {
                 replica: container.replica.clone(),
                 generation: container.generation,
                 container: container.id.clone(),
@@ -278,14 +271,14 @@ impl AppContext<'_> {
             }));
         }
         if let Some(aim) = metric_target(&ScaleMetric::Connections) {
-            wishes.connections.push((self.app.clone(), service.clone(), aim));
+            wanted.connections.push((self.app.clone(), service.clone(), aim));
         }
         if let Some(aim) = metric_target(&ScaleMetric::Requests) {
-            wishes.requests.push((self.app.clone(), service.clone(), aim));
+            wanted.requests.push((self.app.clone(), service.clone(), aim));
         }
         for rule in rules.iter().flat_map(|rules| &rules.rules) {
             if let Some(source) = self.source(service, &rule.metric) {
-                wishes.custom_metrics.push(MetricTarget {
+                wanted.custom_metrics.push(MetricTarget {
                     app: self.app.clone(),
                     service: service.clone(),
                     metric: rule.metric.clone(),
@@ -300,8 +293,8 @@ impl AppContext<'_> {
     fn limits(&self, service: &ServiceName, file: &Resources, vertical: Vertical) -> Peak {
         let current = self.plan.map(|plan| plan.size(service)).unwrap_or_default();
         let current = current.or(Size::of(file));
-        let most = |given: Option<u64>, bounds: Option<Bounds>, else_: u64| {
-            given.or(bounds.map(|bounds| bounds.max)).unwrap_or(else_) as f64
+        let most = |given: Option<u64>, bounds: Option<Bounds>, fallback: u64| {
+            given.or(bounds.map(|bounds| bounds.max)).unwrap_or(fallback) as f64
         };
         Peak {
             cpus: most(current.cpu_millis, vertical.cpu_millis, 1_000) / 1_000.0,

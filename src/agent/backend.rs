@@ -81,8 +81,7 @@ impl Backend for Agent {
         principal: &Principal,
         request: RemoveOperatorRequest,
     ) -> Result<OperatorRemoved, ApiError> {
-        let cluster = self.cluster()?;
-        self.handle_remove_operator(&cluster, principal, &request.operator).await
+        self.handle_remove_operator(&*self.cluster()?, principal, &request.operator).await
     }
 
     async fn authority(&self) -> Result<Authority, ApiError> {
@@ -93,13 +92,11 @@ impl Backend for Agent {
     }
 
     async fn rotate_authority(&self, principal: &Principal) -> Result<Authority, ApiError> {
-        let cluster = self.cluster()?;
-        self.rotate(&cluster, &principal.by()).await
+        self.rotate(&self.cluster()?, &principal.by()).await
     }
 
     async fn renew(&self, caller: &Caller, request: RenewRequest) -> Result<Renewal, ApiError> {
-        let cluster = self.cluster()?;
-        self.handle_renew_operator(&cluster, caller, request).await
+        self.handle_renew_operator(&*self.cluster()?, caller, request).await
     }
 
     async fn note_refused(&self, principal: &Principal, action: &str, error: &ApiError) {
@@ -113,23 +110,19 @@ impl Backend for Agent {
     }
 
     async fn peers(&self) -> Result<Vec<PeerReport>, ApiError> {
-        let cluster = self.cluster()?;
-        self.probe_peers(&cluster).await
+        self.probe_peers(&*self.cluster()?).await
     }
 
     async fn network_report(&self) -> Result<NetworkReport, ApiError> {
-        let cluster = self.cluster()?;
-        self.probe_network(&cluster).await
+        self.probe_network(&*self.cluster()?).await
     }
 
     async fn resolver(&self) -> Result<ResolverReport, ApiError> {
-        let cluster = self.cluster()?;
-        Ok(self.probe_resolver(&cluster).await)
+        Ok(self.probe_resolver(&*self.cluster()?).await)
     }
 
     async fn stats(&self, app: &AppName) -> Result<AppStats, ApiError> {
-        let cluster = self.cluster()?;
-        self.merged_stats(&cluster, app).await
+        self.merged_stats(&*self.cluster()?, app).await
     }
 
     async fn autoscale(&self, app: &AppName) -> Result<Vec<AutoscaleView>, ApiError> {
@@ -161,8 +154,7 @@ impl Backend for Agent {
         principal: &Principal,
         change: HostChange,
     ) -> Result<HostChanged, ApiError> {
-        let cluster = self.cluster()?;
-        self.handle_host_change(&cluster, &principal.by(), change).await
+        self.handle_host_change(&*self.cluster()?, &principal.by(), change).await
     }
 
     async fn reboot_host(
@@ -210,9 +202,8 @@ impl Backend for Agent {
     }
 
     async fn revision(&self, app: &AppName) -> Result<SealedRevision, ApiError> {
-        let cluster = self.cluster()?;
         let name = app.clone();
-        cluster.core.query(move |core| views::revision(core.state(), &name)).await?
+        self.cluster()?.core.query(move |core| views::revision(core.state(), &name)).await?
     }
 
     async fn history(&self, app: &AppName) -> Result<Vec<RevisionView>, ApiError> {
@@ -241,8 +232,7 @@ impl Backend for Agent {
         revision: SealedRevision,
         query: PlanQuery,
     ) -> Result<PlanPreview, ApiError> {
-        let cluster = self.cluster()?;
-        self.handle_plan(&cluster, principal, revision, query).await
+        self.handle_plan(&*self.cluster()?, principal, revision, query).await
     }
 
     async fn submit(
@@ -250,24 +240,21 @@ impl Backend for Agent {
         principal: &Principal,
         request: SubmitRequest,
     ) -> Result<Submitted, ApiError> {
-        let cluster = self.cluster()?;
-        self.handle_submit(&cluster, principal, request).await
+        self.handle_submit(&*self.cluster()?, principal, request).await
     }
 
     async fn logs(
         &self,
         query: LogsQuery,
     ) -> Result<BoxStream<Result<FollowItem<LogLine>, ApiError>>, ApiError> {
-        let cluster = self.cluster()?;
-        self.merged_logs(&cluster, query).await
+        self.merged_logs(&*self.cluster()?, query).await
     }
 
     async fn events(
         &self,
         query: EventsQuery,
     ) -> Result<BoxStream<Result<FollowItem<ClusterEvent>, ApiError>>, ApiError> {
-        let cluster = self.cluster()?;
-        self.merged_events(&cluster, query).await
+        self.merged_events(&*self.cluster()?, query).await
     }
 
     async fn build(
@@ -283,12 +270,7 @@ impl Backend for Agent {
             self.cluster()?.confine(principal, check).await?;
         }
         let operation = format!("build {}", build.reference);
-        self.audit_change(
-            &principal.by(),
-            AuditChange { operation, ..AuditChange::default() },
-            &Ok(()),
-        )
-        .await;
+        self.audit_change(&principal.by(), AuditChange::of(operation), &Ok(())).await;
         if let (Some(host), Ok(cluster)) = (host, self.cluster())
             && host != cluster.host
         {
@@ -298,7 +280,6 @@ impl Backend for Agent {
     }
 
     async fn image_known(&self, reference: &str) -> Result<ImageKnown, ApiError> {
-        let cluster = self.cluster()?;
-        Ok(ImageKnown { hosts: self.hosts_with(&cluster, reference).await? })
+        Ok(ImageKnown { hosts: self.hosts_with(&*self.cluster()?, reference).await? })
     }
 }

@@ -57,7 +57,6 @@ pub(super) struct Settings {
     pub(super) advertised: Vec<String>,
     /// The cluster's address pool.
     pub(super) pool: Ipv4Net,
-    /// This host's subnet.
     #[serde(rename = "slice")]
     pub(super) subnet: Ipv4Net,
     /// Former subnets of this host, newest first.
@@ -91,17 +90,14 @@ pub(super) struct Cluster {
     pub(super) identity: Identity,
     /// Renews and replaces its identity.
     pub(super) keys: Keys,
-    /// Its settings.
     pub(super) settings: Settings,
     /// The core, which has the cluster's state and makes all decisions.
     pub(super) core: CoreHandle,
     /// Applies changes requested by users.
     pub(super) changes: ChangeWriter,
-    /// Observes the engine.
     pub(super) observer: ObserverHandle,
     /// Limits the rate at which images are sent to other hosts.
     pub(super) image_uploads: RateLimit,
-    /// Fetches images.
     pub(super) images: ImageFetcher,
     /// Images that muster pulled, copied or built on this host.
     pub(super) managed_images: Arc<ManagedImages>,
@@ -123,7 +119,6 @@ pub(super) struct Cluster {
     pub(super) trends: SharedTrends,
     /// Statistics of the agent.
     pub(super) counters: Arc<GossipCounters>,
-    /// The store on disk.
     pub(super) store: Store,
     /// The DNS resolver for containers.
     pub(super) resolver: Resolver,
@@ -149,9 +144,7 @@ pub(super) struct Cluster {
     pub(super) reserved_subnets: ReservedSubnets,
     /// Whether this host was removed from the cluster.
     pub(super) removed: watch::Receiver<bool>,
-    /// Supervises its tasks.
     pub(super) supervisor: Supervisor,
-    /// The container engine.
     pub(super) engine: Arc<dyn Engine>,
     /// When the agent started or joined.
     pub(super) started: Instant,

@@ -15,12 +15,12 @@ use muster_logic::network::names::SEARCH_DOMAIN;
 use muster_model::addresses::resolver_address;
 use muster_model::{NameTable, Scope, ipv6_range};
 use muster_runtime::supervisor::Supervisor;
+use muster_runtime::telemetry::chain;
 
 /// TTL in seconds. Some resolvers mishandle 0.
 const TTL: u32 = 1;
 /// Name whose TXT record contains the version of the agent.
 pub(super) const VERSION_NAME: &str = "version.muster.internal";
-/// DNS port.
 pub(super) const PORT: u16 = 53;
 /// How long to delay queries of unknown containers. A new container may send queries before this host knows its
 /// address.
@@ -50,7 +50,6 @@ impl Resolver {
     }
 }
 
-/// Starts the resolver.
 pub(super) fn start(
     pool: Ipv4Net,
     subnet: Ipv4Net,
@@ -73,13 +72,10 @@ async fn run(
     let listen = SocketAddr::from((own, PORT));
     let mut config = Config::new(vec![listen], vec![allowed(pool)]);
     config.limits.newcomer = UNKNOWN_CLIENT_DELAY;
-    let conf = match ResolvConf::of_host() {
-        Ok(conf) => conf,
-        Err(error) => {
-            tracing::warn!(%error, "cannot resolve names outside the cluster");
-            ResolvConf::default()
-        }
-    };
+    let conf = ResolvConf::of_host().unwrap_or_else(|error| {
+        tracing::warn!(%error, "cannot resolve names outside the cluster");
+        ResolvConf::default()
+    });
     config.upstreams.clone_from(&conf.servers);
     let mut tries = 0;
     let server = loop {
@@ -90,10 +86,7 @@ async fn run(
                 // The address exists once the network is set up. Only warn if this takes longer.
                 tries += 1;
                 if tries == WARN_AFTER_ATTEMPTS {
-                    tracing::warn!(
-                        error = muster_runtime::telemetry::chain(&error),
-                        "the resolver cannot listen"
-                    );
+                    tracing::warn!(error = chain(&error), "the resolver cannot listen");
                 }
                 tokio::time::sleep(RETRY_INTERVAL).await;
             }

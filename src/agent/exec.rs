@@ -26,7 +26,7 @@ use super::handle::Agent;
 use super::rpc::{ExecOperation, RemoteExec};
 use crate::access::audit::AuditChange;
 use crate::access::projects::confine;
-use crate::apps::jobs::not_found;
+use crate::errors::not_found;
 use crate::event_loop::core_handle::CoreHandle;
 use muster_api::{
     ApiError, AttachRequest, Consoles, CopyRequest, ExecRequest, FillVolume, ForwardRequest, Frame,
@@ -42,16 +42,15 @@ const FRAME_QUEUE_SIZE: usize = 4;
 const CONTAINER_VISIBLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Polling interval for that.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// Interval of keep-alive frames. Without them, a dead connection is not noticed while there is no input or output.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum length of a program name in logs, in bytes. Users may type something else by mistake.
 const NAME_MAX: usize = 64;
 
-/// A started operation.
 enum StartedOperation {
-    /// It is already complete.
     Completed(Vec<Frame>),
     /// A program.
     Console(Console),
-    /// A file copy.
     Copy(CopyOperation),
     /// Files for a new volume.
     Fill(FillVolume),
@@ -136,13 +135,8 @@ impl Consoles for Agent {
         let replica = ReplicaId { app, service, index: 1 };
         let target = cluster.core.query(move |core| target::on_host(&core.view(), &host, replica));
         let (place, what) = (target.await?, format!("create volume {name}"));
-        self.open_session(
-            &cluster,
-            principal,
-            (place, ExecOperation::Fill(request), Some(what)),
-            input,
-        )
-        .await
+        let operation = ExecOperation::Fill(request);
+        self.open_session(&cluster, principal, (place, operation, Some(what)), input).await
     }
 
     async fn forward(
@@ -158,13 +152,8 @@ impl Consoles for Agent {
         let need = if ready { RequiredState::Ready } else { RequiredState::Running };
         let (target, replica) = find(&cluster, principal, (&app, &service, index), need).await?;
         let what = format!("forward {app} {replica}");
-        self.open_session(
-            &cluster,
-            principal,
-            (target, ExecOperation::Forward { ready }, Some(what)),
-            input,
-        )
-        .await
+        let operation = ExecOperation::Forward { ready };
+        self.open_session(&cluster, principal, (target, operation, Some(what)), input).await
     }
 }
 
@@ -189,14 +178,14 @@ async fn find(
     authorize_exec(cluster, principal, app, service).await?;
     // Remote operators are connected to an arbitrary host, so do not prefer its replicas.
     let prefer_local = *principal == Principal::Local;
-    let sought = ReplicaSelector {
+    let selector = ReplicaSelector {
         app: app.clone(),
         service: service.clone(),
         index,
         prefer_local,
         required,
     };
-    let find = move |core: &Core| target::find_replica(&core.view(), &sought);
+    let find = move |core: &Core| target::find_replica(&core.view(), &selector);
     let target = cluster.core.query(find).await?;
     let replica = match &target {
         Ok(place) => format!("{service}/{}", place.replica.index),
@@ -260,7 +249,7 @@ impl Agent {
     fn run_session(
         &self,
         cluster: &Cluster,
-        (start, seat): (StartedOperation, OwnedSemaphorePermit),
+        (start, permit): (StartedOperation, OwnedSemaphorePermit),
         input: Frames,
     ) -> mpsc::Receiver<Result<Frame, ApiError>> {
         let (output, inbox) = mpsc::channel(FRAME_QUEUE_SIZE);
@@ -287,7 +276,7 @@ impl Agent {
                     forward(ForwardSession { core, replica, ready, input, output, stop }).await;
                 }
             }
-            drop(seat);
+            drop(permit);
         });
         inbox
     }
@@ -316,17 +305,14 @@ async fn start_operation(
                     .hint(format!("run `muster ps {service}` to see where it is"))
             })?;
             // Docker refuses while the update of a standby copy has paused the container.
-            let _turn = cluster.pauses.lock.read().await;
+            let _guard = cluster.pauses.lock.read().await;
             if *detach {
                 engine.launch(&container.id, hook).await.map_err(api_error)?;
                 return Ok(StartedOperation::Completed(vec![Frame::Begun, Frame::Ended(0)]));
             }
             let program = Program { hook: hook.clone(), terminal: *terminal };
-            engine
-                .open(&container.id, &program)
-                .await
-                .map(StartedOperation::Console)
-                .map_err(api_error)
+            let console = engine.open(&container.id, &program).await.map_err(api_error)?;
+            Ok(StartedOperation::Console(console))
         }
         ExecOperation::Attach => {
             let seen = async {
@@ -338,7 +324,7 @@ async fn start_operation(
                     tokio::time::sleep(POLL_INTERVAL).await;
                 }
             };
-            let nobody = || {
+            let gone = || {
                 let message =
                     format!("run {index} of `{service}` on `{host}` no longer accepts a terminal");
                 let hint = format!("`muster job logs {service} {index}` prints its output");
@@ -346,9 +332,9 @@ async fn start_operation(
             };
             let container = tokio::time::timeout(CONTAINER_VISIBLE_TIMEOUT, seen)
                 .await
-                .map_err(|_| nobody())??;
+                .map_err(|_| gone())??;
             let console = engine.attach(&container.id).await.map_err(api_error)?;
-            console.map(StartedOperation::Console).ok_or_else(nobody)
+            console.map(StartedOperation::Console).ok_or_else(gone)
         }
     }
 }

@@ -1,6 +1,5 @@
 //! The agent, with or without a cluster. Its functions are in the files that use it.
 
-use std::future::Future;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -27,23 +26,16 @@ const INSPECTIONS_MAX: usize = 4;
 /// The agent. Clones refer to the same agent.
 #[derive(Debug, Clone)]
 pub(crate) struct Agent {
-    /// Its configuration.
     pub(super) config: AgentConfig,
     /// Encrypts its state on disk. Set when it resumes.
     pub(super) encryption: Arc<OnceLock<Encryption>>,
-    /// The container engine.
     pub(super) engine: Arc<dyn Engine>,
-    /// Supervises its tasks.
     pub(super) supervisor: Supervisor,
-    /// The audit log.
     pub(super) audit: Audit,
     /// Number of recently denied requests.
     pub(super) denials: Arc<DenialLimiter>,
-    /// Limits interactive sessions.
     pub(super) exec_limiter: Arc<ExecLimiter>,
-    /// Limits disk inspections.
     pub(super) inspect_permits: Arc<Semaphore>,
-    /// Cached responses of registries.
     pub(super) registry_cache: Arc<RegistryCache>,
     /// Its state for apps that follow a Git branch.
     pub(super) git: Arc<PollerState>,
@@ -66,28 +58,23 @@ impl Agent {
         engine: Arc<dyn Engine>,
         supervisor: Supervisor,
     ) -> Self {
-        let (cluster, _) = watch::channel(None);
-        let (audit, setup_lock) = (Audit::new(&config.data_dir), Arc::new(Semaphore::new(1)));
-        let (denials, exec_limiter) = (Arc::default(), Arc::default());
-        let started = wall_millis() as f64 / 1000.0;
-        let inspect_permits = Arc::new(Semaphore::new(INSPECTIONS_MAX));
         Self {
+            audit: Audit::new(&config.data_dir),
             config,
             encryption: Arc::default(),
             engine,
             supervisor,
-            audit,
-            denials,
-            exec_limiter,
-            inspect_permits,
+            denials: Arc::default(),
+            exec_limiter: Arc::default(),
+            inspect_permits: Arc::new(Semaphore::new(INSPECTIONS_MAX)),
             registry_cache: Arc::default(),
             // This path stays valid while an upgrade replaces the file.
             git: Arc::new(PollerState::new("/proc/self/exe".into())),
-            started,
-            cluster,
+            started: wall_millis() as f64 / 1000.0,
+            cluster: watch::channel(None).0,
             exit: watch::channel(None).0,
             panics: Panics::default(),
-            setup_lock,
+            setup_lock: Arc::new(Semaphore::new(1)),
         }
     }
 

@@ -32,10 +32,8 @@ use muster_swarm::{Path, Route, Transport};
 /// Capacity of the request queue. Each starting replica sends one request.
 const QUEUE_SIZE: usize = 256;
 
-/// A request for an image.
 #[derive(Debug, Clone)]
 pub(super) struct ImageRequest {
-    /// The reference.
     pub(super) reference: String,
     /// When to pull the image.
     pub(super) policy: PullPolicy,
@@ -53,7 +51,6 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
 /// Transfers in progress, by reference.
 type Counters = Arc<Mutex<BTreeMap<String, Arc<Counter>>>>;
 
-/// Requests images.
 #[derive(Debug, Clone)]
 pub(super) struct ImageFetcher {
     requests: mpsc::Sender<(ImageRequest, Reply)>,

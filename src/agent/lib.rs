@@ -13,6 +13,7 @@ mod deprecated;
 mod diagnostics;
 mod dns;
 mod embedded;
+mod errors;
 mod event_loop;
 mod exec;
 pub mod fuzzing;
@@ -23,6 +24,8 @@ mod ingress;
 mod monitoring;
 mod rpc;
 mod startup;
+#[cfg(test)]
+mod testing;
 mod volumes;
 
 pub mod hosts;
@@ -173,11 +176,10 @@ async fn run_once(
     agent.panics = panics;
     let listener = Listener::bind(&socket).await?;
     let scraped = match metrics {
-        Some(address) => Some(
-            scrape::Listener::bind(address)
-                .await
-                .map_err(|cause| StartError::Metrics { address, cause })?,
-        ),
+        Some(address) => {
+            let bound = scrape::Listener::bind(address).await;
+            Some(bound.map_err(|cause| StartError::Metrics { address, cause })?)
+        }
         None => None,
     };
     agent.resume().await?;

@@ -27,7 +27,6 @@ use muster_swarm::Actor;
 pub(super) enum StreamHeader {
     /// Requests an image.
     Image {
-        /// Its reference.
         reference: String,
         /// Whether the receiver chooses the layers. Older versions always send the whole image.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -79,7 +78,6 @@ pub(super) struct RemoteExec {
     /// The remote operator; `None` for a local user of the requesting host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) by: Option<Actor>,
-    /// Id of the replica.
     pub(super) replica: ReplicaId,
     /// The operation.
     pub(super) wish: ExecOperation,
@@ -141,7 +139,6 @@ impl Outcome {
     }
 }
 
-/// Encodes a message.
 pub(super) fn encode<T: Serialize>(value: &T) -> Bytes {
     Bytes::from(serde_json::to_vec(value).expect("messages contain only strings, numbers and maps"))
 }

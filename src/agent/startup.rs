@@ -18,7 +18,6 @@ use crate::containers::adoption::Adoptions;
 use crate::containers::executor::Executor;
 use crate::containers::observer;
 use crate::containers::observer::ObserverDeps;
-use crate::containers::probes::Prober;
 use crate::containers::usage::UsageMonitor;
 use crate::diagnostics::paths;
 use crate::event_loop::changes::ChangeWriter;
@@ -55,17 +54,13 @@ use muster_runtime::telemetry::chain;
 use muster_runtime::version::Version;
 use muster_swarm::{Identity, Saved, Store, Tokens, Transport, TransportStart, WallClock};
 
-/// Capacity of the queue of incoming tunnels.
 const TUNNEL_QUEUE_SIZE: usize = 64;
 
 /// The data from which a member starts.
 #[derive(Debug)]
 pub(super) struct Member {
-    /// Its identity.
     pub(super) identity: Identity,
-    /// Its settings.
     pub(super) settings: Settings,
-    /// The store on disk.
     pub(super) store: Store,
     /// The state read from the store.
     pub(super) saved: Saved,
@@ -133,7 +128,6 @@ pub(super) fn start(agent: &Agent, member: Member) -> Result<Arc<Cluster>, ApiEr
     let counters = Arc::new(GossipCounters::default());
     let handlers = EffectHandlers {
         executor: Arc::new(executor),
-        prober: Arc::new(Prober::new(Arc::clone(&agent.engine))),
         observer: observer.clone(),
         transport: transport.clone(),
         network,
@@ -178,7 +172,7 @@ pub(super) fn start(agent: &Agent, member: Member) -> Result<Arc<Cluster>, ApiEr
     });
     let port = tunnels.is_some().then(|| transport.local_address()).transpose();
     let port = port.map_err(|error| ApiError::user(chain(&error)))?;
-    let held = CertificateCache::new(intents.clone());
+    let certificates = CertificateCache::new(intents.clone());
     let applied = muster_network::start(
         intents.clone(),
         adoptions.reclaimed_ports(),
@@ -187,8 +181,8 @@ pub(super) fn start(agent: &Agent, member: Member) -> Result<Arc<Cluster>, ApiEr
     );
     let reporting = ingress.clone().report_problems(core.clone());
     supervisor.spawn_essential("ingress problems", reporting);
-    let telling = report_applied(applied, firewall, ingress.clone(), core.clone());
-    supervisor.spawn_essential("in place", telling);
+    let reporting = report_applied(applied, firewall, ingress.clone(), core.clone());
+    supervisor.spawn_essential("in place", reporting);
     let resolver = dns::start(settings.pool, settings.subnet, tables, supervisor);
     let trends = SharedTrends::load(&agent.config.data_dir, identity.host());
     let cluster = Arc::new(Cluster {
@@ -215,7 +209,7 @@ pub(super) fn start(agent: &Agent, member: Member) -> Result<Arc<Cluster>, ApiEr
         store,
         resolver,
         ingress,
-        certificates: held,
+        certificates,
         backup_lock: Semaphore::new(1),
         backup_coordinator: BackupCoordinator::default(),
         path_test_permits: Semaphore::new(paths::REQUESTS_MAX),

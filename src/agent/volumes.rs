@@ -43,7 +43,6 @@ use muster_logic::volumes::moves;
 use muster_model::{HostId, Reach, VolumeSpec, WallSeconds};
 use muster_swarm::{RecvStream, SendStream, Transport};
 
-/// Timeout for copying a volume.
 const COPY_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// Maximum wait for an interrupted copy of a volume. A connection to a failed host times out sooner.
 pub(super) const LOCK_TIMEOUT: Duration = Duration::from_secs(30);
@@ -139,7 +138,7 @@ impl Mover {
         tracing::info!(host = %from.0, "copying a volume to this host");
         let name = &volume.spec.name;
         // A standby copy of the volume may be in the middle of an update.
-        let _turn = self.lock(name, LOCK_TIMEOUT).await?;
+        let _guard = self.lock(name, LOCK_TIMEOUT).await?;
         if self.engine.volume(name).await?.is_some() {
             let now = replace.ok_or_else(|| format!("this host already has a volume `{name}`"))?;
             self.replace(volume, now).await?;
@@ -200,7 +199,7 @@ impl Mover {
         }
         let name = &volume.spec.name;
         // Both the start of a container and `arrivals` get here.
-        let _turn = self.lock(name, COPY_TIMEOUT).await?;
+        let _guard = self.lock(name, COPY_TIMEOUT).await?;
         if !self.has_content(volume).await? && self.engine.volume(name).await?.is_some() {
             return self.remove_incoming(volume).await;
         }
@@ -245,7 +244,7 @@ impl Mover {
         write: impl FnOnce(&Path) -> io::Result<()> + Send + 'static,
     ) -> Result<(), Failure> {
         let name = &volume.spec.name;
-        let _turn = self.try_lock(name)?;
+        let _guard = self.try_lock(name)?;
         if self.engine.volume(name).await?.is_some() {
             let is_empty = aside::is_empty(&find(&*self.engine, name).await?.folder).await?;
             if !is_empty || !self.has_content(volume).await? {
@@ -347,7 +346,6 @@ pub(super) async fn blocking<T: Send + 'static>(
     tokio::task::spawn_blocking(work).await.unwrap_or_else(|error| Err(io::Error::other(error)))
 }
 
-/// Describes the progress for users.
 fn describe_progress(name: &str, copied: &Copied) -> String {
     let [done, total] =
         [&copied.done, &copied.total].map(|bytes| bytes.load(Ordering::Relaxed) / 1_000_000);

@@ -45,12 +45,10 @@ pub async fn fetch(engine: &dyn Engine, metric: &ScaleMetric, source: &Source) -
         Source::Unavailable(reason) => Err(reason.clone()),
         Source::Command { container, command } => run(engine, container, command).await,
         Source::Http { url, addresses } => {
-            match timeout(FETCH_TIMEOUT, fetch_pages(metric, url, addresses)).await {
-                Ok(number) => number,
-                Err(_) => {
-                    Err(format!("`{}` timed out after {} s", url.host, FETCH_TIMEOUT.as_secs()))
-                }
-            }
+            let fetched = timeout(FETCH_TIMEOUT, fetch_pages(metric, url, addresses)).await;
+            fetched.unwrap_or_else(|_| {
+                Err(format!("`{}` timed out after {} s", url.host, FETCH_TIMEOUT.as_secs()))
+            })
         }
     };
     number.map_or_else(Fetched::Failed, Fetched::of)
@@ -76,7 +74,6 @@ async fn fetch_pages(
     Ok(sum)
 }
 
-/// Extracts the value from a page.
 fn extract_value(metric: &ScaleMetric, page: &[u8]) -> Result<f64, String> {
     match metric {
         ScaleMetric::Prometheus { name, labels, aggregate, url: _ } => {
@@ -96,21 +93,16 @@ fn extract_value(metric: &ScaleMetric, page: &[u8]) -> Result<f64, String> {
 
 /// Returns `None` without samples. A single NaN makes the result NaN.
 fn aggregate_samples(values: &[f64], aggregate: Aggregate) -> Option<f64> {
-    if values.is_empty() {
-        return None;
+    let first = *values.first()?;
+    if values.iter().any(|value| value.is_nan()) {
+        return Some(f64::NAN);
     }
-    let worse = |keep: fn(f64, f64) -> f64| {
-        let begin = values[0];
-        values
-            .iter()
-            .fold(begin, |a, b| if a.is_nan() || b.is_nan() { f64::NAN } else { keep(a, *b) })
-    };
     let sum: f64 = values.iter().sum();
     Some(match aggregate {
         Aggregate::Sum => sum,
         Aggregate::Avg => sum / values.len() as f64,
-        Aggregate::Max => worse(f64::max),
-        Aggregate::Min => worse(f64::min),
+        Aggregate::Max => values.iter().copied().fold(first, f64::max),
+        Aggregate::Min => values.iter().copied().fold(first, f64::min),
     })
 }
 

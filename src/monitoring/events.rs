@@ -84,31 +84,31 @@ impl Events {
     }
 
     /// Adds an event that does not follow from the core's state.
-    pub fn report(&self, happening: ClusterEvent) {
-        self.add(vec![happening]);
+    pub fn report(&self, event: ClusterEvent) {
+        self.add(vec![event]);
     }
 
-    fn add(&self, happenings: Vec<ClusterEvent>) {
-        if happenings.is_empty() {
+    fn add(&self, events: Vec<ClusterEvent>) {
+        if events.is_empty() {
             return;
         }
-        let mut kept = self.buffer.lock().unwrap_or_else(PoisonError::into_inner);
-        for happening in happenings {
-            if kept.events.len() == HISTORY_SIZE {
-                kept.events.pop_front();
+        let mut buffer = self.buffer.lock().unwrap_or_else(PoisonError::into_inner);
+        for event in events {
+            if buffer.events.len() == HISTORY_SIZE {
+                buffer.events.pop_front();
             }
-            kept.events.push_back(happening.clone());
+            buffer.events.push_back(event.clone());
             // There may be no followers. Sent under the lock, so that each follower receives it exactly once.
-            let _ = self.live.send((kept.next, happening));
-            kept.next += 1;
+            let _ = self.live.send((buffer.next, event));
+            buffer.next += 1;
         }
     }
 
     /// Returns the kept events from `number` on, and a receiver for new ones.
     fn since(&self, number: u64) -> Subscription {
-        let kept = self.buffer.lock().unwrap_or_else(PoisonError::into_inner);
-        let first = kept.next - kept.events.len() as u64;
-        let history = (first..).zip(kept.events.iter().cloned());
+        let buffer = self.buffer.lock().unwrap_or_else(PoisonError::into_inner);
+        let first = buffer.next - buffer.events.len() as u64;
+        let history = (first..).zip(buffer.events.iter().cloned());
         let history = history.filter(|(one, _)| *one >= number).collect();
         Subscription { history, live: self.live.subscribe() }
     }
@@ -144,9 +144,9 @@ fn log_rollout_step(core: &Core, event: &ClusterEvent) {
     }
 }
 
-fn matches_query(query: &EventsQuery, happening: &ClusterEvent) -> bool {
-    query.since.is_none_or(|since| happening.at >= since)
-        && query.app.as_ref().is_none_or(|app| happening.app.as_ref() == Some(app))
+fn matches_query(query: &EventsQuery, event: &ClusterEvent) -> bool {
+    query.since.is_none_or(|since| event.at >= since)
+        && query.app.as_ref().is_none_or(|app| event.app.as_ref() == Some(app))
 }
 
 /// Sends the requested events to `to`, until the reader disconnects or there are no more.
@@ -162,10 +162,10 @@ pub async fn send_to(events: Events, query: EventsQuery, to: mpsc::Sender<Result
             let _ = to.send(Err(ApiError::cluster(message))).await;
             return;
         }
-        for (number, happening) in history {
+        for (number, event) in history {
             next = number + 1;
-            let is_wanted = matches_query(&query, &happening);
-            if is_wanted && to.send(Ok(Item::Event(happening))).await.is_err() {
+            let is_wanted = matches_query(&query, &event);
+            if is_wanted && to.send(Ok(Item::Event(event))).await.is_err() {
                 return;
             }
         }
@@ -176,21 +176,21 @@ pub async fn send_to(events: Events, query: EventsQuery, to: mpsc::Sender<Result
         }
         loop {
             // Both branches are cancel-safe.
-            let happened = tokio::select! {
+            let received = tokio::select! {
                 () = to.closed() => return,
-                happened = live.recv() => happened,
+                received = live.recv() => received,
             };
-            let happening = match happened {
-                Ok((number, happening)) => {
+            let event = match received {
+                Ok((number, event)) => {
                     next = number + 1;
-                    happening
+                    event
                 }
                 // The reader was too slow. It continues with the kept events.
                 Err(broadcast::error::RecvError::Lagged(_)) => break,
                 Err(broadcast::error::RecvError::Closed) => return,
             };
-            let is_wanted = matches_query(&query, &happening);
-            if is_wanted && to.send(Ok(Item::Event(happening))).await.is_err() {
+            let is_wanted = matches_query(&query, &event);
+            if is_wanted && to.send(Ok(Item::Event(event))).await.is_err() {
                 return;
             }
         }
@@ -205,8 +205,8 @@ pub async fn serve(
 ) {
     while let Some(item) = items.recv().await {
         let line = match item {
-            Ok(Item::Event(happening)) if happening.kind.is_seen_by_all() => continue,
-            Ok(Item::Event(happening)) => Some(happening),
+            Ok(Item::Event(event)) if event.kind.is_seen_by_all() => continue,
+            Ok(Item::Event(event)) => Some(event),
             Ok(Item::CaughtUp) => None,
             // The asking host detects missing hosts itself.
             Ok(Item::Host(_)) => continue,
@@ -225,7 +225,7 @@ pub async fn serve(
 /// Parses a line from another host. Returns `None` for an event type that this version does not know.
 pub fn parse_line(line: &str) -> Option<Item> {
     match serde_json::from_str::<Option<ClusterEvent>>(line) {
-        Ok(Some(happening)) => Some(Item::Event(happening)),
+        Ok(Some(event)) => Some(Item::Event(event)),
         Ok(None) => Some(Item::CaughtUp),
         Err(error) => {
             tracing::debug!(%error, "cannot parse an event of another host");
@@ -248,7 +248,7 @@ pub async fn merge(
     let mut error = None;
     while n_ready < n && error.is_none() {
         match tokio::time::timeout_at(deadline, from.recv()).await {
-            Ok(Some(Ok(Item::Event(happening)))) => history.push(happening),
+            Ok(Some(Ok(Item::Event(event)))) => history.push(event),
             Ok(Some(Ok(Item::CaughtUp))) => n_ready += 1,
             Ok(Some(Ok(Item::Host(note)))) => {
                 n_ready += usize::from(note.missing.is_some());
@@ -259,7 +259,7 @@ pub async fn merge(
         }
     }
     // A stable sort keeps the order of events from the same host.
-    history.sort_by_key(|happening| happening.at);
+    history.sort_by_key(|event| event.at);
     let notes = notes.into_iter().filter(|_| query.notes).map(FollowItem::Host);
     for follow_item in notes.chain(history.into_iter().map(FollowItem::Line)) {
         if to.send(Ok(follow_item)).await.is_err() {
@@ -281,7 +281,7 @@ pub async fn merge(
             item = from.recv() => item,
         };
         let follow_item = match item {
-            Some(Ok(Item::Event(happening))) => Ok(FollowItem::Line(happening)),
+            Some(Ok(Item::Event(event))) => Ok(FollowItem::Line(event)),
             Some(Ok(Item::Host(note))) if query.notes => Ok(FollowItem::Host(note)),
             Some(Ok(Item::CaughtUp | Item::Host(_))) => continue,
             Some(Err(error)) => Err(error),

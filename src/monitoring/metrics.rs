@@ -15,13 +15,12 @@ use self::backups::write_backups;
 use self::certificates::write_certificates;
 use self::network::{write_resolver, write_tunnels};
 use self::requests::write_requests;
-use self::text::{Kind, TextEncoder};
+use self::text::{Kind, TextEncoder, Value};
 use muster_api::{HostBackupsView, HostStats, ReplicaStats, ReplicaView, ServiceView};
 use muster_ingress::report::Report;
-use muster_model::{AppName, Liveness, ReplicaId};
+use muster_model::{AppName, Liveness, ReplicaId, Usage};
 use muster_network::overlay::PeerState;
 
-/// Labels of a sample.
 type Labels<'a> = [(&'a str, &'a str)];
 
 /// Input for all metrics.
@@ -95,17 +94,17 @@ pub fn render(facts: &Snapshot) -> String {
     let Snapshot { started, memory, open_fds, member } = facts;
     let mut text = TextEncoder::default();
     let version = env!("CARGO_PKG_VERSION");
-    text.metric("muster_build_info", Kind::Gauge, "Version of the agent; always 1.")
+    text.gauge("muster_build_info", "Version of the agent; always 1.")
         .sample(&[("version", version)], true);
     let help = "Start time of the agent in seconds since 1970.";
-    text.metric("process_start_time_seconds", Kind::Gauge, help).sample(&[], *started);
+    text.gauge("process_start_time_seconds", help).sample(&[], *started);
     if let Some(memory) = memory {
         let help = "Memory usage of the agent in bytes.";
-        text.metric("process_resident_memory_bytes", Kind::Gauge, help).sample(&[], *memory);
+        text.gauge("process_resident_memory_bytes", help).sample(&[], *memory);
     }
     if let Some(open_fds) = open_fds {
         let help = "Number of open file descriptors of the agent.";
-        text.metric("process_open_fds", Kind::Gauge, help).sample(&[], *open_fds);
+        text.gauge("process_open_fds", help).sample(&[], *open_fds);
     }
     if let Some(member) = member {
         member.write(&mut text);
@@ -130,25 +129,25 @@ impl MemberSnapshot {
             requests,
         } = self;
         let help = "The cluster and this host; always 1.";
-        text.metric("muster_host_info", Kind::Gauge, help)
+        text.gauge("muster_host_info", help)
             .sample(&[("cluster", cluster), ("host", host), ("id", id)], true);
         write_hosts(text, &core.hosts);
         let help = "Interactive sessions with programs on this host, and from this host with \
                     programs on others.";
-        let mut metric = text.metric("muster_consoles", Kind::Gauge, help);
+        let mut metric = text.gauge("muster_consoles", help);
         for (location, n) in ["here", "away"].into_iter().zip(exec_sessions) {
             metric.sample(&[("programs", location)], *n);
         }
         write_gossip(text, gossip);
         let (writes, syncs, is_failing) = *store;
-        text.metric("muster_store_writes_total", Kind::Counter, "Number of writes to the store.")
+        text.counter("muster_store_writes_total", "Number of writes to the store.")
             .sample(&[], writes);
         let help = "Number of writes to the store that waited for the disk.";
-        text.metric("muster_store_syncs_total", Kind::Counter, help).sample(&[], syncs);
+        text.counter("muster_store_syncs_total", help).sample(&[], syncs);
         let help = "1 while the agent cannot write to its disk.";
-        text.metric("muster_store_failing", Kind::Gauge, help).sample(&[], is_failing);
+        text.gauge("muster_store_failing", help).sample(&[], is_failing);
         let help = "Number of parts of the cluster's state that the agent cannot read or process.";
-        text.metric("muster_state_problems", Kind::Gauge, help).sample(&[], core.n_state_problems);
+        text.gauge("muster_state_problems", help).sample(&[], core.n_state_problems);
         write_services(text, &core.services);
         write_scalings(text, &core.services);
         write_backups(text, &core.backups);
@@ -170,8 +169,7 @@ impl MemberSnapshot {
 
 fn write_hosts(text: &mut TextEncoder, hosts: &[(String, Liveness)]) {
     let all = [Liveness::Alive, Liveness::Suspect, Liveness::Dead];
-    let mut metric =
-        text.metric("muster_hosts", Kind::Gauge, "Hosts of the cluster, as seen by this one.");
+    let mut metric = text.gauge("muster_hosts", "Hosts of the cluster, as seen by this one.");
     for wanted in all {
         let n = hosts.iter().filter(|(_, liveness)| *liveness == wanted).count();
         let word = match wanted {
@@ -182,7 +180,7 @@ fn write_hosts(text: &mut TextEncoder, hosts: &[(String, Liveness)]) {
         metric.sample(&[("liveness", word)], n);
     }
     let help = "Whether a host is responding, as seen by this one.";
-    let mut metric = text.metric("muster_host_up", Kind::Gauge, help);
+    let mut metric = text.gauge("muster_host_up", help);
     for (host, liveness) in hosts {
         metric.sample(&[("host", host)], *liveness == Liveness::Alive);
     }
@@ -192,61 +190,60 @@ fn write_gossip(text: &mut TextEncoder, gossip: &[(u64, u64); 3]) {
     let [probes, messages, received] = gossip;
     let kinds = [("probe", probes), ("state", messages)];
     let help = "Messages sent to other agents, by type.";
-    let mut metric = text.metric("muster_gossip_sent_messages_total", Kind::Counter, help);
+    let mut metric = text.counter("muster_gossip_sent_messages_total", help);
     for (kind, (n, _)) in kinds {
         metric.sample(&[("kind", kind)], *n);
     }
     let help = "Bytes sent to other agents in messages.";
-    let mut metric = text.metric("muster_gossip_sent_bytes_total", Kind::Counter, help);
+    let mut metric = text.counter("muster_gossip_sent_bytes_total", help);
     for (kind, (_, bytes)) in kinds {
         metric.sample(&[("kind", kind)], *bytes);
     }
     let help = "Messages received from other agents.";
-    text.metric("muster_gossip_received_messages_total", Kind::Counter, help)
-        .sample(&[], received.0);
+    text.counter("muster_gossip_received_messages_total", help).sample(&[], received.0);
     let help = "Bytes received from other agents in messages.";
-    text.metric("muster_gossip_received_bytes_total", Kind::Counter, help).sample(&[], received.1);
+    text.counter("muster_gossip_received_bytes_total", help).sample(&[], received.1);
+}
+
+fn labeled_services(
+    services: &[(AppName, Vec<ServiceView>)],
+) -> impl Iterator<Item = ([(&str, &str); 2], &ServiceView)> {
+    let all = services.iter().flat_map(|(app, all)| all.iter().map(move |view| (app, view)));
+    all.map(|(app, view)| ([("app", app.as_str()), ("service", view.service.as_str())], view))
 }
 
 fn write_services(text: &mut TextEncoder, services: &[(AppName, Vec<ServiceView>)]) {
-    let all =
-        || services.iter().flat_map(|(app, all)| all.iter().map(move |service| (app, service)));
     let help = "Desired number of replicas of a service.";
-    let mut metric = text.metric("muster_service_replicas_wanted", Kind::Gauge, help);
-    for (app, service) in all() {
-        metric.sample(
-            &[("app", app.as_str()), ("service", service.service.as_str())],
-            service.wanted,
-        );
+    let mut metric = text.gauge("muster_service_replicas_wanted", help);
+    for (labels, service) in labeled_services(services) {
+        metric.sample(&labels, service.wanted);
     }
     let help = "Number of replicas of a service that receive traffic.";
-    let mut metric = text.metric("muster_service_replicas_ready", Kind::Gauge, help);
-    for (app, service) in all() {
-        metric
-            .sample(&[("app", app.as_str()), ("service", service.service.as_str())], service.ready);
+    let mut metric = text.gauge("muster_service_replicas_ready", help);
+    for (labels, service) in labeled_services(services) {
+        metric.sample(&labels, service.ready);
     }
 }
 
 fn write_connections(text: &mut TextEncoder, stats: &HostStats) {
     let help = "Connections from this host to a service, through its address or a published port.";
-    let mut metric = text.metric("muster_service_connections_total", Kind::Counter, help);
+    let mut metric = text.counter("muster_service_connections_total", help);
     for one in &stats.services {
         let kind = if one.by_port { "port" } else { "address" };
         let labels = [("app", one.app.as_str()), ("service", one.service.as_str()), ("way", kind)];
         metric.sample(&labels, one.connections);
     }
     let help = "Connections from this host to a replica on any host.";
-    let mut metric = text.metric("muster_replica_connections_total", Kind::Counter, help);
+    let mut metric = text.counter("muster_replica_connections_total", help);
     for (replica, connections) in &stats.endpoints {
         with_labels(replica, |labels| metric.sample(labels, *connections));
     }
 }
 
-/// Returns the labels of a replica.
-fn with_labels(replica: &ReplicaId, use_them: impl FnOnce(&Labels<'_>)) {
+fn with_labels(replica: &ReplicaId, write: impl FnOnce(&Labels<'_>)) {
     let ReplicaId { app, service, index } = replica;
     let index = index.to_string();
-    use_them(&[("app", app.as_str()), ("service", service.as_str()), ("replica", &index)]);
+    write(&[("app", app.as_str()), ("service", service.as_str()), ("replica", &index)]);
 }
 
 fn write_replicas(text: &mut TextEncoder, replicas: &[ReplicaView]) {
@@ -259,66 +256,45 @@ fn write_replicas(text: &mut TextEncoder, replicas: &[ReplicaView]) {
         }
     }
     let help = "Whether a replica on this host is receiving traffic.";
-    let mut metric = text.metric("muster_replica_ready", Kind::Gauge, help);
+    let mut metric = text.gauge("muster_replica_ready", help);
     for (replica, one) in &newest {
         with_labels(replica, |labels| metric.sample(labels, one.ready));
     }
     let help = "Number of restarts of a replica on this host.";
-    let mut metric = text.metric("muster_replica_restarts_total", Kind::Counter, help);
+    let mut metric = text.counter("muster_replica_restarts_total", help);
     for (replica, one) in &newest {
         with_labels(replica, |labels| metric.sample(labels, one.restarts));
     }
 }
 
 fn write_usage(text: &mut TextEncoder, replicas: &[ReplicaStats]) {
-    type Column = (&'static str, Kind, &'static str, fn(&ReplicaStats) -> text::Value);
-    let columns: [Column; 6] = [
-        (
-            "muster_replica_cpu_seconds_total",
-            Kind::Counter,
-            "CPU time used by a container on this host.",
-            |replica| (replica.usage.cpu_nanos as f64 / 1e9).into(),
-        ),
-        (
-            "muster_replica_memory_bytes",
-            Kind::Gauge,
-            "Memory usage of a container on this host, excluding inactive file cache.",
-            |replica| replica.usage.memory.into(),
-        ),
-        (
-            "muster_replica_memory_limit_bytes",
-            Kind::Gauge,
-            "Memory limit of a container on this host.",
-            |replica| replica.usage.memory_limit.into(),
-        ),
-        (
-            "muster_replica_received_bytes_total",
-            Kind::Counter,
-            "Bytes received by a container on this host.",
-            |replica| replica.usage.received.into(),
-        ),
-        (
-            "muster_replica_sent_bytes_total",
-            Kind::Counter,
-            "Bytes sent by a container on this host.",
-            |replica| replica.usage.sent.into(),
-        ),
-        (
-            "muster_replica_processes",
-            Kind::Gauge,
-            "Number of processes and threads in a container on this host.",
-            |replica| replica.usage.pids.into(),
-        ),
-    ];
-    for (name, kind, help, value) in columns {
+    let mut write = |name, kind, help, value: fn(&Usage) -> Value| {
         let mut metric = text.metric(name, kind, help);
         for replica in replicas {
             with_labels(&replica.replica, |labels| {
                 let container = ("container", replica.container.as_str());
-                metric.sample(&[labels, &[container]].concat(), value(replica));
+                metric.sample(&[labels, &[container]].concat(), value(&replica.usage));
             });
         }
-    }
+    };
+    let help = "CPU time used by a container on this host.";
+    write("muster_replica_cpu_seconds_total", Kind::Counter, help, |usage| {
+        (usage.cpu_nanos as f64 / 1e9).into()
+    });
+    let help = "Memory usage of a container on this host, excluding inactive file cache.";
+    write("muster_replica_memory_bytes", Kind::Gauge, help, |usage| usage.memory.into());
+    let help = "Memory limit of a container on this host.";
+    write("muster_replica_memory_limit_bytes", Kind::Gauge, help, |usage| {
+        usage.memory_limit.into()
+    });
+    let help = "Bytes received by a container on this host.";
+    write("muster_replica_received_bytes_total", Kind::Counter, help, |usage| {
+        usage.received.into()
+    });
+    let help = "Bytes sent by a container on this host.";
+    write("muster_replica_sent_bytes_total", Kind::Counter, help, |usage| usage.sent.into());
+    let help = "Number of processes and threads in a container on this host.";
+    write("muster_replica_processes", Kind::Gauge, help, |usage| usage.pids.into());
 }
 
 #[cfg(test)]

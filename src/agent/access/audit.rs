@@ -14,7 +14,6 @@ const LINES_MAX: usize = 10_000;
 /// Description of a change.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct AuditChange {
-    /// The operation.
     pub(crate) operation: String,
     /// The state before.
     pub(crate) old: String,

@@ -204,7 +204,6 @@ fn find_or_default(state: &State, app: &AppName) -> ProjectView {
     find(state, app).unwrap_or_else(|| view(state, app))
 }
 
-/// Formats limits for the audit log.
 fn format_limits(limits: ProjectAmounts) -> String {
     let all = ProjectResource::ALL.into_iter();
     all.filter_map(|resource| Some(resource.amount(limits.get(resource)?)))

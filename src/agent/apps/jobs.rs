@@ -9,11 +9,12 @@ use super::submit::check_extras;
 use crate::access::audit::AuditChange;
 use crate::access::projects::{confine, limits};
 use crate::cluster::Cluster;
+use crate::errors::not_found;
 use crate::handle::Agent;
 use muster_api::edits::check_running;
 use muster_api::{
-    ApiError, ErrorKind, ForgetRun, JobView, Jobs, Principal, RunName, RunView, ScheduleView,
-    SkippedRunView, StartRun, one_of,
+    ApiError, ForgetRun, JobView, Jobs, Principal, RunName, RunView, ScheduleView, SkippedRunView,
+    StartRun, one_of,
 };
 use muster_logic::core::{Core, Event};
 use muster_logic::plan::runs::{OPEN_MAX, run_name};
@@ -43,7 +44,12 @@ impl Jobs for Agent {
         request: StartRun,
     ) -> Result<RunName, ApiError> {
         let cluster = self.cluster()?;
-        self.handle_start_run(&cluster, principal, request).await
+        let what = format!("run {} {}", request.app, request.of);
+        let result = self.submit_run(&cluster, principal, request).await;
+        let new = result.as_ref().map(|run| format!("{}/{}", run.name, run.run));
+        let changed = AuditChange::to(what, new.unwrap_or_default());
+        self.audit_change(&principal.by(), changed, &result).await;
+        result
     }
 
     async fn forget_run(
@@ -58,20 +64,6 @@ impl Jobs for Agent {
 
 impl Agent {
     /// Starts a run of a job, or a one-off container of a service.
-    async fn handle_start_run(
-        &self,
-        cluster: &Cluster,
-        principal: &Principal,
-        request: StartRun,
-    ) -> Result<RunName, ApiError> {
-        let what = format!("run {} {}", request.app, request.of);
-        let result = self.submit_run(cluster, principal, request).await;
-        let new = result.as_ref().map(|run| format!("{}/{}", run.name, run.run));
-        let changed = AuditChange::to(what, new.unwrap_or_default());
-        self.audit_change(&principal.by(), changed, &result).await;
-        result
-    }
-
     async fn submit_run(
         &self,
         cluster: &Cluster,
@@ -110,11 +102,11 @@ impl Agent {
         let me = cluster.host.clone();
         let found = cluster.core.query(move |core| {
             let runs = core.state().plan(&app)?.runs.get(&name)?;
-            let is_it = |run: &Run| match &run.cause {
+            let is_requested = |run: &Run| match &run.cause {
                 Cause::Asked { host, number: asked, by: _ } => *host == me && *asked == number,
                 Cause::Clock { .. } => false,
             };
-            let (run, _) = runs.runs.iter().find(|(_, run)| is_it(run))?;
+            let (run, _) = runs.runs.iter().find(|(_, run)| is_requested(run))?;
             Some(RunName { name, run: *run })
         });
         found.await?.ok_or_else(|| {
@@ -195,10 +187,6 @@ pub(crate) fn running<'c>(state: &'c State, app: &AppName) -> Result<&'c SealedR
 
 pub(crate) fn runs_of<'c>(state: &'c State, app: &AppName, name: &ServiceName) -> Option<&'c Runs> {
     state.plan(app)?.runs.get(name)
-}
-
-pub(crate) fn not_found(message: String, hint: String) -> ApiError {
-    ApiError { kind: ErrorKind::NotFound, message, hint: Some(hint) }
 }
 
 /// Checks that a run can have these changes.
@@ -291,7 +279,7 @@ fn has_run(core: &Core, app: &AppName, name: &ServiceName, run: u32) -> Result<(
         return Ok(());
     }
     let message = format!("app `{app}` has no run {run} of `{name}`");
-    Err(not_found(message, "run `muster job ls` to see all runs".to_owned()))
+    Err(not_found(message, "run `muster job ls` to see all runs"))
 }
 
 /// Returns every job of an app, and one-off runs of its services.
@@ -358,16 +346,13 @@ fn run_view(
             (None, Some(by.clone().unwrap_or_else(|| view.host_name(host))))
         }
     };
-    let of_app = plan.map(|plan| {
-        let (app, service) = (plan.app.clone(), name.clone());
-        (plan, ReplicaId { app, service, index: number })
-    });
     let reason = || {
-        let (plan, replica) = of_app.as_ref()?;
+        let plan = plan?;
+        let replica = ReplicaId { app: plan.app.clone(), service: name.clone(), index: number };
         if let Some(waiting) = plan.waiting.get(&replica.to_string()) {
             return Some(waiting.to_string());
         }
-        let assignment = plan.assignments.iter().find(|a| a.replica == *replica)?;
+        let assignment = plan.assignments.iter().find(|a| a.replica == replica)?;
         view.status(assignment)?.reason.clone()
     };
     let is_over = run.state.is_over();

@@ -9,6 +9,7 @@ use async_trait::async_trait;
 use data_encoding::BASE64;
 
 use crate::cluster::Cluster;
+use crate::errors::{self, refusal};
 use crate::handle::Agent;
 use muster_api::{
     ApiError, ConfigContent, ErrorKind, Principal, Refusal, StoreRequest, StoredChanged,
@@ -199,11 +200,8 @@ pub(crate) fn not_found(state: &State, name: &StoredName) -> ApiError {
     let known = state.stored().filter(|(one, _)| one.kind == name.kind);
     let known = known.map(|(one, _)| one.name.as_str());
     let otherwise = format!("run `{} ls` to see all", name.kind.command());
-    ApiError {
-        kind: ErrorKind::NotFound,
-        message: format!("the cluster has no {name}"),
-        hint: Some(did_you_mean(&name.name, known, &otherwise)),
-    }
+    let hint = did_you_mean(&name.name, known, &otherwise);
+    errors::not_found(format!("the cluster has no {name}"), hint)
 }
 
 fn views(state: &State) -> Vec<StoredView> {
@@ -293,13 +291,12 @@ fn fill(state: &State, revision: &mut Revision) -> Vec<Refusal> {
 
 /// Returns the content in base64, or why there is none.
 fn content(state: &State, name: &StoredName) -> Result<String, Refusal> {
-    let refusal = |message, hint| Refusal { message, hint: Some(hint), image: None };
     if state.stored_info(name).is_none() {
         let hint = format!("run `{} create {} FILE` to create it", name.kind.command(), name.name);
         return Err(refusal(format!("the cluster has no {name}"), hint));
     }
     let arriving = || {
-        let hint = "try again in a few seconds".to_owned();
+        let hint = "try again in a few seconds";
         refusal(format!("part of {name} has not reached this host yet"), hint)
     };
     state.stored_text(name).ok_or_else(arriving)

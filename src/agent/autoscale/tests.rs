@@ -1,11 +1,13 @@
 //! What a host measures for autoscaling rules, and from where it gets metrics.
 
 use super::*;
+use crate::testing::start_container;
+use muster_docker::fake::FakeExec;
 use muster_logic::core::{Effect, Now, Start};
 use muster_logic::host::operation::Observation;
 use muster_logic::testing::{app, deployment, facts, host, revision};
 use muster_model::{
-    Aggregate, Autoscale, Container, Health, ScaleBehavior, ScaleRule, ScaleTarget, SealedRevision,
+    Aggregate, Autoscale, Container, ScaleBehavior, ScaleRule, ScaleTarget, SealedRevision,
     WallSeconds,
 };
 
@@ -26,7 +28,7 @@ fn exec(service: &str) -> ScaleMetric {
 fn core(rules: &[(ScaleMetric, ScaleTarget)], running: bool) -> Core {
     let start = Start::new(host(1), "10.208.0.0/12".parse().unwrap(), facts(1));
     let mut core = Core::new(now(1), start);
-    let handle = |core: &mut Core, millis, event| -> Vec<Effect> {
+    let handle = |core: &mut Core, millis, event| {
         let mut out = Vec::new();
         core.handle(now(millis), event, &mut out);
         out
@@ -37,10 +39,7 @@ fn core(rules: &[(ScaleMetric, ScaleTarget)], running: bool) -> Core {
     web.autoscale = Some(Autoscale {
         min: 1,
         max: 9,
-        rules: rules
-            .iter()
-            .map(|(metric, target)| ScaleRule { metric: metric.clone(), target: *target })
-            .collect(),
+        rules: rules.iter().cloned().map(|(metric, target)| ScaleRule { metric, target }).collect(),
         interval_ms: 6_000,
         tolerance: 0.1,
         up: ScaleBehavior::up(),
@@ -56,26 +55,9 @@ fn core(rules: &[(ScaleMetric, ScaleTarget)], running: bool) -> Core {
         let plan = core.state().plan(&app()).expect("it is planned").clone();
         let containers = plan.assignments.iter().zip(1..).map(|(assignment, n)| Container {
             id: format!("id-{}", assignment.replica),
-            name: String::new(),
-            replica: assignment.replica.clone(),
-            generation: assignment.generation,
-            spec_hash: assignment.spec_hash.clone(),
-            files: None,
-            state: ContainerState::Running,
             started: 1,
-            created: 0,
-            ended: 0,
-            was_stopped: false,
-            joins: None,
-            devices: Default::default(),
-            step: None,
-            farewell: None,
-            limits: muster_model::Limits::default(),
-            exposes: None,
-            health: Health::None,
             addresses: [("shop_default".to_owned(), [10, 208, 0, n].into())].into(),
-            image: String::new(),
-            ipv6: BTreeMap::new(),
+            ..muster_logic::testing::running(assignment)
         });
         let seen = Observation { containers: containers.collect(), ..Observation::default() };
         handle(&mut core, 4, Event::Observed(seen));
@@ -90,11 +72,10 @@ fn core(rules: &[(ScaleMetric, ScaleTarget)], running: bool) -> Core {
 
 const ONE: ScaleTarget = ScaleTarget::PerReplica(10.0);
 
-/// Returns the source of a metric.
 #[track_caller]
 fn source(metric: ScaleMetric, running: bool) -> Source {
-    let wishes = collection_plan(&core(&[(metric, ONE)], running));
-    let [wanted] = wishes.custom_metrics.as_slice() else { panic!("one number: {wishes:?}") };
+    let plan = collection_plan(&core(&[(metric, ONE)], running));
+    let [wanted] = plan.custom_metrics.as_slice() else { panic!("one number: {plan:?}") };
     assert_eq!((wanted.service.as_str(), wanted.target), ("web", 10.0));
     wanted.source.clone()
 }
@@ -115,9 +96,9 @@ fn service_names_resolve_to_replicas_and_others_through_dns() {
     assert_eq!(source(json(own), true), pages(own, &[2, 3]), "each of its own is asked");
     let other = "http://example.com/load";
     assert_eq!(source(json(other), true), pages(other, &[]));
-    let nobody = Source::Unavailable("no replica of `queue` is ready".to_owned());
-    assert_eq!(source(json("http://queue/"), false), nobody);
-    assert_eq!(source(exec("queue"), false), nobody);
+    let unavailable = Source::Unavailable("no replica of `queue` is ready".to_owned());
+    assert_eq!(source(json("http://queue/"), false), unavailable);
+    assert_eq!(source(exec("queue"), false), unavailable);
     let command = vec!["count".to_owned()];
     let container = "id-shop/queue/1".to_owned();
     assert_eq!(source(exec("queue"), true), Source::Command { container, command });
@@ -134,28 +115,21 @@ fn service_names_resolve_to_replicas_and_others_through_dns() {
 fn local_replicas_are_measured_for_targeted_resources() {
     let rules =
         [(ScaleMetric::Cpu, ScaleTarget::Utilization(50.0)), (ScaleMetric::Connections, ONE)];
-    let wishes = collection_plan(&core(&rules, true));
-    assert_eq!(
-        wishes.interval,
-        Duration::from_secs(2),
-        "a third of the time between two decisions"
-    );
-    assert_eq!(wishes.connections, [(app(), "web".into(), 10.0)]);
-    assert_eq!(wishes.replicas.len(), 2);
-    let first = &wishes.replicas[0];
+    let plan = collection_plan(&core(&rules, true));
+    assert_eq!(plan.interval, Duration::from_secs(2), "a third of the time between two decisions");
+    assert_eq!(plan.connections, [(app(), "web".into(), 10.0)]);
+    assert_eq!(plan.replicas.len(), 2);
+    let first = &plan.replicas[0];
     assert_eq!(first.container, "id-shop/web/1");
     assert_eq!((first.cpus, first.memory), (Some(0.25), None));
     let sample = measured(first, ResourceUsage { cpus: Some(0.123_456), memory: Some(5.0) });
     assert_eq!((sample.cpus, sample.memory), (Some(0.12), None));
-    assert_eq!(wishes.local_services, [(app(), "web".into())]);
+    assert_eq!(plan.local_services, [(app(), "web".into())]);
     assert!(super::collection_plan(&core(&rules[..1], false)).is_empty());
 }
 
 #[tokio::test(start_paused = true)]
 async fn exec_metric_yields_a_number_or_an_error() {
-    use muster_docker::CreateContainer;
-    use muster_docker::fake::{Behaviour, FakeEngine, FakeExec, FakeImage};
-    let engine = FakeEngine::default();
     let args = |text: &str| vec![text.to_owned()];
     let exec = |takes, code, output: &str| FakeExec {
         takes,
@@ -163,32 +137,13 @@ async fn exec_metric_yields_a_number_or_an_error() {
         output: output.to_owned(),
         ..FakeExec::default()
     };
-    let mut image = FakeImage::new(Behaviour::default());
-    image.execs = vec![
-        (args("count"), exec(Duration::ZERO, 0, "62 jobs\n")),
-        (args("fails"), exec(Duration::ZERO, 1, "cannot\nconnect\n")),
-        (args("hangs"), exec(Duration::from_secs(60), 0, "62")),
-        (args("nan"), exec(Duration::ZERO, 0, "NaN")),
+    let commands = vec![
+        ("count", exec(Duration::ZERO, 0, "62 jobs\n")),
+        ("fails", exec(Duration::ZERO, 1, "cannot\nconnect\n")),
+        ("hangs", exec(Duration::from_secs(60), 0, "62")),
+        ("nan", exec(Duration::ZERO, 0, "NaN")),
     ];
-    engine.with(|host| host.add_image("queue:1", image));
-    let request = CreateContainer {
-        name: "queue".to_owned(),
-        usual_name: None,
-        replica: ReplicaId { app: app(), service: "queue".into(), index: 1 },
-        generation: Generation(1),
-        revision: String::new(),
-        spec_hash: String::new(),
-        cluster: String::new(),
-        spec: muster_model::ContainerSpec { image: "queue:1".to_owned(), ..Default::default() },
-        volumes: BTreeMap::new(),
-        networks: Vec::new(),
-        joins: None,
-        devices: Default::default(),
-        step: None,
-        service_names: Default::default(),
-        resolver: None,
-    };
-    let id = engine.run(&request).await.unwrap();
+    let (engine, id) = start_container(commands).await;
     let cases = [
         ("count", Ok(62.0)),
         ("fails", Err("`fails` exited with code 1: connect")),

@@ -189,7 +189,7 @@ impl Adoptions {
         set_nocopy(&mut container, &volumes);
         let id = self.engine.create(&container).await?;
         let started = match self.take_over(&replica, volumes).await {
-            Ok(_turn) => self.engine.start(&id).await.map_err(Failure::from),
+            Ok(_guard) => self.engine.start(&id).await.map_err(Failure::from),
             Err(failure) => Err(failure),
         };
         if let Err(failure) = &started {
@@ -294,7 +294,7 @@ impl Adoptions {
 
     /// Stops muster's containers of a project, and starts the old ones.
     async fn roll_back(self: &Arc<Self>, app: &AppName, reason: String) -> Result<(), Failure> {
-        let _turns =
+        let _guards =
             self.permits.acquire_many(N_PERMITS).await.expect("the semaphore is never closed");
         // From now on, muster starts none of its containers.
         self.fail(app, reason.clone()).await?;

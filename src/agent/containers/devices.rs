@@ -69,8 +69,7 @@ fn nvidia_gpus(root: &Path, offers: &Offers, cdi: &mut BTreeSet<String>) -> Vec<
         let uuid = fields.get("GPU UUID").filter(|uuid| uuid.starts_with("GPU-"));
         let number = index.to_string();
         let id = uuid.map_or_else(|| number.clone(), |uuid| (*uuid).to_owned());
-        let in_cdi = |word: &str| Some(format!("nvidia.com/gpu={word}"));
-        let in_cdi = [in_cdi(&id), in_cdi(&number)].into_iter().flatten();
+        let in_cdi = [&id, &number].map(|name| format!("nvidia.com/gpu={name}")).into_iter();
         let in_cdi: Vec<String> = in_cdi.filter(|name| cdi.remove(name)).collect();
         let by = match in_cdi.first() {
             _ if has_driver => Handover::Driver("nvidia".to_owned()),
@@ -147,10 +146,8 @@ fn cdi_names(root: &Path, offers: &Offers) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     for folder in folders {
         for file in entries(&root.join(folder.strip_prefix("/").unwrap_or(&folder))) {
-            let is_spec = matches!(
-                file.extension().and_then(|extension| extension.to_str()),
-                Some("json" | "yaml" | "yml")
-            );
+            let extension = file.extension().and_then(|extension| extension.to_str());
+            let is_spec = matches!(extension, Some("json" | "yaml" | "yml"));
             let is_small =
                 fs::metadata(&file).is_ok_and(|metadata| metadata.len() <= CDI_BYTES_MAX);
             if !is_spec || !is_small {

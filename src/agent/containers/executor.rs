@@ -35,9 +35,7 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Dependencies of operations.
 #[derive(Debug)]
 pub(crate) struct Executor {
-    /// The container engine.
     pub(crate) engine: Arc<dyn Engine>,
-    /// Fetches images.
     pub(crate) images: ImageFetcher,
     /// Copies volumes from other hosts.
     pub(crate) mover: Arc<Mover>,
@@ -67,7 +65,7 @@ impl Executor {
             Operation::Start { container, secrets } => {
                 check_restart(&progress.core, &container).await?;
                 let _starting = self.mover.starts.begin().await;
-                let _turn = self.adoptions.take_over_for(&container).await?;
+                let _guard = self.adoptions.take_over_for(&container).await?;
                 self.engine.write_secrets(&container, &secrets).await?;
                 self.engine.start(&container).await.map_err(Failure::from)
             }
@@ -261,7 +259,7 @@ pub(crate) fn failure_reason(result: Result<ExecEnd, EngineError>) -> Option<Str
 }
 
 /// Returns the last non-empty line in parentheses.
-fn tail(output: &str) -> String {
+pub(super) fn tail(output: &str) -> String {
     let last = output.lines().rev().map(str::trim).find(|line| !line.is_empty());
     last.map(|line| format!(" ({line})")).unwrap_or_default()
 }

@@ -43,16 +43,13 @@ const DEBOUNCE_WINDOW: Duration = Duration::from_millis(50);
 /// Interval between checks of the containers' processes while the engine does not respond.
 const PROCESS_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// What the observer uses to observe.
 #[derive(Debug)]
 pub(crate) struct ObserverDeps {
-    /// The engine.
     pub(crate) engine: Arc<dyn Engine>,
     /// Provides the CA that this host uses.
     pub(crate) transport: Transport,
     /// Knows whether writes fail.
     pub(crate) store: Store,
-    /// Subnets of this host.
     pub(crate) subnets: Subnets,
     /// Knows ports that muster takes over.
     pub(crate) adoptions: Arc<Adoptions>,
@@ -60,7 +57,6 @@ pub(crate) struct ObserverDeps {
     pub(crate) pauses: Arc<PausedContainers>,
 }
 
-/// Starts the observer's task.
 pub(crate) fn start(
     deps: ObserverDeps,
     core: CoreHandle,
@@ -125,7 +121,7 @@ impl Observer {
         loop {
             // All branches are cancel-safe.
             let cause = tokio::select! {
-                asked = inbox.recv() => match asked {
+                request = inbox.recv() => match request {
                     Some(request) => Trigger::Request(request),
                     None => return,
                 },
@@ -133,17 +129,17 @@ impl Observer {
                 _ = resync.tick() => Trigger::Resync,
                 _ = pulse.tick(), if self.is_engine_down => Trigger::ProcessPoll,
             };
-            if matches!(cause, Trigger::ProcessPoll) {
-                self.observe_processes().await;
-                continue;
-            }
             let mut requests = Vec::new();
             let is_hint = matches!(cause, Trigger::Hint);
             let is_host_due = matches!(cause, Trigger::Resync) || self.is_engine_down;
             match cause {
                 Trigger::Request(request) => requests.push(request),
                 Trigger::Hint => tokio::time::sleep(DEBOUNCE_WINDOW).await,
-                Trigger::Resync | Trigger::ProcessPoll => {}
+                Trigger::Resync => {}
+                Trigger::ProcessPoll => {
+                    self.observe_processes().await;
+                    continue;
+                }
             }
             if is_host_due {
                 self.observe_host().await;
@@ -176,19 +172,16 @@ impl Observer {
 
     /// Refreshes what a caller requested or what an event may have changed.
     async fn refresh(&mut self, is_hint: bool, requests: &[Request]) {
+        let wants = |scope: RefreshScope| requests.iter().any(|request| request.scope == scope);
         if is_hint && requests.is_empty() {
             self.observe_containers().await;
         } else {
             self.observe().await;
         }
-        if !self.is_engine_down
-            && requests.iter().any(|request| request.scope == RefreshScope::Images)
-        {
+        if !self.is_engine_down && wants(RefreshScope::Images) {
             self.observe_images().await;
         }
-        if !self.is_engine_down
-            && requests.iter().any(|request| request.scope == RefreshScope::Host)
-        {
+        if !self.is_engine_down && wants(RefreshScope::Host) {
             self.observe_host().await;
         }
     }
@@ -203,11 +196,8 @@ impl Observer {
 
     /// Observes containers, networks and volumes.
     async fn observe(&mut self) {
-        let all = tokio::try_join!(
-            self.deps.engine.containers(),
-            self.deps.engine.networks(),
-            self.deps.engine.volumes()
-        );
+        let engine = &self.deps.engine;
+        let all = tokio::try_join!(engine.containers(), engine.networks(), engine.volumes());
         let app = |name: &str| AppName::from(name);
         match all {
             Ok((mut containers, networks, volumes)) => {

@@ -14,6 +14,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use self::http::GetRequest;
+use super::executor::tail;
 use crate::event_loop::core_handle::CoreHandle;
 use muster_docker::dynamic::Engine;
 use muster_docker::{EngineError, Exec};
@@ -22,86 +23,81 @@ use muster_logic::host::health::{Probe, ProbeResult};
 use muster_model::{Hook, ProbeAction};
 use muster_runtime::supervisor::Supervisor;
 
-/// Runs health checks.
-#[derive(Debug)]
-pub(crate) struct Prober {
+/// Runs a health check and reports the result to the core.
+pub(crate) fn start(
     engine: Arc<dyn Engine>,
+    probe: Probe,
+    core: CoreHandle,
+    supervisor: &Supervisor,
+) {
+    supervisor.spawn_until_stop("probe", async move {
+        let id = probe.id;
+        let answer = check(&*engine, probe).await;
+        core.event(Event::Answered(id, answer)).await;
+    });
 }
 
-impl Prober {
-    /// Creates the prober of this host.
-    pub(crate) fn new(engine: Arc<dyn Engine>) -> Self {
-        Self { engine }
-    }
-
-    /// Runs a health check and reports the result to the core.
-    pub(crate) fn probe(self: &Arc<Self>, probe: Probe, core: CoreHandle, supervisor: &Supervisor) {
-        let prober = Arc::clone(self);
-        supervisor.spawn_until_stop("probe", async move {
-            let id = probe.id;
-            let answer = prober.check(probe).await;
-            core.event(Event::Answered(id, answer)).await;
-        });
-    }
-
-    async fn check(&self, probe: Probe) -> ProbeResult {
-        let Probe { id: _, container, address, ask, timeout: limit } = probe;
-        let result = match (ask, address.map(IpAddr::V4)) {
-            (ProbeAction::Exec { command }, _) => {
-                return self.run(&container, command, limit).await;
-            }
-            (ProbeAction::Tcp { .. } | ProbeAction::Http { .. }, None) => {
-                Err("the container has no address".to_owned())
-            }
-            (ProbeAction::Tcp { port }, Some(address)) => {
-                let connection = TcpStream::connect(SocketAddr::new(address, port));
-                match timeout(limit, connection).await {
-                    Ok(Ok(_)) => Ok(()),
-                    Ok(Err(error)) => Err(format!("port {port}: {}", error_message(&error))),
-                    Err(_) => Err(format!("port {port}: {}", timeout_message(limit))),
-                }
-            }
-            (ProbeAction::Http { port, path, tls, status, headers }, Some(address)) => {
-                let to = SocketAddr::new(address, port);
-                let get = GetRequest { to, path, headers };
-                let request = http::status(&get, tls);
-                let said =
-                    timeout(limit, request).await.unwrap_or_else(|_| Err(timeout_message(limit)));
-                let describe = |why: String| format!("GET {} on port {port}: {why}", get.path);
-                match said {
-                    Ok(said) if (status.0..=status.1).contains(&said) => Ok(()),
-                    Ok(said) => Err(describe(format!("status {said}"))),
-                    Err(why) => Err(describe(why)),
-                }
-            }
-        };
-        result.map_or_else(ProbeResult::Bad, |()| ProbeResult::Good)
-    }
-
-    async fn run(&self, container: &str, command: Vec<String>, limit: Duration) -> ProbeResult {
-        let program = command.first().cloned().unwrap_or_default();
-        let exec = Exec { hook: Hook { command, ..Hook::default() }, limit };
-        match self.engine.exec(container, &exec).await {
-            Ok(end) if end.code == 0 => ProbeResult::Good,
-            Ok(end) => {
-                let last = end.output.lines().rev().map(str::trim).find(|line| !line.is_empty());
-                let last = last.map(|line| format!(" ({line})")).unwrap_or_default();
-                ProbeResult::Bad(format!("`{program}` exited with code {}{last}", end.code))
-            }
-            Err(EngineError::TimedOut { limit: passed, .. }) if passed == limit => {
-                ProbeResult::Bad(format!("`{program}`: {}", timeout_message(limit)))
-            }
-            // The container is stopping, which its state reports.
-            Err(EngineError::Refused { status: 404 | 409, .. }) => ProbeResult::Unknown,
-            Err(error @ EngineError::Refused { .. }) => ProbeResult::Bad(error.sentence()),
-            Err(
-                EngineError::TimedOut { .. }
-                | EngineError::Unreachable { .. }
-                | EngineError::NoImage { .. }
-                | EngineError::Denied { .. }
-                | EngineError::Version { .. },
-            ) => ProbeResult::Unknown,
+async fn check(engine: &dyn Engine, probe: Probe) -> ProbeResult {
+    let Probe { id: _, container, address, ask, timeout: limit } = probe;
+    let result = match (ask, address.map(IpAddr::V4)) {
+        (ProbeAction::Exec { command }, _) => {
+            return run_command(engine, &container, command, limit).await;
         }
+        (ProbeAction::Tcp { .. } | ProbeAction::Http { .. }, None) => {
+            Err("the container has no address".to_owned())
+        }
+        (ProbeAction::Tcp { port }, Some(address)) => {
+            let connection = TcpStream::connect(SocketAddr::new(address, port));
+            match timeout(limit, connection).await {
+                Ok(Ok(_)) => Ok(()),
+                Ok(Err(error)) => Err(format!("port {port}: {}", error_message(&error))),
+                Err(_) => Err(format!("port {port}: {}", timeout_message(limit))),
+            }
+        }
+        (ProbeAction::Http { port, path, tls, status, headers }, Some(address)) => {
+            let to = SocketAddr::new(address, port);
+            let get = GetRequest { to, path, headers };
+            let request = http::status(&get, tls);
+            let code =
+                timeout(limit, request).await.unwrap_or_else(|_| Err(timeout_message(limit)));
+            let describe = |why: String| format!("GET {} on port {port}: {why}", get.path);
+            match code {
+                Ok(code) if (status.0..=status.1).contains(&code) => Ok(()),
+                Ok(code) => Err(describe(format!("status {code}"))),
+                Err(why) => Err(describe(why)),
+            }
+        }
+    };
+    result.map_or_else(ProbeResult::Bad, |()| ProbeResult::Good)
+}
+
+async fn run_command(
+    engine: &dyn Engine,
+    container: &str,
+    command: Vec<String>,
+    limit: Duration,
+) -> ProbeResult {
+    let program = command.first().cloned().unwrap_or_default();
+    let exec = Exec { hook: Hook { command, ..Hook::default() }, limit };
+    match engine.exec(container, &exec).await {
+        Ok(end) if end.code == 0 => ProbeResult::Good,
+        Ok(end) => {
+            let last = tail(&end.output);
+            ProbeResult::Bad(format!("`{program}` exited with code {}{last}", end.code))
+        }
+        Err(EngineError::TimedOut { limit: passed, .. }) if passed == limit => {
+            ProbeResult::Bad(format!("`{program}`: {}", timeout_message(limit)))
+        }
+        // The container is stopping, which its state reports.
+        Err(EngineError::Refused { status: 404 | 409, .. }) => ProbeResult::Unknown,
+        Err(error @ EngineError::Refused { .. }) => ProbeResult::Bad(error.sentence()),
+        Err(
+            EngineError::TimedOut { .. }
+            | EngineError::Unreachable { .. }
+            | EngineError::NoImage { .. }
+            | EngineError::Denied { .. }
+            | EngineError::Version { .. },
+        ) => ProbeResult::Unknown,
     }
 }
 

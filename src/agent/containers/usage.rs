@@ -56,7 +56,6 @@ struct UsageState {
     counted_at: Option<Moment>,
 }
 
-/// A running container.
 #[derive(Debug)]
 struct TrackedContainer {
     replica: ReplicaId,
@@ -65,22 +64,21 @@ struct TrackedContainer {
 }
 
 impl UsageMonitor {
-    /// Starts to measure.
     pub(crate) fn start(
         engine: Arc<dyn Engine>,
         core: CoreHandle,
         supervisor: &Supervisor,
     ) -> Self {
         let (requests, inbox) = mpsc::channel(QUEUE_SIZE);
-        let measures = Self { state: Arc::default(), requests };
-        let surveyor = Sampler { engine, core, state: Arc::clone(&measures.state) };
-        supervisor.spawn_essential("measures", surveyor.run(inbox));
-        measures
+        let monitor = Self { state: Arc::default(), requests };
+        let sampler = Sampler { engine, core, state: Arc::clone(&monitor.state) };
+        supervisor.spawn_essential("measures", sampler.run(inbox));
+        monitor
     }
 
     /// Waits for a new measurement, but not longer than [`REFRESH_TIMEOUT`].
     pub(crate) async fn refresh(&self) {
-        if self.lock().measured_at.is_some_and(|last| last.elapsed() < SAMPLE_TTL) {
+        if lock(&self.state).measured_at.is_some_and(|last| last.elapsed() < SAMPLE_TTL) {
             return;
         }
         let (reply, done) = oneshot::channel();
@@ -92,12 +90,12 @@ impl UsageMonitor {
 
     /// Returns the data of one app, or of all. `host` is the name of this host.
     pub(crate) fn stats(&self, app: Option<&AppName>, host: &str) -> HostStats {
-        let kept = self.lock();
+        let state = lock(&self.state);
         let is_wanted = |name: &AppName| app.is_none_or(|app| app == name);
         let containers =
-            kept.containers.values().filter(|container| is_wanted(&container.replica.app));
-        let services = kept.tally.services().filter(|((app, ..), ..)| is_wanted(app));
-        let endpoints = kept.tally.replicas().filter(|(replica, _)| is_wanted(&replica.app));
+            state.containers.values().filter(|container| is_wanted(&container.replica.app));
+        let services = state.tally.services().filter(|((app, ..), ..)| is_wanted(app));
+        let endpoints = state.tally.replicas().filter(|(replica, _)| is_wanted(&replica.app));
         HostStats {
             replicas: containers.filter_map(|container| container.stats(host)).collect(),
             services: services
@@ -116,8 +114,8 @@ impl UsageMonitor {
     /// Returns the usage of containers over at least the last `least`, by container id. Ignores measurements before
     /// `since`.
     pub(crate) fn usage(&self, container: &str, least: Duration, since: Moment) -> ResourceUsage {
-        let kept = self.lock();
-        let history = kept.containers.get(container).map(|container| &container.history);
+        let state = lock(&self.state);
+        let history = state.containers.get(container).map(|container| &container.history);
         let history = history.filter(|h| h.latest().is_some_and(|(at, _)| at >= since));
         ResourceUsage {
             cpus: history.and_then(|h| h.rates_over(least)).map(|rates| rates.cpus),
@@ -128,7 +126,7 @@ impl UsageMonitor {
     /// Returns the resources that were sufficient for a replica of a service on this host, or `None` without enough
     /// data.
     pub(crate) fn peak(&self, app: &AppName, service: &ServiceName) -> Option<Peak> {
-        self.lock().observed.get(&(app.clone(), service.clone())).and_then(Observed::peak)
+        lock(&self.state).observed.get(&(app.clone(), service.clone())).and_then(Observed::peak)
     }
 
     /// Returns the rate of new connections that this host created to a service, over at least the last `least`.
@@ -138,19 +136,15 @@ impl UsageMonitor {
         least: Duration,
         since: Moment,
     ) -> Option<f64> {
-        let kept = self.lock();
-        kept.counted_at.filter(|at| *at >= since)?;
-        kept.tally.rate_of(app, service, least)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, UsageState> {
-        lock(&self.state)
+        let state = lock(&self.state);
+        state.counted_at.filter(|at| *at >= since)?;
+        state.tally.rate_of(app, service, least)
     }
 }
 
-fn lock(kept: &Mutex<UsageState>) -> MutexGuard<'_, UsageState> {
+fn lock(state: &Mutex<UsageState>) -> MutexGuard<'_, UsageState> {
     // A panic can only leave partial data, which is measured again.
-    kept.lock().unwrap_or_else(PoisonError::into_inner)
+    state.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl TrackedContainer {
@@ -217,37 +211,37 @@ impl Sampler {
             .filter_map(std::future::ready)
             .collect()
             .await;
-        let mut kept = lock(&self.state);
+        let mut state = lock(&self.state);
         match counted {
             Ok(Ok(counted)) => {
                 let counted: Vec<_> = counted
                     .into_iter()
                     .map(|count| (count.asked, count.endpoint, count.connections))
                     .collect();
-                kept.tally.add(counted_at, &counted, &owners);
-                kept.counted_at = Some(counted_at);
+                state.tally.add(counted_at, &counted, &owners);
+                state.counted_at = Some(counted_at);
             }
             Ok(Err(error)) => tracing::debug!(%error, "cannot count connections at the moment"),
             Err(error) => tracing::debug!(%error, "cannot count connections"),
         }
-        kept.containers.retain(|id, _| running.iter().any(|container| container.id == *id));
+        state.containers.retain(|id, _| running.iter().any(|container| container.id == *id));
         for (container, at, usage) in measured {
             let Container { id, name, replica, .. } = container;
             let history = History::default();
-            let of_it =
-                kept.containers.entry(id).or_insert(TrackedContainer { replica, name, history });
-            of_it.history.add(at, usage);
-            if let Some(rates) = of_it.history.rates_over(SAMPLE_INTERVAL) {
-                let key = (of_it.replica.app.clone(), of_it.replica.service.clone());
-                let observed = kept.observed.entry(key).or_default();
+            let tracked =
+                state.containers.entry(id).or_insert(TrackedContainer { replica, name, history });
+            tracked.history.add(at, usage);
+            if let Some(rates) = tracked.history.rates_over(SAMPLE_INTERVAL) {
+                let key = (tracked.replica.app.clone(), tracked.replica.service.clone());
+                let observed = state.observed.entry(key).or_default();
                 observed.add(at, rates.cpus, usage.memory as f64);
             }
         }
         for (app, service, limit) in oom_killed {
-            kept.observed.entry((app, service)).or_default().add_killed(limit as f64);
+            state.observed.entry((app, service)).or_default().add_killed(limit as f64);
         }
-        kept.observed.retain(|(app, _), _| owners.apps.contains(app));
-        kept.measured_at = Some(Instant::now());
+        state.observed.retain(|(app, _), _| owners.apps.contains(app));
+        state.measured_at = Some(Instant::now());
     }
 
     async fn measure(&self, container: Container) -> Option<(Container, Moment, Usage)> {
@@ -259,10 +253,7 @@ impl Sampler {
                 None
             }
             Err(_) => {
-                tracing::debug!(
-                    replica = %container.replica,
-                    "timed out measuring a container"
-                );
+                tracing::debug!(replica = %container.replica, "timed out measuring a container");
                 None
             }
         }
@@ -271,7 +262,6 @@ impl Sampler {
 
 /// Data collected before a measurement.
 struct SampleContext {
-    /// The running containers of this host.
     running: Vec<Container>,
     /// Services with a replica that was killed because it ran out of memory, and its memory limit.
     oom_killed: Vec<(AppName, ServiceName, u64)>,

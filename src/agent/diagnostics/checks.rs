@@ -80,7 +80,6 @@ impl Agent {
         Ok(found.chain(unchecked).collect())
     }
 
-    /// Checks this host.
     pub(crate) async fn check_local(&self, cluster: &Cluster) -> Vec<Finding> {
         let subject = Subject {
             data_dir: self.config.data_dir.clone(),

@@ -8,6 +8,7 @@ use muster_dns::hickory_proto::rr::{Name, RecordType};
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
+use super::peers::micros;
 use crate::dns::{PORT, VERSION_NAME};
 use muster_api::{NameReport, ResolverReport};
 
@@ -46,13 +47,9 @@ async fn look_up_with(
     let start = Instant::now();
     let answer = timeout(QUERY_TIMEOUT, send_query(socket, to, name, kind)).await;
     let silence = || Err(format!("no response within {} s", QUERY_TIMEOUT.as_secs()));
-    match answer.unwrap_or_else(|_| silence()) {
-        Ok(()) => {
-            let took = u64::try_from(start.elapsed().as_micros()).unwrap_or(u64::MAX);
-            NameReport { name: name.to_owned(), took_us: Some(took), error: None }
-        }
-        Err(error) => NameReport { name: name.to_owned(), took_us: None, error: Some(error) },
-    }
+    let error = answer.unwrap_or_else(|_| silence()).err();
+    let took_us = error.is_none().then(|| micros(start.elapsed()));
+    NameReport { name: name.to_owned(), took_us, error }
 }
 
 async fn send_query(
@@ -80,11 +77,10 @@ async fn send_query(
             std::io::ErrorKind::ConnectionRefused => "nothing is listening there".to_owned(),
             _ => to_message(&error),
         })?;
-        match Message::from_vec(&buffer[..length]) {
-            Ok(answer) if answer.metadata.id == query.metadata.id => {
-                return check_response(&answer);
-            }
-            Ok(_) | Err(_) => {}
+        if let Ok(answer) = Message::from_vec(&buffer[..length])
+            && answer.metadata.id == query.metadata.id
+        {
+            return check_response(&answer);
         }
     }
 }

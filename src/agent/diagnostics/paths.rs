@@ -27,7 +27,6 @@ const CONCURRENCY: usize = 16;
 pub(crate) const REQUESTS_MAX: usize = 2;
 /// Number of requests per agent.
 const N_PINGS: u16 = 3;
-/// Timeout of a request.
 const PING_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout for another host's results: more than sixteen rounds without any response.
 const PEER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -73,7 +72,7 @@ impl Agent {
     /// Tests the paths from this host.
     pub(crate) async fn probe_paths(&self, cluster: &Cluster) -> Result<PathResults, ApiError> {
         // The semaphore is never closed.
-        let _turn = cluster.path_test_permits.acquire().await;
+        let _guard = cluster.path_test_permits.acquire().await;
         let targets = cluster.core.query(targets).await?;
         let mut routes = routes(cluster).await?;
         let paths = stream::iter(targets).map(move |target| {

@@ -17,7 +17,6 @@ use muster_swarm::Store;
 /// A change, if any, and the result for the requester.
 pub(crate) type Draft<T> = (Option<Event>, T);
 
-/// Applies changes.
 #[derive(Debug, Clone)]
 pub(crate) struct ChangeWriter {
     core: CoreHandle,
@@ -60,7 +59,7 @@ impl ChangeWriter {
         self,
         draft: impl FnOnce(&Core) -> Result<Draft<T>, ApiError> + Send + 'static,
     ) -> Result<(T, Delta), ApiError> {
-        let _turn = self.lock.acquire().await.map_err(|_| stopping())?;
+        let _guard = self.lock.acquire().await.map_err(|_| stopping())?;
         let drafted = self.core.query(move |core| {
             let (event, value) = draft(core)?;
             let writes = event.as_ref().map(|event| core.draft(event)).unwrap_or_default();

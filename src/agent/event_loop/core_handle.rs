@@ -18,7 +18,6 @@ pub(crate) type Query = Box<dyn FnOnce(&Core) + Send>;
 
 /// A request to the task that owns the core.
 pub(crate) enum Command {
-    /// Process an event.
     Event(Event),
     /// Read the core's state.
     Query(Query),
@@ -97,7 +96,7 @@ impl CoreHandle {
         let snapshot = self.query(Core::clone).await?;
         // The work continues if the client disconnects, so it holds the permit.
         let work = move || {
-            let _turn = permit;
+            let _guard = permit;
             work(&snapshot)
         };
         tokio::task::spawn_blocking(work).await.map_err(|_| panicked())

@@ -13,7 +13,6 @@ pub(crate) struct GossipCounters {
     pub(crate) received: MessageCounter,
 }
 
-/// Number of messages and bytes.
 #[derive(Debug, Default)]
 pub(crate) struct MessageCounter {
     n: AtomicU64,

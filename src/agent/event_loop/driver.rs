@@ -18,7 +18,7 @@ use super::exit_reason::ExitReason;
 use super::progress::Progress;
 use crate::containers::executor::Executor;
 use crate::containers::observer::ObserverHandle;
-use crate::containers::probes::Prober;
+use crate::containers::probes;
 use crate::rpc::encode;
 use muster_logic::autoscale::hosts::{ProviderRequest, Reply};
 use muster_logic::core::{Core, Effect, Event};
@@ -36,11 +36,7 @@ const FIREWALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The components that execute the core's effects.
 #[derive(Debug)]
 pub(crate) struct EffectHandlers {
-    /// Executes operations.
     pub(crate) executor: Arc<Executor>,
-    /// Probes replicas.
-    pub(crate) prober: Arc<Prober>,
-    /// Observes the engine.
     pub(crate) observer: ObserverHandle,
     /// Sends messages.
     pub(crate) transport: Transport,
@@ -58,7 +54,6 @@ pub(crate) struct EffectHandlers {
     pub(crate) provider: mpsc::Sender<ProviderRequest>,
     /// Set when this host was removed from the cluster.
     pub(crate) removed: watch::Sender<bool>,
-    /// Supervises tasks.
     pub(crate) supervisor: Supervisor,
 }
 
@@ -74,11 +69,10 @@ pub(crate) fn start(
 ) -> CoreHandle {
     let (handle, inbox) = CoreHandle::new(clock);
     let supervisor = handlers.supervisor.clone();
-    let core_handle = handle.clone();
     let host = handlers.host.clone();
     let (writable, disk) = watch::channel(true);
     supervisor.spawn_until_stop("disk state", report_writable(disk, handle.clone()));
-    let sink = Arc::new(EffectDispatcher { handlers, core: core_handle, writable });
+    let sink = Arc::new(EffectDispatcher { handlers, core: handle.clone(), writable });
     let queue = EffectQueue::start(host, Arc::new(store), sink, &supervisor);
     let driver =
         Driver { core, has_panicked, clock, reporter, queue, changed: handle.changed.clone() };
@@ -110,7 +104,6 @@ async fn report_writable(mut writable: watch::Receiver<bool>, core: CoreHandle) 
     }
 }
 
-/// Executes effects on behalf of the core.
 struct EffectDispatcher {
     handlers: EffectHandlers,
     core: CoreHandle,
@@ -142,9 +135,9 @@ impl Driver {
             };
             match command {
                 Command::Event(event) => self.handle_event(event, None).await?,
-                Command::Query(look) => {
+                Command::Query(query) => {
                     // Reading changes nothing. The requester is notified when the reply is dropped.
-                    let _ = attempt(|| look(&self.core));
+                    let _ = attempt(|| query(&self.core));
                 }
                 Command::Commit(event, reply) => self.handle_event(event, Some(reply)).await?,
             }
@@ -155,23 +148,17 @@ impl Driver {
     async fn handle_event(
         &mut self,
         event: Event,
-        kept: Option<CommitAck>,
+        ack: Option<CommitAck>,
     ) -> Result<(), BTreeSet<Suspect>> {
         let (now, mut effects) = (self.clock.now(), Vec::new());
         let known = self.core.state().quarantine().clone();
-        quarantine::handle(
-            &mut self.core,
-            now,
-            event,
-            &mut effects,
-            Core::handle,
-            self.has_panicked,
-        )?;
+        let core = &mut self.core;
+        quarantine::handle(core, now, event, &mut effects, Core::handle, self.has_panicked)?;
         for suspect in self.core.state().quarantine().difference(&known) {
             tracing::error!("this agent {suspect}");
         }
         self.reporter.record(&self.core, now.wall);
-        self.queue.push(effects, kept).await;
+        self.queue.push(effects, ack).await;
         self.changed.send_replace(());
         Ok(())
     }
@@ -199,7 +186,10 @@ impl EffectHandlers {
             }
             Effect::Knock { to, address } => self.tcp_probe(to, address, core.clone()),
             Effect::Execute(id, operation) => self.execute(id, operation, core.clone()),
-            Effect::Probe(probe) => self.prober.probe(probe, core.clone(), &self.supervisor),
+            Effect::Probe(probe) => {
+                let engine = Arc::clone(&self.executor.engine);
+                probes::start(engine, probe, core.clone(), &self.supervisor);
+            }
             Effect::Network(intent) => {
                 self.network.send_replace(Some(intent));
             }

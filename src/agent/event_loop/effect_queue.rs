@@ -301,12 +301,8 @@ mod tests {
     fn start(disk: &Arc<impl Disk>) -> (EffectQueue, mpsc::UnboundedReceiver<String>, Supervisor) {
         let supervisor = Supervisor::new();
         let (done, seen) = mpsc::unbounded_channel();
-        let queue = EffectQueue::start(
-            "me".into(),
-            Arc::clone(disk),
-            Arc::new(RecordingSink(done)),
-            &supervisor,
-        );
+        let sink = Arc::new(RecordingSink(done));
+        let queue = EffectQueue::start("me".into(), Arc::clone(disk), sink, &supervisor);
         (queue, seen, supervisor)
     }
 
@@ -340,17 +336,17 @@ mod tests {
     async fn row_24_slow_disk_delays_durable_effects_but_not_probes() {
         let disk = Arc::new(SlowDisk::default());
         let (queue, mut seen, supervisor) = start(&disk);
-        let (kept, was_kept) = oneshot::channel();
-        queue.push(vec![persist(), gossip()], Some(kept)).await;
+        let (ack, stored) = oneshot::channel();
+        queue.push(vec![persist(), gossip()], Some(ack)).await;
         disk.begun.notified().await;
         // Events continue while the disk has not responded.
         for _ in 0..20 {
             queue.push(vec![persist(), probe(), gossip()], None).await;
             assert_eq!(seen.recv().await.unwrap(), "probe");
         }
-        assert!(seen.try_recv().is_err(), "something was told before it was kept");
+        assert!(seen.try_recv().is_err(), "something was sent before it was stored");
         disk.allow();
-        was_kept.await.unwrap().unwrap();
+        stored.await.unwrap().unwrap();
         assert_eq!(seen.recv().await.unwrap(), "news Host");
         disk.allow();
         for _ in 0..20 {
@@ -371,7 +367,7 @@ mod tests {
         let (queue, mut seen, supervisor) = start(&disk);
         let plan = || RecordKey::Plan("shop".into());
         let decided = Effect::Persist { write: StoreWrite::Record(record(plan())), durable: true };
-        let (kept, was_kept) = oneshot::channel();
+        let (ack, stored) = oneshot::channel();
         let order = Effect::Provide(Box::new(ProviderRequest {
             verb: Verb::List,
             machine: None,
@@ -383,15 +379,15 @@ mod tests {
             join_within: RETRY_INTERVAL,
         }));
         let effects = vec![decided, probe(), send_record(plan()), order, gossip()];
-        queue.push(effects, Some(kept)).await;
-        assert_eq!(was_kept.await.unwrap(), Err("no space left".to_owned()));
+        queue.push(effects, Some(ack)).await;
+        assert_eq!(stored.await.unwrap(), Err("no space left".to_owned()));
         // Later messages do not contain it either.
         queue.push(vec![send_record(plan()), gossip()], None).await;
         for expected in ["probe", "writable: false", "news Host", "news Host"] {
             assert_eq!(seen.recv().await.unwrap(), expected);
         }
         assert!(seen.try_recv().is_err(), "a decision left before it was on disk");
-        // Without further events, the ledger retries by itself.
+        // Without further events, the writer retries by itself.
         disk.has_room.store(true, Ordering::Relaxed);
         for expected in ["writable: true", "order"] {
             assert_eq!(seen.recv().await.unwrap(), expected);

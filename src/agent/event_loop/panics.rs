@@ -28,7 +28,6 @@ impl Panics {
         if is_steady { Duration::ZERO } else { RESTART_DELAY }
     }
 
-    /// Returns true if the core has panicked.
     pub(crate) fn has_panicked(&self) -> bool {
         self.n > 0
     }

@@ -8,14 +8,11 @@ use muster_model::Phase;
 /// Reports the progress of an operation to the core.
 #[derive(Debug)]
 pub(crate) struct Progress {
-    /// Id of the operation.
     pub(crate) id: OperationId,
-    /// The core.
     pub(crate) core: CoreHandle,
 }
 
 impl Progress {
-    /// Reports the current phase.
     pub(crate) async fn report(&self, phase: Phase) {
         self.core.event(Event::Progress(self.id, phase, None)).await;
     }

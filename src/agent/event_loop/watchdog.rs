@@ -57,9 +57,7 @@ impl ServiceManager {
     ///
     /// If the environment variables are invalid. Without messages, the service manager would kill the agent.
     pub(crate) fn from_environment() -> io::Result<Option<Self>> {
-        let Some(name) = notify_socket() else {
-            return Ok(None);
-        };
+        let Some(name) = notify_socket() else { return Ok(None) };
         let variable = |name| env::var(name).ok()?.parse::<u64>().ok();
         // The variables may have been inherited from a parent process.
         let is_ours =
@@ -86,16 +84,16 @@ impl ServiceManager {
         }
     }
 
-    /// Sends watchdog messages as long as `is_well` completes in time. Never returns.
-    pub(crate) async fn watch<F: Future<Output = ()>>(&self, is_well: impl Fn() -> F) {
+    /// Sends watchdog messages as long as `health_check` completes in time. Never returns.
+    pub(crate) async fn watch<F: Future<Output = ()>>(&self, health_check: impl Fn() -> F) {
         let Some(limit) = self.watchdog_timeout else { return std::future::pending().await };
-        let every = limit / PINGS_PER_TIMEOUT;
+        let interval = limit / PINGS_PER_TIMEOUT;
         loop {
-            match tokio::time::timeout(every, is_well()).await {
+            match tokio::time::timeout(interval, health_check()).await {
                 Ok(()) => self.notify(Notification::Alive),
                 Err(_) => tracing::error!("the core does not respond; skipping a watchdog message"),
             }
-            tokio::time::sleep(every).await;
+            tokio::time::sleep(interval).await;
         }
     }
 }
@@ -112,15 +110,15 @@ mod tests {
 
     fn manager(folder: &std::path::Path) -> (UnixDatagram, ServiceManager) {
         let path = folder.join("notify");
-        let ears = UnixDatagram::bind(&path).unwrap();
-        ears.set_nonblocking(true).unwrap();
-        (ears, ServiceManager::new(path.as_os_str().as_bytes(), Some(TIMEOUT)).unwrap())
+        let listener = UnixDatagram::bind(&path).unwrap();
+        listener.set_nonblocking(true).unwrap();
+        (listener, ServiceManager::new(path.as_os_str().as_bytes(), Some(TIMEOUT)).unwrap())
     }
 
-    fn received(ears: &UnixDatagram) -> Vec<String> {
+    fn received(listener: &UnixDatagram) -> Vec<String> {
         let mut received = Vec::new();
         let mut buffer = [0; 64];
-        while let Ok(length) = ears.recv(&mut buffer) {
+        while let Ok(length) = listener.recv(&mut buffer) {
             received.push(String::from_utf8_lossy(&buffer[..length]).into_owned());
         }
         received
@@ -129,50 +127,50 @@ mod tests {
     #[test]
     fn manager_is_notified_of_start_and_stop() {
         let folder = tempfile::tempdir().unwrap();
-        let (ears, manager) = manager(folder.path());
+        let (listener, manager) = manager(folder.path());
         manager.notify(Notification::Ready);
         manager.notify(Notification::Stopping);
-        assert_eq!(received(&ears), ["READY=1", "STOPPING=1"]);
+        assert_eq!(received(&listener), ["READY=1", "STOPPING=1"]);
         // The test no longer listens, which must not stop the agent.
-        drop(ears);
+        drop(listener);
         manager.notify(Notification::Alive);
     }
 
     #[tokio::test(start_paused = true)]
     async fn manager_without_watchdog_is_not_pinged() {
         let folder = tempfile::tempdir().unwrap();
-        let (ears, mut manager) = manager(folder.path());
+        let (listener, mut manager) = manager(folder.path());
         manager.watchdog_timeout = None;
         let watch = manager.watch(|| std::future::ready(()));
         assert!(tokio::time::timeout(TIMEOUT * 10, watch).await.is_err());
-        assert_eq!(received(&ears), [""; 0]);
+        assert_eq!(received(&listener), [""; 0]);
     }
 
     #[tokio::test(start_paused = true)]
     async fn row_52_stalled_core_stops_watchdog_pings() {
         let folder = tempfile::tempdir().unwrap();
-        let (ears, manager) = manager(folder.path());
+        let (listener, manager) = manager(folder.path());
         let stalled = Arc::new(AtomicBool::new(false));
         // A core that accepts requests but never reads them.
         let core = CoreHandle::stalled();
-        let is_well = || async {
+        let health_check = || async {
             if stalled.load(Ordering::Relaxed) {
                 let _ = core.query(|_| ()).await;
             }
         };
-        let watch = manager.watch(is_well);
+        let watch = manager.watch(health_check);
         let check = async {
             tokio::time::sleep(TIMEOUT).await;
-            assert!(received(&ears).len() >= 2, "in time while it is well");
+            assert!(received(&listener).len() >= 2, "in time while it is well");
             stalled.store(true, Ordering::Relaxed);
             tokio::time::sleep(TIMEOUT).await;
             // One message may have been on its way.
-            assert!(received(&ears).len() <= 1, "silent once it is stuck");
+            assert!(received(&listener).len() <= 1, "silent once it is stuck");
             tokio::time::sleep(TIMEOUT).await;
-            assert_eq!(received(&ears), [""; 0]);
+            assert_eq!(received(&listener), [""; 0]);
             stalled.store(false, Ordering::Relaxed);
             tokio::time::sleep(TIMEOUT).await;
-            assert!(!received(&ears).is_empty(), "well again");
+            assert!(!received(&listener).is_empty(), "well again");
         };
         tokio::select! {
             () = watch => {}

@@ -3,7 +3,6 @@
 
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::StreamExt;
@@ -11,17 +10,13 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use super::{StartedOperation, api_error, containers};
+use super::{KEEPALIVE_INTERVAL, StartedOperation, api_error, containers};
 use crate::event_loop::core_handle::CoreHandle;
 use muster_api::{ApiError, CopyStep, Frame, Frames, StatResponse};
 use muster_docker::dynamic::Engine;
 use muster_docker::{BoxStream, EngineError};
 use muster_model::{Container, ContainerState, ReplicaId};
 
-/// Interval of keep-alive frames, which detect disconnected users.
-pub(super) const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
-
-/// A file copy.
 pub(super) enum CopyOperation {
     /// From a container.
     Download(BoxStream<Result<Bytes, EngineError>>),
@@ -97,8 +92,8 @@ fn select_container(mut all: Vec<Container>) -> Option<String> {
 }
 
 /// Copies until everything is transferred, the user disconnects, or the agent stops.
-pub(super) async fn run(carry: CopySession) {
-    let CopySession { engine, copy, input, output, stop } = carry;
+pub(super) async fn run(session: CopySession) {
+    let CopySession { engine, copy, input, output, stop } = session;
     let last = {
         let work = async {
             output.send(Ok(Frame::Begun)).await.ok()?;
@@ -197,7 +192,8 @@ pub(super) fn archive_stream(input: Frames) -> BoxStream<io::Result<Bytes>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use muster_docker::fake::{Behaviour, FakeEngine, FakeImage, FakeNode, web};
+    use crate::testing::start_container;
+    use muster_docker::fake::{FakeEngine, FakeNode};
     use muster_docker::stream_of;
     use muster_runtime::supervisor::Supervisor;
 
@@ -206,28 +202,29 @@ mod tests {
         engine: Arc<FakeEngine>,
         container: String,
         sent: mpsc::Sender<Result<Frame, ApiError>>,
-        heard: mpsc::Receiver<Result<Frame, ApiError>>,
+        received: mpsc::Receiver<Result<Frame, ApiError>>,
         stop: CancellationToken,
         tasks: Supervisor,
     }
 
     async fn connect(copy: impl FnOnce(&FakeEngine, &str) -> CopyOperation) -> TestClient {
-        let engine = Arc::new(FakeEngine::default());
-        engine.with(|host| host.add_image("web:1", FakeImage::new(Behaviour::default())));
-        let container = engine.run(&web()).await.unwrap();
+        let (engine, container) = start_container(Vec::new()).await;
+        let engine = Arc::new(engine);
         let copy = copy(&engine, &container);
         let (sent, input) = mpsc::channel(1);
-        let (output, heard) = mpsc::channel(1);
+        let (output, received) = mpsc::channel(1);
         let (stop, tasks) = (CancellationToken::new(), Supervisor::new());
-        let carried = CopySession {
-            engine: engine.clone(),
-            copy,
-            input: stream_of(input),
-            output,
-            stop: stop.clone(),
-        };
-        tasks.spawn("copy", run(carried));
-        TestClient { engine, container, sent, heard, stop, tasks }
+        let input = stream_of(input);
+        let session =
+            CopySession { engine: engine.clone(), copy, input, output, stop: stop.clone() };
+        tasks.spawn("copy", run(session));
+        TestClient { engine, container, sent, received, stop, tasks }
+    }
+
+    async fn begin(copy: impl FnOnce(&FakeEngine, &str) -> CopyOperation) -> TestClient {
+        let mut session = connect(copy).await;
+        assert_eq!(session.recv().await, Some(Frame::Begun));
+        session
     }
 
     fn into(_: &FakeEngine, id: &str) -> CopyOperation {
@@ -247,7 +244,7 @@ mod tests {
 
     impl TestClient {
         async fn recv(&mut self) -> Option<Frame> {
-            self.heard.recv().await.map(Result::unwrap)
+            self.received.recv().await.map(Result::unwrap)
         }
 
         fn file(&self) -> Option<FakeNode> {
@@ -260,8 +257,7 @@ mod tests {
 
     #[tokio::test]
     async fn upload_is_unpacked_at_end_of_input() {
-        let mut session = connect(into).await;
-        assert_eq!(session.recv().await, Some(Frame::Begun));
+        let mut session = begin(into).await;
         for piece in archive().chunks(100) {
             let frame = Frame::Input(Bytes::copy_from_slice(piece));
             session.sent.send(Ok(frame)).await.unwrap();
@@ -276,16 +272,15 @@ mod tests {
     #[tokio::test]
     async fn interrupted_upload_fails() {
         for broken in [None, Some(ApiError::cluster("the connection broke"))] {
-            let mut session = connect(into).await;
-            assert_eq!(session.recv().await, Some(Frame::Begun));
+            let session = begin(into).await;
             // The data is complete, but not marked as such.
             session.sent.send(Ok(Frame::Input(archive()))).await.unwrap();
             if let Some(error) = broken {
                 session.sent.send(Err(error)).await.unwrap();
             }
-            let TestClient { sent, mut heard, tasks, .. } = session;
+            let TestClient { sent, mut received, tasks, .. } = session;
             drop(sent);
-            let last = heard.recv().await.unwrap().unwrap();
+            let last = received.recv().await.unwrap().unwrap();
             assert!(matches!(last, Frame::Failed(_)), "{last:?}");
             tasks.stop().await;
         }
@@ -297,8 +292,7 @@ mod tests {
             container: id.to_owned(),
             folder: "/nowhere".to_owned(),
         };
-        let mut session = connect(nowhere).await;
-        assert_eq!(session.recv().await, Some(Frame::Begun));
+        let mut session = begin(nowhere).await;
         session.sent.send(Ok(Frame::Input(archive()))).await.unwrap();
         session.sent.send(Ok(Frame::InputEnd)).await.unwrap();
         let Some(Frame::Failed(error)) = session.recv().await else { panic!("it is refused") };
@@ -314,23 +308,21 @@ mod tests {
             });
             CopyOperation::Download(engine.read_path(id, "/much"))
         };
-        let mut session = connect(much).await;
-        assert_eq!(session.recv().await, Some(Frame::Begun));
+        let mut session = begin(much).await;
         assert!(matches!(session.recv().await, Some(Frame::Output(_))));
         // The user still reads, but has stopped sending.
-        let TestClient { sent, mut heard, tasks, .. } = session;
+        let TestClient { sent, mut received, tasks, .. } = session;
         drop(sent);
-        while heard.recv().await.is_some() {}
+        while received.recv().await.is_some() {}
         tasks.stop().await;
         let session = connect(much).await;
-        drop(session.heard);
+        drop(session.received);
         session.tasks.stop().await;
     }
 
     #[tokio::test]
     async fn agent_shutdown_is_reported() {
-        let mut session = connect(into).await;
-        assert_eq!(session.recv().await, Some(Frame::Begun));
+        let mut session = begin(into).await;
         session.stop.cancel();
         let last = Frame::Failed(ApiError::cluster("the agent is stopping"));
         assert_eq!(session.recv().await, Some(last));
@@ -340,10 +332,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn idle_copy_sends_keepalives() {
-        let mut session = connect(into).await;
-        assert_eq!(session.recv().await, Some(Frame::Begun));
+        let mut session = begin(into).await;
         assert_eq!(session.recv().await, Some(Frame::Alive));
-        drop(session.heard);
+        drop(session.received);
         session.tasks.stop().await;
     }
 

@@ -12,7 +12,8 @@ use tokio::time::timeout;
 use tokio_util::io::{StreamReader, SyncIoBridge};
 use tokio_util::sync::CancellationToken;
 
-use super::copy::{KEEPALIVE_INTERVAL, archive_stream};
+use super::KEEPALIVE_INTERVAL;
+use super::copy::archive_stream;
 use crate::volumes::Mover;
 use muster_api::{ApiError, FillVolume, Frame, Frames};
 use muster_docker::CreateVolume;

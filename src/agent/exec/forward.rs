@@ -9,8 +9,9 @@ use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::apps::jobs::not_found;
-use crate::event_loop::core_handle::CoreHandle;
+use super::KEEPALIVE_INTERVAL;
+use crate::errors::not_found;
+use crate::event_loop::core_handle::{CoreHandle, stopping};
 use muster_api::tunnel::{bytes_over, serve};
 use muster_api::{ApiError, Frame, Frames};
 use muster_logic::core::Core;
@@ -19,10 +20,7 @@ use muster_model::{Phase, ReplicaId, ReplicaStatus};
 
 /// Timeout for connecting to a container of this host.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Interval of keep-alive frames, which detect disconnected users.
-const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// A session that forwards connections.
 pub(super) struct ForwardSession {
     pub(super) core: CoreHandle,
     pub(super) replica: ReplicaId,
@@ -58,7 +56,7 @@ pub(super) async fn forward(forwarding: ForwardSession) {
         },
         () = alive => return,
         () = output.closed() => return,
-        () = stop.cancelled() => Frame::Failed(ApiError::cluster("the agent is stopping")),
+        () = stop.cancelled() => Frame::Failed(stopping()),
     };
     // If the client is too slow to receive this, it still sees the connection close.
     let _ = output.try_send(Ok(last));

@@ -12,7 +12,6 @@ const LOCAL_MAX: usize = 64;
 /// that images and logs are not blocked.
 const REMOTE_MAX: usize = 16;
 
-/// Limits the number of sessions.
 #[derive(Debug)]
 pub(crate) struct ExecLimiter {
     local: Arc<Semaphore>,

@@ -9,13 +9,12 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
+use super::KEEPALIVE_INTERVAL;
+use crate::event_loop::core_handle::stopping;
 use muster_api::{ApiError, Frame, Frames};
 use muster_docker::dynamic::Engine;
 use muster_docker::{Console, ConsoleTarget, ExecOutput};
 
-/// Interval of keep-alive frames. Without them, a dead connection is not noticed while there is no input or output.
-const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
-/// Timeout for sending a hangup to a terminal.
 const HANGUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A session between a user and a program.
@@ -31,9 +30,7 @@ pub(super) struct Pump {
 }
 
 enum EndReason {
-    /// The program has exited.
     Exited,
-    /// The user has disconnected.
     Disconnected,
     Stopped,
 }
@@ -42,15 +39,15 @@ enum EndReason {
 /// notified by the end of its input or a hangup, and no local resources remain.
 pub(super) async fn pump(pump: Pump) {
     let Pump { engine, console, input, output, stop } = pump;
-    let Console { of, terminal, input: typed, output: mut said } = console;
+    let Console { of, terminal, input: stdin, output: mut program_output } = console;
     let end = {
-        let feed = forward_input(&*engine, &of, typed, input);
+        let feed = forward_input(&*engine, &of, stdin, input);
         let send_output = async {
             if output.send(Ok(Frame::Begun)).await.is_err() {
                 return EndReason::Disconnected;
             }
             loop {
-                let frame = match timeout(KEEPALIVE_INTERVAL, said.next()).await {
+                let frame = match timeout(KEEPALIVE_INTERVAL, program_output.next()).await {
                     Ok(Some(Ok(ExecOutput::Output(bytes)))) => Frame::Output(bytes),
                     Ok(Some(Ok(ExecOutput::Errors(bytes)))) => Frame::Errors(bytes),
                     Ok(Some(Ok(ExecOutput::Ended(code)))) => Frame::Ended(code),
@@ -81,7 +78,7 @@ pub(super) async fn pump(pump: Pump) {
         EndReason::Disconnected => {}
         EndReason::Stopped => {
             // A slow client learns it when the connection closes.
-            let _ = output.try_send(Ok(Frame::Failed(ApiError::cluster("the agent is stopping"))));
+            let _ = output.try_send(Ok(Frame::Failed(stopping())));
         }
     }
     if terminal {

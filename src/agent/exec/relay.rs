@@ -47,7 +47,7 @@ impl Agent {
             unreachable_error(name, replica)
         })?;
         let mut frames = decode_frames(read_chunks(from));
-        let broke_off = || {
+        let closed = || {
             ApiError::cluster(format!("host `{name}` closed the connection"))
                 .hint("check that its agent is running and has the same version")
         };
@@ -60,7 +60,7 @@ impl Agent {
         match first {
             Some(Ok(Frame::Begun)) => {}
             Some(Ok(Frame::Failed(error))) => return Err(error),
-            Some(_) | None => return Err(broke_off()),
+            Some(_) | None => return Err(closed()),
         }
         cluster.supervisor.spawn_until_stop("console-typed", forward_input(input, to));
         Ok(read_output(frames, name.clone(), permit))
@@ -91,7 +91,7 @@ impl Agent {
             ExecOperation::Forward { ready: _ } => Some(format!("forward {app} {service}/{index}")),
         };
         let start = match self.exec_limiter.acquire_local() {
-            Ok(seat) => start_operation(&cluster, &order).await.map(|start| (start, seat)),
+            Ok(permit) => start_operation(&cluster, &order).await.map(|start| (start, permit)),
             Err(error) => Err(error),
         };
         if let Some(what) = what {
@@ -136,7 +136,7 @@ fn read_output(frames: Frames, name: String, permit: OwnedSemaphorePermit) -> Fr
     let start = futures_util::stream::iter([Ok(Frame::Begun)]);
     let state = Some((frames, name, permit));
     let rest = futures_util::stream::unfold(state, |state| async {
-        let (mut frames, name, seat) = state?;
+        let (mut frames, name, permit) = state?;
         let frame = match frames.next().await {
             Some(Ok(frame)) => frame,
             Some(Err(error)) => {
@@ -147,7 +147,7 @@ fn read_output(frames: Frames, name: String, permit: OwnedSemaphorePermit) -> Fr
                 Frame::Failed(ApiError::cluster(format!("host `{name}` closed the connection")))
             }
         };
-        let rest = (!frame.is_last()).then_some((frames, name, seat));
+        let rest = (!frame.is_last()).then_some((frames, name, permit));
         Some((Ok(frame), rest))
     });
     Box::pin(start.chain(rest))

@@ -1,11 +1,11 @@
 //! Selects the replica and host for an interactive session. Pure.
 
-use crate::apps::jobs::{not_found, running, runs_of};
+use crate::apps::jobs::{running, runs_of};
+use crate::errors::not_found;
 use muster_api::{ApiError, AttachRequest, one_of};
 use muster_logic::view::ClusterView;
 use muster_model::{AppName, Assignment, HostId, Liveness, Phase, Plan, ReplicaId, ServiceName};
 
-/// Location of a replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ReplicaLocation {
     pub(super) replica: ReplicaId,
@@ -35,18 +35,14 @@ pub(super) fn unreachable_error(name: &str, replica: &ReplicaId) -> ApiError {
     ApiError::cluster(message).hint("run `muster nodes` to see its state")
 }
 
-/// The required state of the container.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum RequiredState {
-    /// It has to be ready.
     Ready,
-    /// It has to be running.
     Running,
     /// It has to exist; a running one is preferred.
     Exists,
 }
 
-/// Describes the requested replica.
 #[derive(Debug, Clone)]
 pub(super) struct ReplicaSelector {
     pub(super) app: AppName,
@@ -64,9 +60,9 @@ pub(super) struct ReplicaSelector {
 /// If there is no suitable replica.
 pub(super) fn find_replica(
     view: &ClusterView<'_>,
-    sought: &ReplicaSelector,
+    selector: &ReplicaSelector,
 ) -> Result<ReplicaLocation, ApiError> {
-    let ReplicaSelector { app, service, index, prefer_local, required } = sought;
+    let ReplicaSelector { app, service, index, prefer_local, required } = selector;
     let revision = running(view.state, app)?;
     if revision.deployment(service).is_none() && runs_of(view.state, app, service).is_none() {
         let known = revision.deployments.keys().map(ServiceName::as_str);
@@ -79,22 +75,18 @@ pub(super) fn find_replica(
         all.iter().filter(|assignment| index.is_none_or(|index| assignment.replica.index == index));
     let all: Vec<&Assignment> = all.collect();
     let phase = |assignment: &Assignment| view.status(assignment).map(|status| status.phase);
-    let will_do = |assignment: &&&Assignment| match required {
+    let is_suitable = |assignment: &&&Assignment| match required {
         RequiredState::Ready => view.status(assignment).is_some_and(|status| status.ready),
         RequiredState::Running => phase(assignment) == Some(Phase::Running),
         RequiredState::Exists => phase(assignment).is_some_and(has_container),
     };
     // During a move, prefer the old copy, since the new one may not be up yet.
     let order = |assignment: &&&Assignment| {
-        let is_far = *prefer_local && assignment.host != *view.me;
-        (
-            phase(assignment) != Some(Phase::Running),
-            is_far,
-            assignment.replica.index,
-            assignment.outgoing,
-        )
+        let is_remote = *prefer_local && assignment.host != *view.me;
+        let is_stopped = phase(assignment) != Some(Phase::Running);
+        (is_stopped, is_remote, assignment.replica.index, assignment.outgoing)
     };
-    if let Some(found) = all.iter().filter(will_do).min_by_key(order) {
+    if let Some(found) = all.iter().filter(is_suitable).min_by_key(order) {
         return ReplicaLocation::of(view, found);
     }
     if let Some(lost) =
@@ -153,10 +145,8 @@ fn no_replica(
         known.iter().map(|assignment| assignment.replica.index.to_string()).collect();
     known.dedup();
     let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
-    not_found(
-        format!("service `{service}` has no replica {index}"),
-        format!("known replicas: {known}"),
-    )
+    let message = format!("service `{service}` has no replica {index}");
+    not_found(message, format!("known replicas: {known}"))
 }
 
 fn reason_suffix(why: Option<String>) -> String {
@@ -189,12 +179,12 @@ fn pending_reason(
     index: Option<u32>,
 ) -> Option<String> {
     let prefix = format!("{app}/{service}/");
-    let is_it = |name: &str| {
+    let is_selected = |name: &str| {
         let rest = name.strip_prefix(&prefix).and_then(|rest| rest.parse::<u32>().ok());
         rest.is_some_and(|found| index.is_none_or(|index| index == found))
     };
     let mut waiting = plan.waiting.iter();
-    waiting.find(|(name, _)| is_it(name)).map(|(_, waiting)| waiting.to_string())
+    waiting.find(|(name, _)| is_selected(name)).map(|(_, waiting)| waiting.to_string())
 }
 
 /// Returns the place of a replica on the host with this name.
@@ -208,7 +198,7 @@ pub(super) fn on_host(
     replica: ReplicaId,
 ) -> Result<ReplicaLocation, ApiError> {
     let host = view.hosts.keys().find(|host| view.host_name(host) == name).ok_or_else(|| {
-        let hint = "run `muster nodes` to see all hosts".to_owned();
+        let hint = "run `muster nodes` to see all hosts";
         not_found(format!("no host `{name}` in this cluster"), hint)
     })?;
     Ok(ReplicaLocation { replica, host: (*host).clone(), name: name.to_owned() })
@@ -232,7 +222,7 @@ pub(super) fn find_run(
     let found = found.max_by_key(|assignment| assignment.generation);
     let found = found.ok_or_else(|| {
         let message = format!("run {run} of `{name}` has not started yet or was deleted");
-        not_found(message, "run `muster job ls` to see all runs".to_owned())
+        not_found(message, "run `muster job ls` to see all runs")
     })?;
     ReplicaLocation::of(view, found)
 }
@@ -259,7 +249,7 @@ mod tests {
         index: Option<u32>,
         expected: &str,
     ) {
-        let sought = |prefer_local| ReplicaSelector {
+        let selector = |prefer_local| ReplicaSelector {
             app: app(),
             service: service.into(),
             index,
@@ -267,7 +257,7 @@ mod tests {
             required,
         };
         let found =
-            |prefer_local| match cluster.look(|view| find_replica(view, &sought(prefer_local))) {
+            |prefer_local| match cluster.look(|view| find_replica(view, &selector(prefer_local))) {
                 Ok(place) => format!("{} on {}", place.replica.index, place.name),
                 Err(error) => error.to_string(),
             };

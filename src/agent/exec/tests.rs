@@ -4,8 +4,9 @@ use bytes::Bytes;
 use tokio_util::sync::CancellationToken;
 
 use super::*;
+use crate::testing::start_container;
 use muster_docker::dynamic::Engine;
-use muster_docker::fake::{Behaviour, FakeEngine, FakeExec, FakeImage, web};
+use muster_docker::fake::{FakeEngine, FakeExec};
 use muster_model::TerminalSize;
 use muster_runtime::supervisor::Supervisor;
 
@@ -19,21 +20,20 @@ struct TestClient {
 }
 
 async fn connect(command: &str, terminal: Option<TerminalSize>) -> TestClient {
-    let engine = Arc::new(FakeEngine::default());
-    let mut image = FakeImage::new(Behaviour::default());
     let sleeps = FakeExec { takes: Duration::from_secs(3600), ..FakeExec::default() };
-    image.execs = vec![(vec!["sleep".to_owned()], sleeps)];
-    engine.with(|host| host.add_image("web:1", image));
-    let id = engine.run(&web()).await.unwrap();
+    let (engine, id) = start_container(vec![("sleep", sleeps)]).await;
+    let engine = Arc::new(engine);
     let hook = Hook { command: command.split(' ').map(str::to_owned).collect(), ..Hook::default() };
     let console = engine.open(&id, &Program { hook, terminal }).await.unwrap();
     let (input_tx, input) = mpsc::channel(1);
-    let (output, said) = mpsc::channel(1);
+    let (output, output_rx) = mpsc::channel(1);
     let (stop, tasks) = (CancellationToken::new(), Supervisor::new());
     let input = stream_of(input);
     let pumped = Pump { engine: engine.clone(), console, input, output, stop: stop.clone() };
     tasks.spawn("console", pump(pumped));
-    TestClient { engine, input: Some(input_tx), output: said, stop, tasks }
+    let mut session = TestClient { engine, input: Some(input_tx), output: output_rx, stop, tasks };
+    assert_eq!(session.recv().await, Frame::Begun);
+    session
 }
 
 impl TestClient {
@@ -63,7 +63,6 @@ const SIZE: Option<TerminalSize> = Some(TerminalSize { columns: 80, rows: 24 });
 #[tokio::test]
 async fn input_and_output_are_forwarded() {
     let mut session = connect("cat", None).await;
-    assert_eq!(session.recv().await, Frame::Begun);
     for word in ["one", "two"] {
         session.send(Frame::Input(Bytes::from(word))).await;
         assert_eq!(session.recv().await, Frame::Output(Bytes::from(word)));
@@ -76,7 +75,6 @@ async fn input_and_output_are_forwarded() {
 #[tokio::test]
 async fn terminal_size_is_forwarded() {
     let mut session = connect("stty size", SIZE).await;
-    assert_eq!(session.recv().await, Frame::Begun);
     session.send(Frame::Resize(TerminalSize { columns: 132, rows: 43 })).await;
     session.send(Frame::Input(Bytes::from("go\r"))).await;
     assert_eq!(session.recv().await, Frame::Output(Bytes::from("43 132\r\n")));
@@ -87,7 +85,6 @@ async fn terminal_size_is_forwarded() {
 #[tokio::test]
 async fn terminal_hangs_up_when_input_disconnects() {
     let mut session = connect("sleep", SIZE).await;
-    assert_eq!(session.recv().await, Frame::Begun);
     drop(session.input.take());
     assert_eq!(session.output.recv().await, None);
     assert_eq!(session.await_end().await, 1);
@@ -96,7 +93,6 @@ async fn terminal_hangs_up_when_input_disconnects() {
 #[tokio::test]
 async fn terminal_hangs_up_when_output_disconnects() {
     let mut session = connect("sleep", SIZE).await;
-    assert_eq!(session.recv().await, Frame::Begun);
     // The connection is broken, but input still arrives.
     let input_tx = session.input.take();
     session.output.close();
@@ -110,7 +106,6 @@ async fn terminal_hangs_up_when_output_disconnects() {
 #[tokio::test]
 async fn session_without_terminal_only_closes_stdin() {
     let mut session = connect("cat", None).await;
-    assert_eq!(session.recv().await, Frame::Begun);
     drop(session.input.take());
     assert_eq!(session.output.recv().await, None);
     assert_eq!(session.await_end().await, 0);
@@ -119,7 +114,6 @@ async fn session_without_terminal_only_closes_stdin() {
 #[tokio::test]
 async fn agent_shutdown_is_reported_and_hangs_up() {
     let mut session = connect("sleep", SIZE).await;
-    assert_eq!(session.recv().await, Frame::Begun);
     session.stop.cancel();
     let last = session.recv().await;
     assert_eq!(last, Frame::Failed(ApiError::cluster("the agent is stopping")));
@@ -129,7 +123,6 @@ async fn agent_shutdown_is_reported_and_hangs_up() {
 #[tokio::test(start_paused = true)]
 async fn idle_session_sends_keepalives() {
     let mut session = connect("sleep", None).await;
-    assert_eq!(session.recv().await, Frame::Begun);
     let start = tokio::time::Instant::now();
     assert_eq!(session.recv().await, Frame::Alive);
     assert!(start.elapsed() < Duration::from_secs(11), "{:?}", start.elapsed());
@@ -141,9 +134,8 @@ async fn idle_session_sends_keepalives() {
 #[tokio::test(start_paused = true)]
 async fn slow_reader_applies_backpressure() {
     let mut session = connect("cat", None).await;
-    assert_eq!(session.recv().await, Frame::Begun);
     let piece = Bytes::from(vec![7; 64 * 1024]);
-    let mut n_typed = 0;
+    let mut n_sent = 0;
     // Nobody reads the output, so the input eventually blocks.
     while let Ok(Ok(())) = tokio::time::timeout(
         Duration::from_millis(200),
@@ -151,14 +143,14 @@ async fn slow_reader_applies_backpressure() {
     )
     .await
     {
-        n_typed += 1;
-        assert!(n_typed < 32, "what waits is bounded");
+        n_sent += 1;
+        assert!(n_sent < 32, "what waits is bounded");
     }
     let input_tx = session.input.take().unwrap();
-    let mut n_heard = 0;
-    while n_heard < n_typed * piece.len() {
+    let mut n_received = 0;
+    while n_received < n_sent * piece.len() {
         match session.recv().await {
-            Frame::Output(bytes) => n_heard += bytes.len(),
+            Frame::Output(bytes) => n_received += bytes.len(),
             other => panic!("{other:?}"),
         }
     }

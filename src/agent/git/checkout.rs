@@ -15,7 +15,6 @@ use muster_api::{ApiError, CheckoutJob, CheckoutResult, GitRequest};
 use muster_model::AppName;
 use muster_runtime::subprocess;
 
-/// Timeout for planning a commit.
 const PLAN_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 /// Timeout for building and submitting a commit.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(60 * 60);

@@ -37,7 +37,6 @@ impl PollerState {
         self.checks.send_modify(|checks| checks.retain(|app, _| is_followed(app)));
     }
 
-    /// Wakes the polling task.
     pub(super) fn wake(&self) {
         self.requests.notify_one();
     }

@@ -7,7 +7,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::apps::stored::managed::decode;
-use muster_api::{ApiError, ErrorKind, GitPlan, GitRequest};
+use crate::errors::not_found;
+use muster_api::{ApiError, GitPlan, GitRequest};
 use muster_logic::state::State;
 use muster_model::{AppName, HostId, RevisionId, StoredKind, StoredName, sha256_hex};
 
@@ -177,7 +178,6 @@ impl TrackedApp {
         self.status.host.as_ref().unwrap_or(&self.source.host)
     }
 
-    /// Returns the number of the last request.
     pub(super) fn last_request(&self) -> u64 {
         let approval = self.requests.approval.as_ref().map_or(0, |approval| approval.number);
         self.source.number.max(self.requests.sync).max(approval)
@@ -187,7 +187,6 @@ impl TrackedApp {
         self.last_request() > self.status.handled
     }
 
-    /// Returns the number for a new request.
     pub(super) fn next_number(&self) -> u64 {
         self.last_request().max(self.status.handled).saturating_add(1)
     }
@@ -223,9 +222,8 @@ pub(super) fn all(state: &State) -> Vec<TrackedApp> {
 /// If the app follows no branch.
 pub(super) fn find(state: &State, app: &AppName) -> Result<TrackedApp, ApiError> {
     let found = (!app.as_str().contains('.')).then(|| read(state, app.clone())).flatten();
-    found.ok_or_else(|| ApiError {
-        kind: ErrorKind::NotFound,
-        message: format!("app `{app}` follows no Git branch"),
-        hint: Some("run `muster deploy ls` to see the apps that do".to_owned()),
+    found.ok_or_else(|| {
+        let hint = "run `muster deploy ls` to see the apps that do";
+        not_found(format!("app `{app}` follows no Git branch"), hint)
     })
 }

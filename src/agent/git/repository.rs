@@ -16,7 +16,6 @@ use super::server::Server;
 use muster_api::{ApiError, GitCredential, GitRequest};
 use muster_runtime::subprocess::{self, Secret};
 
-/// Timeout for looking up a branch.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for each step of downloading a commit.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5 * 60);
@@ -269,17 +268,9 @@ mod tests {
 
     #[test]
     fn summary_keeps_the_cause_and_drops_generic_advice() {
-        for (stderr, expected) in [
-            (
-                "fatal: unable to connect to h:\nerrno=refused\n",
-                "unable to connect to h: errno=refused",
-            ),
-            (
-                "Permission denied.\r\nfatal: Could not read.\n\nPlease",
-                "Permission denied; Could not read",
-            ),
-        ] {
-            assert_eq!(summary(stderr), expected);
-        }
+        let stderr = "fatal: unable to connect to h:\nerrno=refused\n";
+        assert_eq!(summary(stderr), "unable to connect to h: errno=refused");
+        let stderr = "Permission denied.\r\nfatal: Could not read.\n\nPlease";
+        assert_eq!(summary(stderr), "Permission denied; Could not read");
     }
 }

@@ -10,14 +10,11 @@ use muster_api::{
 };
 use muster_model::{AppName, ProjectRole, clean_path};
 
-/// Default polling interval.
 const DEFAULT_POLL_INTERVAL: Duration = Duration::from_secs(60);
 /// Shortest polling interval. Each check starts Git and opens a connection.
 const POLL_INTERVAL_MIN: Duration = Duration::from_secs(5);
-/// Longest polling interval.
 const POLL_INTERVAL_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
 
-/// Returns the polling interval.
 pub(super) fn poll_interval(settings: &GitRequest) -> Duration {
     settings.every_seconds.map_or(DEFAULT_POLL_INTERVAL, Duration::from_secs)
 }

@@ -29,18 +29,18 @@ pub(crate) async fn serve(cluster: Arc<Cluster>, mut requests: mpsc::Receiver<Pr
     loop {
         // Both branches are cancel-safe.
         let request = tokio::select! {
-            ask = requests.recv() => match ask {
-                Some(ask) => Some(ask),
+            request = requests.recv() => match request {
+                Some(request) => Some(request),
                 None => return,
             },
             _ = ticker.tick() => None,
         };
         match request {
-            Some(ask) => {
-                let one = Arc::clone(&cluster);
+            Some(request) => {
+                let shared = Arc::clone(&cluster);
                 cluster.supervisor.spawn_until_stop("provider call", async move {
-                    let reply = handle_request(&one, &ask).await;
-                    one.core.event(Event::Provided(Box::new(ask), reply)).await;
+                    let reply = handle_request(&shared, &request).await;
+                    shared.core.event(Event::Provided(Box::new(request), reply)).await;
                 });
             }
             None => {
@@ -56,15 +56,15 @@ pub(crate) async fn serve(cluster: Arc<Cluster>, mut requests: mpsc::Receiver<Pr
     }
 }
 
-async fn handle_request(cluster: &Cluster, ask: &ProviderRequest) -> Reply {
+async fn handle_request(cluster: &Cluster, request: &ProviderRequest) -> Reply {
     let refused = |reason: String| Reply::Refused { reason, retry_after: None };
-    if let Err(reason) = check_executable(&ask.command) {
+    if let Err(reason) = check_executable(&request.command) {
         return refused(reason);
     }
-    let token = match ask.verb {
+    let token = match request.verb {
         Verb::Add => {
             let by = Actor { who: "provider".to_owned(), from: "agent".to_owned() };
-            let lifetime = ask.limit + ask.join_within;
+            let lifetime = request.limit + request.join_within;
             match cluster.create_token(lifetime, Purpose::Host, 1, by, <_>::default()).await {
                 Ok(token) => Some(token),
                 Err(error) => return refused(error.to_string()),
@@ -73,11 +73,11 @@ async fn handle_request(cluster: &Cluster, ask: &ProviderRequest) -> Reply {
         Verb::Remove | Verb::List => None,
     };
     let name = cluster.identity.cluster();
-    let input = protocol::request(name, ask, token.as_deref());
+    let input = protocol::request(name, request, token.as_deref());
     let secret = Secret(token.unwrap_or_default());
-    tracing::info!(verb = ?ask.verb, machine = ask.machine, "calling the provider");
-    let reply = match call(&ask.command, &[], &input, ask.limit).await {
-        Ok(ended) => protocol::reply(name, ask.verb, &secret.redact(ended)),
+    tracing::info!(verb = ?request.verb, machine = request.machine, "calling the provider");
+    let reply = match call(&request.command, &[], &input, request.limit).await {
+        Ok(ended) => protocol::reply(name, request.verb, &secret.redact(ended)),
         Err(reason) => Reply::Unclear(reason),
     };
     tracing::info!(?reply, "the provider responded");

@@ -6,11 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::cluster::Cluster;
+use crate::errors::not_found;
 use crate::handle::Agent;
 use crate::rpc::calls;
 use crate::rpc::client::live_members;
 use crate::rpc::peer_call::PeerCall;
-use muster_api::{ApiError, Change, ErrorKind, Liveness, Removal, RemoveRequest};
+use muster_api::{ApiError, Change, Liveness, Removal, RemoveRequest};
 use muster_logic::core::{Core, Event};
 use muster_logic::view::ClusterView;
 use muster_logic::volumes::handover::moved_to;
@@ -154,11 +155,8 @@ fn find(core: &Core, wanted: &str) -> Result<(HostId, String), ApiError> {
         [found] => (*found).clone(),
         [] if core.membership().members().contains_key(&id) => id,
         [] => {
-            return Err(ApiError {
-                kind: ErrorKind::NotFound,
-                message: format!("no host `{wanted}` in this cluster"),
-                hint: Some(unknown_host_hint(&view, wanted)),
-            });
+            let hint = unknown_host_hint(&view, wanted);
+            return Err(not_found(format!("no host `{wanted}` in this cluster"), hint));
         }
         several => {
             let ids: Vec<&str> = several.iter().map(|id| id.as_str()).collect();
@@ -264,12 +262,10 @@ mod tests {
         let (name, on) = plan.pins.first_key_value().expect("it has a volume");
         let other = if *on == host(1) { 2 } else { 1 };
         let found = |cluster: &Cluster| cluster.look(|view| lost_volumes(view, &plan, on));
-        assert_eq!(
-            found(&cluster),
-            [LostVolume { name: name.clone(), copy_on: None, standby_on: None }]
-        );
+        let lost = |copy_on| [LostVolume { name: name.clone(), copy_on, standby_on: None }];
+        assert_eq!(found(&cluster), lost(None));
         cluster.change(other, |facts| _ = facts.volumes.insert(name.clone()));
         let copy_on = Some(cluster.look(|view| view.host_name(&host(other))));
-        assert_eq!(found(&cluster), [LostVolume { name: name.clone(), copy_on, standby_on: None }]);
+        assert_eq!(found(&cluster), lost(copy_on));
     }
 }

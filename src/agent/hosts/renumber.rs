@@ -17,7 +17,6 @@ use muster_api::ApiError;
 use muster_logic::core::Core;
 use muster_runtime::telemetry::chain;
 
-/// Interval between checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Checks until this host has to move, then restarts its agent.

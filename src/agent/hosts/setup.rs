@@ -30,7 +30,6 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Polling interval for that.
 const LEAVE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Returns this machine's host name.
 pub(crate) fn host_name() -> String {
     let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
     if name.is_empty() { "localhost".to_owned() } else { name }
@@ -221,7 +220,7 @@ fn read_error(error: &dyn std::error::Error, hint: Option<String>) -> ApiError {
     ApiError::cluster(format!("cannot read the state of this host: {}", chain(error))).hint_if(hint)
 }
 
-/// The member this host already is; none when it is none.
+/// Resumes the membership stored on disk. Returns `None` if this host is not a member.
 ///
 /// # Errors
 ///
@@ -262,13 +261,10 @@ fn convert(identity: &Identity, directory: &Path, encryption: &Encryption) {
 /// What is on disk could not be read or written.
 #[derive(Debug, thiserror::Error)]
 enum DiskError {
-    /// The folder.
     #[error("cannot create the data directory")]
     Folder(#[from] std::io::Error),
-    /// The store.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The identity.
     #[error(transparent)]
     Identity(#[from] IdentityError),
 }

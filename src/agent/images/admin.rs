@@ -104,7 +104,6 @@ impl Cluster {
 }
 
 impl Agent {
-    /// Returns the images on this host.
     pub(crate) async fn local_images(&self, cluster: &Cluster) -> Result<Vec<ImageView>, ApiError> {
         let images = self.engine.local_images(true).await;
         let images = images.map_err(|error| ApiError::cluster(error.sentence()))?;
@@ -116,7 +115,6 @@ impl Agent {
         Ok(images.into_iter().map(view).collect())
     }
 
-    /// Removes images from this host.
     pub(crate) async fn remove_local_images(
         &self,
         cluster: &Cluster,
@@ -227,7 +225,6 @@ struct RemovalCandidate<'i> {
     keep_reason: Option<String>,
 }
 
-/// Returns the images that a request selects.
 fn select_images<'i>(images: &'i [ImageView], request: &RemoveImages) -> Vec<RemovalCandidate<'i>> {
     let mut chosen = Vec::new();
     for ImageView { image, apps } in images {

@@ -19,7 +19,6 @@ use muster_swarm::write_private;
 
 /// How often unneeded images are removed, unless they are kept for a shorter time.
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(600);
-/// Minimum interval.
 const CLEANUP_INTERVAL_MIN: Duration = Duration::from_secs(1);
 const FILE: &str = "images.json";
 

@@ -24,7 +24,6 @@ impl RateLimit {
         Self(rate.map(|rate| (rate, Arc::new(Mutex::new(Instant::now())))))
     }
 
-    /// Applies the limit to a stream.
     pub(crate) fn apply<T>(&self, stream: T) -> Throttled<T> {
         Throttled { stream, limit: self.clone(), delay: None }
     }

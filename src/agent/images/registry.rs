@@ -23,8 +23,7 @@ impl RegistryCache {
         reference: &str,
         login: Option<&RegistryLogin>,
     ) -> Result<RegistryImage, EngineError> {
-        let known = self.cached(&normal_reference(reference));
-        match known {
+        match self.cached(&normal_reference(reference)) {
             Some(image) => Ok(image),
             None => self.fetch(engine, reference, login).await,
         }

@@ -50,7 +50,6 @@ pub(super) struct Source<'s> {
     pub(super) limit: &'s RateLimit,
 }
 
-/// Why a transfer failed.
 #[derive(Debug)]
 enum TransferError {
     /// The other host does not provide the image.
@@ -102,7 +101,6 @@ impl Counter {
     }
 }
 
-/// Receives an image.
 pub(super) struct Receiver<'r> {
     pub(super) engine: &'r dyn Engine,
     /// The platform that the image must have.

@@ -29,7 +29,6 @@ const OLD_LOG: &str = "access.log.1";
 /// Size at which a new access log is started. One old one is kept.
 const LOG_MAX: u64 = 32 << 20;
 
-/// The process of the ingress.
 #[derive(Debug)]
 pub(super) struct Process {
     folder: PathBuf,

@@ -102,7 +102,6 @@ impl Agent {
     }
 }
 
-/// Sends a test message from this host.
 pub(crate) async fn send_test_local(
     cluster: &Cluster,
     receiver: &Receiver,

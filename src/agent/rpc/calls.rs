@@ -105,7 +105,6 @@ peer_calls! {
 /// Volumes of an app to restore on a host.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct HostRestore {
-    /// The app.
     pub(crate) app: AppName,
     /// Name of the host.
     pub(crate) host: String,

@@ -87,10 +87,10 @@ impl Agent {
         limit: Duration,
     ) -> Result<(Vec<(String, C::Response)>, Vec<SilentHost>), ApiError> {
         let remote = self.call_others(cluster, request, limit);
-        let (local, (mut told, silent)) = tokio::try_join!(local, remote)?;
-        told.push((cluster.settings.name.clone(), local));
-        told.sort_by(|(a, _), (b, _)| a.cmp(b));
-        Ok((told, silent))
+        let (local, (mut responses, silent)) = tokio::try_join!(local, remote)?;
+        responses.push((cluster.settings.name.clone(), local));
+        responses.sort_by(|(a, _), (b, _)| a.cmp(b));
+        Ok((responses, silent))
     }
 
     async fn call_others<C: PeerCall>(
@@ -113,15 +113,15 @@ impl Agent {
             let answer = self.call(cluster, &host, request, limit).await;
             (name, answer.map_err(|error| ApiError::from(error).message))
         });
-        let (mut told, mut silent) = (Vec::new(), Vec::new());
+        let (mut responses, mut silent) = (Vec::new(), Vec::new());
         for (host, answer) in join_all(calls).await {
             match answer {
-                Ok(answer) => told.push((host, answer)),
+                Ok(answer) => responses.push((host, answer)),
                 Err(reason) => silent.push(SilentHost { host, reason }),
             }
         }
         silent.sort_by(|a, b| a.host.cmp(&b.host));
-        Ok((told, silent))
+        Ok((responses, silent))
     }
 }
 

@@ -17,7 +17,6 @@ use muster_swarm::{Incoming, Tunnel};
 pub(crate) struct Inbox {
     /// Answers requests.
     pub(crate) agent: Agent,
-    /// The cluster of this host.
     pub(crate) cluster: Arc<Cluster>,
     /// Channel to the overlay network.
     pub(crate) tunnel: mpsc::Sender<Tunnel>,

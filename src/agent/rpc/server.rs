@@ -19,7 +19,6 @@ use muster_monitoring::spans;
 use muster_swarm::Actor;
 
 impl Agent {
-    /// Answers an encoded request.
     pub(crate) async fn handle_encoded(
         &self,
         cluster: &Cluster,

@@ -51,9 +51,9 @@ impl RemoteStream for EventsReader {
 
     fn take(&mut self, line: &str) -> Option<Result<Item, ApiError>> {
         match events::parse_line(line)? {
-            Item::Event(happening) => {
-                let is_new = EventsReader::take(self, &happening);
-                is_new.then_some(Ok(Item::Event(happening)))
+            Item::Event(event) => {
+                let is_new = EventsReader::take(self, &event);
+                is_new.then_some(Ok(Item::Event(event)))
             }
             item @ (Item::CaughtUp | Item::Host(_)) => Some(Ok(item)),
         }
@@ -125,18 +125,10 @@ impl Agent {
         sender: mpsc::Sender<Result<T, ApiError>>,
     ) -> PeerReader<T> {
         let (core, transport) = (cluster.core.clone(), cluster.transport.clone());
-        PeerReader {
-            core,
-            transport,
-            supervisor: self.supervisor.clone(),
-            follow,
-            report_hosts,
-            sender,
-        }
+        let supervisor = self.supervisor.clone();
+        PeerReader { core, transport, supervisor, follow, report_hosts, sender }
     }
-}
 
-impl Agent {
     /// Serves a long-lived stream opened by another member.
     pub(crate) fn serve(
         &self,

@@ -111,7 +111,6 @@ impl Volumes for Agent {
 }
 
 impl Agent {
-    /// Returns the volumes on this host.
     pub(crate) async fn local_volumes(
         &self,
         cluster: &Cluster,
@@ -138,7 +137,6 @@ impl Agent {
         Ok(volumes.into_iter().map(view).collect())
     }
 
-    /// Removes volumes from this host.
     pub(crate) async fn remove_local_volumes(
         &self,
         cluster: &Cluster,
@@ -258,7 +256,6 @@ fn copies(core: &Core, now: WallSeconds) -> BTreeMap<String, String> {
     descriptions.collect()
 }
 
-/// Returns the names of all hosts.
 fn host_names(core: &Core) -> BTreeMap<HostId, String> {
     let view = core.view();
     view.hosts.keys().map(|host| ((*host).clone(), view.host_name(host))).collect()

@@ -63,7 +63,7 @@ impl Cluster {
         all.retain(|aside| mounted.clone().all(|volume| volume.name != aside.name()));
         for aside in due(&all, now, is_disk_full) {
             let name = aside.name();
-            let _turn = self.mover.try_lock(&name)?;
+            let _guard = self.mover.try_lock(&name)?;
             self.engine.remove_volume(&name).await?;
             let cause = match aside.expires().is_some_and(|at| at <= now) {
                 true => "it has expired",

@@ -53,7 +53,7 @@ fn pending_moves(core: &Core) -> (Vec<(Move, Option<SocketAddr>)>, Vec<String>) 
 impl Cluster {
     /// Removes an incomplete copy, which tells its source that it still has the current one.
     async fn cancel_move(&self, name: &str) -> Result<(), Failure> {
-        let (engine, _turn) = (&*self.engine, self.mover.try_lock(name)?);
+        let (engine, _guard) = (&*self.engine, self.mover.try_lock(name)?);
         let all = engine.volumes().await?;
         let labels = |name: &str| all.iter().find(|one| one.name == name);
         let Some(copy) = labels(&moves::incoming(name)) else { return Ok(()) };
@@ -77,7 +77,7 @@ impl Cluster {
             return self.mover.complete(&volume, &(one.from, address), &self.core, None).await;
         }
         let name = volume.spec.name.as_str();
-        let _turn = self.mover.try_lock(name)?;
+        let _guard = self.mover.try_lock(name)?;
         let Some(copy) = self.mover.find_incoming(&volume).await? else { return Ok(()) };
         let now = self.core.now().wall;
         set_folder_aside(&*self.engine, (name, copy.folder), Reason::Incomplete, now).await?;

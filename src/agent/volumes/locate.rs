@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 
 use crate::cluster::Cluster;
+use crate::errors::refusal;
 use crate::handle::Agent;
 use crate::rpc::calls;
 use crate::rpc::client::{RPC_TIMEOUT, live_members};
@@ -33,7 +34,6 @@ const READ_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) enum PathOrigin {
     /// Those of the host on which the command is run.
     Host {
-        /// The host.
         host: HostId,
         /// The project folder on that host, if known.
         folder: Option<String>,
@@ -62,7 +62,6 @@ impl PathOrigin {
     }
 }
 
-/// The result of locating a revision's data.
 #[derive(Debug, Clone)]
 pub(crate) struct LocatedData(pub(crate) Admitted);
 
@@ -75,11 +74,7 @@ impl LocatedData {
         let copies = copies.map(|copies| (copies.to_string(), copies.hint));
         let conflicts =
             self.0.conflicts.iter().map(|conflict| (conflict.to_string(), conflict.hint()));
-        conflicts.chain(unplaced).chain(copies).map(|(message, hint)| Refusal {
-            message,
-            hint: Some(hint),
-            image: None,
-        })
+        conflicts.chain(unplaced).chain(copies).map(|(message, hint)| refusal(message, hint))
     }
 
     /// Adds the reasons for the placement of services, and notes about their data, to a preview.

@@ -160,7 +160,7 @@ impl Cluster {
         remote: Option<(HostId, SocketAddr)>,
     ) -> Result<(), Failure> {
         let (engine, now) = (&*self.engine, self.core.now().wall);
-        let _turns = (self.mover.try_lock(original)?, self.mover.try_lock(name)?);
+        let _guards = (self.mover.try_lock(original)?, self.mover.try_lock(name)?);
         let current = find(engine, original).await?;
         if current.driver != "local" || !current.options.is_empty() {
             return Err(format!("volume `{original}` has a driver or driver options").into());

@@ -73,7 +73,7 @@ async fn folder(cluster: &Cluster, name: &str, to: Option<HostId>) -> Result<Pat
         return Ok(folder);
     }
     // A restore must not swap the content in the middle of a handover.
-    let _turn = cluster.mover.lock(name, STOP_TIMEOUT).await.map_err(|failure| failure.reason)?;
+    let _guard = cluster.mover.lock(name, STOP_TIMEOUT).await.map_err(|failure| failure.reason)?;
     let (volume, host) = (name.to_owned(), to.clone());
     let other = move |core: &Core| {
         let view = core.view();

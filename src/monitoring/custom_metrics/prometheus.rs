@@ -18,24 +18,21 @@ fn parse_sample(line: &str, name: &str, wanted: &BTreeMap<String, String>) -> Op
     let rest = match rest.trim_start().strip_prefix('{') {
         None if !rest.starts_with([' ', '\t']) => return None,
         None => rest,
-        Some(inside) => {
-            let mut inside = inside;
-            loop {
-                inside = inside.trim_start_matches([' ', '\t', ',']);
-                if let Some(rest) = inside.strip_prefix('}') {
-                    break rest;
-                }
-                let (label, after) = inside.split_once('=')?;
-                let (value, after) = parse_quoted(after.trim_start())?;
-                if let Some(expected) = wanted.get(label.trim()) {
-                    if *expected != value {
-                        return None;
-                    }
-                    missing = missing.checked_sub(1)?;
-                }
-                inside = after;
+        Some(mut inside) => loop {
+            inside = inside.trim_start_matches([' ', '\t', ',']);
+            if let Some(rest) = inside.strip_prefix('}') {
+                break rest;
             }
-        }
+            let (label, after) = inside.split_once('=')?;
+            let (value, after) = parse_quoted(after.trim_start())?;
+            if let Some(expected) = wanted.get(label.trim()) {
+                if *expected != value {
+                    return None;
+                }
+                missing = missing.checked_sub(1)?;
+            }
+            inside = after;
+        },
     };
     // A timestamp may follow.
     let value = rest.split_whitespace().next().filter(|_| missing == 0)?;

@@ -28,7 +28,7 @@ async fn all(events: &Events, query: EventsQuery) -> Vec<String> {
     let mut lines = Vec::new();
     while let Ok(Ok(item)) = inbox.try_recv() {
         lines.push(match item {
-            Item::Event(happening) => happening.message,
+            Item::Event(event) => event.message,
             Item::CaughtUp => "caught up".to_owned(),
             Item::Host(note) => panic!("a host tells of itself alone: {note:?}"),
         });
@@ -77,8 +77,8 @@ async fn past_events_are_sorted_and_precede_live_ones() {
     tokio::join!(merge(4, from, lines, &follow), live);
     assert_eq!(inbox.try_recv(), Ok(Ok(FollowItem::Host(missing))));
     let mut seen = Vec::new();
-    while let Ok(Ok(FollowItem::Line(happening))) = inbox.try_recv() {
-        seen.push(happening.at);
+    while let Ok(Ok(FollowItem::Line(event))) = inbox.try_recv() {
+        seen.push(event.at);
     }
     assert_eq!(seen, [2, 5, 7, 1]);
 }

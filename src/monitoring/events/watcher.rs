@@ -80,26 +80,15 @@ impl Watcher {
             let name = &core.facts().name;
             let drafts = std::iter::once("started".to_owned()).chain(core.state_problems());
             let drafts = drafts.map(|what| format!("the agent of `{name}` {what}"));
-            let (kind, subject) = (ClusterEventKind::AgentStarted, name);
-            let drafts = drafts.map(|message| EventDraft {
-                kind,
-                subject: subject.clone(),
-                app: None,
-                message,
-            });
-            events = drafts.collect();
+            let started = |message| cluster_event(ClusterEventKind::AgentStarted, name, message);
+            events = drafts.map(started).collect();
         }
         let host = &core.facts().name;
-        let drafts =
-            events.into_iter().map(|EventDraft { kind, subject, app, message }| ClusterEvent {
-                at: wall.0,
-                host: host.clone(),
-                kind,
-                subject,
-                app,
-                message: message.chars().take(MESSAGE_MAX).collect(),
-            });
-        drafts.collect()
+        let finish = |EventDraft { kind, subject, app, message }| {
+            let message = message.chars().take(MESSAGE_MAX).collect();
+            ClusterEvent { at: wall.0, host: host.clone(), kind, subject, app, message }
+        };
+        events.into_iter().map(finish).collect()
     }
 
     fn diff_hosts(&mut self, core: &Core, events: &mut Vec<EventDraft>) {
@@ -122,7 +111,7 @@ impl Watcher {
             };
             let subject = core.view().host_name(host);
             let message = format!("host `{subject}` {text}");
-            events.push(EventDraft { kind, subject, app: None, message });
+            events.push(cluster_event(kind, &subject, message));
         }
         self.hosts = now;
     }
@@ -139,13 +128,7 @@ impl Watcher {
                 let (verb, short) = (&revision.origin.command, id.short());
                 let sequence = revision.sequence;
                 let message = format!("app `{app}` has revision {sequence} ({short}): `{verb}`");
-                let kind = ClusterEventKind::RevisionTaken;
-                events.push(EventDraft {
-                    kind,
-                    subject: app.to_string(),
-                    app: Some(app.clone()),
-                    message,
-                });
+                events.push(app_event(ClusterEventKind::RevisionTaken, app, message));
             }
             now.insert(app.clone(), id.clone());
         }
@@ -168,12 +151,8 @@ impl Watcher {
             for ((app, service), stage) in over {
                 if plan.coordinator == *core.me() && *stage == Stage::Rolling {
                     let message = format!("service `{service}` of app `{app}` was updated");
-                    events.push(service_event(
-                        ClusterEventKind::RolloutDone,
-                        app,
-                        service,
-                        message,
-                    ));
+                    let kind = ClusterEventKind::RolloutDone;
+                    events.push(service_event(kind, app, service, message));
                 }
             }
         }
@@ -266,20 +245,17 @@ impl Watcher {
                     let previous = std::mem::replace(&mut self.fleet, fleet.decisions.clone());
                     let fresh =
                         fleet.decisions.iter().filter(|decision| !previous.contains(decision));
-                    events.extend(fresh.map(|FleetDecision { at: _, what }| EventDraft {
-                        kind: ClusterEventKind::FleetDecided,
-                        subject: "provider".to_owned(),
-                        app: None,
-                        message: format!("provider: {what}"),
+                    events.extend(fresh.map(|FleetDecision { at: _, what }| {
+                        let message = format!("provider: {what}");
+                        cluster_event(ClusterEventKind::FleetDecided, "provider", message)
                     }));
                 }
                 (RecordKey::Host, Fact::Host(facts)) if facts.authority != self.authority => {
                     self.authority.clone_from(&facts.authority);
                     if let Some(AuthorityId { number, .. }) = &facts.authority {
-                        let (kind, subject) =
-                            (ClusterEventKind::AuthorityChanged, facts.name.clone());
-                        let message = format!("`{subject}` uses CA {number}");
-                        events.push(EventDraft { kind, subject, app: None, message });
+                        let (kind, name) = (ClusterEventKind::AuthorityChanged, &facts.name);
+                        let message = format!("`{name}` uses CA {number}");
+                        events.push(cluster_event(kind, name, message));
                     }
                 }
                 (_, Fact::Backups(report)) => {
@@ -321,6 +297,14 @@ impl Watcher {
     }
 }
 
+fn cluster_event(kind: ClusterEventKind, subject: &str, message: String) -> EventDraft {
+    EventDraft { kind, subject: subject.to_owned(), app: None, message }
+}
+
+fn app_event(kind: ClusterEventKind, app: &AppName, message: String) -> EventDraft {
+    EventDraft { kind, subject: app.to_string(), app: Some(app.clone()), message }
+}
+
 fn replica_event(kind: ClusterEventKind, replica: &ReplicaId, message: String) -> EventDraft {
     EventDraft { kind, subject: replica.to_string(), app: Some(replica.app.clone()), message }
 }
@@ -345,8 +329,7 @@ fn plan_event(app: &AppName, plan: &Plan) -> EventDraft {
     let hosts = hosts.len();
     let message =
         format!("plan {number} of app `{app}`: replicas {replicas}, hosts {hosts}{waiting}");
-    let kind = ClusterEventKind::PlanMade;
-    EventDraft { kind, subject: app.to_string(), app: Some(app.clone()), message }
+    app_event(ClusterEventKind::PlanMade, app, message)
 }
 
 fn host_change_event(host: String, wanted: &HostWanted) -> EventDraft {
@@ -361,5 +344,5 @@ fn host_change_event(host: String, wanted: &HostWanted) -> EventDraft {
         labels => format!("labels {}", labels.join(" ")),
     };
     let message = format!("host `{host}` is set to {text}, with {labels}");
-    EventDraft { kind: ClusterEventKind::HostChanged, subject: host, app: None, message }
+    cluster_event(ClusterEventKind::HostChanged, &host, message)
 }

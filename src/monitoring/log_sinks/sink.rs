@@ -55,10 +55,8 @@ impl Target {
             return Ok(Self::File(path.into()));
         }
         let url = http_client::parse(text, SCHEMES).map_err(|_| {
-            format!(
-                "invalid URL: use `file:///PATH`, or `SCHEME://HOST` with one of {}",
-                SCHEMES.join(", ")
-            )
+            let schemes = SCHEMES.join(", ");
+            format!("invalid URL: use `file:///PATH`, or `SCHEME://HOST` with one of {schemes}")
         })?;
         let (host, port) = (http_client::host(&url), url.port());
         Ok(match url.scheme() {
@@ -68,10 +66,8 @@ impl Target {
                 Self::SyslogTcp { host, port: port.unwrap_or(SYSLOG_TLS_PORT), tls: true }
             }
             _ => {
-                let mut url = http_client::parse(
-                    url.as_str().trim_start_matches("loki+"),
-                    &["http", "https"],
-                )?;
+                let http_url = url.as_str().trim_start_matches("loki+");
+                let mut url = http_client::parse(http_url, &["http", "https"])?;
                 if url.path() == "/" {
                     url.set_path(LOKI_PUSH_PATH);
                 }

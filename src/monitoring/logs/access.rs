@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, ErrorKind};
+use std::io::{self, BufRead, BufReader};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
@@ -104,18 +104,13 @@ impl Follower {
         start: &mut Vec<u8>,
         lines: &mut VecDeque<LogLine>,
     ) -> io::Result<()> {
-        loop {
-            match file.read_until(b'\n', start) {
-                Ok(0) => return Ok(()),
-                Ok(_) if start.ends_with(b"\n") => {
-                    lines.extend(self.line(start));
-                    start.clear();
-                }
-                Ok(_) => {}
-                Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(error) => return Err(error),
+        while file.read_until(b'\n', start)? > 0 {
+            if start.ends_with(b"\n") {
+                lines.extend(self.line(start));
+                start.clear();
             }
         }
+        Ok(())
     }
 
     /// Returns a line in the requested form, or `None` if the query excludes it.

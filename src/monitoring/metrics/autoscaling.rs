@@ -1,45 +1,27 @@
 //! Metrics of autoscaled services.
 
-use super::text::{Kind, TextEncoder};
+use super::labeled_services;
+use super::text::TextEncoder;
 use muster_api::{ScalingView, ServiceView};
 use muster_model::AppName;
 
-/// Name, help and value.
-type Gauge = (&'static str, &'static str, fn(&ScalingView) -> u32);
-
 pub(super) fn write_scalings(text: &mut TextEncoder, services: &[(AppName, Vec<ServiceView>)]) {
-    let scaled = |service: &'_ ServiceView| service.scaling.clone();
-    let all: Vec<_> = services
-        .iter()
-        .flat_map(|(app, all)| {
-            all.iter().filter_map(move |service| Some((app, service, scaled(service)?)))
-        })
+    let all: Vec<_> = labeled_services(services)
+        .filter_map(|(labels, service)| Some((labels, service.scaling.as_ref()?)))
         .collect();
     if all.is_empty() {
         return;
     }
-    let gauges: [Gauge; 3] = [
-        (
-            "muster_autoscale_min_replicas",
-            "Minimum number of replicas of an autoscaled service.",
-            |s| s.min,
-        ),
-        (
-            "muster_autoscale_max_replicas",
-            "Maximum number of replicas of an autoscaled service.",
-            |s| s.max,
-        ),
-        (
-            "muster_autoscale_held",
-            "Whether autoscaling of a service is paused because a metric is missing.",
-            |s| u32::from(s.hold.is_some()),
-        ),
-    ];
-    for (name, help, value) in gauges {
-        let mut metric = text.metric(name, Kind::Gauge, help);
-        for (app, service, scaling) in &all {
-            let labels = [("app", app.as_str()), ("service", service.service.as_str())];
-            metric.sample(&labels, value(scaling));
+    let mut write = |name, help, value: fn(&ScalingView) -> u32| {
+        let mut metric = text.gauge(name, help);
+        for (labels, scaling) in &all {
+            metric.sample(labels, value(scaling));
         }
-    }
+    };
+    let help = "Minimum number of replicas of an autoscaled service.";
+    write("muster_autoscale_min_replicas", help, |scaling| scaling.min);
+    let help = "Maximum number of replicas of an autoscaled service.";
+    write("muster_autoscale_max_replicas", help, |scaling| scaling.max);
+    let help = "Whether autoscaling of a service is paused because a metric is missing.";
+    write("muster_autoscale_held", help, |scaling| u32::from(scaling.hold.is_some()));
 }

@@ -1,6 +1,6 @@
 //! Metrics of volume backups.
 
-use super::text::{Kind, TextEncoder};
+use super::text::TextEncoder;
 use muster_api::HostBackupsView;
 
 pub(super) fn write_backups(text: &mut TextEncoder, hosts: &[HostBackupsView]) {
@@ -10,13 +10,13 @@ pub(super) fn write_backups(text: &mut TextEncoder, hosts: &[HostBackupsView]) {
         return;
     }
     let help = "Time of the last successful backup of a volume in seconds since 1970, or 0.";
-    let mut metric = text.metric("muster_backup_last_success_timestamp_seconds", Kind::Gauge, help);
+    let mut metric = text.gauge("muster_backup_last_success_timestamp_seconds", help);
     for (host, backup) in all() {
         let labels = [("host", host.host.as_str()), ("volume", backup.volume.as_str())];
         metric.sample(&labels, backup.last.unwrap_or_default());
     }
     let help = "Whether the last backup of a volume failed.";
-    let mut metric = text.metric("muster_backup_failed", Kind::Gauge, help);
+    let mut metric = text.gauge("muster_backup_failed", help);
     for (host, backup) in all() {
         let labels = [("host", host.host.as_str()), ("volume", backup.volume.as_str())];
         metric.sample(&labels, backup.failure.is_some());

@@ -5,16 +5,16 @@ use muster_ingress::report::{BOUNDS_MS, Report, SiteReport};
 
 pub(super) fn write_requests(text: &mut TextEncoder, report: &Report) {
     let help = "Open connections of clients to sites on this host.";
-    text.metric("muster_ingress_connections", Kind::Gauge, help).sample(&[], report.connections);
+    text.gauge("muster_ingress_connections", help).sample(&[], report.connections);
     let help = "Requests to the sites of a service on this host, by status.";
-    let mut metric = text.metric("muster_ingress_requests_total", Kind::Counter, help);
+    let mut metric = text.counter("muster_ingress_requests_total", help);
     for site in &report.sites {
         for (n, code) in site.statuses.iter().zip(["1xx", "2xx", "3xx", "4xx", "5xx"]) {
             metric.sample(&[&labels(site)[..], &[("code", code)]].concat(), *n);
         }
     }
     let help = "Requests to the sites of a service that wait for a ready replica.";
-    let mut metric = text.metric("muster_ingress_requests_waiting", Kind::Gauge, help);
+    let mut metric = text.gauge("muster_ingress_requests_waiting", help);
     for site in &report.sites {
         metric.sample(&labels(site), site.waiting);
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::*;
 use muster_api::fake::samples;
 use muster_api::{ServiceConnections, VolumeBackupView};
-use muster_model::{HostId, Usage};
+use muster_model::HostId;
 use muster_network::overlay;
 
 /// Names that have to be escaped.
@@ -43,7 +43,7 @@ fn stats(container: &str) -> ReplicaStats {
 
 fn facts() -> Snapshot {
     let service = ServiceView { ready: 1, ..samples::service("web", 2) };
-    let handed = |by_port, connections| ServiceConnections {
+    let connections_to = |by_port, connections| ServiceConnections {
         app: APP.into(),
         service: "web".into(),
         by_port,
@@ -81,7 +81,7 @@ fn facts() -> Snapshot {
         },
         stats: HostStats {
             replicas: vec![stats("old"), stats("new")],
-            services: vec![handed(false, 5), handed(true, 7)],
+            services: vec![connections_to(false, 5), connections_to(true, 7)],
             endpoints: vec![(replica(1), 12)],
         },
         exec_sessions: [2, 1],
@@ -160,16 +160,17 @@ fn metrics_of_all_releases_keep_their_types_and_labels() {
             panic!("{line}")
         };
         let labels: BTreeSet<&str> = labels.split(',').filter(|label| !label.is_empty()).collect();
-        let is_told = samples.lines().filter_map(|line| line.split_once(' ')).any(|(sample, _)| {
-            let mut words = sample.split(['{', ',', '}']).filter(|word| !word.is_empty());
-            words.next() == Some(name) && words.collect::<BTreeSet<_>>() == labels
-        });
-        assert!(is_told, "`{name}` with {labels:?} is not told any more");
+        let is_exported =
+            samples.lines().filter_map(|line| line.split_once(' ')).any(|(sample, _)| {
+                let mut words = sample.split(['{', ',', '}']).filter(|word| !word.is_empty());
+                words.next() == Some(name) && words.collect::<BTreeSet<_>>() == labels
+            });
+        assert!(is_exported, "`{name}` with {labels:?} is no longer exported");
         // The samples of a histogram have suffixes such as `_bucket`.
         let family = if kind == "histogram" { name.rsplit_once('_').unwrap().0 } else { name };
         assert!(
             text.contains(&format!("# TYPE {family} {kind}\n")),
-            "`{name}` is no {kind} any more"
+            "`{name}` is no longer a {kind}"
         );
     }
 }

@@ -1,7 +1,5 @@
 //! Prometheus text format (exposition format 0.0.4). Pure.
 
-use std::fmt::Write;
-
 /// Type of a metric.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
@@ -13,7 +11,6 @@ pub(super) enum Kind {
     Histogram,
 }
 
-/// A value.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Value {
     /// An integer, always written without an exponent.
@@ -72,12 +69,16 @@ impl TextEncoder {
             Kind::Histogram => "histogram",
         };
         let help = help.replace('\\', "\\\\").replace('\n', "\\n");
-        self.line(format_args!("# HELP {name} {help}\n# TYPE {name} {kind}\n"));
+        self.0.push_str(&format!("# HELP {name} {help}\n# TYPE {name} {kind}\n"));
         Metric { text: &mut self.0, name }
     }
 
-    fn line(&mut self, line: std::fmt::Arguments<'_>) {
-        self.0.write_fmt(line).expect("writing to a string cannot fail");
+    pub(super) fn gauge(&mut self, name: &'static str, help: &str) -> Metric<'_> {
+        self.metric(name, Kind::Gauge, help)
+    }
+
+    pub(super) fn counter(&mut self, name: &'static str, help: &str) -> Metric<'_> {
+        self.metric(name, Kind::Counter, help)
     }
 
     /// Returns the complete text.
@@ -102,10 +103,8 @@ impl Metric<'_> {
         self.text.push_str(self.name);
         self.text.push_str(part);
         if !labels.is_empty() {
-            let all: Vec<String> = labels
-                .iter()
-                .map(|(name, value)| format!("{name}=\"{}\"", escape(value)))
-                .collect();
+            let pair = |(name, value): &(&str, &str)| format!("{name}=\"{}\"", escape(value));
+            let all: Vec<String> = labels.iter().map(pair).collect();
             self.text.push_str(&format!("{{{}}}", all.join(",")));
         }
         let value = match value.into() {
@@ -119,7 +118,6 @@ impl Metric<'_> {
     }
 }
 
-/// Escapes a label value.
 fn escape(value: &str) -> String {
     value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }

@@ -58,12 +58,10 @@ impl Window {
         Self { slot, is_day: seconds > STEP_SECONDS * N_SAMPLES as u32 }
     }
 
-    /// Returns the number of its steps.
     pub(super) fn n_steps(self) -> usize {
         if self.is_day { N_AVERAGES } else { N_SAMPLES }
     }
 
-    /// Returns the length of a step.
     pub(super) fn step_seconds(self) -> u32 {
         if self.is_day { STEP_SECONDS * SAMPLES_PER_AVERAGE as u32 } else { STEP_SECONDS }
     }

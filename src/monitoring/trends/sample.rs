@@ -27,11 +27,10 @@ pub fn sample(
         // Zero rather than a gap: the host is known to be idle.
         sample.host = [Some(0.0), Some(0.0), None, Some(0.0)];
     }
-    let replicas = replicas.into_iter().map(|(place, ResourceUsage { cpus, memory }, open)| {
-        (place, [cpus, memory, None, open.map(|open| open as f64)])
+    let replicas = replicas.into_iter().map(|(key, ResourceUsage { cpus, memory }, open)| {
+        (key, [cpus, memory, None, open.map(|open| open as f64)])
     });
-    let requests =
-        requests.into_iter().map(|(place, rate)| (place, [None, None, Some(rate), None]));
+    let requests = requests.into_iter().map(|(key, rate)| (key, [None, None, Some(rate), None]));
     for (key, values) in replicas.chain(requests) {
         accumulate(&mut sample.host, &values);
         accumulate(sample.services.entry(key).or_default(), &values);
@@ -55,9 +54,9 @@ impl RequestCounters {
             return BTreeMap::new();
         };
         let seconds = now.since(then).as_secs_f64().max(1.0);
-        let rates = totals.into_iter().filter_map(|(place, total)| {
-            let new = total.checked_sub(*before.get(&place)?)?;
-            Some((place, new as f64 / seconds))
+        let rates = totals.into_iter().filter_map(|(key, total)| {
+            let new = total.checked_sub(*before.get(&key)?)?;
+            Some((key, new as f64 / seconds))
         });
         rates.collect()
     }

@@ -75,7 +75,6 @@ pub(crate) async fn end_sessions(
     Ok(last)
 }
 
-/// Returns the stored name of a slot.
 pub(super) fn name(slot: &str) -> StoredName {
     StoredName::new(StoredKind::Dashboard, slot)
 }

@@ -9,7 +9,6 @@ use muster_model::{AppName, ProjectEntry, ProjectRole, StoredKind};
 /// Start of the names of confined Git sources. The names of people have no colon.
 const SOURCE_PREFIX: &str = "git:";
 
-/// Returns the entries of all projects.
 pub(super) fn entries(state: &State) -> impl Iterator<Item = ProjectEntry> + use<> {
     read_all(state, StoredKind::Project).into_values()
 }
@@ -19,7 +18,6 @@ pub(crate) fn source_name(app: &AppName) -> String {
     format!("{SOURCE_PREFIX}{app}")
 }
 
-/// Returns the roles of a name.
 pub(super) fn roles_of(state: &State, wanted: &str) -> BTreeMap<AppName, ProjectRole> {
     if let Some(app) = wanted.strip_prefix(SOURCE_PREFIX) {
         return BTreeMap::from([(AppName::new(app), ProjectRole::Deployer)]);

@@ -26,17 +26,12 @@ impl Agent {
         let request = &calls::CheckAddresses(left.clone());
         let others = peers.iter().filter(|peer| **peer != cluster.host);
         let query_host = |peer| self.call(cluster, peer, request, RPC_TIMEOUT);
-        let mut is_known = true;
         for answer in query_all(others, RPC_TIMEOUT, query_host).await {
-            match answer {
-                Some(Ok(held)) => {
-                    left.retain(|address| !held.contains(address));
-                }
-                Some(Err(_)) | None => is_known = false,
-            }
+            let Some(Ok(held)) = answer else { return Vec::new() };
+            left.retain(|address| !held.contains(address));
         }
         let is_left = |port: &&PublishedPort| {
-            is_known && port.host_ip.is_some_and(|at| left.contains(&at.to_canonical()))
+            port.host_ip.is_some_and(|at| left.contains(&at.to_canonical()))
         };
         ports.iter().filter(is_left).cloned().collect()
     }

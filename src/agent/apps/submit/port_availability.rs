@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::fan_out::query_all;
 use super::ports::{port_conflicts, ports_of, unknown_address, without_sctp};
 use crate::cluster::Cluster;
+use crate::errors::refusal;
 use crate::handle::Agent;
 use crate::rpc::calls;
 use crate::rpc::client::{RPC_TIMEOUT, live_members};
@@ -31,42 +32,27 @@ impl Agent {
         wanted: BTreeSet<PublishedPort>,
     ) -> Result<Vec<Refusal>, ApiError> {
         let requested = wanted.clone();
-        let (unsupported, others, ours, peers) = cluster
-            .core
-            .on_snapshot(move |core| {
-                let unsupported = without_sctp(&core.view(), &requested);
-                (
-                    unsupported,
-                    port_conflicts(core, &app, &requested),
-                    ports_of(core, &app),
-                    live_members(core),
-                )
-            })
-            .await?;
-        let unsupported = unsupported.into_iter().map(|(port, hosts)| {
-            Refusal {
-            message: format!(
+        let found = cluster.core.on_snapshot(move |core| {
+            let unsupported = without_sctp(&core.view(), &requested);
+            let conflicts = port_conflicts(core, &app, &requested);
+            (unsupported, conflicts, ports_of(core, &app), live_members(core))
+        });
+        let (unsupported, conflicts, ours, peers) = found.await?;
+        let mut refusals = Vec::new();
+        for (port, hosts) in unsupported {
+            let message = format!(
                 "cannot publish port {}/sctp: the kernel on host {hosts} does not support SCTP",
                 port.published
-            ),
-            hint: Some(
-                "load the kernel module there (`modprobe sctp`) and restart the agent, or use `tcp`"
-                    .to_owned(),
-            ),
-            image: None,
+            );
+            let hint = "load the kernel module there (`modprobe sctp`) and restart the agent, or \
+                        use `tcp`";
+            refusals.push(refusal(message, hint));
         }
-        });
-        let mut refusals: Vec<Refusal> = unsupported
-            .chain(others.into_iter().map(|(port, owner)| Refusal {
-                message: format!(
-                    "port {}/{} is already published by app `{owner}`",
-                    port.published,
-                    port.protocol.as_str()
-                ),
-                hint: Some("publish another port, or stop that app".to_owned()),
-                image: None,
-            }))
-            .collect();
+        for (port, owner) in conflicts {
+            let (port, protocol) = (port.published, port.protocol.as_str());
+            let message = format!("port {port}/{protocol} is already published by app `{owner}`");
+            refusals.push(refusal(message, "publish another port, or stop that app"));
+        }
         // Ports that this app already publishes are reserved by muster itself.
         let is_ours = |port: &&PublishedPort| ours.iter().any(|ours| ours.collides(port));
         let new: Vec<PublishedPort> = wanted.iter().filter(|p| !is_ours(p)).cloned().collect();
@@ -91,16 +77,13 @@ impl Agent {
         // In host mode, replicas are placed on hosts where the port is free.
         let matters = |port: &PublishedPort| port.mode == PortMode::Ingress || on(port) == n_peers;
         for (host, taken) in &found {
-            let taken = taken.iter().filter(|(port, _)| matters(port));
-            refusals.extend(taken.map(|(port, detail)| Refusal {
-                message: format!(
-                    "port {}/{} is already in use on host `{host}`: {detail}",
-                    port.published,
-                    port.protocol.as_str()
-                ),
-                hint: Some("stop the program that uses it, or publish another port".to_owned()),
-                image: None,
-            }));
+            for (port, detail) in taken.iter().filter(|(port, _)| matters(port)) {
+                let (port, protocol) = (port.published, port.protocol.as_str());
+                let message =
+                    format!("port {port}/{protocol} is already in use on host `{host}`: {detail}");
+                let hint = "stop the program that uses it, or publish another port";
+                refusals.push(refusal(message, hint));
+            }
         }
         Ok(refusals)
     }
@@ -115,12 +98,10 @@ impl Agent {
         if *host == cluster.host {
             return cluster.ports_in_use(ports);
         }
-        match self.call(cluster, host, &calls::CheckPorts(ports.to_vec()), RPC_TIMEOUT).await {
-            Ok(taken) => taken,
-            Err(error) => {
-                tracing::warn!(%error, "cannot check the ports of a host");
-                Vec::new()
-            }
-        }
+        let taken = self.call(cluster, host, &calls::CheckPorts(ports.to_vec()), RPC_TIMEOUT).await;
+        taken.unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot check the ports of a host");
+            Vec::new()
+        })
     }
 }

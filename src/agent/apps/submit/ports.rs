@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use crate::errors::refusal;
 use muster_api::Refusal;
 use muster_logic::core::Core;
 use muster_logic::plan::targets::run_ports;
@@ -16,12 +17,8 @@ pub(super) fn without_sctp(
     wanted: &BTreeSet<PublishedPort>,
 ) -> Vec<(PublishedPort, String)> {
     let lacks_sctp = |host: &&HostView<'_>| host.liveness != Liveness::Dead && !host.facts.sctp;
-    let names: Vec<String> = view
-        .hosts
-        .values()
-        .filter(lacks_sctp)
-        .map(|host| format!("`{}`", host.facts.name))
-        .collect();
+    let hosts = view.hosts.values().filter(lacks_sctp);
+    let names: Vec<String> = hosts.map(|host| format!("`{}`", host.facts.name)).collect();
     let needs = wanted.iter().filter(|port| port.protocol == Protocol::Sctp && !names.is_empty());
     needs.map(|port| (port.clone(), names.join(", "))).collect()
 }
@@ -36,16 +33,10 @@ pub(super) fn addresses(ports: &[PublishedPort]) -> BTreeSet<IpAddr> {
 pub(super) fn unknown_address(port: PublishedPort) -> Refusal {
     let address = port.host_ip.map(|at| at.to_string()).unwrap_or_default();
     let (published, protocol) = (port.published, port.protocol.as_str());
-    Refusal {
-        message: format!(
-            "cannot publish port {published}/{protocol} on `{address}`: no live host has this \
-             address"
-        ),
-        hint: Some(
-            "use the address of a host, or remove it to publish the port on all hosts".to_owned(),
-        ),
-        image: None,
-    }
+    let message = format!(
+        "cannot publish port {published}/{protocol} on `{address}`: no live host has this address"
+    );
+    refusal(message, "use the address of a host, or remove it to publish the port on all hosts")
 }
 
 /// Returns the ports that an app currently publishes, including its one-off containers.
@@ -78,14 +69,16 @@ mod tests {
     use muster_logic::testing::Cluster;
     use muster_model::PortMode;
 
+    fn published(port: u16, protocol: Protocol) -> PublishedPort {
+        let mode = PortMode::Ingress;
+        PublishedPort { host_ip: None, published: port, target: port, protocol, mode }
+    }
+
     #[test]
     fn only_host_specific_addresses_must_exist() {
         let at = |text: Option<&str>| PublishedPort {
             host_ip: text.map(|text| text.parse().unwrap()),
-            published: 80,
-            target: 80,
-            protocol: Protocol::Tcp,
-            mode: PortMode::Ingress,
+            ..published(80, Protocol::Tcp)
         };
         let all = [None, Some("0.0.0.0"), Some("::"), Some("127.0.0.1"), Some("::1")];
         let ports: Vec<PublishedPort> =
@@ -101,13 +94,7 @@ mod tests {
 
     #[test]
     fn sctp_is_refused_if_a_live_host_lacks_support() {
-        let port = |protocol| PublishedPort {
-            host_ip: None,
-            published: 3868,
-            target: 3868,
-            protocol,
-            mode: PortMode::Ingress,
-        };
+        let port = |protocol| published(3868, protocol);
         let wanted = BTreeSet::from([port(Protocol::Tcp), port(Protocol::Sctp)]);
         let mut cluster = Cluster::new(3);
         cluster.change(1, |facts| facts.sctp = true);

@@ -2,11 +2,11 @@
 
 use std::net::Ipv4Addr;
 
+use crate::errors::refusal;
 use muster_api::Refusal;
 use muster_logic::core::Core;
 use muster_model::{Intent, NetworkName, Revision, ServiceName};
 
-/// A static address of a service on a network.
 type StaticAddress<'r> = (&'r ServiceName, &'r NetworkName, Ipv4Addr);
 
 /// Rejects addresses in the cluster's pool, and those that another app uses on a shared network.
@@ -23,13 +23,11 @@ pub(super) fn check(core: &Core, revision: &Revision) -> Vec<Refusal> {
                 None => continue,
             },
         };
-        refusals.push(Refusal {
-            message: format!(
-                "service `{service}` cannot have the static address `{fixed}`, which is {ownership}"
-            ),
-            hint: Some("choose another address, or remove it from the Compose file".to_owned()),
-            image: None,
-        });
+        let message = format!(
+            "service `{service}` cannot have the static address `{fixed}`, which is {ownership}"
+        );
+        let hint = "choose another address, or remove it from the Compose file";
+        refusals.push(refusal(message, hint));
     }
     refusals
 }

@@ -1,5 +1,6 @@
 //! Checks that all hosts can fill in templates such as `{{.Task.Slot}}`. Pure.
 
+use crate::errors::refusal;
 use muster_api::Refusal;
 use muster_logic::view::{ClusterView, HostView};
 use muster_model::{Liveness, Revision};
@@ -11,14 +12,11 @@ pub(super) fn check(view: &ClusterView<'_>, revision: &Revision) -> Option<Refus
     let (service, _) = all.find(|(_, deployment)| deployment.container.templates.is_some())?;
     let is_old = |host: &&HostView<'_>| host.liveness != Liveness::Dead && !host.facts.templates;
     let host = &view.hosts.values().find(is_old)?.facts.name;
-    Some(Refusal {
-        message: format!(
-            "service `{service}` has templates such as `{{{{.Task.Slot}}}}`, but host `{host}` runs an \
-             older version, which cannot fill them in"
-        ),
-        hint: Some("upgrade muster on all hosts and try again".to_owned()),
-        image: None,
-    })
+    let message = format!(
+        "service `{service}` has templates such as `{{{{.Task.Slot}}}}`, but host `{host}` runs an \
+         older version, which cannot fill them in"
+    );
+    Some(refusal(message, "upgrade muster on all hosts and try again"))
 }
 
 #[cfg(test)]
@@ -40,10 +38,7 @@ mod tests {
         };
         assert_eq!(refusal_message(&cluster, &numbered), None);
         cluster.change(2, |facts| facts.templates = false);
-        assert!(
-            refusal_message(&cluster, &numbered)
-                .is_some_and(|message| message.contains("host `name2`"))
-        );
+        assert!(refusal_message(&cluster, &numbered).unwrap().contains("host `name2`"));
         assert_eq!(refusal_message(&cluster, &plain), None);
         cluster.kill(2);
         assert_eq!(refusal_message(&cluster, &numbered), None);

@@ -8,12 +8,16 @@ use muster_model::{DeviceRequest, DeviceShare};
 
 fn tree(files: &[(&str, &str)]) -> TempDir {
     let root = TempDir::new().unwrap();
+    write_files(&root, files);
+    root
+}
+
+fn write_files(root: &TempDir, files: &[(&str, &str)]) {
     for (path, text) in files {
         let path = root.path().join(path);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(path, text).unwrap();
     }
-    root
 }
 
 fn two_nvidia() -> TempDir {
@@ -71,8 +75,7 @@ fn nvidia_gpus_are_found_if_docker_can_assign_them() {
             "Options": {"a": "b"},
         }])
     );
-    fs::create_dir_all(root.path().join("usr/bin")).unwrap();
-    fs::write(root.path().join(NVIDIA_HOOKS[0]), "").unwrap();
+    write_files(&root, &[(NVIDIA_HOOKS[0], "")]);
     assert_eq!(find(root.path(), &Offers::default()), found, "the hook alone is enough");
 }
 
@@ -99,11 +102,7 @@ fn cdi_is_used_if_docker_supports_it() {
     let spec = "cdiVersion: 0.5.0\nkind: nvidia.com/gpu\ndevices:\n- name: \"0\"\n\
                 - name: GPU-1f8b\n- name: all\n";
     let other = r#"{"kind": "acme.com/nic", "devices": [{"name": "port0"}]}"#;
-    for (path, text) in [("etc/cdi/nvidia.yaml", spec), ("var/run/cdi/acme.json", other)] {
-        let path = root.path().join(path);
-        fs::create_dir_all(path.parent().unwrap()).unwrap();
-        fs::write(path, text).unwrap();
-    }
+    write_files(&root, &[("etc/cdi/nvidia.yaml", spec), ("var/run/cdi/acme.json", other)]);
     assert_eq!(find(root.path(), &Offers::default()), [], "Docker does not take CDI");
     let folders = CDI_FOLDERS.iter().map(PathBuf::from).collect();
     let offers = Offers { cdi_folders: folders, ..Offers::default() };

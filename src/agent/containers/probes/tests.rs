@@ -9,8 +9,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
 use super::*;
-use muster_docker::Engine;
-use muster_docker::fake::{Behaviour, FakeEngine, FakeExec, FakeImage, web};
+use crate::testing::start_container;
+use muster_docker::fake::{FakeEngine, FakeExec};
 use muster_logic::host::health::ProbeId;
 
 /// Sends these bytes on every connection, or nothing if there are none.
@@ -39,13 +39,13 @@ fn probe(ask: ProbeAction, millis: u64) -> Probe {
     Probe { id: ProbeId(1), container: "c".to_owned(), address, ask, timeout }
 }
 
-fn get(port: u16) -> ProbeAction {
+fn get(port: u16, tls: bool) -> ProbeAction {
     let (path, status) = ("/healthz".to_owned(), (200, 299));
-    ProbeAction::Http { port, path, tls: false, status, headers: BTreeMap::new() }
+    ProbeAction::Http { port, path, tls, status, headers: BTreeMap::new() }
 }
 
 async fn run_probe(action: ProbeAction, millis: u64) -> ProbeResult {
-    Prober::new(Arc::new(FakeEngine::default())).check(probe(action, millis)).await
+    check(&FakeEngine::default(), probe(action, millis)).await
 }
 
 fn describe(answer: ProbeResult) -> String {
@@ -72,7 +72,7 @@ async fn http_probe_checks_the_status_code() {
         let port = server(bytes).await;
         let message = format!("GET /healthz on port {port}: {expected}");
         let expected = if expected == "good" { "good" } else { &message };
-        assert_eq!(describe(run_probe(get(port), 5_000).await), expected);
+        assert_eq!(describe(run_probe(get(port, false), 5_000).await), expected);
     }
 }
 
@@ -80,10 +80,8 @@ async fn http_probe_checks_the_status_code() {
 async fn row_31_hanging_probe_times_out() {
     let silent = server(b"").await;
     let why = format!("GET /healthz on port {silent}: no response within 0.2 s");
-    assert_eq!(describe(run_probe(get(silent), 200).await), why);
-    let ProbeAction::Http { port, path, status, headers, .. } = get(silent) else { unreachable!() };
-    let with_tls = ProbeAction::Http { port, path, tls: true, status, headers };
-    assert_eq!(describe(run_probe(with_tls, 200).await), why, "the same while TLS is agreed on");
+    assert_eq!(describe(run_probe(get(silent, false), 200).await), why);
+    assert_eq!(describe(run_probe(get(silent, true), 200).await), why, "during the TLS handshake");
 }
 
 #[tokio::test]
@@ -100,18 +98,12 @@ async fn tcp_probe_only_needs_a_connection() {
 
 #[tokio::test(start_paused = true)]
 async fn exec_probe_checks_the_exit_code_and_times_out() {
-    let engine = FakeEngine::default();
-    let command = |text: &str| vec![text.to_owned()];
-    let mut image = FakeImage::new(Behaviour::default());
     let bad = FakeExec { code: 2, output: "no\nreally not\n".to_owned(), ..FakeExec::default() };
     let slow = FakeExec { takes: Duration::from_secs(9), ..FakeExec::default() };
-    image.execs = vec![(command("bad"), bad), (command("slow"), slow)];
-    engine.with(|host| host.add_image("web:1", image));
-    let id = engine.run(&web()).await.unwrap();
-    let prober = Prober::new(Arc::new(engine.clone()));
+    let (engine, id) = start_container(vec![("bad", bad), ("slow", slow)]).await;
     let run = async |word: &str, container: &str| {
-        let probe = probe(ProbeAction::Exec { command: command(word) }, 1_000);
-        describe(prober.check(Probe { container: container.to_owned(), ..probe }).await)
+        let probe = probe(ProbeAction::Exec { command: vec![word.to_owned()] }, 1_000);
+        describe(check(&engine, Probe { container: container.to_owned(), ..probe }).await)
     };
     assert_eq!(run("good", &id).await, "good");
     assert_eq!(run("bad", &id).await, "`bad` exited with code 2 (really not)");
@@ -124,18 +116,12 @@ async fn exec_probe_checks_the_exit_code_and_times_out() {
 #[tokio::test(start_paused = true)]
 async fn hanging_probes_do_not_delay_others() {
     const N_HANGING: usize = 100;
-    let engine = FakeEngine::default();
-    let command = |text: &str| vec![text.to_owned()];
-    let mut image = FakeImage::new(Behaviour::default());
     let hangs = FakeExec { takes: Duration::MAX, ..FakeExec::default() };
-    image.execs = vec![(command("hangs"), hangs)];
-    engine.with(|host| host.add_image("web:1", image));
-    let container = engine.run(&web()).await.unwrap();
-    let prober = Prober::new(Arc::new(engine.clone()));
+    let (engine, container) = start_container(vec![("hangs", hangs)]).await;
     let run = async |word: &str| {
-        let probe = probe(ProbeAction::Exec { command: command(word) }, 30_000);
+        let probe = probe(ProbeAction::Exec { command: vec![word.to_owned()] }, 30_000);
         let start = tokio::time::Instant::now();
-        let answer = prober.check(Probe { container: container.clone(), ..probe }).await;
+        let answer = check(&engine, Probe { container: container.clone(), ..probe }).await;
         (describe(answer), start.elapsed())
     };
     let hanging = join_all((0..N_HANGING).map(|_| run("hangs")));
@@ -149,19 +135,13 @@ async fn hanging_probes_do_not_delay_others() {
 async fn hanging_tls_probes_do_not_delay_others() {
     const N_HANGING: usize = 40;
     let (silent, foreign) = (server(b"").await, server(b"no TLS here\n").await);
-    let with_tls = |port| {
-        let ProbeAction::Http { port, path, status, headers, .. } = get(port) else {
-            unreachable!()
-        };
-        ProbeAction::Http { port, path, tls: true, status, headers }
-    };
-    let prober = Prober::new(Arc::new(FakeEngine::default()));
-    let hanging = (0..N_HANGING).map(|_| prober.check(probe(with_tls(silent), 60_000)));
+    let engine = FakeEngine::default();
+    let hanging = (0..N_HANGING).map(|_| check(&engine, probe(get(silent, true), 60_000)));
     let mut hanging: FuturesUnordered<_> = hanging.collect();
     let answer = tokio::select! {
         biased;
         ended = hanging.next() => panic!("one that hangs ended first: {ended:?}"),
-        answer = prober.check(probe(with_tls(foreign), 60_000)) => answer,
+        answer = check(&engine, probe(get(foreign, true), 60_000)) => answer,
     };
     let message = format!("GET /healthz on port {foreign}: ");
     assert!(describe(answer).starts_with(&message));
@@ -170,9 +150,9 @@ async fn hanging_tls_probes_do_not_delay_others() {
 #[tokio::test]
 async fn container_without_address_is_not_probed_on_the_host() {
     let port = server(b"HTTP/1.1 200 OK\r\n\r\n").await;
-    let prober = Prober::new(Arc::new(FakeEngine::default()));
-    for action in [get(port), ProbeAction::Tcp { port }] {
-        let answer = prober.check(Probe { address: None, ..probe(action, 5_000) }).await;
+    let engine = FakeEngine::default();
+    for action in [get(port, false), ProbeAction::Tcp { port }] {
+        let answer = check(&engine, Probe { address: None, ..probe(action, 5_000) }).await;
         assert_eq!(describe(answer), "the container has no address");
     }
 }

@@ -96,10 +96,8 @@ fn peer(view: &ClusterView<'_>, has_ingress: bool) -> Option<Peer> {
             let ports = deployment.ports.iter().filter(|port| {
                 (port.protocol, port.mode, port.host_ip) == (Protocol::Tcp, PortMode::Ingress, None)
             });
-            if plan
-                .copies_of(service)
-                .any(|assignment| view.status(assignment).is_some_and(|s| s.ready))
-            {
+            let mut statuses = plan.copies_of(service).filter_map(|copy| view.status(copy));
+            if statuses.any(|status| status.ready) {
                 published.extend(ports.map(|port| port.published).take(PORTS_MAX));
             }
         }

@@ -14,7 +14,6 @@ use muster_swarm::Route;
 
 /// Interval between lookups. Names of other hosts are only looked up while there is no direct path to them.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(10);
-/// Timeout of a lookup.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of advertised addresses and names. A token has room for this many.
 const ADVERTISED_MAX: usize = 8;

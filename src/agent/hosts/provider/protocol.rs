@@ -9,7 +9,6 @@ use muster_logic::autoscale::hosts::{ProviderRequest, Reply, Verb};
 use muster_model::{Capacity, PROVIDER_LABEL};
 use muster_runtime::subprocess::ProgramOutput;
 
-/// The protocol version.
 const VERSION: u32 = 1;
 /// Maximum length of a reason in characters, as it is stored in a record on every host.
 const REASON_MAX: usize = 300;

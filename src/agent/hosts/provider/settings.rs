@@ -120,7 +120,7 @@ fn view(core: &Core) -> ProviderView {
         futile,
         decisions,
     } = fleet;
-    let nobody = command.as_ref().filter(|_| decides.is_none()).map(|command| {
+    let not_installed = command.as_ref().filter(|_| decides.is_none()).map(|command| {
         format!(
             "no hosts will be added: no live host has `{command}` installed and writable only by \
              root"
@@ -147,7 +147,7 @@ fn view(core: &Core) -> ProviderView {
         }),
         open: open.into_iter().collect(),
         failures,
-        problem: nobody.or(problem),
+        problem: not_installed.or(problem),
         in_vain: futile.into_keys().collect(),
         decisions: decisions
             .into_iter()

@@ -29,7 +29,6 @@ pub(super) enum ChallengeResponse {
     Served(Challenge),
     /// A TXT record in the DNS.
     Record {
-        /// Its name.
         name: String,
         /// Its text.
         value: String,

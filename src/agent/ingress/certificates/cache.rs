@@ -64,7 +64,7 @@ impl CertificateCache {
         challenge: Challenge,
         is_over: bool,
     ) -> Result<(), String> {
-        let _turn = self.challenge_lock.acquire().await.map_err(|error| error.to_string())?;
+        let _guard = self.challenge_lock.acquire().await.map_err(|error| error.to_string())?;
         let all = {
             let mut all = lock(&self.challenges);
             if !is_over {

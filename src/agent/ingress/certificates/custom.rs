@@ -2,9 +2,10 @@
 
 use super::{stored, x509};
 use crate::cluster::Cluster;
+use crate::errors::not_found;
 use crate::handle::Agent;
 use muster_api::{
-    AddCertificate, ApiError, CertificateAdded, ErrorKind, OwnCertificateView, RemoveCertificate,
+    AddCertificate, ApiError, CertificateAdded, OwnCertificateView, RemoveCertificate,
     StoredChanged, did_you_mean,
 };
 use muster_model::{Certificate, CertificateEntry, KeyPair, StoredKind, WallSeconds};
@@ -35,11 +36,8 @@ impl Agent {
         let all = all(&stored::StoredCertificates::load(cluster).await?);
         if !all.iter().any(|certificate| certificate.name == name) {
             let known = all.iter().map(|certificate| certificate.name.as_str());
-            return Err(ApiError {
-                kind: ErrorKind::NotFound,
-                message: format!("nobody has added a certificate `{name}`"),
-                hint: Some(did_you_mean(&name, known, "run `muster ingress ls` to see all")),
-            });
+            let hint = did_you_mean(&name, known, "run `muster ingress ls` to see all");
+            return Err(not_found(format!("nobody has added a certificate `{name}`"), hint));
         }
         self.write_stored(cluster, stored::certificate(&name), None::<&()>, |_| true).await
     }

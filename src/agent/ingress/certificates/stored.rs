@@ -38,7 +38,6 @@ pub(super) fn encoded_objects(state: &State) -> EncodedObjects {
     names.map(|name| (name.clone(), state.stored_text(name))).collect()
 }
 
-/// Returns the name of the account.
 pub(super) fn account() -> StoredName {
     StoredName { kind: StoredKind::Ingress, name: ACCOUNT.to_owned() }
 }
@@ -54,7 +53,6 @@ pub(super) fn certificate(host: &str) -> StoredName {
 }
 
 impl StoredCertificates {
-    /// Reads contents.
     pub(super) fn read(texts: &EncodedObjects) -> Self {
         let mut stored = Self::default();
         for (name, text) in texts {

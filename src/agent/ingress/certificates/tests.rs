@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
 use rcgen::{CertificateParams, CustomExtension, KeyPair as Key};
+use rustls::client::danger::ServerCertVerifier;
 use rustls::crypto::ring;
 use rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
@@ -27,6 +28,7 @@ use pebble::{Checks, Pebble, serve_names};
 mod pebble;
 
 const HOST: &str = "photos.example.org";
+const NOW: WallSeconds = WallSeconds(1_790_000_000);
 
 /// Answers challenges on loopback.
 struct Server {
@@ -88,7 +90,6 @@ fn listen(challenge: Arc<Mutex<Option<Challenge>>>, answer: fn(&mut TcpStream, C
     port
 }
 
-/// Reads the head of a request.
 fn read_head(stream: &mut impl Read) -> String {
     let (mut head, mut byte) = (Vec::new(), [0]);
     while !head.ends_with(b"\r\n\r\n") && stream.read(&mut byte).unwrap() > 0 {
@@ -263,9 +264,8 @@ async fn ca_provides_renewal_window_and_retry_after() {
     let (_, key) = instant_acme::Key::generate_pkcs8().unwrap();
     let key = data_encoding::BASE64.encode(key.secret_pkcs8_der());
     let settings = AcmeAccount { key, ..settings(directory, ca) };
-    let now = WallSeconds(1_790_000_000);
-    let own = ca::create("c1", &Scope::local(), now).unwrap();
-    let certificate = ca::sign(&own, HOST, now).unwrap();
+    let own = ca::create("c1", &Scope::local(), NOW).unwrap();
+    let certificate = ca::sign(&own, HOST, NOW).unwrap();
     let (start, end, again) = window(&settings, &certificate).await.unwrap();
     assert_eq!((start.0, end.0, again.as_secs().div_ceil(60)), (1_800_000_000, 1_800_086_400, 360));
 
@@ -280,18 +280,15 @@ async fn ca_provides_renewal_window_and_retry_after() {
 
 #[test]
 fn clients_verify_certificates_from_the_cluster_ca() {
-    let now = WallSeconds(1_790_000_000);
     let mut scope = Scope::local();
     scope.include(&["*.example.org", "192.0.2.1", "shop"].map(str::to_owned));
-    let own = ca::create("c1", &scope, now).unwrap();
+    let own = ca::create("c1", &scope, NOW).unwrap();
     assert_eq!(constraints::decode(&own), Some(scope));
-    assert!(!ca::is_due(Some(&own), now) && ca::is_due(None, now));
+    assert!(!ca::is_due(Some(&own), NOW) && ca::is_due(None, NOW));
     assert!(ca::is_due(Some(&own), own.ends));
-    let roots = {
-        let mut roots = rustls::RootCertStore::empty();
-        roots.add(x509::leaf(&own.pair.chain).unwrap()).unwrap();
-        Arc::new(roots)
-    };
+    let mut roots = rustls::RootCertStore::empty();
+    roots.add(x509::leaf(&own.pair.chain).unwrap()).unwrap();
+    let roots = Arc::new(roots);
     let provider = rustls::crypto::ring::default_provider().into();
     let verifier = rustls::client::WebPkiServerVerifier::builder_with_provider(roots, provider);
     let verifier = verifier.build().unwrap();
@@ -302,22 +299,15 @@ fn clients_verify_certificates_from_the_cluster_ca() {
         ("[fd00::1]", "fd00::1"),
         ("shop", "shop"),
     ] {
-        let certificate = ca::sign(&own, host, now).unwrap();
+        let certificate = ca::sign(&own, host, NOW).unwrap();
         let leaf = x509::leaf(&certificate.pair.chain).unwrap();
         let name = rustls::pki_types::ServerName::try_from(server_name).unwrap();
-        let time = std::time::Duration::from_secs(now.0 + 7 * 24 * 3600);
+        let time = std::time::Duration::from_secs(NOW.0 + 7 * 24 * 3600);
         let time = rustls::pki_types::UnixTime::since_unix_epoch(time);
-        let verified = rustls::client::danger::ServerCertVerifier::verify_server_cert(
-            &*verifier,
-            &leaf,
-            &[],
-            &name,
-            &[],
-            time,
-        );
+        let verified = verifier.verify_server_cert(&leaf, &[], &name, &[], time);
         assert!(verified.is_ok(), "{host}: {verified:?}");
     }
-    assert!(ca::sign(&own, "bücher.example", now).is_err());
+    assert!(ca::sign(&own, "bücher.example", NOW).is_err());
 }
 
 /// Returns a CA without name constraints, as earlier versions created it.
@@ -333,7 +323,7 @@ fn unconstrained(subject: &str, key: &str) -> LocalAuthority {
 /// Returns what OpenSSL says about a certificate of `signer`, if it trusts `trusted`.
 fn openssl(trusted: &LocalAuthority, signer: &LocalAuthority, hosts: &str) -> String {
     let hosts: Vec<String> = hosts.split(' ').map(str::to_owned).collect();
-    let pair = ca::sign_pair(signer, &hosts, WallSeconds(1_790_000_000)).unwrap();
+    let pair = ca::sign_pair(signer, &hosts, NOW).unwrap();
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("ca.pem"), &trusted.pair.chain).unwrap();
     std::fs::write(folder.path().join("site.pem"), pair.chain).unwrap();
@@ -348,7 +338,7 @@ fn openssl(trusted: &LocalAuthority, signer: &LocalAuthority, hosts: &str) -> St
 fn clients_reject_names_outside_the_ca_constraints() {
     let mut scope = Scope::local();
     scope.include(&["photos.example.org", "shop"].map(str::to_owned));
-    let own = ca::create("c1", &scope, WallSeconds(1_790_000_000)).unwrap();
+    let own = ca::create("c1", &scope, NOW).unwrap();
     let same_key = unconstrained(&own.subject, &own.pair.key);
     for host in ["photos.example.org", "shop", "*.home.arpa", "10.1.2.3", "fd00::1"] {
         assert_eq!(openssl(&own, &same_key, host), "site.pem: OK\n", "{host}");
@@ -361,7 +351,7 @@ fn clients_reject_names_outside_the_ca_constraints() {
 
 #[test]
 fn cluster_ca_never_signs_outside_its_constraints() {
-    let own = ca::create("c1", &Scope::local(), WallSeconds(1_790_000_000)).unwrap();
+    let own = ca::create("c1", &Scope::local(), NOW).unwrap();
     assert!(openssl(&own, &own, "example.org").contains("self-signed certificate"));
     assert_eq!(openssl(&own, &own, "10.1.2.3 example.org"), "site.pem: OK\n");
 }
@@ -370,7 +360,7 @@ fn cluster_ca_never_signs_outside_its_constraints() {
 fn unconstrained_ca_signs_any_name() {
     let old = unconstrained("old", &Key::generate().unwrap().serialize_pem());
     assert_eq!(constraints::decode(&old), None);
-    let signed = ca::sign(&old, "example.org", WallSeconds(1_790_000_000)).unwrap();
+    let signed = ca::sign(&old, "example.org", NOW).unwrap();
     assert_eq!(signed.issuer, "old");
 }
 
@@ -380,7 +370,7 @@ fn largest_ca_fits_in_the_store() {
     let mut scope = Scope::loopback();
     scope.include(&(0..1000).map(long).collect::<Vec<_>>());
     assert!(scope.covers(&long(100)));
-    let own = ca::create("c1", &scope, WallSeconds(1_790_000_000)).unwrap();
+    let own = ca::create("c1", &scope, NOW).unwrap();
     let max = muster_model::StoredKind::Ingress.kib_max() * 1024;
     assert!(serde_json::to_vec(&own).unwrap().len() <= max);
 }

@@ -6,10 +6,10 @@ use super::local::Subjects;
 use super::stored::StoredCertificates;
 use super::{account, constraints, custom};
 use crate::cluster::Cluster;
+use crate::errors::not_found;
 use crate::ingress::with_reasons;
 use muster_api::{
-    ApiError, CertificateOrigin, ErrorKind, LocalAuthorityView, PermittedNames, SiteView,
-    WebAddressesView,
+    ApiError, CertificateOrigin, LocalAuthorityView, PermittedNames, SiteView, WebAddressesView,
 };
 use muster_logic::core::Core;
 use muster_logic::ingress::certificates::{
@@ -40,10 +40,9 @@ pub(crate) async fn view(cluster: &Cluster) -> Result<WebAddressesView, ApiError
 
 /// Returns the certificate of the cluster's CA.
 pub(super) async fn authority(cluster: &Cluster) -> Result<LocalAuthorityView, ApiError> {
-    let authority = StoredCertificates::load(cluster).await?.authority.ok_or_else(|| ApiError {
-        kind: ErrorKind::NotFound,
-        message: "the cluster has no ingress CA yet".to_owned(),
-        hint: Some("it is created with the first site that needs a certificate".to_owned()),
+    let authority = StoredCertificates::load(cluster).await?.authority.ok_or_else(|| {
+        let hint = "it is created with the first site that needs a certificate";
+        not_found("the cluster has no ingress CA yet", hint)
     })?;
     authority_view(cluster, authority).await
 }

@@ -21,18 +21,13 @@ fn rejecting_process(folder: &Path) -> Receiver<usize> {
                 let answer = match order {
                     ControlCommand::Certify(all) => {
                         orders.send(all.len()).unwrap();
-                        ControlResponse::Partly(vec![
-                            "a certificate is invalid".to_owned();
-                            all.len()
-                        ])
+                        let problem = "a certificate is invalid".to_owned();
+                        ControlResponse::Partly(vec![problem; all.len()])
                     }
                     ControlCommand::Report => {
                         let program = program().unwrap();
-                        ControlResponse::Report(Report {
-                            program,
-                            is_listening: true,
-                            ..Report::default()
-                        })
+                        let report = Report { program, is_listening: true, ..Report::default() };
+                        ControlResponse::Report(report)
                     }
                     _ => ControlResponse::Done,
                 };

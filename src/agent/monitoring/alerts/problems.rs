@@ -47,14 +47,10 @@ pub(super) fn cluster_alerts(core: &Core, wall: WallSeconds) -> Vec<Alert> {
 /// Returns the statuses of all replicas that have restarted.
 pub(super) fn restarted(core: &Core) -> Vec<ReplicaStatus> {
     let view = core.view();
-    view.statuses()
-        .map(|(_, status)| status)
-        .filter(|status| status.restarts > 0)
-        .cloned()
-        .collect()
+    let statuses = view.statuses().map(|(_, status)| status);
+    statuses.filter(|status| status.restarts > 0).cloned().collect()
 }
 
-/// Describes a replica in a crash loop.
 pub(super) fn crash_loop_alert(status: &ReplicaStatus) -> Alert {
     let ReplicaId { app, service, index } = &status.replica;
     let (subject, restarts) = (format!("{app}/{service}"), status.restarts);
@@ -77,7 +73,6 @@ pub(crate) fn describe(Overdue { volume, hosts, age: seconds }: &Overdue) -> Str
     }
 }
 
-/// Returns certificate problems.
 pub(super) fn certificate_alerts(all: &WebAddressesView) -> impl Iterator<Item = Alert> {
     all.sites.iter().filter_map(|site| {
         let message = format!("the certificate of `{}`: {}", site.host, site.problem.as_ref()?);

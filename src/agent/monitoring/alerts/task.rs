@@ -19,7 +19,6 @@ use muster_model::{Channel, HostId, Moment, StoredKind, StoredName};
 use muster_monitoring::alerts::message::Message;
 use muster_monitoring::alerts::send;
 
-/// Polling interval.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 type Channels = BTreeMap<String, Channel>;
@@ -36,7 +35,6 @@ pub(super) fn sender(core: &Core) -> HostId {
     alerts::sender(hosts).unwrap_or(core.me()).clone()
 }
 
-/// Returns a message from this host.
 pub(super) fn message(cluster: &Cluster, notices: &[Notice]) -> Message {
     Message::new(cluster.identity.cluster(), &cluster.settings.name, notices)
 }
@@ -55,7 +53,6 @@ pub(crate) async fn run(agent: Agent, cluster: Arc<Cluster>) {
     }
 }
 
-/// State of the sender.
 #[derive(Debug, Default)]
 struct AlertSender {
     tracker: Tracker,
@@ -74,12 +71,8 @@ impl AlertSender {
             let (channels, open) = load(core);
             let has_work = !(channels.is_empty() && open.is_empty()) && sender(core) == *core.me();
             has_work.then(|| {
-                (
-                    channels,
-                    open,
-                    problems::cluster_alerts(core, now.wall),
-                    problems::restarted(core),
-                )
+                let current = problems::cluster_alerts(core, now.wall);
+                (channels, open, current, problems::restarted(core))
             })
         };
         let Some((channels, saved, current, restarted)) = cluster.core.query(query).await? else {

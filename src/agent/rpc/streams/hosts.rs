@@ -52,7 +52,6 @@ pub(super) struct PeerReader<T> {
     pub(super) sender: mpsc::Sender<Result<T, ApiError>>,
 }
 
-/// How a stream ended.
 enum StreamEnd {
     /// The client disconnected.
     ReaderClosed,

@@ -15,7 +15,6 @@ use muster_logic::core::Core;
 use muster_logic::volumes::backups::together::Step;
 use muster_model::{AppName, HostId, Liveness, ReplicaId, ServiceName};
 
-/// Polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum time until other hosts have copied most files of their volumes.
 const COPY_TIMEOUT: Duration = Duration::from_secs(3600);

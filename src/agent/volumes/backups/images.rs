@@ -29,7 +29,7 @@ impl Cluster {
         restic: &Restic<'_>,
         images: &Images,
     ) -> Result<(WallSeconds, SavedSnapshot), String> {
-        let _turn = self.mover.try_lock(ARCHIVE_VOLUME).map_err(|failure| failure.reason)?;
+        let _guard = self.mover.try_lock(ARCHIVE_VOLUME).map_err(|failure| failure.reason)?;
         let (now, archives) =
             (self.core.now().wall, TempVolume::create(&*self.engine, ARCHIVE_VOLUME).await?);
         let save = async {
@@ -65,7 +65,7 @@ impl Cluster {
         references: &BTreeSet<String>,
     ) -> Result<(), String> {
         let _backup = self.backup_lock.acquire().await.map_err(|error| error.to_string())?;
-        let _turn = self.mover.try_lock(ARCHIVE_VOLUME).map_err(|failure| failure.reason)?;
+        let _guard = self.mover.try_lock(ARCHIVE_VOLUME).map_err(|failure| failure.reason)?;
         let archives = TempVolume::create(&*self.engine, ARCHIVE_VOLUME).await?;
         let load = async {
             let restored = restic.restore(snapshot, &archives.name, false).await;

@@ -43,9 +43,8 @@ const CACHE_PATH: &str = "/cache";
 const LOCK_TIMEOUT: Duration = Duration::from_secs(40 * 60);
 /// Pause between attempts.
 const LOCK_RETRY_DELAY: Duration = Duration::from_secs(10);
-/// How often the progress is reported.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
-/// After so many failed attempts to reach the repository, a user who waits is told. Backups by schedule go on trying
+/// After so many failed attempts to reach the repository, a waiting user is notified. Backups by schedule go on trying
 /// for a quarter of an hour.
 const ATTEMPTS: usize = 3;
 /// Stands for the exit code of a call that was ended because its repository cannot be used.
@@ -98,7 +97,6 @@ impl<'r> Restic<'r> {
         Ok(Self::with_settings(agent, cluster, settings.ok_or_else(not_configured)?))
     }
 
-    /// Returns the repository of these settings.
     pub(super) fn with_settings(
         agent: &'r Agent,
         cluster: &'r Cluster,
@@ -280,13 +278,13 @@ impl<'r> Restic<'r> {
         let lost = || ResticError::NotRun("the connection to the container was lost".to_owned());
         let console = self.agent.engine.attach(id).await?.ok_or_else(lost)?;
         // Dropping the input would end the connection of some engines.
-        let Console { input: _input, output: mut said, .. } = console;
-        let (mut output, mut told) = (Output::default(), Instant::now());
+        let Console { input: _input, output: mut stream, .. } = console;
+        let (mut output, mut reported_at) = (Output::default(), Instant::now());
         let mut trouble = None;
         if let Some(doing) = &call.activity {
             self.cluster.report_backup_progress(Some(doing.clone())).await;
         }
-        while let Some(result) = said.next().await {
+        while let Some(result) = stream.next().await {
             match result? {
                 ExecOutput::Output(bytes) => output.add(&bytes)?,
                 ExecOutput::Errors(bytes) => output.add_errors(&bytes),
@@ -304,9 +302,9 @@ impl<'r> Restic<'r> {
                 continue;
             }
             if let (Some(doing), Some(percent)) = (&call.activity, output.percent)
-                && told.elapsed() >= PROGRESS_INTERVAL
+                && reported_at.elapsed() >= PROGRESS_INTERVAL
             {
-                told = Instant::now();
+                reported_at = Instant::now();
                 self.cluster.report_backup_progress(Some(format!("{doing}: {percent} %"))).await;
             }
         }

@@ -121,7 +121,7 @@ impl Agent {
     #[tracing::instrument(name = "volume", skip_all, fields(id = ?order.volumes.keys()))]
     async fn restore_local(&self, cluster: &Cluster, order: &HostRestore) -> Result<(), ApiError> {
         tracing::info!("restoring volumes");
-        let _turn = cluster.backup_lock.try_acquire().map_err(|_| {
+        let _guard = cluster.backup_lock.try_acquire().map_err(|_| {
             ApiError::user("the host is already backing up or restoring volumes")
                 .hint("run `muster backup ls` to see its progress, and try again afterwards")
         })?;
@@ -131,7 +131,7 @@ impl Agent {
         let volumes = cluster.volumes_of(order).await?;
         let guards = volumes.iter().map(|(volume, _)| cluster.mover.try_lock(&volume.spec.name));
         let guards = guards.collect::<Result<Vec<_>, _>>();
-        let _turns = guards.map_err(|failure| ApiError::cluster(failure.reason))?;
+        let _guards = guards.map_err(|failure| ApiError::cluster(failure.reason))?;
         let result = self.replace_volumes(cluster, &restic, &volumes, order).await;
         self.clean_up().await;
         cluster.report_backup_progress(None).await;
@@ -144,7 +144,7 @@ impl Agent {
         &self,
         cluster: &Cluster,
     ) -> Result<BackupsChecked, ApiError> {
-        let _turn = cluster.backup_lock.acquire().await.map_err(|_| stopping())?;
+        let _guard = cluster.backup_lock.acquire().await.map_err(|_| stopping())?;
         let result = self.check_repository(cluster).await;
         cluster.report_backup_progress(None).await;
         result
@@ -159,7 +159,7 @@ impl Agent {
         let restored = sample(&snapshots, cluster.core.now().wall).cloned();
         if let Some(snapshot) = &restored {
             let guard = cluster.mover.try_lock(TEST_VOLUME);
-            let _turn = guard.map_err(|failure| ApiError::cluster(failure.reason))?;
+            let _guard = guard.map_err(|failure| ApiError::cluster(failure.reason))?;
             let test =
                 TempVolume::create(&*self.engine, TEST_VOLUME).await.map_err(ApiError::cluster)?;
             let result = restic.restore(snapshot, &test.name, true).await;

@@ -41,7 +41,7 @@ impl Agent {
         request: &BackUp,
         is_scheduled: bool,
     ) -> Result<HostBackedUp, ApiError> {
-        let _turn = cluster.backup_lock.acquire().await.map_err(|_| stopping())?;
+        let _guard = cluster.backup_lock.acquire().await.map_err(|_| stopping())?;
         let restic = Restic::new(self, cluster).await?;
         self.recover(cluster).await.map_err(ApiError::cluster)?;
         // A container may have started or stopped a moment ago.

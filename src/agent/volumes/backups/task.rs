@@ -46,7 +46,7 @@ impl Agent {
         cluster: &Cluster,
         started: WallSeconds,
     ) -> Result<(), ApiError> {
-        let _turn = cluster.backup_lock.acquire().await.map_err(|_| stopping())?;
+        let _guard = cluster.backup_lock.acquire().await.map_err(|_| stopping())?;
         let failed = |error: EngineError| ApiError::cluster(error.sentence());
         let is_old =
             |one: &&Container| one.replica.app.as_str() == APP && one.generation.0 < started.0;
@@ -77,12 +77,12 @@ impl Agent {
             self.remove_old_backups(cluster, round).await?;
         }
         if is_new {
-            let _turn = cluster.backup_lock.acquire().await.map_err(|_| stopping())?;
+            let _guard = cluster.backup_lock.acquire().await.map_err(|_| stopping())?;
             cluster.report_backups(|report| *report = due(&schedule, report, now).0).await?;
         }
         if let Some(at) = at {
             self.back_up_local(cluster, &BackUp::default(), true).await?;
-            let _turn = cluster.backup_lock.acquire().await.map_err(|_| stopping())?;
+            let _guard = cluster.backup_lock.acquire().await.map_err(|_| stopping())?;
             cluster.report_backups(|report| report.finished = at).await?;
         }
         Ok(())
@@ -94,7 +94,7 @@ impl Agent {
         cluster: &Cluster,
         round: WallSeconds,
     ) -> Result<(), ApiError> {
-        let _turn = cluster.backup_lock.acquire().await.map_err(|_| stopping())?;
+        let _guard = cluster.backup_lock.acquire().await.map_err(|_| stopping())?;
         let result = Restic::new(self, cluster).await?.clean_up().await;
         let problem = result.err().map(|error| error.to_string());
         let note = |report: &mut HostBackups| {

@@ -16,12 +16,10 @@ const KEY: &str = "muster:temporary";
 /// Between the name of a volume and the random part in the name of its temporary one.
 const INFIX: &str = ".backup-";
 
-/// A temporary volume.
 #[derive(Debug)]
 pub(super) struct TempVolume {
     /// Its name in Docker.
     pub(super) name: String,
-    /// Its folder.
     pub(super) folder: PathBuf,
 }
 
@@ -35,7 +33,6 @@ impl TempVolume {
         Ok(Self { folder: folder(engine, &name).await?, name })
     }
 
-    /// Removes it.
     pub(super) async fn remove(self, engine: &dyn Engine) {
         remove(engine, &self.name).await;
     }

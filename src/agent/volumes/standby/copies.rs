@@ -24,7 +24,6 @@ pub(super) fn volume_of(name: &str) -> String {
     format!("{name}{SUFFIX}")
 }
 
-/// Where a copy is.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct CopyLocation {
     /// Folder with a folder for each volume.

@@ -27,7 +27,7 @@ pub(crate) async fn serve(
     volumes: BTreeSet<String>,
     (mut to, mut from): (SendStream, RecvStream),
 ) {
-    let _turn = cluster.pauses.lock.write().await;
+    let _guard = cluster.pauses.lock.write().await;
     // Services that are not running must not start meanwhile.
     cluster.core.event(Event::Paused(volumes.clone())).await;
     let held = cluster.hold(&volumes, &mut to, &mut from).await;

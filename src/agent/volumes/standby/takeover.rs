@@ -29,7 +29,7 @@ pub(crate) async fn complete(
     promotion: &StandbyPromotion,
 ) -> Result<(), Failure> {
     let keep = async |event| core.commit(event).await.map_err(|error| Failure::from(error.message));
-    let _turn = mover.lock(&promotion.copy, LOCK_TIMEOUT).await?;
+    let _guard = mover.lock(&promotion.copy, LOCK_TIMEOUT).await?;
     // A plan that this host has made but cannot store would be lost in a crash.
     keep(Event::Timer).await?;
     execute(engine, app.as_str(), promotion).await?;

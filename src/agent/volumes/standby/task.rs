@@ -162,7 +162,7 @@ impl Cluster {
     }
 
     async fn drop_copy(&self, name: &str) -> Result<(), String> {
-        let _turn = self.mover.try_lock(name).map_err(|failure| failure.reason)?;
+        let _guard = self.mover.try_lock(name).map_err(|failure| failure.reason)?;
         remove_copy(&*self.engine, name).await.map_err(|failure| failure.reason)?;
         self.commit(StandbyEvent::Removed(name.to_owned())).await
     }
@@ -186,7 +186,7 @@ impl Cluster {
 
     /// Puts aside a volume that has continued on another host.
     async fn retire_volume(&self, Former { spec, number, at }: Former) -> Result<(), String> {
-        let _turn = self.mover.try_lock(&spec.name).map_err(|failure| failure.reason)?;
+        let _guard = self.mover.try_lock(&spec.name).map_err(|failure| failure.reason)?;
         let aside = set_aside(&*self.engine, &spec.name, Reason::Superseded, at).await;
         aside.map_err(|failure| failure.reason)?;
         self.commit(StandbyEvent::TookOver([spec.name].into(), number)).await?;
@@ -196,7 +196,7 @@ impl Cluster {
 
     #[tracing::instrument(name = "volume", skip_all, fields(id = ?order.volumes))]
     async fn update_copy(&self, order: &Order) -> Result<(), String> {
-        let _turn = self.mover.try_lock(&order.name).map_err(|failure| failure.reason)?;
+        let _guard = self.mover.try_lock(&order.name).map_err(|failure| failure.reason)?;
         let location = CopyLocation::create(&*self.engine, order.app.as_str(), &order.name).await?;
         if location.complete().await?.is_none() {
             self.initial_copy(order, &location).await?;

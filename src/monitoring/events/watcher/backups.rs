@@ -1,6 +1,6 @@
 //! Events about backups of volumes.
 
-use super::EventDraft;
+use super::{EventDraft, cluster_event};
 use muster_api::ClusterEventKind;
 use muster_model::{HostBackups, VolumeBackup};
 
@@ -25,12 +25,8 @@ pub(super) fn backup_events(before: &HostBackups, now: &HostBackups) -> Vec<Even
         }
     }
     if let Some(reason) = now.problem.as_ref().filter(|_| now.problem != before.problem) {
-        events.push(EventDraft {
-            kind: ClusterEventKind::BackupFailed,
-            subject: "backups".to_owned(),
-            app: None,
-            message: format!("cannot remove old backups: {reason}"),
-        });
+        let message = format!("cannot remove old backups: {reason}");
+        events.push(cluster_event(ClusterEventKind::BackupFailed, "backups", message));
     }
     events
 }

@@ -23,10 +23,8 @@ pub(super) fn status_events(
         match now.phase {
             Phase::Pending => {}
             Phase::Pulling => {
-                emit(
-                    ClusterEventKind::ReplicaPulling,
-                    format!("is pulling its image{}", image(core, replica)),
-                );
+                let message = format!("is pulling its image{}", image(core, replica));
+                emit(ClusterEventKind::ReplicaPulling, message);
             }
             Phase::Starting => {
                 let pulled = before.is_some_and(|before| before.phase == Phase::Pulling);
@@ -43,10 +41,8 @@ pub(super) fn status_events(
             Phase::Completed => emit(ClusterEventKind::ReplicaCompleted, "completed".to_owned()),
             Phase::Failed => emit(ClusterEventKind::ReplicaFailed, format!("failed{why}")),
             Phase::Backoff => {
-                emit(
-                    ClusterEventKind::ReplicaRestarting,
-                    format!("exited and will be restarted{why}"),
-                );
+                let message = format!("exited and will be restarted{why}");
+                emit(ClusterEventKind::ReplicaRestarting, message);
             }
         }
     }

@@ -37,19 +37,20 @@ fn messages(cluster: &Cluster, requested: &Revision) -> Vec<String> {
     violations(&cluster.state, requested, from).into_iter().map(|refusal| refusal.message).collect()
 }
 
-/// Checks that exactly one refusal is returned and contains `words`, or none if `words` is empty.
+/// Checks that exactly one refusal is returned and contains `message`, or none if `message` is empty.
 #[track_caller]
 fn check(cluster: &Cluster, keys: &str, rest: &str, message: &str) {
     let found = messages(cluster, &file("shop", keys, rest));
-    match message {
-        "" => assert_eq!(found, [""; 0], "{keys} {rest}"),
-        _ => {
-            assert!(
-                matches!(&found[..], [one] if one.contains(message)),
-                "{keys} {rest}: {found:?}"
-            )
-        }
-    }
+    assert_eq!(found.len(), usize::from(!message.is_empty()), "{keys} {rest}: {found:?}");
+    assert!(found.iter().all(|one| one.contains(message)), "{keys} {rest}: {found:?}");
+}
+
+/// Like [`check`], but allows further refusals.
+#[track_caller]
+fn check_any(cluster: &Cluster, requested: &Revision, message: &str) {
+    let found = messages(cluster, requested).join("\n");
+    assert!(found.contains(message), "{message}: {found}");
+    assert_eq!(found.is_empty(), message.is_empty(), "{found}");
 }
 
 #[test]
@@ -183,12 +184,8 @@ fn locked_service_can_only_be_scaled_or_removed() {
     check(&cluster, keys, "volumes: {data: {name: shop_b}}", "may not change service `web`");
     check(&cluster, keys, &with_api("privileged: true"), "may not deploy service `api`");
     check(&cluster, keys, &with_api("network_mode: 'service:web'"), "network of service `web`");
-    check(
-        &cluster,
-        keys,
-        &with_api("volumes: [data:/a]"),
-        "write access to the volume `shop_data`",
-    );
+    let shares_volume = with_api("volumes: [data:/a]");
+    check(&cluster, keys, &shares_volume, "write access to the volume `shop_data`");
     let (state, web) = (&cluster.state, "web".into());
     assert!(check_console(state, &app(), &web).is_err());
     assert_eq!(check_run(state, &app(), &web, &Variant::default()), Ok(()));
@@ -230,11 +227,7 @@ fn api_only_paths_and_networks_are_refused() {
         let keys = "volumes: [data:/a], x-health: {ready: {tcp: {port: 80}}}";
         let mut requested = file("shop", keys, "volumes: {data: }");
         change(requested.deployments.get_mut(&"web".into()).unwrap());
-        let found = messages(&shared(), &requested).join("\n");
-        assert!(
-            found.contains(message) && found.is_empty() == message.is_empty(),
-            "{message}: {found}"
-        );
+        check_any(&shared(), &requested, message);
     };
     for (path, message) in
         [("a/../b", ""), ("../..", "subpath"), ("a/../../b", "subpath"), ("/etc", "subpath")]
@@ -292,11 +285,7 @@ fn locked_service_cannot_be_exposed() {
             "`shop_private` of",
         ),
     ] {
-        let found = messages(&cluster, &file("shop", keys, &rest.replace(old, new))).join("\n");
-        assert!(
-            found.contains(message) && found.is_empty() == message.is_empty(),
-            "{new}: {found}"
-        );
+        check_any(&cluster, &file("shop", keys, &rest.replace(old, new)), message);
     }
     let mut without_login = file("shop", keys, rest);
     without_login.deployments.remove(&"login".into());

@@ -12,7 +12,6 @@ const RETRY_MARKER: &str = " returned error, retrying after ";
 /// In the message about a repeated request that succeeded.
 const RECOVERED_MARKER: &str = " operation successful after ";
 
-/// Why restic failed.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(in crate::volumes::backups) enum ResticError {
     /// Its container could not run.
@@ -176,7 +175,6 @@ impl From<ResticError> for ApiError {
 /// A request to the repository that failed and is repeated.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct RetriedRequest {
-    /// The number of attempts.
     pub(super) attempts: usize,
     /// The reason for the last failure.
     pub(super) reason: String,

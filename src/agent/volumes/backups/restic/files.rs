@@ -25,7 +25,6 @@ errors=/proc/$PPID/fd/2
 exec ssh "$@"
 "#;
 
-/// Returns the files.
 pub(super) fn files(settings: &BackupSettings) -> Vec<FileSpec> {
     let file = |target: &str, content: &str| FileSpec {
         target: target.to_owned(),
@@ -97,7 +96,6 @@ fn ssh_config(settings: &BackupSettings) -> String {
 mod tests {
     use super::*;
 
-    /// Returns the text of a file.
     fn text(files: &[FileSpec], target: &str) -> Option<String> {
         let file = files.iter().find(|file| file.target == target)?;
         Some(String::from_utf8(BASE64.decode(file.content.as_bytes()).unwrap()).unwrap())

@@ -185,10 +185,8 @@ impl Output {
     }
 }
 
-/// Result of a call.
 #[derive(Debug, Default)]
 pub(super) struct RunResult {
-    /// Exit code.
     pub(super) code: i64,
     /// Standard output without status messages.
     pub(super) stdout: String,
