@@ -33,8 +33,8 @@ pub enum Answer {
     },
     /// Authoritative answer: the name exists, but has no records of this type.
     NoData {
-        /// The SOA record for the CA section. Its minimum is the TTL of this negative answer (RFC 2308 section
-        /// 5).
+        /// The SOA record for the authority section. Its minimum is the TTL of this negative answer (RFC 2308
+        /// section 5).
         soa: Box<Record>,
     },
     /// The name does not exist for this client. Authoritative.

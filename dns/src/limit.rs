@@ -141,7 +141,6 @@ impl ConcurrencyLimiter {
         true
     }
 
-    /// Releases a slot of `source`.
     pub(crate) fn release(&mut self, source: IpAddr) {
         debug_assert!(self.sources.contains_key(&source), "each slot is released once");
         if let Some(count) = self.sources.get_mut(&source) {
@@ -158,10 +157,6 @@ impl ConcurrencyLimiter {
 mod tests {
     use super::*;
 
-    fn unknown_source() -> bool {
-        false
-    }
-
     fn source(n: u32) -> IpAddr {
         IpAddr::V4((0x0a00_0000 + n).into())
     }
@@ -174,12 +169,10 @@ mod tests {
         let mut limiter = Limiter::new(rate, burst);
         let seen: String = at_ms
             .iter()
-            .map(|ms| {
-                match limiter.take(source(1), start + Duration::from_millis(*ms), unknown_source) {
-                    Verdict::Allowed => '.',
-                    Verdict::NewlyLimited => '!',
-                    Verdict::Limited => 'x',
-                }
+            .map(|ms| match limiter.take(source(1), start + Duration::from_millis(*ms), || false) {
+                Verdict::Allowed => '.',
+                Verdict::NewlyLimited => '!',
+                Verdict::Limited => 'x',
             })
             .collect();
         assert_eq!(seen, expected);
@@ -196,9 +189,9 @@ mod tests {
     fn sources_do_not_share_a_bucket() {
         let now = Instant::now();
         let mut limiter = Limiter::new(1, 1);
-        assert_eq!(limiter.take(source(1), now, unknown_source), Verdict::Allowed);
-        assert_eq!(limiter.take(source(1), now, unknown_source), Verdict::NewlyLimited);
-        assert_eq!(limiter.take(source(2), now, unknown_source), Verdict::Allowed);
+        assert_eq!(limiter.take(source(1), now, || false), Verdict::Allowed);
+        assert_eq!(limiter.take(source(1), now, || false), Verdict::NewlyLimited);
+        assert_eq!(limiter.take(source(2), now, || false), Verdict::Allowed);
     }
 
     #[test]
@@ -207,17 +200,13 @@ mod tests {
         let mut limiter = Limiter::new(1, 2);
         let n_sources = u32::try_from(SOURCES_MAX).unwrap();
         for n in 0..n_sources {
-            assert_eq!(limiter.take(source(n), start, unknown_source), Verdict::Allowed);
+            assert_eq!(limiter.take(source(n), start, || false), Verdict::Allowed);
         }
         for (n, expected) in
             [Verdict::Allowed, Verdict::Allowed, Verdict::NewlyLimited].into_iter().enumerate()
         {
             let late = source(n_sources + u32::try_from(n).unwrap());
-            assert_eq!(
-                limiter.take(late, start, unknown_source),
-                expected,
-                "strangers share one bucket"
-            );
+            assert_eq!(limiter.take(late, start, || false), expected, "strangers share one bucket");
         }
         assert_eq!(limiter.n_sources(), SOURCES_MAX);
         for expected in [Verdict::Allowed, Verdict::Allowed, Verdict::NewlyLimited] {
@@ -225,7 +214,7 @@ mod tests {
         }
         assert_eq!(limiter.n_sources(), SOURCES_MAX + 1);
         let later = start + Duration::from_secs(5);
-        assert_eq!(limiter.take(source(n_sources + 9), later, unknown_source), Verdict::Allowed);
+        assert_eq!(limiter.take(source(n_sources + 9), later, || false), Verdict::Allowed);
         assert_eq!(limiter.n_sources(), 1, "idle sources are forgotten");
     }
 
@@ -233,9 +222,8 @@ mod tests {
     fn sustained_flood_is_reported_once() {
         let start = Instant::now();
         let mut limiter = Limiter::new(1000, 2000);
-        let take = |n: u64| {
-            limiter.take(source(1), start + Duration::from_micros(n * 100), unknown_source)
-        };
+        let take =
+            |n: u64| limiter.take(source(1), start + Duration::from_micros(n * 100), || false);
         let verdicts: Vec<Verdict> = (0..100_000).map(take).collect();
         let n_of = |wanted| verdicts.iter().filter(|verdict| **verdict == wanted).count();
         assert_eq!(n_of(Verdict::NewlyLimited), 1);
@@ -245,18 +233,18 @@ mod tests {
 
     #[test]
     fn concurrency_is_limited_per_source_and_in_total() {
-        let mut under_way = ConcurrencyLimiter::new(2, 3);
-        assert!(under_way.acquire(source(1), true));
-        assert!(under_way.acquire(source(1), true));
-        assert!(!under_way.acquire(source(1), true), "third place of one source");
-        assert!(!under_way.acquire(source(2), false), "third place of all, for a stranger");
-        assert!(under_way.acquire(source(2), true));
-        assert!(!under_way.acquire(source(3), true), "fourth place of all");
-        under_way.release(source(1));
-        assert!(under_way.acquire(source(3), true));
+        let mut limiter = ConcurrencyLimiter::new(2, 3);
+        assert!(limiter.acquire(source(1), true));
+        assert!(limiter.acquire(source(1), true));
+        assert!(!limiter.acquire(source(1), true), "third place of one source");
+        assert!(!limiter.acquire(source(2), false), "third place of all, for a stranger");
+        assert!(limiter.acquire(source(2), true));
+        assert!(!limiter.acquire(source(3), true), "fourth place of all");
+        limiter.release(source(1));
+        assert!(limiter.acquire(source(3), true));
         for gone in [1, 2, 3] {
-            under_way.release(source(gone));
+            limiter.release(source(gone));
         }
-        assert_eq!((under_way.total, under_way.sources.len()), (0, 0));
+        assert_eq!((limiter.total, limiter.sources.len()), (0, 0));
     }
 }

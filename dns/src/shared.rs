@@ -110,7 +110,6 @@ impl AtomicCounts {
     }
 }
 
-/// Increments a counter.
 pub(crate) fn increment(counter: &AtomicU64) {
     counter.fetch_add(1, Ordering::Relaxed);
 }
@@ -281,14 +280,14 @@ impl Shared {
     /// Forwards a query. Takes at most [`ForwardOptions::total`](crate::ForwardOptions::total), or twice as long if the
     /// resolvers are replaced in the meantime.
     pub(crate) async fn forward(&self, request: &Request, source: IpAddr) -> Reply {
-        let whom = || self.forwarders.for_source(&self.zone(), source);
-        let Some(forwarder) = whom() else {
+        let current = || self.forwarders.for_source(&self.zone(), source);
+        let Some(forwarder) = current() else {
             return Reply::Code(ResponseCode::Refused);
         };
         let failed = |reply: &Reply| matches!(reply, Reply::Code(ResponseCode::ServFail));
         let mut reply = forwarder.resolve(&request.query).await;
         if failed(&reply)
-            && let Some(other) = whom().filter(|other| !Arc::ptr_eq(other, &forwarder))
+            && let Some(other) = current().filter(|other| !Arc::ptr_eq(other, &forwarder))
         {
             reply = other.resolve(&request.query).await;
         }
@@ -304,8 +303,8 @@ impl Shared {
 
     fn try_acquire(self: &Arc<Self>, kind: PermitKind, source: IpAddr) -> Option<Permit> {
         let is_known = self.zone().knows(source);
-        let mut under_way = self.limiter_for(kind).lock().unwrap_or_else(PoisonError::into_inner);
-        under_way.acquire(source, is_known).then(|| Permit { shared: self.clone(), kind, source })
+        let mut limiter = self.limiter_for(kind).lock().unwrap_or_else(PoisonError::into_inner);
+        limiter.acquire(source, is_known).then(|| Permit { shared: self.clone(), kind, source })
     }
 
     fn limiter_for(&self, kind: PermitKind) -> &Mutex<ConcurrencyLimiter> {
@@ -318,7 +317,7 @@ impl Shared {
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        let under_way = self.shared.limiter_for(self.kind);
-        under_way.lock().unwrap_or_else(PoisonError::into_inner).release(self.source);
+        let limiter = self.shared.limiter_for(self.kind);
+        limiter.lock().unwrap_or_else(PoisonError::into_inner).release(self.source);
     }
 }

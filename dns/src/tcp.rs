@@ -123,16 +123,8 @@ async fn reply(query: &[u8], source: IpAddr, shared: &Arc<Shared>) -> Option<Vec
         Incoming::Query(request) => {
             let reply = match shared.step(&request, source) {
                 Step::Reply(reply) => reply,
-                Step::Forward(place) => {
-                    let reply = shared.forward(&request, source).await;
-                    drop(place);
-                    reply
-                }
-                Step::Wait(place) => {
-                    let reply = shared.reply_when_known(&request, source).await;
-                    drop(place);
-                    reply
-                }
+                Step::Forward(_permit) => shared.forward(&request, source).await,
+                Step::Wait(_permit) => shared.reply_when_known(&request, source).await,
             };
             request.reply(reply, shared.can_forward(source))
         }
@@ -142,8 +134,5 @@ async fn reply(query: &[u8], source: IpAddr, shared: &Arc<Shared>) -> Option<Vec
         increment(&shared.counters.truncated);
     }
     let length = u16::try_from(encoded.bytes.len()).expect("encode respects its limit");
-    let mut bytes = Vec::with_capacity(encoded.bytes.len() + 2);
-    bytes.extend_from_slice(&length.to_be_bytes());
-    bytes.extend_from_slice(&encoded.bytes);
-    Some(bytes)
+    Some([&length.to_be_bytes()[..], &encoded.bytes].concat())
 }

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::shared::{Shared, Step, increment};
-use crate::wire::{self, Incoming, QUERY_SIZE_MAX, Reply, Request};
+use crate::wire::{self, Incoming, QUERY_SIZE_MAX, Reply};
 
 /// Pause after a socket error, which might otherwise repeat in a tight loop.
 const ERROR_DELAY: Duration = Duration::from_millis(100);
@@ -29,7 +29,6 @@ enum Event {
     Stop,
 }
 
-/// Enlarges the receive buffer of `socket`.
 pub(crate) fn grow_recv_buffer(socket: &UdpSocket) {
     // Exceeds the system-wide limit, which requires root.
     if sockopt::set_socket_recv_buffer_size_force(socket, RECV_BUFFER_SIZE).is_err() {
@@ -115,30 +114,26 @@ fn handle_packet(
     }
     match shared.step(&request, source) {
         Step::Reply(reply) => Some((request.reply(reply, shared.can_forward(source)), max)),
-        Step::Forward(place) => {
+        Step::Forward(permit) => {
             let (socket, shared) = (socket.clone(), shared.clone());
             forwards.spawn(async move {
-                forward(&request, &socket, &shared, from).await;
-                drop(place);
+                let reply = shared.forward(&request, source).await;
+                send(&socket, &shared, (request.reply(reply, true), max), from).await;
+                drop(permit);
             });
             None
         }
-        Step::Wait(place) => {
+        Step::Wait(permit) => {
             let (socket, shared) = (socket.clone(), shared.clone());
             forwards.spawn(async move {
                 let reply = shared.reply_when_known(&request, source).await;
                 let message = request.reply(reply, shared.can_forward(source));
-                send(&socket, &shared, (message, request.udp_max()), from).await;
-                drop(place);
+                send(&socket, &shared, (message, max), from).await;
+                drop(permit);
             });
             None
         }
     }
-}
-
-async fn forward(request: &Request, socket: &UdpSocket, shared: &Shared, to: SocketAddr) {
-    let reply = shared.forward(request, to.ip().to_canonical()).await;
-    send(socket, shared, (request.reply(reply, true), request.udp_max()), to).await;
 }
 
 async fn send(socket: &UdpSocket, shared: &Shared, (message, max): SizedMessage, to: SocketAddr) {

@@ -71,7 +71,7 @@ pub(crate) fn read(bytes: &[u8]) -> Incoming {
         return fail(ResponseCode::NotImp);
     }
     let (questions, answers, authorities, additionals) = (word(4), word(6), word(8), word(10));
-    // An IXFR query has one SOA record in its CA section (RFC 1995).
+    // An IXFR query has one SOA record in its authority section (RFC 1995).
     if questions != 1 || answers != 0 || authorities > 1 || additionals > ADDITIONALS_MAX {
         return fail(ResponseCode::FormErr);
     }
@@ -85,7 +85,6 @@ pub(crate) fn read(bytes: &[u8]) -> Incoming {
 }
 
 impl Request {
-    /// Returns true if the client requests recursion.
     pub(crate) fn wants_recursion(&self) -> bool {
         self.metadata.recursion_desired
     }

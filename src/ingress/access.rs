@@ -67,7 +67,6 @@ pub(crate) struct Log {
 }
 
 impl Log {
-    /// Creates the log of a worker.
     pub(crate) fn new(file: Arc<RwLock<Option<File>>>) -> Self {
         Self { file, lines: RefCell::default() }
     }
@@ -136,7 +135,6 @@ struct RequestInfo {
 const CLIENT_CLOSED_REQUEST: u16 = 499;
 
 impl Entry {
-    /// Creates the entry of a request.
     pub(crate) fn new(
         log: &Rc<Log>,
         site: &Arc<Site>,

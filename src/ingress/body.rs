@@ -38,7 +38,6 @@ impl ResponseBody {
         Self { source: Source::Replica(body), _busy: Some(busy), entry: None }
     }
 
-    /// Returns the compressed form of another body.
     pub(crate) fn compressed(body: CompressionBody<Self>) -> Self {
         Self { source: Source::Compressed(Box::pin(body)), _busy: None, entry: None }
     }

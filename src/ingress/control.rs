@@ -26,7 +26,6 @@ const LENGTH_PREFIX_SIZE: usize = size_of::<u32>();
 const FILES_MAX: usize = 2;
 /// Maximum length of a message. A thousand certificates have about 8 MB.
 const MESSAGE_MAX: usize = 256 << 20;
-/// Maximum time for an answer.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// An order of the agent.
@@ -109,7 +108,6 @@ pub fn frame(message: &impl Serialize) -> io::Result<Vec<u8>> {
     Ok([&length.to_be_bytes()[..], &text].concat())
 }
 
-/// Sends a message.
 pub(super) fn send(
     mut stream: &UnixStream,
     message: &impl Serialize,

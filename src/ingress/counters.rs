@@ -76,7 +76,6 @@ pub(crate) struct CounterRegistry {
 }
 
 impl CounterRegistry {
-    /// Returns the counters of a service.
     pub(crate) fn for_service(&self, app: &AppName, service: &ServiceName) -> Arc<Counters> {
         let mut all = self.by_service.lock().unwrap_or_else(PoisonError::into_inner);
         Arc::clone(all.entry((app.clone(), service.clone())).or_default())

@@ -39,7 +39,6 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The response of a replica.
 #[derive(Debug)]
 pub(crate) struct UpstreamResponse {
-    /// The response.
     pub(crate) response: Response<Incoming>,
     /// Number of the replica.
     pub(crate) replica: u32,
@@ -183,7 +182,7 @@ async fn send(
             (status_of(error.error()), unsent)
         })
     };
-    let patient = async {
+    let unless_lost = async {
         tokio::select! {
             biased;
             answer = answer => answer,
@@ -191,8 +190,8 @@ async fn send(
         }
     };
     match limit {
-        None => patient.await,
-        Some(limit) => timeout(Duration::from_millis(limit), patient)
+        None => unless_lost.await,
+        Some(limit) => timeout(Duration::from_millis(limit), unless_lost)
             .await
             .unwrap_or(Err((Some(StatusCode::GATEWAY_TIMEOUT), None))),
     }

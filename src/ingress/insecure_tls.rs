@@ -7,7 +7,6 @@ use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 
-/// Accepts any certificate.
 #[derive(Debug)]
 struct NoCertificateVerification(Arc<CryptoProvider>);
 

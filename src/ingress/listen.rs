@@ -26,7 +26,6 @@ use crate::tls::{ALPN_ACME, proxy_protocol};
 use crate::tunnel::copy_bidirectional;
 use crate::worker::{Shared, Worker};
 
-/// Maximum time for a TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum time until a client has sent the head of a request, also of the next one on the same connection.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(60);
@@ -42,7 +41,6 @@ const STREAMS_MAX: u32 = 250;
 /// Pause after the kernel has refused a connection, for example because there are too many.
 const ACCEPT_ERROR_DELAY: Duration = Duration::from_millis(100);
 
-/// An accepted connection.
 #[derive(Debug)]
 pub(crate) struct Accepted {
     stream: Stream,
@@ -117,7 +115,6 @@ async fn serve_client(worker: Rc<Worker>, accepted: Accepted) -> io::Result<()> 
     }
 }
 
-/// Serves a connection with TLS.
 async fn serve_tls<T>(worker: Rc<Worker>, client: Rc<Client>, stream: T) -> io::Result<()>
 where
     T: AsyncRead + AsyncWrite + Unpin + Send + 'static,
@@ -203,12 +200,13 @@ where
     let _open = site.counters.open();
     let mut tried: Vec<SocketAddr> = Vec::new();
     while let Some((_, address)) = worker.pool.choose(&site.replicas, &tried) {
-        if let Ok(Ok(mut there)) = timeout(HANDSHAKE_TIMEOUT, TcpStream::connect(address)).await {
-            there.set_nodelay(true)?;
+        if let Ok(Ok(mut upstream)) = timeout(HANDSHAKE_TIMEOUT, TcpStream::connect(address)).await
+        {
+            upstream.set_nodelay(true)?;
             if site.route.filters.proxy_protocol {
-                there.write_all(&proxy_protocol::header(addresses.0, addresses.1)).await?;
+                upstream.write_all(&proxy_protocol::header(addresses.0, addresses.1)).await?;
             }
-            return copy_bidirectional(stream, there).await;
+            return copy_bidirectional(stream, upstream).await;
         }
         tried.push(address);
     }

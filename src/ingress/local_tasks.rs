@@ -10,7 +10,6 @@ use tokio::task::spawn_local;
 pub(crate) struct LocalExecutor;
 
 impl LocalExecutor {
-    /// Starts a task.
     pub(crate) fn spawn(self, task: impl Future<Output = ()> + 'static) {
         spawn_local(task);
     }

@@ -46,7 +46,6 @@ pub(crate) fn accepts_html(headers: &HeaderMap) -> bool {
     accepted.is_some_and(|accepted| accepted.contains("text/html"))
 }
 
-/// Returns a redirect.
 pub(crate) fn redirect(status: StatusCode, to: &str) -> Response<ResponseBody> {
     let Ok(to) = HeaderValue::from_str(to) else {
         return plain(StatusCode::BAD_REQUEST, "The address is invalid.");

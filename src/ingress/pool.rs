@@ -38,7 +38,6 @@ const KEEP_ALIVE_PROBES: u32 = 5;
 const UPGRADE_KEEP_ALIVE_DELAY: Duration = Duration::from_secs(60);
 const UPGRADE_KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 
-/// The connections.
 #[derive(Debug)]
 pub(crate) struct Pool {
     replicas: RefCell<HashMap<SocketAddr, Rc<Replica>>>,

@@ -159,16 +159,9 @@ async fn respond(
                 Some(client) => {
                     let upstream = on(&mut served.response);
                     let response = served.response.map(|_| ResponseBody::text(""));
-                    (
-                        response,
-                        replica,
-                        Some(Tunnel {
-                            client,
-                            upstream,
-                            _busy: served.active,
-                            _connection: worker.shared.counters.connections.open(),
-                        }),
-                    )
+                    let _connection = worker.shared.counters.connections.open();
+                    let tunnel = Tunnel { client, upstream, _busy: served.active, _connection };
+                    (response, replica, Some(tunnel))
                 }
                 None => (client_response(site, served), replica, None),
             }
@@ -215,9 +208,9 @@ struct Tunnel {
 impl Tunnel {
     /// Passes data until one of them leaves. Then the request is over.
     async fn run(self, _entry: Box<Entry>) {
-        if let (Ok(client), Ok(there)) = tokio::join!(self.client, self.upstream) {
+        if let (Ok(client), Ok(upstream)) = tokio::join!(self.client, self.upstream) {
             // A broken connection is the usual end of a WebSocket.
-            _ = copy_bidirectional(TokioIo::new(client), TokioIo::new(there)).await;
+            _ = copy_bidirectional(TokioIo::new(client), TokioIo::new(upstream)).await;
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The process of the ingress: carries out the orders of an agent.
+//! The process of the ingress: executes the commands of an agent.
 
 use std::fs::{self, File};
 use std::net::TcpListener;
@@ -24,17 +24,18 @@ use crate::worker::Shared;
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Serves until another process takes over and the last connection has ended. The agent passes the socket for its
-/// orders as standard input.
+/// commands as standard input.
 ///
 /// # Errors
 ///
 /// The reason for which it cannot start.
 pub fn run() -> Result<(), String> {
     let to_message = |error: io::Error| error.to_string();
-    let orders = UnixListener::from(io::stdin().as_fd().try_clone_to_owned().map_err(to_message)?);
+    let listener =
+        UnixListener::from(io::stdin().as_fd().try_clone_to_owned().map_err(to_message)?);
     raise_file_limit();
     let ingress = Arc::new(Ingress::start()?);
-    for agent in orders.incoming() {
+    for agent in listener.incoming() {
         let (agent, ingress) = (agent.map_err(to_message)?, Arc::clone(&ingress));
         thread::Builder::new()
             .name("orders".to_owned())
@@ -96,34 +97,34 @@ impl Ingress {
         Ok(Self { shared, workers, runtime, listeners: Mutex::default(), program })
     }
 
-    /// Carries out the orders of an agent until it disconnects.
+    /// Executes the commands of an agent until it disconnects.
     fn serve_control(&self, agent: &UnixStream) {
         let mut woken = self.shared.wakeups.subscribe();
-        while let Ok((order, files)) = receive::<ControlCommand>(agent) {
-            let (answer, files) = match order {
+        while let Ok((command, files)) = receive::<ControlCommand>(agent) {
+            let (response, files) = match command {
                 ControlCommand::Await => {
                     // The sender lives as long as the process.
                     _ = self.runtime.block_on(woken.changed());
                     (ControlResponse::Done, Vec::new())
                 }
-                order => self.execute(order, files),
+                command => self.execute(command, files),
             };
             let files: Vec<_> = files.iter().map(AsFd::as_fd).collect();
-            if let Err(error) = send(agent, &answer, &files) {
+            if let Err(error) = send(agent, &response, &files) {
                 tracing::debug!(%error, "an agent left before it got an answer");
                 return;
             }
         }
     }
 
-    /// Carries out an order. Returns the answer with the sockets that come with it.
+    /// Executes a command. Returns the response with the sockets that come with it.
     pub(crate) fn execute(
         &self,
-        order: ControlCommand,
+        command: ControlCommand,
         mut files: Vec<OwnedFd>,
     ) -> (ControlResponse, Vec<OwnedFd>) {
         let shared = &self.shared;
-        let problems = match order {
+        let problems = match command {
             ControlCommand::Listen => self.listen(files),
             ControlCommand::HandOver => return (ControlResponse::Done, self.hand_over()),
             ControlCommand::Serve(sites) => self.serve(sites),
@@ -150,12 +151,12 @@ impl Ingress {
             }
             ControlCommand::Await => Vec::new(),
         };
-        let answer = if problems.is_empty() {
+        let response = if problems.is_empty() {
             ControlResponse::Done
         } else {
             ControlResponse::Partly(problems)
         };
-        (answer, Vec::new())
+        (response, Vec::new())
     }
 
     fn serve(&self, sites: Sites) -> Vec<String> {

@@ -21,10 +21,12 @@ use crate::control::{ControlCommand, ControlResponse};
 use crate::server::Ingress;
 
 const HOST: &str = "a.example";
+/// The password is `open sesame`.
+const ANNA: &str = "anna:{SHA}W8r/fyL/UzygmbNAjq2HbA67qac=";
 
 /// A running ingress.
 struct TestIngress {
-    ingress: Ingress,
+    server: Ingress,
     http: SocketAddr,
     https: SocketAddr,
     authority: CertificateDer<'static>,
@@ -32,22 +34,30 @@ struct TestIngress {
 
 impl TestIngress {
     fn new() -> Self {
-        let ingress = Ingress::start().unwrap();
+        let server = Ingress::start().unwrap();
         let sockets = [(); 2].map(|()| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap());
         let [http, https] = sockets.each_ref().map(|socket| socket.local_addr().unwrap());
         let files = sockets.into_iter().map(OwnedFd::from).collect();
-        assert_eq!(ingress.execute(ControlCommand::Listen, files).0, ControlResponse::Done);
+        assert_eq!(server.execute(ControlCommand::Listen, files).0, ControlResponse::Done);
         let certified = rcgen::generate_simple_self_signed([HOST.to_owned()]).unwrap();
         let pair =
             KeyPair { chain: certified.cert.pem(), key: certified.signing_key.serialize_pem() };
         let authority = CertificateDer::from_pem_slice(pair.chain.as_bytes()).unwrap();
-        let bench = Self { ingress, http, https, authority };
-        bench.command(ControlCommand::Certify(vec![pair]));
-        bench
+        let proxy = Self { server, http, https, authority };
+        proxy.command(ControlCommand::Certify(vec![pair]));
+        proxy
     }
 
-    fn command(&self, order: ControlCommand) {
-        assert_eq!(self.ingress.execute(order, Vec::new()).0, ControlResponse::Done);
+    /// Serves all routes with one replica of one service.
+    fn with_service(routes: Vec<Route>) -> Self {
+        let (proxy, (replica, _)) = (Self::new(), replica());
+        let routes = routes.into_iter().map(|route| site("web", route, &[replica]));
+        proxy.command(ControlCommand::Serve(Sites { routes: routes.collect() }));
+        proxy
+    }
+
+    fn command(&self, command: ControlCommand) {
+        assert_eq!(self.server.execute(command, Vec::new()).0, ControlResponse::Done);
     }
 
     fn serve(&self, routes: Vec<(Route, &[SocketAddr])>) {
@@ -159,17 +169,26 @@ fn unused_address() -> SocketAddr {
     TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap()
 }
 
+fn with_header(request: &str, header: &str) -> String {
+    request.replace("Connection", &format!("{header}\r\nConnection"))
+}
+
+fn route_at(path: &str, filters: Filters) -> Route {
+    Route { paths: vec![PathMatch::Prefix(path.to_owned())], filters, ..http() }
+}
+
+fn password() -> Filters {
+    Filters { users: vec![ANNA.to_owned()], ..Filters::default() }
+}
+
 fn http() -> Route {
     Route { tls: RouteTls::Http, ..Route::default() }
 }
 
 #[test]
 fn replica_receives_forwarded_headers() {
-    let bench = TestIngress::new();
-    let (replica, _) = replica();
-    bench.serve(vec![(Route::default(), &[replica])]);
-    let answer = bench
-        .send_https(&get("/x?y").replace("Connection", "X-Forwarded-For: 1.1.1.1\r\nConnection"));
+    let proxy = TestIngress::with_service(vec![Route::default()]);
+    let answer = proxy.send_https(&with_header(&get("/x?y"), "X-Forwarded-For: 1.1.1.1"));
     assert!(answer.starts_with("HTTP/1.1 200 OK\r\n"), "{answer}");
     for line in [
         "GET /x?y HTTP/1.1\r\n",
@@ -180,28 +199,27 @@ fn replica_receives_forwarded_headers() {
     ] {
         assert!(answer.contains(line), "{line:?} is missing in {answer}");
     }
-    let answer = bench.send_http(&get("/x?y"));
+    let answer = proxy.send_http(&get("/x?y"));
     assert!(answer.starts_with("HTTP/1.1 308 "), "{answer}");
     assert!(answer.contains("location: https://a.example/x?y\r\n"), "{answer}");
 }
 
 #[test]
 fn request_fails_over_from_a_dead_replica() {
-    let bench = TestIngress::new();
+    let proxy = TestIngress::new();
     let (replica, count) = replica();
-    bench.serve(vec![(http(), &[unused_address(), replica, unused_address()])]);
+    proxy.serve(vec![(http(), &[unused_address(), replica, unused_address()])]);
     for _ in 0..10 {
-        assert!(bench.send_http(&get("/")).starts_with("HTTP/1.1 200 "));
+        assert!(proxy.send_http(&get("/")).starts_with("HTTP/1.1 200 "));
     }
-    let post =
-        get("/").replace("GET", "POST").replace("Connection", "Content-Length: 0\r\nConnection");
-    assert!(bench.send_http(&post).starts_with("HTTP/1.1 200 "));
+    let post = with_header(&get("/").replace("GET", "POST"), "Content-Length: 0");
+    assert!(proxy.send_http(&post).starts_with("HTTP/1.1 200 "));
     assert_eq!(count.load(SeqCst), 11);
 }
 
 #[test]
 fn request_that_may_have_taken_effect_is_not_retried() {
-    let bench = TestIngress::new();
+    let proxy = TestIngress::new();
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let broken = listener.local_addr().unwrap();
     let count = Arc::new(AtomicUsize::new(0));
@@ -214,30 +232,29 @@ fn request_that_may_have_taken_effect_is_not_retried() {
             counted.fetch_add(1, SeqCst);
         }
     });
-    let (whole, _) = replica();
-    bench.serve(vec![(http(), &[broken])]);
-    let post =
-        get("/").replace("GET", "POST").replace("Connection", "Content-Length: 0\r\nConnection");
-    assert!(bench.send_http(&post).starts_with("HTTP/1.1 502 "));
+    let (healthy, _) = replica();
+    proxy.serve(vec![(http(), &[broken])]);
+    let post = with_header(&get("/").replace("GET", "POST"), "Content-Length: 0");
+    assert!(proxy.send_http(&post).starts_with("HTTP/1.1 502 "));
     assert_eq!(count.load(SeqCst), 1);
-    bench.serve(vec![(http(), &[broken, whole])]);
+    proxy.serve(vec![(http(), &[broken, healthy])]);
     for _ in 0..4 {
-        assert!(bench.send_http(&get("/")).starts_with("HTTP/1.1 200 "));
+        assert!(proxy.send_http(&get("/")).starts_with("HTTP/1.1 200 "));
     }
 }
 
 #[test]
 fn stopping_replica_finishes_its_requests() {
-    let bench = TestIngress::new();
+    let proxy = TestIngress::new();
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let leaving = listener.local_addr().unwrap();
     let (other, count) = replica();
-    bench.serve(vec![(http(), &[leaving])]);
+    proxy.serve(vec![(http(), &[leaving])]);
     thread::scope(|scope| {
-        let request = scope.spawn(|| bench.send_http(&get("/")));
+        let request = scope.spawn(|| proxy.send_http(&get("/")));
         let (mut stream, _) = listener.accept().unwrap();
         let head = head_of(&mut stream);
-        bench.serve(vec![(http(), &[other])]);
+        proxy.serve(vec![(http(), &[other])]);
         // The ingress checks whether the host is alive.
         let check = listener.accept().unwrap();
         stream.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").unwrap();
@@ -249,51 +266,38 @@ fn stopping_replica_finishes_its_requests() {
 
 #[test]
 fn request_waits_for_a_ready_replica() {
-    let bench = TestIngress::new();
-    bench.serve(vec![(http(), &[])]);
+    let proxy = TestIngress::new();
+    proxy.serve(vec![(http(), &[])]);
     let (replica, _) = replica();
     thread::scope(|scope| {
-        let waiting = scope.spawn(|| bench.send_http(&get("/")));
+        let waiting = scope.spawn(|| proxy.send_http(&get("/")));
         let is_waiting = || {
-            let (answer, _) = bench.ingress.execute(ControlCommand::Report, Vec::new());
+            let (answer, _) = proxy.server.execute(ControlCommand::Report, Vec::new());
             matches!(answer, ControlResponse::Report(report) if report.sites[0].waiting == 1)
         };
         while !is_waiting() {
             thread::sleep(Duration::from_millis(1));
         }
-        bench.serve(vec![(http(), &[replica])]);
+        proxy.serve(vec![(http(), &[replica])]);
         assert!(waiting.join().unwrap().starts_with("HTTP/1.1 200 "));
     });
 }
 
 #[test]
 fn websockets_are_proxied() {
-    let bench = TestIngress::new();
-    let (replica, _) = replica();
-    bench.serve(vec![(http(), &[replica])]);
+    let proxy = TestIngress::with_service(vec![http()]);
     let request = get("/").replace("close", "Upgrade\r\nUpgrade: websocket");
-    let answer = bench.send_http(&format!("{request}hello"));
+    let answer = proxy.send_http(&format!("{request}hello"));
     assert!(answer.starts_with("HTTP/1.1 101 ") && answer.ends_with("\r\n\r\nolleh"), "{answer}");
 }
 
 #[test]
 fn bad_requests_and_exceeded_limits_return_specific_statuses() {
-    let bench = TestIngress::new();
+    let proxy = TestIngress::new();
     let (replica, count) = replica();
-    let api = Route {
-        paths: vec![PathMatch::Prefix("/api".to_owned())],
-        filters: Filters { body_max: Some(10), ..Filters::default() },
-        ..http()
-    };
-    let closed = Route {
-        paths: vec![PathMatch::Prefix("/closed".to_owned())],
-        filters: Filters {
-            users: vec!["anna:{SHA}W8r/fyL/UzygmbNAjq2HbA67qac=".to_owned()],
-            ..Filters::default()
-        },
-        ..http()
-    };
-    bench.serve(vec![(api, &[replica]), (closed, &[replica])]);
+    let api = route_at("/api", Filters { body_max: Some(10), ..Filters::default() });
+    let closed = route_at("/closed", password());
+    proxy.serve(vec![(api, &[replica]), (closed, &[replica])]);
     let post = |headers: &str, body: &str| {
         format!(
             "POST /api HTTP/1.1\r\nHost: {HOST}\r\nConnection: close\r\n{headers}\r\n\r\n{body}"
@@ -304,7 +308,7 @@ fn bad_requests_and_exceeded_limits_return_specific_statuses() {
         (404, get("/")),
         (404, get("/api").replace(HOST, "b.example")),
         (400, get("/api").replace("Host", "X")),
-        (400, get("/api").replace("Connection", "Host: b.example\r\nConnection")),
+        (400, with_header(&get("/api"), "Host: b.example")),
         (400, post("Content-Length: 1\r\nContent-Length: 2", "xx")),
         (400, post("Transfer-Encoding: gzip", "xx")),
         (400, "GET /api HTTP/1.1\r\nHo st: a\r\n\r\n".to_owned()),
@@ -312,9 +316,9 @@ fn bad_requests_and_exceeded_limits_return_specific_statuses() {
         (413, post("Transfer-Encoding: chunked", "b\r\n01234567890\r\n0\r\n\r\n")),
         (431, post(&long, "")),
         (401, get("/closed")),
-        (401, get("/closed").replace("Connection", "Authorization: Basic YW5uYTp4\r\nConnection")),
+        (401, with_header(&get("/closed"), "Authorization: Basic YW5uYTp4")),
     ] {
-        let answer = bench.send_http(&request);
+        let answer = proxy.send_http(&request);
         let expected = format!("HTTP/1.1 {status} ");
         assert!(answer.starts_with(&expected), "{status}: {request:.200} got {answer:.200}");
     }
@@ -322,7 +326,7 @@ fn bad_requests_and_exceeded_limits_return_specific_statuses() {
     let known = format!("Authorization: Basic {word}\r\nConnection");
     let before = count.load(SeqCst);
     for _ in 0..2 {
-        let answer = bench.send_http(&get("/closed").replace("Connection", &known));
+        let answer = proxy.send_http(&get("/closed").replace("Connection", &known));
         assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
     }
     assert_eq!(count.load(SeqCst), before + 2);
@@ -330,32 +334,30 @@ fn bad_requests_and_exceeded_limits_return_specific_statuses() {
 
 #[test]
 fn sticky_session_keeps_its_replica() {
-    let bench = TestIngress::new();
+    let proxy = TestIngress::new();
     let ((first, _), (second, count)) = (replica(), replica());
     let filters = Filters { sticky: Some("at".to_owned()), ..Filters::default() };
     let route = Route { filters, ..http() };
-    bench.serve(vec![(route.clone(), &[first, second])]);
-    let request = get("/").replace("Connection", "Cookie: at=2\r\nConnection");
+    proxy.serve(vec![(route.clone(), &[first, second])]);
+    let request = with_header(&get("/"), "Cookie: at=2");
     for _ in 0..5 {
-        let answer = bench.send_http(&request);
+        let answer = proxy.send_http(&request);
         assert!(answer.starts_with("HTTP/1.1 200 ") && !answer.contains("set-cookie"), "{answer}");
     }
     assert_eq!(count.load(SeqCst), 5);
-    bench.serve(vec![(route, &[first])]);
-    let answer = bench.send_http(&request);
+    proxy.serve(vec![(route, &[first])]);
+    let answer = proxy.send_http(&request);
     assert!(answer.contains("set-cookie: at=1;"), "{answer}");
 }
 
 #[test]
 fn containers_can_terminate_tls_themselves() {
-    let bench = TestIngress::new();
-    let other = TestIngress::new();
-    let (replica, _) = replica();
-    other.serve(vec![(Route::default(), &[replica])]);
+    let proxy = TestIngress::new();
+    let other = TestIngress::with_service(vec![Route::default()]);
     let route = Route { tls: RouteTls::Passthrough, ..Route::default() };
-    bench.serve(vec![(route, &[other.https])]);
-    let bench = TestIngress { authority: other.authority.clone(), ..bench };
-    let answer = bench.send_https(&get("/"));
+    proxy.serve(vec![(route, &[other.https])]);
+    let proxy = TestIngress { authority: other.authority.clone(), ..proxy };
+    let answer = proxy.send_https(&get("/"));
     assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
 }
 
@@ -381,16 +383,15 @@ fn proxy_protocol_server(to: SocketAddr) -> (SocketAddr, Receiver<Vec<u8>>) {
 
 #[test]
 fn tls_passthrough_sends_the_proxy_protocol_header() {
-    let (bench, other) = (TestIngress::new(), TestIngress::new());
-    let (replica, _) = replica();
-    other.serve(vec![(Route::default(), &[replica])]);
+    let proxy = TestIngress::new();
+    let other = TestIngress::with_service(vec![Route::default()]);
     let (reader, headers) = proxy_protocol_server(other.https);
     let filters = Filters { proxy_protocol: true, ..Filters::default() };
     let route = Route { tls: RouteTls::Passthrough, filters, ..Route::default() };
-    bench.serve(vec![(route, &[reader])]);
-    let [.., high, low] = bench.https.port().to_be_bytes();
-    let bench = TestIngress { authority: other.authority.clone(), ..bench };
-    assert!(bench.send_https(&get("/")).starts_with("HTTP/1.1 200 "));
+    proxy.serve(vec![(route, &[reader])]);
+    let [.., high, low] = proxy.https.port().to_be_bytes();
+    let proxy = TestIngress { authority: other.authority.clone(), ..proxy };
+    assert!(proxy.send_https(&get("/")).starts_with("HTTP/1.1 200 "));
     let header = headers.recv().unwrap();
     assert_eq!(header[16..24], [127, 0, 0, 1, 127, 0, 0, 1]);
     assert_eq!(header[26..], [high, low]);
@@ -398,11 +399,9 @@ fn tls_passthrough_sends_the_proxy_protocol_header() {
 
 #[test]
 fn text_is_compressed_for_clients_that_accept_it() {
-    let bench = TestIngress::new();
-    let (replica, _) = replica();
     let filters = Filters { compress: true, ..Filters::default() };
-    bench.serve(vec![(Route { filters, ..http() }, &[replica])]);
-    let send = |headers: String| bench.send_http(&get("/").replace("Connection", &headers));
+    let proxy = TestIngress::with_service(vec![Route { filters, ..http() }]);
+    let send = |headers: String| proxy.send_http(&get("/").replace("Connection", &headers));
     let long = format!("X: {}\r\nConnection", "x".repeat(8 << 10));
     let answer = send(format!("Accept-Encoding: br, gzip\r\n{long}"));
     assert!(answer.contains("\r\ncontent-encoding: gzip\r\n"), "{answer}");
@@ -415,15 +414,12 @@ fn text_is_compressed_for_clients_that_accept_it() {
 
 #[test]
 fn acme_challenges_take_precedence_over_routes() {
-    let bench = TestIngress::new();
-    bench.serve(vec![(Route::default(), &[])]);
+    let proxy = TestIngress::new();
+    proxy.serve(vec![(Route::default(), &[])]);
     let (host, token) = (HOST.to_owned(), "t0".to_owned());
-    bench.command(ControlCommand::Answer(vec![Challenge {
-        host,
-        token,
-        answer: "t0.key".to_owned(),
-    }]));
-    let send = |token: &str| bench.send_http(&get(&format!("/.well-known/acme-challenge/{token}")));
+    let challenge = Challenge { host, token, answer: "t0.key".to_owned() };
+    proxy.command(ControlCommand::Answer(vec![challenge]));
+    let send = |token: &str| proxy.send_http(&get(&format!("/.well-known/acme-challenge/{token}")));
     let answer = send("t0");
     assert!(
         answer.starts_with("HTTP/1.1 200 ") && answer.ends_with("\r\n\r\nt0.key\n"),

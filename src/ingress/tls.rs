@@ -58,20 +58,20 @@ impl Certificates {
     /// certificate with an error is left out.
     pub(crate) fn set(&self, certificates: &[KeyPair]) -> Vec<String> {
         let mut problems = Vec::new();
-        let (mut of, mut first) = (HashMap::new(), None);
+        let (mut by_name, mut first) = (HashMap::new(), None);
         for pair in certificates {
             match parse_certified_key(pair) {
                 Ok((key, names)) => {
                     first.get_or_insert_with(|| Arc::clone(&key));
                     for name in names {
-                        of.entry(name).or_insert_with(|| Arc::clone(&key));
+                        by_name.entry(name).or_insert_with(|| Arc::clone(&key));
                     }
                 }
                 Err(reason) => problems.push(format!("a certificate is invalid: {reason}")),
             }
         }
-        let mut kept = self.current.write().unwrap_or_else(PoisonError::into_inner);
-        (kept.by_name, kept.fallback) = (of, first);
+        let mut current = self.current.write().unwrap_or_else(PoisonError::into_inner);
+        (current.by_name, current.fallback) = (by_name, first);
         problems
     }
 
@@ -92,15 +92,15 @@ impl Certificates {
 
 impl ResolvesServerCert for Certificates {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        let kept = self.current.read().unwrap_or_else(PoisonError::into_inner);
+        let current = self.current.read().unwrap_or_else(PoisonError::into_inner);
         let Some(name) = hello.server_name().map(str::to_ascii_lowercase) else {
-            return kept.fallback.clone();
+            return current.fallback.clone();
         };
         if hello.alpn().is_some_and(|mut names| names.any(|name| name == ALPN_ACME)) {
-            return kept.challenges.get(&name).cloned();
+            return current.challenges.get(&name).cloned();
         }
         let wildcard = || Some(format!("*.{}", name.split_once('.')?.1));
-        let found = kept.by_name.get(&name).or_else(|| kept.by_name.get(&wildcard()?));
+        let found = current.by_name.get(&name).or_else(|| current.by_name.get(&wildcard()?));
         found.cloned()
     }
 }

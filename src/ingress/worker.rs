@@ -23,7 +23,6 @@ use crate::tls::Certificates;
 pub(crate) struct Shared {
     /// The routes.
     pub(crate) table: watch::Sender<Arc<Table>>,
-    /// The certificates.
     pub(crate) certificates: Arc<Certificates>,
     /// The settings for TLS.
     pub(crate) tls: Arc<ServerConfig>,
@@ -67,7 +66,6 @@ impl Shared {
         *self.challenges.write().unwrap_or_else(PoisonError::into_inner) = all;
     }
 
-    /// Returns the answer to a challenge.
     pub(crate) fn challenge_response(&self, host: &str, token: &str) -> Option<String> {
         let all = self.challenges.read().unwrap_or_else(PoisonError::into_inner);
         all.get(&(host.to_owned(), token.to_owned())).cloned()
@@ -79,7 +77,6 @@ impl Shared {
     }
 }
 
-/// The state of a worker.
 #[derive(Debug)]
 pub(crate) struct Worker {
     /// What all workers share.

@@ -162,7 +162,6 @@ pub(super) async fn remove() -> Result<(), NetworkError> {
     table.and(rule.await)
 }
 
-/// Removes the routing rule.
 pub(super) async fn remove_rule(handle: &Handle, version: IpVersion) -> Result<(), NetworkError> {
     for rule in rules(handle, version).await? {
         let deleted = handle.rule().del(rule).execute().await;

@@ -10,7 +10,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use ipnet::Ipv4Net;
 use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 
-use super::netlink::{ACKNOWLEDGE, BlockingSocket, DUMP, attributes};
+use super::netlink::{ACKNOWLEDGE, BlockingSocket, DUMP, attributes, find_attribute};
 use super::{NetworkError, ruleset};
 use muster_model::addresses::service_range;
 use muster_model::{NetworkIntent, Protocol, ipv4_origin};
@@ -71,14 +71,14 @@ struct Flow {
 
 /// Deletes every entry that contradicts the intent. Returns the number of deleted entries.
 pub(super) fn purge(intent: &NetworkIntent) -> Result<usize, NetworkError> {
-    let twins: Ipv6ToIpv4 = intent.ipv6.iter().map(|(ipv4, ipv6)| (*ipv6, *ipv4)).collect();
-    let n_ipv6 = if twins.is_empty() { 0 } else { purge_family(intent, &twins, HEADER_IPV6)? };
-    Ok(purge_family(intent, &twins, HEADER)? + n_ipv6)
+    let to_ipv4: Ipv6ToIpv4 = intent.ipv6.iter().map(|(ipv4, ipv6)| (*ipv6, *ipv4)).collect();
+    let n_ipv6 = if to_ipv4.is_empty() { 0 } else { purge_family(intent, &to_ipv4, HEADER_IPV6)? };
+    Ok(purge_family(intent, &to_ipv4, HEADER)? + n_ipv6)
 }
 
 fn purge_family(
     intent: &NetworkIntent,
-    twins: &Ipv6ToIpv4,
+    to_ipv4: &Ipv6ToIpv4,
     header: [u8; 4],
 ) -> Result<usize, NetworkError> {
     let failed =
@@ -86,7 +86,7 @@ fn purge_family(
     let socket = BlockingSocket::new(NETLINK_NETFILTER).map_err(failed)?;
     let mut stale = Vec::new();
     let take =
-        |body: &[u8]| stale.extend(parse_flow(body, twins).filter(|flow| is_stale(intent, flow)));
+        |body: &[u8]| stale.extend(parse_flow(body, to_ipv4).filter(|flow| is_stale(intent, flow)));
     socket.request(GET, DUMP, &header, take).map_err(failed)?;
     let mut n_deleted = 0;
     for old in &stale {
@@ -95,7 +95,7 @@ fn purge_family(
         // connection. The kernel has no conditional delete, so check again right before.
         let mut is_still_stale = false;
         let check = |body: &[u8]| {
-            is_still_stale = parse_flow(body, twins).is_some_and(|now| is_stale(intent, &now));
+            is_still_stale = parse_flow(body, to_ipv4).is_some_and(|now| is_stale(intent, &now));
         };
         let mut result = socket.request(GET, ACKNOWLEDGE, &body, check);
         if result.is_ok() && is_still_stale {
@@ -113,24 +113,26 @@ fn purge_family(
 }
 
 fn is_stale(intent: &NetworkIntent, flow: &Flow) -> bool {
-    let (Some(asked), Some(answers)) = (flow.destination, flow.endpoint) else { return false };
-    let stands = flow.protocol != UDP && flow.status & SEEN_REPLY != 0 && !flow.is_closed;
-    if stands || flow.status & DESTINATION_TRANSLATED == 0 {
+    let (Some(destination), Some(endpoint)) = (flow.destination, flow.endpoint) else {
+        return false;
+    };
+    let is_established = flow.protocol != UDP && flow.status & SEEN_REPLY != 0 && !flow.is_closed;
+    if is_established || flow.status & DESTINATION_TRANSLATED == 0 {
         return false;
     }
     let fixed = flow.client.and_then(|client| {
         let knows = |((block, at), _): &(&(Ipv4Net, Ipv4Addr), _)| {
-            *at == asked.0 && block.contains(&client)
+            *at == destination.0 && block.contains(&client)
         };
         intent.fixed.iter().find(knows).map(|(_, service)| *service)
     });
-    let service = fixed.unwrap_or(asked.0);
+    let service = fixed.unwrap_or(destination.0);
     if service_range(intent.pool).contains(&service) {
         let endpoints = intent.services.get(&service);
-        return !endpoints.is_some_and(|endpoints| endpoints.contains(&answers.0));
+        return !endpoints.is_some_and(|endpoints| endpoints.contains(&endpoint.0));
     }
     // Only our published ports translate a destination outside the pool to one inside.
-    if intent.pool.contains(&asked.0) || !intent.pool.contains(&answers.0) {
+    if intent.pool.contains(&destination.0) || !intent.pool.contains(&endpoint.0) {
         return false;
     }
     let protocol = match flow.protocol {
@@ -140,23 +142,23 @@ fn is_stale(intent: &NetworkIntent, flow: &Flow) -> bool {
         _ => return false,
     };
     let ports = ruleset::ports(intent);
-    let exact = ports.get(&(Some(asked.0), protocol, asked.1));
-    let item = exact.or_else(|| ports.get(&(None, protocol, asked.1)));
-    !item.is_some_and(|item| item.endpoints.contains(&answers))
+    let exact = ports.get(&(Some(destination.0), protocol, destination.1));
+    let item = exact.or_else(|| ports.get(&(None, protocol, destination.1)));
+    !item.is_some_and(|item| item.endpoints.contains(&endpoint))
 }
 
-fn parse_flow(body: &[u8], twins: &Ipv6ToIpv4) -> Option<Flow> {
+fn parse_flow(body: &[u8], to_ipv4: &Ipv6ToIpv4) -> Option<Flow> {
     let mut flow = Flow::default();
     for (kind, value, whole) in attributes(body.get(HEADER.len()..)?) {
         match kind {
             ORIGINAL => {
-                let tuple = parse_tuple(value, twins)?;
+                let tuple = parse_tuple(value, to_ipv4)?;
                 flow.protocol = tuple.protocol;
                 flow.client = Some(tuple.source.0);
                 flow.destination = Some(tuple.destination);
                 flow.key.extend(whole);
             }
-            REPLY => flow.endpoint = Some(parse_tuple(value, twins)?.source),
+            REPLY => flow.endpoint = Some(parse_tuple(value, to_ipv4)?.source),
             STATUS => flow.status = u32::from_be_bytes(value.try_into().ok()?),
             PROTOCOL_STATE => {
                 flow.is_closed = matches!(tcp_state(value), Some(TCP_SYN_SENT | TCP_CLOSE));
@@ -170,9 +172,7 @@ fn parse_flow(body: &[u8], twins: &Ipv6ToIpv4) -> Option<Flow> {
 
 /// Returns the TCP state of an entry, or `None` for other protocols.
 fn tcp_state(bytes: &[u8]) -> Option<u8> {
-    let (_, of_tcp, _) = attributes(bytes).find(|(kind, ..)| *kind == PROTOINFO_TCP)?;
-    let (_, state, _) = attributes(of_tcp).find(|(kind, ..)| *kind == TCP_STATE)?;
-    state.first().copied()
+    find_attribute(find_attribute(bytes, PROTOINFO_TCP)?, TCP_STATE)?.first().copied()
 }
 
 struct Tuple {
@@ -182,15 +182,15 @@ struct Tuple {
 }
 
 /// For protocols without ports, such as ICMP, the ports are 0.
-fn parse_tuple(bytes: &[u8], twins: &Ipv6ToIpv4) -> Option<Tuple> {
+fn parse_tuple(bytes: &[u8], to_ipv4: &Ipv6ToIpv4) -> Option<Tuple> {
     let (mut protocol, mut source, mut destination) = (None, None, None);
     let mut ports = (0, 0);
     for (kind, value, _) in attributes(bytes) {
         for (inner, value, _) in attributes(value) {
             match (kind, inner) {
-                (TUPLE_IP, IP_SOURCE | IPV6_SOURCE) => source = address(value, twins),
+                (TUPLE_IP, IP_SOURCE | IPV6_SOURCE) => source = address(value, to_ipv4),
                 (TUPLE_IP, IP_DESTINATION | IPV6_DESTINATION) => {
-                    destination = address(value, twins)
+                    destination = address(value, to_ipv4)
                 }
                 (TUPLE_PROTO, PROTO_NUMBER) => protocol = value.first().copied(),
                 (TUPLE_PROTO, PROTO_SOURCE) => ports.0 = u16::from_be_bytes(value.try_into().ok()?),
@@ -209,11 +209,11 @@ fn parse_tuple(bytes: &[u8], twins: &Ipv6ToIpv4) -> Option<Tuple> {
 }
 
 /// Parses an address. IPv6 addresses are mapped to IPv4 so that the same checks apply; external ones map to 0.0.0.0.
-fn address(bytes: &[u8], twins: &Ipv6ToIpv4) -> Option<Ipv4Addr> {
+fn address(bytes: &[u8], to_ipv4: &Ipv6ToIpv4) -> Option<Ipv4Addr> {
     let Ok(ipv6) = <[u8; 16]>::try_from(bytes).map(Ipv6Addr::from) else {
         return <[u8; 4]>::try_from(bytes).ok().map(Ipv4Addr::from);
     };
-    Some(twins.get(&ipv6).copied().or(ipv4_origin(ipv6)).unwrap_or(Ipv4Addr::UNSPECIFIED))
+    Some(to_ipv4.get(&ipv6).copied().or(ipv4_origin(ipv6)).unwrap_or(Ipv4Addr::UNSPECIFIED))
 }
 
 #[cfg(test)]
@@ -244,8 +244,8 @@ mod tests {
     }
 
     #[track_caller]
-    fn check(destination: &str, answers: &str, protocol: u8, status: u32, expected: bool) {
-        check_flow(destination, answers, Flow { protocol, status, ..Flow::default() }, expected);
+    fn check(destination: &str, endpoint: &str, protocol: u8, status: u32, expected: bool) {
+        check_flow(destination, endpoint, Flow { protocol, status, ..Flow::default() }, expected);
     }
 
     #[track_caller]

@@ -12,7 +12,7 @@ use std::net::Ipv4Addr;
 use ipnet::Ipv4Net;
 use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 
-use super::netlink::{BlockingSocket, DUMP, attributes};
+use super::netlink::{BlockingSocket, DUMP, attributes, find_attribute};
 use super::nft::COUNTERS_TABLE;
 use super::table::Ruleset;
 
@@ -122,9 +122,7 @@ fn element(bytes: &[u8]) -> Option<ConnectionCount> {
 
 /// Returns the packet count of a counter.
 fn packet_count(expression: &[u8]) -> Option<u64> {
-    let find = |bytes, wanted| attributes(bytes).find(|(kind, ..)| *kind == wanted);
-    let (_, data, _) = find(expression, EXPRESSION_DATA)?;
-    let (_, packets, _) = find(data, COUNTER_PACKETS)?;
+    let packets = find_attribute(find_attribute(expression, EXPRESSION_DATA)?, COUNTER_PACKETS)?;
     packets.try_into().ok().map(u64::from_be_bytes)
 }
 

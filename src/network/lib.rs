@@ -172,9 +172,9 @@ pub fn ports_taken(ports: &[PublishedPort]) -> Vec<(PublishedPort, String)> {
 /// Only notifies watchers if the value has changed.
 fn send_if_changed<T: PartialEq>(sender: &watch::Sender<T>, value: T) {
     sender.send_if_modified(|current| {
-        let is_news = *current != value;
+        let has_changed = *current != value;
         *current = value;
-        is_news
+        has_changed
     });
 }
 
@@ -365,14 +365,11 @@ impl NetworkError {
         let mut message = self.to_string();
         let mut cause = self.source();
         while let Some(error) = cause {
-            message.push_str(": ");
-            message.push_str(&error.to_string());
+            message.push_str(&format!(": {error}"));
             cause = error.source();
         }
         if let Some(hint) = self.hint() {
-            message.push_str(" (hint: ");
-            message.push_str(hint);
-            message.push(')');
+            message.push_str(&format!(" (hint: {hint})"));
         }
         message
     }

@@ -124,6 +124,11 @@ pub(super) fn attributes(mut bytes: &[u8]) -> impl Iterator<Item = (u16, &[u8], 
     })
 }
 
+/// Returns the value of the first attribute of type `wanted`.
+pub(super) fn find_attribute(bytes: &[u8], wanted: u16) -> Option<&[u8]> {
+    attributes(bytes).find(|(kind, ..)| *kind == wanted).map(|(_, value, _)| value)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -4,7 +4,7 @@
 use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 
 use super::NetworkError;
-use super::netlink::{ACKNOWLEDGE, BlockingSocket, attributes};
+use super::netlink::{ACKNOWLEDGE, BlockingSocket, find_attribute};
 use super::table::Ruleset;
 use crate::subprocess;
 
@@ -54,8 +54,7 @@ fn kernel_generation() -> Option<u32> {
     let mut generation = None;
     let socket = BlockingSocket::new(NETLINK_NETFILTER).ok()?;
     let take = |body: &[u8]| {
-        let mut found = attributes(body.get(HEADER.len()..).unwrap_or_default());
-        let id = found.find(|(kind, ..)| *kind == ID).map(|(_, value, _)| value);
+        let id = find_attribute(body.get(HEADER.len()..).unwrap_or_default(), ID);
         generation = id.and_then(|id| id.try_into().ok()).map(u32::from_be_bytes);
     };
     socket.request(GET_GENERATION, ACKNOWLEDGE, &HEADER, take).ok()?;
@@ -78,7 +77,6 @@ pub(super) async fn remove(table: [&str; 2]) -> Result<(), NetworkError> {
     subprocess::run(PROGRAM, &["-f", "-"], Some(&text)).await.map(|_| ())
 }
 
-/// Returns true if Docker uses its nftables backend.
 pub(super) async fn docker_uses_nftables() -> Result<bool, NetworkError> {
     let tables = subprocess::run(PROGRAM, &["list", "tables"], None).await?;
     Ok(tables.lines().any(|line| line.trim() == DOCKER_TABLE))

@@ -63,30 +63,26 @@ pub struct PathMeasurement {
 pub fn probe(from: Ipv4Addr, to: Ipv4Addr) -> io::Result<PathMeasurement> {
     let mut echo = Pinger::new(from, to)?;
     let mut probed = PathMeasurement { sent: N_PACKETS, ..PathMeasurement::default() };
-    let mut waiting = Vec::new();
+    let (mut waiting, mut replies) = (Vec::new(), Vec::<EchoReply>::new());
     for _ in 0..N_PACKETS {
         match echo.send((IP_HEADER + ECHO_HEADER) as u16) {
             Ok(sent) => waiting.push(sent),
             Err(error) => probed.unsent = Some(error.to_string()),
         }
         // Replies wait in the socket's queue, which must not count towards the round-trip time.
-        probed
-            .times
-            .extend(echo.receive(&mut waiting, SEND_INTERVAL).into_iter().map(|reply| reply.rtt));
+        replies.extend(echo.receive(&mut waiting, SEND_INTERVAL));
         if waiting.is_empty() {
             sleep(SEND_INTERVAL);
         }
     }
-    probed
-        .times
-        .extend(echo.receive(&mut waiting, REPLY_TIMEOUT).into_iter().map(|reply| reply.rtt));
+    replies.extend(echo.receive(&mut waiting, REPLY_TIMEOUT));
+    probed.times = replies.iter().map(|reply| reply.rtt).collect();
     if !probed.times.is_empty() {
         probed.mtu = echo.mtu();
     }
     Ok(probed)
 }
 
-/// A packet that was sent.
 #[derive(Debug, Clone, Copy)]
 struct SentPacket {
     sequence: u16,
@@ -171,37 +167,37 @@ impl Pinger {
 
     fn mtu(&mut self) -> Option<u16> {
         let known = ip_mtu(&self.socket).ok().and_then(|mtu| u16::try_from(mtu).ok());
-        let most = known.unwrap_or(SIZE_MAX).min(SIZE_MAX);
+        let max = known.unwrap_or(SIZE_MAX).min(SIZE_MAX);
         // The kernel's path MTU is nearly always correct.
-        if let Some(size) = self.largest(&[most]) {
+        if let Some(size) = self.largest(&[max]) {
             return Some(size);
         }
-        let sizes: Vec<u16> = COMMON_MTUS.into_iter().filter(|size| *size < most).collect();
-        let mut least = self.largest(&sizes)?;
-        let mut beyond = sizes.iter().copied().filter(|size| *size > least).min().unwrap_or(most);
+        let sizes: Vec<u16> = COMMON_MTUS.into_iter().filter(|size| *size < max).collect();
+        let mut low = self.largest(&sizes)?;
+        let mut high = sizes.iter().copied().filter(|size| *size > low).min().unwrap_or(max);
         for _ in 0..SEARCH_ROUNDS {
-            let between = sizes_between(least, beyond);
+            let between = sizes_between(low, high);
             if between.is_empty() {
                 break;
             }
-            least = self.largest(&between).unwrap_or(least);
-            beyond = between.into_iter().filter(|size| *size > least).min().unwrap_or(beyond);
+            low = self.largest(&between).unwrap_or(low);
+            high = between.into_iter().filter(|size| *size > low).min().unwrap_or(high);
         }
-        Some(least)
+        Some(low)
     }
 }
 
 /// Returns up to sixteen evenly spaced sizes between two others, excluding them.
-fn sizes_between(least: u16, beyond: u16) -> Vec<u16> {
-    let step = (beyond.saturating_sub(least) / 16).max(1);
-    (1..=16).map(|n| least + n * step).take_while(|size| *size < beyond).collect()
+fn sizes_between(low: u16, high: u16) -> Vec<u16> {
+    let step = (high.saturating_sub(low) / 16).max(1);
+    (1..=16).map(|n| low + n * step).take_while(|size| *size < high).collect()
 }
 
 /// Returns an echo request for a packet of `size` bytes.
-fn request(identity: u16, sequence: u16, size: usize) -> Vec<u8> {
+fn request(identifier: u16, sequence: u16, size: usize) -> Vec<u8> {
     let mut packet = vec![0; size.saturating_sub(IP_HEADER).max(ECHO_HEADER)];
     packet[0] = ECHO_REQUEST;
-    packet[4..6].copy_from_slice(&identity.to_be_bytes());
+    packet[4..6].copy_from_slice(&identifier.to_be_bytes());
     packet[6..8].copy_from_slice(&sequence.to_be_bytes());
     let sum = checksum(&packet);
     packet[2..4].copy_from_slice(&sum.to_be_bytes());
@@ -209,11 +205,11 @@ fn request(identity: u16, sequence: u16, size: usize) -> Vec<u8> {
 }
 
 /// Returns the sequence number if the packet, including its IP header, is an echo reply to us.
-fn reply(packet: &[u8], identity: u16) -> Option<u16> {
+fn reply(packet: &[u8], identifier: u16) -> Option<u16> {
     let header = usize::from(packet.first()? & 0x0f) * 4;
     let message = packet.get(header..)?;
     let number = |at: usize| Some(u16::from_be_bytes(message.get(at..at + 2)?.try_into().ok()?));
-    (*message.first()? == ECHO_REPLY && number(4)? == identity).then(|| number(6)).flatten()
+    (*message.first()? == ECHO_REPLY && number(4)? == identifier).then(|| number(6)).flatten()
 }
 
 /// Computes the Internet checksum (RFC 1071).
@@ -258,13 +254,13 @@ mod tests {
     #[test]
     fn mtu_search_converges_between_any_two_sizes() {
         for truth in 576..1_499 {
-            let (mut least, mut beyond) = (576, 1_500);
+            let (mut low, mut high) = (576, 1_500);
             for _ in 0..SEARCH_ROUNDS {
-                let sizes = sizes_between(least, beyond);
-                least = sizes.iter().copied().filter(|size| *size <= truth).max().unwrap_or(least);
-                beyond = sizes.into_iter().filter(|size| *size > truth).min().unwrap_or(beyond);
+                let sizes = sizes_between(low, high);
+                low = sizes.iter().copied().filter(|size| *size <= truth).max().unwrap_or(low);
+                high = sizes.into_iter().filter(|size| *size > truth).min().unwrap_or(high);
             }
-            assert_eq!(least, truth);
+            assert_eq!(low, truth);
         }
     }
 }

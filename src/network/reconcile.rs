@@ -12,8 +12,8 @@ use rtnetlink::{Handle, IpVersion};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use self::rules::{AppliedTable, Rules};
-use self::step::{Attempt, Step};
+use self::rules::{AppliedTable, ensure_table};
+use self::step::Step;
 use super::device::{self, Link};
 use super::netlink::with_handle;
 use super::nft::{self, Writer};
@@ -131,14 +131,17 @@ impl Reconciler {
             self.last = Some(intent.clone());
         }
         let links = self.links.attempt(ensure_base(intent, self.tunnel_port.is_some())).await;
-        let own_addresses = match &links {
-            Attempt::Done(ground) => {
-                self.docker_bridges.clone_from(&ground.docker_bridges);
-                ground.own_addresses.clone()
+        let own_addresses = match links {
+            Ok(base) => {
+                self.problems.extend(base.problems.iter().map(NetworkError::describe));
+                self.docker_bridges = base.docker_bridges;
+                base.own_addresses
             }
-            Attempt::Failed(_) => None,
+            Err(problem) => {
+                self.problems.insert(problem);
+                None
+            }
         };
-        self.record_problems(links);
 
         let (taken, problems) = self.reservations.ensure(&intent.published);
         self.problems.extend(problems.iter().map(NetworkError::describe));
@@ -148,19 +151,15 @@ impl Reconciler {
         intent.published.retain(|item| !is_taken(&taken, item));
 
         let bridged = self.bridged().await;
-        let rules = Rules { writer: &mut self.writer, table: &mut self.table };
-        let rules =
-            self.rules.attempt(rules.ensure(ruleset(&intent, self.tunnel_port, bridged))).await;
-        let rules_are_there = matches!(rules, Attempt::Done(_));
-        self.record_problems(rules);
+        let wanted = ruleset(&intent, self.tunnel_port, bridged);
+        let rules = ensure_table(&mut self.writer, &mut self.table, wanted);
+        let rules = self.rules.attempt(rules).await;
+        let rules_applied = rules.is_ok();
+        self.problems.extend(rules.err());
 
-        let counting = ensure_counters(
-            &mut self.writer,
-            &mut self.counters_table,
-            counters::table(intent.pool),
-        );
-        let counting = self.counters.attempt(counting).await;
-        self.record_problems(counting);
+        let wanted = counters::table(intent.pool);
+        let counting = ensure_counters(&mut self.writer, &mut self.counters_table, wanted);
+        self.problems.extend(self.counters.attempt(counting).await.err());
 
         let firewall = async {
             let zone = if self.tunnel_port.is_some() {
@@ -170,30 +169,28 @@ impl Reconciler {
             };
             self.chains.ensure(&self.writer, &intent, Family::Ipv4).await.and(zone)
         };
-        let firewall = self.firewall.attempt(firewall).await;
-        self.record_problems(firewall);
+        self.problems.extend(self.firewall.attempt(firewall).await.err());
 
         if self.tunnel_port.is_some() {
-            let rules = Rules { writer: &mut self.writer, table: &mut self.clients_table };
             let wanted = client_ip::accept(&intent, &self.docker_bridges);
-            let rules = self.clients.attempt(rules.ensure(wanted)).await;
-            let are_there = matches!(rules, Attempt::Done(_)) && self.clients_table.is_some();
-            self.own_addresses = own_addresses.filter(|_| are_there);
-            self.record_problems(rules);
+            let rules = ensure_table(&mut self.writer, &mut self.clients_table, wanted);
+            let rules = self.clients.attempt(rules).await;
+            let is_applied = rules.is_ok() && self.clients_table.is_some();
+            self.own_addresses = own_addresses.filter(|_| is_applied);
+            self.problems.extend(rules.err());
         }
 
         let ipv6 = self.dual_stack.ensure(&mut self.writer, &intent, bridged, &self.docker_bridges);
-        let ipv6 = self.ipv6.attempt(ipv6).await;
-        self.record_problems(ipv6);
+        self.problems.extend(self.ipv6.attempt(ipv6).await.err());
 
         // Only after the rules are applied: otherwise, a packet in between could choose the old endpoint again.
-        if self.flows_are_stale && rules_are_there {
+        if self.flows_are_stale && rules_applied {
             let flows = self.flows.attempt(purge_conntrack(&intent)).await;
-            self.flows_are_stale = !matches!(flows, Attempt::Done(_));
-            self.record_problems(flows);
+            self.flows_are_stale = flows.is_err();
+            self.problems.extend(flows.err());
         }
         self.log_new_problems();
-        rules_are_there
+        rules_applied
     }
 
     /// Returns whether frames on bridges pass the rules. Loads the required kernel module once.
@@ -203,16 +200,6 @@ impl Reconciler {
             sysctl::load_bridge_filter().await;
         }
         sysctl::has_bridge_filter()
-    }
-
-    /// Records the problems of a step.
-    fn record_problems<T: Problems>(&mut self, attempt: Attempt<T>) {
-        match attempt {
-            Attempt::Done(done) => self.problems.extend(done.problems()),
-            Attempt::Failed(message) => {
-                self.problems.insert(message);
-            }
-        }
     }
 
     /// Logs each problem when it first occurs, and not again while it persists.
@@ -255,7 +242,7 @@ impl DualStack {
         self.is_removed = false;
         // The rules come first, because they keep networks apart.
         let wanted = ipv6::rules::ruleset(intent, bridged, docker_bridges);
-        Rules { writer, table: &mut self.table }.ensure(wanted).await?;
+        ensure_table(writer, &mut self.table, wanted).await?;
         self.chains.ensure(writer, intent, Family::Ipv6).await?;
         ipv6::ensure(intent).await
     }
@@ -326,9 +313,9 @@ async fn ensure_loopback(
     if !needs_loopback(intent) {
         return Ok(());
     }
-    let ways_out = routes::egress_devices(handle).await?;
-    let leads_out = |link: &&Link| link.name == TUN || ways_out.contains(&link.index);
-    for link in links.iter().filter(|link| link.is_bridge() || leads_out(link)) {
+    let egress = routes::egress_devices(handle).await?;
+    let is_egress = |link: &&Link| link.name == TUN || egress.contains(&link.index);
+    for link in links.iter().filter(|link| link.is_bridge() || is_egress(link)) {
         sysctl::enable_route_localnet(&link.name)?;
     }
     Ok(())
@@ -351,30 +338,13 @@ async fn ensure_counters(
     table: &mut Option<AppliedTable>,
     wanted: Ruleset,
 ) -> Result<(), NetworkError> {
-    let added = (Rules { writer, table }).ensure(wanted.clone()).await;
+    let added = ensure_table(writer, table, wanted.clone()).await;
     if added.is_ok() && table.is_some() {
         return Ok(());
     }
     // Another version may have left incompatible sets, or rules that would count twice.
     nft::remove(wanted.table).await?;
-    Rules { writer, table }.ensure(wanted).await
-}
-
-/// Problems reported by a successful step.
-trait Problems {
-    fn problems(self) -> Vec<String>;
-}
-
-impl Problems for () {
-    fn problems(self) -> Vec<String> {
-        Vec::new()
-    }
-}
-
-impl Problems for BaseSetup {
-    fn problems(self) -> Vec<String> {
-        self.problems.iter().map(NetworkError::describe).collect()
-    }
+    ensure_table(writer, table, wanted).await
 }
 
 #[cfg(test)]

@@ -3,7 +3,6 @@
 //! replies to clients. All routes have our protocol number, so that obsolete ones can be found.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 
 use futures_util::TryStreamExt;
@@ -15,7 +14,7 @@ use rtnetlink::packet_route::route::{
 use rtnetlink::sys::protocols::NETLINK_ROUTE;
 use rtnetlink::{Handle, RouteMessageBuilder};
 
-use super::netlink::{BlockingSocket, DUMP, failed};
+use super::netlink::{ACKNOWLEDGE, BlockingSocket, DUMP, failed, find_attribute};
 use super::{BRIDGE_PREFIX, DEVICE, NetworkError};
 use crate::overlay::DEVICE as TUN;
 use muster_model::NetworkIntent;
@@ -273,12 +272,12 @@ pub(super) async fn egress_devices(handle: &Handle) -> Result<BTreeSet<u32>, Net
 
 /// Deletes all our routes. Returns the devices that those to other hosts used.
 pub(super) async fn remove(handle: &Handle) -> Result<BTreeSet<u32>, NetworkError> {
-    let ways_out = egress_devices(handle).await?;
+    let egress = egress_devices(handle).await?;
     for message in managed_routes(handle).await? {
         let gone = handle.route().del(message).execute().await;
         gone.map_err(failed("remove a route"))?;
     }
-    Ok(ways_out)
+    Ok(egress)
 }
 
 /// Returns the first route of this machine that overlaps the pool and is not ours, with its device. Ignores default
@@ -319,14 +318,10 @@ fn device_name(index: u32) -> Option<String> {
     request[4..8].copy_from_slice(&index.to_ne_bytes());
     let mut name = None;
     let socket = BlockingSocket::new(NETLINK_ROUTE).ok()?;
-    let answered: io::Result<()> =
-        socket.request(GET_LINK, super::netlink::ACKNOWLEDGE, &request, |body| {
-            let mut attributes =
-                super::netlink::attributes(body.get(HEADER_LEN..).unwrap_or_default());
-            let bytes = attributes.find(|(kind, ..)| *kind == NAME).map(|(_, value, _)| value);
-            name =
-                bytes.map(|bytes| String::from_utf8_lossy(bytes).trim_end_matches('\0').to_owned());
-        });
-    answered.ok()?;
+    let take = |body: &[u8]| {
+        let bytes = find_attribute(body.get(HEADER_LEN..).unwrap_or_default(), NAME);
+        name = bytes.map(|bytes| String::from_utf8_lossy(bytes).trim_end_matches('\0').to_owned());
+    };
+    socket.request(GET_LINK, ACKNOWLEDGE, &request, take).ok()?;
     name
 }

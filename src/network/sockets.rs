@@ -5,6 +5,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::fd::OwnedFd;
 
+use rustix::io::Errno;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, ipproto, sockopt};
 
 use muster_model::Protocol;
@@ -37,7 +38,7 @@ pub(super) fn bind_addresses(
 }
 
 /// Returns a socket that is bound to the address but does not listen. An IPv6 socket leaves IPv4 to others.
-pub(super) fn bind((protocol, address): BindAddress, shares: ReuseMode) -> io::Result<OwnedFd> {
+pub(super) fn bind((protocol, address): BindAddress, reuse: ReuseMode) -> io::Result<OwnedFd> {
     let family = match address {
         SocketAddr::V4(_) => AddressFamily::INET,
         SocketAddr::V6(_) => AddressFamily::INET6,
@@ -54,7 +55,7 @@ pub(super) fn bind((protocol, address): BindAddress, shares: ReuseMode) -> io::R
     }
     // For UDP, the option would allow two programs to use the port at the same time.
     if protocol != Protocol::Udp {
-        sockopt::set_socket_reuseaddr(&socket, shares == ReuseMode::ReuseAddr)?;
+        sockopt::set_socket_reuseaddr(&socket, reuse == ReuseMode::ReuseAddr)?;
     }
     rustix::net::bind(&socket, &address)?;
     Ok(socket)
@@ -71,10 +72,7 @@ pub(super) fn is_free(bind_address: BindAddress) -> io::Result<()> {
 
 /// Returns true if this host does not support the address family or protocol.
 pub(super) fn is_unsupported(error: &io::Error) -> bool {
-    let code = error.raw_os_error().map(rustix::io::Errno::from_raw_os_error);
-    code.is_some_and(|code| {
-        [rustix::io::Errno::AFNOSUPPORT, rustix::io::Errno::PROTONOSUPPORT].contains(&code)
-    })
+    matches!(Errno::from_io_error(error), Some(Errno::AFNOSUPPORT | Errno::PROTONOSUPPORT))
 }
 
 #[cfg(test)]

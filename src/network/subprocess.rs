@@ -18,7 +18,6 @@ const DETAIL_MAX: usize = 600;
 /// Folders to search in addition to `PATH`, which some service managers shorten.
 const SYSTEM_FOLDERS: [&str; 4] = ["/usr/sbin", "/sbin", "/usr/bin", "/bin"];
 
-/// Returns true if the program is installed.
 pub(super) fn is_installed(program: &str) -> bool {
     find(program).is_some()
 }

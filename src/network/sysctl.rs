@@ -18,7 +18,6 @@ pub(super) enum BridgeFiltering {
     Unfiltered,
 }
 
-/// Enables packet forwarding.
 pub(super) fn enable_forwarding() -> Result<(), NetworkError> {
     set("net.ipv4.ip_forward", ON)
 }

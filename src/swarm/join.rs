@@ -126,7 +126,6 @@ impl Proof {
     }
 }
 
-/// The response.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum JoinResponse {

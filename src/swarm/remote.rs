@@ -22,7 +22,6 @@ use muster_model::{HostId, Role};
 
 /// Delay before the next member is tried in parallel, in case the previous one is dead.
 const FALLBACK_DELAY: Duration = Duration::from_millis(1500);
-/// Timeout for closing a connection.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(100);
 /// Timeout of one connection attempt.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);

@@ -2,24 +2,25 @@
 
 use std::future::Future;
 use std::net::SocketAddr;
-use std::path::PathBuf;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use bytes::Bytes;
 use tempfile::TempDir;
 use tokio::net::UdpSocket;
 use tokio::sync::{mpsc, watch};
 
-use super::audit::Audit;
+use super::audit::{Actor, Audit};
 use super::clock::WallClock;
-use super::identity::{HostKey, Identity};
+use super::identity::{Credentials, HostKey, Identity};
 use super::incoming::Incoming;
+use super::join::{JoinParams, JoinRefused};
 use super::store::Store;
-use super::tokens::Tokens;
+use super::token::Token;
+use super::tokens::{TokenLimits, Tokens};
 use super::transport::{Transport, TransportError, TransportStart};
 use super::tunnel::{Sent, Tunnel};
 use crate::store::encryption::Encryption;
-use muster_model::{HostId, WallSeconds};
+use muster_model::{HostId, Role, WallSeconds};
 use muster_runtime::supervisor::Supervisor;
 
 /// Longer than anything takes here on a busy machine.
@@ -47,12 +48,34 @@ pub(super) fn member(host: &Host) -> Host {
     Host::start(admitted(host, now()), WallClock::system())
 }
 
+/// Creates a cluster of two hosts.
+pub(super) fn two_hosts() -> (Host, Host) {
+    let a = founder();
+    let b = member(&a);
+    (a, b)
+}
+
 /// Creates another identity in `host`'s cluster, certified at `now`.
 pub(super) fn admitted(host: &Host, now: WallSeconds) -> Identity {
     let key = HostKey::generate().unwrap();
     let public_key = key.public_key().try_into().unwrap();
     let admission = host.identity.admit(public_key, now).unwrap();
     Identity::from_admission(key, &admission).unwrap()
+}
+
+/// Creates an operator that `issuer` has just certified.
+pub(super) fn operator(issuer: &Identity, name: &str, role: Role) -> Credentials {
+    let key = HostKey::generate().unwrap();
+    let grant = issuer.grant(key.public_key().try_into().unwrap(), name, role, now()).unwrap();
+    Credentials::new(key, grant).unwrap()
+}
+
+pub(super) fn token_limits(now: WallSeconds, uses: u32) -> TokenLimits {
+    TokenLimits { now, lifetime: Duration::from_secs(900), uses }
+}
+
+pub(super) fn unnamed_host() -> JoinParams {
+    JoinParams { name: None, port: 7400, advertise: None, agent_version: String::new() }
 }
 
 /// Waits for `what`, and panics with its name after a timeout.
@@ -92,14 +115,14 @@ pub(super) async fn assert_delivers(from: &Tunnel, to: &Tunnel, sizes: &[usize])
 }
 
 pub(super) fn now() -> WallSeconds {
-    WallSeconds(SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs())
+    WallClock::system().now()
 }
 
 impl Host {
     /// Starts a host with this identity and clock.
     pub(super) fn start(identity: Identity, clock: WallClock) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let (store, _) = Store::open(&store_path(&dir), &Encryption::default()).unwrap();
+        let (store, _) = Store::open(&dir.path().join("store"), &Encryption::default()).unwrap();
         let tokens = Tokens::new(store, Audit::new(dir.path()));
         let supervisor = Supervisor::new();
         let listen = "127.0.0.1:0".parse().unwrap();
@@ -121,8 +144,40 @@ impl Host {
         self.dir.path()
     }
 
-    pub(super) fn audit(&self) -> Audit {
-        Audit::new(self.dir())
+    /// Returns the results of attempts to redeem a token, from the audit log.
+    pub(super) fn redeem_results(&self) -> Vec<String> {
+        let log = Audit::new(self.dir()).check(99).unwrap();
+        assert_eq!(log.broken, None);
+        let tries = log.entries.into_iter().filter(|entry| entry.mutation.what == "token redeem");
+        tries.map(|entry| entry.mutation.result).collect()
+    }
+
+    /// Issues a token for one host.
+    pub(super) fn token(&self) -> Token {
+        self.token_with(token_limits(now(), 1))
+    }
+
+    pub(super) fn token_with(&self, limits: TokenLimits) -> Token {
+        self.tokens.issue(&self.identity, vec![self.address()], limits, &Actor::local()).unwrap()
+    }
+
+    /// Runs `future` while this host answers all requests to join or enrol with `verdict`.
+    pub(super) async fn while_answering<T>(
+        &mut self,
+        verdict: Result<Bytes, JoinRefused>,
+        future: impl Future<Output = T>,
+    ) -> T {
+        let agent = async {
+            while let Some(incoming) = self.inbox.recv().await {
+                if let Incoming::Join { reply, .. } | Incoming::Enrol { reply, .. } = incoming {
+                    reply.send(verdict.clone()).unwrap();
+                }
+            }
+        };
+        tokio::select! {
+            output = with_timeout("an answer", future) => output,
+            () = agent => panic!("the inbox ended"),
+        }
     }
 
     pub(super) fn address(&self) -> SocketAddr {
@@ -156,8 +211,7 @@ impl Host {
         self.supervisor.stop().await;
         let supervisor = Supervisor::new();
         let listen = "127.0.0.1:0".parse().unwrap();
-        let (transport, inbox) = Transport::bind(self.start_at(listen), &supervisor).unwrap();
-        (self.transport, self.inbox) = (transport, inbox);
+        (self.transport, self.inbox) = Transport::bind(self.start_at(listen), &supervisor).unwrap();
         supervisor.stop().await;
     }
 
@@ -193,11 +247,11 @@ impl UdpProxy {
         Self::with_tamper(to, supervisor, |_| {}).await
     }
 
-    /// Like `to`, but `spoil` may modify the packets in both directions.
+    /// Like `new`, but `tamper` may modify the packets in both directions.
     pub(super) async fn with_tamper(
         to: SocketAddr,
         supervisor: &Supervisor,
-        mut spoil: impl FnMut(&mut [u8]) + Send + 'static,
+        mut tamper: impl FnMut(&mut [u8]) + Send + 'static,
     ) -> Self {
         let near = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         let far = UdpSocket::bind("127.0.0.1:0").await.unwrap();
@@ -213,14 +267,14 @@ impl UdpProxy {
                     received = near.recv_from(&mut there) => {
                         let Ok((length, from)) = received else { continue };
                         caller = Some(from);
-                        spoil(&mut there[..length]);
+                        tamper(&mut there[..length]);
                         if *watched.borrow() {
                             let _ = far.send(&there[..length]).await;
                         }
                     }
                     received = far.recv(&mut back) => {
                         let Ok(length) = received else { continue };
-                        spoil(&mut back[..length]);
+                        tamper(&mut back[..length]);
                         if let Some(caller) = caller.filter(|_| *watched.borrow()) {
                             let _ = near.send_to(&back[..length], caller).await;
                         }
@@ -238,8 +292,4 @@ impl UdpProxy {
     pub(super) fn reconnect(&self) {
         self.connected.send_replace(true);
     }
-}
-
-fn store_path(dir: &TempDir) -> PathBuf {
-    dir.path().join("store")
 }

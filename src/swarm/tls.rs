@@ -142,12 +142,10 @@ pub(super) fn server(context: &TlsContext) -> Result<rustls::ServerConfig, Error
     server_config(context, &[ALPN_MEMBER, ALPN_JOIN, ALPN_API])
 }
 
-/// Returns the server configuration for tunnels.
 pub(super) fn tunnel_server(context: &TlsContext) -> Result<rustls::ServerConfig, Error> {
     server_config(context, &TUNNEL_PROTOCOLS)
 }
 
-/// Returns the client configuration for tunnels.
 pub(super) fn tunnel_client(context: &TlsContext) -> Result<rustls::ClientConfig, Error> {
     let mut config = client(context, ALPN_TUNNEL)?;
     config.alpn_protocols = TUNNEL_PROTOCOLS.map(<[u8]>::to_vec).into();

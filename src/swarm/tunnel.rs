@@ -22,7 +22,7 @@ use self::sealed::SealedChannel;
 use super::codes::DUPLICATE;
 use super::paths::Paths;
 use super::tls::{self, ALPN_TUNNEL};
-use crate::transport::endpoint;
+use crate::random::random_bytes;
 use muster_model::HostId;
 
 /// Target batch size of [`Tunnel::receive`], in packets.
@@ -140,7 +140,7 @@ const ID_PREFIX: [u8; 4] = *b"mstT";
 
 /// Returns a connection id that marks a tunnel.
 pub(super) fn marked_id() -> quinn::ConnectionId {
-    let mut bytes = endpoint::random_id();
+    let mut bytes = random_bytes::<8>();
     bytes[..ID_PREFIX.len()].copy_from_slice(&ID_PREFIX);
     quinn::ConnectionId::new(&bytes)
 }

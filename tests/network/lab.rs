@@ -68,6 +68,9 @@ fn check_machine() {
     }
 }
 
+/// The server's name and the client address that it saw.
+type Reply = (String, String);
+
 /// The namespaces of one test.
 pub(crate) struct Lab {
     prefix: String,
@@ -83,10 +86,7 @@ impl Lab {
         let prefix = format!("mstt{}x{number}", std::process::id());
         let mut lab = Self { prefix, namespaces: Vec::new() };
         for name in ["switch", "client", "a", "b", "a1", "a2", "a3", "b1"] {
-            let namespace = lab.namespace(name);
-            run("ip", &["netns", "add", &namespace], None);
-            lab.namespaces.push(namespace);
-            lab.ip(name, "link set lo up");
+            lab.add_namespace(name);
         }
         lab.ip("switch", "link add sw0 type bridge");
         lab.ip("switch", "link set sw0 up");
@@ -97,13 +97,11 @@ impl Lab {
             lab.ip(name, &format!("address add {address}/64 dev eth0 nodad"));
         }
         for (host, bridge, gateway) in [
-            ("a", "mst0", "10.208.0.65/26"),
-            ("a", "mst1", "10.208.0.129/26"),
-            ("b", "mst0", "10.208.16.65/26"),
+            ("a", "mst0", "10.208.0.65"),
+            ("a", "mst1", "10.208.0.129"),
+            ("b", "mst0", "10.208.16.65"),
         ] {
-            lab.ip(host, &format!("link add {bridge} type bridge"));
-            lab.ip(host, &format!("address add {gateway} dev {bridge}"));
-            lab.ip(host, &format!("link set {bridge} up"));
+            lab.add_bridge(host, bridge, gateway);
         }
         for (name, host, bridge, address, gateway) in [
             ("a1", "a", "mst0", A1, "10.208.0.65"),
@@ -126,6 +124,19 @@ impl Lab {
 
     fn namespace(&self, name: &str) -> String {
         format!("{}{name}", self.prefix)
+    }
+
+    fn add_namespace(&mut self, name: &str) {
+        let namespace = self.namespace(name);
+        run("ip", &["netns", "add", &namespace], None);
+        self.namespaces.push(namespace);
+        self.ip(name, "link set lo up");
+    }
+
+    fn add_bridge(&self, host: &str, bridge: &str, gateway: &str) {
+        self.ip(host, &format!("link add {bridge} type bridge"));
+        self.ip(host, &format!("address add {gateway}/26 dev {bridge}"));
+        self.ip(host, &format!("link set {bridge} up"));
     }
 
     /// Puts `name` on a bridge of another namespace, with `eth0` at `address`.
@@ -153,10 +164,7 @@ impl Lab {
     /// networks: the second, and one that nobody else is on.
     pub(crate) fn add_joined(&mut self) {
         for name in ["ab", "b2", "b3"] {
-            let namespace = self.namespace(name);
-            run("ip", &["netns", "add", &namespace], None);
-            self.namespaces.push(namespace);
-            self.ip(name, "link set lo up");
+            self.add_namespace(name);
         }
         self.join("ab", "a", "mst0", &format!("{AB_0}/26"));
         self.join_as("eth1", ("ab", "to-ab1"), ("a", "mst1"), &format!("{AB_1}/26"));
@@ -165,9 +173,7 @@ impl Lab {
         for (name, bridge, address, gateway) in
             [("b2", "mst1", B2, "10.208.16.129"), ("b3", "mst2", B3, "10.208.16.193")]
         {
-            self.ip("b", &format!("link add {bridge} type bridge"));
-            self.ip("b", &format!("address add {gateway}/26 dev {bridge}"));
-            self.ip("b", &format!("link set {bridge} up"));
+            self.add_bridge("b", bridge, gateway);
             self.join(name, "b", bridge, &format!("{address}/26"));
             self.ip(name, &format!("route add default via {gateway}"));
         }
@@ -222,8 +228,8 @@ impl Lab {
         });
     }
 
-    /// Connects from a namespace. Returns the server's name and the client address that it saw.
-    pub(crate) fn query(&self, from: &str, to: &str, port: u16) -> io::Result<(String, String)> {
+    /// Connects from a namespace.
+    pub(crate) fn query(&self, from: &str, to: &str, port: u16) -> io::Result<Reply> {
         self.in_namespace(from, || {
             let mut message = String::new();
             BufReader::new(connect(to, port)?).read_line(&mut message)?;
@@ -232,12 +238,7 @@ impl Lab {
     }
 
     /// The same over UDP, with a socket of its own.
-    pub(crate) fn query_udp(
-        &self,
-        from: &str,
-        to: &str,
-        port: u16,
-    ) -> io::Result<(String, String)> {
+    pub(crate) fn query_udp(&self, from: &str, to: &str, port: u16) -> io::Result<Reply> {
         query_on(&self.udp(from), to, port)
     }
 
@@ -306,6 +307,11 @@ impl Lab {
         Ok(stream)
     }
 
+    /// Returns true if a new connection reaches the server `responder`.
+    pub(crate) fn reaches(&self, (from, to, port): (&str, &str, u16), responder: &str) -> bool {
+        self.query(from, to, port).is_ok_and(|(name, _)| name == responder)
+    }
+
     /// Asserts that a connection is refused immediately.
     #[track_caller]
     pub(crate) fn check_refused(&self, from: &str, to: &str, port: u16) {
@@ -342,6 +348,14 @@ impl Lab {
     /// Starts the network module on a host, with routes to the others.
     pub(crate) fn agent(&self, host: &str) -> Agent {
         self.agent_with(host, None)
+    }
+
+    /// Starts the agents of both hosts: A with `intent`, and B with [`intent_b`].
+    pub(crate) fn agents(&self, intent: &NetworkIntent) -> (Agent, Agent) {
+        let (a, b) = (self.agent("a"), self.agent("b"));
+        a.apply(intent);
+        b.apply(&intent_b());
+        (a, b)
     }
 
     /// Starts the network module on a host, with tunnels on the given UDP port.
@@ -469,17 +483,12 @@ pub(crate) fn publish(
         .published
         .retain(|item| (item.host_ip, item.port, item.protocol) != (host_ip, port, protocol));
     let endpoints = endpoints.iter().map(|text| (text.parse().unwrap(), PORT)).collect();
-    intent.published.insert(Published {
-        host_ip,
-        port,
-        protocol,
-        endpoints,
-        affinity: Affinity::None,
-    });
+    let affinity = Affinity::None;
+    intent.published.insert(Published { host_ip, port, protocol, endpoints, affinity });
 }
 
-/// Sends a packet from `socket`. Returns the server's name and the client address that it saw.
-pub(crate) fn query_on(socket: &UdpSocket, to: &str, port: u16) -> io::Result<(String, String)> {
+/// Sends a packet from `socket`.
+pub(crate) fn query_on(socket: &UdpSocket, to: &str, port: u16) -> io::Result<Reply> {
     let mut buffer = [0; 64];
     socket.send_to(b"who?", (to.parse::<IpAddr>().unwrap(), port))?;
     let length = socket.recv(&mut buffer)?;
@@ -522,7 +531,7 @@ fn answer(mut stream: TcpStream, name: &str) {
     }
 }
 
-fn pair(reply: &str) -> (String, String) {
+fn pair(reply: &str) -> Reply {
     let (responder, sees) = reply.trim().split_once(' ').unwrap_or((reply, ""));
     (responder.to_owned(), sees.to_owned())
 }

@@ -8,7 +8,7 @@ use muster::model::Protocol;
 use muster::network::{PathMeasurement, connection_counts, probe};
 
 use crate::lab::{
-    A2, B1, HOST_A, Lab, PORT, RESOLVER_A, SERVICE, intent_a, intent_b, publish, serve, wait_until,
+    A2, B1, HOST_A, Lab, PORT, RESOLVER_A, SERVICE, intent_a, publish, serve, wait_until,
 };
 
 /// The pool address of host B.
@@ -33,12 +33,10 @@ fn count_since(lab: &Lab, before: &BTreeMap<(String, String), u64>, destination:
 #[test]
 fn connection_counts_are_exact_and_survive_rule_changes() {
     let lab = Lab::new();
-    let (a, b) = (lab.agent("a"), lab.agent("b"));
     let mut intent = intent_a();
     serve(&mut intent, &[A2, B1]);
     publish(&mut intent, (None, 8080, Protocol::Tcp), &[A2]);
-    a.apply(&intent);
-    b.apply(&intent_b());
+    let (a, b) = lab.agents(&intent);
     wait_until("both endpoints are reached", || {
         lab.query("a1", B1, PORT).is_ok()
             && lab.query("a1", SERVICE, PORT).is_ok()
@@ -80,9 +78,7 @@ fn connection_counts_are_exact_and_survive_rule_changes() {
     let before = counts_of(&lab);
     serve(&mut intent, &[B1]);
     a.apply(&intent);
-    wait_until("only one is left", || {
-        (0..10).all(|_| lab.query("a1", SERVICE, PORT).is_ok_and(|(who, _)| who == "b1"))
-    });
+    wait_until("only one is left", || (0..10).all(|_| lab.reaches(("a1", SERVICE, PORT), "b1")));
     lab.exec("a", "nft delete table ip muster");
     wait_until("the rules are back", || lab.query("a1", SERVICE, PORT).is_ok());
     for (pair, n) in &before {
@@ -148,9 +144,7 @@ fn parsed(address: &str) -> Ipv4Addr {
 #[test]
 fn path_probe_reports_reachability_and_mtu() {
     let lab = Lab::new();
-    let (a, b) = (lab.agent("a"), lab.agent("b"));
-    a.apply(&intent_a());
-    b.apply(&intent_b());
+    let (a, b) = lab.agents(&intent_a());
     let from_a = || lab.in_namespace("a", || probe(parsed(RESOLVER_A), parsed(RESOLVER_B)));
     wait_until("the other host answers", || from_a().is_ok_and(|found| found.mtu.is_some()));
     let (found, _) = probe_path(&lab);

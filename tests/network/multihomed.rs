@@ -44,9 +44,7 @@ fn dual_homed_container_uses_the_right_source_address() {
     for (endpoint, who) in [(B2, "b2"), (A3, "a3")] {
         set_endpoint(&agents, endpoint);
         for to in [SERVICE, STATIC_IP] {
-            wait_until("the endpoint answers", || {
-                lab.query("ab", to, PORT).is_ok_and(|answer| answer.0 == who)
-            });
+            wait_until("the endpoint answers", || lab.reaches(("ab", to, PORT), who));
             lab.check_answer(("ab", to, PORT), who, AB_1);
         }
     }
@@ -56,9 +54,7 @@ fn dual_homed_container_uses_the_right_source_address() {
     }
     // It reaches itself through a service on its second network.
     set_endpoint(&agents, AB_1);
-    wait_until("it answers itself", || {
-        lab.query("ab", SERVICE, PORT).is_ok_and(|(who, _)| who == "ab")
-    });
+    wait_until("it answers itself", || lab.reaches(("ab", SERVICE, PORT), "ab"));
     lab.check_answer(("ab", SERVICE, PORT), "ab", RESOLVER_A);
     // Networks that it is not on, and others that are not on both of its own.
     for (from, to) in [("ab", B3), ("a1", B2), ("a3", B1), ("b3", AB_0), ("b1", AB_1), ("a1", AB_1)]

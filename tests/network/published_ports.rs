@@ -1,25 +1,34 @@
 //! Published ports: from outside, from the host itself, and to the containers of another host.
 
+use std::net::{Ipv4Addr, TcpListener, TcpStream};
+
 use muster::model::{NetworkIntent, PortMode, Protocol, PublishedPort};
 use muster::network::ports_taken;
 
 use crate::lab::{
-    A1, A3, Agent, B1, CLIENT, HOST_A, HOST_A_6, HOST_B, Lab, RESOLVER_A, intent_a, intent_b,
-    publish, query_on, wait_until,
+    A1, A3, Agent, B1, CLIENT, HOST_A, HOST_A_6, HOST_B, Lab, RESOLVER_A, intent_a, publish,
+    query_on, wait_until,
 };
 
 const PUBLISHED_PORT: u16 = 8080;
 const TCP: (Option<&str>, u16, Protocol) = (None, PUBLISHED_PORT, Protocol::Tcp);
 const LOOPBACK: &str = "127.0.0.1";
 
+fn requested(host_ip: Option<&str>) -> PublishedPort {
+    PublishedPort {
+        host_ip: host_ip.map(|text| text.parse().unwrap()),
+        published: PUBLISHED_PORT,
+        target: 80,
+        protocol: Protocol::Tcp,
+        mode: PortMode::Ingress,
+    }
+}
+
 /// Starts both agents, with `change` applied to A's intent.
 fn agents(lab: &Lab, change: impl FnOnce(&mut NetworkIntent)) -> (Agent, Agent) {
-    let agents = (lab.agent("a"), lab.agent("b"));
     let mut intent = intent_a();
     change(&mut intent);
-    agents.0.apply(&intent);
-    agents.1.apply(&intent_b());
-    agents
+    lab.agents(&intent)
 }
 
 #[test]
@@ -63,12 +72,12 @@ fn udp_is_published_too() {
     assert_eq!(seen("a", LOOPBACK), ("a1".to_owned(), RESOLVER_A.to_owned()));
     // One client that never changes its port follows the endpoint.
     let socket = lab.udp("client");
-    assert_eq!(crate::lab::query_on(&socket, HOST_A, 5300).unwrap().0, "a1");
+    assert_eq!(query_on(&socket, HOST_A, 5300).unwrap().0, "a1");
     let mut moved = intent_a();
     publish(&mut moved, udp, &[B1]);
     agents.0.apply(&moved);
     wait_until("the flow moves", || {
-        crate::lab::query_on(&socket, HOST_A, 5300).is_ok_and(|answer| answer.0 == "b1")
+        query_on(&socket, HOST_A, 5300).is_ok_and(|answer| answer.0 == "b1")
     });
 }
 
@@ -114,17 +123,10 @@ fn port_bound_to_one_address_is_closed_on_others() {
 #[test]
 fn published_port_is_reserved_and_conflicts_name_the_holder() {
     let lab = Lab::new();
-    let port = PublishedPort {
-        host_ip: None,
-        published: PUBLISHED_PORT,
-        target: 80,
-        protocol: Protocol::Tcp,
-        mode: PortMode::Ingress,
-    };
+    let port = requested(None);
     let taken = || lab.in_namespace("a", || ports_taken(std::slice::from_ref(&port)));
     assert_eq!(taken(), []);
-    let other =
-        lab.in_namespace("a", || std::net::TcpListener::bind(("0.0.0.0", PUBLISHED_PORT)).unwrap());
+    let other = lab.in_namespace("a", || TcpListener::bind(("0.0.0.0", PUBLISHED_PORT)).unwrap());
     let message = taken().remove(0).1;
     assert!(message.contains(&format!("(process {})", std::process::id())), "{message}");
     // While another program listens on the port, it gets the traffic.
@@ -133,17 +135,15 @@ fn published_port_is_reserved_and_conflicts_name_the_holder() {
         publish(intent, (None, 8081, Protocol::Tcp), &[A1]);
     });
     wait_until("the other port answers", || lab.query("client", HOST_A, 8081).is_ok());
-    let to = (HOST_A.parse::<std::net::Ipv4Addr>().unwrap(), PUBLISHED_PORT);
-    let client = lab.in_namespace("client", || std::net::TcpStream::connect(to).unwrap());
+    let to = (HOST_A.parse::<Ipv4Addr>().unwrap(), PUBLISHED_PORT);
+    let client = lab.in_namespace("client", || TcpStream::connect(to).unwrap());
     let (mut accepted, from) = other.accept().unwrap();
     assert_eq!(from, client.local_addr().unwrap());
     // The client closes first, so that no connection state remains on the host.
     drop(client);
     assert_eq!(std::io::Read::read(&mut accepted, &mut [0]).unwrap(), 0);
     drop((accepted, other));
-    wait_until("the port is ours", || {
-        lab.query("client", HOST_A, PUBLISHED_PORT).is_ok_and(|answer| answer.0 == "a1")
-    });
+    wait_until("the port is ours", || lab.reaches(("client", HOST_A, PUBLISHED_PORT), "a1"));
     wait_until("the port is kept for us", || taken().len() == 1);
     drop(agents);
     assert_eq!(taken(), []);
@@ -152,22 +152,22 @@ fn published_port_is_reserved_and_conflicts_name_the_holder() {
 #[test]
 fn ipv6_port_is_published_on_exactly_its_address() {
     let lab = Lab::new();
-    let (udp, sixth) = (Protocol::Udp, "::1");
+    let (udp, loopback6) = (Protocol::Udp, "::1");
     let agents = agents(&lab, |intent| {
         publish(intent, TCP, &[A1]);
-        publish(intent, (Some(sixth), 8081, Protocol::Tcp), &[A1]);
+        publish(intent, (Some(loopback6), 8081, Protocol::Tcp), &[A1]);
         publish(intent, (Some("0.0.0.0"), 8082, Protocol::Tcp), &[A1]);
         publish(intent, (Some("::"), 8083, Protocol::Tcp), &[B1]);
         publish(intent, (None, 5300, udp), &[A1]);
     });
     wait_until("it answers", || lab.query("client", HOST_A_6, PUBLISHED_PORT).is_ok());
     // A local container sees this host's bridge address, and a remote one its pool address.
-    for (from, to) in [("client", HOST_A_6), ("a", HOST_A_6), ("a", sixth)] {
+    for (from, to) in [("client", HOST_A_6), ("a", HOST_A_6), ("a", loopback6)] {
         lab.check_answer((from, to, PUBLISHED_PORT), "a1", "10.208.0.65");
         lab.check_answer((from, to, 8083), "b1", RESOLVER_A);
     }
     lab.check_answer(("client", HOST_A, PUBLISHED_PORT), "a1", CLIENT);
-    lab.check_answer(("a", sixth, 8081), "a1", "10.208.0.65");
+    lab.check_answer(("a", loopback6, 8081), "a1", "10.208.0.65");
     for (from, to, port) in [
         ("client", HOST_A_6, 8081),
         ("a", HOST_A_6, 8081),
@@ -177,7 +177,7 @@ fn ipv6_port_is_published_on_exactly_its_address() {
     ] {
         lab.check_refused(from, to, port);
     }
-    for (from, to) in [("client", HOST_A_6), ("a", sixth)] {
+    for (from, to) in [("client", HOST_A_6), ("a", loopback6)] {
         wait_until("it answers over UDP", || {
             let answer = query_on(&lab.udp6(from), to, 5300);
             answer.is_ok_and(|answer| answer == ("a1".to_owned(), "10.208.0.65".to_owned()))
@@ -195,42 +195,33 @@ fn check_ipv6_endpoint_changes(lab: &Lab, agent: &Agent) {
         agent.apply(&intent);
     };
     let responder = |port| lab.query("client", HOST_A_6, port).map(|answer| answer.0);
-    let mut stands = lab.connection("client", HOST_A_6, PUBLISHED_PORT);
+    let mut established = lab.connection("client", HOST_A_6, PUBLISHED_PORT);
     let socket = lab.udp6("client");
     want(&[B1]);
     wait_until("it moves", || responder(PUBLISHED_PORT).is_ok_and(|responder| responder == "b1"));
     wait_until("datagrams move", || {
         query_on(&socket, HOST_A_6, 5300).is_ok_and(|answer| answer.0 == "b1")
     });
-    assert!(stands.is_alive());
+    assert!(established.is_alive());
     want(&[]);
     wait_until("it no longer answers", || responder(PUBLISHED_PORT).is_err());
     lab.check_refused("client", HOST_A_6, PUBLISHED_PORT);
-    assert!(stands.is_alive(), "a connection that stands is not cut");
+    assert!(established.is_alive(), "a connection that stands is not cut");
     want(&[A3]);
     wait_until("it answers again", || {
         responder(PUBLISHED_PORT).is_ok_and(|responder| responder == "a3")
     });
     agent.apply(&intent_a());
     wait_until("it is published no more", || responder(PUBLISHED_PORT).is_err());
-    assert!(stands.is_alive(), "nor when its port is published no more");
-    let other =
-        lab.in_namespace("a", || std::net::TcpListener::bind(("::", PUBLISHED_PORT)).is_ok());
+    assert!(established.is_alive(), "nor when its port is published no more");
+    let other = lab.in_namespace("a", || TcpListener::bind(("::", PUBLISHED_PORT)).is_ok());
     assert!(other, "another program can have the port");
 }
 
 #[test]
 fn ipv6_only_port_conflict_is_reported_and_ipv4_still_works() {
     let lab = Lab::new();
-    let requested = |host_ip: Option<&str>| PublishedPort {
-        host_ip: host_ip.map(|text| text.parse().unwrap()),
-        published: PUBLISHED_PORT,
-        target: 80,
-        protocol: Protocol::Tcp,
-        mode: PortMode::Ingress,
-    };
-    let other =
-        lab.in_namespace("a", || std::net::TcpListener::bind((HOST_A_6, PUBLISHED_PORT)).unwrap());
+    let other = lab.in_namespace("a", || TcpListener::bind((HOST_A_6, PUBLISHED_PORT)).unwrap());
     let taken = |port: PublishedPort| lab.in_namespace("a", || ports_taken(&[port]).len());
     assert_eq!(taken(requested(None)), 1);
     assert_eq!(taken(requested(Some(HOST_A_6))), 1);
@@ -239,9 +230,7 @@ fn ipv6_only_port_conflict_is_reported_and_ipv4_still_works() {
     }
     let _agents = agents(&lab, |intent| publish(intent, TCP, &[A1]));
     wait_until("it answers", || lab.query("client", HOST_A, PUBLISHED_PORT).is_ok());
-    lab.in_namespace("client", || {
-        std::net::TcpStream::connect((HOST_A_6, PUBLISHED_PORT)).unwrap()
-    });
+    lab.in_namespace("client", || TcpStream::connect((HOST_A_6, PUBLISHED_PORT)).unwrap());
     other.accept().unwrap();
     drop(other);
     wait_until("the port is ours", || lab.query("client", HOST_A_6, PUBLISHED_PORT).is_ok());

@@ -5,9 +5,7 @@ use std::time::Duration;
 use muster::model::Overlay;
 use muster::network::{NetworkError, preflight};
 
-use crate::lab::{
-    A1, A2, B1, Lab, PORT, SERVICE, intent_a, intent_b, next_hop, publish, serve, wait_until,
-};
+use crate::lab::{A1, A2, B1, Lab, PORT, SERVICE, intent_a, next_hop, publish, serve, wait_until};
 
 /// The guarantee is two seconds. The rest is slack for a busy machine.
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(4);
@@ -15,11 +13,9 @@ const REPAIR_TIMEOUT: Duration = Duration::from_secs(4);
 #[test]
 fn externally_removed_state_is_restored() {
     let lab = Lab::new();
-    let (a, b) = (lab.agent("a"), lab.agent("b"));
     let mut intent = intent_a();
     serve(&mut intent, &[B1]);
-    a.apply(&intent);
-    b.apply(&intent_b());
+    let (_a, _b) = lab.agents(&intent);
     // Out of the host by a service address, and into it past Docker's rules.
     let works = || lab.query("a1", SERVICE, PORT).is_ok() && lab.query("b1", A1, PORT).is_ok();
     wait_until("both hosts reach each other", works);

@@ -76,9 +76,7 @@ fn static_service_address_works_only_on_its_network() {
     lab.check_answer(("b1", STATIC_IP, PORT), "b1", "10.208.16.1");
     want(&[A2]);
     for from in ["a1", "b1"] {
-        wait_until("the other endpoint answers", || {
-            lab.query(from, STATIC_IP, PORT).is_ok_and(|(who, _)| who == "a2")
-        });
+        wait_until("the other endpoint answers", || lab.reaches((from, STATIC_IP, PORT), "a2"));
     }
     lab.check_answer(("b1", STATIC_IP, PORT), "a2", B1);
     lab.check_answer(("a1", STATIC_IP, PORT), "a2", A1);
@@ -150,15 +148,13 @@ fn service_with_no_endpoint_refuses_at_once() {
 fn untranslated_packets_are_dropped_while_an_endpoint_exists() {
     const PUBLISHED: u16 = 8080;
     let lab = Lab::new();
-    let (a, b) = (lab.agent("a"), lab.agent("b"));
     let mut intent = intent_a();
     serve(&mut intent, &[A2]);
     let fixed = ("10.208.0.64/26".parse().unwrap(), STATIC_IP.parse().unwrap());
     intent.fixed.insert(fixed, SERVICE.parse().unwrap());
     publish(&mut intent, (None, PUBLISHED, Protocol::Tcp), &[A2]);
     publish(&mut intent, (Some(HOST_A), PUBLISHED + 1, Protocol::Tcp), &[A2]);
-    a.apply(&intent);
-    b.apply(&intent_b());
+    let (a, _b) = lab.agents(&intent);
     let cases = [
         ("a1", SERVICE, PORT),
         ("a", SERVICE, PORT),
@@ -259,14 +255,13 @@ fn local_bridges_are_isolated_and_egress_works() {
     wait_until("the other host is reached", || lab.query("a1", B1, PORT).is_ok());
     assert!(lab.query("a1", A3, PORT).is_err(), "another network of the same host");
     // An external server sees the host's address.
-    let outside =
-        lab.in_namespace("client", || std::net::TcpListener::bind("0.0.0.0:7000").unwrap());
+    let outside = lab.in_namespace("client", || TcpListener::bind("0.0.0.0:7000").unwrap());
     let connected = lab.in_namespace("a1", || {
-        std::net::TcpStream::connect((crate::lab::CLIENT, 7000)).map(|stream| stream.peer_addr())
+        std::net::TcpStream::connect((CLIENT, 7000)).map(|stream| stream.peer_addr())
     });
     assert!(connected.is_ok(), "{connected:?}");
     let (_, from) = outside.accept().unwrap();
-    assert_eq!(from.ip().to_string(), crate::lab::HOST_A);
+    assert_eq!(from.ip().to_string(), HOST_A);
     // Unassigned pool addresses are refused, not forwarded to a router.
     lab.ip("a", &format!("route add default via {HOST_B}"));
     let start = std::time::Instant::now();
@@ -286,7 +281,7 @@ fn open_connections_survive_changes_and_udp_fails_over() {
     assert!(connection.is_alive());
     set_endpoints(&agents, &[B1]);
     wait_until("new connections go to who is left", || {
-        (0..10).all(|_| lab.query("a1", SERVICE, PORT).is_ok_and(|answer| answer.0 == "b1"))
+        (0..10).all(|_| lab.reaches(("a1", SERVICE, PORT), "b1"))
     });
     wait_until("the UDP flow moves", || {
         query_on(&socket, SERVICE, PORT).is_ok_and(|answer| answer.0 == "b1")
@@ -317,7 +312,7 @@ fn source_port_reused_after_reset_reaches_a_remaining_endpoint() {
     drop((connection, removed));
     set_endpoints(&agents, &[B1]);
     wait_until("others go to who is left", || {
-        (0..10).all(|_| lab.query("a", SERVICE, PORT).is_ok_and(|answer| answer.0 == "b1"))
+        (0..10).all(|_| lab.reaches(("a", SERVICE, PORT), "b1"))
     });
     let took = wait_until("what comes from the port goes there as well", || connect().is_ok());
     assert!(took < 5 * REFUSAL_TIMEOUT, "not because the kernel forgot: {took:?}");
@@ -334,8 +329,6 @@ fn agent_shutdown_leaves_the_network_intact() {
     lab.check_answer(("a1", SERVICE, PORT), "b1", A1);
     // The next agent finds everything in place and breaks no connection.
     let _agents = self::agents(&lab, &[A2]);
-    wait_until("the new endpoint answers", || {
-        lab.query("a1", SERVICE, PORT).is_ok_and(|answer| answer.0 == "a2")
-    });
+    wait_until("the new endpoint answers", || lab.reaches(("a1", SERVICE, PORT), "a2"));
     assert!(connection.is_alive());
 }

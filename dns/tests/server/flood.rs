@@ -213,7 +213,7 @@ async fn row_39_flood_from_few_sources_does_not_starve_others() {
 #[tokio::test]
 async fn row_39_queries_are_buffered_while_the_cpu_is_busy() {
     let server = Server::bind(config(), zone("10.0.0.1")).await.unwrap();
-    let (address, handle) = (server.addresses()[0], server.handle());
+    let address = server.addresses()[0];
     let socket = Blocking::bind((CONTAINERS[0], 0)).unwrap();
     let packet = question("redis.", RecordType::A).to_vec().unwrap();
     let allowed = std::fs::read_to_string("/proc/sys/net/core/rmem_max").unwrap();
@@ -222,9 +222,7 @@ async fn row_39_queries_are_buffered_while_the_cpu_is_busy() {
     for _ in 0..n_questions {
         socket.send_to(&packet, address).unwrap();
     }
-    let (stop, stopped) = oneshot::channel::<()>();
-    let task = tokio::spawn(server.run(async { _ = stopped.await }));
-    let server = TestServer { address, handle, stop, task };
+    let server = TestServer::spawn(server);
     server.wait_until(|counts| counts.records == n_questions).await;
     server.stop().await;
 }
@@ -260,7 +258,6 @@ async fn row_39_spoofed_sources_cannot_exhaust_memory_or_starve_containers() {
     server.stop().await;
 }
 
-/// Returns the number of received bytes.
 fn received_bytes(socket: &Blocking) -> usize {
     let mut buffer = [0; 4096];
     std::iter::from_fn(|| socket.recv(&mut buffer).ok()).sum()

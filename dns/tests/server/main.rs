@@ -59,11 +59,19 @@ struct TestServer {
 
 impl TestServer {
     async fn start(config: Config) -> Self {
-        let server = Server::bind(config, zone("10.0.0.1")).await.unwrap();
+        Self::spawn(Server::bind(config, zone("10.0.0.1")).await.unwrap())
+    }
+
+    fn spawn(server: Server) -> Self {
         let (address, handle) = (server.addresses()[0], server.handle());
         let (stop, stopped) = oneshot::channel::<()>();
         let task = tokio::spawn(server.run(async { _ = stopped.await }));
         Self { address, handle, stop, task }
+    }
+
+    /// Sends a query over UDP and checks the response.
+    async fn check(&self, query: &Message, code: ResponseCode, records: &[&str]) {
+        check(query, &query_udp(self.address, query).await, code, records);
     }
 
     async fn stop(self) {
@@ -277,9 +285,9 @@ async fn successive_answers_begin_with_different_addresses() {
 async fn zone_swap_applies_to_the_next_query() {
     let server = TestServer::start(config()).await;
     let query = question("redis.", RecordType::A);
-    check(&query, &query_udp(server.address, &query).await, ResponseCode::NoError, &["10.0.0.1"]);
+    server.check(&query, ResponseCode::NoError, &["10.0.0.1"]).await;
     server.handle.swap(zone("10.0.0.2"));
-    check(&query, &query_udp(server.address, &query).await, ResponseCode::NoError, &["10.0.0.2"]);
+    server.check(&query, ResponseCode::NoError, &["10.0.0.2"]).await;
     assert_eq!(*server.handle.zone(), zone("10.0.0.2"));
 }
 
@@ -289,8 +297,7 @@ async fn client_outside_allowed_networks_gets_no_answer() {
     config.allowed = vec!["127.0.0.2".parse().unwrap()];
     let server = TestServer::start(config).await;
     let query = question("redis.", RecordType::A);
-    let outside = query_udp(server.address, &query).await;
-    check(&query, &outside, ResponseCode::Refused, &[]);
+    server.check(&query, ResponseCode::Refused, &[]).await;
     let mut stream = TcpStream::connect(server.address).await.unwrap();
     assert_eq!(query_on(&mut stream, &query).await, None);
     let inside = receive(&send_from("127.0.0.2", server.address, &query).await).await;
@@ -329,13 +336,11 @@ async fn malformed_queries_are_distinguished_from_noise() {
 
 #[tokio::test]
 async fn rate_limit_affects_only_the_offending_source() {
-    let mut config = config();
-    config.limits = Limits { rate: 0, burst: 3, ..Limits::default() };
-    let server = TestServer::start(config).await;
+    let limits = Limits { rate: 0, burst: 3, ..Limits::default() };
+    let server = TestServer::start(Config { limits, ..config() }).await;
     let query = question("redis.", RecordType::A);
     for _ in 0..3 {
-        let answer = query_udp(server.address, &query).await;
-        check(&query, &answer, ResponseCode::NoError, &["10.0.0.1"]);
+        server.check(&query, ResponseCode::NoError, &["10.0.0.1"]).await;
     }
     send_from("127.0.0.1", server.address, &query).await;
     server.wait_until(|counts| counts.limited == 1).await;
@@ -393,8 +398,7 @@ async fn internal_and_non_recursive_queries_are_never_forwarded() {
     }
     let mut query = question("www.example.org.", RecordType::A);
     query.metadata.recursion_desired = false;
-    let answer = query_udp(server.address, &query).await;
-    check(&query, &answer, ResponseCode::Refused, &[]);
+    server.check(&query, ResponseCode::Refused, &[]).await;
     assert_eq!(upstream.n_queries(), 0);
 }
 
@@ -426,16 +430,14 @@ async fn new_client_is_answered_once_the_zone_includes_it() {
     let limits = Limits { newcomer: Duration::from_millis(1), ..Limits::default() };
     let server = TestServer::start(Config { limits, ..config() }).await;
     server.handle.swap(zone_for(None));
-    let answer = query_udp(server.address, &query).await;
-    check(&query, &answer, ResponseCode::Refused, &[]);
+    server.check(&query, ResponseCode::Refused, &[]).await;
 }
 
 #[tokio::test]
 async fn external_names_are_refused_without_upstreams() {
     let server = TestServer::start(config()).await;
     let query = question("www.example.org.", RecordType::A);
-    let answer = query_udp(server.address, &query).await;
-    check(&query, &answer, ResponseCode::Refused, &[]);
+    server.check(&query, ResponseCode::Refused, &[]).await;
 }
 
 #[tokio::test]
@@ -456,8 +458,7 @@ async fn upstream_error_or_timeout_fails_over_to_the_next() {
     for first in [&silent, &broken] {
         let server = TestServer::start(forwarding(&[first, &good])).await;
         let query = question("www.example.org.", RecordType::A);
-        let answer = query_udp(server.address, &query).await;
-        check(&query, &answer, ResponseCode::NoError, &["192.0.2.9"]);
+        server.check(&query, ResponseCode::NoError, &["192.0.2.9"]).await;
         assert!(first.n_queries() > 0, "the first is asked first");
     }
 }
@@ -496,13 +497,11 @@ async fn replacing_upstreams_loses_no_pending_queries() {
     server.handle.set_upstreams(&[upstream.address]).unwrap();
     check(&query, &receive(&waiting).await, ResponseCode::NoError, &["192.168.0.9"]);
     server.handle.set_upstreams(&[two.address]).unwrap();
-    let answer = query_udp(server.address, &query).await;
-    check(&query, &answer, ResponseCode::NoError, &["192.0.2.9"]);
+    server.check(&query, ResponseCode::NoError, &["192.0.2.9"]).await;
     assert_eq!(server.handle.counts().failed, 0);
     // No resolver is left except for the server itself.
     server.handle.set_upstreams(&[server.address]).unwrap();
-    let answer = query_udp(server.address, &query).await;
-    check(&query, &answer, ResponseCode::Refused, &[]);
+    server.check(&query, ResponseCode::Refused, &[]).await;
 }
 
 #[tokio::test]
@@ -513,8 +512,7 @@ async fn unresponsive_upstream_is_temporarily_tried_last() {
     let before = silent.n_queries();
     for name in ["b.example.org.", "c.example.org."] {
         let query = question(name, RecordType::A);
-        let answer = query_udp(server.address, &query).await;
-        check(&query, &answer, ResponseCode::NoError, &["192.0.2.9"]);
+        server.check(&query, ResponseCode::NoError, &["192.0.2.9"]).await;
     }
     assert_eq!((silent.n_queries(), good.n_queries()), (before, 3));
 }
@@ -525,8 +523,7 @@ async fn query_fails_fast_when_no_upstream_responds() {
     let server = TestServer::start(forwarding(&[&silent])).await;
     let query = question("www.example.org.", RecordType::A);
     let start = Instant::now();
-    let answer = query_udp(server.address, &query).await;
-    check(&query, &answer, ResponseCode::ServFail, &[]);
+    server.check(&query, ResponseCode::ServFail, &[]).await;
     assert!(start.elapsed() < Duration::from_secs(3), "{:?}", start.elapsed());
     assert_eq!(server.handle.counts().failed, 1);
 }
@@ -543,9 +540,9 @@ async fn pending_forwards_are_limited_per_source() {
         send_from("127.0.0.1", server.address, &question("a.example.org.", RecordType::A)).await;
     silent.wait_for_query().await;
     let second = question("b.example.org.", RecordType::A);
-    check(&second, &query_udp(server.address, &second).await, ResponseCode::ServFail, &[]);
+    server.check(&second, ResponseCode::ServFail, &[]).await;
     let ours = question("redis.", RecordType::A);
-    check(&ours, &query_udp(server.address, &ours).await, ResponseCode::NoError, &["10.0.0.1"]);
+    server.check(&ours, ResponseCode::NoError, &["10.0.0.1"]).await;
     silent.gate.add_permits(1);
     assert_eq!(data(&receive(&waiting).await), ["192.0.2.9"]);
 }
@@ -555,13 +552,11 @@ async fn refuse_private_blocks_external_names_with_private_addresses() {
     let upstream = Upstream::start(ALWAYS, private).await;
     let query = question("rebind.example.org.", RecordType::A);
     let server = TestServer::start(forwarding(&[&upstream])).await;
-    let answer = query_udp(server.address, &query).await;
-    check(&query, &answer, ResponseCode::NoError, &["192.168.0.9"]);
+    server.check(&query, ResponseCode::NoError, &["192.168.0.9"]).await;
     let mut strict = forwarding(&[&upstream]);
     strict.forward.refuse_private = true;
     let server = TestServer::start(strict).await;
-    let answer = query_udp(server.address, &query).await;
-    check(&query, &answer, ResponseCode::NXDomain, &[]);
+    server.check(&query, ResponseCode::NXDomain, &[]).await;
 }
 
 #[tokio::test]

@@ -85,7 +85,6 @@ pub(crate) fn request_upgrade(headers: &mut HeaderMap, to: HeaderValue) {
 /// What a replica is told about the client's connection.
 #[derive(Debug, Clone)]
 pub(crate) struct Client {
-    /// Its address.
     pub(crate) address: IpAddr,
     text: HeaderValue,
     /// The start of its element in `Forwarded` (RFC 7239).
@@ -95,7 +94,6 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    /// Describes a connection.
     pub(crate) fn new(address: IpAddr, is_secure: bool) -> Self {
         let address = address.to_canonical();
         let value = |text: &str| HeaderValue::from_str(text).expect("it is an address");

@@ -17,7 +17,6 @@ pub(crate) struct Lookup<'r> {
     pub(crate) client: &'r Client,
 }
 
-/// How paths are compared.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum PathComparison {
     /// As routes are defined.

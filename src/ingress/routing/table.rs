@@ -40,11 +40,8 @@ struct Rule {
 /// A route with all that is needed to serve it.
 #[derive(Debug)]
 pub(crate) struct Site {
-    /// The app.
     pub(crate) app: AppName,
-    /// The service.
     pub(crate) service: ServiceName,
-    /// The route.
     pub(crate) route: Route,
     /// Ready replicas by number.
     pub(crate) replicas: Vec<(u32, SocketAddr)>,

@@ -4,31 +4,9 @@ use muster_model::{ForwardAuth, Matcher, ProxyRule, RouteOrigin};
 
 use super::*;
 
-/// The password is `open sesame`.
-const ANNA: &str = "anna:{SHA}W8r/fyL/UzygmbNAjq2HbA67qac=";
 const CREDENTIALS: &str = "Authorization: Basic YW5uYTpvcGVuIHNlc2FtZQ==";
 
-fn route_at(path: &str, filters: Filters) -> Route {
-    Route { paths: vec![PathMatch::Prefix(path.to_owned())], filters, ..http() }
-}
-
-fn password() -> Filters {
-    Filters { users: vec![ANNA.to_owned()], ..Filters::default() }
-}
-
-fn with_header(request: &str, header: &str) -> String {
-    request.replace("Connection", &format!("{header}\r\nConnection"))
-}
-
 impl TestIngress {
-    /// Serves all routes with one replica of one service.
-    fn with_service(routes: Vec<Route>) -> Self {
-        let (bench, (replica, _)) = (Self::new(), replica());
-        let routes = routes.into_iter().map(|route| site("web", route, &[replica]));
-        bench.command(ControlCommand::Serve(Sites { routes: routes.collect() }));
-        bench
-    }
-
     /// Checks for each path the status of the response, or else the path that the replica got.
     #[track_caller]
     fn check(&self, cases: &[(&str, &str)]) {
@@ -51,7 +29,7 @@ fn every_spelling_of_a_protected_path_is_refused() {
     let lan = Filters { clients: ["192.0.2.0/24".parse().unwrap()].into(), ..Filters::default() };
     let login =
         Route { paths: vec![PathMatch::Exact("/login".to_owned())], ..route_at("", password()) };
-    let bench = TestIngress::with_service(vec![
+    let proxy = TestIngress::with_service(vec![
         http(),
         route_at("/admin", password()),
         route_at("/lan", lan),
@@ -59,7 +37,7 @@ fn every_spelling_of_a_protected_path_is_refused() {
         route_at("/%40me", password()),
         login,
     ]);
-    bench.check(&[
+    proxy.check(&[
         ("/admin/", "401"),
         ("//admin/", "401"),
         ("/./admin/", "401"),
@@ -87,7 +65,7 @@ fn every_spelling_of_a_protected_path_is_refused() {
         ("/login/x/..", "400"),
         ("/%u0061dmin", "400"),
     ]);
-    let signed_in = bench.send_http(&with_header(&get("//x/../%61dmin/?a=/../b"), CREDENTIALS));
+    let signed_in = proxy.send_http(&with_header(&get("//x/../%61dmin/?a=/../b"), CREDENTIALS));
     assert_eq!(outcome(&signed_in), "/admin/?a=/../b");
 }
 
@@ -101,8 +79,8 @@ fn encoded_slashes_and_parameters_reach_the_backend_unchanged() {
         "/100%25%20sure",
         "/Administrator",
     ];
-    let bench = TestIngress::with_service(vec![http(), route_at("/admin", password())]);
-    bench.check(&paths.map(|path| (path, path)));
+    let proxy = TestIngress::with_service(vec![http(), route_at("/admin", password())]);
+    proxy.check(&paths.map(|path| (path, path)));
     let undivided = TestIngress::with_service(vec![http()]);
     undivided.check(&[("/x/..%2Fadmin", "/x/..%2Fadmin")]);
 }
@@ -139,14 +117,14 @@ fn rewritten_path_cannot_leave_its_prefix() {
 fn other_scheme_does_not_bypass_a_protected_path() {
     let secure = Route { tls: RouteTls::Https, ..route_at("/admin", password()) };
     TestIngress::with_service(vec![http(), secure]).check(&[("/admin", "308"), ("/x", "/x")]);
-    let bench = TestIngress::with_service(vec![Route::default(), route_at("/admin", password())]);
-    assert_eq!(outcome(&bench.send_https(&get("/admin"))), "401");
+    let proxy = TestIngress::with_service(vec![Route::default(), route_at("/admin", password())]);
+    assert_eq!(outcome(&proxy.send_https(&get("/admin"))), "401");
 }
 
 #[test]
 fn routing_uses_the_normalized_host_header_not_sni() {
     let named = |host: &str, route| Route { hosts: [host.to_owned()].into(), ..route };
-    let bench = TestIngress::with_service(vec![
+    let proxy = TestIngress::with_service(vec![
         named("*.example", Route::default()),
         named("admin.example", Route { filters: password(), ..Route::default() }),
         named("db.example", Route { tls: RouteTls::Passthrough, ..Route::default() }),
@@ -157,16 +135,16 @@ fn routing_uses_the_normalized_host_header_not_sni() {
         ("a.example:1@admin.example", "400"),
         ("db.example", "421"),
     ] {
-        assert_eq!(outcome(&bench.send_https(&get("/").replace(HOST, host))), status, "{host}");
+        assert_eq!(outcome(&proxy.send_https(&get("/").replace(HOST, host))), status, "{host}");
     }
-    let response = bench.send_https(&get("https://b.example/").replace(HOST, "admin.example"));
+    let response = proxy.send_https(&get("https://b.example/").replace(HOST, "admin.example"));
     assert!(response.contains("\r\nhost: b.example\r\n"), "{response}");
     assert!(!response.contains("admin.example"), "{response}");
 }
 
 #[test]
 fn service_name_is_never_resolved_by_the_host() {
-    let (bench, (backend, _), (on_loopback, n_requests)) =
+    let (proxy, (backend, _), (on_loopback, n_requests)) =
         (TestIngress::new(), replica(), replica());
     let port = on_loopback.port();
     let no_replicas = |name: &str| BTreeMap::from([(format!("{name}:{port}"), Vec::new())]);
@@ -179,8 +157,8 @@ fn service_name_is_never_resolved_by_the_host() {
             ForwardAuth { address: format!("http://{name}:{port}/"), headers: <_>::default() };
         let filters = Filters { forward_auth: Some(auth), ..Filters::default() };
         let site = SiteRoute { others, ..site("web", Route { filters, ..http() }, &[backend]) };
-        bench.command(ControlCommand::Serve(Sites { routes: vec![site] }));
-        bench.check(&[("/", "502")]);
+        proxy.command(ControlCommand::Serve(Sites { routes: vec![site] }));
+        proxy.check(&[("/", "502")]);
     }
     assert_eq!(n_requests.load(SeqCst), 0);
 }
@@ -204,20 +182,20 @@ fn label_route_rank_does_not_override_x_ingress() {
 
 #[test]
 fn route_with_an_invalid_rule_fails_closed() {
-    let (bench, (backend, _)) = (TestIngress::new(), replica());
+    let (proxy, (backend, _)) = (TestIngress::new(), replica());
     let matcher = Some(Matcher::PathRegex("[".to_owned()));
     let rule = Some(ProxyRule { matcher, ..ProxyRule::default() });
     let route = Route { origin: RouteOrigin::Traefik, rule, ..http() };
-    let order = ControlCommand::Serve(Sites { routes: vec![site("web", route, &[backend])] });
-    assert!(matches!(bench.ingress.execute(order, Vec::new()).0, ControlResponse::Partly(_)));
-    bench.check(&[("/", "403")]);
+    let command = ControlCommand::Serve(Sites { routes: vec![site("web", route, &[backend])] });
+    assert!(matches!(proxy.server.execute(command, Vec::new()).0, ControlResponse::Partly(_)));
+    proxy.check(&[("/", "403")]);
 }
 
 #[test]
 fn headers_cannot_override_the_path_or_open_a_tunnel() {
-    let bench = TestIngress::with_service(vec![http(), route_at("/admin", password())]);
+    let proxy = TestIngress::with_service(vec![http(), route_at("/admin", password())]);
     let request = with_header(&get("/"), "X-Original-URL: /admin\r\nUpgrade: h2c");
-    let response = bench.send_http(&request.replace("close", "close, upgrade"));
+    let response = proxy.send_http(&request.replace("close", "close, upgrade"));
     assert_eq!(outcome(&response), "/");
     assert!(!response.contains("/admin") && !response.contains("h2c"), "{response}");
 }

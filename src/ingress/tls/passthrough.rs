@@ -10,7 +10,6 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 
 /// Maximum size of the first message.
 const HELLO_MAX: usize = 32 << 10;
-/// Size of each read.
 const READ_SIZE: usize = 4 << 10;
 
 /// A connection that replays the bytes that were already read from it.
@@ -88,8 +87,6 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for ReplayStream<T> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use rustls::ClientConnection;
     use tokio::io::AsyncWriteExt;
 
@@ -97,11 +94,7 @@ mod tests {
 
     /// Returns the first message of a client that asks for this name.
     fn client_hello_for(name: &str) -> Vec<u8> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let config = rustls::ClientConfig::builder_with_provider(provider);
-        let config = config.with_safe_default_protocol_versions().unwrap();
-        let config = config.with_root_certificates(rustls::RootCertStore::empty());
-        let config = Arc::new(config.with_no_client_auth());
+        let config = crate::insecure_tls::config().unwrap();
         let name = name.to_owned().try_into().unwrap();
         let mut client = ClientConnection::new(config, name).unwrap();
         let mut text = Vec::new();

@@ -41,7 +41,6 @@ struct Flow {
     container: (IpAddr, u16),
 }
 
-/// Origin of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Origin {
     /// The subnet of the host that the client connected to.
@@ -190,7 +189,6 @@ impl Origin {
     }
 }
 
-/// Source or destination port.
 #[derive(Clone, Copy)]
 enum Side {
     Source,

@@ -61,9 +61,9 @@ pub fn packets_target(bytes: &[u8]) {
 }
 
 /// Merged TCP segments keep the addresses that were accepted, and gain no bytes.
-fn check_merged(rooms: &[Vec<u8>]) {
+fn check_merged(buffers: &[Vec<u8>]) {
     let packet = |buffer: &Vec<u8>| Bytes::copy_from_slice(&buffer[VIRTIO_NET_HDR_LEN..]);
-    let packets: Vec<Bytes> = rooms.iter().map(packet).collect();
+    let packets: Vec<Bytes> = buffers.iter().map(packet).collect();
     for at in 0..packets.len() {
         let Some(merged) = Merged::coalesce(&packets[at..]) else { continue };
         let whole = merged.parts().collect::<Vec<_>>().concat();

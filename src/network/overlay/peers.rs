@@ -47,7 +47,6 @@ pub(super) struct Counters {
     pub(super) foreign: AtomicU64,
 }
 
-/// Adds to a counter.
 pub(super) fn count(counter: &AtomicU64, n: usize) {
     counter.fetch_add(n as u64, Ordering::Relaxed);
 }
@@ -134,7 +133,6 @@ impl Peer {
         *self.lock_address()
     }
 
-    /// Updates the host's data.
     pub(super) fn update(&self, hop: &NextHop) {
         *self.lock_address() = hop.address;
         self.preserves_client_ip.store(hop.own_addresses.is_some(), Ordering::Relaxed);
@@ -161,7 +159,6 @@ impl Peer {
         self.tunnels.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Changes the list of tunnels.
     pub(super) fn update_tunnels<T>(&self, change: impl FnOnce(&mut PeerTunnels) -> T) -> T {
         // A panic leaves no partial entries.
         change(&mut self.tunnels.write().unwrap_or_else(PoisonError::into_inner))

@@ -45,7 +45,6 @@ pub(super) struct TunnelManager {
     local_subnet: Option<Ipv4Net>,
 }
 
-/// The current device.
 struct Device {
     device: Arc<AsyncDevice>,
     writer: Arc<Mutex<datapath::Writer>>,
@@ -104,7 +103,6 @@ impl TunnelManager {
         }
     }
 
-    /// Updates the list of other hosts.
     fn update_peers(&mut self, intent: &NetworkIntent) {
         self.local_subnet = Some(intent.subnet);
         let before = self.peers.table();
@@ -184,7 +182,7 @@ impl TunnelManager {
 
     fn reconcile_peer(&self, peer: &Arc<Peer>, now: Instant, dialled: &mpsc::Sender<Tunnel>) {
         let lower_dials = self.local_id < peer.host;
-        let is_only = peer.update_tunnels(|tunnels| {
+        let downtime = peer.update_tunnels(|tunnels| {
             tunnels.tunnels.retain(|known| known.tunnel.is_open());
             close_duplicates(&mut tunnels.tunnels, now, lower_dials);
             if !tunnels.tunnels.is_empty() {
@@ -192,8 +190,8 @@ impl TunnelManager {
             }
             tunnels.tunnels.is_empty().then(|| now.duration_since(tunnels.last_open))
         });
-        let Some(is_only) = is_only else { return };
-        if !lower_dials && is_only < DIAL_DELAY || peer.dialling.swap(true, Ordering::Relaxed) {
+        let Some(downtime) = downtime else { return };
+        if !lower_dials && downtime < DIAL_DELAY || peer.dialling.swap(true, Ordering::Relaxed) {
             return;
         }
         let (peer, transport, dialled) =

@@ -4,7 +4,6 @@ use crate::NetworkError;
 use crate::nft::{self, Listing, Writer};
 use crate::table::Ruleset;
 
-/// The applied rules.
 pub(super) struct AppliedTable {
     rules: Ruleset,
     /// The table as listed by the kernel.
@@ -13,36 +12,33 @@ pub(super) struct AppliedTable {
     generation: Option<u32>,
 }
 
-/// The step that applies the table.
-pub(super) struct Rules<'n> {
-    pub(super) writer: &'n mut Writer,
-    pub(super) table: &'n mut Option<AppliedTable>,
-}
-
-impl Rules<'_> {
-    pub(super) async fn ensure(self, wanted: Ruleset) -> Result<(), NetworkError> {
-        // Read the generation first, so that no later change is missed.
-        let generation = self.writer.generation();
-        if let Some(applied) = self.table.as_mut()
-            && applied.rules == wanted
-        {
-            if generation.is_some() && generation == applied.generation {
-                return Ok(());
-            }
-            if nft::listing(wanted.table).await?.as_ref() == Some(&applied.listing) {
-                applied.generation = generation;
-                return Ok(());
-            }
-            tracing::info!("another program changed our rules; restoring them");
+/// Applies `wanted` unless the kernel already has it, and records the result in `table`.
+pub(super) async fn ensure_table(
+    writer: &mut Writer,
+    table: &mut Option<AppliedTable>,
+    wanted: Ruleset,
+) -> Result<(), NetworkError> {
+    // Read the generation first, so that no later change is missed.
+    let generation = writer.generation();
+    if let Some(applied) = table.as_mut()
+        && applied.rules == wanted
+    {
+        if generation.is_some() && generation == applied.generation {
+            return Ok(());
         }
-        // Until the new rules are applied, the state is unknown.
-        *self.table = None;
-        self.writer.apply(&wanted).await?;
-        // If another program deleted rules in between, the listing is wrong, and the next round tries again.
-        let shown = nft::listing(wanted.table).await?;
-        let shown = shown.filter(|listing| listing.n_rules() == wanted.n_rules);
-        // Keep the earlier generation, so that the next round notices a change made in between.
-        *self.table = shown.map(|listing| AppliedTable { rules: wanted, listing, generation });
-        Ok(())
+        if nft::listing(wanted.table).await?.as_ref() == Some(&applied.listing) {
+            applied.generation = generation;
+            return Ok(());
+        }
+        tracing::info!("another program changed our rules; restoring them");
     }
+    // Until the new rules are applied, the state is unknown.
+    *table = None;
+    writer.apply(&wanted).await?;
+    // If another program deleted rules in between, the listing is wrong, and the next round tries again.
+    let shown = nft::listing(wanted.table).await?;
+    let shown = shown.filter(|listing| listing.n_rules() == wanted.n_rules);
+    // Keep the earlier generation, so that the next round notices a change made in between.
+    *table = shown.map(|listing| AppliedTable { rules: wanted, listing, generation });
+    Ok(())
 }

@@ -10,13 +10,6 @@ use crate::NetworkError;
 /// Maximum backoff for a failed step.
 const BACKOFF_MAX: Duration = Duration::from_secs(60);
 
-/// Result of an attempt to run a step.
-pub(super) enum Attempt<T> {
-    Done(T),
-    /// The error of this round, or of the last attempt while the step is backing off.
-    Failed(String),
-}
-
 /// Retry state of a step.
 #[derive(Debug, Default)]
 pub(super) struct Step {
@@ -31,19 +24,20 @@ struct Failed {
 }
 
 impl Step {
+    /// Runs `work`. While the step is backing off, returns the error of the last attempt instead.
     pub(super) async fn attempt<T>(
         &mut self,
         work: impl Future<Output = Result<T, NetworkError>>,
-    ) -> Attempt<T> {
+    ) -> Result<T, String> {
         if let Some(failed) = &self.failed
             && Instant::now() < failed.retry_at
         {
-            return Attempt::Failed(failed.message.clone());
+            return Err(failed.message.clone());
         }
         match work.await {
             Ok(done) => {
                 self.failed = None;
-                Attempt::Done(done)
+                Ok(done)
             }
             Err(error) => {
                 let backoff =
@@ -52,7 +46,7 @@ impl Step {
                 let message = error.describe();
                 let retry_at = Instant::now() + backoff;
                 self.failed = Some(Failed { message: message.clone(), backoff, retry_at });
-                Attempt::Failed(message)
+                Err(message)
             }
         }
     }
@@ -62,14 +56,6 @@ impl Step {
 mod tests {
     use super::*;
 
-    async fn fail() -> Result<(), NetworkError> {
-        Err(NetworkError::NotRoot)
-    }
-
-    async fn succeed() -> Result<(), NetworkError> {
-        Ok(())
-    }
-
     #[tokio::test(start_paused = true)]
     async fn failed_step_is_retried_with_backoff() {
         let mut step = Step::default();
@@ -77,13 +63,11 @@ mod tests {
         let start = Instant::now();
         while start.elapsed() < Duration::from_secs(600) {
             let mut tried = false;
-            let attempt = step
-                .attempt(async {
-                    tried = true;
-                    fail().await
-                })
-                .await;
-            assert!(matches!(attempt, Attempt::Failed(_)));
+            let fail = async {
+                tried = true;
+                Err::<(), _>(NetworkError::NotRoot)
+            };
+            assert!(step.attempt(fail).await.is_err());
             if tried {
                 tries.push(start.elapsed().as_secs());
             }
@@ -94,7 +78,7 @@ mod tests {
         assert_eq!(pauses.first(), Some(&1));
         assert_eq!(pauses.last(), Some(&60));
         tokio::time::sleep(BACKOFF_MAX).await;
-        assert!(matches!(step.attempt(succeed()).await, Attempt::Done(())));
-        assert!(matches!(step.attempt(succeed()).await, Attempt::Done(())));
+        assert_eq!(step.attempt(async { Ok(()) }).await, Ok(()));
+        assert_eq!(step.attempt(async { Ok(()) }).await, Ok(()));
     }
 }

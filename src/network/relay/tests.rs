@@ -89,12 +89,11 @@ fn connections_outlive_their_endpoint_and_their_port() {
     let (mut host, port) = (Host::new(), free_port());
     let (one, two) = (endpoint("one"), endpoint("two"));
     host.publish(&[published("::1", Protocol::Tcp, port, &[one])]);
-    let stands = [connect(port).unwrap(), connect(port).unwrap()];
-    // Both connections were accepted within the limit, and the slot for a third one is reserved.
-    let [mut first, mut second] = stands;
+    let [mut first, mut second] = [connect(port).unwrap(), connect(port).unwrap()];
     for stream in [&mut first, &mut second] {
         stream.write_all(b"1").unwrap();
     }
+    // Both connections were accepted within the limit, and the slot for a third one is reserved.
     wait_for(|| host.relays.permits.available_permits() <= CONNECTIONS_MAX - 3);
     host.publish(&[published("::1", Protocol::Tcp, port, &[two])]);
     assert_eq!(read_response(connect(port).unwrap()).unwrap(), "two!");

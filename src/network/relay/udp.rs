@@ -95,7 +95,6 @@ async fn receive_loop(
     }
 }
 
-/// A client.
 struct Client {
     from: SocketAddr,
     round_robin: usize,

@@ -124,19 +124,13 @@ mod tests {
     fn check(containers: &[&[&str]], expected: &[(&str, &[(&str, &str)])]) {
         let intent = intent(containers);
         let found = joined_networks(&intent);
-        let found: Vec<(String, Vec<(String, String)>)> = found
-            .iter()
-            .map(|network| {
-                let own = network.own.iter().map(|(from, to)| (from.to_string(), to.to_string()));
-                (network.block.to_string(), own.collect())
-            })
-            .collect();
-        let texts = |pairs: &&[(&str, &str)]| {
-            pairs.iter().map(|(from, to)| ((*from).to_owned(), (*to).to_owned())).collect()
-        };
-        let expected: Vec<(String, Vec<(String, String)>)> =
-            expected.iter().map(|(block, own)| ((*block).to_owned(), texts(own))).collect();
-        assert_eq!(found, expected);
+        assert_eq!(found.len(), expected.len(), "{found:?}");
+        let address = |text: &str| text.parse::<Ipv4Addr>().unwrap();
+        for (network, (block, own)) in found.iter().zip(expected) {
+            let own = own.iter().map(|(from, to)| (address(from), address(to)));
+            assert_eq!(network.block.to_string(), *block);
+            assert_eq!(network.own, own.collect::<BTreeMap<_, _>>());
+        }
     }
 
     #[test]

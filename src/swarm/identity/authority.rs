@@ -102,7 +102,6 @@ impl Authority {
         })
     }
 
-    /// Returns the CA's id.
     pub(super) fn id(&self) -> AuthorityId {
         AuthorityId { number: self.number, fingerprint: sha256_hex(&self.certificate) }
     }

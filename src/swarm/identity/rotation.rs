@@ -46,7 +46,6 @@ impl fmt::Debug for Succession {
 }
 
 impl Succession {
-    /// Returns the CA's id.
     #[cfg(test)]
     pub(crate) fn read_id(&self) -> AuthorityId {
         self.read().unwrap().1.id()

@@ -31,6 +31,10 @@ impl Identity {
     }
 }
 
+fn load(dir: &Path) -> Result<Option<Identity>, IdentityError> {
+    Identity::load(dir, &Encryption::default())
+}
+
 fn create_identity(dir: &Path) -> Result<Identity, IdentityError> {
     let identity = Identity::make(NOW)?;
     identity.save(dir, &Encryption::default())?;
@@ -40,9 +44,9 @@ fn create_identity(dir: &Path) -> Result<Identity, IdentityError> {
 #[test]
 fn identity_round_trips_through_disk() {
     let dir = tempfile::tempdir().unwrap();
-    assert!(Identity::load(dir.path(), &Encryption::default()).unwrap().is_none());
+    assert!(load(dir.path()).unwrap().is_none());
     let created = create_identity(dir.path()).unwrap();
-    let kept = Identity::load(dir.path(), &Encryption::default()).unwrap().unwrap();
+    let kept = load(dir.path()).unwrap().unwrap();
     assert_eq!(created.host(), kept.host());
     assert_eq!(created.cluster(), kept.cluster());
     assert_eq!(created.chain(), kept.chain());
@@ -70,10 +74,7 @@ fn identity_is_never_overwritten() {
     let first = create_identity(dir.path()).unwrap();
     let error = create_identity(dir.path()).unwrap_err();
     assert!(matches!(error, IdentityError::Exists { .. }), "{error:?}");
-    assert_eq!(
-        Identity::load(dir.path(), &Encryption::default()).unwrap().unwrap().host(),
-        first.host()
-    );
+    assert_eq!(load(dir.path()).unwrap().unwrap().host(), first.host());
 }
 
 #[test]
@@ -84,11 +85,11 @@ fn corrupt_file_is_reported() {
     let whole = std::fs::read(&path).unwrap();
     for length in 0..whole.len() - 1 {
         std::fs::write(&path, &whole[..length]).unwrap();
-        let error = Identity::load(dir.path(), &Encryption::default()).unwrap_err();
+        let error = load(dir.path()).unwrap_err();
         assert!(matches!(error, IdentityError::Broken { .. }), "{length}: {error:?}");
     }
     std::fs::write(&path, "{\"format\": 4}").unwrap();
-    let error = Identity::load(dir.path(), &Encryption::default()).unwrap_err();
+    let error = load(dir.path()).unwrap_err();
     assert!(matches!(error, IdentityError::Newer { format: 4, .. }), "{error:?}");
 }
 
@@ -105,7 +106,7 @@ fn mismatched_identity_parts_are_rejected() {
         let mut mixed = first.clone();
         mixed[part] = second[part].clone();
         std::fs::write(one.path().join(FILE), mixed.to_string()).unwrap();
-        let error = Identity::load(one.path(), &Encryption::default()).unwrap_err();
+        let error = load(one.path()).unwrap_err();
         assert!(matches!(error, IdentityError::Broken { .. }), "{part}: {error:?}");
     }
 }
@@ -145,8 +146,5 @@ fn row_35_certificate_renews_at_half_lifetime_or_on_invalid_dates() {
     identity.save(dir.path(), &Encryption::default()).unwrap();
     let renewed = at(&identity, 20).unwrap();
     renewed.replace(dir.path(), &Encryption::default()).unwrap();
-    assert_eq!(
-        Identity::load(dir.path(), &Encryption::default()).unwrap().unwrap().chain(),
-        renewed.chain()
-    );
+    assert_eq!(load(dir.path()).unwrap().unwrap().chain(), renewed.chain());
 }

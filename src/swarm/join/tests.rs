@@ -3,17 +3,10 @@
 use std::path::Path;
 
 use super::*;
-use crate::audit::{Actor, Audit};
 use crate::clock::WallClock;
 use crate::incoming::Incoming;
-use crate::store::Store;
 use crate::store::encryption::Encryption;
-use crate::testing::{Host, founder, now, with_timeout};
-use crate::tokens::{TokenLimits, Tokens};
-use crate::transport::{Transport, TransportStart};
-use muster_runtime::supervisor::Supervisor;
-
-const TOKEN_TTL: Duration = Duration::from_secs(900);
+use crate::testing::{Host, founder, now, token_limits, two_hosts, with_timeout};
 
 fn join_params() -> JoinParams {
     JoinParams {
@@ -22,23 +15,6 @@ fn join_params() -> JoinParams {
         advertise: None,
         agent_version: "0.1.0".to_owned(),
     }
-}
-
-fn token(host: &Host) -> Token {
-    token_for(host, now(), 1)
-}
-
-fn token_for(host: &Host, now: muster_model::WallSeconds, uses: u32) -> Token {
-    let terms = TokenLimits { now, lifetime: TOKEN_TTL, uses };
-    host.tokens.issue(&host.identity, vec![host.address()], terms, &Actor::local()).unwrap()
-}
-
-/// Returns the results of attempts to use a token from the issuer's audit log.
-fn audit_results(host: &Host) -> Vec<String> {
-    let checked = host.audit().check(99).unwrap();
-    assert_eq!(checked.broken, None);
-    let tries = checked.entries.into_iter().filter(|entry| entry.mutation.what == "token redeem");
-    tries.map(|entry| entry.mutation.result).collect()
 }
 
 /// Joins while the issuer's agent responds with `verdict`, if it is asked at all.
@@ -64,6 +40,11 @@ async fn join_with(
     (joined, received)
 }
 
+/// Joins through an agent that admits everybody.
+async fn try_join(host: &mut Host, token: &Token) -> Result<Joined, JoinError> {
+    host.while_answering(welcome(), join(token, join_params())).await
+}
+
 fn welcome() -> Result<Bytes, JoinRefused> {
     Ok(Bytes::from_static(b"{\"slice\":\"10.208.1.0/24\"}"))
 }
@@ -71,7 +52,7 @@ fn welcome() -> Result<Bytes, JoinRefused> {
 #[tokio::test(flavor = "multi_thread")]
 async fn joined_host_is_a_full_member() {
     let mut a = founder();
-    let text = token(&a).to_string();
+    let text = a.token().to_string();
     let (joined, received) =
         join_with(&mut a, &text.parse().unwrap(), join_params(), welcome()).await;
     let joined = joined.unwrap();
@@ -89,30 +70,18 @@ async fn joined_host_is_a_full_member() {
     let dir = tempfile::tempdir().unwrap();
     joined.identity.save(dir.path(), &Encryption::default()).unwrap();
     let identity = Identity::load(dir.path(), &Encryption::default()).unwrap().unwrap();
-    let (store, _) = Store::open(&dir.path().join("store"), &Encryption::default()).unwrap();
-    let supervisor = Supervisor::new();
-    let tokens = Tokens::new(store, Audit::new(dir.path()));
-    let listen = "127.0.0.1:0".parse().unwrap();
-    let clock = WallClock::system();
-    let start = TransportStart {
-        identity: identity.clone(),
-        listen,
-        tokens: tokens.clone(),
-        clock: clock.clone(),
-    };
-    let (transport, inbox) = Transport::bind(start, &supervisor).unwrap();
-    transport.send(a.id(), a.address(), Bytes::from_static(b"I am in"));
-    assert_eq!(a.message().await, (identity.host().clone(), Bytes::from_static(b"I am in")));
-    let mut b = Host { identity, transport, inbox, tokens, clock, supervisor, dir };
-    let token = token(&b);
-    let (third, _) = join_with(&mut b, &token, join_params(), welcome()).await;
+    let mut b = Host::start(identity, WallClock::system());
+    b.transport.send(a.id(), a.address(), Bytes::from_static(b"I am in"));
+    assert_eq!(a.message().await, (b.id().clone(), Bytes::from_static(b"I am in")));
+    let token = b.token();
+    let third = try_join(&mut b, &token).await;
     assert_eq!(third.unwrap().identity.cluster(), a.identity.cluster());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn advertised_address_is_used() {
     let mut a = founder();
-    let token = token(&a);
+    let token = a.token();
     let advertise: SocketAddr = "203.0.113.5:9000".parse().unwrap();
     let params = JoinParams { advertise: Some(advertise), ..join_params() };
     let (joined, received) = join_with(&mut a, &token, params, welcome()).await;
@@ -123,19 +92,9 @@ async fn advertised_address_is_used() {
 #[tokio::test(flavor = "multi_thread")]
 async fn row_34_single_use_token_admits_one_of_two_concurrent_joins() {
     let mut a = founder();
-    let token = token(&a);
-    let agent = async {
-        while let Some(incoming) = a.inbox.recv().await {
-            if let Incoming::Join { reply, .. } = incoming {
-                reply.send(welcome()).unwrap();
-            }
-        }
-    };
+    let token = a.token();
     let both = async { tokio::join!(join(&token, join_params()), join(&token, join_params())) };
-    let (first, second) = tokio::select! {
-        both = with_timeout("answers", both) => both,
-        () = agent => panic!("the inbox ended"),
-    };
+    let (first, second) = a.while_answering(welcome(), both).await;
     let refused = match (first, second) {
         (Ok(_), Err(error)) | (Err(error), Ok(_)) => error,
         other => panic!("not one of two: {other:?}"),
@@ -144,7 +103,7 @@ async fn row_34_single_use_token_admits_one_of_two_concurrent_joins() {
     let (third, received) = join_with(&mut a, &token, join_params(), welcome()).await;
     assert!(matches!(third, Err(JoinError::Used)), "{third:?}");
     assert_eq!(received, None, "the agent was asked for a spent token");
-    let mut tries = audit_results(&a);
+    let mut tries = a.redeem_results();
     tries.sort();
     let used = "refused: this token was already used";
     assert_eq!(tries, ["done", used, used]);
@@ -153,23 +112,22 @@ async fn row_34_single_use_token_admits_one_of_two_concurrent_joins() {
 #[tokio::test(flavor = "multi_thread")]
 async fn row_34_reusable_token_enforces_its_use_limit() {
     let mut a = founder();
-    let token = token_for(&a, now(), 2);
+    let token = a.token_with(token_limits(now(), 2));
     let refused = JoinRefused { message: "no".to_owned(), hint: None };
     // A host that the agent rejects does not count.
     let (joined, _) = join_with(&mut a, &token, join_params(), Err(refused)).await;
     assert!(matches!(joined, Err(JoinError::Refused(_))), "{joined:?}");
     for _ in 0..2 {
-        let (joined, _) = join_with(&mut a, &token, join_params(), welcome()).await;
-        joined.unwrap();
+        try_join(&mut a, &token).await.unwrap();
     }
-    let (third, _) = join_with(&mut a, &token, join_params(), welcome()).await;
+    let third = try_join(&mut a, &token).await;
     assert!(matches!(third, Err(JoinError::Used)), "{third:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn row_34_secrets_are_stored_hashed() {
     let a = founder();
-    let token = token(&a);
+    let token = a.token();
     let text = token.to_string();
     let entries = |path: &Path| std::fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path());
     let (folders, mut files): (Vec<_>, Vec<_>) = entries(a.dir()).partition(|path| path.is_dir());
@@ -188,12 +146,11 @@ async fn row_34_secrets_are_stored_hashed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn spent_token_stays_spent_after_a_restart() {
     let mut a = founder();
-    let token = token(&a);
-    let (first, _) = join_with(&mut a, &token, join_params(), welcome()).await;
-    first.unwrap();
+    let token = a.token();
+    try_join(&mut a, &token).await.unwrap();
     let address = a.address();
     a.restart(address).await;
-    let (second, _) = join_with(&mut a, &token, join_params(), welcome()).await;
+    let second = try_join(&mut a, &token).await;
     assert!(matches!(second, Err(JoinError::Used)), "{second:?}");
 }
 
@@ -201,19 +158,17 @@ async fn spent_token_stays_spent_after_a_restart() {
 async fn row_34_expired_token_is_reported() {
     let mut a = founder();
     let past = muster_model::WallSeconds(now().0 - 1000);
-    let token = token_for(&a, past, 1);
-    let (joined, _) = join_with(&mut a, &token, join_params(), welcome()).await;
-    let error = joined.unwrap_err();
+    let token = a.token_with(token_limits(past, 1));
+    let error = try_join(&mut a, &token).await.unwrap_err();
     assert!(matches!(error, JoinError::Expired), "{error:?}");
-    assert_eq!(audit_results(&a), ["refused: this token has expired"]);
+    assert_eq!(a.redeem_results(), ["refused: this token has expired"]);
     assert!(error.hint().unwrap().contains("muster token"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn token_is_valid_only_at_its_issuer() {
-    let mut a = founder();
-    let b = crate::testing::member(&a);
-    let token = Token { addresses: vec![a.address()], ..token(&b) };
+    let (mut a, b) = two_hosts();
+    let token = Token { addresses: vec![a.address()], ..b.token() };
     let (joined, received) = join_with(&mut a, &token, join_params(), welcome()).await;
     let error = joined.unwrap_err();
     assert!(matches!(error, JoinError::Unknown { .. }), "{error:?}");
@@ -225,7 +180,7 @@ async fn token_is_valid_only_at_its_issuer() {
 async fn row_34_wrong_cluster_is_reported_without_sending_the_secret() {
     let mut a = founder();
     let other = founder();
-    let stray = Token { addresses: vec![a.address()], ..token(&other) };
+    let stray = Token { addresses: vec![a.address()], ..other.token() };
     let (joined, received) = join_with(&mut a, &stray, join_params(), welcome()).await;
     let error = joined.unwrap_err();
     assert!(matches!(error, JoinError::OtherCluster { .. }), "{error:?}");
@@ -235,7 +190,7 @@ async fn row_34_wrong_cluster_is_reported_without_sending_the_secret() {
 #[tokio::test(flavor = "multi_thread")]
 async fn rejected_host_can_reuse_its_token() {
     let mut a = founder();
-    let token = token(&a);
+    let token = a.token();
     let refused = JoinRefused {
         message: "the name `attic` is taken".to_owned(),
         hint: Some("choose another with `--name`".to_owned()),
@@ -244,17 +199,16 @@ async fn rejected_host_can_reuse_its_token() {
     let error = joined.unwrap_err();
     assert_eq!(error.to_string(), refused.message);
     assert_eq!(error.hint(), refused.hint);
-    let (joined, _) = join_with(&mut a, &token, join_params(), welcome()).await;
-    joined.unwrap();
+    try_join(&mut a, &token).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn join_falls_back_to_another_token_address() {
     let mut a = founder();
     let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
-    let mut token = token(&a);
+    let mut token = a.token();
     token.addresses.insert(0, silent.local_addr().unwrap());
-    let (joined, _) = join_with(&mut a, &token, join_params(), welcome()).await;
+    let joined = try_join(&mut a, &token).await;
     assert_eq!(joined.unwrap().issuer_address, a.address());
 }
 
@@ -263,7 +217,7 @@ async fn unresponsive_issuer_times_out() {
     let a = founder();
     let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
     let address = silent.local_addr().unwrap();
-    let token = Token { addresses: vec![address], ..token(&a) };
+    let token = Token { addresses: vec![address], ..a.token() };
     let error = with_timeout("an answer", join(&token, join_params())).await.unwrap_err();
     assert_eq!(error.to_string(), format!("no response from UDP {address}"));
     assert!(error.hint().unwrap().contains(&address.port().to_string()));
@@ -271,9 +225,8 @@ async fn unresponsive_issuer_times_out() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_clients_do_not_affect_members_and_joins_report_busy() {
-    let a = founder();
-    let mut b = crate::testing::member(&a);
-    let token = token(&a);
+    let (a, mut b) = two_hosts();
+    let token = a.token();
     let mut idle = Vec::new();
     let error = loop {
         // A silent client keeps its slot for a while.
@@ -298,7 +251,7 @@ async fn join_with_unknown_secret(token: &Token) -> Result<Joined, JoinError> {
 #[tokio::test(flavor = "multi_thread")]
 async fn join_requires_proof_of_key_possession() {
     let a = founder();
-    let token = token(&a);
+    let token = a.token();
     let (connection, _) = connect(&token).await.unwrap();
     let key = HostKey::generate().unwrap();
     let request = JoinRequest {
@@ -322,7 +275,7 @@ async fn join_requires_proof_of_key_possession() {
 #[tokio::test(flavor = "multi_thread")]
 async fn version_mismatch_is_reported() {
     let a = founder();
-    let (connection, _) = connect(&token(&a)).await.unwrap();
+    let (connection, _) = connect(&a.token()).await.unwrap();
     let answer = raw_response(&connection, b"{\"version\":99,\"all\":\"different\"}").await;
     assert!(matches!(answer, JoinResponse::Version(VERSION)));
 }

@@ -58,7 +58,6 @@ impl Tag {
     }
 }
 
-/// Kind of a packet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     /// A [`Probe`] from the tagged host.
@@ -69,7 +68,6 @@ pub(super) enum Kind {
     Forwarded = 0xc3,
 }
 
-/// Returns a header.
 pub(super) fn header(kind: Kind, tag: Tag) -> [u8; HEADER_LEN] {
     let mut header = [kind as u8; HEADER_LEN];
     header[1..5].copy_from_slice(&MAGIC);

@@ -21,7 +21,6 @@ const TOMBSTONE: u32 = u32::MAX;
 /// frame headers would take quadratic time.
 const SEARCH_FACTOR: usize = 16;
 
-/// Type of a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     /// Starts a generation. Its only entry is the format.

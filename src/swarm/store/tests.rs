@@ -9,6 +9,18 @@ fn path(dir: &tempfile::TempDir) -> PathBuf {
     dir.path().join("store")
 }
 
+#[track_caller]
+fn open(dir: &tempfile::TempDir) -> (Store, Saved) {
+    Store::open(&path(dir), &Encryption::default()).unwrap()
+}
+
+fn store_with_samples(durability: Durability) -> (tempfile::TempDir, Store) {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, _) = open(&dir);
+    store.write(&samples(), durability).unwrap();
+    (dir, store)
+}
+
 fn record(owner: &str, key: RecordKey, counter: u64) -> Record {
     let version = Version { epoch: 1, counter };
     let body = serde_json::json!({ "counter": counter, "of a newer agent": "x".repeat(200) });
@@ -66,7 +78,7 @@ fn check_samples(saved: &Saved) {
 #[test]
 fn writes_survive_reopening() {
     let dir = tempfile::tempdir().unwrap();
-    let (store, saved) = Store::open(&path(&dir), &Encryption::default()).unwrap();
+    let (store, saved) = open(&dir);
     let nothing = Saved {
         epoch: 1,
         records: Vec::new(),
@@ -79,7 +91,7 @@ fn writes_survive_reopening() {
     assert_eq!(saved, nothing);
     store.write(&samples(), Durability::Synced).unwrap();
     drop(store);
-    let (_, saved) = Store::open(&path(&dir), &Encryption::default()).unwrap();
+    let (_, saved) = open(&dir);
     check_samples(&saved);
 }
 
@@ -87,16 +99,14 @@ fn writes_survive_reopening() {
 fn epoch_increments_on_each_open() {
     let dir = tempfile::tempdir().unwrap();
     for epoch in 1..5 {
-        let (_, saved) = Store::open(&path(&dir), &Encryption::default()).unwrap();
+        let (_, saved) = open(&dir);
         assert_eq!(saved.epoch, epoch);
     }
 }
 
 #[test]
 fn records_can_be_replaced_and_deleted() {
-    let dir = tempfile::tempdir().unwrap();
-    let (store, _) = Store::open(&path(&dir), &Encryption::default()).unwrap();
-    store.write(&samples(), Durability::Lazy).unwrap();
+    let (dir, store) = store_with_samples(Durability::Lazy);
     let newer = record("a", RecordKey::Host, 9);
     let changes = [
         StoreWrite::Record(newer.clone()),
@@ -109,7 +119,7 @@ fn records_can_be_replaced_and_deleted() {
     ];
     store.write(&changes, Durability::Lazy).unwrap();
     drop(store);
-    let (_, saved) = Store::open(&path(&dir), &Encryption::default()).unwrap();
+    let (_, saved) = open(&dir);
     assert_eq!(saved.records, [newer]);
     assert_eq!(saved.revisions, [revision("blog", 2)]);
     assert_eq!(saved.blocks, []);
@@ -119,12 +129,12 @@ fn records_can_be_replaced_and_deleted() {
 #[test]
 fn settings_are_persisted() {
     let dir = tempfile::tempdir().unwrap();
-    let (store, _) = Store::open(&path(&dir), &Encryption::default()).unwrap();
+    let (store, _) = open(&dir);
     assert_eq!(store.load_settings().unwrap(), None);
     store.save_settings(b"{}").unwrap();
     store.save_settings(b"{\"pool\":1}").unwrap();
     drop(store);
-    let (store, _) = Store::open(&path(&dir), &Encryption::default()).unwrap();
+    let (store, _) = open(&dir);
     assert_eq!(store.load_settings().unwrap().as_deref(), Some(&b"{\"pool\":1}"[..]));
 }
 
@@ -132,7 +142,7 @@ fn settings_are_persisted() {
 fn store_is_readable_only_by_its_owner() {
     use std::os::unix::fs::PermissionsExt;
     let dir = tempfile::tempdir().unwrap();
-    let (_store, _) = Store::open(&path(&dir), &Encryption::default()).unwrap();
+    let (_store, _) = open(&dir);
     let mut n_files = 0;
     for file in std::fs::read_dir(path(&dir)).unwrap() {
         let file = file.unwrap();
@@ -146,17 +156,14 @@ fn store_is_readable_only_by_its_owner() {
 #[test]
 fn second_agent_gets_a_lock_error() {
     let dir = tempfile::tempdir().unwrap();
-    let (_store, _) = Store::open(&path(&dir), &Encryption::default()).unwrap();
+    let (_store, _) = open(&dir);
     let error = Store::open(&path(&dir), &Encryption::default()).unwrap_err();
     assert!(matches!(error, StoreError::InUse { .. }), "{error:?}");
 }
 
 #[test]
 fn row_51_unreadable_entry_is_reported_kept_and_skipped() {
-    let dir = tempfile::tempdir().unwrap();
-    let open = || Store::open(&path(&dir), &Encryption::default()).unwrap();
-    let (store, _) = open();
-    store.write(&samples(), Durability::Synced).unwrap();
+    let (dir, store) = store_with_samples(Durability::Synced);
     let strange = |change: &mut Transaction<'_>| {
         change.batch.put(ROWS, "x", b"[1]".to_vec());
         change.batch.put(REVISIONS, "x", b"{\"app\":7}".to_vec());
@@ -165,7 +172,7 @@ fn row_51_unreadable_entry_is_reported_kept_and_skipped() {
     store.transact(Durability::Synced, strange).unwrap();
     drop(store);
     for _ in 0..2 {
-        let (_, saved) = open();
+        let (_, saved) = open(&dir);
         check_samples(&saved);
         assert_eq!(saved.unreadable, BTreeMap::from([("revisions", 1), ("rows", 1)]));
         assert_eq!(saved.problems().len(), 2);
@@ -190,9 +197,7 @@ fn non_store_path_is_rejected() {
 
 #[test]
 fn writes_survive_an_agent_kill() {
-    let dir = tempfile::tempdir().unwrap();
-    let (store, _) = Store::open(&path(&dir), &Encryption::default()).unwrap();
-    store.write(&samples(), Durability::Synced).unwrap();
+    let (dir, store) = store_with_samples(Durability::Synced);
     store.save_settings(b"{}").unwrap();
     let lazy =
         |n: u64| StoreWrite::Record(record("c", RecordKey::Plan(n.to_string().as_str().into()), n));
@@ -204,7 +209,7 @@ fn writes_survive_an_agent_kill() {
         let file = file.unwrap();
         std::fs::copy(file.path(), path(&copy).join(file.file_name())).unwrap();
     }
-    let (_, mut saved) = Store::open(&path(&copy), &Encryption::default()).unwrap();
+    let (_, mut saved) = open(&copy);
     assert_eq!(saved.records.len(), 54);
     saved.records.retain(|record| record.owner != "c".into());
     check_samples(&saved);
@@ -212,20 +217,18 @@ fn writes_survive_an_agent_kill() {
 
 #[test]
 fn truncated_file_is_loaded_and_repaired() {
-    let dir = tempfile::tempdir().unwrap();
-    let (store, _) = Store::open(&path(&dir), &Encryption::default()).unwrap();
-    store.write(&samples(), Durability::Synced).unwrap();
+    let (dir, store) = store_with_samples(Durability::Synced);
     store.save_settings(b"{\"the last\":1}").unwrap();
     drop(store);
     let file = path(&dir).join("0000000001.journal");
     let whole = std::fs::read(&file).unwrap();
     std::fs::write(&file, &whole[..whole.len() - 5]).unwrap();
-    let (store, saved) = Store::open(&path(&dir), &Encryption::default()).unwrap();
+    let (store, saved) = open(&dir);
     check_samples(&saved);
     assert_eq!(store.load_settings().unwrap(), None);
     store.save_settings(b"{}").unwrap();
     drop(store);
-    let (store, saved) = Store::open(&path(&dir), &Encryption::default()).unwrap();
+    let (store, saved) = open(&dir);
     check_samples(&saved);
     assert!(store.load_settings().unwrap().is_some());
 }

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use quinn::{Connection, ConnectionError, VarInt};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
@@ -47,7 +47,6 @@ const MESSAGES_MAX: usize = STREAMS_MAX as usize / 2;
 #[derive(Debug)]
 pub(crate) struct Link {
     pub(crate) connection: Connection,
-    /// Id of the peer.
     pub(crate) peer: HostId,
     /// The side that opened the connection.
     pub(crate) dialled_by: HostId,
@@ -133,8 +132,7 @@ impl Link {
 
     /// Returns the number of packets sent and lost in the current and the previous period.
     pub(crate) fn sent_and_lost(&self) -> (u64, u64) {
-        let (before, _) =
-            (*self.loss_samples.lock().unwrap_or_else(PoisonError::into_inner)).into();
+        let [before, _] = *self.loss_samples.lock().unwrap_or_else(PoisonError::into_inner);
         let (sent, lost) = self.totals();
         (sent.saturating_sub(before.0), lost.saturating_sub(before.1))
     }
@@ -156,11 +154,9 @@ impl Link {
         if !fits {
             return Err(bytes);
         }
-        let mut framed = BytesMut::with_capacity(1 + bytes.len());
-        framed.extend_from_slice(&[KIND_MESSAGE]);
-        framed.extend_from_slice(&bytes);
+        let framed = [&[KIND_MESSAGE][..], &bytes[..]].concat();
         // Datagrams are unreliable anyway, so a connection that closes right now is treated as a lost datagram.
-        let _ = self.connection.send_datagram(framed.freeze());
+        let _ = self.connection.send_datagram(Bytes::from(framed));
         Ok(())
     }
 
@@ -198,10 +194,8 @@ impl Link {
         let (mut send, receive) = self.connection.open_bi().await?;
         prioritise(&send, PRIORITY_STREAM);
         let length = u32::try_from(header.len()).map_err(|_| LinkError::TooLarge)?;
-        let mut framed = BytesMut::with_capacity(4 + header.len());
-        framed.extend_from_slice(&length.to_be_bytes());
-        framed.extend_from_slice(&header);
-        write(&mut send, KIND_STREAM, framed.freeze()).await?;
+        let framed = [&length.to_be_bytes()[..], &header[..]].concat();
+        write(&mut send, KIND_STREAM, Bytes::from(framed)).await?;
         Ok((SendStream::opened(send, Arc::clone(&busy)), RecvStream::new(receive, busy)))
     }
 }

@@ -21,13 +21,13 @@ impl ConnectionSet {
         &self,
         id: &HostId,
         connection: &Connection,
-        most: usize,
-        most_of_one: usize,
+        total_max: usize,
+        per_client_max: usize,
     ) -> bool {
         let mut all = self.lock();
         all.retain(|(_, connection)| connection.close_reason().is_none());
-        let of_one = all.iter().filter(|(other, _)| other == id).count();
-        let has_capacity = all.len() < most && of_one < most_of_one;
+        let n_of_client = all.iter().filter(|(other, _)| other == id).count();
+        let has_capacity = all.len() < total_max && n_of_client < per_client_max;
         if has_capacity {
             all.push((id.clone(), connection.clone()));
         }

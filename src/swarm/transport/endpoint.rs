@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use quinn::crypto::rustls::{NoInitialCipherSuite, QuicClientConfig, QuicServerConfig};
 use quinn::{
-    Connection, ConnectionError, EndpointConfig, IdleTimeout, ServerConfig, TransportConfig, VarInt,
+    ClientConfig, Connection, ConnectionError, EndpointConfig, IdleTimeout, ServerConfig,
+    TransportConfig, VarInt,
 };
 use ring::hmac;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
@@ -15,6 +16,7 @@ use super::congestion::LowDelay;
 use super::thread::PacketThread;
 use crate::identity::Identity;
 use crate::paths::Paths;
+use crate::random::random_bytes;
 use crate::tls::server_name_for;
 use crate::tunnel::{NoCongestionControl, marked_id};
 use muster_model::HostId;
@@ -127,7 +129,6 @@ pub(crate) fn route_packet_max(address: SocketAddr) -> u16 {
     largest.try_into().unwrap_or(u16::MAX).min(TUNNEL_MTU_MAX)
 }
 
-/// The path that a tunnel takes.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct TunnelPath {
     /// Largest packet to try, in bytes.
@@ -138,18 +139,18 @@ pub(crate) struct TunnelPath {
 /// Transport settings for a tunnel. See [`crate::tunnel`].
 fn tunnel_config(TunnelPath { packet_max, is_alias }: TunnelPath) -> Arc<TransportConfig> {
     let mut config = transport_config(is_alias);
-    let mut confirm = quinn::AckFrequencyConfig::default();
-    confirm.ack_eliciting_threshold(VarInt::from_u32(PACKETS_PER_ACK));
-    let mut tries = quinn::MtuDiscoveryConfig::default();
-    tries.upper_bound(packet_max).interval(MTU_DISCOVERY_INTERVAL);
+    let mut acks = quinn::AckFrequencyConfig::default();
+    acks.ack_eliciting_threshold(VarInt::from_u32(PACKETS_PER_ACK));
+    let mut discovery = quinn::MtuDiscoveryConfig::default();
+    discovery.upper_bound(packet_max).interval(MTU_DISCOVERY_INTERVAL);
     config
         .max_concurrent_uni_streams(VarInt::from_u32(0))
         .max_concurrent_bidi_streams(VarInt::from_u32(0))
         .datagram_receive_buffer_size(Some(TUNNEL_BUFFER))
         .datagram_send_buffer_size(TUNNEL_BUFFER)
         .congestion_controller_factory(Arc::new(NoCongestionControl))
-        .ack_frequency_config(Some(confirm))
-        .mtu_discovery_config(Some(tries));
+        .ack_frequency_config(Some(acks))
+        .mtu_discovery_config(Some(discovery));
     Arc::new(config)
 }
 
@@ -161,7 +162,6 @@ pub(crate) fn tunnel_server(
     Ok(ServerConfig::with_crypto(Arc::new(crypto)))
 }
 
-/// Adapts `config` to an incoming tunnel.
 pub(crate) fn for_incoming_tunnel(config: &ServerConfig, path: TunnelPath) -> Arc<ServerConfig> {
     let mut config = config.clone();
     config.transport_config(tunnel_config(path));
@@ -171,24 +171,20 @@ pub(crate) fn for_incoming_tunnel(config: &ServerConfig, path: TunnelPath) -> Ar
 /// Client settings for tunnels. [`for_outgoing_tunnel`] adapts them to the path.
 pub(crate) fn tunnel_client(
     tls: rustls::ClientConfig,
-) -> Result<quinn::ClientConfig, NoInitialCipherSuite> {
-    let mut config = client(tls, transport_config(false))?;
+) -> Result<ClientConfig, NoInitialCipherSuite> {
+    let mut config = client_config(tls)?;
     config.initial_dst_cid_provider(Arc::new(marked_id));
     Ok(config)
 }
 
-/// Adapts `config` to an outgoing tunnel.
-pub(crate) fn for_outgoing_tunnel(
-    config: &quinn::ClientConfig,
-    path: TunnelPath,
-) -> quinn::ClientConfig {
+pub(crate) fn for_outgoing_tunnel(config: &ClientConfig, path: TunnelPath) -> ClientConfig {
     let mut config = config.clone();
     config.transport_config(tunnel_config(path));
     config
 }
 
 /// Adapts `config` to a connection to an alias.
-pub(crate) fn for_alias(config: &quinn::ClientConfig) -> quinn::ClientConfig {
+pub(crate) fn for_alias(config: &ClientConfig) -> ClientConfig {
     let mut config = config.clone();
     config.transport_config(Arc::new(transport_config(true)));
     config
@@ -200,13 +196,13 @@ pub(crate) fn server(
     is_alias: bool,
 ) -> Result<ServerConfig, NoInitialCipherSuite> {
     let mut server = ServerConfig::with_crypto(Arc::new(QuicServerConfig::try_from(tls)?));
-    let mut stranger = transport_config(is_alias);
-    stranger
+    let mut unauthenticated = transport_config(is_alias);
+    unauthenticated
         .max_concurrent_uni_streams(VarInt::from_u32(UNAUTHENTICATED_STREAMS_MAX))
         .max_concurrent_bidi_streams(VarInt::from_u32(UNAUTHENTICATED_STREAMS_MAX))
         .receive_window(VarInt::from_u32(UNAUTHENTICATED_WINDOW));
     server
-        .transport_config(Arc::new(stranger))
+        .transport_config(Arc::new(unauthenticated))
         .max_incoming(INCOMING_MAX)
         .incoming_buffer_size(INCOMING_BUFFER)
         .incoming_buffer_size_total(INCOMING_BUFFER_TOTAL);
@@ -261,24 +257,16 @@ fn grow_recv_buffer(socket: &UdpSocket) {
 /// Client settings for connections to other hosts.
 pub(crate) fn client_config(
     tls: rustls::ClientConfig,
-) -> Result<quinn::ClientConfig, NoInitialCipherSuite> {
-    client(tls, transport_config(false))
-}
-
-fn client(
-    tls: rustls::ClientConfig,
-    behaves: TransportConfig,
-) -> Result<quinn::ClientConfig, NoInitialCipherSuite> {
-    let crypto = QuicClientConfig::try_from(tls)?;
-    let mut config = quinn::ClientConfig::new(Arc::new(crypto));
-    config.transport_config(Arc::new(behaves));
+) -> Result<ClientConfig, NoInitialCipherSuite> {
+    let mut config = ClientConfig::new(Arc::new(QuicClientConfig::try_from(tls)?));
+    config.transport_config(Arc::new(transport_config(false)));
     Ok(config)
 }
 
 /// Starts a handshake and waits for its result.
 pub(crate) async fn try_connect(
     endpoint: &quinn::Endpoint,
-    config: quinn::ClientConfig,
+    config: ClientConfig,
     host: &HostId,
     address: SocketAddr,
 ) -> Result<Connection, ConnectionError> {
@@ -290,17 +278,12 @@ pub(crate) async fn try_connect(
     connecting?.await
 }
 
-/// Returns an unpredictable id.
-pub(crate) fn random_id() -> [u8; 8] {
-    crate::random::random_bytes()
-}
-
 /// Generates random connection ids of 8 bytes.
 struct RandomIds;
 
 impl quinn::ConnectionIdGenerator for RandomIds {
     fn generate_cid(&mut self) -> quinn::ConnectionId {
-        quinn::ConnectionId::new(&random_id())
+        quinn::ConnectionId::new(&random_bytes::<8>())
     }
 
     fn cid_len(&self) -> usize {

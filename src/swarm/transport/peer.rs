@@ -140,13 +140,11 @@ impl Peer {
         self.state().links.retain(|other| !Arc::ptr_eq(other, link));
     }
 
-    /// Returns true if there is no connection.
     #[cfg(test)]
     pub(crate) fn is_disconnected(&self) -> bool {
         self.state().links.is_empty()
     }
 
-    /// Returns all connections.
     pub(crate) fn connections(&self) -> Vec<Connection> {
         self.state().links.iter().map(|link| link.connection.clone()).collect()
     }
@@ -167,7 +165,7 @@ impl Peer {
         address
     }
 
-    /// Returns the next message and its connection. Returns `None` if the queue is empty, which ends the sending task.
+    /// Drops expired messages. Returns the address, or `None` if the queue is empty, which ends the sending task.
     fn pending(&self) -> Option<SocketAddr> {
         let mut state = self.state();
         while let Some(oldest) = state.queue.front() {
@@ -268,8 +266,8 @@ impl Shared {
             let peer = Arc::clone(peer);
             self.supervisor.spawn_until_stop("retire", async move {
                 tokio::time::sleep(DUPLICATE_TTL).await;
-                while let Some(superfluous) = peer.duplicates() {
-                    for link in superfluous {
+                while let Some(duplicates) = peer.duplicates() {
+                    for link in duplicates {
                         link.connection.close(DUPLICATE, b"there is a better connection");
                     }
                     tokio::time::sleep(DUPLICATE_TTL).await;

@@ -10,7 +10,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::*;
 use crate::codes::DUPLICATE;
-use crate::testing::{Host, TEST_TIMEOUT, UdpProxy, admitted, founder, member, now, with_timeout};
+use crate::testing::{
+    Host, TEST_TIMEOUT, UdpProxy, admitted, founder, member, now, two_hosts, with_timeout,
+};
 use crate::tls::PinVerifier;
 use muster_model::{Rng, WallSeconds};
 
@@ -26,23 +28,34 @@ async fn answer(inbox: &mut mpsc::Receiver<Incoming>) {
     }
 }
 
+/// Sends a request that `to` answers.
+async fn round_trip(
+    from: &Host,
+    to: &mut Host,
+    address: SocketAddr,
+    bytes: Bytes,
+) -> Result<Bytes, TransportError> {
+    let id = to.id().clone();
+    tokio::select! {
+        response = from.transport.request(&id, address, bytes, REQUEST_TIMEOUT) => response,
+        () = answer(&mut to.inbox) => panic!("the host stopped"),
+    }
+}
+
+#[track_caller]
+fn assert_refused<T: fmt::Debug>(result: Result<T, TransportError>, case: impl fmt::Display) {
+    assert!(matches!(result, Err(TransportError::Refused { .. })), "{case}: {result:?}");
+}
+
 /// Establishes a connection without pending messages. Otherwise, an unacknowledged message would be sent again after a
 /// disconnect, and arrive before the next one.
 async fn connect(from: &Host, to: &mut Host, address: SocketAddr) {
-    let id = to.id().clone();
-    let request =
-        from.transport.request(&id, address, Bytes::from_static(b"before"), REQUEST_TIMEOUT);
-    let answered = tokio::select! {
-        answered = request => answered.unwrap(),
-        () = answer(&mut to.inbox) => panic!("the host stopped"),
-    };
-    assert_eq!(answered, "heard before");
+    assert_eq!(round_trip(from, to, address, "before".into()).await.unwrap(), "heard before");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_arrive_with_the_sender_id() {
-    let mut a = founder();
-    let mut b = member(&a);
+    let (mut a, mut b) = two_hosts();
     a.transport.send(b.id(), b.address(), Bytes::from_static(b"to b"));
     assert_eq!(b.message().await, (a.id().clone(), Bytes::from_static(b"to b")));
     b.transport.send_datagram(a.id(), a.address(), Bytes::from_static(b"to a"));
@@ -51,8 +64,7 @@ async fn messages_arrive_with_the_sender_id() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn message_source_is_the_sender_listen_address() {
-    let a = founder();
-    let mut b = member(&a);
+    let (a, mut b) = two_hosts();
     a.transport.send(b.id(), b.address(), Bytes::from_static(b"x"));
     match with_timeout("a message", b.inbox.recv()).await {
         Some(Incoming::Message { address, .. }) => assert_eq!(address, a.address()),
@@ -62,8 +74,7 @@ async fn message_source_is_the_sender_listen_address() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn oversized_datagram_falls_back_to_a_stream() {
-    let a = founder();
-    let mut b = member(&a);
+    let (a, mut b) = two_hosts();
     for length in [0, 1, 1100, 1161, 1162, 1163, 1500, 70_000, MESSAGE_MAX] {
         let bytes = Bytes::from(vec![7; length]);
         a.transport.send_datagram(b.id(), b.address(), bytes.clone());
@@ -74,8 +85,7 @@ async fn oversized_datagram_falls_back_to_a_stream() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn simultaneous_dial_loses_no_messages() {
-    let mut a = founder();
-    let mut b = member(&a);
+    let (mut a, mut b) = two_hosts();
     let n_messages: usize = 50;
     for n in 0..n_messages {
         let bytes = Bytes::from(n.to_string());
@@ -93,8 +103,7 @@ async fn simultaneous_dial_loses_no_messages() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn both_sides_close_the_same_duplicate_connection() {
-    let mut a = founder();
-    let mut b = member(&a);
+    let (mut a, mut b) = two_hosts();
     // Both dial, and each uses its own connection.
     let (from_a, from_b) = (dialled(&a, &b).await, dialled(&b, &a).await);
     a.transport.shared.register(&from_a);
@@ -106,8 +115,8 @@ async fn both_sides_close_the_same_duplicate_connection() {
     let lower = a.id().min(b.id());
     for (here, there) in [(&a, &b), (&b, &a)] {
         let peer = here.transport.shared.peer(there.id());
-        let superfluous = peer.duplicates().unwrap();
-        let dialled_by: Vec<_> = superfluous.iter().map(|link| &link.dialled_by).collect();
+        let duplicates = peer.duplicates().unwrap();
+        let dialled_by: Vec<_> = duplicates.iter().map(|link| &link.dialled_by).collect();
         assert_eq!(dialled_by, [a.id().max(b.id())]);
         assert_eq!(peer.link().map(|link| link.is_live()), Some(true));
     }
@@ -131,29 +140,20 @@ async fn dialled(from: &Host, to: &Host) -> Arc<Link> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn request_gets_a_response() {
-    let a = founder();
-    let mut b = member(&a);
-    let (to, address) = (b.id().clone(), b.address());
-    let request = async {
-        for text in ["one", "two"] {
-            let answer = a.transport.request(&to, address, text.into(), REQUEST_TIMEOUT).await;
-            assert_eq!(answer.unwrap(), format!("heard {text}"));
-        }
-        let large = Bytes::from(vec![1; MESSAGE_MAX + 1]);
-        let error = a.transport.request(&to, address, large, REQUEST_TIMEOUT).await.unwrap_err();
-        assert!(matches!(error, TransportError::TooLarge), "{error}");
-    };
-    let mut inbox = std::mem::replace(&mut b.inbox, mpsc::channel(1).1);
-    tokio::select! {
-        () = request => {}
-        () = answer(&mut inbox) => panic!("the inbox ended"),
+    let (a, mut b) = two_hosts();
+    let address = b.address();
+    for text in ["one", "two"] {
+        let answer = round_trip(&a, &mut b, address, text.into()).await;
+        assert_eq!(answer.unwrap(), format!("heard {text}"));
     }
+    let large = Bytes::from(vec![1; MESSAGE_MAX + 1]);
+    let error = round_trip(&a, &mut b, address, large).await.unwrap_err();
+    assert!(matches!(error, TransportError::TooLarge), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unanswered_request_fails_and_notifies_the_peer() {
-    let a = founder();
-    let mut b = member(&a);
+    let (a, mut b) = two_hosts();
     let limit = Duration::from_millis(300);
     let (to, address) = (b.id().clone(), b.address());
     let request = a.transport.request(&to, address, Bytes::new(), limit);
@@ -185,8 +185,7 @@ async fn stream(host: &mut Host) -> (Bytes, SendStream, RecvStream) {
 #[tokio::test(flavor = "multi_thread")]
 async fn large_stream_arrives_intact_without_blocking_messages() {
     const MIB: usize = 1024 * 1024;
-    let mut a = founder();
-    let mut b = member(&a);
+    let (mut a, mut b) = two_hosts();
     let header = Bytes::from_static(b"image");
     let (to, address) = (b.id().clone(), b.address());
     let (opened, accepted) =
@@ -220,8 +219,7 @@ async fn large_stream_arrives_intact_without_blocking_messages() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn aborted_stream_is_not_treated_as_complete() {
-    let a = founder();
-    let mut b = member(&a);
+    let (a, mut b) = two_hosts();
     let (to, address) = (b.id().clone(), b.address());
     let (opened, accepted) =
         tokio::join!(a.transport.open(&to, address, Bytes::new()), stream(&mut b));
@@ -236,8 +234,7 @@ async fn aborted_stream_is_not_treated_as_complete() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn excess_streams_wait_without_blocking_requests() {
-    let a = founder();
-    let mut b = member(&a);
+    let (a, mut b) = two_hosts();
     let (to, address) = (b.id().clone(), b.address());
     let mut kept = Vec::new();
     let n_streams = endpoint::STREAMS_MAX as usize * 3 / 4;
@@ -246,12 +243,7 @@ async fn excess_streams_wait_without_blocking_requests() {
             tokio::join!(a.transport.open(&to, address, Bytes::new()), stream(&mut b));
         kept.push((opened.unwrap(), accepted));
     }
-    let mut inbox = std::mem::replace(&mut b.inbox, mpsc::channel(1).1);
-    let request = a.transport.request(&to, address, "?".into(), REQUEST_TIMEOUT);
-    tokio::select! {
-        answer = request => assert_eq!(answer.unwrap(), "heard ?"),
-        () = answer(&mut inbox) => panic!("the inbox ended"),
-    }
+    assert_eq!(round_trip(&a, &mut b, address, "?".into()).await.unwrap(), "heard ?");
     let more = a.transport.open(&to, address, Bytes::new());
     let (more, ()) = tokio::join!(more, async { kept.truncate(n_streams / 2) });
     more.unwrap();
@@ -264,8 +256,7 @@ async fn host_from_another_cluster_is_rejected() {
     // Neither side accepts the other, whoever dials.
     for (from, to) in [(&a, &stranger), (&stranger, &a)] {
         let request = from.transport.request(to.id(), to.address(), "?".into(), REQUEST_TIMEOUT);
-        let error = with_timeout("a refusal", request).await.unwrap_err();
-        assert!(matches!(error, TransportError::Refused { .. }), "{error:?}");
+        assert_refused(with_timeout("a refusal", request).await, from.id());
     }
     // A host also rejects a stranger that accepts everybody.
     let verifier = Arc::new(PinVerifier::new(a.identity.pin()));
@@ -323,8 +314,7 @@ async fn close_reason(tls: rustls::ClientConfig, host: &Host) -> quinn::Connecti
 
 #[tokio::test(flavor = "multi_thread")]
 async fn host_with_an_unexpected_id_is_rejected() {
-    let a = founder();
-    let b = member(&a);
+    let (a, b) = two_hosts();
     let c = member(&a);
     let error =
         a.transport.request(c.id(), b.address(), "?".into(), REQUEST_TIMEOUT).await.unwrap_err();
@@ -334,8 +324,7 @@ async fn host_with_an_unexpected_id_is_rejected() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn removed_host_is_disconnected_and_blocked() {
-    let a = founder();
-    let mut b = member(&a);
+    let (a, mut b) = two_hosts();
     a.transport.send(b.id(), b.address(), Bytes::from_static(b"hello"));
     b.message().await;
     let link = b.transport.shared.peer(a.id()).link().unwrap();
@@ -344,8 +333,7 @@ async fn removed_host_is_disconnected_and_blocked() {
     assert!(is_rejection(&reason), "{reason:?}");
     for (from, to) in [(&a, &b), (&b, &a)] {
         let request = from.transport.request(to.id(), to.address(), "?".into(), REQUEST_TIMEOUT);
-        let error = with_timeout("a refusal", request).await.unwrap_err();
-        assert!(matches!(error, TransportError::Refused { .. }), "{error:?}");
+        assert_refused(with_timeout("a refusal", request).await, from.id());
     }
     a.transport.set_refused(BTreeSet::new());
     a.transport.send(b.id(), b.address(), Bytes::from_static(b"again"));
@@ -356,8 +344,8 @@ async fn removed_host_is_disconnected_and_blocked() {
 async fn wait_for_removal(host: &mut Host, by: &Host) {
     loop {
         match with_timeout("word of the removal", host.inbox.recv()).await {
-            Some(Incoming::Removed { by: teller }) => {
-                assert_eq!(teller, *by.id());
+            Some(Incoming::Removed { by: sender }) => {
+                assert_eq!(sender, *by.id());
                 return;
             }
             Some(_) => {}
@@ -368,8 +356,7 @@ async fn wait_for_removal(host: &mut Host, by: &Host) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn row_47_removed_host_is_notified_immediately_and_on_reconnect() {
-    let mut a = founder();
-    let mut b = member(&a);
+    let (mut a, mut b) = two_hosts();
     let address = a.address();
     connect(&b, &mut a, address).await;
     a.transport.set_refused(BTreeSet::from([b.id().clone()]));
@@ -383,14 +370,9 @@ async fn row_47_removed_host_is_notified_immediately_and_on_reconnect() {
 
 const DAY: u64 = 24 * 3600;
 
-/// Returns true if `from` can reach `to`.
 async fn can_reach(from: &Host, to: &mut Host) -> Result<(), TransportError> {
-    let (id, address) = (to.id().clone(), to.address());
-    let request = from.transport.request(&id, address, Bytes::from_static(b"?"), REQUEST_TIMEOUT);
-    tokio::select! {
-        answered = request => answered.map(|_| ()),
-        () = answer(&mut to.inbox) => panic!("the host stopped"),
-    }
+    let address = to.address();
+    round_trip(from, to, address, "?".into()).await.map(drop)
 }
 
 fn know_each_other(a: &Host, b: &Host) {
@@ -417,8 +399,7 @@ async fn row_19_members_connect_despite_clock_skew() {
         can_reach(&a, &mut b).await.unwrap_or_else(|error| panic!("{shown}: {error:?}"));
         // A wrong clock admits no removed host.
         b.transport.set_refused(BTreeSet::from([a.id().clone()]));
-        let error = can_reach(&b, &mut a).await.unwrap_err();
-        assert!(matches!(error, TransportError::Refused { .. }), "{shown}: {error:?}");
+        assert_refused(can_reach(&b, &mut a).await, shown);
     }
 }
 
@@ -431,14 +412,12 @@ async fn row_19_host_with_an_unset_clock_verifies_chains_but_not_dates() {
     let b = Host::start(admitted(&a, now()), clock.clone());
     old.transport.set_known(BTreeSet::from([b.id().clone()]));
     can_reach(&b, &mut old).await.unwrap();
-    let error = can_reach(&b, &mut stranger).await.unwrap_err();
-    assert!(matches!(error, TransportError::Refused { .. }), "{error:?}");
+    assert_refused(can_reach(&b, &mut stranger).await, "another cluster");
     // Once its clock is correct, dates are checked again.
     clock.set(now());
     let mut other =
         Host::start(admitted(&a, WallSeconds(now().0 - 365 * DAY)), WallClock::system());
-    let error = can_reach(&b, &mut other).await.unwrap_err();
-    assert!(matches!(error, TransportError::Refused { .. }), "{error:?}");
+    assert_refused(can_reach(&b, &mut other).await, "expired");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -461,10 +440,8 @@ async fn row_35_invalid_certificates_are_rejected_in_both_directions() {
             a.transport.set_known(BTreeSet::from([id.clone()]));
             a.transport.set_refused(BTreeSet::from([id.clone()]));
         }
-        let error = can_reach(&b, &mut a).await.unwrap_err();
-        assert!(matches!(error, TransportError::Refused { .. }), "{case}: {error:?}");
-        let error = can_reach(&a, &mut b).await.unwrap_err();
-        assert!(matches!(error, TransportError::Refused { .. }), "{case}: {error:?}");
+        assert_refused(can_reach(&b, &mut a).await, case);
+        assert_refused(can_reach(&a, &mut b).await, case);
         assert!(a.inbox.try_recv().is_err(), "{case}: something of it came through");
     }
 }
@@ -484,8 +461,7 @@ async fn row_35_known_host_renews_and_reconnects_after_years_offline() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn renewed_certificate_is_presented_without_closing_connections() {
-    let mut a = founder();
-    let b = member(&a);
+    let (mut a, b) = two_hosts();
     can_reach(&b, &mut a).await.unwrap();
     let link = b.transport.shared.peer(a.id()).link().unwrap();
     let renewed = b.identity.renewed(WallSeconds(now().0 + 20 * DAY)).unwrap().unwrap();
@@ -503,8 +479,7 @@ async fn renewed_certificate_is_presented_without_closing_connections() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn removed_host_is_disconnected_even_if_it_sent_nothing() {
-    let mut a = founder();
-    let b = member(&a);
+    let (mut a, b) = two_hosts();
     let link = dialled(&b, &a).await;
     let known = async {
         while a.transport.shared.peers().get(b.id()).is_none_or(|peer| peer.is_disconnected()) {
@@ -520,8 +495,7 @@ async fn removed_host_is_disconnected_even_if_it_sent_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn restarted_host_is_reachable_immediately() {
-    let mut a = founder();
-    let mut b = member(&a);
+    let (mut a, mut b) = two_hosts();
     let address = b.address();
     connect(&a, &mut b, address).await;
     b.restart(address).await;
@@ -535,19 +509,18 @@ async fn restarted_host_is_reachable_immediately() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn host_resets_stale_connections_after_power_loss() {
-    let a = founder();
-    let mut b = member(&a);
+    let (a, mut b) = two_hosts();
     let address = b.address();
-    let wire = UdpProxy::new(address, &a.supervisor).await;
-    connect(&a, &mut b, wire.address).await;
+    let proxy = UdpProxy::new(address, &a.supervisor).await;
+    connect(&a, &mut b, proxy.address).await;
     let link = a.transport.shared.peer(b.id()).link().unwrap();
     // Nobody receives its close packet, so the connection seems alive.
-    wire.disconnect();
+    proxy.disconnect();
     b.restart(address).await;
-    wire.reconnect();
+    proxy.reconnect();
     assert!(link.is_live());
     let start = Instant::now();
-    a.transport.send(b.id(), wire.address, Bytes::from_static(b"after"));
+    a.transport.send(b.id(), proxy.address, Bytes::from_static(b"after"));
     assert_eq!(b.message().await.1, "after");
     assert!(start.elapsed() < Duration::from_secs(3), "{:?}", start.elapsed());
     assert!(matches!(link.connection.close_reason(), Some(quinn::ConnectionError::Reset)));
@@ -555,8 +528,7 @@ async fn host_resets_stale_connections_after_power_loss() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn send_to_a_dead_address_never_blocks_and_its_queue_is_bounded() {
-    let a = founder();
-    let mut b = member(&a);
+    let (a, mut b) = two_hosts();
     let address = b.address();
     b.stop().await;
     let start = Instant::now();
@@ -586,12 +558,11 @@ async fn send_to_a_dead_address_never_blocks_and_its_queue_is_bounded() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn restored_link_is_used_within_a_second() {
-    let a = founder();
-    let mut b = member(&a);
-    let wire = UdpProxy::new(b.address(), &a.supervisor).await;
-    connect(&a, &mut b, wire.address).await;
+    let (a, mut b) = two_hosts();
+    let proxy = UdpProxy::new(b.address(), &a.supervisor).await;
+    connect(&a, &mut b, proxy.address).await;
     let link = a.transport.shared.peer(b.id()).link().unwrap();
-    wire.disconnect();
+    proxy.disconnect();
     // Like the core: sends a probe periodically, whether there is a response or not.
     let to = b.id().clone();
     let mut pace = tokio::time::interval(Duration::from_millis(100));
@@ -601,16 +572,16 @@ async fn restored_link_is_used_within_a_second() {
         while link.is_live() || !n.is_multiple_of(50) {
             n += 1;
             pace.tick().await;
-            a.transport.send_datagram(&to, wire.address, Bytes::from(n.to_string()));
+            a.transport.send_datagram(&to, proxy.address, Bytes::from(n.to_string()));
         }
     };
     with_timeout("the end of the connection", dead).await;
-    wire.reconnect();
+    proxy.reconnect();
     let start = Instant::now();
     let arrived = async {
         loop {
             pace.tick().await;
-            a.transport.send_datagram(&to, wire.address, Bytes::from_static(b"after"));
+            a.transport.send_datagram(&to, proxy.address, Bytes::from_static(b"after"));
             if let Ok(Incoming::Message { .. }) = b.inbox.try_recv() {
                 return;
             }
@@ -631,8 +602,7 @@ async fn port_in_use_is_reported() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn peers_detect_agent_shutdown_immediately() {
-    let a = founder();
-    let mut b = member(&a);
+    let (a, mut b) = two_hosts();
     a.transport.send(b.id(), b.address(), Bytes::from_static(b"x"));
     b.message().await;
     let link = b.transport.shared.peer(a.id()).link().unwrap();
@@ -643,22 +613,21 @@ async fn peers_detect_agent_shutdown_immediately() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn row_16_bit_flips_never_corrupt_messages() {
-    let a = founder();
-    let mut b = member(&a);
-    let (mut rng, spoiled) = (Rng::new(16), Arc::new(AtomicU32::new(0)));
-    let count = Arc::clone(&spoiled);
-    // Drops one in twenty packets of any kind, starting with the handshake.
-    let spoil = move |packet: &mut [u8]| {
+    let (a, mut b) = two_hosts();
+    let (mut rng, n_corrupted) = (Rng::new(16), Arc::new(AtomicU32::new(0)));
+    let count = Arc::clone(&n_corrupted);
+    // Corrupts one in twenty packets of any kind, starting with the handshake.
+    let tamper = move |packet: &mut [u8]| {
         if rng.below(20) == 0 {
             let at = rng.below(packet.len() as u64) as usize;
             packet[at] ^= 1 << rng.below(8);
             count.fetch_add(1, Ordering::Relaxed);
         }
     };
-    let wire = UdpProxy::with_tamper(b.address(), &a.supervisor, spoil).await;
+    let proxy = UdpProxy::with_tamper(b.address(), &a.supervisor, tamper).await;
     for n in 0..100_u32 {
         let message = Bytes::from(n.to_string().repeat(500));
-        a.transport.send(b.id(), wire.address, message.clone());
+        a.transport.send(b.id(), proxy.address, message.clone());
         // An unacknowledged message may arrive twice in a row.
         let received = loop {
             let (from, received) = b.message().await;
@@ -669,5 +638,5 @@ async fn row_16_bit_flips_never_corrupt_messages() {
         };
         assert_eq!(received, message, "message {n} was changed");
     }
-    assert!(spoiled.load(Ordering::Relaxed) > 0, "no packet was spoiled");
+    assert!(n_corrupted.load(Ordering::Relaxed) > 0, "no packet was spoiled");
 }

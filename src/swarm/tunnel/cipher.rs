@@ -178,24 +178,15 @@ mod tests {
 
     #[test]
     fn reused_window_block_starts_empty() {
-        let window_size = 64 * WINDOW_BLOCKS;
-        check(&[
-            (1, true),
-            (window_size + 2, true),
-            (window_size + 1, true),
-            (9 * window_size + 3, true),
-        ]);
-        check(&[(65, true), (9 * window_size + 200, true), (9 * window_size + 65, true)]);
+        let window = 64 * WINDOW_BLOCKS;
+        check(&[(1, true), (window + 2, true), (window + 1, true), (9 * window + 3, true)]);
+        check(&[(65, true), (9 * window + 200, true), (9 * window + 65, true)]);
     }
 
     #[test]
     fn packets_may_be_reordered_across_a_key_change() {
-        check(&[
-            (PACKETS_PER_EPOCH, true),
-            (PACKETS_PER_EPOCH - 1, true),
-            (PACKETS_PER_EPOCH + 1, true),
-            (PACKETS_PER_EPOCH - 1, false),
-        ]);
+        let first = PACKETS_PER_EPOCH;
+        check(&[(first, true), (first - 1, true), (first + 1, true), (first - 1, false)]);
         check(&[((1 << 56) - 1, true)]);
     }
 

@@ -6,9 +6,9 @@ use tokio::sync::watch;
 
 use super::*;
 use crate::incoming::Incoming;
-use crate::testing::{Host, assert_delivers, founder, member, tunnel_pair, with_timeout};
+use crate::testing::{Host, assert_delivers, founder, tunnel_pair, two_hosts, with_timeout};
 use crate::tls::{ALPN_DATAGRAMS, Members, TlsContext};
-use crate::transport::TransportError;
+use crate::transport::{TransportError, endpoint};
 use crate::tunnels::TUNNELS_PER_PEER_MAX;
 
 /// Opens a tunnel like an agent that only knows QUIC datagrams. Returns both ends.
@@ -43,8 +43,7 @@ async fn assert_rejected(from: &Host, to: &mut Host) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn packets_of_any_size_go_both_ways_with_current_and_older_agents() {
-    let a = founder();
-    let mut b = member(&a);
+    let (a, mut b) = two_hosts();
     for (at_a, at_b) in [tunnel_pair(&a, &mut b).await, legacy_tunnel_pair(&a, &mut b).await] {
         assert_eq!((at_a.peer(), at_b.peer()), (b.id(), a.id()));
         for (from, to) in [(&at_a, &at_b), (&at_b, &at_a)] {
@@ -60,8 +59,7 @@ async fn packets_of_any_size_go_both_ways_with_current_and_older_agents() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_probes_go_through_quic() {
-    let a = founder();
-    let mut b = member(&a);
+    let (a, mut b) = two_hosts();
     let (at_a, at_b) = tunnel_pair(&a, &mut b).await;
     for _ in 0..100 {
         assert_delivers(&at_a, &at_b, &[1000; 10]).await;
@@ -79,8 +77,7 @@ async fn only_probes_go_through_quic() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mtu_discovery_detects_jumbo_frames() {
-    let a = founder();
-    let mut b = member(&a);
+    let (a, mut b) = two_hosts();
     let (at_a, at_b) = tunnel_pair(&a, &mut b).await;
     // Loopback has a larger MTU than jumbo frames.
     let grown = async {
@@ -94,8 +91,7 @@ async fn mtu_discovery_detects_jumbo_frames() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn oversized_packet_is_rejected_without_blocking_the_next() {
-    let a = founder();
-    let mut b = member(&a);
+    let (a, mut b) = two_hosts();
     for (at_a, at_b) in [tunnel_pair(&a, &mut b).await, legacy_tunnel_pair(&a, &mut b).await] {
         let sent = send(&at_a, &[&[0; 60_000], b"small"]).await;
         assert_eq!(sent, Sent { packets: 1, bytes: 5, too_large: 1, ..Sent::default() });
@@ -107,8 +103,7 @@ async fn oversized_packet_is_rejected_without_blocking_the_next() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn removed_host_loses_its_tunnels_and_cannot_reopen_them() {
-    let mut a = founder();
-    let mut b = member(&a);
+    let (mut a, mut b) = two_hosts();
     let (at_a, at_b) = tunnel_pair(&a, &mut b).await;
     assert_eq!(send(&at_b, &[b"late"]).await.packets, 1);
     a.transport.set_refused(BTreeSet::from([b.id().clone()]));
@@ -128,8 +123,7 @@ async fn host_from_another_cluster_cannot_open_a_tunnel() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tunnels_are_limited_per_host() {
-    let a = founder();
-    let mut b = member(&a);
+    let (a, mut b) = two_hosts();
     let mut kept = Vec::new();
     for _ in 0..TUNNELS_PER_PEER_MAX {
         kept.push(tunnel_pair(&a, &mut b).await);
@@ -144,8 +138,7 @@ async fn tunnels_are_limited_per_host() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unread_packets_are_dropped_without_blocking() {
-    let a = founder();
-    let mut b = member(&a);
+    let (a, mut b) = two_hosts();
     let (at_a, at_b) = tunnel_pair(&a, &mut b).await;
     for _ in 0..10_000 {
         assert_eq!(with_timeout("room", send(&at_a, &[&[1; 1000]])).await.packets, 1);

@@ -40,13 +40,19 @@ fn expected_after(n: u64) -> BTreeMap<String, Vec<u8>> {
     state
 }
 
-/// Creates two generations of files. Returns the number of changes before the second one.
-fn write_two_generations() -> (BTreeMap<u64, Vec<u8>>, u64, u64) {
+/// Returns a new journal with the first `n_changes` changes on disk.
+fn journal_after(n_changes: u64) -> (FakeFiles, Journal<FakeFiles>) {
     let files = FakeFiles::default();
     let (mut journal, _) = open(&files);
-    for n in 0..20 {
+    for n in 0..n_changes {
         journal.commit(&change(n), true).unwrap();
     }
+    (files, journal)
+}
+
+/// Creates two generations of files. Returns the number of changes before the second one.
+fn write_two_generations() -> (BTreeMap<u64, Vec<u8>>, u64, u64) {
+    let (files, mut journal) = journal_after(20);
     journal.rotate().unwrap();
     for n in 20..40 {
         journal.commit(&change(n), true).unwrap();
@@ -166,11 +172,7 @@ fn file_full_of_frame_markers_is_read_in_bounded_time() {
 
 #[test]
 fn row_20_writes_fail_on_a_full_disk_then_recover() {
-    let files = FakeFiles::default();
-    let (mut journal, _) = open(&files);
-    for n in 0..10 {
-        journal.commit(&change(n), true).unwrap();
-    }
+    let (files, mut journal) = journal_after(10);
     let used: usize = files.contents().values().map(Vec::len).sum();
     files.set_room(Some(used + 50));
     for _ in 0..5 {
@@ -186,9 +188,7 @@ fn row_20_writes_fail_on_a_full_disk_then_recover() {
 
 #[test]
 fn row_22_writes_fail_on_a_read_only_disk_then_recover() {
-    let files = FakeFiles::default();
-    let (mut journal, _) = open(&files);
-    journal.commit(&change(0), true).unwrap();
+    let (files, mut journal) = journal_after(1);
     files.set_read_only(true);
     assert!(journal.commit(&change(1), true).is_err());
     assert_eq!(read_all(&journal), expected_after(1));
@@ -199,9 +199,7 @@ fn row_22_writes_fail_on_a_read_only_disk_then_recover() {
 
 #[test]
 fn row_23_failed_sync_is_not_treated_as_durable_on_retry() {
-    let files = FakeFiles::default();
-    let (mut journal, _) = open(&files);
-    journal.commit(&change(0), true).unwrap();
+    let (files, mut journal) = journal_after(1);
     // The data is not on disk yet, and the failed sync loses it.
     journal.commit(&change(1), false).unwrap();
     files.fail_next_sync();
@@ -215,9 +213,7 @@ fn row_23_failed_sync_is_not_treated_as_durable_on_retry() {
 
 #[test]
 fn row_23_failed_publish_does_not_hide_later_changes() {
-    let files = FakeFiles::default();
-    let (mut journal, _) = open(&files);
-    journal.commit(&change(0), true).unwrap();
+    let (files, mut journal) = journal_after(1);
     files.fail_next_publish();
     assert!(journal.rotate().is_err());
     journal.commit(&change(1), true).unwrap();
@@ -226,8 +222,7 @@ fn row_23_failed_publish_does_not_hide_later_changes() {
 
 #[test]
 fn rotation_keeps_two_generations() {
-    let files = FakeFiles::default();
-    let (mut journal, _) = open(&files);
+    let (files, mut journal) = journal_after(0);
     let large = vec![b'x'; 100_000];
     for n in 0..100 {
         let mut batch = Batch::default();

@@ -7,10 +7,11 @@ use crate::identity::Identity;
 use muster_model::WallSeconds;
 
 /// Creates a state folder below a temporary one.
-fn folder(dir: &tempfile::TempDir) -> PathBuf {
+fn state_folder() -> (tempfile::TempDir, PathBuf) {
+    let dir = tempfile::tempdir().unwrap();
     let folder = dir.path().canonicalize().unwrap().join("data");
     std::fs::create_dir(&folder).unwrap();
-    folder
+    (dir, folder)
 }
 
 /// Finds the encryption, and makes this host a member with it.
@@ -37,8 +38,7 @@ fn default_key_is_outside_the_state_folder() {
 
 #[test]
 fn key_is_created_once_with_owner_only_permissions() {
-    let dir = tempfile::tempdir().unwrap();
-    let folder = folder(&dir);
+    let (_dir, folder) = state_folder();
     let encryption = find(&folder, &StateKeyChoice::Default, None).unwrap();
     let file = folder.with_extension("key");
     assert_eq!(key_file_of(&encryption), file);
@@ -50,8 +50,7 @@ fn key_is_created_once_with_owner_only_permissions() {
 
 #[test]
 fn custom_key_file_is_remembered() {
-    let dir = tempfile::tempdir().unwrap();
-    let folder = folder(&dir);
+    let (dir, folder) = state_folder();
     let file = dir.path().join("other disk/key");
     let identity = member(&folder, &StateKeyChoice::File(file.clone()));
     let encryption = find(&folder, &StateKeyChoice::Default, None).unwrap();
@@ -66,8 +65,7 @@ fn custom_key_file_is_remembered() {
 
 #[test]
 fn systemd_credential_takes_precedence() {
-    let dir = tempfile::tempdir().unwrap();
-    let folder = folder(&dir);
+    let (dir, folder) = state_folder();
     let identity = member(&folder, &StateKeyChoice::Default);
     let credentials = dir.path().join("credentials");
     std::fs::create_dir(&credentials).unwrap();
@@ -84,8 +82,7 @@ fn systemd_credential_takes_precedence() {
 
 #[test]
 fn missing_or_wrong_key_fails_without_changes() {
-    let dir = tempfile::tempdir().unwrap();
-    let folder = folder(&dir);
+    let (_dir, folder) = state_folder();
     member(&folder, &StateKeyChoice::Default);
     let file = folder.with_extension("key");
     let other = format!("{}\n", "0".repeat(64));
@@ -111,8 +108,7 @@ fn missing_or_wrong_key_fails_without_changes() {
 
 #[test]
 fn creation_failure_is_tolerated_only_for_the_default_file() {
-    let dir = tempfile::tempdir().unwrap();
-    let folder = folder(&dir);
+    let (dir, folder) = state_folder();
     // A folder exists where the new file would be written first.
     let file = dir.path().join("chosen");
     std::fs::create_dir(dir.path().join("chosen.new")).unwrap();

@@ -12,38 +12,22 @@ use super::*;
 use crate::audit::Actor;
 use crate::clock::WallClock;
 use crate::identity::{Credentials, HostKey};
-use crate::join::{Enrolled, JoinError, JoinParams, JoinRefused, enrol, join};
+use crate::join::{Enrolled, JoinError, JoinRefused, enrol, join};
 use crate::remote::{Remote, RemoteError};
 use crate::store::encryption::Encryption;
-use crate::testing::{Host, founder, member, now, with_timeout};
+use crate::testing::{
+    Host, founder, member, now, operator, token_limits, two_hosts, unnamed_host, with_timeout,
+};
 use crate::tls::{self, ALPN_API, ALPN_MEMBER, Members, TlsContext};
 use crate::token::Token;
-use crate::tokens::{Invitation, TokenLimits};
+use crate::tokens::Invitation;
 use muster_model::{HostId, Role, WallSeconds};
-
-const TOKEN_TTL: Duration = Duration::from_secs(900);
-
-fn terms(now: WallSeconds) -> TokenLimits {
-    TokenLimits { now, lifetime: TOKEN_TTL, uses: 1 }
-}
 
 fn invitation(host: &Host, role: Role, now: WallSeconds) -> Token {
     let (name, invited_by) = ("anna".to_owned(), "local".to_owned());
     let invitation = Invitation { name, role, invited_by };
-    let addresses = vec![host.address()];
-    host.tokens.invite(&host.identity, addresses, terms(now), invitation, &Actor::local()).unwrap()
-}
-
-fn host_token(host: &Host) -> Token {
-    host.tokens.issue(&host.identity, vec![host.address()], terms(now()), &Actor::local()).unwrap()
-}
-
-/// Returns an operator of `host`'s cluster, certified at `now`.
-fn operator(host: &Host, role: Role, now: WallSeconds) -> Credentials {
-    let key = HostKey::generate().unwrap();
-    let public_key = key.public_key().try_into().unwrap();
-    let grant = host.identity.grant(public_key, "anna", role, now).unwrap();
-    Credentials::new(key, grant).unwrap()
+    let (addresses, limits) = (vec![host.address()], token_limits(now, 1));
+    host.tokens.invite(&host.identity, addresses, limits, invitation, &Actor::local()).unwrap()
 }
 
 /// Processes incoming data: admits everybody, and answers API calls with the caller's identity.
@@ -82,11 +66,11 @@ async fn while_serving<T>(host: &mut Host, future: impl Future<Output = T>) -> T
 async fn call(remote: &Remote) -> Result<String, RemoteError> {
     let mut stream = remote.open().await?;
     let mut message = String::new();
-    let spoken = async {
+    let exchange = async {
         stream.write_all(b"hi").await?;
         stream.read_to_string(&mut message).await
     };
-    match spoken.await {
+    match exchange.await {
         Ok(_) => Ok(message),
         Err(error) => Err(remote.end().unwrap_or_else(|| panic!("it lives, and yet: {error}"))),
     }
@@ -103,14 +87,6 @@ fn at(host: &Host) -> (HostId, SocketAddr) {
     (host.id().clone(), host.address())
 }
 
-fn audit_results(host: &Host, action: &str) -> Vec<String> {
-    let entries = host.audit().check(99).unwrap().entries.into_iter();
-    entries
-        .filter(|entry| entry.mutation.what == action)
-        .map(|entry| entry.mutation.result)
-        .collect()
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn invitation_grants_its_name_and_role_but_not_the_ca_key() {
     for role in Role::ALL {
@@ -124,10 +100,8 @@ async fn invitation_grants_its_name_and_role_but_not_the_ca_key() {
         assert_eq!(welcome, "hello");
         // The credentials can be stored and loaded, and do not contain the CA's key.
         let text = serde_json::to_string(&credentials).unwrap();
-        let file = std::fs::read_to_string({
-            a.identity.save(a.dir(), &Encryption::default()).unwrap();
-            a.dir().join("identity.json")
-        });
+        a.identity.save(a.dir(), &Encryption::default()).unwrap();
+        let file = std::fs::read_to_string(a.dir().join("identity.json"));
         let file: serde_json::Value = serde_json::from_str(&file.unwrap()).unwrap();
         assert!(!text.contains(file["authority_key"].as_str().unwrap()), "{text}");
         assert!(text.contains(file["authority_certificate"].as_str().unwrap()));
@@ -144,18 +118,16 @@ async fn invitation_grants_its_name_and_role_but_not_the_ca_key() {
 #[tokio::test(flavor = "multi_thread")]
 async fn row_34_token_is_valid_only_for_its_purpose() {
     let mut a = founder();
-    let params =
-        || JoinParams { name: None, port: 7400, advertise: None, agent_version: String::new() };
-    let (for_host, for_viewer) = (host_token(&a), invitation(&a, Role::Viewer, now()));
+    let (for_host, for_viewer) = (a.token(), invitation(&a, Role::Viewer, now()));
     let error = while_serving(&mut a, enrol(&for_host)).await.unwrap_err();
     assert_eq!(error.to_string(), "this token is for a host");
-    let error = while_serving(&mut a, join(&for_viewer, params())).await.unwrap_err();
+    let error = while_serving(&mut a, join(&for_viewer, unnamed_host())).await.unwrap_err();
     assert_eq!(error.to_string(), "this token is for an operator");
     assert!(error.hint().unwrap().contains("muster context add"), "{:?}", error.hint());
     let expected = ["refused: this token is for a host", "refused: this token is for an operator"];
-    assert_eq!(audit_results(&a, "token redeem"), expected);
+    assert_eq!(a.redeem_results(), expected);
     // Neither token is used up.
-    while_serving(&mut a, join(&for_host, params())).await.unwrap();
+    while_serving(&mut a, join(&for_host, unnamed_host())).await.unwrap();
     let enrolled = while_serving(&mut a, enrol(&for_viewer)).await.unwrap();
     assert_eq!(enrolled.credentials.role(), Role::Viewer);
     let error = while_serving(&mut a, enrol(&for_viewer)).await.unwrap_err();
@@ -186,17 +158,7 @@ async fn rejected_operator_can_reuse_the_invitation() {
     let mut a = founder();
     let token = invitation(&a, Role::Operator, now());
     let refused = JoinRefused { message: "the name is taken".to_owned(), hint: None };
-    let refusing = async {
-        while let Some(incoming) = a.inbox.recv().await {
-            if let Incoming::Enrol { reply, .. } = incoming {
-                reply.send(Err(refused.clone())).unwrap();
-            }
-        }
-    };
-    let error = tokio::select! {
-        enrolled = with_timeout("an answer", enrol(&token)) => enrolled.unwrap_err(),
-        () = refusing => panic!("the inbox ended"),
-    };
+    let error = a.while_answering(Err(refused), enrol(&token)).await.unwrap_err();
     assert_eq!(error.to_string(), "the name is taken");
     while_serving(&mut a, enrol(&token)).await.unwrap();
 }
@@ -204,13 +166,13 @@ async fn rejected_operator_can_reuse_the_invitation() {
 /// Returns the server's reaction to a client with this certificate and protocol.
 async fn try_connect(
     a: &mut Host,
-    show: Option<rustls::sign::CertifiedKey>,
+    certificate: Option<rustls::sign::CertifiedKey>,
     alpn: &'static [u8],
 ) -> bool {
     let trust = a.identity.trust().unwrap();
     let (_trust, trust) = tokio::sync::watch::channel(trust);
     let (_members, members) = tokio::sync::watch::channel(Members::default());
-    let mut config = match show {
+    let mut config = match certificate {
         Some(key) => {
             let (_, certificates) = tokio::sync::watch::channel(Arc::new(key.into()));
             let context = TlsContext { trust, certificates, members, clock: WallClock::system() };
@@ -225,7 +187,7 @@ async fn try_connect(
     let config = endpoint::client_config(config).unwrap();
     let client = quinn::Endpoint::client("127.0.0.1:0".parse().unwrap()).unwrap();
     let (address, name) = (a.address(), tls::server_name_for(a.id()));
-    let spoken = async {
+    let exchange = async {
         let connection = client.connect_with(config, address, &name).ok()?.await.ok()?;
         let (mut send, mut receive) = connection.open_bi().await.ok()?;
         // As an API call, and as a request between members.
@@ -238,46 +200,30 @@ async fn try_connect(
             Err(_) => None,
         }
     };
-    while_serving(a, spoken).await.is_some()
-}
-
-fn client_certificate(credentials: &Credentials) -> Option<rustls::sign::CertifiedKey> {
-    Some(credentials.certified_key().unwrap())
+    while_serving(a, exchange).await.is_some()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn row_36_only_operators_use_the_api_protocol_and_no_other() {
-    let mut a = founder();
-    let b = member(&a);
+    let (mut a, b) = two_hosts();
+    let as_operator = |credentials: &Credentials| Some(credentials.certified_key().unwrap());
     let as_host = |identity: &crate::Identity| {
         Some(tls::certified_key(&identity.private_key(), identity.chain()).unwrap())
     };
     for role in Role::ALL {
-        let credentials = operator(&a, role, now());
-        assert!(try_connect(&mut a, client_certificate(&credentials), ALPN_API).await, "{role}");
-        assert!(
-            !try_connect(&mut a, client_certificate(&credentials), ALPN_MEMBER).await,
-            "{role}"
-        );
+        let credentials = operator(&a.identity, "anna", role);
+        assert!(try_connect(&mut a, as_operator(&credentials), ALPN_API).await, "{role}");
+        assert!(!try_connect(&mut a, as_operator(&credentials), ALPN_MEMBER).await, "{role}");
     }
     assert!(try_connect(&mut a, as_host(&b.identity), ALPN_MEMBER).await);
     assert!(!try_connect(&mut a, as_host(&b.identity), ALPN_API).await, "a member");
     assert!(!try_connect(&mut a, None, ALPN_API).await, "no certificate");
     assert!(!try_connect(&mut a, None, ALPN_MEMBER).await, "no certificate");
     let other = founder();
-    let stranger = operator(&other, Role::Operator, now());
-    assert!(
-        !try_connect(&mut a, client_certificate(&stranger), ALPN_API).await,
-        "of another cluster"
-    );
-    let forged = a.identity.forged(now());
-    let key = HostKey::generate().unwrap();
-    let grant = forged.grant(key.public_key().try_into().unwrap(), "anna", Role::Operator, now());
-    let forged = Credentials::new(key, grant.unwrap()).unwrap();
-    assert!(
-        !try_connect(&mut a, client_certificate(&forged), ALPN_API).await,
-        "signed by somebody else"
-    );
+    let stranger = operator(&other.identity, "anna", Role::Operator);
+    assert!(!try_connect(&mut a, as_operator(&stranger), ALPN_API).await, "of another cluster");
+    let forged = operator(&a.identity.forged(now()), "anna", Role::Operator);
+    assert!(!try_connect(&mut a, as_operator(&forged), ALPN_API).await, "signed by somebody else");
     // An unknown role, and an operator without a name.
     for role in ["admin", "operator", "viewer", ""] {
         let odd = a.identity.with_role(role, now());
@@ -288,7 +234,8 @@ async fn row_36_only_operators_use_the_api_protocol_and_no_other() {
 #[tokio::test(flavor = "multi_thread")]
 async fn row_35_removed_operator_is_disconnected_within_5_s_and_blocked() {
     let mut a = founder();
-    let (anna, ben) = (operator(&a, Role::Operator, now()), operator(&a, Role::Viewer, now()));
+    let [anna, ben] =
+        [Role::Operator, Role::Viewer].map(|role| operator(&a.identity, "anna", role));
     let members = [at(&a)];
     let connected = async {
         let anna = Remote::reach(&anna, &members).await.unwrap();
@@ -318,7 +265,7 @@ async fn row_35_expired_operator_is_rejected_unless_the_clock_is_wrong() {
     const DAY: u64 = 24 * 3600;
     let clock = WallClock::manual(now());
     let mut a = Host::start(founder().identity, clock.clone());
-    let anna = operator(&a, Role::Operator, now());
+    let anna = operator(&a.identity, "anna", Role::Operator);
     let members = [at(&a)];
     assert!(!anna.is_due(now()) && anna.is_due(WallSeconds(now().0 + 46 * DAY)));
     clock.set(WallSeconds(now().0 + 89 * DAY));
@@ -335,15 +282,11 @@ async fn row_35_expired_operator_is_rejected_unless_the_clock_is_wrong() {
     clock.set(WallSeconds(now().0 + 91 * DAY));
     let later = WallSeconds(now().0 + 60 * DAY);
     let public_key =
-        *anna.certified_key().unwrap().cert.first().map(public_key_of).as_ref().unwrap();
+        tls::bearer_of(&anna.certified_key().unwrap().cert[0], None).unwrap().public_key;
     let grant = a.identity.grant(public_key, anna.name(), anna.role(), later).unwrap();
     let renewed = anna.renewed(grant).unwrap();
     assert_eq!(renewed.id(), anna.id());
     while_serving(&mut a, connect_and_call(&renewed, &members)).await.unwrap();
-}
-
-fn public_key_of(certificate: &rustls::pki_types::CertificateDer<'static>) -> [u8; 32] {
-    tls::bearer_of(certificate, None).unwrap().public_key
 }
 
 #[test]
@@ -363,7 +306,7 @@ fn credentials_reject_host_certificates_and_mismatched_keys() {
 async fn next_member_is_tried_on_timeout_or_wrong_identity() {
     let (mut a, b) = (founder(), founder());
     let silent = UdpSocket::bind("127.0.0.1:0").await.unwrap();
-    let anna = operator(&a, Role::Operator, now());
+    let anna = operator(&a.identity, "anna", Role::Operator);
     let dead = (HostId::from("00000000000000aa"), silent.local_addr().unwrap());
     // Another cluster now uses the address of a former member.
     let moved = (HostId::from("00000000000000bb"), b.address());
@@ -381,9 +324,8 @@ async fn next_member_is_tried_on_timeout_or_wrong_identity() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn row_37_connections_and_streams_are_limited_per_operator() {
-    let mut a = founder();
-    let b = member(&a);
-    let (anna, ben) = (operator(&a, Role::Viewer, now()), operator(&a, Role::Viewer, now()));
+    let (mut a, b) = two_hosts();
+    let [anna, ben] = [Role::Viewer, Role::Viewer].map(|role| operator(&a.identity, "anna", role));
     let members = [at(&a)];
     let mut open = Vec::new();
     let busy = loop {

@@ -1,22 +1,12 @@
 //! Malicious peers: invalid frames, endless streams, and floods.
 
 use super::*;
-use crate::audit::Actor;
-use crate::join::{JoinParams, join};
-
-/// Returns the number of pending incoming messages.
-async fn count_pending(host: &mut Host) -> usize {
-    let mut taken = 0;
-    while host.inbox.try_recv().is_ok() {
-        taken += 1;
-    }
-    taken
-}
+use crate::join::join;
+use crate::testing::unnamed_host;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn row_37_malformed_frames_are_rejected_safely() {
-    let mut a = founder();
-    let b = member(&a);
+    let (mut a, b) = two_hosts();
     let link = dialled(&b, &a).await;
     let frames: Vec<Vec<u8>> = vec![
         vec![],
@@ -47,13 +37,12 @@ async fn row_37_malformed_frames_are_rejected_safely() {
     }
     can_reach(&b, &mut a).await.unwrap();
     assert!(link.is_live());
-    assert_eq!(count_pending(&mut a).await, 0, "something without sense came through");
+    assert!(a.inbox.try_recv().is_err(), "something without sense came through");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn row_37_member_cannot_exceed_the_stream_limit_or_block_others() {
-    let mut a = founder();
-    let b = member(&a);
+    let (mut a, b) = two_hosts();
     let c = member(&a);
     let link = dialled(&b, &a).await;
     let mut open = Vec::new();
@@ -74,8 +63,7 @@ async fn row_37_member_cannot_exceed_the_stream_limit_or_block_others() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn row_37_handshake_flood_does_not_affect_members() {
-    let mut a = founder();
-    let b = member(&a);
+    let (mut a, b) = two_hosts();
     can_reach(&b, &mut a).await.unwrap();
     let mut flood = Vec::new();
     for _ in 0..4 {
@@ -97,8 +85,7 @@ async fn row_37_handshake_flood_does_not_affect_members() {
 #[tokio::test(flavor = "multi_thread")]
 async fn row_37_malformed_requests_do_not_consume_the_token() {
     let mut a = founder();
-    let terms = crate::TokenLimits { now: now(), lifetime: REQUEST_TIMEOUT, uses: 1 };
-    let token = a.tokens.issue(&a.identity, vec![a.address()], terms, &Actor::local()).unwrap();
+    let token = a.token();
     for bytes in [&b""[..], b"{", b"{\"version\":1}", &[0xff; 70_000], b"[1,2,3]"] {
         let tls = tls::join_client(Arc::new(PinVerifier::new(a.identity.pin()))).unwrap();
         let client = quinn::Endpoint::client("127.0.0.1:0".parse().unwrap()).unwrap();
@@ -111,19 +98,7 @@ async fn row_37_malformed_requests_do_not_consume_the_token() {
         let _ = send.finish();
         let _ = with_timeout("an end", receive.read_to_end(10_000)).await;
     }
-    let params =
-        JoinParams { name: None, port: 7400, advertise: None, agent_version: String::new() };
-    let agent = async {
-        while let Some(incoming) = a.inbox.recv().await {
-            if let Incoming::Join { reply, .. } = incoming {
-                reply.send(Ok(Bytes::from_static(b"welcome"))).unwrap();
-            }
-        }
-    };
-    tokio::select! {
-        joined = with_timeout("an answer", join(&token, params)) => { joined.unwrap(); }
-        () = agent => panic!("the inbox ended"),
-    }
+    a.while_answering(Ok("welcome".into()), join(&token, unnamed_host())).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -132,9 +107,7 @@ async fn row_36_certificate_with_another_role_cannot_act_as_a_host() {
     for role in ["operator", "viewer", "", "Member"] {
         let mut b = Host::start(a.identity.with_role(role, now()), WallClock::system());
         a.transport.set_known(BTreeSet::from([b.id().clone()]));
-        let error = can_reach(&b, &mut a).await.unwrap_err();
-        assert!(matches!(error, TransportError::Refused { .. }), "`{role}`: {error:?}");
-        let error = can_reach(&a, &mut b).await.unwrap_err();
-        assert!(matches!(error, TransportError::Refused { .. }), "`{role}`: {error:?}");
+        assert_refused(can_reach(&b, &mut a).await, role);
+        assert_refused(can_reach(&a, &mut b).await, role);
     }
 }

@@ -1,13 +1,13 @@
 //! Rotating the CA while hosts join and leave. A stolen old key admits nobody.
 
 use super::*;
-use crate::audit::Actor;
 use crate::identity::{Credentials, HostKey, Identity, Succession};
 use crate::incoming::Caller;
-use crate::join::{JoinError, JoinParams, join};
+use crate::join::{JoinError, join};
 use crate::remote::{Remote, RemoteError};
 use crate::store::encryption::Encryption;
-use crate::tokens::TokenLimits;
+use crate::testing::{operator, unnamed_host};
+use muster_model::Role;
 
 fn ids(hosts: &[&Host]) -> BTreeSet<HostId> {
     hosts.iter().map(|host| host.id().clone()).collect()
@@ -16,10 +16,10 @@ fn ids(hosts: &[&Host]) -> BTreeSet<HostId> {
 /// Does the same as `ca rotate` on one host.
 fn rotate(host: &mut Host, known: BTreeSet<HostId>) -> Succession {
     let rotated = host.identity.rotated(known, now()).unwrap();
-    take(host, rotated)
+    set_identity(host, rotated)
 }
 
-fn take(host: &mut Host, identity: Identity) -> Succession {
+fn set_identity(host: &mut Host, identity: Identity) -> Succession {
     host.transport.set_identity(identity.clone()).unwrap();
     host.identity = identity;
     host.identity.succession()
@@ -30,15 +30,17 @@ fn adopt(host: &mut Host, succession: &Succession) -> bool {
     let adopted = host.identity.adopting(succession, BTreeSet::new(), now()).unwrap();
     let is_new = adopted.is_some();
     if let Some(identity) = adopted {
-        take(host, identity);
+        set_identity(host, identity);
     }
     is_new
 }
 
-/// Closes all connections of a host, so that the next one is checked again.
-async fn close_connections(host: &mut Host) {
-    let address = host.address();
-    host.restart(address).await;
+/// Closes all connections of the hosts, so that the next ones are checked again.
+async fn close_connections<const N: usize>(hosts: [&mut Host; N]) {
+    for host in hosts {
+        let address = host.address();
+        host.restart(address).await;
+    }
 }
 
 async fn is_accepted(from: &Host, to: &mut Host) -> bool {
@@ -59,16 +61,14 @@ async fn rotation_succeeds_with_one_of_three_hosts_offline() {
     assert!(adopt(&mut b, &succession));
     assert!(!adopt(&mut b, &succession), "twice is once");
     // The host that was away only knows the old one, and both sides accept each other.
-    for host in [&mut a, &mut b, &mut c] {
-        close_connections(host).await;
-    }
+    close_connections([&mut a, &mut b, &mut c]).await;
     assert!(is_accepted(&a, &mut c).await && is_accepted(&c, &mut a).await);
     assert!(is_accepted(&c, &mut b).await && is_accepted(&a, &mut b).await);
     assert!(adopt(&mut c, &succession));
-    for host in [&mut a, &mut b, &mut c] {
-        close_connections(host).await;
+    close_connections([&mut a, &mut b, &mut c]).await;
+    for host in [&a, &b, &c] {
         assert_eq!(host.identity.cluster(), cluster);
-        assert_eq!(host.identity.authority_id(), a_id(&succession));
+        assert_eq!(host.identity.authority_id(), succession.read_id());
     }
     assert!(is_accepted(&b, &mut c).await && is_accepted(&c, &mut a).await);
     // The state can be stored, and the next rotation continues from it. Even a host that missed both can follow.
@@ -80,23 +80,16 @@ async fn rotation_succeeds_with_one_of_three_hosts_offline() {
     let known = ids(&[&a, &b, &late]);
     let second = rotate(&mut a, known.clone());
     let third = rotate(&mut a, known);
-    assert_eq!(a_id(&third).number, 4);
-    for host in [&mut a, &mut late] {
-        close_connections(host).await;
-    }
+    assert_eq!(third.read_id().number, 4);
+    close_connections([&mut a, &mut late]).await;
     assert!(is_accepted(&late, &mut a).await && is_accepted(&a, &mut late).await);
     assert!(adopt(&mut late, &third));
     assert!(!adopt(&mut late, &second), "an older one does not count");
 }
 
-fn a_id(succession: &Succession) -> muster_model::AuthorityId {
-    succession.read_id()
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn row_35_stolen_ca_key_admits_nobody_after_rotation() {
-    let mut a = founder();
-    let mut b = member(&a);
+    let (mut a, mut b) = two_hosts();
     let old = a.identity.clone();
     let stolen = |old: &Identity| {
         let key = HostKey::generate().unwrap();
@@ -105,26 +98,14 @@ async fn row_35_stolen_ca_key_admits_nobody_after_rotation() {
     };
     let mut before = stolen(&old);
     assert!(is_accepted(&before, &mut a).await, "that is what rotating is for");
-    let operator = |old: &Identity| {
-        let key = HostKey::generate().unwrap();
-        let grant = old.grant(
-            key.public_key().try_into().unwrap(),
-            "eve",
-            muster_model::Role::Operator,
-            now(),
-        );
-        Credentials::new(key, grant.unwrap()).unwrap()
-    };
-    let (anna, eve) = (operator(&old), operator(&old));
+    let [anna, eve] = [(); 2].map(|()| operator(&old, "eve", Role::Operator));
     let mut known = ids(&[&a, &b]);
     known.insert(anna.id().clone());
     let succession = rotate(&mut a, known);
     adopt(&mut b, &succession);
-    for host in [&mut a, &mut b] {
-        close_connections(host).await;
-    }
+    close_connections([&mut a, &mut b]).await;
     // Certificates from before the rotation whose keys are unknown, and new ones, in both directions.
-    close_connections(&mut before).await;
+    close_connections([&mut before]).await;
     let mut after = stolen(&old);
     for thief in [&mut before, &mut after] {
         assert!(!is_accepted(thief, &mut a).await);
@@ -172,9 +153,7 @@ async fn concurrent_rotations_converge_on_one_ca() {
         let known = ids(&[&a, &b, &c]);
         let rotated = [rotate(&mut a, known.clone()), rotate(&mut b, known)];
         // They connect before the new CA is sent.
-        for host in [&mut a, &mut b] {
-            close_connections(host).await;
-        }
+        close_connections([&mut a, &mut b]).await;
         assert!(is_accepted(&a, &mut b).await && is_accepted(&b, &mut a).await);
         for index in order {
             adopt(&mut c, &rotated[index]);
@@ -186,9 +165,7 @@ async fn concurrent_rotations_converge_on_one_ca() {
             (b.identity.authority_id(), c.identity.authority_id()),
             (winner.clone(), winner)
         );
-        for host in [&mut a, &mut b, &mut c] {
-            close_connections(host).await;
-        }
+        close_connections([&mut a, &mut b, &mut c]).await;
         assert!(is_accepted(&a, &mut b).await && is_accepted(&b, &mut c).await);
         assert!(is_accepted(&c, &mut a).await);
     }
@@ -196,32 +173,15 @@ async fn concurrent_rotations_converge_on_one_ca() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rotation_invalidates_old_tokens_and_new_tokens_work() {
-    let mut a = founder();
-    let b = member(&a);
-    let token = |host: &Host| {
-        let terms = TokenLimits { now: now(), lifetime: REQUEST_TIMEOUT, uses: 1 };
-        host.tokens.issue(&host.identity, vec![host.address()], terms, &Actor::local()).unwrap()
-    };
-    let params =
-        || JoinParams { name: None, port: 7400, advertise: None, agent_version: String::new() };
-    let old = token(&a);
+    let (mut a, b) = two_hosts();
+    let old = a.token();
     let known = ids(&[&a, &b]);
     rotate(&mut a, known);
-    let error = with_timeout("an answer", join(&old, params())).await.unwrap_err();
+    let error = with_timeout("an answer", join(&old, unnamed_host())).await.unwrap_err();
     assert!(matches!(error, JoinError::OtherCluster { .. }), "{error:?}");
     assert!(error.hint().unwrap().contains("`muster ca rotate` invalidates"), "{:?}", error.hint());
-    let new = token(&a);
-    let agent = async {
-        while let Some(incoming) = a.inbox.recv().await {
-            if let Incoming::Join { reply, .. } = incoming {
-                reply.send(Ok(Bytes::from_static(b"{}"))).unwrap();
-            }
-        }
-    };
-    let joined = tokio::select! {
-        joined = with_timeout("an answer", join(&new, params())) => joined.unwrap(),
-        () = agent => panic!("the inbox ended"),
-    };
+    let new = a.token();
+    let joined = a.while_answering(Ok("{}".into()), join(&new, unnamed_host())).await.unwrap();
     assert_eq!(joined.identity.authority_id(), a.identity.authority_id());
     assert_eq!(joined.identity.cluster(), a.identity.cluster());
     // It has the list of earlier keys, so it also accepts a host that missed the rotation.
