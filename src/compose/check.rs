@@ -69,7 +69,7 @@ struct Checker<'a> {
 
 impl Checker<'_> {
     /// Reports an error at a key of this service.
-    fn error(&mut self, key: &str, message: String, hint: Option<String>) {
+    fn error(&mut self, key: &str, message: String, hint: Option<&str>) {
         let path = match key {
             "" => format!("services.{}", self.name),
             key => format!("services.{}.{key}", self.name),
@@ -98,7 +98,7 @@ impl Checker<'_> {
             }
             None => format!("define it under the top-level `{section}:`"),
         };
-        self.error(key, message, Some(hint));
+        self.error(key, message, Some(&hint));
     }
 
     fn image(&mut self) {
@@ -107,12 +107,12 @@ impl Checker<'_> {
         if service.build.is_none() && service.image.as_deref().unwrap_or("").is_empty() && !provided
         {
             let message = format!("service `{name}` has neither `image` nor `build`");
-            self.error("", message, Some("add `image:` or `build:`".to_owned()));
+            self.error("", message, Some("add `image:` or `build:`"));
         }
         let Some(build) = &service.build else { return };
         if build.dockerfile.is_some() && build.dockerfile_inline.is_some() {
             let message = format!("service `{name}` has both `dockerfile` and `dockerfile_inline`");
-            self.error("build.dockerfile_inline", message, Some("keep one".to_owned()));
+            self.error("build.dockerfile_inline", message, Some("keep one"));
         }
         if let Some(platform) = &service.platform
             && !build.platforms.is_empty()
@@ -152,7 +152,7 @@ impl Checker<'_> {
         let service = self.service;
         if service.network_mode.is_some() && !service.networks.is_empty() {
             let message = format!("service `{}` has both `network_mode` and `networks`", self.name);
-            self.error("network_mode", message, Some("keep one".to_owned()));
+            self.error("network_mode", message, Some("keep one"));
         }
         let shared = service.network_mode.as_deref().and_then(|mode| mode.strip_prefix("service:"));
         // With implied dependencies, `dependencies` reports a missing service.
@@ -162,7 +162,7 @@ impl Checker<'_> {
                 "`network_mode` of service `{}` refers to undefined service `{target}`",
                 self.name
             );
-            self.error("network_mode", message, Some("use a service of this project".to_owned()));
+            self.error("network_mode", message, Some("use a service of this project"));
         }
         for network in service.networks.keys() {
             if !self.project.networks.contains_key(network) {
@@ -188,13 +188,10 @@ impl Checker<'_> {
                         "service `{name}` depends on `{target}`, which is disabled by its profiles"
                     );
                     let profiles = other.profiles.join("`, `");
-                    self.error(
-                        &key,
-                        message,
-                        Some(format!(
-                            "enable one of the profiles `{profiles}`, or set `required: false`"
-                        )),
+                    let hint = format!(
+                        "enable one of the profiles `{profiles}`, or set `required: false`"
                     );
+                    self.error(&key, message, Some(&hint));
                 }
                 None => {
                     let message =
@@ -202,7 +199,7 @@ impl Checker<'_> {
                     let names = self.project.services.keys().map(String::as_str);
                     let near = if self.report.is_full() { None } else { nearest(target, names) };
                     let hint = near.map(|near| format!("did you mean `{near}`?"));
-                    self.error(&key, message, hint);
+                    self.error(&key, message, hint.as_deref());
                 }
             }
         }
@@ -232,7 +229,7 @@ impl Checker<'_> {
                 "service `{}` has two mounts at `{target}`: `{first}` and `{key}`",
                 self.name
             );
-            self.error(&key, message, Some("give each mount its own target".to_owned()));
+            self.error(&key, message, Some("give each mount its own target"));
         }
         seen.insert(target, key);
     }
@@ -270,19 +267,14 @@ impl Checker<'_> {
             let key = if service.scale.is_some() { "scale" } else { "deploy.replicas" };
             let message =
                 format!("service `{}` has `container_name` and more than one container", self.name);
-            self.error(
-                key,
-                message,
-                Some(
-                    "remove `container_name`, because each container needs its own name".to_owned(),
-                ),
-            );
+            let hint = "remove `container_name`, because each container needs its own name";
+            self.error(key, message, Some(hint));
         }
     }
 
     fn distinct(&mut self, key: &str, other: &str) {
         let message = format!("`{key}` and `{other}` of service `{}` differ", self.name);
-        self.error(key, message, Some("keep one of them".to_owned()));
+        self.error(key, message, Some("keep one of them"));
     }
 
     /// Checks that the old keys agree with those under `deploy`.
@@ -290,28 +282,21 @@ impl Checker<'_> {
         let service = self.service;
         let Some(deploy) = &service.deploy else { return };
         if let Some(limits) = &deploy.resources.limits {
-            if service
-                .cpus
-                .is_some_and(|cpus| cpus != 0.0 && cpus as f32 != limits.cpus.unwrap_or(0.0) as f32)
-            {
+            let limit = limits.cpus.unwrap_or(0.0);
+            if service.cpus.is_some_and(|cpus| cpus != 0.0 && cpus as f32 != limit as f32) {
                 self.distinct("cpus", "deploy.resources.limits.cpus");
             }
-            if service
-                .mem_limit
-                .is_some_and(|bytes| bytes != 0 && bytes != limits.memory.unwrap_or(0))
-            {
+            if conflicts(service.mem_limit, limits.memory) {
                 self.distinct("mem_limit", "deploy.resources.limits.memory");
             }
-            if service.pids_limit.is_some_and(|pids| pids != 0 && pids != limits.pids.unwrap_or(0))
-            {
+            if conflicts(service.pids_limit, limits.pids) {
                 self.distinct("pids_limit", "deploy.resources.limits.pids");
             }
         }
-        if let Some(reservations) = &deploy.resources.reservations {
-            let reserved = reservations.memory.unwrap_or(0);
-            if service.mem_reservation.is_some_and(|bytes| bytes != 0 && bytes != reserved) {
-                self.distinct("mem_reservation", "deploy.resources.reservations.memory");
-            }
+        if let Some(reservations) = &deploy.resources.reservations
+            && conflicts(service.mem_reservation, reservations.memory)
+        {
+            self.distinct("mem_reservation", "deploy.resources.reservations.memory");
         }
     }
 
@@ -325,7 +310,7 @@ impl Checker<'_> {
                            `NONE`"
                 .to_owned();
             let hint = format!("write `[CMD, {}]`", test.join(", "));
-            self.error("healthcheck.test", message, Some(hint));
+            self.error("healthcheck.test", message, Some(&hint));
         }
         if let Some(Json::Array(rules)) = service.other.get("develop").and_then(|d| d.get("watch"))
         {
@@ -339,4 +324,9 @@ impl Checker<'_> {
             }
         }
     }
+}
+
+/// Returns true if an old key differs from the one under `deploy`. Zero means unset.
+fn conflicts<T: Default + PartialEq>(old: Option<T>, new: Option<T>) -> bool {
+    old.is_some_and(|old| old != T::default() && old != new.unwrap_or_default())
 }

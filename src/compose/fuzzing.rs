@@ -4,11 +4,10 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use super::load::Loader;
 use super::project::{format_duration, parse_bytes, parse_duration};
 use super::schema::{Merge, PROJECT};
 use super::source::{Report, Span};
-use super::{LoadOptions, Loaded, load_with, print, read};
+use super::{LoadOptions, Loaded, load_sealed, print, read};
 use crate::load::canonical::canonical;
 use crate::load::merge::{merge, strip};
 use crate::syntax::interpolate::{Interpolator, VALUE_BYTES_MAX, substitute};
@@ -43,9 +42,7 @@ fn loaded(bytes: &[u8]) -> Option<Loaded> {
         stdin: Some(bytes.to_vec()),
         ..LoadOptions::default()
     };
-    let mut loader = Loader::new(&options);
-    loader.report.seal();
-    load_with(&options, loader).ok()
+    load_sealed(&options).ok()
 }
 
 /// A project that loads can be printed and loaded again, with the same result.

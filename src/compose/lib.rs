@@ -3,11 +3,11 @@
 //!
 //! The steps, in order: `files` finds the files. `source` and `parse` build a tree whose nodes know
 //! their location. `interpolate` fills in variables. `canonical` checks each value against `schema`
-//! and expands short forms. `include`, `extends` and `merge` combine files. `complete` finds
+//! and expands short forms. `include`, `extends` and `merge` combine files. `validate` finds
 //! missing keys, and `normalise` adds defaults. `read` creates the typed project. `profiles`
-//! selects services, `check` finds contradictions, and `variables` reads files of variables.
+//! selects services, `check` finds contradictions, and `env_files` reads files of variables.
 //!
-//! `print` and `hash` implement `config`. `raw` handles files without interpolation, and `extract`
+//! `print` and `hash` implement `config`. `raw` handles files without interpolation, and `list_variables`
 //! lists their variables.
 
 mod budget;
@@ -165,8 +165,8 @@ pub fn load_sealed(options: &LoadOptions) -> Result<Loaded, Failed> {
 fn load_with(options: &LoadOptions, mut loader: Loader<'_>) -> Result<Loaded, Failed> {
     let loaded = run(options, &mut loader);
     match loaded.filter(|_| !loader.report.has_errors()) {
-        Some((project, places)) => {
-            let mut locations = places.locations(&loader.report);
+        Some((project, spans)) => {
+            let mut locations = spans.locations(&loader.report);
             for (path, at) in std::mem::take(&mut loader.consumed) {
                 if let Some(location) = loader.report.location(at) {
                     locations.entry(path).or_insert(location);
@@ -207,12 +207,12 @@ pub fn load_uninterpolated(
         if !options.skip.normalisation {
             pre_start::inherit(&mut tree, true, &mut loader.report);
         }
-        let asked = validate::CheckOptions {
+        let checks = validate::CheckOptions {
             values: !any_value,
             paths: !options.skip.paths,
             consistency: false,
         };
-        validate::check(&tree, asked, &mut loader.report);
+        validate::check(&tree, checks, &mut loader.report);
         let no_variables = BTreeMap::new();
         normalise::fill_defaults(&mut tree, &no_variables, true);
         if !options.skip.normalisation {
@@ -255,8 +255,8 @@ fn merge_files(options: &LoadOptions, loader: &mut Loader<'_>) -> Option<MergedT
         Some((interpolator.text(&template, at, &mut loader.report)?, at))
     });
     // Listing variables needs no valid name.
-    let mut unheard = source::Report::default();
-    let report = if loader.check_raw { &mut loader.report } else { &mut unheard };
+    let mut discarded = source::Report::default();
+    let report = if loader.check_raw { &mut loader.report } else { &mut discarded };
     let name = files::project_name(options, &sources, named, report);
     if loader.report.has_errors() {
         return None;
@@ -285,13 +285,13 @@ fn run(options: &LoadOptions, loader: &mut Loader<'_>) -> Option<(Project, read:
     if loader.report.has_errors() {
         return None;
     }
-    let places = read::SpanIndex::from_tree(&tree);
-    let asked = validate::CheckOptions {
+    let spans = read::SpanIndex::from_tree(&tree);
+    let checks = validate::CheckOptions {
         values: true,
         paths: !options.skip.paths,
         consistency: !options.skip.consistency,
     };
-    if !validate::check(&tree, asked, &mut loader.report) {
+    if !validate::check(&tree, checks, &mut loader.report) {
         read::check_values(&tree, &mut loader.report);
         return None;
     }
@@ -304,7 +304,7 @@ fn run(options: &LoadOptions, loader: &mut Loader<'_>) -> Option<(Project, read:
         normalise::normalise(&mut tree, &name, &sources.environment);
     }
     let errors_before = loader.report.n_errors();
-    let mut project = read::read(tree, &places, &mut loader.report);
+    let mut project = read::read(tree, &spans, &mut loader.report);
     if loader.report.n_errors() > errors_before {
         return None;
     }
@@ -315,10 +315,10 @@ fn run(options: &LoadOptions, loader: &mut Loader<'_>) -> Option<(Project, read:
     project.compose_files = std::mem::take(&mut loader.compose_files);
     profiles::apply(&mut project, options);
     if !options.skip.consistency {
-        check::check(&project, &places, &mut loader.report);
+        check::check(&project, &spans, &mut loader.report);
     }
     let working = &options.working_directory;
     let files = !options.skip.env_files;
-    env_files::resolve(&mut project, working, &places, files, &mut loader.report);
-    Some((project, places))
+    env_files::resolve(&mut project, working, &spans, files, &mut loader.report);
+    Some((project, spans))
 }

@@ -122,18 +122,10 @@ mod tests {
     #[track_caller]
     fn check(text: &str, expected: &[(&str, &str, &str, bool)]) {
         let found = variables(&Json::from(vec![text]));
-        let found: Vec<_> = found
+        let found = found
             .values()
-            .map(|variable| {
-                (
-                    &*variable.name,
-                    &*variable.default_value,
-                    &*variable.presence_value,
-                    variable.required,
-                )
-            })
-            .collect();
-        assert_eq!(found, expected, "{text}");
+            .map(|it| (&*it.name, &*it.default_value, &*it.presence_value, it.required));
+        assert_eq!(found.collect::<Vec<_>>(), expected, "{text}");
     }
 
     #[test]

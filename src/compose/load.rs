@@ -24,7 +24,7 @@ use super::source::{Report, Span, read_stream};
 use super::{LoadOptions, raw};
 use crate::syntax::interpolate::Interpolator;
 use crate::syntax::parse::parse;
-use crate::syntax::tree::{KeyPath, Node};
+use crate::syntax::tree::{Entry, KeyPath, Node, Value};
 
 /// Base of the relative paths of a file, and its variables.
 #[derive(Clone, Debug)]
@@ -33,7 +33,6 @@ pub(crate) struct Scope {
     pub(crate) directory: PathBuf,
     /// Base of the including file, or of this one if it is not included.
     pub(crate) parent: PathBuf,
-    /// Variables.
     pub(crate) environment: Arc<BTreeMap<String, String>>,
     /// Chain of `include` that led here, the outermost file first.
     pub(crate) chain: Vec<PathBuf>,
@@ -52,9 +51,7 @@ impl Scope {
 /// A file after parsing.
 #[derive(Debug)]
 pub(crate) struct ParsedFile {
-    /// The file.
     pub(crate) input: Input,
-    /// Its documents.
     pub(crate) documents: Vec<Node>,
 }
 
@@ -182,13 +179,9 @@ impl<'o> Loader<'o> {
 
     /// Makes the paths of a tree absolute, or relative to `from`.
     pub(crate) fn resolve(&self, tree: &mut Node, directory: &Path, from: &Path, scope: &Scope) {
-        let home = scope.environment.get("HOME").map(String::as_str);
-        if self.skip_paths {
-            let directory = &relative(from, directory);
-            Base { directory, home }.resolve(tree);
-        } else {
-            Base { directory, home }.resolve(tree);
-        }
+        let directory =
+            if self.skip_paths { relative(from, directory) } else { directory.to_owned() };
+        Base { directory: &directory, home: scope.base().home }.resolve(tree);
     }
 
     /// Interpolates a document and expands its short forms. Returns false if it has errors.
@@ -239,15 +232,11 @@ impl<'o> Loader<'o> {
 /// A build without a context uses the project directory.
 fn default_contexts(tree: &mut Node) {
     for section in ["services", "jobs"] {
-        let services = tree.as_map_mut().and_then(|map| map.get_mut(section));
-        let services = services.and_then(|entry| entry.value.as_map_mut());
-        for entry in services.into_iter().flat_map(|map| map.values_mut()) {
-            let build = entry.value.as_map_mut().and_then(|map| map.get_mut("build"));
-            let Some(build) = build.map(|entry| &mut entry.value) else { continue };
-            let at = build.span;
-            if let Some(map) = build.as_map_mut().filter(|map| !map.contains_key("context")) {
-                let value = Node::text(".", at);
-                map.insert("context".to_owned(), crate::syntax::tree::Entry { key: at, value });
+        for service in normalise::maps(tree, section) {
+            if let Some(Entry { value: build, .. }) = service.get_mut("build")
+                && let Value::Map(map) = &mut build.value
+            {
+                normalise::fill_at(map, "context", build.span, |at| Node::text(".", at));
             }
         }
     }
@@ -256,11 +245,8 @@ fn default_contexts(tree: &mut Node) {
 /// Sets names without a value in `environment` from the variables of their file.
 fn inherit(tree: &mut Node, environment: &BTreeMap<String, String>) {
     for section in ["services", "jobs"] {
-        let containers = tree.as_map_mut().and_then(|map| map.get_mut(section));
-        let containers = containers.and_then(|entry| entry.value.as_map_mut());
-        for entry in containers.into_iter().flat_map(|map| map.values_mut()) {
-            let names = entry.value.as_map_mut().and_then(|map| map.get_mut("environment"));
-            if let Some(names) = names {
+        for container in normalise::maps(tree, section) {
+            if let Some(names) = container.get_mut("environment") {
                 normalise::inherit(&mut names.value, environment);
             }
         }

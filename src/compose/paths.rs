@@ -2,7 +2,7 @@
 
 use std::path::{Component, Path, PathBuf};
 
-use crate::syntax::tree::{Entry, Map, Node, Value};
+use crate::syntax::tree::{Map, Node, Value};
 
 /// Removes `.`, `..`, duplicate and trailing slashes from a path. Does not follow links.
 pub(crate) fn clean_path(path: &str) -> String {
@@ -53,45 +53,41 @@ impl Base<'_> {
 
     /// Makes all paths of a canonical project tree absolute.
     pub(crate) fn resolve(&self, tree: &mut Node) {
-        let Some(top) = tree.as_map_mut() else { return };
         for section in ["services", "jobs"] {
-            each(top.get_mut(section), &mut |service| self.service(service));
+            each(tree.get_mut(section), &mut |service| self.service(service));
         }
         for section in ["configs", "secrets"] {
-            each(top.get_mut(section), &mut |object| self.field(object, "file"));
+            each(tree.get_mut(section), &mut |object| self.field(object, "file"));
         }
-        each(top.get_mut("volumes"), &mut |volume| self.volume(volume));
+        each(tree.get_mut("volumes"), &mut |volume| self.volume(volume));
     }
 
     fn service(&self, service: &mut Node) {
-        let Some(keys) = service.as_map_mut() else { return };
-        if let Some(Entry { value: build, .. }) = keys.get_mut("build") {
+        if let Some(build) = service.get_mut("build") {
             self.build(build);
         }
-        each_item(keys.get_mut("env_file"), &mut |file| self.field(file, "path"));
-        each_item(keys.get_mut("label_file"), &mut |file| self.text(file));
-        if let Some(Entry { value: extends, .. }) = keys.get_mut("extends") {
+        each_item(service.get_mut("env_file"), &mut |file| self.field(file, "path"));
+        each_item(service.get_mut("label_file"), &mut |file| self.text(file));
+        if let Some(extends) = service.get_mut("extends") {
             self.field(extends, "file");
         }
-        each_item(keys.get_mut("volumes"), &mut |mount| {
+        each_item(service.get_mut("volumes"), &mut |mount| {
             let bind = mount.get("type").and_then(Node::as_text) == Some("bind");
             if bind {
                 self.field(mount, "source");
             }
         });
-        if let Some(Entry { value: develop, .. }) = keys.get_mut("develop") {
-            let rules = develop.as_map_mut().and_then(|map| map.get_mut("watch"));
-            each_item(rules, &mut |rule| self.field(rule, "path"));
+        if let Some(develop) = service.get_mut("develop") {
+            each_item(develop.get_mut("watch"), &mut |rule| self.field(rule, "path"));
         }
     }
 
     fn build(&self, build: &mut Node) {
-        let Some(keys) = build.as_map_mut() else { return };
-        if let Some(Entry { value, .. }) = keys.get_mut("context") {
+        if let Some(value) = build.get_mut("context") {
             self.context(value);
         }
-        each(keys.get_mut("additional_contexts"), &mut |context| self.context(context));
-        each_item(keys.get_mut("ssh"), &mut |key| {
+        each(build.get_mut("additional_contexts"), &mut |context| self.context(context));
+        each_item(build.get_mut("ssh"), &mut |key| {
             if let Some((id, path)) = key.as_text().and_then(|text| text.split_once('=')) {
                 *key = Node::text(format!("{id}={}", self.join(path)), key.span);
             }
@@ -112,17 +108,15 @@ impl Base<'_> {
     /// Resolves the path of a local volume that is a bind mount.
     fn volume(&self, volume: &mut Node) {
         let local = volume.get("driver").and_then(Node::as_text) == Some("local");
-        let Some(options) = volume.as_map_mut().and_then(|map| map.get_mut("driver_opts")) else {
-            return;
-        };
-        let bind = options.value.get("o").and_then(Node::as_text) == Some("bind");
+        let Some(options) = volume.get_mut("driver_opts") else { return };
+        let bind = options.get("o").and_then(Node::as_text) == Some("bind");
         if local && bind {
-            self.field(&mut options.value, "device");
+            self.field(options, "device");
         }
     }
 
     fn field(&self, node: &mut Node, key: &str) {
-        if let Some(Entry { value, .. }) = node.as_map_mut().and_then(|map| map.get_mut(key)) {
+        if let Some(value) = node.get_mut(key) {
             self.text(value);
         }
     }
@@ -145,15 +139,14 @@ fn is_windows_path(path: &str) -> bool {
     drive || path.starts_with("\\\\")
 }
 
-fn each(entry: Option<&mut Entry>, visit: &mut dyn FnMut(&mut Node)) {
-    let map: Option<&mut Map> = entry.and_then(|entry| entry.value.as_map_mut());
-    for entry in map.into_iter().flat_map(Map::values_mut) {
+fn each(node: Option<&mut Node>, visit: &mut dyn FnMut(&mut Node)) {
+    for entry in node.and_then(Node::as_map_mut).into_iter().flat_map(Map::values_mut) {
         visit(&mut entry.value);
     }
 }
 
-fn each_item(entry: Option<&mut Entry>, visit: &mut dyn FnMut(&mut Node)) {
-    if let Some(Value::List(items)) = entry.map(|entry| &mut entry.value.value) {
+fn each_item(node: Option<&mut Node>, visit: &mut dyn FnMut(&mut Node)) {
+    if let Some(Value::List(items)) = node.map(|node| &mut node.value) {
         items.iter_mut().for_each(visit);
     }
 }

@@ -5,7 +5,7 @@ use super::raw::join_pairs;
 use super::schema::{Merge, PRE_START, Shape};
 use super::source::Report;
 use crate::load::merge::merge;
-use crate::load::normalise::{default_device_count, default_secret_target, items};
+use crate::load::normalise::{default_device_count, default_secret_target, items, maps};
 use crate::syntax::tree::{Map, Node, Value};
 
 static SHAPE: Shape = Shape::Object(&PRE_START);
@@ -13,10 +13,7 @@ static SHAPE: Shape = Shape::Object(&PRE_START);
 /// Merges each step onto the settings that it inherits. Mounts are not inherited. In a `raw` tree,
 /// values are as in the file.
 pub(crate) fn inherit(tree: &mut Node, raw: bool, report: &mut Report) {
-    let services = tree.as_map_mut().and_then(|map| map.get_mut("services"));
-    let services = services.and_then(|entry| entry.value.as_map_mut());
-    for entry in services.into_iter().flat_map(Map::values_mut) {
-        let Some(service) = entry.value.as_map_mut() else { continue };
+    for service in maps(tree, "services") {
         if !service.contains_key("pre_start") {
             continue;
         }

@@ -270,7 +270,7 @@ fn drop_empty_deploy(container: &mut JsonMap<String, Json>) {
     }
 }
 
-fn objects(
+pub(crate) fn objects(
     section: Option<&mut Json>,
 ) -> impl Iterator<Item = (&String, &mut JsonMap<String, Json>)> {
     let map = section.and_then(Json::as_object_mut);

@@ -19,10 +19,8 @@ pub(crate) fn apply(project: &mut Project, options: &LoadOptions) {
             || service.profiles.iter().any(|profile| active.contains(profile))
     };
     let services = std::mem::take(&mut project.services);
-    let (enabled, disabled): (IndexMap<_, _>, IndexMap<_, _>) =
+    (project.services, project.disabled_services) =
         services.into_iter().partition(|(_, service)| runs(service));
-    project.services = enabled;
-    project.disabled_services = disabled;
     project.jobs.retain(|_, job| {
         let named = job.get("profiles").and_then(Json::as_array).filter(|named| !named.is_empty());
         let is_active = |name: &Json| active.iter().any(|one| name == one.as_str());

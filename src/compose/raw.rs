@@ -1,8 +1,9 @@
 //! Compose files without interpolation. Values stay as they are, and short forms are expanded only
 //! if they can be parsed in spite of their variables.
 
-use serde_json::{Map as JsonMap, Value as Json};
+use serde_json::Value as Json;
 
+use super::print::objects;
 use super::schema::{Expand, Shape};
 use crate::load::unique::{UniqueBy, dedupe};
 use crate::syntax::tree::{Entry, KeyPath, Kind, Node, Tag, Value};
@@ -121,7 +122,7 @@ fn pairs(node: &Node) -> Option<Vec<Node>> {
 pub(crate) fn value(tree: &Node) -> Json {
     let mut value = tree.to_json();
     for section in ["services", "jobs"] {
-        for container in objects(value.get_mut(section)) {
+        for (_, container) in objects(value.get_mut(section)) {
             let mut build = container.get_mut("build").and_then(Json::as_object_mut);
             for key in ["provenance", "sbom"] {
                 let setting = build.as_deref_mut().and_then(|build| build.get_mut(key));
@@ -133,11 +134,6 @@ pub(crate) fn value(tree: &Node) -> Json {
         }
     }
     value
-}
-
-fn objects(section: Option<&mut Json>) -> impl Iterator<Item = &mut JsonMap<String, Json>> {
-    let entries = section.and_then(Json::as_object_mut);
-    entries.into_iter().flat_map(JsonMap::values_mut).filter_map(Json::as_object_mut)
 }
 
 #[cfg(test)]

@@ -4,10 +4,11 @@ mod command;
 mod convert;
 mod spans;
 
+use indexmap::IndexMap;
 use serde::de::DeserializeOwned;
 use serde_json::{Map as JsonMap, Value as Json};
 
-use super::project::{FileObject, Network, Project, Service, Volume};
+use super::project::Project;
 use super::schema::PROJECT;
 use super::source::{Report, Span};
 use crate::syntax::tree::{KeyPath, Node};
@@ -33,17 +34,11 @@ pub(crate) fn read(tree: Node, spans: &SpanIndex, report: &mut Report) -> Projec
         return project;
     }
     let Json::Object(mut sections) = value else { return project };
-    let mut reader = Reader { spans, report };
-    let services = take(&mut sections, "services");
-    project.services = reader.section::<Service>("services", services).collect();
-    let networks = take(&mut sections, "networks");
-    project.networks = reader.section::<Network>("networks", networks).collect();
-    let volumes = take(&mut sections, "volumes");
-    project.volumes = reader.section::<Volume>("volumes", volumes).collect();
-    let configs = take(&mut sections, "configs");
-    project.configs = reader.section::<FileObject>("configs", configs).collect();
-    let secrets = take(&mut sections, "secrets");
-    project.secrets = reader.section::<FileObject>("secrets", secrets).collect();
+    project.services = section(&mut sections, "services", spans, report);
+    project.networks = section(&mut sections, "networks", spans, report);
+    project.volumes = section(&mut sections, "volumes", spans, report);
+    project.configs = section(&mut sections, "configs", spans, report);
+    project.secrets = section(&mut sections, "secrets", spans, report);
     project.models = take(&mut sections, "models").into_iter().collect();
     project.jobs = take(&mut sections, "jobs").into_iter().collect();
     project.extensions = sections.into_iter().filter(|(key, _)| key.starts_with("x-")).collect();
@@ -76,27 +71,22 @@ fn take(sections: &mut JsonMap<String, Json>, key: &str) -> JsonMap<String, Json
     }
 }
 
-struct Reader<'a> {
-    spans: &'a SpanIndex,
-    report: &'a mut Report,
-}
-
-impl Reader<'_> {
-    /// Reads each entry of a section. An entry without a value has nothing set.
-    fn section<'s, T: DeserializeOwned + Default>(
-        &'s mut self,
-        name: &'static str,
-        entries: JsonMap<String, Json>,
-    ) -> impl Iterator<Item = (String, T)> + 's {
-        entries.into_iter().map(move |(key, value)| {
-            let value = if value.is_null() { Json::Object(JsonMap::new()) } else { value };
-            let read = serde_json::from_value(value).unwrap_or_else(|error| {
-                let at: Span = self.spans.span(&format!("{name}.{key}"));
-                // Tests keep schema and types consistent, but there may be a gap.
-                drop(self.report.error(at, format!("`{name}.{key}` cannot be read: {error}")));
-                T::default()
-            });
-            (key, read)
-        })
-    }
+/// Takes a section and reads its entries. An entry without a value has nothing set.
+fn section<T: DeserializeOwned + Default>(
+    sections: &mut JsonMap<String, Json>,
+    name: &str,
+    spans: &SpanIndex,
+    report: &mut Report,
+) -> IndexMap<String, T> {
+    let entries = take(sections, name).into_iter().map(|(key, value)| {
+        let value = if value.is_null() { Json::Object(JsonMap::new()) } else { value };
+        let read = serde_json::from_value(value).unwrap_or_else(|error| {
+            let at: Span = spans.span(&format!("{name}.{key}"));
+            // Tests keep schema and types consistent, but there may be a gap.
+            drop(report.error(at, format!("`{name}.{key}` cannot be read: {error}")));
+            T::default()
+        });
+        (key, read)
+    });
+    entries.collect()
 }

@@ -1,7 +1,7 @@
 //! Writes YAML that all readers parse alike: Docker Compose, kubectl, helm and YAML 1.1 parsers.
 //! The only place that decides about quotes.
 
-use serde::ser::{Serialize, SerializeMap, Serializer};
+use serde::ser::{Serialize, Serializer};
 use serde_json::Value as Json;
 use serde_yaml::{DoubleQuoted, SerializerOptions};
 
@@ -30,11 +30,7 @@ impl Serialize for Lossless<'_> {
             }
             Json::Array(items) => serializer.collect_seq(items.iter().map(Lossless)),
             Json::Object(map) => {
-                let mut object = serializer.serialize_map(Some(map.len()))?;
-                for (key, value) in map {
-                    object.serialize_entry(key, &Lossless(value))?;
-                }
-                object.end()
+                serializer.collect_map(map.iter().map(|(key, value)| (key, Lossless(value))))
             }
         }
     }

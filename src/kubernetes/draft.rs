@@ -47,7 +47,6 @@ pub(super) struct SecurityLevel {
     pub(super) reasons: Vec<String>,
 }
 
-/// The state.
 pub(super) struct Draft<'a> {
     pub(super) project: &'a Project,
     pub(super) locations: &'a LocationIndex<'a>,
@@ -106,7 +105,7 @@ impl Draft<'_> {
     /// Adds an object of one unit.
     pub(super) fn add(&mut self, unit: &Unit, name: &str, body: Body) {
         let path = unit.path.clone();
-        self.add_at(vec![unit.key.clone()], &unit.name.clone(), name, body, path);
+        self.add_at(vec![unit.key.clone()], &unit.name, name, body, path);
     }
 
     /// Adds an object of several units, with the label `app.kubernetes.io/name`.
@@ -150,10 +149,9 @@ impl Draft<'_> {
         owners: Vec<String>,
         label: &str,
         name: &str,
-        content: Vec<(String, Vec<u8>)>,
+        mut content: Vec<(String, Vec<u8>)>,
         (secret, path): (bool, String),
     ) {
-        let mut content = content;
         if secret && self.options.secrets != Secrets::Plain {
             let keys: Vec<String> = content.iter().map(|(key, _)| key.clone()).collect();
             if self.options.secrets == Secrets::Omit {
@@ -238,11 +236,6 @@ impl Draft<'_> {
         }
     }
 
-    /// Whether a claim may be written by one node at a time only.
-    pub(super) fn is_single_writer(&self, claim: &str) -> bool {
-        self.storage.is_single_writer(claim)
-    }
-
     /// The objects in the order of their files.
     pub(super) fn finish(mut self) -> Objects {
         let name =
@@ -264,17 +257,6 @@ impl Draft<'_> {
         Objects { entries, notes, steps, expected, levels }
     }
 
-    /// Adds a note on a key of a unit.
-    pub(super) fn add_note(
-        &mut self,
-        unit: &Unit,
-        key: &str,
-        verdict: Verdict,
-        (reason, remedy): (impl Into<String>, &str),
-    ) {
-        self.notes.add(format!("{}.{key}", unit.path), verdict, reason, remedy);
-    }
-
     /// Notes that a key is approximated.
     pub(super) fn approximated(
         &mut self,
@@ -283,7 +265,7 @@ impl Draft<'_> {
         reason: impl Into<String>,
         remedy: &str,
     ) {
-        self.add_note(unit, key, Verdict::Approximated, (reason, remedy));
+        self.notes.add(format!("{}.{key}", unit.path), Verdict::Approximated, reason, remedy);
     }
 
     /// Notes that a key is ignored.
@@ -294,7 +276,7 @@ impl Draft<'_> {
         reason: impl Into<String>,
         remedy: &str,
     ) {
-        self.add_note(unit, key, Verdict::Ignored, (reason, remedy));
+        self.notes.add(format!("{}.{key}", unit.path), Verdict::Ignored, reason, remedy);
     }
 }
 

@@ -3,11 +3,11 @@
 //!
 //! `Objects` calls the modules in the order of the work:
 //!
-//! - `unit` lists what is exported and what shares a pod; `task` tells what ends; `calls` finds who calls whom.
+//! - `unit` lists what is exported and what shares a pod; `task` tells what ends; `references` finds who calls whom.
 //! - `workload` makes each pod and what runs it, with `container`, `env`, `mounts`, `files`, `settings`, `security`,
 //!   `init_containers` and `placement`; `claims` makes the volumes; `replicas` gives pods numbers and names.
 //! - `services`, `routes` with `filters`, and `policies` make what leads to the pods.
-//! - `report` lists what was lost. `plain`, `kustomize` and `helm` write the files.
+//! - `report` lists what was lost. `manifests`, `kustomize` and `helm` write the files.
 //!
 //! All of them add to a `draft`, and use `names`, `object`, `service`, `storage` and `yaml`, which need none of them.
 //! `validate` checks manifests as the API would.
@@ -177,21 +177,18 @@ pub fn size(text: &str) -> Result<String, String> {
 
 /// Exports a project as manifests, one file per object.
 pub fn export(loaded: &Loaded, disk: &dyn Disk, options: &Options) -> Export {
-    let places = LocationIndex::of(loaded);
-    let objects = Objects::from_project(&loaded.project, &places, disk, options);
+    let locations = LocationIndex::of(loaded);
+    let objects = Objects::from_project(&loaded.project, &locations, disk, options);
     let report = report::from_objects(loaded, &objects, options);
-    let files = manifests::files(&objects, &places, options, &report);
+    let files = manifests::files(&objects, &locations, options, &report);
     Export { files, report }
 }
 
 /// Only returns the report of an export.
 pub fn report(loaded: &Loaded, disk: &dyn Disk, options: &Options) -> Report {
-    let places = LocationIndex::of(loaded);
-    report::from_objects(
-        loaded,
-        &Objects::from_project(&loaded.project, &places, disk, options),
-        options,
-    )
+    let locations = LocationIndex::of(loaded);
+    let objects = Objects::from_project(&loaded.project, &locations, disk, options);
+    report::from_objects(loaded, &objects, options)
 }
 
 /// Exports a project as a Kustomize tree: a base, and an overlay for each of `variants`, which are the project with
@@ -225,16 +222,16 @@ pub fn helm(
     disk: &dyn Disk,
     options: &Options,
 ) -> Export {
-    let places = LocationIndex::of(loaded);
+    let locations = LocationIndex::of(loaded);
     // Helm sets the namespace.
     let options = Options { namespace: None, ..options.clone() };
     let choices = (&options, Profiles::Switchable);
-    let objects = Objects::with(&loaded.project, &places, disk, choices);
+    let objects = Objects::with(&loaded.project, &locations, disk, choices);
     let report = report::from_objects(loaded, &objects, &options);
     let source = helm::ChartSource {
         project: &loaded.project,
         objects: &objects,
-        locations: &places,
+        locations: &locations,
         raw,
         active,
     };
@@ -264,11 +261,11 @@ impl Objects {
     /// Converts a project.
     fn from_project(
         project: &Project,
-        places: &LocationIndex<'_>,
+        locations: &LocationIndex<'_>,
         disk: &dyn Disk,
         options: &Options,
     ) -> Self {
-        Self::with(project, places, disk, (options, Profiles::Fixed))
+        Self::with(project, locations, disk, (options, Profiles::Fixed))
     }
 
     fn with(

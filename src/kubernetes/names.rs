@@ -43,11 +43,9 @@ impl Names {
 
 /// Returns true for a valid name of a workload and its Service, which starts with a letter.
 pub(super) fn is_label(text: &str) -> bool {
-    let plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     text.len() <= NAME_MAX
         && text.starts_with(|c: char| c.is_ascii_lowercase())
-        && text.ends_with(plain)
-        && text.chars().all(|c| plain(c) || c == '-')
+        && is_domain_label(text)
 }
 
 /// Makes a valid name. If it is too long, a hash replaces the end.
@@ -112,11 +110,11 @@ pub(super) fn is_label_key(text: &str) -> bool {
         Some((domain, name)) => (Some(domain), name),
         None => (None, text),
     };
-    let is_domain = |domain: &str| domain.len() <= 253 && domain.split('.').all(is_domain_label);
     !name.is_empty() && is_label_value(name) && domain.is_none_or(is_domain)
 }
 
-fn is_domain_label(text: &str) -> bool {
+/// Returns true for a valid DNS label (RFC 1123).
+pub(super) fn is_domain_label(text: &str) -> bool {
     let plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     (1..=LABEL_MAX).contains(&text.len())
         && text.starts_with(plain)

@@ -12,12 +12,12 @@ pub(super) fn absent<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// Declares an object whose empty fields are not printed.
+/// Declares objects whose empty fields are not printed.
 macro_rules! object {
-    (
+    ($(
         $(#[$meta:meta])*
         $name:ident { $($(#[$field_meta:meta])* $field:ident: $type:ty,)* }
-    ) => {
+    )+) => {$(
         $(#[$meta])*
         #[derive(Debug, Clone, PartialEq, Default, serde::Serialize)]
         #[serde(rename_all = "camelCase")]
@@ -28,7 +28,7 @@ macro_rules! object {
                 pub(crate) $field: $type,
             )*
         }
-    };
+    )+};
 }
 
 mod config_storage;
@@ -52,9 +52,7 @@ object! {
         labels: Map,
         annotations: Map,
     }
-}
 
-object! {
     /// Selects pods.
     LabelSelector {
         match_labels: Map,

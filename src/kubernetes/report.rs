@@ -82,15 +82,16 @@ fn steps(objects: &Objects, titles: &[&str], page: &mut String) {
 
 /// Workloads without requests.
 fn requests(objects: &Objects, page: &mut String) {
-    let says = |container: &Container| {
+    let has_requests = |container: &Container| {
         let Resources { requests, limits } = &container.resources;
         ["cpu", "memory"].iter().all(|key| requests.contains_key(*key) || limits.contains_key(*key))
     };
-    let silent = objects.entries.iter().filter(|entry| {
+    let unsized_workloads = objects.entries.iter().filter(|entry| {
         let template = entry.object.body.template();
-        template.is_some_and(|template| !template.spec.containers.iter().all(says))
+        template.is_some_and(|template| !template.spec.containers.iter().all(has_requests))
     });
-    let names: Vec<String> = silent.map(|entry| entry.object.metadata.name.clone()).collect();
+    let names: Vec<String> =
+        unsized_workloads.map(|entry| entry.object.metadata.name.clone()).collect();
     if names.is_empty() {
         return;
     }

@@ -1,4 +1,4 @@
-//! Whole exports: the examples against what is expected of them, and rules that several rooms share.
+//! Whole exports: golden files of the examples, and rules that span several modules.
 
 mod escaping;
 mod examples;
@@ -17,7 +17,7 @@ use muster_compose::project::Project;
 use muster_translate::Note;
 use muster_translate::check::add_kubernetes_notes;
 
-/// Files that tests make up.
+/// In-memory files.
 #[derive(Debug, Default)]
 struct FakeDisk(BTreeMap<&'static str, Found>);
 
@@ -28,12 +28,12 @@ impl Disk for FakeDisk {
     }
 }
 
-/// A project as if it had been loaded, without places.
+/// A project as if it had been loaded, without locations.
 fn loaded(project: &Project) -> Loaded {
     Loaded { project: project.clone(), warnings: Vec::new(), locations: BTreeMap::new() }
 }
 
-/// The objects of a project by kind and name, and all that is said of it.
+/// The objects of a project by kind and name, and all notes.
 fn objects(project: &Project) -> (BTreeMap<String, Value>, Vec<Note>) {
     objects_with(project, &FakeDisk::default(), &Options::default())
 }
@@ -44,8 +44,8 @@ fn objects_with(
     options: &Options,
 ) -> (BTreeMap<String, Value>, Vec<Note>) {
     let loaded = loaded(project);
-    let places = LocationIndex::of(&loaded);
-    let objects = Objects::from_project(project, &places, files, options);
+    let locations = LocationIndex::of(&loaded);
+    let objects = Objects::from_project(project, &locations, files, options);
     let mut notes = Notes::default();
     add_kubernetes_notes(project, &[], &mut notes);
     let notes = objects.notes.all().iter().chain(notes.all()).cloned().collect();
@@ -57,10 +57,20 @@ fn objects_with(
     (named.collect(), notes)
 }
 
+/// The reason of the first note on a path, or an empty string.
+fn reason_at<'a>(notes: &'a [Note], path: &str) -> &'a str {
+    notes.iter().find(|note| note.path == path).map_or("", |note| note.reason.as_str())
+}
+
+/// The files of a chart, by path.
+fn chart(project: &Project, options: &Options) -> BTreeMap<String, String> {
+    let export = helm(&loaded(project), (None, &[]), &FakeDisk::default(), options);
+    export.files.into_iter().map(|file| (file.path, file.text)).collect()
+}
+
 /// A project `app` of canonical JSON.
 #[track_caller]
-fn project(value: Value) -> Project {
-    let mut value = value;
+fn project(mut value: Value) -> Project {
     value["name"] = json!("app");
     let mut project = Project::from_canonical(value).unwrap();
     project.working_dir = "/src".into();

@@ -5,8 +5,10 @@
 mod pods;
 mod references;
 
+use std::collections::BTreeMap;
+
 use serde::Serialize;
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 use super::names;
 use muster_compose::print;
@@ -57,6 +59,10 @@ impl Manifest {
         self.at(pointer)?.as_str()
     }
 
+    fn number(&self, pointer: &str) -> Option<u64> {
+        self.at(pointer)?.as_u64()
+    }
+
     /// The template of its pods.
     fn template(&self) -> Option<&Value> {
         let (_, path) = WORKLOADS.iter().find(|(kind, _)| *kind == self.kind)?;
@@ -64,29 +70,25 @@ impl Manifest {
     }
 }
 
-/// Collects problems.
-pub(super) struct Findings(Vec<Finding>);
+/// Collects the problems of one manifest.
+pub(super) struct Findings(Vec<String>);
 
 impl Findings {
-    fn add(&mut self, manifest: &Manifest, message: impl Into<String>) {
-        self.0.push(Finding {
-            file: manifest.file.clone(),
-            object: format!("{}/{}", manifest.kind, manifest.name),
-            message: message.into(),
-        });
+    fn add(&mut self, message: impl Into<String>) {
+        self.0.push(message.into());
     }
 }
 
 /// Validates files, given as names and texts. Skips files without objects, such as the values of a chart.
 pub fn validate(files: &[(String, String)]) -> Vec<Finding> {
-    let mut findings = Findings(Vec::new());
+    let mut all = Vec::new();
     let mut manifests = Vec::new();
     for (file, text) in files {
         let values = match print::yaml_documents(text) {
             Ok(values) => values,
             Err(message) => {
                 let (file, object) = (file.clone(), String::new());
-                findings.0.push(Finding { file, object, message });
+                all.push(Finding { file, object, message });
                 continue;
             }
         };
@@ -94,17 +96,26 @@ pub fn validate(files: &[(String, String)]) -> Vec<Finding> {
             read(file, value, &mut manifests);
         }
     }
+    let known = references::ManifestIndex::new(&manifests);
+    let mut seen = BTreeMap::new();
     for manifest in &manifests {
+        let Manifest { file, kind, name, namespace, value } = manifest;
+        let mut findings = Findings(Vec::new());
         check_metadata(manifest, &mut findings);
-        check_quantities(manifest, &manifest.value, "", &mut findings);
+        check_quantities(value, &mut findings);
         pods::check(manifest, &mut findings);
         check_kind(manifest, &mut findings);
+        references::check(manifest, &known, &mut findings);
+        if let Some(other) = seen.insert((kind, namespace, name), file) {
+            findings.add(format!("`{other}` has the same object"));
+        }
+        for message in findings.0 {
+            all.push(Finding { file: file.clone(), object: format!("{kind}/{name}"), message });
+        }
     }
-    check_duplicates(&manifests, &mut findings);
-    references::check(&manifests, &mut findings);
-    findings.0.sort();
-    findings.0.dedup();
-    findings.0
+    all.sort();
+    all.dedup();
+    all
 }
 
 fn read(file: &str, value: Value, manifests: &mut Vec<Manifest>) {
@@ -125,50 +136,50 @@ fn read(file: &str, value: Value, manifests: &mut Vec<Manifest>) {
 
 fn check_metadata(manifest: &Manifest, findings: &mut Findings) {
     let name = &manifest.name;
-    let is_label = |name: &str| name.len() <= 63 && !name.contains('.') && names::is_domain(name);
+    let is_label = names::is_domain_label(name);
     let fits = match manifest.kind.as_str() {
         kind if DNS_LABEL_KINDS.contains(&kind) => {
-            is_label(name) && name.starts_with(|c: char| c.is_ascii_lowercase())
+            is_label && name.starts_with(|c: char| c.is_ascii_lowercase())
         }
-        "CronJob" => is_label(name) && name.len() <= 52,
-        "StatefulSet" => is_label(name) && name.len() <= 52,
-        "Job" | "Pod" => is_label(name),
+        "CronJob" | "StatefulSet" => is_label && name.len() <= 52,
+        "Job" | "Pod" => is_label,
         _ => names::is_domain(name),
     };
     if !fits {
-        findings.add(manifest, format!("`{name}` is not a valid name for this kind"));
+        findings.add(format!("`{name}` is not a valid name for this kind"));
     }
-    check_labels(manifest, manifest.at("/metadata"), findings);
+    check_labels(manifest.at("/metadata"), findings);
     if let Some(template) = manifest.template().filter(|_| manifest.kind != "Pod") {
-        check_labels(manifest, template.get("metadata"), findings);
+        check_labels(template.get("metadata"), findings);
     }
 }
 
-fn check_labels(manifest: &Manifest, metadata: Option<&Value>, findings: &mut Findings) {
+fn check_labels(metadata: Option<&Value>, findings: &mut Findings) {
     let pairs = |key: &str| object(metadata.and_then(|metadata| metadata.get(key)));
     for (key, value) in pairs("labels") {
         if !names::is_label_key(key) {
-            findings.add(manifest, format!("`{key}` is not a valid label key"));
+            findings.add(format!("`{key}` is not a valid label key"));
         }
         match value.as_str() {
             Some(text) if names::is_label_value(text) => {}
-            Some(text) => findings
-                .add(manifest, format!("`{text}` is not a valid value of the label `{key}`")),
-            None => findings.add(manifest, format!("the label `{key}` is not a string")),
+            Some(text) => {
+                findings.add(format!("`{text}` is not a valid value of the label `{key}`"))
+            }
+            None => findings.add(format!("the label `{key}` is not a string")),
         }
     }
     let mut size = 0;
     for (key, value) in pairs("annotations") {
         if !names::is_label_key(key) {
-            findings.add(manifest, format!("`{key}` is not a valid annotation key"));
+            findings.add(format!("`{key}` is not a valid annotation key"));
         }
         match value.as_str() {
             Some(text) => size += key.len() + text.len(),
-            None => findings.add(manifest, format!("the annotation `{key}` is not a string")),
+            None => findings.add(format!("the annotation `{key}` is not a string")),
         }
     }
     if size > 256 << 10 {
-        findings.add(manifest, "the annotations are larger than 256 KiB");
+        findings.add("the annotations are larger than 256 KiB");
     }
 }
 
@@ -183,30 +194,27 @@ pub(super) fn items(value: Option<&Value>) -> impl Iterator<Item = &Value> {
 }
 
 /// Checks amounts at any depth.
-fn check_quantities(manifest: &Manifest, value: &Value, path: &str, findings: &mut Findings) {
+fn check_quantities(value: &Value, findings: &mut Findings) {
     let is_amounts = |key: &str| matches!(key, "requests" | "limits" | "capacity");
     match value {
         Value::Object(map) => {
             let both = map.get("requests").zip(map.get("limits"));
             if let Some((requests, limits)) = both {
-                check_requests(manifest, requests, limits, findings);
+                check_requests(requests, limits, findings);
             }
             for (key, value) in map {
-                let below = format!("{path}/{key}");
                 if is_amounts(key) && value.is_object() {
                     for (name, amount) in object(Some(value)) {
-                        check_amount(manifest, name, amount, findings);
+                        check_amount(name, amount, findings);
                     }
                 } else if key == "sizeLimit" {
-                    check_amount(manifest, key, value, findings);
+                    check_amount(key, value, findings);
                 } else if key != "data" && key != "stringData" {
-                    check_quantities(manifest, value, &below, findings);
+                    check_quantities(value, findings);
                 }
             }
         }
-        Value::Array(all) => {
-            all.iter().for_each(|item| check_quantities(manifest, item, path, findings))
-        }
+        Value::Array(all) => all.iter().for_each(|item| check_quantities(item, findings)),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
     }
 }
@@ -219,21 +227,21 @@ fn amount(value: &Value) -> Option<f64> {
     }
 }
 
-fn check_amount(manifest: &Manifest, name: &str, value: &Value, findings: &mut Findings) {
+fn check_amount(name: &str, value: &Value, findings: &mut Findings) {
     if amount(value).is_none_or(|amount| amount < 0.0) {
-        findings.add(manifest, format!("`{value}` is not a valid amount of `{name}`"));
+        findings.add(format!("`{value}` is not a valid amount of `{name}`"));
     }
 }
 
-fn check_requests(manifest: &Manifest, requests: &Value, limits: &Value, findings: &mut Findings) {
+fn check_requests(requests: &Value, limits: &Value, findings: &mut Findings) {
     for (name, request) in object(Some(requests)) {
         let limit = limits.get(name).and_then(amount);
         if let (Some(request), Some(limit)) = (amount(request), limit) {
             if request > limit {
-                findings.add(manifest, format!("the request for `{name}` exceeds its limit"));
+                findings.add(format!("the request for `{name}` exceeds its limit"));
             }
             if name.contains('/') && (request - limit).abs() > f64::EPSILON {
-                findings.add(manifest, format!("the request and limit for `{name}` must be equal"));
+                findings.add(format!("the request and limit for `{name}` must be equal"));
             }
         }
     }
@@ -246,18 +254,16 @@ fn check_kind(manifest: &Manifest, findings: &mut Findings) {
         "ConfigMap" | "Secret" => check_content(manifest, findings),
         "PersistentVolumeClaim" => {
             if manifest.at("/spec/resources/requests/storage").is_none() {
-                findings.add(manifest, "a claim has to say how much storage it wants");
+                findings.add("a claim has to say how much storage it wants");
             }
             if items(manifest.at("/spec/accessModes")).next().is_none() {
-                findings.add(manifest, "a claim has to name an access mode");
+                findings.add("a claim has to name an access mode");
             }
         }
         "HorizontalPodAutoscaler" => {
-            let number = |pointer: &str| manifest.at(pointer).and_then(Value::as_u64);
-            let (min, max) =
-                (number("/spec/minReplicas").unwrap_or(1), number("/spec/maxReplicas"));
-            if max.is_none_or(|max| max < min.max(1)) {
-                findings.add(manifest, "`maxReplicas` is below `minReplicas`");
+            let min = manifest.number("/spec/minReplicas").unwrap_or(1);
+            if manifest.number("/spec/maxReplicas").is_none_or(|max| max < min.max(1)) {
+                findings.add("`maxReplicas` is below `minReplicas`");
             }
         }
         "Ingress" => {
@@ -266,7 +272,7 @@ fn check_kind(manifest: &Manifest, findings: &mut Findings) {
                 let plain = host.strip_prefix("*.").unwrap_or(host);
                 let is_address = host.parse::<std::net::IpAddr>().is_ok();
                 if !host.is_empty() && (!names::is_domain(plain) || is_address) {
-                    findings.add(manifest, format!("`{host}` is not a valid host name"));
+                    findings.add(format!("`{host}` is not a valid host name"));
                 }
             }
         }
@@ -274,14 +280,13 @@ fn check_kind(manifest: &Manifest, findings: &mut Findings) {
             let schedule = manifest.text("/spec/schedule").unwrap_or_default();
             let is_word = schedule.starts_with('@');
             if !is_word && schedule.split_whitespace().count() != 5 {
-                findings.add(manifest, format!("`{schedule}` is not a five-field schedule"));
+                findings.add(format!("`{schedule}` is not a five-field schedule"));
             }
         }
         "Deployment" => {
-            let number = |pointer: &str| manifest.at(pointer).and_then(Value::as_u64);
-            let ready = number("/spec/minReadySeconds").unwrap_or(0);
-            if number("/spec/progressDeadlineSeconds").unwrap_or(600) <= ready {
-                findings.add(manifest, "`progressDeadlineSeconds` is not above `minReadySeconds`");
+            let ready = manifest.number("/spec/minReadySeconds").unwrap_or(0);
+            if manifest.number("/spec/progressDeadlineSeconds").unwrap_or(600) <= ready {
+                findings.add("`progressDeadlineSeconds` is not above `minReadySeconds`");
             }
             let is_none = |value: Option<&Value>| {
                 value.is_some_and(|value| *value == 0 || *value == "0" || *value == "0%")
@@ -289,14 +294,11 @@ fn check_kind(manifest: &Manifest, findings: &mut Findings) {
             let rolling = manifest.at("/spec/strategy/rollingUpdate");
             let both = ["maxSurge", "maxUnavailable"];
             if rolling.is_some_and(|rolling| both.iter().all(|key| is_none(rolling.get(key)))) {
-                findings.add(
-                    manifest,
-                    "with `maxSurge` and `maxUnavailable` at 0, no pod can be replaced",
-                );
+                findings.add("with `maxSurge` and `maxUnavailable` at 0, no pod can be replaced");
             }
             let kind = manifest.text("/spec/strategy/type");
             if kind == Some("Recreate") && rolling.is_some() {
-                findings.add(manifest, "`Recreate` cannot have `rollingUpdate`");
+                findings.add("`Recreate` cannot have `rollingUpdate`");
             }
         }
         _ => {}
@@ -308,29 +310,28 @@ fn check_service(manifest: &Manifest, findings: &mut Findings) {
     let is_external = manifest.text("/spec/type") == Some("ExternalName");
     let ports: Vec<&Value> = items(manifest.at("/spec/ports")).collect();
     if ports.is_empty() && !is_headless && !is_external {
-        findings.add(manifest, "a Service with an address has to have a port");
+        findings.add("a Service with an address has to have a port");
     }
     let text = |port: &Value, key: &str| port.get(key).and_then(Value::as_str).map(str::to_owned);
     let (mut seen, mut named) = (Vec::new(), Vec::new());
     for port in &ports {
         let key = (port.get("port").and_then(Value::as_u64), text(port, "protocol"));
         if !key.0.is_some_and(|number| (1..=65535).contains(&number)) {
-            findings.add(manifest, "a port is not between 1 and 65535");
+            findings.add("a port is not between 1 and 65535");
         }
         if seen.contains(&key) {
-            findings.add(manifest, format!("port {} is listed twice", key.0.unwrap_or_default()));
+            findings.add(format!("port {} is listed twice", key.0.unwrap_or_default()));
         }
         seen.push(key);
         match text(port, "name") {
-            None if ports.len() > 1 => findings.add(manifest, "of several ports each needs a name"),
+            None if ports.len() > 1 => findings.add("of several ports each needs a name"),
             None => {}
             Some(name) => {
-                let is_label = names::is_domain(&name) && !name.contains('.');
-                if !is_label || name.len() > 63 {
-                    findings.add(manifest, format!("`{name}` is not a valid port name"));
+                if !names::is_domain_label(&name) {
+                    findings.add(format!("`{name}` is not a valid port name"));
                 }
                 if named.contains(&name) {
-                    findings.add(manifest, format!("two ports are named `{name}`"));
+                    findings.add(format!("two ports are named `{name}`"));
                 }
                 named.push(name);
             }
@@ -345,44 +346,26 @@ fn check_content(manifest: &Manifest, findings: &mut Findings) {
     for section in ["data", "binaryData", "stringData"] {
         for (key, value) in object(manifest.value.get(section)) {
             if !names::is_key(key) {
-                findings
-                    .add(manifest, format!("`{key}` is not a valid key of a {}", manifest.kind));
+                findings.add(format!("`{key}` is not a valid key of a {}", manifest.kind));
             }
             let Some(text) = value.as_str() else {
-                findings.add(manifest, format!("the value of `{key}` is not a string"));
+                findings.add(format!("the value of `{key}` is not a string"));
                 continue;
             };
             let is_bytes =
                 section == "binaryData" || (section == "data" && manifest.kind == "Secret");
             match data_encoding::BASE64.decode(text.as_bytes()) {
                 Ok(bytes) if is_bytes => size += bytes.len(),
-                Err(_) if is_bytes => findings.add(manifest, format!("`{key}` is not in base64")),
+                Err(_) if is_bytes => findings.add(format!("`{key}` is not in base64")),
                 Ok(_) | Err(_) => size += text.len(),
             }
             if seen.contains(&key) && section == "binaryData" {
-                findings.add(manifest, format!("`{key}` is in both `data` and `binaryData`"));
+                findings.add(format!("`{key}` is in both `data` and `binaryData`"));
             }
             seen.push(key);
         }
     }
     if size > 1 << 20 {
-        findings.add(manifest, format!("{size} bytes exceed the limit of 1 MiB"));
+        findings.add(format!("{size} bytes exceed the limit of 1 MiB"));
     }
-}
-
-/// Two objects of one kind and name.
-fn check_duplicates(manifests: &[Manifest], findings: &mut Findings) {
-    let mut seen = std::collections::BTreeMap::new();
-    for manifest in manifests {
-        let key = (&manifest.kind, &manifest.namespace, &manifest.name);
-        if let Some(file) = seen.insert(key, &manifest.file) {
-            findings.add(manifest, format!("`{file}` has the same object"));
-        }
-    }
-}
-
-/// An object without content, for lookups that fail.
-pub(super) fn empty_object() -> &'static Map<String, Value> {
-    static EMPTY: std::sync::LazyLock<Map<String, Value>> = std::sync::LazyLock::new(Map::new);
-    &EMPTY
 }

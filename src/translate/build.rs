@@ -109,11 +109,8 @@ fn is_built(scope: &Scope<'_>) -> bool {
 pub(super) fn convert(scope: &mut Scope<'_>) -> Option<Build> {
     let build = scope.service.build.as_ref()?;
     if !is_built(scope) {
-        scope.approximated(
-            "build",
-            "with `pull_policy: always`, the image is pulled and not built",
-            "remove `pull_policy` to build it",
-        );
+        let reason = "with `pull_policy: always`, the image is pulled and not built";
+        scope.approximated("build", reason, "remove `pull_policy` to build it");
         return None;
     }
     let context = main_context(scope, build)?;

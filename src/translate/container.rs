@@ -89,11 +89,8 @@ pub(super) fn convert(scope: &mut Scope<'_>) -> ContainerSpec {
 fn refuse_shared(scope: &mut Scope<'_>, key: &str, mode: Option<&str>) {
     let Some(mode) = mode else { return };
     if mode.starts_with("service:") || mode.starts_with("container:") {
-        scope.refused(
-            key,
-            format!("`{mode}`: {SHARED_NAMESPACE_REASON}"),
-            "use `host`, or leave it out",
-        );
+        let reason = format!("`{mode}`: {SHARED_NAMESPACE_REASON}");
+        scope.refused(key, reason, "use `host`, or leave it out");
     }
 }
 

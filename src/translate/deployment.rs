@@ -135,11 +135,10 @@ fn restart(scope: &mut Scope<'_>) -> RestartPolicy {
             }
             None | Some("any" | "always" | "unless-stopped") => {
                 if max_attempts.is_some() {
-                    scope.ignored(
-                        "deploy.restart_policy.max_attempts",
-                        "the number of restarts is only limited with `condition: on-failure`",
-                        "use `condition: on-failure`",
-                    );
+                    let reason =
+                        "the number of restarts is only limited with `condition: on-failure`";
+                    let remedy = "use `condition: on-failure`";
+                    scope.ignored("deploy.restart_policy.max_attempts", reason, remedy);
                 }
                 RestartPolicy::Always
             }
@@ -237,22 +236,16 @@ fn policy(
         Some("continue") => FailureAction::Continue,
         Some("rollback") if may_roll_back => FailureAction::Rollback,
         Some(other) => {
-            scope.refused(
-                &key("failure_action"),
-                format!("`{other}` is not a failure action"),
-                message,
-            );
+            let reason = format!("`{other}` is not a failure action");
+            scope.refused(&key("failure_action"), reason, message);
             default.failure_action
         }
     };
     let max_failure_ratio = config.max_failure_ratio.unwrap_or(default.max_failure_ratio);
     if !(0.0..=1.0).contains(&max_failure_ratio) {
         let reason = format!("`{max_failure_ratio}` is not between 0 and 1");
-        scope.refused(
-            &key("max_failure_ratio"),
-            reason,
-            "use a value such as `0.3` for three in ten",
-        );
+        let remedy = "use a value such as `0.3` for three in ten";
+        scope.refused(&key("max_failure_ratio"), reason, remedy);
     }
     UpdatePolicy {
         parallelism: config.parallelism.unwrap_or(default.parallelism),

@@ -101,11 +101,8 @@ pub(super) fn add_links(
             let shared = deployment.networks.iter_mut().filter(|(name, _)| own.contains(*name));
             let shared: Vec<&mut Attachment> = shared.map(|(_, attachment)| attachment).collect();
             if shared.is_empty() {
-                add_note(
-                    Verdict::Ignored,
-                    "the services do not share a network",
-                    "add both to the same network",
-                );
+                let reason = "the services do not share a network";
+                add_note(Verdict::Ignored, reason, "add both to the same network");
                 continue;
             }
             if alias == target {
@@ -115,11 +112,8 @@ pub(super) fn add_links(
                 add_note(Verdict::Ignored, "the alias resolves to the service of that name", "");
                 continue;
             }
-            add_note(
-                Verdict::Approximated,
-                "every service on the shared networks sees the alias",
-                "",
-            );
+            let reason = "every service on the shared networks sees the alias";
+            add_note(Verdict::Approximated, reason, "");
             for attachment in shared {
                 attachment.aliases = unique(attachment.aliases.iter().chain([&alias.to_owned()]));
             }

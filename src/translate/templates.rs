@@ -16,21 +16,21 @@ pub(super) fn convert(scope: &mut Scope<'_>, deployment: &Deployment) -> Option<
     let values = values(scope, 1);
     let mut has_some = false;
     let mut uses_labels = false;
-    let mut wrong = Vec::new();
     for (key, text) in template_fields(deployment) {
         match values.read(text) {
             Some(Ok(_)) => {
                 has_some = true;
                 uses_labels |= text.contains("Labels");
             }
-            Some(Err(reason)) => wrong.push((key, quoted(text), reason)),
+            Some(Err(reason)) => {
+                let templates = quoted(text);
+                let reason = format!(
+                    "{templates} stays as it is, and is no template of Docker Swarm: {reason}"
+                );
+                scope.approximated(key, reason, "");
+            }
             None => {}
         }
-    }
-    for (key, templates, reason) in wrong {
-        let reason =
-            format!("{templates} stays as it is, and is no template of Docker Swarm: {reason}");
-        scope.approximated(key, reason, "");
     }
     for key in deployment.volumes() {
         let Some(spec) = volumes::spec(scope.project, key) else { continue };

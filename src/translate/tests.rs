@@ -15,7 +15,6 @@ use serde_json::{Value, json};
 use super::samples::project;
 use super::*;
 
-/// A context like any other.
 pub(crate) fn context() -> Context {
     Context { host: HostId::new("h1"), remote: false, command: "up".to_owned(), at: WallSeconds(7) }
 }
@@ -31,4 +30,16 @@ fn web(mut service: Value) -> Project {
         "services": {"web": service, "db": {"image": "postgres:15"}},
         "volumes": {"data": {}},
     }))
+}
+
+/// Translates a project `app` from canonical JSON.
+#[track_caller]
+fn translate_app(mut file: Value) -> Translation {
+    file["name"] = json!("app");
+    translate(&project(file), &context())
+}
+
+#[track_caller]
+fn deployment_of<'t>(translation: &'t Translation, service: &str) -> &'t muster_model::Deployment {
+    &translation.revision.deployments[&ServiceName::new(service)]
 }

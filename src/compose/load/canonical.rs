@@ -2,7 +2,7 @@
 //! value has the right kind.
 //!
 //! Reports all errors of a file in one pass. `read` casts texts, because that needs the merged
-//! project, and `complete` finds missing keys.
+//! project, and `validate` finds missing keys.
 //!
 //! With `--no-interpolate`, a value such as `${X}` stays text and matches no list of allowed words.
 //! A short form is then expanded only if it can be parsed in spite of its variables.
@@ -143,9 +143,9 @@ fn expand_short_raw(
         let long = match expand {
             // It may be valid once its variables are known.
             Expand::Ports | Expand::Device => {
-                let mut unheard = Report::default();
-                let long = expand.apply(node.clone(), path, &mut unheard);
-                long.filter(|_| !unheard.has_errors())
+                let mut discarded = Report::default();
+                let long = expand.apply(node.clone(), path, &mut discarded);
+                long.filter(|_| !discarded.has_errors())
             }
             // These are always parsed, because a merge compares their identity.
             Expand::Volume | Expand::External => expand.apply(node.clone(), path, to.reported),

@@ -15,16 +15,14 @@ impl Expand {
     /// Returns the long form, or `None` after reporting an error.
     pub(crate) fn apply(self, node: Node, path: &KeyPath, report: &mut Report) -> Option<Node> {
         match self {
-            Self::TextToList => Some(wrap_text(node)),
-            Self::ScalarToList => Some(wrap_scalar(node)),
+            Self::TextToList if node.as_text().is_none() => Some(node),
+            Self::TextToList | Self::ScalarToList => Some(wrap_scalar(node)),
             Self::PairsToMap => pairs_to_map(node, path, report),
             Self::ListToKeys => list_to_map(node, path, report, &|item| Node::null(item.span)),
             Self::ListToObjects => list_to_map(node, path, report, &|item| {
                 let condition = Node::text("service_started", item.span);
-                Node::map(
-                    [("condition", condition), ("required", Node::bool(true, item.span))],
-                    item.span,
-                )
+                let required = Node::bool(true, item.span);
+                Node::map([("condition", condition), ("required", required)], item.span)
             }),
             Self::TextToSource => Some(wrap_in_map(node, "source")),
             Self::TextToPath => Some(wrap_in_map(node, "path")),
@@ -50,8 +48,7 @@ impl Expand {
             Self::NotText => reject_text(node, path, report),
             Self::NoFraction => reject_fraction(node, path, report),
             Self::Distinct => distinct(&node, path, report).then_some(node),
-            Self::Hosts if !distinct(&node, path, report) => None,
-            Self::Ssh if !distinct(&node, path, report) => None,
+            Self::Hosts | Self::Ssh if !distinct(&node, path, report) => None,
             Self::Hosts => hosts(node, path, report),
             Self::Ssh => Some(joined_pairs(node)),
             Self::External => Some(external(node, path, report)),
@@ -61,14 +58,6 @@ impl Expand {
 
 fn list(items: Vec<Node>, at: crate::source::Span) -> Node {
     Node::new(Value::List(items), at)
-}
-
-fn wrap_text(node: Node) -> Node {
-    if node.as_text().is_none() {
-        return node;
-    }
-    let (at, tag) = (node.span, node.tag);
-    Node { tag, ..list(vec![node], at) }
 }
 
 fn wrap_scalar(node: Node) -> Node {
@@ -201,13 +190,9 @@ fn expand_ports(mut node: Node, path: &KeyPath, report: &mut Report) -> Node {
     let Value::List(items) = &mut node.value else { return node };
     let mut long = Vec::with_capacity(items.len());
     for item in items.drain(..) {
-        let short = match item.as_scalar() {
-            Some(Scalar { kind: Kind::Int(_) | Kind::Float(_) | Kind::Text, .. }) => {
-                item.as_scalar().map(Scalar::display)
-            }
-            _ => None,
-        };
-        let Some(short) = short else {
+        let is_short =
+            |scalar: &&Scalar| matches!(scalar.kind, Kind::Int(_) | Kind::Float(_) | Kind::Text);
+        let Some(short) = item.as_scalar().filter(is_short).map(Scalar::display) else {
             long.push(item);
             continue;
         };
@@ -228,10 +213,8 @@ fn expand_ports(mut node: Node, path: &KeyPath, report: &mut Report) -> Node {
             Err(reason) => {
                 let message =
                     format!("`{}` has an invalid port `{short}`: {reason}", path.as_str());
-                let error = report.error(at, message);
-                drop(
-                    error.hint("write `target`, `published:target` or `address:published:target`"),
-                );
+                let hint = "write `target`, `published:target` or `address:published:target`";
+                drop(report.error(at, message).hint(hint));
             }
         }
     }

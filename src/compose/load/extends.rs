@@ -7,7 +7,7 @@ use super::merge::strip;
 use super::{Loader, ParsedFile, Scope};
 use crate::budget::COPIED_NODES_MAX;
 use crate::files::Input;
-use crate::paths::{Base, display_name};
+use crate::paths::display_name;
 use crate::schema::{Merge, PROJECT, SERVICE, Shape};
 use crate::source::Span;
 use crate::suggest::nearest;
@@ -29,7 +29,6 @@ struct ChainLink {
 /// The file being processed.
 struct CurrentFile<'a> {
     file: &'a Path,
-    directory: PathBuf,
     services: &'a Map,
     scope: &'a Scope,
 }
@@ -39,23 +38,17 @@ impl Loader<'_> {
     pub(crate) fn extend(&mut self, document: &mut Node, file: &Path, scope: &Scope) {
         let services = document.get("services").and_then(Node::as_map);
         let Some(services) = services else { return };
-        let extending: Vec<&String> = services
-            .iter()
-            .filter(|(_, s)| s.value.get("extends").is_some())
-            .map(|(k, _)| k)
-            .collect();
-        if extending.is_empty() {
-            return;
-        }
-        let current = CurrentFile { file, directory: scope.directory.clone(), services, scope };
-        let mut done = Vec::with_capacity(extending.len());
-        for name in extending {
+        let extending = services.iter().filter(|(_, entry)| entry.value.get("extends").is_some());
+        let current = CurrentFile { file, services, scope };
+        let mut done = Vec::new();
+        for (name, _) in extending {
             if let Some(node) = self.resolve_service(&current, name, &mut Vec::new()) {
                 done.push((name.clone(), node));
             }
         }
-        let services = document.as_map_mut().and_then(|map| map.get_mut("services"));
-        let Some(services) = services.and_then(|entry| entry.value.as_map_mut()) else { return };
+        let Some(services) = document.get_mut("services").and_then(Node::as_map_mut) else {
+            return;
+        };
         for (name, node) in done {
             if let Some(entry) = services.get_mut(&name) {
                 let extends = entry.value.as_map().and_then(|map| map.get("extends"));
@@ -146,8 +139,8 @@ impl Loader<'_> {
         at: Span,
         chain: &mut Vec<ChainLink>,
     ) -> Option<Node> {
-        let home = current.scope.environment.get("HOME").map(String::as_str);
-        let path = Base { directory: &current.directory, home }.path(file);
+        // The paths of an extended file are already absolute, or relative to the folder of the first file.
+        let path = current.scope.base().path(file);
         let root = self.extended_file(&path, current.scope, at)?;
         let services = root.get("services").and_then(Node::as_map);
         let services = services.filter(|services| services.contains_key(service));
@@ -156,9 +149,7 @@ impl Loader<'_> {
             drop(self.report.error(at, message));
             return None;
         };
-        // Its paths are already absolute, or relative to the folder of the first file.
-        let directory = current.scope.directory.clone();
-        let external = CurrentFile { file: &path, directory, services, scope: current.scope };
+        let external = CurrentFile { file: &path, services, scope: current.scope };
         self.resolve_service(&external, service, chain)
     }
 
@@ -216,16 +207,15 @@ impl Loader<'_> {
             }
         };
         let names: Vec<String> = chain.iter().map(name).collect();
-        let message = if repeated {
-            format!("services extend each other in a cycle: {}", names.join(" -> "))
+        let (message, hint) = if repeated {
+            let message = format!("services extend each other in a cycle: {}", names.join(" -> "));
+            (message, "remove one `extends`")
         } else {
-            format!("more than {CHAIN_MAX} services extend each other, starting with {}", names[0])
+            let first = &names[0];
+            let message =
+                format!("more than {CHAIN_MAX} services extend each other, starting with {first}");
+            (message, "extend a service that comes earlier in the chain")
         };
-        let error = self.report.error(at, message);
-        drop(error.hint(if repeated {
-            "remove one `extends`"
-        } else {
-            "extend a service that comes earlier in the chain"
-        }));
+        drop(self.report.error(at, message).hint(hint));
     }
 }

@@ -3,8 +3,6 @@
 use std::collections::hash_map::Entry as Found;
 use std::collections::{HashMap, HashSet};
 
-use indexmap::map::Entry as Slot;
-
 use super::unique::dedupe;
 use crate::schema::{Merge, Shape};
 use crate::syntax::tree::{Entry, Map, Node, Tag, Value};
@@ -60,15 +58,11 @@ fn append(items: &mut Vec<Node>, more: Vec<Node>) {
 
 fn merge_entry(map: &mut Map, key: String, entry: Entry, shape: &'static Shape) {
     let (inner, rule) = shape.child(&key);
-    match map.entry(key) {
-        Slot::Vacant(slot) => {
-            slot.insert(entry);
-        }
-        Slot::Occupied(mut slot) => {
-            let old = slot.get_mut();
-            old.key = entry.key;
-            merge(&mut old.value, entry.value, inner, rule);
-        }
+    if let Some(old) = map.get_mut(&key) {
+        old.key = entry.key;
+        merge(&mut old.value, entry.value, inner, rule);
+    } else {
+        map.insert(key, entry);
     }
 }
 

@@ -59,8 +59,7 @@ pub(crate) fn normalise(tree: &mut Node, project: &str, variables: &Variables) {
         top.insert("name".to_owned(), Entry { key: at, value: Node::text(project, at) });
         if uses_default {
             fill(top, "networks", |at| Node::map([], at));
-            let networks = top.get_mut("networks").and_then(|entry| entry.value.as_map_mut());
-            if let Some(networks) = networks {
+            if let Some(networks) = child_map(top, "networks") {
                 fill_at(networks, "default", at, Node::null);
             }
         }
@@ -87,7 +86,7 @@ fn fill_container(container: &mut Map, raw: bool) {
         fill(port, "mode", |at| Node::text("ingress", at));
     }
     for mount in items(container, "volumes") {
-        if let Some(bind) = mount.get_mut("bind").and_then(|entry| entry.value.as_map_mut()) {
+        if let Some(bind) = child_map(mount, "bind") {
             fill(bind, "create_host_path", |at| Node::bool(true, at));
         }
     }
@@ -253,7 +252,7 @@ fn assign_names(tree: &mut Node, section: &str, project: &str) {
 }
 
 /// Returns the entries of a section that are mappings.
-fn maps<'t>(tree: &'t mut Node, section: &str) -> impl Iterator<Item = &'t mut Map> {
+pub(crate) fn maps<'t>(tree: &'t mut Node, section: &str) -> impl Iterator<Item = &'t mut Map> {
     let top = tree.as_map_mut();
     top.into_iter().flat_map(move |top| entries(top, section))
 }
@@ -285,7 +284,7 @@ fn fill(map: &mut Map, key: &str, value: impl FnOnce(Span) -> Node) {
     fill_at(map, key, at, value);
 }
 
-fn fill_at(map: &mut Map, key: &str, at: Span, value: impl FnOnce(Span) -> Node) {
+pub(crate) fn fill_at(map: &mut Map, key: &str, at: Span, value: impl FnOnce(Span) -> Node) {
     if !map.contains_key(key) {
         map.insert(key.to_owned(), Entry { key: at, value: value(at) });
     }

@@ -14,17 +14,12 @@ pub(crate) enum Shape {
     TextOrNumber,
     /// Text, number or boolean, converted to text. Null becomes an empty text.
     Scalar,
-    /// Like `Plain`, but null is kept: the variable is inherited.
+    /// Like `Scalar`, but null is kept: the variable is inherited.
     Inheritable,
     /// `true` or `false`, also as text.
     Bool,
     /// An integer, also as text.
-    Int {
-        /// Minimum.
-        min: i64,
-        /// Maximum.
-        max: i64,
-    },
+    Int { min: i64, max: i64 },
     /// A number, also as text.
     Number,
     /// A size such as `64m`, or a number of bytes.
@@ -63,20 +58,15 @@ pub(crate) struct Object {
     pub(crate) name: &'static str,
     /// Keys. Each part is sorted.
     pub(crate) parts: &'static [&'static [Key]],
-    /// Required keys.
     pub(crate) required: &'static [&'static str],
     /// Whether `x-` keys are allowed.
     pub(crate) extensible: bool,
 }
 
-/// One key.
 #[derive(Debug)]
 pub(crate) struct Key {
-    /// Its name.
     pub(crate) name: &'static str,
-    /// Its shape.
     pub(crate) shape: Shape,
-    /// Merge rule.
     pub(crate) merge: Merge,
 }
 
@@ -110,14 +100,13 @@ pub(super) const fn object(name: &'static str, parts: &'static [&'static [Key]])
     Object { name, parts, required: &[], extensible: true }
 }
 
-/// Adds required keys.
 pub(super) const fn with_required(base: Object, required: &'static [&'static str]) -> Object {
-    Object { name: base.name, parts: base.parts, required, extensible: base.extensible }
+    Object { required, ..base }
 }
 
 /// Rejects `x-` keys.
 pub(super) const fn closed(base: Object) -> Object {
-    Object { name: base.name, parts: base.parts, required: base.required, extensible: false }
+    Object { extensible: false, ..base }
 }
 
 impl Object {

@@ -13,7 +13,6 @@ pub(crate) enum DotenvError {
     /// An invalid character in a name.
     #[error("unexpected character `{character}` in variable name `{name}`")]
     Name {
-        /// Line.
         line: u32,
         /// First invalid character.
         character: char,
@@ -22,32 +21,20 @@ pub(crate) enum DotenvError {
     },
     /// A space inside a name.
     #[error("key cannot contain a space")]
-    Space {
-        /// Line.
-        line: u32,
-    },
+    Space { line: u32 },
     /// A quoted value without a closing quote.
     #[error("unterminated quoted value {value}")]
     Unterminated {
-        /// Line.
         line: u32,
         /// The line as written.
         value: String,
     },
     /// Values that refer to each other grow without limit.
     #[error("the values of this file are larger than 16 MiB")]
-    TooLarge {
-        /// Line.
-        line: u32,
-    },
+    TooLarge { line: u32 },
     /// A value that cannot be interpolated.
     #[error("{cause}")]
-    Interpolation {
-        /// Line.
-        line: u32,
-        /// Reason.
-        cause: InterpolationError,
-    },
+    Interpolation { line: u32, cause: InterpolationError },
 }
 
 impl DotenvError {
@@ -68,7 +55,6 @@ impl DotenvError {
 pub(crate) struct UnsetVariable {
     /// Line of the value, from 1.
     pub(crate) line: u32,
-    /// The variable.
     pub(crate) name: String,
 }
 
@@ -172,8 +158,7 @@ impl Reader<'_> {
             match character {
                 '=' | ':' | '\n' => {
                     let name = self.rest[..at].trim_end().to_owned();
-                    let line_of_name = self.rest[..at].to_owned();
-                    debug_assert!(!line_of_name.contains('\n'));
+                    debug_assert!(!self.rest[..at].contains('\n'));
                     self.advance(at + 1);
                     self.skip_spaces();
                     return Ok((name, character == '\n'));

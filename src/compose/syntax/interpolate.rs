@@ -75,10 +75,7 @@ fn expand(
             if name.is_empty() {
                 out.push('$');
             } else {
-                out.push_str(&lookup(name).unwrap_or_else(|| {
-                    unset(name);
-                    String::new()
-                }));
+                out.push_str(&expand_braced(template, name, lookup, unset, depth)?);
             }
             rest = &after[name.len()..];
         }

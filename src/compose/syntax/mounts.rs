@@ -69,24 +69,14 @@ pub(crate) fn parse(text: &str) -> Result<LongMount, String> {
     if sections.iter().any(|section| section.is_empty()) {
         return Err("a part between colons is empty".to_owned());
     }
-    let options = match sections[..] {
-        [target] => {
-            target.clone_into(&mut mount.target);
-            ""
-        }
-        [source, target] => {
-            source.clone_into(&mut mount.source);
-            target.clone_into(&mut mount.target);
-            ""
-        }
-        [source, target, options] => {
-            source.clone_into(&mut mount.source);
-            target.clone_into(&mut mount.target);
-            options
-        }
+    let (source, target, options) = match sections[..] {
+        [target] => ("", target, ""),
+        [source, target] => (source, target, ""),
+        [source, target, options] => (source, target, options),
         _ => return Err("too many colons".to_owned()),
     };
-    mount.bind = is_path(&mount.source);
+    source.clone_into(&mut mount.source);
+    mount.bind = is_path(source);
     for option in options.split(',') {
         match option {
             "ro" => mount.read_only = true,
@@ -100,7 +90,7 @@ pub(crate) fn parse(text: &str) -> Result<LongMount, String> {
             _ => {}
         }
     }
-    mount.target = clean_path(&mount.target);
+    mount.target = clean_path(target);
     Ok(mount)
 }
 

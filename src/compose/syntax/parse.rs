@@ -44,12 +44,8 @@ pub(crate) fn parse(file: u32, text: &str, report: &mut Report) -> Vec<Node> {
                 }
             }
             Err(error) => {
-                if paste_artifacts::explains_error(
-                    text,
-                    file,
-                    error.marker().line(),
-                    builder.report,
-                ) {
+                let line = error.marker().line();
+                if paste_artifacts::explains_error(text, file, line, builder.report) {
                     return Vec::new();
                 }
                 builder.syntax_error(&error);
@@ -63,7 +59,7 @@ pub(crate) fn parse(file: u32, text: &str, report: &mut Report) -> Vec<Node> {
 type Flow = std::ops::ControlFlow<()>;
 
 /// A complete node that an alias can refer to.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct AnchoredNode {
     node: Node,
     n_nodes: usize,
@@ -123,8 +119,7 @@ impl<'r> Builder<'r> {
                 let tag = merge_tag(tag.as_deref());
                 let kind = match (style, core.as_deref()) {
                     (_, Some("str")) => Kind::Text,
-                    (ScalarStyle::Plain, _) => resolve_plain(&text),
-                    (_, Some(_)) => resolve_plain(&text),
+                    (ScalarStyle::Plain, _) | (_, Some(_)) => resolve_plain(&text),
                     (_, None) => Kind::Text,
                 };
                 let value = Value::Scalar(Scalar { text: text.into_owned(), kind });
@@ -196,11 +191,7 @@ impl<'r> Builder<'r> {
         if !self.report.may_copy(target.node.n_bytes(), at) {
             return Flow::Break(());
         }
-        let copy = AnchoredNode {
-            node: target.node.clone(),
-            n_nodes: target.n_nodes,
-            height: target.height,
-        };
+        let copy = target.clone();
         self.add_node(copy, 0)
     }
 
@@ -209,11 +200,8 @@ impl<'r> Builder<'r> {
         let AnchoredNode { node, n_nodes, height } = done;
         if self.n_written > NODES_MAX {
             let message = format!("more than {NODES_MAX} values in one file");
-            drop(
-                self.report
-                    .error(node.span, message)
-                    .hint("split the file, and `include` its parts"),
-            );
+            let hint = "split the file, and `include` its parts";
+            drop(self.report.error(node.span, message).hint(hint));
             return Flow::Break(());
         }
         if anchor > 0 {

@@ -19,7 +19,6 @@ pub(crate) type Map = IndexMap<String, Entry>;
 pub(crate) struct Entry {
     /// Location of the key.
     pub(crate) key: Span,
-    /// The value.
     pub(crate) value: Node,
 }
 
@@ -38,7 +37,6 @@ pub(crate) enum Tag {
 /// A value with its location.
 #[derive(Clone, Debug)]
 pub(crate) struct Node {
-    /// The value.
     pub(crate) value: Value,
     /// Location of the value.
     pub(crate) span: Span,
@@ -49,9 +47,7 @@ pub(crate) struct Node {
 /// The kinds of YAML nodes.
 #[derive(Clone, Debug)]
 pub(crate) enum Value {
-    /// A scalar.
     Scalar(Scalar),
-    /// A sequence.
     List(Vec<Node>),
     /// A mapping with text keys.
     Map(Map),
@@ -72,27 +68,22 @@ impl Node {
         Self { value, span, tag: Tag::None }
     }
 
-    /// Creates a text.
     pub(crate) fn text(text: impl Into<String>, at: Span) -> Self {
         Self::new(Value::Scalar(Scalar { text: text.into(), kind: Kind::Text }), at)
     }
 
-    /// Creates an integer.
     pub(crate) fn int(value: i128, at: Span) -> Self {
         Self::new(Value::Scalar(Scalar { text: value.to_string(), kind: Kind::Int(value) }), at)
     }
 
-    /// Creates a boolean.
     pub(crate) fn bool(value: bool, at: Span) -> Self {
         Self::new(Value::Scalar(Scalar { text: value.to_string(), kind: Kind::Bool(value) }), at)
     }
 
-    /// Creates a null value.
     pub(crate) fn null(at: Span) -> Self {
         Self::new(Value::Scalar(Scalar { text: String::new(), kind: Kind::Null }), at)
     }
 
-    /// Creates a mapping.
     pub(crate) fn map(pairs: impl IntoIterator<Item = (&'static str, Self)>, at: Span) -> Self {
         let entry = |(key, value): (&str, Self)| (key.to_owned(), Entry { key: at, value });
         Self::new(Value::Map(pairs.into_iter().map(entry).collect()), at)
@@ -140,6 +131,10 @@ impl Node {
     /// Returns the value of a key if this is a mapping.
     pub(crate) fn get(&self, key: &str) -> Option<&Self> {
         self.as_map()?.get(key).map(|entry| &entry.value)
+    }
+
+    pub(crate) fn get_mut(&mut self, key: &str) -> Option<&mut Self> {
+        self.as_map_mut()?.get_mut(key).map(|entry| &mut entry.value)
     }
 
     /// Returns the number of nodes, including this one.

@@ -38,7 +38,7 @@ pub(crate) fn convert(
     has_gateway: bool,
     lost: &mut BTreeSet<&'static str>,
 ) -> Vec<RouteFilter> {
-    // The others are handled by `essential`.
+    // The others are handled by `blocking_setting`.
     let Filters {
         redirect,
         clients: _,
@@ -53,7 +53,7 @@ pub(crate) fn convert(
         timeout_ms,
         sticky,
         compress,
-        // Only for routes that `essential` leaves out.
+        // Only for routes that `blocking_setting` leaves out.
         proxy_protocol: _,
     } = &route.filters;
     let mut filters = Vec::new();

@@ -53,11 +53,7 @@ pub(crate) fn add(draft: &mut Draft<'_>, unit: &Unit, gateway: &Gateway, rules: 
             0 => unit.name.clone(),
             n => draft.names.unique("HTTPRoute", &format!("{}-{}", unit.name, n + 1)),
         };
-        let parent = ParentRef {
-            namespace: gateway.namespace.clone(),
-            name: gateway.name.clone(),
-            section_name: None,
-        };
+        let parent = ParentRef { namespace: gateway.namespace.clone(), name: gateway.name.clone() };
         let spec = RouteSpec { parent_refs: vec![parent], hostnames, rules: route_rules(rule) };
         draft.add(unit, &name, Body::HttpRoute { spec });
     }
@@ -73,21 +69,13 @@ pub(crate) fn add(draft: &mut Draft<'_>, unit: &Unit, gateway: &Gateway, rules: 
 fn route_rules(rule: &IngressRule) -> Vec<RouteRule> {
     let one = |path: &crate::object::IngressPath| {
         let service = &path.backend.service;
+        let kind = if path.path_type == "Exact" { "Exact" } else { "PathPrefix" }.to_owned();
+        let backend = RouteBackend { name: service.name.clone(), port: service.port.number };
+        let redirects = path.filters.iter().any(|filter| filter.request_redirect.is_some());
         RouteRule {
-            matches: vec![RouteMatch {
-                path: RoutePath {
-                    kind: if path.path_type == "Exact" { "Exact" } else { "PathPrefix" }.to_owned(),
-                    value: path.path.clone(),
-                },
-            }],
+            matches: vec![RouteMatch { path: RoutePath { kind, value: path.path.clone() } }],
             filters: path.filters.clone(),
-            backend_refs: match path.filters.iter().any(|filter| filter.request_redirect.is_some())
-            {
-                true => Vec::new(),
-                false => {
-                    vec![RouteBackend { name: service.name.clone(), port: service.port.number }]
-                }
-            },
+            backend_refs: if redirects { Vec::new() } else { vec![backend] },
         }
     };
     rule.http.paths.iter().map(one).collect()

@@ -33,11 +33,11 @@ pub(crate) fn add(draft: &mut Draft<'_>, units: &Units) {
         if leader.service.network_mode.as_deref() == Some("none") {
             let policy_types = ["Ingress", "Egress"].map(str::to_owned).into();
             let spec = PolicySpec { pod_selector, policy_types, ..PolicySpec::default() };
-            draft.add(leader, &leader.name.clone(), Body::NetworkPolicy { spec });
+            draft.add(leader, &leader.name, Body::NetworkPolicy { spec });
             draft.comment("It has no network (network_mode: none).");
         } else if draft.options.network_policies && leader.service.network_mode.is_none() {
             let spec = policy(draft, leader, pod_selector);
-            draft.add(leader, &leader.name.clone(), Body::NetworkPolicy { spec });
+            draft.add(leader, &leader.name, Body::NetworkPolicy { spec });
         }
     }
 }

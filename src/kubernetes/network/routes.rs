@@ -78,7 +78,7 @@ pub(crate) fn add(draft: &mut Draft<'_>, unit: &Unit, reader: &Reader<'_>) {
     }
     match &draft.options.gateway {
         Some(gateway) => gateway::add(draft, unit, gateway, &spec.rules),
-        None => draft.add(unit, &unit.name.clone(), Body::Ingress { spec }),
+        None => draft.add(unit, &unit.name, Body::Ingress { spec }),
     }
 }
 
@@ -197,12 +197,8 @@ fn add_tls(draft: &mut Draft<'_>, unit: &Unit, hosts: Vec<String>, spec: &mut In
         None => spec.tls.push(IngressTls { hosts, secret_name: Some(secret_name) }),
     }
     let reason = "the cluster needs the certificate as a Secret";
-    draft.approximated(
-        unit,
-        "labels",
-        reason,
-        "create it, or annotate the Ingress for cert-manager",
-    );
+    let remedy = "create it, or annotate the Ingress for cert-manager";
+    draft.approximated(unit, "labels", reason, remedy);
 }
 
 fn address(hosts: impl Iterator<Item = String>, port: Option<u16>, asks_for_tls: bool) -> Address {

@@ -86,7 +86,7 @@ pub(crate) fn add(draft: &mut Draft<'_>, units: &Units, unit: &Unit) {
     let cluster_ip = none().filter(|_| is_headless(draft, unit));
     let selector = draft::selector(&draft.instance(), &unit.name);
     let spec = ServiceSpec { cluster_ip, selector, ports: ports.clone(), ..ServiceSpec::default() };
-    draft.add(unit, &unit.name.clone(), Body::Service { spec: spec.clone() });
+    draft.add(unit, &unit.name, Body::Service { spec: spec.clone() });
     aliases(draft, units, unit, &spec);
     if draft.numbered.contains(&unit.key) {
         replicas::add_pod_services(draft, unit);
@@ -134,22 +134,14 @@ fn aliases(draft: &mut Draft<'_>, units: &Units, unit: &Unit, spec: &ServiceSpec
 /// The ports of a unit: published, exposed or called by others. The default is that of its image.
 pub(crate) fn ports(draft: &Draft<'_>, unit: &Unit) -> Vec<ServicePort> {
     let mut found: Vec<ServicePort> = Vec::new();
-    let mut add = |name: Option<String>, port: u16, kind: Option<String>, app: Option<String>| {
-        if port == 0 || found.iter().any(|other| other.port == port && other.protocol == kind) {
+    let mut add = |name: Option<String>, port: u16, protocol: Option<String>, app_protocol| {
+        if port == 0 || found.iter().any(|other| other.port == port && other.protocol == protocol) {
             return;
         }
-        let name = name.filter(|name| found.iter().all(|other| other.name.as_ref() != Some(name)));
-        let name = name.unwrap_or_else(|| port_name(port, kind.as_deref()));
-        let name =
-            Some(name).filter(|name| found.iter().all(|other| other.name.as_ref() != Some(name)));
+        let is_free = |name: &String| found.iter().all(|other| other.name.as_ref() != Some(name));
+        let name = name.into_iter().chain([port_name(port, protocol.as_deref())]).find(is_free);
         let name = name.or_else(|| Some(format!("p-{port}")));
-        found.push(ServicePort {
-            name,
-            port,
-            target_port: None,
-            protocol: kind,
-            app_protocol: app,
-        });
+        found.push(ServicePort { name, port, target_port: None, protocol, app_protocol });
     };
     for port in &unit.service.ports {
         let app = port.app_protocol.clone().filter(|text| names::is_label_key(text));
@@ -160,24 +152,15 @@ pub(crate) fn ports(draft: &Draft<'_>, unit: &Unit) -> Vec<ServicePort> {
         add(None, port, kind, None);
     }
     let called = draft.references.get(&unit.key).map(|call| call.ports.clone()).unwrap_or_default();
+    let tcp =
+        |port| ServicePort { name: Some(port_name(port, None)), port, ..ServicePort::default() };
     for port in called {
-        let is_udp = found.iter().any(|other| other.port == port);
-        if !is_udp {
-            found.push(ServicePort {
-                name: Some(port_name(port, None)),
-                port,
-                ..ServicePort::default()
-            });
+        if found.iter().all(|other| other.port != port) {
+            found.push(tcp(port));
         }
     }
-    if found.is_empty()
-        && let Some(port) = default_port(unit)
-    {
-        found.push(ServicePort {
-            name: Some(port_name(port, None)),
-            port,
-            ..ServicePort::default()
-        });
+    if found.is_empty() {
+        found.extend(default_port(unit).map(tcp));
     }
     found
 }

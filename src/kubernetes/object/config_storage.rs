@@ -3,15 +3,12 @@
 use super::{Map, Metadata, Resources};
 
 object! {
-    /// Settings.
     ConfigMap {
         immutable: Option<bool>,
         data: Map,
         binary_data: Map,
     }
-}
 
-object! {
     /// Secrets. `data` is in base64.
     Secret {
         #[serde(rename = "type")]
@@ -19,9 +16,7 @@ object! {
         string_data: Map,
         data: Map,
     }
-}
 
-object! {
     /// A claim for a volume.
     ClaimSpec {
         access_modes: Vec<String>,
@@ -29,29 +24,22 @@ object! {
         volume_name: Option<String>,
         resources: Resources,
     }
-}
 
-object! {
     /// A claim template of a StatefulSet.
     PersistentClaim {
         metadata: Metadata,
         spec: ClaimSpec,
     }
-}
 
-object! {
     /// An existing volume.
     VolumeSpec {
         capacity: Map,
         access_modes: Vec<String>,
         persistent_volume_reclaim_policy: Option<String>,
-        storage_class_name: Option<String>,
         mount_options: Vec<String>,
         nfs: Option<Nfs>,
     }
-}
 
-object! {
     /// A folder of a file server.
     Nfs {
         server: String,

@@ -13,9 +13,7 @@ object! {
         selector: Map,
         ports: Vec<ServicePort>,
     }
-}
 
-object! {
     /// A port of a Service.
     ServicePort {
         name: Option<String>,
@@ -24,41 +22,30 @@ object! {
         protocol: Option<String>,
         app_protocol: Option<String>,
     }
-}
 
-object! {
     /// Routes external requests to Services.
     IngressSpec {
         ingress_class_name: Option<String>,
         tls: Vec<IngressTls>,
         rules: Vec<IngressRule>,
     }
-}
 
-object! {
     /// Hosts with a certificate.
     IngressTls {
         hosts: Vec<String>,
         secret_name: Option<String>,
     }
-}
 
-object! {
     /// The paths of a host.
     IngressRule {
         host: Option<String>,
         http: IngressPaths,
     }
-}
 
-object! {
-    /// Paths.
     IngressPaths {
         paths: Vec<IngressPath>,
     }
-}
 
-object! {
     /// A path and its Service.
     IngressPath {
         path: String,
@@ -68,58 +55,43 @@ object! {
         #[serde(skip)]
         filters: Vec<RouteFilter>,
     }
-}
 
-object! {
     /// A Service.
     Backend {
         service: BackendService,
     }
-}
 
-object! {
     /// A port of a Service.
     BackendService {
         name: String,
         port: BackendPort,
     }
-}
 
-object! {
     /// By number.
     BackendPort {
         number: u16,
     }
-}
 
-object! {
     /// Routes requests of a Gateway to Services.
     RouteSpec {
         parent_refs: Vec<ParentRef>,
         hostnames: Vec<String>,
         rules: Vec<RouteRule>,
     }
-}
 
-object! {
     /// A Gateway.
     ParentRef {
         namespace: Option<String>,
         name: String,
-        section_name: Option<String>,
     }
-}
 
-object! {
     /// Matches requests, and routes them to Services.
     RouteRule {
         matches: Vec<RouteMatch>,
         filters: Vec<RouteFilter>,
         backend_refs: Vec<RouteBackend>,
     }
-}
 
-object! {
     /// Changes requests or responses, or answers with a redirect.
     RouteFilter {
         #[serde(rename = "type")]
@@ -129,17 +101,13 @@ object! {
         request_redirect: Option<RequestRedirect>,
         url_rewrite: Option<UrlRewrite>,
     }
-}
 
-object! {
     /// Headers to set, and names of headers to remove.
     HeaderModifier {
         set: Vec<Header>,
         remove: Vec<String>,
     }
-}
 
-object! {
     /// The target of a redirect. Parts that are missing are those of the request.
     RequestRedirect {
         scheme: Option<String>,
@@ -148,16 +116,12 @@ object! {
         port: Option<u16>,
         status_code: Option<u16>,
     }
-}
 
-object! {
     /// Changes the path of requests.
     UrlRewrite {
         path: Option<PathModifier>,
     }
-}
 
-object! {
     /// Replaces the path, or the part that matched.
     PathModifier {
         #[serde(rename = "type")]
@@ -165,33 +129,25 @@ object! {
         replace_full_path: Option<String>,
         replace_prefix_match: Option<String>,
     }
-}
 
-object! {
     /// Requests.
     RouteMatch {
         path: RoutePath,
     }
-}
 
-object! {
     /// Where their path begins.
     RoutePath {
         #[serde(rename = "type")]
         kind: String,
         value: String,
     }
-}
 
-object! {
     /// A port of a Service.
     RouteBackend {
         name: String,
         port: u16,
     }
-}
 
-object! {
     /// Which connections pods may have.
     PolicySpec {
         pod_selector: LabelSelector,
@@ -199,34 +155,25 @@ object! {
         ingress: Vec<PolicyIngress>,
         egress: Vec<PolicyEgress>,
     }
-}
 
-object! {
     /// Allowed incoming connections.
     PolicyIngress {
         from: Vec<Peer>,
         ports: Vec<PolicyPort>,
     }
-}
 
-object! {
     /// Allowed outgoing connections.
     PolicyEgress {
         to: Vec<Peer>,
         ports: Vec<PolicyPort>,
     }
-}
 
-object! {
     /// Pods.
     Peer {
         pod_selector: Option<LabelSelector>,
         namespace_selector: Option<LabelSelector>,
     }
-}
 
-object! {
-    /// A port.
     PolicyPort {
         port: u16,
         protocol: Option<String>,

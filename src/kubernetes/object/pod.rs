@@ -10,9 +10,7 @@ object! {
         metadata: Metadata,
         spec: PodSpec,
     }
-}
 
-object! {
     /// What runs in a pod, and how.
     PodSpec {
         os: Option<Os>,
@@ -20,13 +18,11 @@ object! {
         automount_service_account_token: Option<bool>,
         enable_service_links: Option<bool>,
         hostname: Option<String>,
-        subdomain: Option<String>,
         host_network: bool,
         #[serde(rename = "hostPID")]
         host_pid: bool,
         #[serde(rename = "hostIPC")]
         host_ipc: bool,
-        host_users: Option<bool>,
         share_process_namespace: bool,
         dns_policy: Option<String>,
         dns_config: Option<DnsConfig>,
@@ -41,42 +37,32 @@ object! {
         containers: Vec<Container>,
         volumes: Vec<Volume>,
     }
-}
 
-object! {
     /// The system a pod is for.
     Os {
         name: String,
     }
-}
 
-object! {
     /// Name servers.
     DnsConfig {
         nameservers: Vec<String>,
         searches: Vec<String>,
         options: Vec<NameValue>,
     }
-}
 
-object! {
     /// An option with an optional value.
     NameValue {
         name: String,
         value: Option<String>,
     }
-}
 
-object! {
     /// A line of /etc/hosts.
     HostAlias {
         ip: String,
         hostnames: Vec<String>,
     }
-}
 
-object! {
-    /// What holds for all containers of a pod.
+    /// Security settings for all containers of a pod.
     PodSecurityContext {
         fs_group: Option<u64>,
         fs_group_change_policy: Option<String>,
@@ -84,19 +70,15 @@ object! {
         seccomp_profile: Option<Profile>,
         sysctls: Vec<NameValue>,
     }
-}
 
-object! {
     /// A seccomp or AppArmor profile.
     Profile {
         #[serde(rename = "type")]
         kind: String,
         localhost_profile: Option<String>,
     }
-}
 
-object! {
-    /// The rights of a container.
+    /// The privileges of a container.
     SecurityContext {
         privileged: Option<bool>,
         run_as_user: Option<u64>,
@@ -109,17 +91,13 @@ object! {
         app_armor_profile: Option<Profile>,
         se_linux_options: Option<SeLinux>,
     }
-}
 
-object! {
     /// Capabilities, without `CAP_`.
     Capabilities {
         add: Vec<String>,
         drop: Vec<String>,
     }
-}
 
-object! {
     /// SELinux labels.
     SeLinux {
         user: Option<String>,
@@ -128,15 +106,11 @@ object! {
         kind: Option<String>,
         level: Option<String>,
     }
-}
 
-object! {
-    /// One container.
     Container {
         name: String,
         image: String,
         image_pull_policy: Option<String>,
-        restart_policy: Option<String>,
         command: Option<Vec<String>>,
         args: Option<Vec<String>>,
         working_dir: Option<String>,
@@ -153,76 +127,56 @@ object! {
         security_context: Option<SecurityContext>,
         volume_mounts: Vec<VolumeMount>,
     }
-}
 
-object! {
     /// A port a container listens on.
     ContainerPort {
-        name: Option<String>,
         container_port: u16,
         host_port: Option<u16>,
         #[serde(rename = "hostIP")]
         host_ip: Option<String>,
         protocol: Option<String>,
     }
-}
 
-object! {
     /// Variables from all of a ConfigMap or Secret.
     EnvFrom {
         config_map_ref: Option<LocalName>,
         secret_ref: Option<LocalName>,
     }
-}
 
-object! {
     /// An object of the same namespace.
     LocalName {
         name: String,
     }
-}
 
-object! {
-    /// A variable.
     EnvVar {
         name: String,
         value: Option<String>,
         value_from: Option<EnvSource>,
     }
-}
 
-object! {
     /// Where a value comes from.
     EnvSource {
         secret_key_ref: Option<KeyRef>,
         field_ref: Option<FieldRef>,
     }
-}
 
-object! {
     /// A field of the pod.
     FieldRef {
         field_path: String,
     }
-}
 
-object! {
     /// A key of an object.
     KeyRef {
         name: String,
         key: String,
     }
-}
 
-object! {
     /// Requests and limits.
     Resources {
         requests: Map,
         limits: Map,
     }
-}
 
-object! {
     /// A check of a container.
     Probe {
         exec: Option<Exec>,
@@ -232,16 +186,12 @@ object! {
         timeout_seconds: Option<u64>,
         failure_threshold: Option<u64>,
     }
-}
 
-object! {
     /// A command in the container.
     Exec {
         command: Vec<String>,
     }
-}
 
-object! {
     /// An HTTP request.
     HttpGet {
         path: String,
@@ -249,40 +199,29 @@ object! {
         scheme: Option<String>,
         http_headers: Vec<Header>,
     }
-}
 
-object! {
     /// A header; both fields are needed.
     Header {
         name: String,
         value: String,
     }
-}
 
-object! {
     /// Whether a port can be connected to.
     TcpSocket {
         port: u16,
     }
-}
 
-object! {
     /// Hooks, and the stop signal.
     Lifecycle {
         post_start: Option<Hook>,
         pre_stop: Option<Hook>,
         stop_signal: Option<String>,
     }
-}
 
-object! {
-    /// A hook.
     Hook {
         exec: Option<Exec>,
     }
-}
 
-object! {
     /// Where a volume appears.
     VolumeMount {
         name: String,
@@ -291,9 +230,7 @@ object! {
         read_only: bool,
         mount_propagation: Option<String>,
     }
-}
 
-object! {
     /// A volume of a pod.
     Volume {
         name: String,
@@ -304,115 +241,84 @@ object! {
         host_path: Option<HostPath>,
         image: Option<ImageSource>,
     }
-}
 
-object! {
-    /// A claim.
     ClaimSource {
         claim_name: String,
     }
-}
 
-object! {
     /// Files of a ConfigMap.
     ConfigMapSource {
         name: String,
         default_mode: Option<u32>,
         items: Vec<KeyToPath>,
     }
-}
 
-object! {
     /// Files of a Secret.
     SecretSource {
         secret_name: String,
         default_mode: Option<u32>,
         items: Vec<KeyToPath>,
     }
-}
 
-object! {
     /// Where a key is a file.
     KeyToPath {
         key: String,
         path: String,
-        mode: Option<u32>,
     }
-}
 
-object! {
     /// A volume that is deleted with the pod.
     EmptyDir {
         medium: Option<String>,
         size_limit: Option<String>,
     }
-}
 
-object! {
     /// A file of the node.
     HostPath {
         path: String,
         #[serde(rename = "type")]
         kind: Option<String>,
     }
-}
 
-object! {
     /// The files of an image.
     ImageSource {
         reference: String,
-        pull_policy: Option<String>,
     }
-}
 
-object! {
     /// Where pods go.
     Affinity {
         node_affinity: Option<NodeAffinity>,
         pod_anti_affinity: Option<PodAntiAffinity>,
     }
-}
 
-object! {
     /// Which nodes.
     NodeAffinity {
         #[serde(rename = "requiredDuringSchedulingIgnoredDuringExecution")]
         required: Option<NodeSelector>,
     }
-}
 
-object! {
     /// One of the terms must hold.
     NodeSelector {
         node_selector_terms: Vec<NodeTerm>,
     }
-}
 
-object! {
     /// All must hold.
     NodeTerm {
         match_expressions: Vec<NodeRule>,
     }
-}
 
-object! {
     /// A rule on a label of the node.
     NodeRule {
         key: String,
         operator: String,
         values: Vec<String>,
     }
-}
 
-object! {
     /// Not beside these pods.
     PodAntiAffinity {
         #[serde(rename = "requiredDuringSchedulingIgnoredDuringExecution")]
         required: Vec<PodTerm>,
     }
-}
 
-object! {
     /// Pods, and what "beside" means.
     PodTerm {
         label_selector: LabelSelector,

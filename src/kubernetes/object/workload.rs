@@ -14,18 +14,14 @@ object! {
         selector: LabelSelector,
         template: PodTemplate,
     }
-}
 
-object! {
     /// How pods are replaced.
     Strategy {
         #[serde(rename = "type")]
         kind: String,
         rolling_update: Option<RollingUpdate>,
     }
-}
 
-object! {
     /// How many at a time.
     RollingUpdate {
         max_surge: Option<Amount>,
@@ -49,21 +45,16 @@ object! {
         ordinals: Option<Ordinals>,
         pod_management_policy: Option<String>,
         min_ready_seconds: Option<u64>,
-        update_strategy: Option<Strategy>,
         selector: LabelSelector,
         template: PodTemplate,
         volume_claim_templates: Vec<PersistentClaim>,
     }
-}
 
-object! {
     /// The numbers of pods.
     Ordinals {
         start: u32,
     }
-}
 
-object! {
     /// A pod on every node.
     DaemonSetSpec {
         min_ready_seconds: Option<u64>,
@@ -71,9 +62,7 @@ object! {
         selector: LabelSelector,
         template: PodTemplate,
     }
-}
 
-object! {
     /// Pods that run to completion.
     JobSpec {
         backoff_limit: Option<u32>,
@@ -81,9 +70,7 @@ object! {
         parallelism: Option<u32>,
         template: PodTemplate,
     }
-}
 
-object! {
     /// Jobs on a schedule.
     CronJobSpec {
         schedule: String,
@@ -93,25 +80,19 @@ object! {
         suspend: Option<bool>,
         job_template: JobTemplate,
     }
-}
 
-object! {
     /// The template of these jobs.
     JobTemplate {
         metadata: Metadata,
         spec: JobSpec,
     }
-}
 
-object! {
     /// How many pods may be unavailable during maintenance.
     DisruptionSpec {
         max_unavailable: Option<u32>,
         selector: LabelSelector,
     }
-}
 
-object! {
     /// Scales the number of pods by their usage.
     AutoscalerSpec {
         scale_target_ref: Target,
@@ -119,33 +100,25 @@ object! {
         max_replicas: u32,
         metrics: Vec<Metric>,
     }
-}
 
-object! {
     /// Adjusts the requests of pods to their usage.
     VerticalSpec {
         target_ref: Target,
         update_policy: UpdatePolicy,
         resource_policy: ResourcePolicy,
     }
-}
 
-object! {
     /// When requests are changed.
     UpdatePolicy {
         update_mode: String,
         min_replicas: Option<u32>,
     }
-}
 
-object! {
     /// Policies for containers.
     ResourcePolicy {
         container_policies: Vec<ContainerPolicy>,
     }
-}
 
-object! {
     /// What may change in a container, within which bounds.
     ContainerPolicy {
         container_name: String,
@@ -154,35 +127,27 @@ object! {
         min_allowed: Map,
         max_allowed: Map,
     }
-}
 
-object! {
     /// What is scaled.
     Target {
         api_version: String,
         kind: String,
         name: String,
     }
-}
 
-object! {
     /// A metric to scale by.
     Metric {
         #[serde(rename = "type")]
         kind: String,
         resource: ResourceMetric,
     }
-}
 
-object! {
     /// The usage of a resource.
     ResourceMetric {
         name: String,
         target: MetricTarget,
     }
-}
 
-object! {
     /// The target usage, in percent of the request.
     MetricTarget {
         #[serde(rename = "type")]

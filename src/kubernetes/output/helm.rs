@@ -141,10 +141,7 @@ fn reachable<'a>(source: &ChartSource<'a>) -> Vec<(&'a str, u16)> {
 
 /// The parts of an image's name.
 pub(crate) fn split_image(text: &str) -> Value {
-    let (rest, digest) = match text.split_once('@') {
-        Some((rest, digest)) => (rest, digest),
-        None => (text, ""),
-    };
+    let (rest, digest) = text.split_once('@').unwrap_or((text, ""));
     // A colon before the last slash is a registry's port.
     let after = rest.rfind('/').map_or(0, |at| at + 1);
     let (repository, tag) = match rest[after..].rfind(':') {

@@ -28,16 +28,16 @@ pub(crate) struct Variant<'a> {
 /// The whole tree.
 pub(crate) fn files(
     objects: &Objects,
-    places: &LocationIndex<'_>,
+    locations: &LocationIndex<'_>,
     variants: &[Variant<'_>],
     (options, report): (&Options, &Report),
 ) -> Vec<File> {
     let mut folder = Folder::new("base/");
     for entry in &objects.entries {
-        folder.add(entry, places, None);
+        folder.add(entry, locations, None);
     }
     if let Some(name) = &options.namespace {
-        folder.settings.insert("namespace", json!(name));
+        folder.namespace = Some(name.clone());
         folder.resource("namespace.yaml", yaml::yaml(&yaml::value(&manifests::namespace(name))));
     }
     let mut files = folder.finish();
@@ -89,7 +89,7 @@ fn overlay(base: &Objects, variant: &Variant<'_>) -> Vec<File> {
 struct Folder {
     path: String,
     files: Vec<File>,
-    settings: BTreeMap<&'static str, Value>,
+    namespace: Option<String>,
     resources: Vec<String>,
     patches: Vec<Value>,
     config_maps: Vec<Value>,
@@ -111,7 +111,7 @@ impl Folder {
     }
 
     /// Adds an object, or a patch if it was in the base.
-    fn add(&mut self, entry: &Entry, places: &LocationIndex<'_>, before: Option<&Entry>) {
+    fn add(&mut self, entry: &Entry, locations: &LocationIndex<'_>, before: Option<&Entry>) {
         let mut object = entry.object.clone();
         object.metadata.namespace = None;
         let replaces = before.is_some();
@@ -132,10 +132,8 @@ impl Folder {
                 None => {
                     let path = manifests::path(&object);
                     let text = yaml::yaml(&yaml::value(&object));
-                    self.resource(
-                        &path,
-                        format!("{}{text}", manifests::header_comment(entry, places)),
-                    );
+                    let header = manifests::header_comment(entry, locations);
+                    self.resource(&path, format!("{header}{text}"));
                 }
             },
         }
@@ -191,8 +189,8 @@ impl Folder {
             "apiVersion": "kustomize.config.k8s.io/v1beta1",
             "kind": "Kustomization",
         });
-        for (key, value) in std::mem::take(&mut self.settings) {
-            text[key] = value;
+        if let Some(namespace) = &self.namespace {
+            text["namespace"] = json!(namespace);
         }
         self.resources.sort_by_key(|path| (!path.starts_with(".."), path.clone()));
         let sections = [

@@ -15,12 +15,12 @@ const HASH_LEN: usize = 10;
 /// All manifests, and MIGRATION.md.
 pub(crate) fn files(
     objects: &Objects,
-    places: &LocationIndex<'_>,
+    locations: &LocationIndex<'_>,
     options: &Options,
     report: &Report,
 ) -> Vec<File> {
     let entries = add_hash_suffixes(&objects.entries);
-    let mut files: Vec<File> = entries.iter().map(|entry| file(entry, places)).collect();
+    let mut files: Vec<File> = entries.iter().map(|entry| file(entry, locations)).collect();
     files.extend(options.namespace.as_ref().map(|name| File {
         // Applied before everything that is in it.
         path: "00-namespace.yaml".to_owned(),
@@ -80,15 +80,15 @@ fn add_hash_suffixes(entries: &[Entry]) -> Vec<Entry> {
 }
 
 /// One object as a file.
-fn file(entry: &Entry, places: &LocationIndex<'_>) -> File {
+fn file(entry: &Entry, locations: &LocationIndex<'_>) -> File {
     let text =
-        format!("{}{}", header_comment(entry, places), yaml::yaml(&yaml::value(&entry.object)));
+        format!("{}{}", header_comment(entry, locations), yaml::yaml(&yaml::value(&entry.object)));
     File { path: path(&entry.object), text }
 }
 
 /// The origin of an object, as comments.
-pub(crate) fn header_comment(entry: &Entry, places: &LocationIndex<'_>) -> String {
-    let location = places.find(&entry.path);
+pub(crate) fn header_comment(entry: &Entry, locations: &LocationIndex<'_>) -> String {
+    let location = locations.find(&entry.path);
     let location = location.map(|at| format!(" ({}:{})", report::base_name(&at.file), at.line));
     let from = format!("From `{}`{}.", entry.path, location.unwrap_or_default());
     std::iter::once(&from).chain(&entry.comments).map(|message| comment(message)).collect()

@@ -2,16 +2,10 @@
 
 use serde_json::Value;
 
-use crate::object::Object;
 use muster_compose::print;
 
-/// An object as a value.
-pub(crate) fn value(object: &Object) -> Value {
-    serde_json::to_value(object).expect("an object holds only texts, numbers, lists and maps")
-}
-
-/// A part of an object as a value.
-pub(crate) fn value_of(part: &impl serde::Serialize) -> Value {
+/// An object, or a part of one, as a value.
+pub(crate) fn value(part: &impl serde::Serialize) -> Value {
     serde_json::to_value(part).expect("an object holds only texts, numbers, lists and maps")
 }
 

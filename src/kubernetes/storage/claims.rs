@@ -219,7 +219,6 @@ fn add_nfs(
         capacity: claim.resources.requests.clone(),
         access_modes: claim.access_modes.clone(),
         persistent_volume_reclaim_policy: Some("Retain".to_owned()),
-        storage_class_name: None,
         mount_options,
         nfs: Some(nfs),
     };
@@ -248,7 +247,7 @@ pub(crate) fn bind_claim(draft: &mut Draft<'_>, unit: &Unit, source: &str) -> St
     let mode = access_mode(draft, source, &path, &users);
     let spec = claim_spec(draft, "", &[mode]);
     let owners = draft.storage.owners(source);
-    draft.add_at(owners, &unit.name.clone(), &name, Body::PersistentVolumeClaim { spec }, path);
+    draft.add_at(owners, &unit.name, &name, Body::PersistentVolumeClaim { spec }, path);
     let source = draft.display_path(source);
     draft.comment(format!(
         "Was the folder {source}. It is empty at first: MIGRATION.md says how to"

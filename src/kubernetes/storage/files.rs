@@ -18,13 +18,9 @@ const DEFAULT_MODE: u32 = 0o444;
 pub(crate) fn convert(draft: &mut Draft<'_>, unit: &Unit, pod: &mut Pod) -> Vec<VolumeMount> {
     let project = draft.project;
     let mut mounts = Vec::new();
-    for (secret, wanted) in unit
-        .service
-        .configs
-        .iter()
-        .map(|wanted| (false, wanted))
-        .chain(unit.service.secrets.iter().map(|wanted| (true, wanted)))
-    {
+    let configs = unit.service.configs.iter().map(|wanted| (false, wanted));
+    let secrets = unit.service.secrets.iter().map(|wanted| (true, wanted));
+    for (secret, wanted) in configs.chain(secrets) {
         let declared = if secret { &project.secrets } else { &project.configs };
         let Some(object) = declared.get(&wanted.source) else { continue };
         mounts.extend(mount(draft, unit, pod, (wanted, object, secret)));

@@ -32,13 +32,9 @@ pub(crate) fn convert(draft: &mut Draft<'_>, unit: &Unit, pod: &mut Pod) -> Vec<
         }
     }
     if let Some(size) = unit.service.shm_size.filter(|size| *size > 0) {
-        let empty_dir = memory_volume(Some(size));
-        let volume = Volume { empty_dir: Some(empty_dir), ..Volume::default() };
-        let name = pod.volume("shm", volume);
-        push(
-            &mut mounts,
-            VolumeMount { name, mount_path: "/dev/shm".to_owned(), ..VolumeMount::default() },
-        );
+        let name = pod.volume("shm", memory_volume(Some(size)));
+        let mount_path = "/dev/shm".to_owned();
+        push(&mut mounts, VolumeMount { name, mount_path, ..VolumeMount::default() });
     }
     for mount in files::convert(draft, unit, pod) {
         push(&mut mounts, mount);
@@ -84,11 +80,11 @@ fn convert_mount(
         }
         (MountType::Tmpfs, _) => {
             let size = mount.tmpfs.as_ref().and_then(|options| options.size);
-            let volume = Volume { empty_dir: Some(memory_volume(size)), ..Volume::default() };
+            let volume = memory_volume(size);
             Some(VolumeMount { name: pod.volume(&format!("tmp{target}"), volume), ..base })
         }
         (MountType::Image, Some(reference)) => {
-            let image = ImageSource { reference: reference.to_owned(), pull_policy: None };
+            let image = ImageSource { reference: reference.to_owned() };
             let volume = Volume { image: Some(image), ..Volume::default() };
             let sub_path = mount.image.as_ref().and_then(|image| image.subpath.clone());
             let name = pod.volume(&format!("image{target}"), volume);
@@ -102,9 +98,10 @@ fn convert_mount(
     }
 }
 
-fn memory_volume(size: Option<u64>) -> EmptyDir {
+fn memory_volume(size: Option<u64>) -> Volume {
     let size_limit = size.filter(|size| *size > 0).map(quantity::bytes);
-    EmptyDir { medium: Some("Memory".to_owned()), size_limit }
+    let empty_dir = Some(EmptyDir { medium: Some("Memory".to_owned()), size_limit });
+    Volume { empty_dir, ..Volume::default() }
 }
 
 /// `/run:size=64m,mode=1777`.
@@ -130,7 +127,7 @@ fn tmpfs(draft: &mut Draft<'_>, unit: &Unit, pod: &mut Pod, text: &str) -> Optio
         );
         draft.ignored(unit, "tmpfs", reason, "");
     }
-    let volume = Volume { empty_dir: Some(memory_volume(size)), ..Volume::default() };
+    let volume = memory_volume(size);
     let name = pod.volume(&format!("tmp{target}"), volume);
     Some(VolumeMount { name, mount_path: target, read_only, ..VolumeMount::default() })
 }
@@ -149,12 +146,8 @@ fn named_volume(
             "`{key}` starts empty: Docker would copy the files of the image at `{}` into it",
             base.mount_path
         );
-        draft.approximated(
-            unit,
-            "volumes",
-            reason,
-            "if they are needed, copy them in the entry point",
-        );
+        let remedy = "if they are needed, copy them in the entry point";
+        draft.approximated(unit, "volumes", reason, remedy);
     }
     let (name, sub_path) = match pod.template(key) {
         // A new file system may contain `lost+found`, but databases need an empty folder.
@@ -207,12 +200,8 @@ fn bind(
                 "`{}` becomes the claim `{name}`, which starts empty",
                 draft.display_path(source)
             );
-            draft.approximated(
-                unit,
-                "volumes",
-                reason,
-                "copy the files into it as in MIGRATION.md",
-            );
+            let remedy = "copy the files into it as in MIGRATION.md";
+            draft.approximated(unit, "volumes", reason, remedy);
             copy::add_folder_steps(draft, unit, (source, &name), &base.mount_path);
             let claim = Some(ClaimSource { claim_name: name.clone() });
             let volume = Volume { persistent_volume_claim: claim, ..Volume::default() };
@@ -281,7 +270,7 @@ fn config_folder(
         } else {
             key
         };
-        items.push(KeyToPath { key: key.clone(), path, mode: None });
+        items.push(KeyToPath { key: key.clone(), path });
         content.push((key, bytes));
     }
     let is_flat = items.iter().all(|item| item.key == item.path);
@@ -301,10 +290,6 @@ fn report_read_only(draft: &mut Draft<'_>, unit: &Unit, mount: &Mount, base: &Vo
         return;
     }
     let reason = format!("`{}` is read-only, as it comes from a ConfigMap", base.mount_path);
-    draft.approximated(
-        unit,
-        "volumes",
-        reason,
-        "mount it `:ro`, or use a named volume for writable data",
-    );
+    let remedy = "mount it `:ro`, or use a named volume for writable data";
+    draft.approximated(unit, "volumes", reason, remedy);
 }

@@ -54,9 +54,7 @@ fn sidecar_is_toggled_with_its_profile() {
         },
         "configs": {"c": {"content": "a"}},
     }));
-    let chart = helm(&loaded(&project), (None, &[]), &FakeDisk::default(), &Options::default());
-    let is_it = |file: &&File| file.path == "templates/web-deployment.yaml";
-    let text = &chart.files.iter().find(is_it).unwrap().text;
+    let text = &chart(&project, &Options::default())["templates/web-deployment.yaml"];
     let on = "{{- if .Values.profiles.monitoring }}\n      - name:";
     assert_eq!(text.matches(on).count(), 2, "its container and its volume: {text}");
 }

@@ -1,13 +1,7 @@
-//! What only some ask for: other ways with secrets, Gateways, autoscalers of requests.
+//! Optional features: secret modes, Gateways and vertical autoscalers.
 
 use super::rules::{object, text};
 use super::*;
-
-/// What a chart with these choices has at a path.
-fn chart(project: &Project, options: &Options) -> BTreeMap<String, String> {
-    let export = helm(&loaded(project), (None, &[]), &FakeDisk::default(), options);
-    export.files.into_iter().map(|file| (file.path, file.text)).collect()
-}
 
 #[test]
 fn omitted_secrets_leave_no_dangling_references() {
@@ -128,13 +122,13 @@ fn vpa_is_added_on_request() {
             }]},
         })
     );
-    // What the number of pods goes by is left to it; where that is all, nothing is changed.
+    // Resources that the HPA scales by are left out. If none remains, the VPA only recommends.
     let policy = "/resourcePolicy/containerPolicies/0/controlledResources";
     assert_eq!(spec("api").pointer(policy), Some(&json!(["memory"])));
     assert_eq!(spec("both").pointer("/updatePolicy"), Some(&json!({"updateMode": "Off"})));
     assert!(notes.iter().any(|note| note.path == "services.both.x-autoscale"), "{notes:?}");
     assert!(!objects.contains_key("VerticalPodAutoscaler/once"));
-    // The bounds of the file hold; who does not say `apply` is only watched.
+    // The bounds of the file apply. Without `apply`, the VPA only recommends.
     let policy = "/resourcePolicy/containerPolicies/0";
     assert_eq!(
         spec("sized").pointer(policy),
@@ -223,18 +217,17 @@ fn file_group_is_set_only_when_safe() {
         pod.pointer("/spec/template/spec/securityContext/fsGroup").and_then(Value::as_u64)
     };
     assert_eq!((group("a"), group("b"), group("c")), (Some(70), Some(999), None));
-    let has_note = |path: &str| {
-        let note = notes.iter().find(|note| note.path == path);
-        note.map_or("", |note| note.reason.as_str())
-    };
     assert_eq!(
-        has_note("services.a.secrets"),
+        reason_at(&notes, "services.a.secrets"),
         "",
         "root's, and the group may read it: as in the file"
     );
-    assert!(has_note("services.b.secrets").contains("group 999"), "{notes:?}");
-    assert!(has_note("services.c.secrets").contains("belongs to root"), "{notes:?}");
-    assert!(has_note("services.d.secrets.uid").contains("`postgres` is a name"), "{notes:?}");
+    assert!(reason_at(&notes, "services.b.secrets").contains("group 999"), "{notes:?}");
+    assert!(reason_at(&notes, "services.c.secrets").contains("belongs to root"), "{notes:?}");
+    assert!(
+        reason_at(&notes, "services.d.secrets.uid").contains("`postgres` is a name"),
+        "{notes:?}"
+    );
     let mode = object(&objects, "Deployment/a")
         .pointer("/spec/template/spec/volumes/0/secret/defaultMode");
     assert_eq!(mode, Some(&json!(0o440)));

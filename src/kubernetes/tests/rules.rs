@@ -1,4 +1,4 @@
-//! What a project becomes, where more than one room decides it.
+//! Conversions that involve several modules.
 
 use super::*;
 
@@ -12,6 +12,11 @@ pub(super) fn object<'a>(objects: &'a BTreeMap<String, Value>, name: &str) -> &'
 #[track_caller]
 pub(super) fn text<'a>(objects: &'a BTreeMap<String, Value>, name: &str, pointer: &str) -> &'a str {
     object(objects, name).pointer(pointer).and_then(Value::as_str).unwrap_or_default()
+}
+
+#[track_caller]
+fn assert_reason(notes: &[Note], path: &str, expected: &str) {
+    assert!(reason_at(notes, path).contains(expected), "{notes:?}");
 }
 
 const POD: &str = "/spec/template/spec";
@@ -329,7 +334,7 @@ fn autoscaler_uses_only_supported_metrics() {
     assert_eq!(scaler.pointer("/spec/metrics/0/resource/target"), Some(&target));
     assert_eq!(scaler.pointer("/spec/minReplicas"), Some(&json!(2)));
     assert!(!notes.iter().any(|note| note.path.contains("x-autoscale")), "{notes:?}");
-    // What needs an adapter is said, and the rest is done.
+    // Metrics that need an adapter are reported, and the rest is exported.
     let queue = json!({"json": "http://queue/", "path": "jobs", "per_replica": 10});
     let behavior = json!({"down": {"window": "1m"}});
     let rules = json!({"min": 0, "max": 6, "cpu": 70, "metrics": [queue], "behavior": behavior});
@@ -345,37 +350,31 @@ fn autoscaler_uses_only_supported_metrics() {
     for message in ["cannot read `jobs`", "windows and steps", "keeps one pod"] {
         assert!(reasons.iter().any(|reason| reason.contains(message)), "{message}: {reasons:?}");
     }
-    // Without anything that pods use there is none, and the number of the file stays.
+    // Without a valid CPU or memory rule there is no autoscaler, and `replicas` stays.
     for rules in [json!({"max": 6, "metrics": [queue]}), json!({"min": 7, "max": 6})] {
         let (found, _) = service(rules);
         assert!(!found.contains_key("HorizontalPodAutoscaler/web"));
         assert_eq!(object(&found, "Deployment/web").pointer("/spec/replicas"), Some(&json!(1)));
     }
-    // Larger pods are not its business.
+    // Vertical scaling needs no HorizontalPodAutoscaler.
     let vertical = json!({"apply": true, "max": {"memory": "1G"}});
     let (found, notes) = service(json!({"vertical": vertical}));
     assert!(!found.contains_key("HorizontalPodAutoscaler/web"));
-    let note = notes.iter().find(|note| note.path == "services.web.x-autoscale.vertical");
-    assert!(
-        note.is_some_and(|note| note.reason.contains("requests are not adjusted")),
-        "{notes:?}"
-    );
+    assert_reason(&notes, "services.web.x-autoscale.vertical", "requests are not adjusted");
 }
 
 #[test]
 fn secret_reload_signal_is_reported_as_ignored() {
     let web = json!({"image": "a", "x-reload": "SIGHUP"});
     let (_, notes) = objects(&project(json!({"services": {"web": web}})));
-    let note = notes.iter().find(|note| note.path == "services.web.x-reload");
-    assert!(note.is_some_and(|note| note.reason.contains("sends no signal")), "{notes:?}");
+    assert_reason(&notes, "services.web.x-reload", "sends no signal");
 }
 
 #[test]
 fn backup_rules_are_reported_as_ignored() {
     let web = json!({"image": "a", "x-backup": {"stop": false}});
     let (_, notes) = objects(&project(json!({"services": {"web": web}})));
-    let note = notes.iter().find(|note| note.path == "services.web.x-backup");
-    assert!(note.is_some_and(|note| note.reason.contains("no backups")), "{notes:?}");
+    assert_reason(&notes, "services.web.x-backup", "no backups");
 }
 
 #[test]
@@ -385,8 +384,7 @@ fn standby_copies_are_reported_as_ignored() {
         "services": {"db": {"image": "a", "volumes": mounts}},
         "volumes": {"data": {"x-standby": true}},
     })));
-    let note = notes.iter().find(|note| note.path == "volumes.data.x-standby");
-    assert!(note.is_some_and(|note| note.reason.contains("no standby copies")), "{notes:?}");
+    assert_reason(&notes, "volumes.data.x-standby", "no standby copies");
 }
 
 #[test]
@@ -406,11 +404,8 @@ fn init_step_of_a_disabled_service_becomes_a_job() {
     object(&objects, "Job/migrate");
     assert!(!objects.contains_key("Service/migrate"));
     // A chart has both: one with the profile, the other without it.
-    let chart = helm(&loaded(&all), (None, &[]), &FakeDisk::default(), &Options::default());
-    let file = |name: &str| {
-        let path = format!("templates/{name}.yaml");
-        chart.files.iter().find(|file| file.path == path).map(|file| file.text.clone())
-    };
+    let chart = chart(&all, &Options::default());
+    let file = |name: &str| chart.get(&format!("templates/{name}.yaml"));
     let (job, web) = (file("migrate-job").unwrap(), file("web-deployment").unwrap());
     assert!(job.contains("{{- if not (.Values.profiles.shop) }}"), "{job}");
     assert!(web.contains("{{- if .Values.profiles.shop }}") && web.contains("name: migrate"));

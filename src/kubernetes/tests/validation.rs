@@ -1,4 +1,4 @@
-//! What the validator finds in manifests of anybody.
+//! The validator, on arbitrary manifests.
 
 use super::super::validate;
 
@@ -24,35 +24,22 @@ fn check(text: &str, expected: &str) {
 
 #[test]
 fn pods_are_validated() {
+    let container = |keys: &str, expected: &str| check(&deployment(keys, ""), expected);
+    let pod = |keys: &str, expected: &str| check(&deployment("", keys), expected);
     check(&deployment("", ""), "");
-    check(&deployment(", env: [{name: A, value: 1}]", ""), "not a string: quote it");
-    check(&deployment(", env: [{name: A, value: a}, {name: A, value: b}]", ""), "set twice");
-    check(&deployment(", env: [{name: A, value: $(B)}]", ""), "uses `$(B)`");
-    check(&deployment(", env: [{name: A, value: $$(B)}]", ""), "");
-    check(&deployment(", volumeMounts: [{name: v, mountPath: /a}]", ""), "no volume `v`");
-    check(
-        &deployment(", resources: {requests: {cpu: 2}, limits: {cpu: 1}}", ""),
-        "request for `cpu` exceeds",
-    );
-    check(&deployment(", resources: {limits: {memory: 1gb}}", ""), "not a valid amount");
-    check(
-        &deployment(", ports: [{containerPort: 80, name: a-name-much-too-long}]", ""),
-        "15 characters",
-    );
-    check(
-        &deployment(", securityContext: {capabilities: {add: [CAP_KILL]}}", ""),
-        "without `CAP_`",
-    );
-    check(&deployment(", livenessProbe: {periodSeconds: 3}", ""), "exactly one of");
-    check(&deployment("", "      restartPolicy: Never\n"), "restart policy `Never`");
-    check(
-        &deployment("", "      volumes: [{name: v, secret: {secretName: s}}]\n"),
-        "no Secret `s`",
-    );
-    check(
-        &deployment("", "      volumes: [{name: v, emptyDir: {}}, {name: v, emptyDir: {}}]\n"),
-        "two volumes",
-    );
+    container(", env: [{name: A, value: 1}]", "not a string: quote it");
+    container(", env: [{name: A, value: a}, {name: A, value: b}]", "set twice");
+    container(", env: [{name: A, value: $(B)}]", "uses `$(B)`");
+    container(", env: [{name: A, value: $$(B)}]", "");
+    container(", volumeMounts: [{name: v, mountPath: /a}]", "no volume `v`");
+    container(", resources: {requests: {cpu: 2}, limits: {cpu: 1}}", "request for `cpu` exceeds");
+    container(", resources: {limits: {memory: 1gb}}", "not a valid amount");
+    container(", ports: [{containerPort: 80, name: a-name-much-too-long}]", "15 characters");
+    container(", securityContext: {capabilities: {add: [CAP_KILL]}}", "without `CAP_`");
+    container(", livenessProbe: {periodSeconds: 3}", "exactly one of");
+    pod("      restartPolicy: Never\n", "restart policy `Never`");
+    pod("      volumes: [{name: v, secret: {secretName: s}}]\n", "no Secret `s`");
+    pod("      volumes: [{name: v, emptyDir: {}}, {name: v, emptyDir: {}}]\n", "two volumes");
     check(&deployment("", "").replace("labels: {a: b}", "labels: {a: c}"), "lack the label `a`");
 }
 

@@ -9,7 +9,7 @@ use super::{EXPECTS_ANNOTATION, Findings, Manifest, POD_NAME, items, object};
 
 /// All manifests, indexed for lookups.
 #[derive(Default)]
-struct ManifestIndex<'a> {
+pub(super) struct ManifestIndex<'a> {
     /// The first object of each kind and name.
     objects: BTreeMap<(&'a str, &'a str), &'a Manifest>,
     /// Workloads by each label of their pods.
@@ -19,7 +19,7 @@ struct ManifestIndex<'a> {
 }
 
 impl<'a> ManifestIndex<'a> {
-    fn new(manifests: &'a [Manifest]) -> Self {
+    pub(super) fn new(manifests: &'a [Manifest]) -> Self {
         let mut known = Self::default();
         for manifest in manifests {
             known.objects.entry((&manifest.kind, &manifest.name)).or_insert(manifest);
@@ -38,8 +38,13 @@ impl<'a> ManifestIndex<'a> {
         self.objects.get(&(kind, name)).copied()
     }
 
-    fn contains(&self, kind: &str, name: &str) -> bool {
-        self.find(kind, name).is_some()
+    /// Finds an object, or reports that it is missing.
+    fn require(&self, kind: &str, name: &str, findings: &mut Findings) -> Option<&'a Manifest> {
+        let found = self.find(kind, name);
+        if found.is_none() {
+            findings.add(format!("there is no {kind} `{name}`"));
+        }
+        found
     }
 
     /// The first workload whose pods have all these labels.
@@ -68,33 +73,27 @@ fn pairs(labels: Option<&Value>) -> impl Iterator<Item = (&str, &str)> {
     object(labels).map(|(key, value)| (key.as_str(), value.as_str().unwrap_or_default()))
 }
 
-/// Checks all references.
-pub(super) fn check(manifests: &[Manifest], findings: &mut Findings) {
-    let known = ManifestIndex::new(manifests);
-    for manifest in manifests {
-        check_pod(manifest, &known, findings);
-        check_sub_paths(manifest, &known, findings);
-        match manifest.kind.as_str() {
-            "Service" => check_service(manifest, &known, findings),
-            "StatefulSet" => {
-                let name = manifest.text("/spec/serviceName").unwrap_or_default();
-                if !name.is_empty() && !known.contains("Service", name) {
-                    findings.add(manifest, format!("there is no Service `{name}`"));
-                }
+/// Checks the references of one object.
+pub(super) fn check(manifest: &Manifest, known: &ManifestIndex<'_>, findings: &mut Findings) {
+    check_pod(manifest, known, findings);
+    check_sub_paths(manifest, known, findings);
+    match manifest.kind.as_str() {
+        "Service" => check_selector(manifest.at("/spec/selector"), known, findings),
+        "StatefulSet" => {
+            let name = manifest.text("/spec/serviceName").unwrap_or_default();
+            if !name.is_empty() {
+                known.require("Service", name, findings);
             }
-            "PodDisruptionBudget" => check_disruption_budget(manifest, &known, findings),
-            "HorizontalPodAutoscaler" => check_hpa(manifest, &known, findings),
-            "VerticalPodAutoscaler" => check_vpa(manifest, &known, findings),
-            "Ingress" => check_ingress(manifest, &known, findings),
-            "HTTPRoute" => check_route(manifest, &known, findings),
-            "NetworkPolicy" => {
-                let labels = manifest.at("/spec/podSelector/matchLabels");
-                if labels.is_some_and(|labels| known.selected_by(labels).is_none()) {
-                    findings.add(manifest, "it finds no pods");
-                }
-            }
-            _ => {}
         }
+        "PodDisruptionBudget" => check_disruption_budget(manifest, known, findings),
+        "HorizontalPodAutoscaler" => check_hpa(manifest, known, findings),
+        "VerticalPodAutoscaler" => check_vpa(manifest, known, findings),
+        "Ingress" => check_ingress(manifest, known, findings),
+        "HTTPRoute" => check_route(manifest, known, findings),
+        "NetworkPolicy" => {
+            check_selector(manifest.at("/spec/podSelector/matchLabels"), known, findings)
+        }
+        _ => {}
     }
 }
 
@@ -134,9 +133,8 @@ fn check_pod(manifest: &Manifest, known: &ManifestIndex<'_>, findings: &mut Find
         }
     }
     for (kind, name) in &wanted {
-        let is_expected = expected.contains(&format!("{kind}/{name}").as_str());
-        if !known.contains(kind, name) && !is_expected {
-            findings.add(manifest, format!("there is no {kind} `{name}`"));
+        if !expected.contains(&format!("{kind}/{name}").as_str()) {
+            known.require(kind, name, findings);
         }
     }
     for (kind, reference) in keys {
@@ -145,7 +143,7 @@ fn check_pod(manifest: &Manifest, known: &ManifestIndex<'_>, findings: &mut Find
         if let Some(target) = known.find(kind, name)
             && !has_key(target, key)
         {
-            findings.add(manifest, format!("the {kind} `{name}` has no key `{key}`"));
+            findings.add(format!("the {kind} `{name}` has no key `{key}`"));
         }
     }
 }
@@ -174,7 +172,7 @@ fn check_sub_paths(manifest: &Manifest, known: &ManifestIndex<'_>, findings: &mu
                         || has_key(object, path.split('/').next().unwrap_or(path))
                 };
                 if target.is_some_and(|manifest| !is_there(manifest)) {
-                    findings.add(manifest, format!("the {kind} `{name}` has no key `{path}`"));
+                    findings.add(format!("the {kind} `{name}` has no key `{path}`"));
                 }
             }
         }
@@ -187,10 +185,9 @@ fn has_key(manifest: &Manifest, key: &str) -> bool {
         .any(|section| manifest.value.get(section).is_some_and(|data| data.get(key).is_some()))
 }
 
-fn check_service(manifest: &Manifest, known: &ManifestIndex<'_>, findings: &mut Findings) {
-    let Some(selector) = manifest.at("/spec/selector") else { return };
-    if known.selected_by(selector).is_none() {
-        findings.add(manifest, "it finds no pods");
+fn check_selector(labels: Option<&Value>, known: &ManifestIndex<'_>, findings: &mut Findings) {
+    if labels.is_some_and(|labels| known.selected_by(labels).is_none()) {
+        findings.add("it finds no pods");
     }
 }
 
@@ -202,32 +199,22 @@ fn check_disruption_budget(
 ) {
     let Some(labels) = manifest.at("/spec/selector/matchLabels") else { return };
     let Some(workload) = known.selected_by(labels) else {
-        findings.add(manifest, "it finds no pods");
+        findings.add("it finds no pods");
         return;
     };
-    let number = |object: &Manifest, pointer: &str| object.at(pointer).and_then(Value::as_u64);
-    let replicas = number(workload, "/spec/replicas");
-    let least = number(manifest, "/spec/minAvailable");
-    if least.zip(replicas).is_some_and(|(least, replicas)| least >= replicas) {
-        findings.add(manifest, "it allows no disruption, so nodes cannot be drained");
-    }
-    if number(manifest, "/spec/maxUnavailable") == Some(0) {
-        findings.add(manifest, "it allows no disruption, so nodes cannot be drained");
+    let counts = manifest.number("/spec/minAvailable").zip(workload.number("/spec/replicas"));
+    let needs_all = counts.is_some_and(|(min, replicas)| min >= replicas);
+    if needs_all || manifest.number("/spec/maxUnavailable") == Some(0) {
+        findings.add("it allows no disruption, so nodes cannot be drained");
     }
 }
 
 fn check_hpa(manifest: &Manifest, known: &ManifestIndex<'_>, findings: &mut Findings) {
     let text = |pointer: &str| manifest.text(pointer).unwrap_or_default();
     let (kind, name) = (text("/spec/scaleTargetRef/kind"), text("/spec/scaleTargetRef/name"));
-    let Some(target) = known.find(kind, name) else {
-        findings.add(manifest, format!("there is no {kind} `{name}`"));
-        return;
-    };
+    let Some(target) = known.require(kind, name, findings) else { return };
     if target.at("/spec/replicas").is_some() {
-        findings.add(
-            manifest,
-            format!("{kind} `{name}` also sets `replicas`, which would undo its changes"),
-        );
+        findings.add(format!("{kind} `{name}` also sets `replicas`, which would undo its changes"));
     }
     let spec = target.template().and_then(|template| template.get("spec"));
     for metric in items(manifest.at("/spec/metrics")) {
@@ -244,7 +231,7 @@ fn check_hpa(manifest: &Manifest, known: &ManifestIndex<'_>, findings: &mut Find
         let mut missing =
             containers.filter(|container| !has(container, "requests") && !has(container, "limits"));
         if missing.next().is_some() {
-            findings.add(manifest, format!("a container of `{name}` requests no `{resource}`"));
+            findings.add(format!("a container of `{name}` requests no `{resource}`"));
         }
     }
 }
@@ -253,10 +240,7 @@ fn check_hpa(manifest: &Manifest, known: &ManifestIndex<'_>, findings: &mut Find
 fn check_vpa(manifest: &Manifest, known: &ManifestIndex<'_>, findings: &mut Findings) {
     let text = |pointer: &str| manifest.text(pointer).unwrap_or_default();
     let (kind, name) = (text("/spec/targetRef/kind"), text("/spec/targetRef/name"));
-    let Some(target) = known.find(kind, name) else {
-        findings.add(manifest, format!("there is no {kind} `{name}`"));
-        return;
-    };
+    let Some(target) = known.require(kind, name, findings) else { return };
     let spec = target.template().and_then(|template| template.get("spec"));
     let mut controlled = BTreeSet::new();
     for policy in items(manifest.at("/spec/resourcePolicy/containerPolicies")) {
@@ -266,7 +250,7 @@ fn check_vpa(manifest: &Manifest, known: &ManifestIndex<'_>, findings: &mut Find
         if wanted != "*"
             && !containers.any(|container| container.get("name") == Some(&wanted.into()))
         {
-            findings.add(manifest, format!("`{name}` has no container `{wanted}`"));
+            findings.add(format!("`{name}` has no container `{wanted}`"));
         }
         match policy.get("controlledResources") {
             None => controlled.extend(["cpu", "memory"]),
@@ -284,7 +268,7 @@ fn check_vpa(manifest: &Manifest, known: &ManifestIndex<'_>, findings: &mut Find
                     "`{}` also scales by `{resource}`: they would undo each other's changes",
                     scaler.name
                 );
-                findings.add(manifest, message);
+                findings.add(message);
             }
         }
     }
@@ -293,42 +277,38 @@ fn check_vpa(manifest: &Manifest, known: &ManifestIndex<'_>, findings: &mut Find
 /// Routes of a Gateway.
 fn check_route(manifest: &Manifest, known: &ManifestIndex<'_>, findings: &mut Findings) {
     if items(manifest.at("/spec/parentRefs")).next().is_none() {
-        findings.add(manifest, "it has no Gateway");
+        findings.add("it has no Gateway");
     }
     for rule in items(manifest.at("/spec/rules")) {
         for backend in items(rule.get("backendRefs")) {
             let name = backend.get("name").and_then(Value::as_str).unwrap_or_default();
             let is_service = backend.get("kind").is_none_or(|kind| *kind == "Service");
             if is_service && backend.get("namespace").is_none() {
-                check_backend_port(manifest, known, (name, backend.get("port")), findings);
+                check_backend_port(known, (name, backend.get("port")), findings);
             }
         }
         for found in items(rule.get("matches")) {
-            check_path(manifest, found.pointer("/path/value"), findings);
+            check_path(found.pointer("/path/value"), findings);
         }
     }
 }
 
 /// Checks the Service and port of a route.
 fn check_backend_port(
-    manifest: &Manifest,
     known: &ManifestIndex<'_>,
     (name, number): (&str, Option<&Value>),
     findings: &mut Findings,
 ) {
-    let Some(target) = known.find("Service", name) else {
-        findings.add(manifest, format!("there is no Service `{name}`"));
-        return;
-    };
+    let Some(target) = known.require("Service", name, findings) else { return };
     let mut ports = items(target.at("/spec/ports"));
     if number.is_some() && !ports.any(|port| port.get("port") == number) {
-        findings.add(manifest, format!("the Service `{name}` has no such port"));
+        findings.add(format!("the Service `{name}` has no such port"));
     }
 }
 
-fn check_path(manifest: &Manifest, value: Option<&Value>, findings: &mut Findings) {
+fn check_path(value: Option<&Value>, findings: &mut Findings) {
     if !value.and_then(Value::as_str).unwrap_or("/").starts_with('/') {
-        findings.add(manifest, "a path does not start with `/`");
+        findings.add("a path does not start with `/`");
     }
 }
 
@@ -342,8 +322,8 @@ fn check_ingress(manifest: &Manifest, known: &ManifestIndex<'_>, findings: &mut 
                 continue;
             };
             let number = service.and_then(|service| service.pointer("/port/number"));
-            check_backend_port(manifest, known, (name, number), findings);
-            self::check_path(manifest, path.get("path"), findings);
+            check_backend_port(known, (name, number), findings);
+            check_path(path.get("path"), findings);
         }
     }
 }

@@ -24,12 +24,9 @@ pub(crate) fn add(draft: &mut Draft<'_>, unit: &Unit) {
         return;
     }
     if rules.up != ScaleBehavior::up() || rules.down != ScaleBehavior::down() {
-        draft.approximated(
-            unit,
-            KEY,
-            "Kubernetes uses its own windows and steps",
-            "set `behavior` in the HorizontalPodAutoscaler",
-        );
+        let reason = "Kubernetes uses its own windows and steps";
+        let remedy = "set `behavior` in the HorizontalPodAutoscaler";
+        draft.approximated(unit, KEY, reason, remedy);
     }
     if rules.min == 0 {
         let reason = "the autoscaler keeps one pod, unless the cluster enables `HPAScaleToZero`";
@@ -44,7 +41,7 @@ pub(crate) fn add(draft: &mut Draft<'_>, unit: &Unit) {
     };
     let (min_replicas, max_replicas) = (Some(rules.min.max(1)), rules.max);
     let spec = AutoscalerSpec { scale_target_ref, min_replicas, max_replicas, metrics };
-    draft.add(unit, &unit.name.clone(), Body::HorizontalPodAutoscaler { spec });
+    draft.add(unit, &unit.name, Body::HorizontalPodAutoscaler { spec });
 }
 
 /// Targets for CPU and memory, in percent of the requests.

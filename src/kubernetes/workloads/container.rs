@@ -75,12 +75,8 @@ pub(crate) fn convert(draft: &mut Draft<'_>, unit: &Unit, pod: &mut Pod) -> Cont
     if service.other.contains_key(reload::KEY) {
         let reason = "Kubernetes sends no signal: a program reads changed secrets and configs \
                       when its pod is replaced";
-        draft.ignored(
-            unit,
-            reload::KEY,
-            reason,
-            "run `kubectl rollout restart` after you change one",
-        );
+        let remedy = "run `kubectl rollout restart` after you change one";
+        draft.ignored(unit, reload::KEY, reason, remedy);
     }
     if service.other.contains_key(backup::KEY) {
         let reason = "Kubernetes has no backups of volumes";
@@ -103,12 +99,8 @@ fn set_custom_probes(draft: &mut Draft<'_>, unit: &Unit, container: &mut Contain
             && *status != probes::SUCCESS_STATUSES
         {
             let (from, to) = probes::SUCCESS_STATUSES;
-            draft.approximated(
-                unit,
-                KEY,
-                format!("the kubelet accepts any status from {from} to {to}"),
-                "",
-            );
+            let reason = format!("the kubelet accepts any status from {from} to {to}");
+            draft.approximated(unit, KEY, reason, "");
         }
     }
     if let Some(ready) = &ready {
@@ -224,7 +216,6 @@ fn ports(draft: &mut Draft<'_>, unit: &Unit) -> Vec<ContainerPort> {
         }
         if seen.insert((port.target, protocol.clone(), host_port)) {
             found.push(ContainerPort {
-                name: None,
                 container_port: port.target,
                 host_port,
                 host_ip: port.host_ip.clone().filter(|_| host_port.is_some()),
@@ -237,13 +228,9 @@ fn ports(draft: &mut Draft<'_>, unit: &Unit) -> Vec<ContainerPort> {
         if ports.is_empty() {
             draft.ignored(unit, "expose", format!("`{text}` is not a port"), "");
         }
-        for (target, protocol) in ports {
-            if seen.insert((target, protocol.clone(), None)) {
-                found.push(ContainerPort {
-                    container_port: target,
-                    protocol,
-                    ..ContainerPort::default()
-                });
+        for (container_port, protocol) in ports {
+            if seen.insert((container_port, protocol.clone(), None)) {
+                found.push(ContainerPort { container_port, protocol, ..ContainerPort::default() });
             }
         }
     }

@@ -15,6 +15,7 @@ use super::container;
 use super::pod::Pod;
 use super::task::Task;
 use crate::draft::Draft;
+use crate::names;
 use crate::network::services;
 use crate::object::{Capabilities, Container, SecurityContext};
 use crate::service::is_database;
@@ -36,7 +37,7 @@ pub(crate) fn convert(
     members: &[&Unit],
     pod: &mut Pod,
 ) -> Vec<Container> {
-    let mut work = InitBuilder {
+    let mut builder = InitBuilder {
         units,
         members,
         created: BTreeMap::new(),
@@ -45,18 +46,18 @@ pub(crate) fn convert(
         containers: Vec::new(),
     };
     for unit in members {
-        work.owner.clone_from(&unit.key);
-        work.visited.clear();
-        work.add_dependencies(draft, unit, pod);
+        builder.owner.clone_from(&unit.key);
+        builder.visited.clear();
+        builder.add_dependencies(draft, unit, pod);
     }
     for unit in members {
-        let first = work.containers.len();
-        steps(draft, unit, pod, &mut work.containers);
-        for container in &work.containers[first..] {
+        let first = builder.containers.len();
+        steps(draft, unit, pod, &mut builder.containers);
+        for container in &builder.containers[first..] {
             pod.container_owners.entry(container.name.clone()).or_default().push(unit.key.clone());
         }
     }
-    work.containers
+    builder.containers
 }
 
 struct InitBuilder<'a> {
@@ -76,12 +77,8 @@ impl InitBuilder<'_> {
         for (key, wanted) in &unit.service.depends_on {
             let path = format!("depends_on.{key}.condition");
             let Some(other) = self.units.get(key).cloned() else {
-                draft.ignored(
-                    unit,
-                    &path,
-                    format!("nothing waits for `{key}`, as it is not exported"),
-                    "",
-                );
+                let reason = format!("nothing waits for `{key}`, as it is not exported");
+                draft.ignored(unit, &path, reason, "");
                 continue;
             };
             let is_own = self.members.iter().any(|own| own.key == *key);
@@ -131,9 +128,7 @@ impl InitBuilder<'_> {
         }
         let image = if has_shell(other) {
             container::image(draft, other)
-        } else if is_shell(unit.service.entrypoint.as_ref())
-            || is_shell(unit.service.command.as_ref())
-        {
+        } else if runs_shell(&unit.service) {
             container::image(draft, unit)
         } else {
             let path = format!("depends_on.{}.condition", other.key);
@@ -142,12 +137,8 @@ impl InitBuilder<'_> {
                  once, and is restarted until it works",
                 other.key
             );
-            draft.ignored(
-                unit,
-                &path,
-                reason,
-                "add a `healthcheck` with `CMD-SHELL` if it has one",
-            );
+            let remedy = "add a `healthcheck` with `CMD-SHELL` if it has one";
+            draft.ignored(unit, &path, reason, remedy);
             return;
         };
         let waiting = self.members.iter().map(|unit| unit.key.clone());
@@ -160,7 +151,7 @@ impl InitBuilder<'_> {
              until $look {name} >/dev/null 2>&1; do echo 'waiting for {name}'; sleep 2; done\n"
         );
         self.containers.push(Container {
-            name: truncate_name(&format!("wait-for-{}", other.name)),
+            name: names::label(&format!("wait-for-{}", other.name)),
             image,
             image_pull_policy: container::pull_policy(draft, other),
             command: Some(["/bin/sh", "-c", &script].map(str::to_owned).into()),
@@ -195,12 +186,8 @@ impl InitBuilder<'_> {
         container.ports.clear();
         self.containers.push(container);
         self.record_containers(other, first, pod);
-        let waiting: Vec<String> = self
-            .units
-            .completion_dependents(&other.key)
-            .iter()
-            .map(|unit| unit.key.clone())
-            .collect();
+        let waiting = self.units.completion_dependents(&other.key);
+        let waiting: Vec<String> = waiting.iter().map(|unit| unit.key.clone()).collect();
         let reason = format!(
             "it runs as an init container before every start of {}, so it must be safe to repeat{}",
             crate::draft::list(&waiting),
@@ -209,10 +196,10 @@ impl InitBuilder<'_> {
         let path = other.path.clone();
         draft.notes.add(path, muster_translate::Verdict::Approximated, reason, "");
         let deploy = other.service.deploy.as_ref();
-        let of_deploy = |is_said: fn(&Deploy) -> bool| deploy.is_some_and(is_said);
+        let of_deploy = |is_set: fn(&Deploy) -> bool| deploy.is_some_and(is_set);
         const RESTART_REASON: &str = "it is repeated until it succeeds";
         const REPLICAS_REASON: &str = "it runs once before every start of a pod that waits for it";
-        for (is_said, key, reason) in [
+        for (is_set, key, reason) in [
             (
                 of_deploy(|deploy| deploy.restart_policy.is_some()),
                 "deploy.restart_policy",
@@ -223,7 +210,7 @@ impl InitBuilder<'_> {
             (of_deploy(|deploy| deploy.replicas.is_some()), "deploy.replicas", REPLICAS_REASON),
             (other.service.scale.is_some(), "scale", REPLICAS_REASON),
         ] {
-            if is_said {
+            if is_set {
                 draft.approximated(other, key, reason, "");
             }
         }
@@ -237,10 +224,7 @@ fn unprivileged_context() -> SecurityContext {
         run_as_non_root: Some(true),
         read_only_root_filesystem: Some(true),
         allow_privilege_escalation: Some(false),
-        capabilities: Some(Capabilities {
-            drop: vec!["ALL".to_owned()],
-            ..Capabilities::default()
-        }),
+        capabilities: Some(Capabilities { add: Vec::new(), drop: vec!["ALL".to_owned()] }),
         ..SecurityContext::default()
     }
 }
@@ -252,14 +236,10 @@ fn report_started(draft: &mut Draft<'_>, unit: &Unit, key: &str) {
     draft.approximated(unit, &format!("depends_on.{key}.condition"), reason, remedy);
 }
 
-/// A name of a container: at most 63 characters.
-fn truncate_name(name: &str) -> String {
-    crate::names::label(name)
-}
-
-fn is_shell(args: Option<&Vec<String>>) -> bool {
-    let program = args.and_then(|args| args.first()).map(|word| word.rsplit('/').next());
-    matches!(program, Some(Some("sh" | "bash" | "ash")))
+fn runs_shell(service: &Service) -> bool {
+    let commands = service.entrypoint.iter().chain(&service.command);
+    let mut programs = commands.filter_map(|args| args.first()?.rsplit('/').next());
+    programs.any(|program| matches!(program, "sh" | "bash" | "ash"))
 }
 
 /// Returns true if health check, image or command suggest a shell.
@@ -277,10 +257,7 @@ fn has_shell(unit: &Unit) -> bool {
     let image = service.image.as_deref().unwrap_or_default();
     let by_image =
         is_database(&unit.service) && !WITHOUT_SHELL.iter().any(|name| image.contains(name));
-    by_test
-        || by_image
-        || is_shell(service.entrypoint.as_ref())
-        || is_shell(service.command.as_ref())
+    by_test || by_image || runs_shell(service)
 }
 
 /// The steps of `pre_start`.
@@ -291,18 +268,14 @@ fn steps(draft: &mut Draft<'_>, unit: &Unit, pod: &mut Pod, containers: &mut Vec
         let step = Unit {
             key: unit.key.clone(),
             path: format!("{}.pre_start[{index}]", unit.path),
-            name: truncate_name(&format!("{}-pre-start-{}", unit.name, index + 1)),
+            name: names::label(&format!("{}-pre-start-{}", unit.name, index + 1)),
             service,
             task: Task::Once,
         };
         if value.get("per_replica").and_then(Value::as_bool) != Some(true) {
             let reason = "the step runs in every pod instead of once";
-            draft.approximated(
-                unit,
-                "pre_start",
-                reason,
-                "set `per_replica: true`, or make it a job",
-            );
+            let remedy = "set `per_replica: true`, or make it a job";
+            draft.approximated(unit, "pre_start", reason, remedy);
         }
         let mut container = container::convert(draft, &step, pod);
         container.ports.clear();

@@ -38,20 +38,15 @@ pub(crate) fn convert(check: &Healthcheck) -> Probes {
     let Some(test) = check.test.as_deref().filter(|_| !check.disable) else {
         return Probes::default();
     };
-    let Some(how) = ProbeHandler::from_test(test) else { return Probes::default() };
+    let Some(handler) = ProbeHandler::from_test(test) else { return Probes::default() };
     let interval = check.interval.filter(|time| !time.is_zero()).unwrap_or(DEFAULT_INTERVAL);
     let timeout = check.timeout.filter(|time| !time.is_zero()).unwrap_or(DEFAULT_TIMEOUT);
     let retries = u64::from(check.retries.filter(|count| *count > 0).unwrap_or(DEFAULT_RETRIES));
-    let probe = |period: u64, failures: u64| {
-        let (exec, http_get, tcp_socket) = how.clone().fields();
-        Some(Probe {
-            exec,
-            http_get,
-            tcp_socket,
-            period_seconds: Some(period),
-            timeout_seconds: Some(seconds(timeout)),
-            failure_threshold: Some(failures.clamp(1, FAILURES_MAX)),
-        })
+    let probe = |handler: &ProbeHandler, period: u64, failures: u64| Probe {
+        period_seconds: Some(period),
+        timeout_seconds: Some(seconds(timeout)),
+        failure_threshold: Some(failures.clamp(1, FAILURES_MAX)),
+        ..handler.clone().into_probe()
     };
     let period = seconds(interval);
     let start = check.start_period.unwrap_or_default();
@@ -59,18 +54,12 @@ pub(crate) fn convert(check: &Healthcheck) -> Probes {
     let start_period = start_interval.map_or(period.min(5), seconds);
     // Time until the first success: the start period, and that until it is unready.
     let startup_seconds = seconds_or_zero(start) + (period * retries).max(STARTUP_SECONDS_MIN);
+    let liveness = handler.database_port().map_or_else(|| handler.clone(), ProbeHandler::TcpSocket);
     Probes {
-        startup: probe(start_period, startup_seconds.div_ceil(start_period)),
-        readiness: probe(period, retries),
-        liveness: how.database_port().map_or_else(
-            || probe(period, retries * LIVENESS_FACTOR),
-            |port| {
-                let mut light = probe(period, retries * LIVENESS_FACTOR)?;
-                (light.exec, light.tcp_socket) = (None, Some(TcpSocket { port }));
-                Some(light)
-            },
-        ),
-        is_network_probe: !matches!(how, ProbeHandler::Exec(_)),
+        startup: Some(probe(&handler, start_period, startup_seconds.div_ceil(start_period))),
+        readiness: Some(probe(&handler, period, retries)),
+        liveness: Some(probe(&liveness, period, retries * LIVENESS_FACTOR)),
+        is_network_probe: !matches!(handler, ProbeHandler::Exec(_)),
     }
 }
 
@@ -84,7 +73,7 @@ pub(crate) fn from_check(check: &Check) -> Probe {
         period_seconds: Some(seconds(millis(check.interval_ms))),
         timeout_seconds: Some(seconds(millis(check.timeout_ms))),
         failure_threshold: Some(u64::from(check.retries).clamp(1, FAILURES_MAX)),
-        ..from_action(&check.ask)
+        ..from_action(&check.ask).into_probe()
     }
 }
 
@@ -98,31 +87,22 @@ pub(crate) fn startup_probe(check: &Check) -> Probe {
     Probe { period_seconds: Some(period), failure_threshold: Some(failures), ..probe }
 }
 
-fn from_action(action: &ProbeAction) -> Probe {
-    let (exec, http_get, tcp_socket) = match action {
-        ProbeAction::Exec { command } => (Some(Exec { command: command.clone() }), None, None),
-        ProbeAction::Tcp { port } => (None, None, Some(TcpSocket { port: *port })),
+fn from_action(action: &ProbeAction) -> ProbeHandler {
+    match action {
+        ProbeAction::Exec { command } => ProbeHandler::Exec(command.clone()),
+        ProbeAction::Tcp { port } => ProbeHandler::TcpSocket(*port),
         ProbeAction::Http { port, path, tls, status: _, headers } => {
             let header = |(name, value): (&String, &String)| Header {
                 name: name.clone(),
                 value: value.clone(),
             };
-            let get = HttpGet {
+            ProbeHandler::HttpGet(HttpGet {
                 path: path.clone(),
                 port: *port,
                 scheme: tls.then(|| "HTTPS".to_owned()),
                 http_headers: headers.iter().map(header).collect(),
-            };
-            (None, Some(get), None)
+            })
         }
-    };
-    Probe {
-        exec,
-        http_get,
-        tcp_socket,
-        period_seconds: None,
-        timeout_seconds: None,
-        failure_threshold: None,
     }
 }
 
@@ -220,11 +200,13 @@ impl ProbeHandler {
         (program == "mysqladmin" || !rest.iter().any(moves)).then_some(*port)
     }
 
-    fn fields(self) -> (Option<Exec>, Option<HttpGet>, Option<TcpSocket>) {
+    fn into_probe(self) -> Probe {
         match self {
-            Self::Exec(command) => (Some(Exec { command }), None, None),
-            Self::HttpGet(get) => (None, Some(get), None),
-            Self::TcpSocket(port) => (None, None, Some(TcpSocket { port })),
+            Self::Exec(command) => Probe { exec: Some(Exec { command }), ..Probe::default() },
+            Self::HttpGet(get) => Probe { http_get: Some(get), ..Probe::default() },
+            Self::TcpSocket(port) => {
+                Probe { tcp_socket: Some(TcpSocket { port }), ..Probe::default() }
+            }
         }
     }
 }
@@ -293,7 +275,7 @@ fn is_python(program: &str) -> bool {
 }
 
 /// `-c "import urllib.request; urllib.request.urlopen('http://localhost:8000/health')"`, which fails
-/// with a status that is no good one. What does more than that is left alone.
+/// on an error status. Scripts that do more than that are not converted.
 fn parse_urlopen(args: &[String]) -> Option<HttpGet> {
     let [flag, code] = args else { return None };
     let (import, call) = code.split_once(';').filter(|_| flag == "-c")?;

@@ -62,11 +62,8 @@ pub(crate) fn value(draft: &mut Draft<'_>, unit: &Unit, name: &str, text: &str) 
         node_hostname: mark(3),
         ..values(1)
     };
-    let filled = match marked.read(text)? {
-        Ok(filled) => filled,
-        // Docker Swarm would not fill it in either.
-        Err(_) => return None,
-    };
+    // Docker Swarm would not fill in an invalid template either.
+    let filled = marked.read(text)?.ok()?;
     // A template may also compare values, which a reference cannot do.
     let is_plain = [1, 2].into_iter().all(|index| {
         let real = values(index);

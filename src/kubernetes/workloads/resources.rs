@@ -4,7 +4,7 @@ use crate::draft::Draft;
 use crate::object::{Map, Resources};
 use crate::quantity::{bytes, cpus};
 use crate::unit::Unit;
-use muster_compose::project::{DeployResource, DeviceRequest};
+use muster_compose::project::DeviceRequest;
 
 /// The default CPU request of a service with an autoscaler, which needs one.
 const DEFAULT_CPU_REQUEST: &str = "100m";
@@ -16,45 +16,24 @@ pub(crate) fn convert(draft: &mut Draft<'_>, unit: &Unit) -> Resources {
     let service = &unit.service;
     let deploy = service.deploy.as_ref().map(|deploy| &deploy.resources);
     let limits = deploy.and_then(|resources| resources.limits.as_ref());
-    let kept = deploy.and_then(|resources| resources.reservations.as_ref());
+    let reserved = deploy.and_then(|resources| resources.reservations.as_ref());
     let positive = |number: f64| (number > 0.0 && number.is_finite()).then_some(number);
     let cpu_limit =
-        field(limits, |it| it.cpus).or(service.cpus).or_else(|| quota(unit)).and_then(positive);
+        limits.and_then(|it| it.cpus).or(service.cpus).or_else(|| quota(unit)).and_then(positive);
     let shares = service.cpu_shares.filter(|shares| *shares > 0);
     let shares = shares.map(|shares| shares as f64 / SHARES_PER_CPU);
-    let cpu_kept = field(kept, |it| it.cpus).or(shares).and_then(positive);
-    let memory_limit = field(limits, |it| it.memory).or(service.mem_limit).filter(|size| *size > 0);
-    let memory_kept =
-        field(kept, |it| it.memory).or(service.mem_reservation).filter(|size| *size > 0);
-    let cpu_kept = match (cpu_kept, cpu_limit) {
-        (Some(kept), Some(limit)) if kept > limit => {
-            draft.approximated(
-                unit,
-                "cpus",
-                "the request exceeds the limit and is lowered to it",
-                "",
-            );
-            Some(limit)
-        }
-        (kept, _) => kept,
-    };
-    let memory_kept = match (memory_kept, memory_limit) {
-        (Some(kept), Some(limit)) if kept > limit => {
-            draft.approximated(
-                unit,
-                "mem_limit",
-                "the request exceeds the limit and is lowered to it",
-                "",
-            );
-            Some(limit)
-        }
-        (kept, _) => kept,
-    };
+    let cpu_request = reserved.and_then(|it| it.cpus).or(shares).and_then(positive);
+    let memory_limit =
+        limits.and_then(|it| it.memory).or(service.mem_limit).filter(|size| *size > 0);
+    let memory_request =
+        reserved.and_then(|it| it.memory).or(service.mem_reservation).filter(|size| *size > 0);
+    let cpu_request = cap_request(draft, unit, "cpus", cpu_request, cpu_limit);
+    let memory_request = cap_request(draft, unit, "mem_limit", memory_request, memory_limit);
     let mut resources = Resources::default();
     put(&mut resources.limits, "cpu", cpu_limit.map(cpus));
     put(&mut resources.limits, "memory", memory_limit.map(bytes));
-    put(&mut resources.requests, "cpu", cpu_kept.map(cpus));
-    put(&mut resources.requests, "memory", memory_kept.map(bytes));
+    put(&mut resources.requests, "cpu", cpu_request.map(cpus));
+    put(&mut resources.requests, "memory", memory_request.map(bytes));
     devices(draft, unit, &mut resources);
     if unit.is_autoscaled() && !resources.limits.contains_key("cpu") {
         let request = resources.requests.entry("cpu".to_owned());
@@ -63,17 +42,25 @@ pub(crate) fn convert(draft: &mut Draft<'_>, unit: &Unit) -> Resources {
     resources
 }
 
+/// Lowers a request that exceeds its limit, with a note on `key`.
+fn cap_request<T: PartialOrd>(
+    draft: &mut Draft<'_>,
+    unit: &Unit,
+    key: &str,
+    request: Option<T>,
+    limit: Option<T>,
+) -> Option<T> {
+    if limit.is_some() && request > limit {
+        draft.approximated(unit, key, "the request exceeds the limit and is lowered to it", "");
+        return limit;
+    }
+    request
+}
+
 fn put(amounts: &mut Map, name: &str, amount: Option<String>) {
     if let Some(amount) = amount {
         amounts.insert(name.to_owned(), amount);
     }
-}
-
-fn field<T>(
-    amount: Option<&DeployResource>,
-    part: impl Fn(&DeployResource) -> Option<T>,
-) -> Option<T> {
-    amount.and_then(part)
 }
 
 /// `cpu_quota` of every `cpu_period`, which is 0.1 s unless it is given.
@@ -90,10 +77,10 @@ fn devices(draft: &mut Draft<'_>, unit: &Unit, resources: &mut Resources) {
     let gpus = gpus.and_then(|value| serde_json::from_value::<Vec<DeviceRequest>>(value).ok());
     wanted.extend(gpus.into_iter().flatten().map(|request| ("gpus", request)));
     let deploy = unit.service.deploy.as_ref();
-    let kept = deploy.and_then(|deploy| deploy.resources.reservations.as_ref());
+    let reserved = deploy.and_then(|deploy| deploy.resources.reservations.as_ref());
     let key = "deploy.resources.reservations.devices";
-    wanted
-        .extend(kept.into_iter().flat_map(|kept| kept.devices.clone()).map(|device| (key, device)));
+    let devices = reserved.into_iter().flat_map(|reserved| reserved.devices.clone());
+    wanted.extend(devices.map(|device| (key, device)));
     for (key, request) in wanted {
         let driver = request.driver.as_deref().unwrap_or("nvidia");
         let is_gpu = key == "gpus" || request.capabilities.iter().any(|word| word == "gpu");

@@ -60,14 +60,11 @@ pub(crate) fn container(draft: &mut Draft<'_>, unit: &Unit) -> Option<SecurityCo
     context.read_only_root_filesystem = service.read_only.then_some(true);
     let add = capabilities(&service.cap_add);
     let drop = capabilities(&service.cap_drop);
+    let is_admin = add.iter().any(|name| name == "SYS_ADMIN");
     if !add.is_empty() || !drop.is_empty() {
         context.capabilities = Some(Capabilities { add, drop });
     }
     options(draft, unit, &mut context);
-    let is_admin = context
-        .capabilities
-        .as_ref()
-        .is_some_and(|capabilities| capabilities.add.iter().any(|name| name == "SYS_ADMIN"));
     if context.allow_privilege_escalation == Some(false) && (service.privileged || is_admin) {
         // The API refuses the two together.
         context.allow_privilege_escalation = None;
@@ -91,28 +88,23 @@ fn capabilities(names: &[String]) -> Vec<String> {
 
 fn set_user(draft: &mut Draft<'_>, unit: &Unit, text: &str, context: &mut SecurityContext) {
     let (user, group) = text.split_once(':').unwrap_or((text, ""));
-    let number = |name: &str| match name {
-        "root" => Some(0),
-        _ => name.parse::<u64>().ok().filter(|id| *id <= ID_MAX),
-    };
-    match number(user) {
-        Some(id) => {
-            context.run_as_user = Some(id);
-            context.run_as_non_root = (id > 0).then_some(true);
-        }
-        None => {
-            let reason = format!("`{user}` is a name, but Kubernetes needs a number");
+    let mut parse_id = |name: &str| {
+        let id = match name {
+            "root" => Some(0),
+            _ => name.parse::<u64>().ok().filter(|id| *id <= ID_MAX),
+        };
+        if id.is_none() {
+            let reason = format!("`{name}` is a name, but Kubernetes needs a number");
             draft.ignored(unit, "user", reason, "use numbers, as in `user: \"1000:1000\"`");
         }
+        id
+    };
+    if let Some(id) = parse_id(user) {
+        context.run_as_user = Some(id);
+        context.run_as_non_root = (id > 0).then_some(true);
     }
     if !group.is_empty() {
-        match number(group) {
-            Some(id) => context.run_as_group = Some(id),
-            None => {
-                let reason = format!("`{group}` is a name, but Kubernetes needs a number");
-                draft.ignored(unit, "user", reason, "use numbers, as in `user: \"1000:1000\"`");
-            }
-        }
+        context.run_as_group = parse_id(group);
     }
 }
 
@@ -133,13 +125,10 @@ fn options(draft: &mut Draft<'_>, unit: &Unit, context: &mut SecurityContext) {
                 draft.approximated(unit, "security_opt", reason, "load it on every node");
                 let kind = "Localhost".to_owned();
                 let local = Some(Profile { kind, localhost_profile: Some(name) });
-                let is_seccomp = key == "seccomp";
-                let slot = if is_seccomp {
-                    &mut context.seccomp_profile
-                } else {
-                    &mut context.app_armor_profile
-                };
-                *slot = local;
+                match key {
+                    "seccomp" => context.seccomp_profile = local,
+                    _ => context.app_armor_profile = local,
+                }
             }
             ("label", label) if is_selinux_label(label) => {
                 let (part, value) = label.split_once(':').unwrap_or((label, ""));
@@ -260,12 +249,8 @@ fn sysctls(draft: &mut Draft<'_>, unit: &Unit, spec: &PodSpec, context: &mut Pod
     if !unsafe_ones.is_empty() {
         let reason =
             format!("the pod only runs on nodes that allow these sysctls: {}", list(&unsafe_ones));
-        draft.approximated(
-            unit,
-            "sysctls",
-            reason,
-            "allow them with the kubelet's `--allowed-unsafe-sysctls`",
-        );
+        let remedy = "allow them with the kubelet's `--allowed-unsafe-sysctls`";
+        draft.approximated(unit, "sysctls", reason, remedy);
     }
 }
 

@@ -51,12 +51,14 @@ pub(crate) fn set(draft: &mut Draft<'_>, units: &[&Unit], spec: &mut PodSpec, po
 
 fn namespaces(draft: &mut Draft<'_>, unit: &Unit, spec: &mut PodSpec) {
     let service = &unit.service;
+    let report_external = |draft: &mut Draft<'_>, key: &str, mode: &str| {
+        let reason = format!("`{mode}`: containers outside the project do not exist on Kubernetes");
+        draft.ignored(unit, key, reason, "");
+    };
     match service.network_mode.as_deref() {
         Some("host") => spec.host_network = true,
         Some(mode) if mode.starts_with("container:") => {
-            let reason =
-                format!("`{mode}`: containers outside the project do not exist on Kubernetes");
-            draft.ignored(unit, "network_mode", reason, "");
+            report_external(draft, "network_mode", mode)
         }
         Some("none" | "bridge" | "default") | None => {}
         Some(_) if namespace_owner(service).is_some() => {}
@@ -67,20 +69,12 @@ fn namespaces(draft: &mut Draft<'_>, unit: &Unit, spec: &mut PodSpec) {
     match service.pid.as_deref() {
         Some("host") => spec.host_pid = true,
         Some(mode) if mode.starts_with("service:") => spec.share_process_namespace = true,
-        Some(mode) if mode.starts_with("container:") => {
-            let reason =
-                format!("`{mode}`: containers outside the project do not exist on Kubernetes");
-            draft.ignored(unit, "pid", reason, "");
-        }
+        Some(mode) if mode.starts_with("container:") => report_external(draft, "pid", mode),
         Some(_) | None => {}
     }
     match service.ipc.as_deref() {
         Some("host") => spec.host_ipc = true,
-        Some(mode) if mode.starts_with("container:") => {
-            let reason =
-                format!("`{mode}`: containers outside the project do not exist on Kubernetes");
-            draft.ignored(unit, "ipc", reason, "");
-        }
+        Some(mode) if mode.starts_with("container:") => report_external(draft, "ipc", mode),
         Some(_) | None => {}
     }
     // The pause container is then process 1 and reaps zombies.

@@ -34,12 +34,8 @@ pub(crate) fn add(draft: &mut Draft<'_>, unit: &Unit) {
     let wanted = if free.is_empty() && wanted != Vpa::Recommend {
         let reason =
             "CPU and memory already control the number of pods, so requests are only recommended";
-        draft.approximated(
-            unit,
-            autoscale::KEY,
-            reason,
-            "scale the number of pods by one of the two only",
-        );
+        let remedy = "scale the number of pods by one of the two only";
+        draft.approximated(unit, autoscale::KEY, reason, remedy);
         Vpa::Recommend
     } else {
         wanted
@@ -64,7 +60,7 @@ pub(crate) fn add(draft: &mut Draft<'_>, unit: &Unit) {
         update_policy: UpdatePolicy { update_mode: mode.to_owned(), min_replicas },
         resource_policy: ResourcePolicy { container_policies },
     };
-    draft.add(unit, &unit.name.clone(), Body::VerticalPodAutoscaler { spec });
+    draft.add(unit, &unit.name, Body::VerticalPodAutoscaler { spec });
     draft.expected.insert(REQUIRED_CRD.to_owned());
 }
 

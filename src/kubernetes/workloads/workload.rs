@@ -77,12 +77,8 @@ pub(crate) fn add(draft: &mut Draft<'_>, units: &Units, own: &[&Unit]) {
     if leader.service.other.get(GANG).is_some_and(|gang| gang != false) {
         let reason =
             "pods start independently, and get no rank, world size or address of the first";
-        draft.ignored(
-            leader,
-            GANG,
-            reason,
-            "use an Indexed Job or a JobSet, and set these variables",
-        );
+        let remedy = "use an Indexed Job or a JobSet, and set these variables";
+        draft.ignored(leader, GANG, reason, remedy);
     }
     if matches!(kind, Kind::Deployment | Kind::StatefulSet) {
         add_disruption_budget(draft, leader, selector);
@@ -171,7 +167,6 @@ fn body(
                 // A member of a cluster may only become ready once there are others.
                 pod_management_policy: is_numbered.then(|| "Parallel".to_owned()),
                 min_ready_seconds: update.min_ready_seconds(),
-                update_strategy: None,
                 selector,
                 template,
                 volume_claim_templates: claims::claim_templates(draft, templates, &unit.name),
@@ -225,12 +220,9 @@ fn job(service: &Service, mut template: PodTemplate) -> JobSpec {
 fn has_single_writer(draft: &Draft<'_>, spec: &PodSpec) -> bool {
     let claims = spec.volumes.iter().filter_map(|volume| volume.persistent_volume_claim.as_ref());
     let mut names = claims.map(|claim| claim.claim_name.as_str());
-    names.any(|name| draft.is_single_writer(name))
-        || spec
-            .containers
-            .iter()
-            .flat_map(|container| &container.ports)
-            .any(|port| port.host_port.is_some())
+    let mut ports = spec.containers.iter().flat_map(|container| &container.ports);
+    names.any(|name| draft.storage.is_single_writer(name))
+        || ports.any(|port| port.host_port.is_some())
 }
 
 /// How pods are replaced.
@@ -298,38 +290,30 @@ fn add_disruption_budget(draft: &mut Draft<'_>, unit: &Unit, labels: Map) {
     }
     let selector = LabelSelector { match_labels: labels };
     let spec = DisruptionSpec { max_unavailable: Some(1), selector };
-    draft.add(unit, &unit.name.clone(), Body::PodDisruptionBudget { spec });
+    draft.add(unit, &unit.name, Body::PodDisruptionBudget { spec });
 }
 
 fn report_restart(draft: &mut Draft<'_>, unit: &Unit, kind: Kind) {
-    let is_kept = matches!(kind, Kind::Deployment | Kind::StatefulSet | Kind::DaemonSet);
+    let is_long_running = matches!(kind, Kind::Deployment | Kind::StatefulSet | Kind::DaemonSet);
     let value = unit.service.other.get(KEY);
     if let Some(value) = value.filter(|it| !matches!(it.as_str(), Some("job" | "service"))) {
         let reason = format!("invalid value `{value}`");
         draft.ignored(unit, KEY, reason, "use `job` or `service`");
-    } else if value.is_some_and(|it| it == "service") && !is_kept {
-        draft.ignored(
-            unit,
-            KEY,
-            "it is a job: others wait for its completion, or its `mode` says so",
-            "",
-        );
+    } else if value.is_some_and(|it| it == "service") && !is_long_running {
+        let reason = "it is a job: others wait for its completion, or its `mode` says so";
+        draft.ignored(unit, KEY, reason, "");
     }
-    let again = RestartMode::from_service(&unit.service);
-    if is_kept && again != RestartMode::Always && value.is_none() {
+    let restart = RestartMode::from_service(&unit.service);
+    if is_long_running && restart != RestartMode::Always && value.is_none() {
         let key = if unit.service.restart.is_some() { "restart" } else { "deploy.restart_policy" };
-        let reason = match again {
+        let reason = match restart {
             RestartMode::Never => "other services use it, so it is always restarted",
             _ => "it may not be meant to exit, so it is always restarted",
         };
         draft.approximated(unit, key, reason, "add `x-workload: job` if it runs to completion");
     }
-    if !is_kept
-        && unit
-            .service
-            .restart
-            .as_deref()
-            .is_some_and(|policy| matches!(policy, "always" | "unless-stopped"))
+    if !is_long_running
+        && matches!(unit.service.restart.as_deref(), Some("always" | "unless-stopped"))
     {
         let reason = "it runs to completion, so it is not restarted after success";
         draft.approximated(unit, "restart", reason, "");

@@ -116,8 +116,8 @@ fn step(
     let mut scope =
         Scope { project, section, key, service, awaited, project_files, notes: &mut notes };
     let mut spec = container::convert(&mut scope);
-    let says_nothing = service.networks.is_empty() && service.network_mode.is_none();
-    let joined = match says_nothing {
+    let inherits_networks = service.networks.is_empty() && service.network_mode.is_none();
+    let joined = match inherits_networks {
         true => networks.clone(),
         false => networks::attachments(&mut scope),
     };

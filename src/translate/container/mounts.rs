@@ -23,21 +23,16 @@ pub(crate) fn convert(scope: &mut Scope<'_>) -> (Vec<Mount>, Vec<FileSpec>) {
             continue;
         }
         let is_own = scope.service.volumes.contains(volume);
-        let source = match source(scope, volume) {
-            Some(MountSource::Anonymous) if !is_own => {
-                let reason = format!(
-                    "the volume at `{}` is anonymous, so each container has its own",
-                    volume.target
-                );
-                scope.approximated(
-                    "volumes_from",
-                    reason,
-                    "give the volume of the other service a name",
-                );
-                continue;
-            }
-            source => source,
-        };
+        let source = source(scope, volume);
+        if source == Some(MountSource::Anonymous) && !is_own {
+            let reason = format!(
+                "the volume at `{}` is anonymous, so each container has its own",
+                volume.target
+            );
+            let remedy = "give the volume of the other service a name";
+            scope.approximated("volumes_from", reason, remedy);
+            continue;
+        }
         mounts.extend(source.map(|source| Mount {
             target: volume.target.clone(),
             read_only: volume.read_only,

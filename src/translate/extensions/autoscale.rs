@@ -239,11 +239,9 @@ fn check(scope: &mut Scope<'_>, rules: &Autoscale, resources: &Resources) {
         }
     }
     if rules.min == 0 && !rules.rules.iter().any(|rule| scales_from_zero(&rule.metric, scope.key)) {
-        scope.refused(
-            &format!("{KEY}.min"),
-            "the service would stay at 0 replicas, because its metrics need a replica",
-            "add a metric of another service, or set `min: 1`",
-        );
+        let reason = "the service would stay at 0 replicas, because its metrics need a replica";
+        let remedy = "add a metric of another service, or set `min: 1`";
+        scope.refused(&format!("{KEY}.min"), reason, remedy);
     }
 }
 

@@ -80,12 +80,12 @@ fn invalid_address(
     network: &str,
     fixed: Ipv4Addr,
 ) -> Option<Problem> {
-    let not_for_one = fixed.is_loopback()
+    let is_reserved = fixed.is_loopback()
         || fixed.is_unspecified()
         || fixed.is_multicast()
         || fixed.is_broadcast()
         || fixed.is_link_local();
-    if not_for_one {
+    if is_reserved {
         return Some((
             format!("`{fixed}` is not a valid address for a container"),
             SUBNET_REMEDY.to_owned(),
@@ -179,10 +179,10 @@ fn mentions(text: &str, address: Ipv4Addr) -> bool {
     text.match_indices(&address).any(|(at, _)| {
         let (before, after) = (&text[..at], &text[at + address.len()..]);
         let in_url = before.ends_with(['/', '@']);
-        let goes_on = after.starts_with(is_digit)
+        let is_longer = after.starts_with(is_digit)
             || after.strip_prefix('.').is_some_and(|rest| rest.starts_with(is_part))
             || !in_url && after.strip_prefix('/').is_some_and(|rest| rest.starts_with(is_digit));
-        !before.ends_with(is_part) && !goes_on
+        !before.ends_with(is_part) && !is_longer
     })
 }
 

@@ -113,17 +113,13 @@ fn published_port(scope: &mut Scope<'_>, text: &str) -> Option<u16> {
 }
 
 fn protocol(scope: &mut Scope<'_>, port: &Port) -> Option<Protocol> {
-    match port.protocol.as_deref() {
-        None | Some("" | "tcp") => Some(Protocol::Tcp),
-        Some(text) => {
-            let found = Protocol::ALL.into_iter().find(|protocol| protocol.as_str() == text);
-            if found.is_none() {
-                let reason = format!("protocol `{text}` is not supported between hosts");
-                scope.refused("ports.protocol", reason, "use `tcp`, `udp` or `sctp`");
-            }
-            found
-        }
+    let text = port.protocol.as_deref().filter(|text| !text.is_empty()).unwrap_or("tcp");
+    let found = Protocol::ALL.into_iter().find(|protocol| protocol.as_str() == text);
+    if found.is_none() {
+        let reason = format!("protocol `{text}` is not supported between hosts");
+        scope.refused("ports.protocol", reason, "use `tcp`, `udp` or `sctp`");
     }
+    found
 }
 
 /// Refuses ports that conflict on the same address of a host.

@@ -1,9 +1,9 @@
-//! `x-autoscale`: what is read of it, and what is refused with which words.
+//! `x-autoscale`: parsing and error messages.
 
 use serde_json::{Value, json};
 
 use super::super::*;
-use super::{context, project};
+use super::{deployment_of, translate_app};
 use muster_model::{
     Aggregate, Autoscale, Bounds, Replicas, ScaleBehavior, ScaleMetric, ScaleRule, ScaleStep,
     ScaleTarget, Select, StepSize, Vertical,
@@ -20,14 +20,14 @@ fn with_autoscale(rules: Value, more: Value) -> Translation {
         web[key] = value.clone();
     }
     let services = json!({"web": web, "redis": {"image": "redis:7"}});
-    translate(&project(json!({"name": "app", "services": services})), &context())
+    translate_app(json!({"services": services}))
 }
 
 #[track_caller]
 fn read(rules: Value) -> Autoscale {
     let translation = with_autoscale(rules.clone(), json!({}));
     assert_eq!(translation.refusals, [], "{rules}");
-    let web = &translation.revision.deployments[&ServiceName::new("web")];
+    let web = deployment_of(&translation, "web");
     web.autoscale.clone().expect("it has rules")
 }
 
@@ -60,7 +60,7 @@ fn short_form_is_shared_with_exports() {
     assert_eq!((rules.up, rules.down), (ScaleBehavior::up(), ScaleBehavior::down()));
     assert_eq!((rules.interval_ms, rules.tolerance), (15_000, 0.1));
     assert_eq!((Autoscale::INTERVAL.as_millis(), Autoscale::TOLERANCE), (15_000, 0.1));
-    // Without a word of what to look at it is the CPU; variables are texts.
+    // The default metric is CPU. Interpolated numbers are strings.
     let rules = read(json!({"min": "2", "max": " 3 "}));
     assert_eq!((rules.min, rules.max, rules.rules), (2, 3, vec![cpu(80.0)]));
 }
@@ -69,7 +69,7 @@ fn short_form_is_shared_with_exports() {
 fn initial_replicas_come_from_the_file_and_cap_min() {
     let replicas = |more: Value| {
         let translation = with_autoscale(json!({"max": 5}), more);
-        let web = &translation.revision.deployments[&ServiceName::new("web")];
+        let web = deployment_of(&translation, "web");
         (web.replicas, web.autoscale.as_ref().map(|rules| rules.min))
     };
     assert_eq!(replicas(json!({})), (Replicas::Count(1), Some(1)));
@@ -88,6 +88,10 @@ fn external_metrics_are_parsed_with_all_options() {
         {"cpu": {"per_replica": 0.5}},
         {"memory": {"per_replica": "200M"}},
     ]}));
+    let exec = |service: &str, args: &[&str]| ScaleMetric::Exec {
+        service: service.into(),
+        command: args.iter().map(|arg| (*arg).to_owned()).collect(),
+    };
     let labels = [("n", "1"), ("queue", "mail")];
     let expected = [
         (ScaleMetric::Connections, 50.0),
@@ -107,20 +111,8 @@ fn external_metrics_are_parsed_with_all_options() {
             },
             2.5,
         ),
-        (
-            ScaleMetric::Exec {
-                service: "redis".into(),
-                command: ["redis-cli", "llen", "jobs"].map(str::to_owned).to_vec(),
-            },
-            4.0,
-        ),
-        (
-            ScaleMetric::Exec {
-                service: "web".into(),
-                command: ["cat", "/run/load"].map(str::to_owned).to_vec(),
-            },
-            1.0,
-        ),
+        (exec("redis", &["redis-cli", "llen", "jobs"]), 4.0),
+        (exec("web", &["cat", "/run/load"]), 1.0),
         (ScaleMetric::Cpu, 0.5),
         (ScaleMetric::Memory, f64::from(200 << 20)),
     ];
@@ -229,10 +221,7 @@ fn global_services_and_jobs_are_not_autoscaled() {
 #[test]
 fn revision_without_rules_serializes_unchanged() {
     let plain = with_autoscale(json!(null), json!({}));
-    let translation = translate(
-        &project(json!({"name": "app", "services": {"web": {"image": "nginx:1"}}})),
-        &context(),
-    );
+    let translation = translate_app(json!({"services": {"web": {"image": "nginx:1"}}}));
     let text = serde_json::to_string(&translation.revision).unwrap();
     assert!(!text.contains("autoscale"), "{text}");
     assert_eq!(plain.refusals.len(), 1, "a key without a value is a slip");
@@ -243,14 +232,14 @@ fn revision_without_rules_serializes_unchanged() {
 fn vertical(rules: Value) -> Option<Vertical> {
     let translation = with_autoscale(rules.clone(), json!({}));
     assert_eq!(translation.refusals, [], "{rules}");
-    translation.revision.deployments[&ServiceName::new("web")].vertical
+    deployment_of(&translation, "web").vertical
 }
 
 #[test]
 fn vertical_bounds_add_no_horizontal_rule() {
     let file = json!({"vertical": {"apply": true, "max": {"cpus": 2, "memory": "1G"}}});
     let translation = with_autoscale(file.clone(), json!({}));
-    let web = &translation.revision.deployments[&ServiceName::new("web")];
+    let web = deployment_of(&translation, "web");
     assert_eq!((web.autoscale.as_ref(), web.replicas), (None, Replicas::Count(1)));
     let cpu_millis = Some(Bounds { min: 50, max: 2_000 });
     let memory = Some(Bounds { min: 32 << 20, max: 1 << 30 });

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::super::*;
-use super::{context, project, web};
+use super::{context, project, translate_app, web};
 use muster_model::Route;
 
 const ANNA: &str = "anna:$2y$04$abcdefghijklmnopqrstuu/LVz6MZlItEy42I2juLihZ66HnQx/cy";
@@ -12,7 +12,7 @@ const BOB: &str = "bob:{SHA}W8r/fyL/UzygmbNAjq2HbA67qac=";
 /// Translates the services of a project.
 #[track_caller]
 fn translated(services: Value) -> Translation {
-    translate(&project(json!({"name": "app", "services": services})), &context())
+    translate_app(json!({"services": services}))
 }
 
 /// Returns the routes of a service that are closed, or the others. They have no origin and no rank.

@@ -3,15 +3,11 @@
 use serde_json::{Value, json};
 
 use super::super::*;
-use super::{context, project};
-use muster_model::{Deployment, Replicas};
+use super::{context, deployment_of, project};
+use muster_model::Replicas;
 
 fn translated(services: Value) -> Translation {
     translate(&project(json!({"services": services})), &context())
-}
-
-fn deployment<'t>(translation: &'t Translation, service: &str) -> &'t Deployment {
-    &translation.revision.deployments[&ServiceName::new(service)]
 }
 
 fn verdicts(translation: &Translation) -> Vec<String> {
@@ -28,22 +24,20 @@ fn pod_member_inherits_network_and_replica_count() {
     }));
     assert_eq!(translation.refusals, []);
     for service in ["app", "side"] {
-        let own = deployment(&translation, service);
+        let own = deployment_of(&translation, service);
         assert_eq!(own.joins, Some(ServiceName::new("vpn")), "{service}");
         assert!(own.networks.is_empty());
         assert_eq!(own.replicas, Replicas::Count(2));
     }
-    assert_eq!(deployment(&translation, "vpn").joins, None);
-    let notes = [
+    assert_eq!(deployment_of(&translation, "vpn").joins, None);
+    let expected = [
         "approximated services.app.deploy.replicas",
-        "ignored services.app.hostname",
         "approximated services.side.deploy.replicas",
+        "ignored services.app.hostname",
     ];
     let mut actual = verdicts(&translation);
     actual.sort();
-    let mut notes = notes.map(str::to_owned).to_vec();
-    notes.sort();
-    assert_eq!(actual, notes);
+    assert_eq!(actual, expected);
 }
 
 #[test]
@@ -52,7 +46,7 @@ fn project_container_can_be_joined_by_name() {
         "vpn": {"image": "vpn", "container_name": "tunnel"},
         "app": {"image": "app", "network_mode": "container:tunnel"},
     }));
-    assert_eq!(deployment(&translation, "app").joins, Some(ServiceName::new("vpn")));
+    assert_eq!(deployment_of(&translation, "app").joins, Some(ServiceName::new("vpn")));
 }
 
 #[test]

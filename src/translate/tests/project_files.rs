@@ -75,7 +75,7 @@ fn read_only_mounts_are_embedded_in_the_revision() {
     ];
     assert_eq!(found.collect::<Vec<_>>(), expected);
     assert!(files(&translation).iter().all(|file| file.secret), "viewers cannot read them");
-    let web = &translation.revision.deployments[&ServiceName::new("web")];
+    let web = deployment_of(&translation, "web");
     assert!(!web.has_binds(), "it can run on any host");
     assert_eq!(translation.notes, []);
 }
@@ -107,7 +107,7 @@ fn data_stays_on_its_host() {
         let db: Vec<&str> = Some(db).filter(|db| !db.is_empty()).into_iter().collect();
         let translation = with_mounts(path, &[web], &db, false);
         assert_eq!(targets(&translation), [""; 0], "{web} {db:?}");
-        assert!(translation.revision.deployments[&ServiceName::new("web")].has_binds(), "{web}");
+        assert!(deployment_of(&translation, "web").has_binds(), "{web}");
     }
 }
 
@@ -149,7 +149,7 @@ fn step_inherits_the_files_of_its_service() {
     }));
     folder.path().clone_into(&mut project.working_dir);
     let translation = translate(&project, &context());
-    let web = &translation.revision.deployments[&ServiceName::new("web")];
+    let web = deployment_of(&translation, "web");
     let step = &web.container.hooks.pre_start[0].container;
     let found = step.files.iter().map(|file| (file.target.as_str(), file.content.len()));
     let site = BASE64.encode(b"listen 80;").len();
@@ -178,7 +178,7 @@ fn writable_folder_on_a_remote_client_becomes_a_volume() {
     assert_eq!(mounted("db"), [data.as_str()], "both see the same files");
     assert_eq!(targets(&translation), ["/site.conf"]);
     // Hosts may have the other paths.
-    assert!(translation.revision.deployments[&ServiceName::new("web")].has_binds());
+    assert!(deployment_of(&translation, "web").has_binds());
     let again = with_mounts(folder.path(), &web, &[], true);
     assert_eq!(again.folders[0].volume, *data);
     assert!(with_mounts(folder.path(), &web, &[], false).folders.is_empty());

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::super::samples::loaded;
 use super::super::*;
-use super::{context, project, web};
+use super::{context, deployment_of, project, translate_app, web};
 use muster_model::{
     Affinity, Canary, Concurrency, Condition, Constraint, Deployment, EndpointMode, FailureAction,
     Gang, Life, MissedFires, MountSource, NetworkName, PortMode, ProbeAction, Protocol,
@@ -19,7 +19,7 @@ use muster_model::{
 fn deployment(service: Value) -> Deployment {
     let translation = translate(&web(service), &context());
     assert_eq!(translation.refusals, []);
-    translation.revision.deployments[&ServiceName::new("web")].clone()
+    deployment_of(&translation, "web").clone()
 }
 
 /// Paths and verdicts of all notes and refusals, in that order.
@@ -28,6 +28,10 @@ fn verdicts(service: Value) -> Vec<String> {
     let translation = translate(&web(service), &context());
     let notes = translation.notes.iter().chain(&translation.refusals);
     notes.map(|note| format!("{} {}", note.verdict, note.path)).collect()
+}
+
+fn paths(notes: &[Note]) -> Vec<&str> {
+    notes.iter().map(|note| note.path.as_str()).collect()
 }
 
 #[test]
@@ -47,6 +51,7 @@ fn foreground_settings_are_translated() {
 
 #[test]
 fn restart_policy_sets_the_retry_limit() {
+    let policy = |policy: Value| json!({"deploy": {"restart_policy": policy}});
     let no_limit = RestartPolicy::OnFailure { max_attempts: None };
     let three = RestartPolicy::OnFailure { max_attempts: Some(3) };
     let cases = [
@@ -57,15 +62,9 @@ fn restart_policy_sets_the_retry_limit() {
         (json!({"restart": "on-failure"}), no_limit),
         (json!({"restart": "on-failure:3"}), three),
         (json!({"restart": "no", "deploy": {"restart_policy": {}}}), RestartPolicy::Always),
-        (json!({"deploy": {"restart_policy": {"condition": "none"}}}), RestartPolicy::Never),
-        (
-            json!({"deploy": {"restart_policy": {"condition": "on-failure", "max_attempts": 3}}}),
-            three,
-        ),
-        (
-            json!({"deploy": {"restart_policy": {"condition": "unless-stopped"}}}),
-            RestartPolicy::Always,
-        ),
+        (policy(json!({"condition": "none"})), RestartPolicy::Never),
+        (policy(json!({"condition": "on-failure", "max_attempts": 3})), three),
+        (policy(json!({"condition": "unless-stopped"})), RestartPolicy::Always),
         (json!({"deploy": {"mode": "replicated-job"}}), no_limit),
     ];
     for (service, expected) in cases {
@@ -95,14 +94,11 @@ fn job_runs_all_replicas_to_completion_with_retries() {
 
 #[test]
 fn service_awaited_for_completion_is_a_one_shot() {
-    let translation = translate(
-        &project(json!({"name": "app", "services": {
-            "migrate": {"image": "x"},
-            "web": {"image": "x", "depends_on":
-                {"migrate": {"condition": "service_completed_successfully"}}},
-        }})),
-        &context(),
-    );
+    let translation = translate_app(json!({"services": {
+        "migrate": {"image": "x"},
+        "web": {"image": "x", "depends_on":
+            {"migrate": {"condition": "service_completed_successfully"}}},
+    }}));
     let deployments = &translation.revision.deployments;
     assert_eq!(deployments[&ServiceName::new("migrate")].restart, RestartPolicy::Never);
     let web = &deployments[&ServiceName::new("web")];
@@ -220,8 +216,7 @@ fn backup_rules_are_read_from_services_and_volumes() {
     let translate_with = |service: Value, volume: Value| {
         let mut web = json!({"image": "x", "volumes": mounts});
         web.as_object_mut().unwrap().extend(service.as_object().unwrap().clone());
-        let file = json!({"name": "app", "services": {"web": web}, "volumes": {"data": volume}});
-        translate(&project(file), &context())
+        translate_app(json!({"services": {"web": web}, "volumes": {"data": volume}}))
     };
     let found = translate_with(
         json!({"x-backup": {"stop": false}}),
@@ -229,11 +224,11 @@ fn backup_rules_are_read_from_services_and_volumes() {
     );
     assert_eq!(found.refusals, []);
     assert_eq!(found.revision.volumes["data"].backup.exclude, ["tmp"]);
-    let web = &found.revision.deployments[&ServiceName::new("web")];
+    let web = deployment_of(&found, "web");
     assert_eq!(web.backup.volumes.stop, Some(false));
     let labels = json!({"labels": {"docker-volume-backup.archive-pre": "dump"}});
     let found = translate_with(labels, json!({}));
-    assert_eq!(found.revision.deployments[&ServiceName::new("web")].backup.before.len(), 1);
+    assert_eq!(deployment_of(&found, "web").backup.before.len(), 1);
     let refused = |service: Value, volume: Value| {
         let refusals = translate_with(service, volume).refusals;
         refusals.into_iter().map(|note| note.path).collect::<Vec<_>>()
@@ -273,29 +268,18 @@ fn ports_are_published_as_configured() {
         protocol: Protocol::Tcp,
         mode: PortMode::Ingress,
     };
-    let loopback = Some(IpAddr::V4(Ipv4Addr::LOCALHOST));
+    let on = |address: IpAddr| PublishedPort { host_ip: Some(address), ..port(8080, 80) };
+    let with = |key: &str, value: &str| json!({"target": 80, "published": "8080", key: value});
     let cases = [
         (json!({"target": 80, "published": "8080"}), port(8080, 80)),
-        (
-            json!({"target": 80, "published": "8080", "host_ip": "0.0.0.0"}),
-            PublishedPort { host_ip: Some(Ipv4Addr::UNSPECIFIED.into()), ..port(8080, 80) },
-        ),
-        (
-            json!({"target": 80, "published": "8080", "host_ip": "[::1]"}),
-            PublishedPort { host_ip: Some(Ipv6Addr::LOCALHOST.into()), ..port(8080, 80) },
-        ),
-        (
-            json!({"target": 80, "published": "8080", "protocol": "sctp"}),
-            PublishedPort { protocol: Protocol::Sctp, ..port(8080, 80) },
-        ),
+        (with("host_ip", "0.0.0.0"), on(Ipv4Addr::UNSPECIFIED.into())),
+        (with("host_ip", "[::1]"), on(Ipv6Addr::LOCALHOST.into())),
+        (with("protocol", "sctp"), PublishedPort { protocol: Protocol::Sctp, ..port(8080, 80) }),
         (
             json!({"target": 80, "published": "8080", "host_ip": "127.0.0.1", "protocol": "udp"}),
-            PublishedPort { host_ip: loopback, protocol: Protocol::Udp, ..port(8080, 80) },
+            PublishedPort { protocol: Protocol::Udp, ..on(Ipv4Addr::LOCALHOST.into()) },
         ),
-        (
-            json!({"target": 80, "published": "8080", "mode": "host"}),
-            PublishedPort { mode: PortMode::Host, ..port(8080, 80) },
-        ),
+        (with("mode", "host"), PublishedPort { mode: PortMode::Host, ..port(8080, 80) }),
         (json!({"target": 80, "published": "8000-8010"}), port(8000, 80)),
     ];
     for (input, expected) in cases {
@@ -389,7 +373,7 @@ fn invalid_dns_names_are_reported() {
         "web": {"image": "x", "hostname": "a b", "container_name": "z".repeat(64)},
         (long.as_str()): {"image": "x"},
     });
-    let translation = translate(&project(json!({"name": "app", "services": services})), &context());
+    let translation = translate_app(json!({"services": services}));
     assert_eq!(translation.refusals, []);
     let describe = |note: &Note| format!("{} {}: {}", note.verdict, note.path, note.reason);
     let notes: Vec<String> = translation.notes.iter().map(describe).collect();
@@ -417,17 +401,14 @@ fn invalid_dns_names_are_reported() {
     );
 }
 
-/// What is refused of `db` at an address on `back`, and with what; and where the cluster reaches it.
+/// Gives `db` a static address on `back`. Returns the refusals, and the address in the revision.
 fn with_address(address: &str, back: Value, web: Value) -> (Vec<String>, Option<String>) {
     let services = json!({
         "web": web,
         "db": {"image": "x", "networks": {"back": {"ipv4_address": address}}},
     });
-    let value = json!({"name": "app", "services": services, "networks": {"back": back}});
-    let translation = translate(&project(value), &context());
-    let fixed = translation.revision.deployments[&ServiceName::from("db")].networks
-        [&NetworkName::from("back")]
-        .fixed;
+    let translation = translate_app(json!({"services": services, "networks": {"back": back}}));
+    let fixed = deployment_of(&translation, "db").networks[&NetworkName::from("back")].fixed;
     let refusals = translation.refusals.iter();
     let refusals = refusals.map(|note| format!("{}: {}", note.path, note.reason)).collect();
     (refusals, fixed.map(|at| at.to_string()))
@@ -479,9 +460,8 @@ fn unreachable_static_address_is_refused() {
 #[test]
 fn name_servers_must_be_usable_by_the_resolver() {
     let with = |dns: Value| {
-        let value = json!({"name": "app", "services": {"web": {"image": "x", "dns": dns}}});
-        let translation = translate(&project(value), &context());
-        let web = &translation.revision.deployments[&ServiceName::from("web")];
+        let translation = translate_app(json!({"services": {"web": {"image": "x", "dns": dns}}}));
+        let web = deployment_of(&translation, "web");
         let servers: Vec<String> = web.name_servers.iter().map(ToString::to_string).collect();
         assert!(web.container.dns.is_empty(), "the container asks muster");
         (servers, translation.notes.len(), translation.refusals.len())
@@ -544,10 +524,9 @@ fn dependency_with_zero_replicas_is_not_awaited() {
         "db": {"image": "x", "scale": 0},
     }}));
     let translation = translate(&project, &context());
-    let web = &translation.revision.deployments[&ServiceName::new("web")];
+    let web = deployment_of(&translation, "web");
     assert_eq!(web.depends_on, BTreeMap::new());
-    let paths: Vec<&str> = translation.notes.iter().map(|note| note.path.as_str()).collect();
-    assert_eq!(paths, ["services.web.depends_on.db"]);
+    assert_eq!(paths(&translation.notes), ["services.web.depends_on.db"]);
 }
 
 #[test]
@@ -600,17 +579,14 @@ fn constraints_are_parsed_or_reported() {
 
 #[test]
 fn configs_and_secrets_embed_their_content() {
-    let translation = translate(
-        &project(json!({"name": "app",
-            "services": {"web": {"image": "x",
-                "configs": [{"source": "c"}, {"source": "c", "target": "/t", "mode": "0400"}],
-                "secrets": [{"source": "s", "uid": "5"}, {"source": "s", "target": "../../s"}]}},
-            "configs": {"c": {"content": "hi"}},
-            "secrets": {"s": {"environment": "S"}}})),
-        &context(),
-    );
+    let translation = translate_app(json!({
+        "services": {"web": {"image": "x",
+            "configs": [{"source": "c"}, {"source": "c", "target": "/t", "mode": "0400"}],
+            "secrets": [{"source": "s", "uid": "5"}, {"source": "s", "target": "../../s"}]}},
+        "configs": {"c": {"content": "hi"}},
+        "secrets": {"s": {"environment": "S"}}}));
     assert_eq!(translation.refusals, []);
-    let web = &translation.revision.deployments[&ServiceName::new("web")];
+    let web = deployment_of(&translation, "web");
     let files: Vec<_> = web
         .container
         .files
@@ -633,14 +609,10 @@ fn unreadable_or_oversized_file_is_refused() {
     let large = folder.path().join("large");
     std::fs::write(&large, vec![0; (1 << 20) + 1]).unwrap();
     for path in [large, folder.path().join("missing"), folder.path().to_owned()] {
-        let translation = translate(
-            &project(json!({"name": "app",
-                "services": {"web": {"image": "x", "configs": [{"source": "c"}]}},
-                "configs": {"c": {"file": path}}})),
-            &context(),
-        );
-        let paths: Vec<&str> = translation.refusals.iter().map(|n| n.path.as_str()).collect();
-        assert_eq!(paths, ["services.web.configs"], "{}", path.display());
+        let translation = translate_app(json!({
+            "services": {"web": {"image": "x", "configs": [{"source": "c"}]}},
+            "configs": {"c": {"file": path}}}));
+        assert_eq!(paths(&translation.refusals), ["services.web.configs"], "{}", path.display());
     }
 }
 
@@ -716,14 +688,10 @@ fn build_secret_id_is_its_target() {
 
 #[test]
 fn underlay_network_drivers_are_refused() {
-    let translation = translate(
-        &project(json!({"name": "app",
-            "services": {"web": {"image": "x", "networks": {"lan": null}}},
-            "networks": {"lan": {"driver": "macvlan"}, "unused": {"external": true}}})),
-        &context(),
-    );
-    let paths: Vec<&str> = translation.refusals.iter().map(|note| note.path.as_str()).collect();
-    assert_eq!(paths, ["networks.lan.driver"]);
+    let translation = translate_app(json!({
+        "services": {"web": {"image": "x", "networks": {"lan": null}}},
+        "networks": {"lan": {"driver": "macvlan"}, "unused": {"external": true}}}));
+    assert_eq!(paths(&translation.refusals), ["networks.lan.driver"]);
 }
 
 #[test]
@@ -991,8 +959,7 @@ fn invalid_probe_is_refused_at_the_offending_key() {
 }
 
 fn with_job(job: Value) -> Translation {
-    let file = json!({"name": "app", "services": {"web": {"image": "x"}}, "jobs": {"tidy": job}});
-    translate(&project(file), &context())
+    translate_app(json!({"services": {"web": {"image": "x"}}, "jobs": {"tidy": job}}))
 }
 
 #[test]
@@ -1046,7 +1013,7 @@ fn job_keys_share_the_verdicts_of_service_keys() {
     let file = json!({"name": "app", "services": {}, "volumes": {"k": {"driver": "nfs"}},
         "jobs": {"tidy": job}});
     let translation = translate(&project(file), &context());
-    let paths: Vec<&str> = translation.notes.iter().map(|note| note.path.as_str()).collect();
+    let paths: Vec<&str> = paths(&translation.notes);
     assert!(paths.contains(&"jobs.tidy.ports"), "{paths:?}");
     assert!(!paths.contains(&"jobs"), "{paths:?}");
     assert!(translation.revision.volumes.contains_key("k"));
@@ -1096,9 +1063,8 @@ fn volumes_from_inherits_mounts() {
         "stranger": {"image": "x", "volumes_from": ["container:old"]},
     });
     let volumes = json!({"a": {}, "b": {}, "c": {}});
-    let value = json!({"name": "app", "services": services, "volumes": volumes});
-    let translation = translate(&project(value), &context());
-    let web = &translation.revision.deployments[&ServiceName::from("web")];
+    let translation = translate_app(json!({"services": services, "volumes": volumes}));
+    let web = deployment_of(&translation, "web");
     let mounts: Vec<(&str, bool)> =
         web.container.mounts.iter().map(|m| (m.target.as_str(), m.read_only)).collect();
     assert_eq!(mounts, [("/a", true), ("/srv", true), ("/b", false)]);

@@ -20,19 +20,19 @@ pub(super) fn convert(
 ) -> (String, Vec<File>) {
     let name = &entry.object.metadata.name;
     let mut object = yaml::value(&entry.object);
-    let mut work =
+    let mut builder =
         TemplateBuilder { placeholders: Placeholders::for_object(&object), values, source, entry };
     if let Some(metadata) = object["metadata"].as_object_mut() {
         metadata.remove("namespace");
     }
-    work.labels(&mut object, "/metadata/labels");
+    builder.labels(&mut object, "/metadata/labels");
     match &entry.object.body {
         Body::Ingress { .. } => {
-            let labels = boilerplate::labels(&work.values.chart, &label(entry));
+            let labels = boilerplate::labels(&builder.values.chart, &label(entry));
             return (boilerplate::ingress(name, &key(name), &labels), Vec::new());
         }
         Body::HttpRoute { .. } => {
-            let labels = boilerplate::labels(&work.values.chart, &label(entry));
+            let labels = boilerplate::labels(&builder.values.chart, &label(entry));
             let service = entry.object.metadata.labels.get("app.kubernetes.io/name");
             let service = service.map_or(name.as_str(), String::as_str);
             return (boilerplate::route((name, service), &key(name), &labels), Vec::new());
@@ -40,24 +40,24 @@ pub(super) fn convert(
         Body::VerticalPodAutoscaler { .. } => {
             let at = format!(".Values.{}.verticalAutoscaling", key(name));
             let mode = format!("{{{{ {at}.mode | quote }}}}");
-            object["spec"]["updatePolicy"]["updateMode"] = work.placeholders.inline(mode);
-            let template = work.placeholders.render(&object);
+            object["spec"]["updatePolicy"]["updateMode"] = builder.placeholders.inline(mode);
+            let template = builder.placeholders.render(&object);
             return (format!("{{{{- if {at}.enabled }}}}\n{template}{{{{- end }}}}\n"), Vec::new());
         }
         Body::HorizontalPodAutoscaler { spec } => {
-            let chart = work.values.chart.clone();
+            let chart = builder.values.chart.clone();
             let kind = spec.scale_target_ref.kind.clone();
             let template = boilerplate::autoscaler(&chart, name, &key(name));
             return (template.replace("kind: Deployment", &format!("kind: {kind}")), Vec::new());
         }
-        Body::ConfigMap(config) => return work.config_map(name, config, object),
-        Body::Secret(secret) => return (work.secret(name, secret, object), Vec::new()),
+        Body::ConfigMap(config) => return builder.config_map(name, config, object),
+        Body::Secret(secret) => return (builder.secret(name, secret, object), Vec::new()),
         Body::PersistentVolumeClaim { .. } => {
             let at = format!(".Values.persistence.{}", key(name));
             let class = object.pointer("/spec/storageClassName").cloned();
-            work.claim(&mut object["spec"], &at, class);
+            builder.claim(&mut object["spec"], &at, class);
             object["metadata"]["annotations"]["helm.sh/resource-policy"] = json!("keep");
-            let template = work.placeholders.render(&object);
+            let template = builder.placeholders.render(&object);
             return (
                 format!("{{{{- if not {at}.existingClaim }}}}\n{template}{{{{- end }}}}\n"),
                 Vec::new(),
@@ -65,34 +65,34 @@ pub(super) fn convert(
         }
         Body::Service { spec } if spec.cluster_ip.is_none() => {
             let at = format!(".Values.{}.service", key(name));
-            object["spec"]["type"] = work.placeholders.inline(format!("{{{{ {at}.type }}}}"));
-            object["metadata"]["annotations"] =
-                work.placeholders.line(boilerplate::optional_key(&format!("{at}.annotations")));
-            work.selector(&mut object, "/spec/selector");
+            object["spec"]["type"] = builder.placeholders.inline(format!("{{{{ {at}.type }}}}"));
+            object["metadata"]["annotations"] = builder.optional_key(&format!("{at}.annotations"));
+            builder.selector(&mut object, "/spec/selector");
         }
-        Body::Service { .. } => work.selector(&mut object, "/spec/selector"),
+        Body::Service { .. } => builder.selector(&mut object, "/spec/selector"),
         Body::PodDisruptionBudget { .. } => {
-            return (
-                boilerplate::disruption_budget(&work.values.chart, name, &key(name)),
-                Vec::new(),
-            );
+            let template = boilerplate::disruption_budget(&builder.values.chart, name, &key(name));
+            return (template, Vec::new());
         }
-        Body::NetworkPolicy { .. } => work.selector(&mut object, "/spec/podSelector/matchLabels"),
+        Body::NetworkPolicy { .. } => {
+            builder.selector(&mut object, "/spec/podSelector/matchLabels")
+        }
         Body::Deployment { .. } | Body::StatefulSet { .. } | Body::DaemonSet { .. } => {
-            work.selector(&mut object, "/spec/selector/matchLabels");
-            work.workload(name, &mut object, "/spec/template");
+            builder.selector(&mut object, "/spec/selector/matchLabels");
+            builder.workload(name, &mut object, "/spec/template");
         }
-        Body::Job { .. } => work.workload(name, &mut object, "/spec/template"),
+        Body::Job { .. } => builder.workload(name, &mut object, "/spec/template"),
         Body::CronJob { .. } => {
             let at = format!(".Values.{}", key(name));
             object["spec"]["schedule"] =
-                work.placeholders.inline(format!("{{{{ {at}.schedule | quote }}}}"));
-            object["spec"]["suspend"] = work.placeholders.inline(format!("{{{{ {at}.suspend }}}}"));
-            work.workload(name, &mut object, "/spec/jobTemplate/spec/template");
+                builder.placeholders.inline(format!("{{{{ {at}.schedule | quote }}}}"));
+            object["spec"]["suspend"] =
+                builder.placeholders.inline(format!("{{{{ {at}.suspend }}}}"));
+            builder.workload(name, &mut object, "/spec/jobTemplate/spec/template");
         }
         Body::Namespace {} | Body::PersistentVolume { .. } => {}
     }
-    (work.placeholders.render(&object), Vec::new())
+    (builder.placeholders.render(&object), Vec::new())
 }
 
 /// What stands in `app.kubernetes.io/name`.
@@ -104,6 +104,13 @@ fn label(entry: &Entry) -> String {
 /// A label or annotation as a further line of a piece.
 fn line(key: &str, value: &Value) -> String {
     format!("\n  {}: {}", text(key), text(value.as_str().unwrap_or_default()))
+}
+
+/// A key with the entries of the map `at`, as quoted strings.
+fn quoted_entries(at: &str) -> String {
+    format!(
+        "@KEY@:\n  {{{{- range $name, $value := {at} }}}}\n  {{{{ $name | quote }}}}: {{{{ toString $value | quote }}}}\n  {{{{- end }}}}"
+    )
 }
 
 /// Takes the keys out of an object.
@@ -137,6 +144,10 @@ struct TemplateBuilder<'a> {
 }
 
 impl TemplateBuilder<'_> {
+    fn optional_key(&mut self, at: &str) -> Value {
+        self.placeholders.line(boilerplate::optional_key(at))
+    }
+
     /// Replaces the labels of the project with those of the release. Keeps all others.
     fn labels(&mut self, object: &mut Value, pointer: &str) {
         self.common(object, pointer, "labels");
@@ -183,8 +194,7 @@ impl TemplateBuilder<'_> {
             _ => {}
         }
         let claims = object.pointer_mut("/spec/volumeClaimTemplates").and_then(Value::as_array_mut);
-        let mut claims: Vec<&mut Value> = claims.into_iter().flatten().collect();
-        for claim in &mut claims {
+        for claim in claims.into_iter().flatten() {
             let claim_name = claim.pointer("/metadata/name").and_then(Value::as_str);
             let at = format!(".Values.persistence.{}", key(claim_name.unwrap_or_default()));
             let class = claim.pointer("/spec/storageClassName").cloned();
@@ -234,16 +244,15 @@ impl TemplateBuilder<'_> {
     }
 
     fn pod(&mut self, spec: &mut Value, at: &str) {
-        let mut first = json!({"imagePullSecrets": self.placeholders.line(boilerplate::optional_key(".Values.imagePullSecrets"))});
+        let mut first = json!({"imagePullSecrets": self.optional_key(".Values.imagePullSecrets")});
         for (key, value) in take_keys(spec) {
             if !matches!(key.as_str(), "nodeSelector" | "affinity") {
                 first[key] = value;
             }
         }
-        first["securityContext"] =
-            self.placeholders.line(boilerplate::optional_key(&format!("{at}.podSecurityContext")));
+        first["securityContext"] = self.optional_key(&format!("{at}.podSecurityContext"));
         for key in ["nodeSelector", "affinity", "tolerations"] {
-            first[key] = self.placeholders.line(boilerplate::optional_key(&format!("{at}.{key}")));
+            first[key] = self.optional_key(&format!("{at}.{key}"));
         }
         for list in ["initContainers", "containers"] {
             let containers = first.get_mut(list).and_then(Value::as_array_mut);
@@ -285,8 +294,7 @@ impl TemplateBuilder<'_> {
             ));
         }
         if let Some(own) = &own {
-            let piece = boilerplate::optional_key(&format!(".Values.{own}.securityContext"));
-            first["securityContext"] = self.placeholders.line(piece);
+            first["securityContext"] = self.optional_key(&format!(".Values.{own}.securityContext"));
         }
         let before = ["command", "args", "workingDir", "stdin", "tty", "ports", "envFrom"];
         let mut rest: JsonMap<String, Value> = take_keys(container).collect();
@@ -298,8 +306,7 @@ impl TemplateBuilder<'_> {
         if let Some(own) = own {
             let at = format!(".Values.{own}");
             first["env"] = self.env(rest.get("env"), &format!("{at}.env"));
-            first["resources"] =
-                self.placeholders.line(boilerplate::optional_key(&format!("{at}.resources")));
+            first["resources"] = self.optional_key(&format!("{at}.resources"));
         }
         for (key, value) in rest {
             if first.get(&key).is_none() {
@@ -327,8 +334,7 @@ impl TemplateBuilder<'_> {
     }
 
     fn claim(&mut self, spec: &mut Value, at: &str, class: Option<Value>) {
-        spec["accessModes"] =
-            self.placeholders.line(boilerplate::optional_key(&format!("{at}.accessModes")));
+        spec["accessModes"] = self.optional_key(&format!("{at}.accessModes"));
         spec["resources"]["requests"]["storage"] =
             self.placeholders.inline(format!("{{{{ {at}.size | quote }}}}"));
         // An empty class selects volumes without a class, and is no setting.
@@ -349,9 +355,7 @@ impl TemplateBuilder<'_> {
     ) -> (String, Vec<File>) {
         if self.values.env_config_maps.contains(name) {
             let at = format!(".Values.config.{}", key(name));
-            object["data"] = self.placeholders.line(format!(
-                "@KEY@:\n  {{{{- range $name, $value := {at} }}}}\n  {{{{ $name | quote }}}}: {{{{ toString $value | quote }}}}\n  {{{{- end }}}}"
-            ));
+            object["data"] = self.placeholders.line(quoted_entries(&at));
             return (self.placeholders.render(&object), Vec::new());
         }
         for key in config.data.keys() {
@@ -367,16 +371,11 @@ impl TemplateBuilder<'_> {
 
     fn secret(&mut self, name: &str, secret: &Secret, mut object: Value) -> String {
         let at = format!(".Values.secrets.{}", key(name));
-        let range = |from: &str| {
-            format!(
-                "@KEY@:\n  {{{{- range $name, $value := {at}.{from} }}}}\n  {{{{ $name | quote }}}}: {{{{ toString $value | quote }}}}\n  {{{{- end }}}}"
-            )
-        };
         if !secret.string_data.is_empty() {
-            object["stringData"] = self.placeholders.line(range("values"));
+            object["stringData"] = self.placeholders.line(quoted_entries(&format!("{at}.values")));
         }
         if !secret.data.is_empty() {
-            object["data"] = self.placeholders.line(range("bytes"));
+            object["data"] = self.placeholders.line(quoted_entries(&format!("{at}.bytes")));
         }
         let template = self.placeholders.render(&object);
         format!("{{{{- if {at}.create }}}}\n{template}{{{{- end }}}}\n")

@@ -33,14 +33,10 @@ pub(super) fn set(spec: &mut Value, entry: &Entry, values: &Values, marks: &mut 
         let mut conditions = Vec::new();
         for item in std::mem::take(items) {
             let condition = condition(&item);
-            let Some(text) = &condition else {
-                items.push(item);
-                conditions.push(condition);
-                continue;
-            };
-            items.push(marks.item(format!("{{{{- if {text} }}}}")));
+            items
+                .extend(condition.as_ref().map(|text| marks.item(format!("{{{{- if {text} }}}}"))));
             items.push(item);
-            items.push(marks.item("{{- end }}"));
+            items.extend(condition.is_some().then(|| marks.item("{{- end }}")));
             conditions.push(condition);
         }
         let conditions: Option<Vec<String>> = conditions.into_iter().collect();

@@ -28,7 +28,7 @@ enum Substitution {
 
 /// Quotes a text within a line of a template.
 pub(super) fn text(text: &str) -> String {
-    // `@KEY@` is ours: see `Place::Line`.
+    // `@KEY@` is ours: see `Substitution::Line`.
     escaped(&yaml::text(text))
         .replace("@KEY@", "@{{ \"KEY\" }}@")
         .replace("@INDENT@", "@{{ \"INDENT\" }}@")
@@ -68,13 +68,10 @@ impl Placeholders {
     pub(super) fn render(&self, value: &Value) -> String {
         let mut text = String::new();
         for line in yaml::yaml(value).lines() {
-            let (before, substitution, after) = match self.find(line) {
-                Some(found) => found,
-                None => {
-                    text.push_str(&escaped(line));
-                    text.push('\n');
-                    continue;
-                }
+            let Some((before, substitution, after)) = self.find(line) else {
+                text.push_str(&escaped(line));
+                text.push('\n');
+                continue;
             };
             match substitution {
                 Substitution::Inline(expression) => {

@@ -69,12 +69,10 @@ impl Values {
         values.plain.insert("imagePullSecrets".to_owned(), json!([]));
         let mut variables = variables::Variables::new(source);
         for entry in &source.objects.entries {
-            let name = entry.object.metadata.name.clone();
-            values.workload(&name, &entry.object.body, &mut variables);
+            values.workload(&entry.object.metadata.name, &entry.object.body, &mut variables);
         }
         for entry in &source.objects.entries {
-            let name = entry.object.metadata.name.clone();
-            values.add_object(&name, &entry.object.body);
+            values.add_object(&entry.object.metadata.name, &entry.object.body);
         }
         for (name, port) in super::reachable(source) {
             section(&mut values.plain, &key(name))["ingress"] = json!({
@@ -109,7 +107,7 @@ impl Values {
         for container in all.iter().filter(|container| !container.name.starts_with("wait-for-")) {
             self.container(container, variables);
         }
-        let value = yaml::value_of(body);
+        let value = yaml::value(body);
         let at = |pointer: &str| value.pointer(pointer).cloned();
         let key = self.containers.get(name).cloned().unwrap_or_else(|| key(name));
         let own = section(&mut self.plain, &key);
@@ -155,8 +153,8 @@ impl Values {
             }
         }
         own["env"] = env.into();
-        own["resources"] = yaml::value_of(&container.resources);
-        let rights = container.security_context.as_ref().map(yaml::value_of);
+        own["resources"] = yaml::value(&container.resources);
+        let rights = container.security_context.as_ref().map(yaml::value);
         own["securityContext"] = rights.unwrap_or(json!({}));
     }
 
@@ -174,7 +172,7 @@ impl Values {
                 }
             }
             Body::ConfigMap(config) if self.env_config_maps.contains(name) => {
-                section(&mut self.plain, "config")[key(name)] = yaml::value_of(&config.data);
+                section(&mut self.plain, "config")[key(name)] = yaml::value(&config.data);
             }
             Body::Secret(secret) => {
                 let all = section(&mut self.plain, "secrets");
@@ -183,10 +181,10 @@ impl Values {
                     Value::Object(keys.collect())
                 };
                 all[key(name)] = json!({"create": true, "values": blank(&secret.string_data)});
-                let mut own = json!({"values": yaml::value_of(&secret.string_data)});
+                let mut own = json!({"values": yaml::value(&secret.string_data)});
                 if !secret.data.is_empty() {
                     all[key(name)]["bytes"] = blank(&secret.data);
-                    own["bytes"] = yaml::value_of(&secret.data);
+                    own["bytes"] = yaml::value(&secret.data);
                 }
                 self.secrets.insert(key(name), own);
             }
@@ -196,7 +194,7 @@ impl Values {
                 own["service"] = json!({"type": kind, "annotations": {}});
             }
             Body::Ingress { spec } => {
-                let value = yaml::value_of(spec);
+                let value = yaml::value(spec);
                 let hosts = value["rules"].as_array().into_iter().flatten().map(|rule| {
                     let paths = rule.pointer("/http/paths").and_then(Value::as_array);
                     let paths = paths.into_iter().flatten().map(|path| {
@@ -216,7 +214,7 @@ impl Values {
                 });
             }
             Body::HttpRoute { spec } => {
-                let value = yaml::value_of(spec);
+                let value = yaml::value(spec);
                 let rules = value["rules"].as_array().into_iter().flatten().map(|rule| {
                     let path = &rule["matches"][0]["path"];
                     let kind = path.get("type").filter(|kind| *kind != "PathPrefix");
@@ -246,7 +244,7 @@ impl Values {
                     json!({"enabled": true, "maxUnavailable": spec.max_unavailable});
             }
             Body::HorizontalPodAutoscaler { spec } => {
-                let value = yaml::value_of(spec);
+                let value = yaml::value(spec);
                 let own = section(&mut self.plain, &key(name));
                 let mut scaling = json!({
                     "enabled": true,
