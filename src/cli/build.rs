@@ -98,11 +98,8 @@ pub(super) async fn name_images(
     for build in translation.builds.clone() {
         let reference = prepare(&build, &built, builders.platform(), false).await?.image.reference;
         let known = client.image_known(&reference).await?.hosts;
-        if builders
-            .for_platforms(&build.platforms)
-            .iter()
-            .any(|builder| !builder.has_platform(&known))
-        {
+        let needed = builders.for_platforms(&build.platforms);
+        if needed.iter().any(|builder| !builder.has_platform(&known)) {
             missing.push(reference.clone());
         }
         translation.set_built_image(&build.service, &reference);
@@ -283,11 +280,7 @@ async fn build_one(
         let error = CliError::from(error);
         let what = format!("cannot build service `{}`: {error}", build.service);
         let hint = error.complaints.into_iter().find_map(|message| message.hint);
-        let failed = CliError { excerpt, ..CliError::new(error.kind, what) };
-        match hint {
-            Some(hint) => failed.hint(hint),
-            None => failed,
-        }
+        CliError { excerpt, ..CliError::new(error.kind, what) }.hint_if(hint)
     })
 }
 

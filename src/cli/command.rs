@@ -3,7 +3,7 @@
 use clap::Subcommand;
 
 use super::args::ProjectArgs;
-use super::errors::{CliError, Outcome};
+use super::errors::{CliResult, Outcome};
 use super::state::Context;
 use crate::commands::{
     adopt, agent, apply, attach, audit, autoscale, backup, build, ca, check, cluster, completion,
@@ -114,7 +114,7 @@ pub(super) async fn dispatch(
     entry: agent::AgentEntry,
     project: ProjectArgs,
     context: &Context,
-) -> Result<Outcome, CliError> {
+) -> CliResult {
     match command {
         Command::Init(args) => init::run(args, context).await,
         Command::Join(args) => join::run(args, context).await,

@@ -80,9 +80,5 @@ pub(crate) fn bar(context: &Context, message: &str) -> ProgressBar {
 fn incomplete(error: CliError) -> CliError {
     let message = format!("the copy was interrupted and may be incomplete: {error}");
     let hint = error.complaints.into_iter().find_map(|message| message.hint);
-    let error = CliError::new(error.kind, message);
-    match hint {
-        Some(hint) => error.hint(hint),
-        None => error,
-    }
+    CliError::new(error.kind, message).hint_if(hint)
 }

@@ -7,6 +7,9 @@ pub use crate::deprecated::errors::*;
 use muster_api::client::ClientError;
 use muster_api::{ApiError, ErrorKind};
 
+/// What a command returns.
+pub(crate) type CliResult = Result<Outcome, CliError>;
+
 /// Result of a successful command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
@@ -127,6 +130,15 @@ impl CliError {
         }
         self
     }
+
+    /// Like [`CliError::hint`], for an optional hint.
+    #[must_use]
+    pub(crate) fn hint_if(self, hint: Option<impl Into<String>>) -> Self {
+        match hint {
+            Some(hint) => self.hint(hint),
+            None => self,
+        }
+    }
 }
 
 impl fmt::Display for CliError {
@@ -174,10 +186,7 @@ impl From<ClientError> for CliError {
             ClientError::Broken { .. } => Self::cluster(message).hint("check the agent's log"),
             ClientError::Away { way: _, detail: _, hint, is_ours } => {
                 let error = if is_ours { Self::user(message) } else { Self::cluster(message) };
-                match hint {
-                    Some(hint) => error.hint(hint),
-                    None => error,
-                }
+                error.hint_if(hint)
             }
             ClientError::Refused(error) => error.into(),
         }
@@ -192,5 +201,13 @@ impl From<std::io::Error> for CliError {
             // `ErrorKind` is non-exhaustive.
             _ => Self::cluster(format!("cannot write the output: {error}")),
         }
+    }
+}
+
+/// Turns a "not found" response into `None`.
+pub(crate) fn if_found<T>(response: Result<T, ClientError>) -> Result<Option<T>, ClientError> {
+    match response {
+        Err(error) if error.is_not_found() => Ok(None),
+        response => response.map(Some),
     }
 }

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
-use super::errors::{CliError, Kind};
+use super::errors::{CliError, CliResult, Kind, Outcome};
 use crate::compose_cli::drop_in::Dialect;
 use crate::connection::remote::RemoteCluster;
 use crate::ui::printer::{self, Level, Printer};
@@ -62,6 +62,16 @@ impl Context {
     /// Returns true if lists contain only names.
     pub(super) fn quiet(&self) -> bool {
         self.printer.level() == Level::Quiet
+    }
+
+    /// Prints a value with `--json`, and nothing otherwise.
+    pub(super) fn print_if_json(&self, value: &impl serde::Serialize) -> Result<(), CliError> {
+        if self.json { self.printer.json(value) } else { Ok(()) }
+    }
+
+    /// Ends a command by printing its result as JSON.
+    pub(super) fn finish_with_json(&self, value: &impl serde::Serialize) -> CliResult {
+        self.printer.json(value).map(|()| Outcome::Done)
     }
 
     /// Prints a list as JSON, as names, or as a table.

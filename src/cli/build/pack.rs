@@ -161,15 +161,10 @@ pub(crate) fn read_ignore(source: &Source) -> Result<Ignore, CliError> {
 }
 
 fn names(folder: &Path) -> Result<Vec<String>, CliError> {
+    let invalid = |name| io::Error::other(format!("the name {name:?} is not UTF-8"));
     let read = || -> io::Result<Vec<String>> {
-        let entries = fs::read_dir(folder)?;
-        entries
-            .map(|entry| {
-                entry?
-                    .file_name()
-                    .into_string()
-                    .map_err(|name| io::Error::other(format!("the name {name:?} is not UTF-8")))
-            })
+        fs::read_dir(folder)?
+            .map(|entry| entry?.file_name().into_string().map_err(invalid))
             .collect()
     };
     read().map_err(|error| read_error(folder, &error))

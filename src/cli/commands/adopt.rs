@@ -15,14 +15,14 @@ use crate::deploy::follow::{POLL_INTERVAL, RESPONSE_TIMEOUT, is_transient};
 use crate::deploy::load::TranslatedProject;
 use crate::deploy::submit::{self, Wait, apply};
 use crate::deploy::{autostart, load};
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult, Outcome, if_found};
 use crate::ui::progress_bars::Bars;
 use crate::ui::show::{self, Column};
 use crate::ui::{printer, terminal};
 use muster_api::client::{Client, ClientError};
 use muster_api::edits::ApplyOptions;
 use muster_api::{AdoptProject, AppDetail, SubmitRequest, did_you_mean};
-use muster_model::{AdoptionStage, AppName, ComposeContainer, Constraint, HostId, Revision};
+use muster_model::{AdoptionStage, AppName, ComposeContainer, Constraint, HostId};
 use muster_translate::Translation;
 
 /// Take over a project that `docker compose up` started on this host
@@ -48,11 +48,7 @@ pub(crate) struct AdoptArgs {
     name: Option<String>,
 }
 
-pub(crate) async fn run(
-    args: AdoptArgs,
-    global: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: AdoptArgs, global: ProjectArgs, context: &Context) -> CliResult {
     context.set_interrupt_hint("nothing was changed");
     let client = context.client();
     let mut project_args = global.merge(args.project);
@@ -91,7 +87,7 @@ fn unknown_project(name: &AppName, projects: &[Project]) -> CliError {
     CliError::user(format!("Docker Compose has no project `{name}` on this host")).hint(hint)
 }
 
-fn list(projects: &[Project], context: &Context) -> Result<Outcome, CliError> {
+fn list(projects: &[Project], context: &Context) -> CliResult {
     let columns = ["PROJECT", "RUNNING", "FOLDER"].map(Column::new);
     let row = |project: &Project| {
         vec![project.name.clone(), project.running.to_string(), project.folder.clone()]
@@ -104,11 +100,9 @@ fn list(projects: &[Project], context: &Context) -> Result<Outcome, CliError> {
     Ok(Outcome::Done)
 }
 
-async fn clean(app: &AppName, client: &Client, context: &Context) -> Result<Outcome, CliError> {
+async fn clean(app: &AppName, client: &Client, context: &Context) -> CliResult {
     let removed = client.remove_adopted(app).await?;
-    if context.json {
-        context.printer.json(&removed)?;
-    }
+    context.print_if_json(&removed)?;
     let count_text = show::count(removed.len(), "old container");
     context.printer.say(&format!("removed {count_text} of project `{app}`"));
     Ok(Outcome::Done)
@@ -128,7 +122,7 @@ impl Takeover<'_> {
         files: ProjectArgs,
         yes: bool,
         timeout: Duration,
-    ) -> Result<Outcome, CliError> {
+    ) -> CliResult {
         let Self { app, client, context } = &self;
         let running = containers.iter().filter(|container| container.running);
         let services: Vec<String> = running.map(|container| container.service.clone()).collect();
@@ -214,11 +208,7 @@ impl Takeover<'_> {
 
     async fn fetch_state(&self) -> Result<(Option<AdoptionStage>, Option<AppDetail>), ClientError> {
         let stage = self.client.adoption(&self.app).await?;
-        match self.client.app(&self.app).await {
-            Ok(detail) => Ok((stage, Some(detail))),
-            Err(error) if error.is_not_found() => Ok((stage, None)),
-            Err(error) => Err(error),
-        }
+        Ok((stage, if_found(self.client.app(&self.app).await)?))
     }
 
     /// Removes the app from the cluster.
@@ -231,19 +221,13 @@ impl Takeover<'_> {
     }
 
     /// Allows the services to run on other hosts, and reports the result.
-    async fn release(
-        &self,
-        host: &HostId,
-        containers: &[ComposeContainer],
-    ) -> Result<Outcome, CliError> {
+    async fn release(&self, host: &HostId, containers: &[ComposeContainer]) -> CliResult {
         let Self { app, client, context } = self;
         let current = client.revision(app).await?;
         let mut revision = load::with_origin(load::edit_revision(&current)?, "adopt");
+        let pin = host_constraint(host);
         for deployment in revision.deployments.values_mut() {
-            deployment
-                .placement
-                .constraints
-                .retain(|constraint| *constraint != host_constraint(host));
+            deployment.placement.constraints.retain(|constraint| *constraint != pin);
         }
         let request = SubmitRequest::new(revision, Some(current.id().clone()), "adopt");
         let applied = apply(context, client, request, Wait::Ready(RESPONSE_TIMEOUT)).await?;
@@ -264,8 +248,7 @@ fn host_constraint(host: &HostId) -> Constraint {
 
 /// Keeps all services on the host with the old containers.
 fn pin_to_host(host: &HostId, translation: &mut Translation) {
-    let Revision { deployments, .. } = &mut translation.revision;
-    deployments
-        .values_mut()
-        .for_each(|deployment| deployment.placement.constraints.push(host_constraint(host)));
+    for deployment in translation.revision.deployments.values_mut() {
+        deployment.placement.constraints.push(host_constraint(host));
+    }
 }

@@ -8,7 +8,7 @@ use std::num::NonZeroU64;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult, Outcome};
 use crate::{Context, args};
 use futures_util::future::LocalBoxFuture;
 use muster_api::ApiError;
@@ -143,11 +143,7 @@ pub struct AgentEntry {
     pub stop_ingress: fn(PathBuf) -> LocalBoxFuture<'static, ()>,
 }
 
-pub(crate) async fn run(
-    args: AgentArgs,
-    entry: AgentEntry,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: AgentArgs, entry: AgentEntry, context: &Context) -> CliResult {
     match args.command {
         None => serve(args.run, entry, context).await,
         Some(AgentCommand::Install(args)) => install::install(&args, context).await,
@@ -155,7 +151,7 @@ pub(crate) async fn run(
     }
 }
 
-async fn serve(args: RunArgs, entry: AgentEntry, context: &Context) -> Result<Outcome, CliError> {
+async fn serve(args: RunArgs, entry: AgentEntry, context: &Context) -> CliResult {
     if args.detached {
         rustix::process::setsid()
             .map_err(|error| CliError::cluster(format!("cannot leave the session: {error}")))?;
@@ -179,12 +175,7 @@ async fn serve(args: RunArgs, entry: AgentEntry, context: &Context) -> Result<Ou
         image_rate: NonZeroU64::new(args.image_rate),
         port_mapping: !args.no_port_mapping,
     };
-    (entry.run)(config).await.map_err(|error| {
-        let refusal = CliError::cluster(error.message);
-        match error.hint {
-            Some(hint) => refusal.hint(hint),
-            None => refusal,
-        }
-    })?;
+    let result = (entry.run)(config).await;
+    result.map_err(|error| CliError::cluster(error.message).hint_if(error.hint))?;
     Ok(Outcome::Done)
 }

@@ -16,7 +16,7 @@ use crate::deploy::autostart;
 use crate::deploy::desired::{DesiredApp, Selection};
 use crate::deploy::follow::{Until, follow_current};
 use crate::deploy::submit::{Wait, check_refusals, show_notes};
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::progress_line::ProgressLine;
 use crate::ui::{printer, show};
 use crate::{Context, args};
@@ -97,7 +97,7 @@ impl Stack {
     }
 }
 
-pub(crate) async fn run(args: ApplyArgs, context: &Context) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: ApplyArgs, context: &Context) -> CliResult {
     let folder = fs::canonicalize(&args.folder).map_err(|error| {
         CliError::user(format!("cannot read `{}`: {error}", args.folder.display()))
     })?;
@@ -119,11 +119,7 @@ pub(crate) async fn run(args: ApplyArgs, context: &Context) -> Result<Outcome, C
     }
 }
 
-async fn apply_once(
-    args: &ApplyArgs,
-    folder: &Path,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+async fn apply_once(args: &ApplyArgs, folder: &Path, context: &Context) -> CliResult {
     let start = Instant::now();
     context.set_interrupt_hint("nothing was changed");
     let client = context.client();
@@ -166,22 +162,18 @@ async fn apply_once(
     } else {
         context.set_interrupt_hint("run the same command again to continue");
         for (app, result) in update(changed, &command, args, context).await {
-            outcomes.push(end(
-                &app,
-                if result.is_ok() { AppOutcome::Updated } else { AppOutcome::Failed },
-            ));
+            let outcome = if result.is_ok() { AppOutcome::Updated } else { AppOutcome::Failed };
+            outcomes.push(end(&app, outcome));
             errors.extend(result.err());
         }
         for app in gone {
             let result =
                 down::remove(&app, false, Wait::Ready(args.timeout), &context.silent()).await;
-            outcomes.push(end(
-                &app,
-                if result.is_ok() { AppOutcome::Removed } else { AppOutcome::Failed },
-            ));
+            let outcome = if result.is_ok() { AppOutcome::Removed } else { AppOutcome::Failed };
+            outcomes.push(end(&app, outcome));
             errors.extend(result.err());
         }
-        // They come first in `ends`, but are checked last, because they may depend on the others.
+        // They come first in `outcomes`, but are checked last, because they may depend on the others.
         for (output, result) in
             outcomes.iter_mut().zip(await_unchanged(&unchanged, args, context).await)
         {
@@ -191,9 +183,7 @@ async fn apply_once(
             }
         }
     }
-    if context.json {
-        context.printer.json(&outcomes)?;
-    }
+    context.print_if_json(&outcomes)?;
     let count = |kind| outcomes.iter().filter(|output| output.end == kind).count();
     let would = if args.dry_run { "would be " } else { "" };
     let message = format!(
@@ -210,12 +200,9 @@ async fn apply_once(
 /// Returns the subfolders with a Compose file, sorted by name.
 fn subfolders(folder: &Path) -> Result<Vec<PathBuf>, CliError> {
     let failed = |error| CliError::user(format!("cannot read `{}`: {error}", folder.display()));
-    let entries = fs::read_dir(folder).map_err(failed)?;
-    let entries: Vec<PathBuf> = entries
-        .map(|entry| entry.map(|entry| entry.path()))
-        .collect::<Result<_, _>>()
-        .map_err(failed)?;
-    let mut found: Vec<PathBuf> = entries.into_iter().filter(|path| has_project(path)).collect();
+    let paths = fs::read_dir(folder).map_err(failed)?.map(|entry| entry.map(|entry| entry.path()));
+    let mut found = paths.collect::<Result<Vec<_>, _>>().map_err(failed)?;
+    found.retain(|path| has_project(path));
     found.sort();
     if found.is_empty() {
         let error =

@@ -4,7 +4,7 @@ use super::ps;
 use crate::Context;
 use crate::args::ProjectArgs;
 use crate::deploy::load;
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult};
 use crate::ui::logs::{self, Style};
 use muster_api::LogsQuery;
 use muster_model::ServiceName;
@@ -28,11 +28,7 @@ pub(crate) struct AttachArgs {
     service: String,
 }
 
-pub(crate) async fn run(
-    args: AttachArgs,
-    global: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: AttachArgs, global: ProjectArgs, context: &Context) -> CliResult {
     let app = load::app_name(&global.merge(args.project))?;
     let mut detail = context.client().app(&app).await?;
     ps::retain_services(&mut detail, std::slice::from_ref(&args.service))?;

@@ -1,7 +1,7 @@
 //! `muster audit`.
 
 use crate::Context;
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::show::Column;
 use crate::ui::{printer, show};
 use muster_api::AuditEntry;
@@ -17,7 +17,7 @@ pub(crate) struct AuditArgs {
     tail: usize,
 }
 
-pub(crate) async fn run(args: AuditArgs, context: &Context) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: AuditArgs, context: &Context) -> CliResult {
     let log = context.client().audit(args.tail).await?;
     if context.json {
         context.printer.json(&log)?;

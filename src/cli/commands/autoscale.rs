@@ -5,8 +5,8 @@ pub(crate) mod vertical;
 use crate::Context;
 use crate::args::ProjectArgs;
 use crate::deploy::load;
-use crate::errors::{CliError, Outcome};
-use crate::ui::show::{Column, table};
+use crate::errors::{CliError, CliResult, Outcome};
+use crate::ui::show::{Column, table, table_if_any};
 use crate::ui::{printer, show};
 use muster_api::{AutoscaleView, ScaleDecisionView, one_of};
 
@@ -25,15 +25,11 @@ pub(crate) struct AutoscaleArgs {
     only: Vec<String>,
 }
 
-pub(crate) async fn run(
-    args: AutoscaleArgs,
-    global: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: AutoscaleArgs, global: ProjectArgs, context: &Context) -> CliResult {
     let app = load::app_name(&global.merge(args.project))?;
     let mut all = context.client().autoscale(&app).await?;
-    let is_one = |name: &&String| all.iter().any(|view| view.service.as_str() == name.as_str());
-    if let Some(unknown) = args.only.iter().find(|name| !is_one(name)) {
+    let is_known = |name: &&String| all.iter().any(|view| view.service.as_str() == name.as_str());
+    if let Some(unknown) = args.only.iter().find(|name| !is_known(name)) {
         let known = all.iter().map(|view| view.service.as_str());
         let message = format!("app `{app}` has no service `{unknown}` with `x-autoscale`");
         return Err(CliError::user(message).hint(one_of(unknown, known)));
@@ -41,8 +37,7 @@ pub(crate) async fn run(
     let is_wanted = |one: &AutoscaleView| args.only.iter().any(|name| name == one.service.as_str());
     all.retain(|view| args.only.is_empty() || is_wanted(view));
     if context.json {
-        context.printer.json(&all)?;
-        return Ok(Outcome::Done);
+        return context.finish_with_json(&all);
     }
     if context.quiet() {
         all.iter().try_for_each(|view| context.printer.data(view.service.as_str()))?;
@@ -74,22 +69,15 @@ pub(crate) async fn run(
 
 /// Formats the services, their metrics, and the last decisions.
 fn render(all: &[AutoscaleView], width: Option<u16>) -> String {
-    let columns = [
-        Column::new("SERVICE"),
-        Column::new("READY"),
-        Column::new("TARGET"),
-        Column::new("MIN"),
-        Column::new("MAX"),
-        Column::new("RECOMMENDED"),
-    ];
+    let columns = ["SERVICE", "READY", "TARGET", "MIN", "MAX", "RECOMMENDED"].map(Column::new);
     let rows = all.iter().map(|view| {
         let numbers =
             [view.ready, view.target, view.min, view.max].map(|number| number.to_string());
-        let would_do = view.recommended.map_or_else(
+        let recommended = view.recommended.map_or_else(
             || "-".to_owned(),
             |one| format!("{} CPUs, {}", one.cpus, show::bytes(one.memory)),
         );
-        [vec![view.service.to_string()], numbers.to_vec(), vec![would_do]].concat()
+        [vec![view.service.to_string()], numbers.to_vec(), vec![recommended]].concat()
     });
     let mut parts = vec![table(&columns, &rows.collect::<Vec<_>>(), width)];
     let columns = [
@@ -112,27 +100,14 @@ fn render(all: &[AutoscaleView], width: Option<u16>) -> String {
             ]
         })
     });
-    let rows: Vec<_> = rows.collect();
-    if !rows.is_empty() {
-        parts.push(table(&columns, &rows, width));
-    }
-    let columns = [
-        Column::new("SERVICE"),
-        Column::new("WHEN"),
-        Column::new("FROM"),
-        Column::new("TO"),
-        Column::wrapping("WHY"),
-    ];
+    parts.extend(table_if_any(&columns, rows, width));
     let rows = all.iter().flat_map(|view| {
         view.decisions.iter().map(|ScaleDecisionView { at, from, to, reason }| {
             let service = view.service.to_string();
             vec![service, show::time(*at), from.to_string(), to.to_string(), reason.clone()]
         })
     });
-    let rows: Vec<_> = rows.collect();
-    if !rows.is_empty() {
-        parts.push(table(&columns, &rows, width));
-    }
+    parts.extend(table_if_any(&vertical::DECISION_COLUMNS, rows, width));
     parts.extend(vertical::render(all, width));
     parts.join("\n\n")
 }

@@ -6,7 +6,7 @@ mod set;
 use serde::Serialize;
 
 use crate::deploy::stored;
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::format::{self, Format};
 use crate::ui::reconnect::warn_unresponsive;
 use crate::ui::show::Column;
@@ -57,7 +57,7 @@ enum BackupCommand {
     Rm,
 }
 
-pub(crate) async fn run(args: BackupArgs, context: &Context) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: BackupArgs, context: &Context) -> CliResult {
     match args.command {
         BackupCommand::Set(args) => set::run(*args, context).await,
         BackupCommand::Run { apps } => back_up(apps, context).await,
@@ -71,7 +71,7 @@ pub(crate) async fn run(args: BackupArgs, context: &Context) -> Result<Outcome, 
     }
 }
 
-async fn back_up(apps: Vec<AppName>, context: &Context) -> Result<Outcome, CliError> {
+async fn back_up(apps: Vec<AppName>, context: &Context) -> CliResult {
     context
         .set_interrupt_hint("the backup is still running; `muster backup ls` shows its progress");
     let request = BackUp { apps: apps.into_iter().collect() };
@@ -116,9 +116,8 @@ fn report_result(done: &BackedUp, context: &Context) -> Result<(), CliError> {
             ]
         })
     });
-    let rows: Vec<Vec<String>> = rows.collect();
-    if !rows.is_empty() {
-        context.printer.data(&show::table(&columns, &rows, printer::stdout_width()))?;
+    if let Some(table) = show::table_if_any(&columns, rows, printer::stdout_width()) {
+        context.printer.data(&table)?;
     } else if done.hosts.iter().all(|host| host.volumes.is_empty()) {
         context.printer.say("there are no volumes to back up");
     }
@@ -152,11 +151,7 @@ struct ListOutput<'l> {
     snapshots: &'l [Snapshot],
 }
 
-async fn ls(
-    app: Option<&AppName>,
-    format: &Format,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+async fn ls(app: Option<&AppName>, format: &Format, context: &Context) -> CliResult {
     let client = context.client();
     let backups = client.volume_backups().await?;
     let mut snapshots = match client.snapshots().await {
@@ -171,8 +166,7 @@ async fn ls(
     };
     snapshots.retain(|snapshot| app.is_none_or(|app| snapshot.apps.contains(app)));
     if context.json {
-        context.printer.json(&ListOutput { backups: &backups, snapshots: &snapshots })?;
-        return Ok(Outcome::Done);
+        return context.finish_with_json(&ListOutput { backups: &backups, snapshots: &snapshots });
     }
     if !context.quiet() && *format != Format::Table {
         let rows: Vec<format::Row> = snapshots.iter().map(fields).collect();
@@ -188,15 +182,10 @@ async fn ls(
     Ok(Outcome::Done)
 }
 
-fn apps(snapshot: &Snapshot) -> String {
-    let apps: Vec<&str> = snapshot.apps.iter().map(AppName::as_str).collect();
-    apps.join(", ")
-}
-
 fn row(snapshot: &Snapshot) -> Vec<String> {
     vec![
         show::time(snapshot.at.0),
-        show::or_dash(&apps(snapshot)),
+        show::or_dash(&show::list(&snapshot.apps)),
         printer::line(&snapshot.volume),
         snapshot.host.clone(),
         size(snapshot.size),
@@ -207,7 +196,7 @@ fn row(snapshot: &Snapshot) -> Vec<String> {
 fn fields(snapshot: &Snapshot) -> format::Row {
     format::row([
         ("Time", show::time(snapshot.at.0).into()),
-        ("App", apps(snapshot).into()),
+        ("App", show::list(&snapshot.apps).into()),
         ("Volume", snapshot.volume.clone().into()),
         ("Host", snapshot.host.clone().into()),
         ("Size", snapshot.size.into()),
@@ -244,13 +233,12 @@ fn report_state(backups: &ClusterBackups, app: Option<&AppName>, context: &Conte
     }
 }
 
-async fn check(context: &Context) -> Result<Outcome, CliError> {
+async fn check(context: &Context) -> CliResult {
     context.set_interrupt_hint("nothing was changed");
     let client = context.client();
     let checked = with_progress(context, client.check_backups()).await?;
     if context.json {
-        context.printer.json(&checked)?;
-        return Ok(Outcome::Done);
+        return context.finish_with_json(&checked);
     }
     let count = show::count(checked.snapshots, "backup");
     context.printer.say(&format!("the repository is intact and has {count}"));

@@ -7,7 +7,7 @@ use crate::args::ProjectArgs;
 use crate::build::{self, Mode};
 use crate::deploy::autostart;
 use crate::deploy::desired::{DesiredApp, Selection};
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliResult, Outcome};
 use crate::ui::show;
 use crate::{Context, args};
 
@@ -40,11 +40,7 @@ pub(crate) struct BuildArgs {
     services: Vec<String>,
 }
 
-pub(crate) async fn run(
-    args: BuildArgs,
-    global: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: BuildArgs, global: ProjectArgs, context: &Context) -> CliResult {
     context.set_interrupt_hint("running containers were not changed");
     let selection = Selection::new(args.project, args.services, !args.with_dependencies);
     let mut wanted = DesiredApp::load(selection, global, "build", context)?;

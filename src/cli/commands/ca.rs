@@ -1,10 +1,10 @@
 //! `muster ca`.
 
 use crate::Context;
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliResult, Outcome};
 use crate::ui::show::Column;
 use crate::ui::{printer, show};
-use muster_api::{Authority, AuthorityHost, Liveness};
+use muster_api::{Authority, AuthorityHost};
 
 /// Show the certificate authority (CA), whose key admits hosts, and which hosts have it
 #[derive(Debug, clap::Args)]
@@ -28,7 +28,7 @@ enum CaCommand {
     },
 }
 
-pub(crate) async fn run(args: CaArgs, context: &Context) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: CaArgs, context: &Context) -> CliResult {
     let client = context.client();
     let (authority, message) = match args.command {
         None => (client.authority().await?, "is in use"),
@@ -38,14 +38,13 @@ pub(crate) async fn run(args: CaArgs, context: &Context) -> Result<Outcome, CliE
         }
     };
     if context.json {
-        context.printer.json(&authority)?;
-        return Ok(Outcome::Done);
+        return context.finish_with_json(&authority);
     }
     let Authority { number, fingerprint, begins, ends, hosts } = &authority;
     let columns = [Column::new("HOST"), Column::new("STATUS"), Column::wrapping("AUTHORITY")];
     let rows: Vec<_> = hosts.iter().map(row).collect();
     context.printer.data(&show::table(&columns, &rows, printer::stdout_width()))?;
-    let dates = format!("from {} to {}", time(*begins), time(*ends));
+    let dates = format!("from {} to {}", show::time(*begins), show::time(*ends));
     context.printer.say(&format!("CA {number} {message}, {dates}: {fingerprint}"));
     let without = hosts.iter().filter(|host| !host.has_it).count();
     if without > 0 {
@@ -56,16 +55,7 @@ pub(crate) async fn run(args: CaArgs, context: &Context) -> Result<Outcome, CliE
 }
 
 fn row(host: &AuthorityHost) -> Vec<String> {
-    let status = match host.liveness {
-        Liveness::Alive => "alive",
-        Liveness::Suspect => "suspect",
-        Liveness::Dead => "dead",
-    };
+    let status = show::liveness(host.liveness);
     let has_it = if host.has_it { "has it" } else { "has an older one" };
     vec![host.name.clone(), status.to_owned(), has_it.to_owned()]
-}
-
-fn time(seconds: u64) -> String {
-    let time = jiff::Timestamp::from_second(i64::try_from(seconds).unwrap_or(i64::MAX));
-    time.map_or_else(|_| seconds.to_string(), |time| time.to_string())
 }

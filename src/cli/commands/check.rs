@@ -5,7 +5,7 @@ use serde::Serialize;
 use crate::Context;
 use crate::args::ProjectArgs;
 use crate::deploy::load;
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::printer::{self, Paint};
 use crate::ui::show;
 use muster_kubernetes::RealDisk;
@@ -51,11 +51,7 @@ struct CheckOutput<'a> {
     keys: Vec<&'a ReportRow>,
 }
 
-pub(crate) fn run(
-    args: CheckArgs,
-    global: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+pub(crate) fn run(args: CheckArgs, global: ProjectArgs, context: &Context) -> CliResult {
     let loaded = load::load(&global.merge(args.project), &[], Some(context))?;
     let rows = match args.target {
         Target::Cluster => report(&loaded),
@@ -79,7 +75,7 @@ pub(crate) fn run(
 }
 
 /// Returns an error if the file does not pass.
-fn verdict(summary: Summary, strict: bool) -> Result<Outcome, CliError> {
+fn verdict(summary: Summary, strict: bool) -> CliResult {
     let Summary { done: _, approximated, ignored, refused } = summary;
     if refused > 0 {
         let keys = show::count(refused, "key");

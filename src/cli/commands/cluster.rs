@@ -9,7 +9,7 @@ mod restore;
 use std::collections::BTreeSet;
 
 use crate::Context;
-use crate::errors::{CliError, Outcome};
+use crate::errors::CliResult;
 use muster_logic::state::backup::ExcludedData;
 
 /// Back up and restore the cluster's state and keys
@@ -25,7 +25,7 @@ enum ClusterCommand {
     Restore(Box<restore::RestoreArgs>),
 }
 
-pub(crate) async fn run(args: ClusterArgs, context: &Context) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: ClusterArgs, context: &Context) -> CliResult {
     match args.command {
         ClusterCommand::Backup(args) => backup::run(args, context).await,
         ClusterCommand::Restore(args) => restore::run(*args, context).await,

@@ -15,7 +15,7 @@ use clap_complete::engine::{ArgValueCandidates, CompletionCandidate};
 use clap_complete::env::Shells;
 
 use self::names::{NameKind, NameSource};
-use crate::errors::{CliError, Kind, Outcome};
+use crate::errors::{CliError, CliResult, Kind, Outcome};
 use crate::ui::printer::{Level, Printer};
 use crate::{Cli, Context};
 
@@ -47,32 +47,23 @@ enum Target {
     Man,
 }
 
-impl Target {
-    fn shell(self) -> Option<&'static str> {
-        match self {
-            Self::Bash => Some("bash"),
-            Self::Elvish => Some("elvish"),
-            Self::Fish => Some("fish"),
-            Self::Powershell => Some("powershell"),
-            Self::Zsh => Some("zsh"),
-            Self::Man => None,
-        }
-    }
-}
-
-pub(crate) fn run(args: CompletionArgs, context: &Context) -> Result<Outcome, CliError> {
-    let shell = match (args.shell.shell(), args.folder) {
-        (Some(shell), None) => shell,
-        (Some(_), Some(_)) => {
-            let message = "only man pages are written to a folder";
-            return Err(CliError::new(Kind::Usage, message).hint("redirect the script to a file"));
-        }
-        (None, folder) => {
+pub(crate) fn run(args: CompletionArgs, context: &Context) -> CliResult {
+    let shell = match (args.shell, args.folder) {
+        (Target::Bash, None) => "bash",
+        (Target::Elvish, None) => "elvish",
+        (Target::Fish, None) => "fish",
+        (Target::Powershell, None) => "powershell",
+        (Target::Zsh, None) => "zsh",
+        (Target::Man, folder) => {
             let folder = folder.unwrap_or_default();
             write_manual(&folder).map_err(|error| {
                 CliError::user(format!("cannot write man pages to `{}`: {error}", folder.display()))
             })?;
             return Ok(Outcome::Done);
+        }
+        (_, Some(_)) => {
+            let message = "only man pages are written to a folder";
+            return Err(CliError::new(Kind::Usage, message).hint("redirect the script to a file"));
         }
     };
     let mut script = Vec::new();
@@ -136,10 +127,10 @@ fn without_options(text: &str, separator: &str) -> String {
 /// Adds existing names as completions for the arguments of a command and its subcommands.
 fn with_names(command: Command, path: &str, known: &Arc<NameSource>) -> Command {
     let command = command.mut_args(|argument| match name_kind(path, &argument) {
-        Some(noun) => {
+        Some(kind) => {
             let (known, end) = (Arc::clone(known), suffix(&argument));
             argument.add(ArgValueCandidates::new(move || {
-                let names = known.names(noun).into_iter();
+                let names = known.names(kind).into_iter();
                 names.map(|name| CompletionCandidate::new(name + end)).collect()
             }))
         }
@@ -205,8 +196,8 @@ mod tests {
         let mut all = Vec::new();
         let mut collect = |command: &Command, path: &str| {
             for argument in command.get_arguments() {
-                if let Some(noun) = name_kind(path, argument) {
-                    all.push(format!("{path} {}: {noun:?}", argument.get_id()));
+                if let Some(kind) = name_kind(path, argument) {
+                    all.push(format!("{path} {}: {kind:?}", argument.get_id()));
                 }
             }
         };

@@ -11,7 +11,7 @@ use crate::copy::bar;
 use crate::copy::download::{check_stream, to_output};
 use crate::copy::wire::Replicas;
 use crate::deploy::load;
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::interactive::dup_stdio;
 use muster_model::ServiceName;
 
@@ -31,11 +31,7 @@ pub(crate) struct ExportArgs {
     service: String,
 }
 
-pub(crate) async fn export(
-    args: ExportArgs,
-    global: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+pub(crate) async fn export(args: ExportArgs, global: ProjectArgs, context: &Context) -> CliResult {
     let app = load::app_name(&global.merge(args.project))?;
     let output = match &args.output {
         None => {

@@ -4,7 +4,7 @@ use super::ps;
 use crate::Context;
 use crate::args::ProjectArgs;
 use crate::deploy::load;
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliResult, Outcome};
 use crate::ui::interactive::{LocalIo, input_channel, interact};
 use crate::ui::show::log_name;
 use muster_api::ExecRequest;
@@ -24,11 +24,7 @@ pub(crate) struct ProcessesArgs {
 const LIST_SCRIPT: &str = "ps -ef 2>/dev/null || ps 2>/dev/null || for one in /proc/[0-9]*; do \
                     echo \"${one#/proc/} $(tr '\\0' ' ' <$one/cmdline)\"; done";
 
-pub(crate) async fn run(
-    args: ProcessesArgs,
-    global: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: ProcessesArgs, global: ProjectArgs, context: &Context) -> CliResult {
     let app = load::app_name(&global.merge(args.project))?;
     let client = context.client();
     let mut detail = client.app(&app).await?;

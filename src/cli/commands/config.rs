@@ -8,7 +8,7 @@ use serde_json::Value as Json;
 use crate::Context;
 use crate::args::ProjectArgs;
 use crate::deploy::load;
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult, Outcome};
 use muster_api::did_you_mean;
 use muster_compose::print::{self, PrintError};
 use muster_compose::project::{Project, Service};
@@ -115,11 +115,7 @@ impl SkipArgs {
     }
 }
 
-pub(crate) fn run(
-    args: ConfigArgs,
-    global: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+pub(crate) fn run(args: ConfigArgs, global: ProjectArgs, context: &Context) -> CliResult {
     let ConfigArgs { dry_run: _, .. } = args;
     let digests = [
         (args.resolve_image_digests, "--resolve-image-digests"),
@@ -210,12 +206,6 @@ impl ListArgs {
         flags.into_iter().find(|(asked, _)| *asked).map(|(_, name)| name)
     }
 
-    /// Skips files of variables for lists that do not depend on them.
-    fn adjust_skip(&self, skip: Skip) -> Skip {
-        let names = self.services || self.volumes || self.networks || self.models;
-        Skip { env_files: skip.env_files || names, ..skip }
-    }
-
     /// Loads the project with the selected services. Like in Docker Compose, some lists always
     /// contain all services.
     fn load(
@@ -227,7 +217,8 @@ impl ListArgs {
     ) -> Result<Project, CliError> {
         let names = self.services || self.volumes || self.networks || self.models;
         let services = if names || self.hash.is_some() { &[] } else { services };
-        let skip = self.adjust_skip(skip);
+        // Lists of names do not depend on env files.
+        let skip = Skip { env_files: skip.env_files || names, ..skip };
         let mut project = match services {
             [_, ..] if skip == Skip::default() => load::load(args, services, Some(context))?,
             _ => load::load_without(skip, args, context)?,

@@ -5,7 +5,7 @@ use data_encoding::BASE64;
 use crate::Context;
 use crate::deploy::rotate::{self, RotateArgs};
 use crate::deploy::stored::{self, CreateArgs, RmArgs};
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult, Outcome};
 use muster_model::StoredKind;
 
 /// Manage configs that several apps can use
@@ -34,7 +34,7 @@ enum ConfigsCommand {
     Rotate(RotateArgs),
 }
 
-pub(crate) async fn run(args: ConfigsArgs, context: &Context) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: ConfigsArgs, context: &Context) -> CliResult {
     let kind = StoredKind::Config;
     match args.command {
         ConfigsCommand::Create(args) => stored::create(kind, args, context).await,
@@ -45,11 +45,10 @@ pub(crate) async fn run(args: ConfigsArgs, context: &Context) -> Result<Outcome,
     }
 }
 
-async fn show(name: &str, context: &Context) -> Result<Outcome, CliError> {
+async fn show(name: &str, context: &Context) -> CliResult {
     let config = context.client().config_content(name).await?;
     if context.json {
-        context.printer.json(&config)?;
-        return Ok(Outcome::Done);
+        return context.finish_with_json(&config);
     }
     let content = BASE64.decode(config.content.as_bytes()).ok();
     let text = content.and_then(|content| String::from_utf8(content).ok()).ok_or_else(|| {

@@ -5,9 +5,9 @@ use std::net::SocketAddr;
 use serde::Serialize;
 
 use crate::connection::contexts::{ContextStore, StoredContext};
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::printer;
-use crate::ui::show::Column;
+use crate::ui::show::{self, Column};
 use crate::{Context, args};
 use muster_api::Greeting;
 use muster_model::{HostId, Role};
@@ -100,15 +100,9 @@ impl ContextView {
             members: kept.members.clone(),
         }
     }
-
-    fn expires(&self) -> String {
-        let seconds = i64::try_from(self.expires).unwrap_or(i64::MAX);
-        let time = jiff::Timestamp::from_second(seconds);
-        time.map_or_else(|_| self.expires.to_string(), |time| time.to_string())
-    }
 }
 
-pub(crate) async fn run(args: ContextArgs, context: &Context) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: ContextArgs, context: &Context) -> CliResult {
     let contexts = ContextStore::for_user()
         .ok_or_else(|| CliError::user("cannot store contexts without a home directory"))?;
     match args.command {
@@ -133,21 +127,14 @@ pub(crate) async fn run(args: ContextArgs, context: &Context) -> Result<Outcome,
     }
 }
 
-async fn add(
-    contexts: &ContextStore,
-    name: &str,
-    token: &str,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+async fn add(contexts: &ContextStore, name: &str, token: &str, context: &Context) -> CliResult {
     let shown = accept(contexts, name, token, context).await?;
-    if context.json {
-        context.printer.json(&shown)?;
-    }
+    context.print_if_json(&shown)?;
     let ContextView { operator, role, cluster, .. } = &shown;
     context.printer.say(&format!(
         "you are `{operator}`, {role} of cluster `{cluster}`, until {}; the certificate \
          auto-renews when you run commands",
-        shown.expires()
+        show::time(shown.expires)
     ));
     context.printer.say(&format!(
         "use it with `--context {name}`, or make it the default: `muster context use {name}`"
@@ -178,11 +165,8 @@ pub(crate) async fn accept(
         "the invitation may have been used; check with `muster operator ls` in the cluster",
     );
     let enrolled = enrol(&token).await.map_err(|error| {
-        let refusal = CliError::user(format!("the invitation was rejected: {}", chain(&error)));
-        match error.hint_for_operator() {
-            Some(hint) => refusal.hint(hint),
-            None => refusal,
-        }
+        CliError::user(format!("the invitation was rejected: {}", chain(&error)))
+            .hint_if(error.hint_for_operator())
     })?;
     let greeting: Result<Greeting, _> = serde_json::from_slice(&enrolled.welcome);
     let announced = greeting.map(|greeting| greeting.members).unwrap_or_default();
@@ -201,7 +185,7 @@ async fn move_to(
     name: &str,
     address: SocketAddr,
     context: &Context,
-) -> Result<Outcome, CliError> {
+) -> CliResult {
     let StoredContext { credentials, members, .. } = contexts.read(name)?;
     let addresses: Vec<_> = members.iter().map(|(host, _)| (host.clone(), address)).collect();
     let reached = Remote::reach(&credentials, &addresses).await;
@@ -222,7 +206,7 @@ async fn move_to(
     Ok(Outcome::Done)
 }
 
-fn list(contexts: &ContextStore, context: &Context) -> Result<Outcome, CliError> {
+fn list(contexts: &ContextStore, context: &Context) -> CliResult {
     let mut all = Vec::new();
     for name in contexts.names()? {
         match contexts.read(&name) {
@@ -258,24 +242,19 @@ fn row(context: &ContextView) -> Vec<String> {
         context.cluster.clone(),
         context.operator.clone(),
         context.role.to_string(),
-        context.expires(),
+        show::time(context.expires),
         context.members.len().to_string(),
     ]
 }
 
-fn show_one(
-    contexts: &ContextStore,
-    name: Option<String>,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+fn show_one(contexts: &ContextStore, name: Option<String>, context: &Context) -> CliResult {
     let used = || context.remote().map(|used| used.name().to_owned());
     let name = name.or_else(used).ok_or_else(|| {
         CliError::user("no current context").hint("list them with `muster context ls`")
     })?;
     let shown = ContextView::new(&name, &contexts.read(&name)?, context);
     if context.json {
-        context.printer.json(&shown)?;
-        return Ok(Outcome::Done);
+        return context.finish_with_json(&shown);
     }
     let ContextView { name: _, in_use, cluster, operator, role, id, expires: _, members } = &shown;
     let in_use = if *in_use { "yes" } else { "no" };
@@ -285,7 +264,7 @@ fn show_one(
         format!("cluster   {cluster}"),
         format!("operator  {operator} ({id})"),
         format!("role      {role}"),
-        format!("expires   {}", shown.expires()),
+        format!("expires   {}", show::time(shown.expires)),
     ];
     lines.extend(members.iter().map(|(id, address)| format!("member    {address} ({id})")));
     lines.iter().try_for_each(|line| context.printer.data(&printer::line(line)))?;

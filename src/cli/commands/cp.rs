@@ -10,7 +10,7 @@ use crate::copy::rules::Direction;
 use crate::copy::wire::Replicas;
 use crate::copy::{CopyOptions, CopyStats, Ownership, download, upload, warn_of_skipped};
 use crate::deploy::load;
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::show;
 use muster_api::StatResponse;
 use muster_model::{Phase, ServiceName};
@@ -63,11 +63,7 @@ struct Replica {
     host: String,
 }
 
-pub(crate) async fn run(
-    args: CpArgs,
-    global: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: CpArgs, global: ProjectArgs, context: &Context) -> CliResult {
     context.set_interrupt_hint("nothing was copied");
     let cwd = std::env::current_dir()
         .map_err(|error| CliError::user(format!("cannot find the working directory: {error}")))?;
@@ -126,12 +122,8 @@ fn finish(
         true => format!("{}, {}", show::count(done.files, "file"), show::bytes(done.bytes)),
         false => show::bytes(done.bytes),
     };
-    let places: Vec<String> = stats
-        .iter()
-        .map(|response| format!("replica {} on `{}`", response.index, response.host))
-        .collect();
-    context
-        .printer
-        .say(&format!("copied {summary} from `{from}` to `{to}`: {}", places.join(", ")));
+    let replicas = stats.iter().map(|stat| format!("replica {} on `{}`", stat.index, stat.host));
+    let replicas = show::list(replicas);
+    context.printer.say(&format!("copied {summary} from `{from}` to `{to}`: {replicas}"));
     Ok(())
 }

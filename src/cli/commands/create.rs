@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::up::{self, CommonArgs};
 use crate::Context;
 use crate::args::{self, ProjectArgs};
-use crate::errors::{CliError, Outcome};
+use crate::errors::CliResult;
 
 /// Prepare the services of a Compose file without starting them
 ///
@@ -20,10 +20,6 @@ pub(crate) struct CreateArgs {
     timeout: Duration,
 }
 
-pub(crate) async fn run(
-    args: CreateArgs,
-    global: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: CreateArgs, global: ProjectArgs, context: &Context) -> CliResult {
     up::without_starting(args.what, args.timeout, global, context).await
 }

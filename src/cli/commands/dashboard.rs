@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::ingress;
 use super::operator::RoleArg;
 use crate::deploy::stored;
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::show;
 use crate::ui::show::Column;
 use crate::{Context, args};
@@ -76,7 +76,7 @@ enum DashboardCommand {
     },
 }
 
-pub(crate) async fn run(args: DashboardArgs, context: &Context) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: DashboardArgs, context: &Context) -> CliResult {
     let DashboardArgs { command, port, no_open } = args;
     let Some(command) = command else {
         return open::run(port.unwrap_or(0), !no_open, context).await;
@@ -124,11 +124,10 @@ pub(crate) async fn run(args: DashboardArgs, context: &Context) -> Result<Outcom
     }
 }
 
-async fn link(request: &LinkRequest, context: &Context) -> Result<Outcome, CliError> {
+async fn link(request: &LinkRequest, context: &Context) -> CliResult {
     let link = context.client().create_link(request).await?;
     if context.json {
-        context.printer.json(&link)?;
-        return Ok(Outcome::Done);
+        return context.finish_with_json(&link);
     }
     context.printer.data(&link.url)?;
     let (ttl, session) = (show::age(request.ttl_seconds), show::age(request.session_seconds));

@@ -8,7 +8,7 @@ mod wait;
 use crate::Context;
 use crate::args::ProjectArgs;
 use crate::deploy::stored;
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult};
 use crate::ui::terminal;
 use muster_api::{ApproveCommit, short_commit};
 use muster_model::AppName;
@@ -66,11 +66,7 @@ enum DeployCommand {
     Checkout,
 }
 
-pub(crate) async fn run(
-    args: DeployArgs,
-    global: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: DeployArgs, global: ProjectArgs, context: &Context) -> CliResult {
     let client = context.client();
     match args.command {
         DeployCommand::Git(args) => git::run(*args, global, context).await,
@@ -91,11 +87,8 @@ pub(crate) async fn run(
         }
         DeployCommand::Rm { app } => {
             let removed = client.remove_git(&AppName::new(&app)).await?;
-            let outcome = stored::finish(
-                removed,
-                &format!("the Git source for `{app}` was removed"),
-                context,
-            );
+            let message = format!("the Git source for `{app}` was removed");
+            let outcome = stored::finish(removed, &message, context);
             context
                 .printer
                 .say(&format!("the app is unchanged; `muster down -p {app}` removes it"));

@@ -3,7 +3,7 @@
 use crate::Context;
 use crate::args::ProjectArgs;
 use crate::deploy::load;
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliResult, Outcome};
 use crate::ui::show::Column;
 use crate::ui::{printer, show};
 use muster_api::Difference;
@@ -24,11 +24,7 @@ pub(crate) struct DiffArgs {
     to: String,
 }
 
-pub(crate) async fn run(
-    args: DiffArgs,
-    global: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: DiffArgs, global: ProjectArgs, context: &Context) -> CliResult {
     let app = load::app_name(&global.merge(args.project))?;
     let all = context.client().diff(&app, &args.from, &args.to).await?;
     if context.json {

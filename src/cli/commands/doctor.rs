@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use serde::Serialize;
 
 use crate::Context;
-use crate::errors::{CliError, Kind, Outcome};
+use crate::errors::{CliError, CliResult, Kind, Outcome, if_found};
 use crate::ui::{paths, printer, show};
 use muster_api::client::ClientError;
 use muster_api::{NetworkReport, Node, Status};
@@ -58,7 +58,7 @@ struct NetworkOutput<'r> {
     findings: &'r [Finding],
 }
 
-pub(crate) async fn run(args: DoctorArgs, context: &Context) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: DoctorArgs, context: &Context) -> CliResult {
     if args.network {
         return network(context).await;
     }
@@ -136,7 +136,8 @@ async fn check(
         client.volume_backups(),
     );
     own.extend(muster_doctor::judge_resolver(None, &resolver?));
-    let mut hosts = if_supported(hosts)?.unwrap_or_else(|| {
+    // An agent that is too old for a request responds with "not found".
+    let mut hosts = if_found(hosts)?.unwrap_or_else(|| {
         let found = "other hosts are not checked, because the agent has an older version";
         vec![Finding::warning("agent", found, "run `muster upgrade`")]
     });
@@ -156,19 +157,11 @@ async fn check(
     findings.extend(muster_doctor::judge_ingress(&nodes));
     findings.extend(muster_doctor::judge_routes(&nodes));
     findings.extend(muster_doctor::judge(&peers?));
-    let sites = if_supported(sites)?;
+    let sites = if_found(sites)?;
     findings.extend(sites.iter().flat_map(muster_doctor::check_withheld));
     findings.extend(sites.iter().flat_map(muster_doctor::judge_certificates));
-    findings.extend(if_supported(backups)?.iter().flat_map(muster_doctor::judge_backups));
+    findings.extend(if_found(backups)?.iter().flat_map(muster_doctor::judge_backups));
     Ok(findings)
-}
-
-/// Returns `None` if the agent is too old for a request.
-fn if_supported<T>(answer: Result<T, ClientError>) -> Result<Option<T>, ClientError> {
-    match answer {
-        Err(error) if error.is_not_found() => Ok(None),
-        answer => answer.map(Some),
-    }
 }
 
 /// Repairs what is safe to repair, and reports each change. Returns those that failed.
@@ -196,7 +189,7 @@ async fn fix(
     Ok(results.into_iter().filter(|finding| finding.verdict == Verdict::Problem).collect())
 }
 
-async fn network(context: &Context) -> Result<Outcome, CliError> {
+async fn network(context: &Context) -> CliResult {
     let report = context.client().network_report().await?;
     let findings = muster_doctor::judge_network(&report);
     if context.json {
@@ -212,7 +205,7 @@ async fn network(context: &Context) -> Result<Outcome, CliError> {
 }
 
 /// Reports the number of problems. Returns an error if there are any.
-fn summarize(findings: &[Finding], context: &Context) -> Result<Outcome, CliError> {
+fn summarize(findings: &[Finding], context: &Context) -> CliResult {
     let count = |verdict| findings.iter().filter(|finding| finding.verdict == verdict).count();
     let (problems, warnings) = (count(Verdict::Problem), count(Verdict::Warning));
     let all = show::count(findings.len(), "check");

@@ -8,7 +8,7 @@ use crate::args::ProjectArgs;
 use crate::deploy::lifecycle::{self, Change, existing};
 use crate::deploy::load;
 use crate::deploy::submit::{self, Wait, apply};
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::show;
 use crate::{Context, args};
 use muster_api::{ClusterVolumes, SubmitRequest, VolumeView};
@@ -41,11 +41,7 @@ pub(crate) struct DownArgs {
     _verbose: bool,
 }
 
-pub(crate) async fn run(
-    args: DownArgs,
-    global: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: DownArgs, global: ProjectArgs, context: &Context) -> CliResult {
     let project = global.merge(args.project);
     let app = load::app_name(&project)?;
     let wait = Wait::from_flags(args.detach, args.timeout);
@@ -85,7 +81,7 @@ pub(crate) async fn remove(
     volumes: bool,
     wait: Wait,
     context: &Context,
-) -> Result<Outcome, CliError> {
+) -> CliResult {
     context.set_interrupt_hint("nothing was changed");
     let client = context.client();
     let current = match client.revision(app).await {
@@ -113,9 +109,7 @@ pub(crate) async fn remove(
     for warning in applied.app.iter().flat_map(|detail| &detail.warnings) {
         context.printer.warn(warning);
     }
-    if context.json {
-        context.printer.json(&applied)?;
-    }
+    context.print_if_json(&applied)?;
     if wait == Wait::No {
         context.printer.say(&crate::deploy::follow::status_hint(app));
     } else if applied.submitted.changed {

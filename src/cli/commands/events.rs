@@ -1,6 +1,6 @@
 //! `muster events`.
 
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliResult, Outcome};
 use crate::ui::printer::{self, Paint};
 use crate::ui::reconnect::{next, report_host, resume};
 use crate::{Context, args};
@@ -113,7 +113,7 @@ fn time(event: &ClusterEvent) -> jiff::Timestamp {
     jiff::Timestamp::from_second(seconds).unwrap_or_default()
 }
 
-pub(crate) async fn run(args: EventsArgs, context: &Context) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: EventsArgs, context: &Context) -> CliResult {
     let query = EventsQuery {
         app: args.app.map(AppName::new),
         since: args.since,

@@ -4,13 +4,12 @@ use super::run::parse_variables;
 use crate::Context;
 use crate::args::ProjectArgs;
 use crate::deploy::load;
-use crate::errors::{CliError, Outcome};
+use crate::errors::CliResult;
 use crate::ui::interactive::{LocalIo, exit_outcome, input_channel, interact};
 use crate::ui::terminal;
 use muster_api::ExecRequest;
 use muster_model::{Hook, ServiceName, TerminalSize};
 
-/// Default size of a terminal.
 const DEFAULT_TERMINAL_SIZE: TerminalSize = TerminalSize { columns: 80, rows: 24 };
 
 /// Run a command in a running container of a service
@@ -63,17 +62,13 @@ pub(crate) struct ExecArgs {
     command: Vec<String>,
 }
 
-pub(crate) async fn run(
-    args: ExecArgs,
-    global: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: ExecArgs, global: ProjectArgs, context: &Context) -> CliResult {
     context.set_interrupt_hint("nothing was run");
     let app = load::app_name(&global.merge(args.project))?;
-    let front = LocalIo::select(args.interactive && !args.detach, args.no_tty);
+    let local_io = LocalIo::select(args.interactive && !args.detach, args.no_tty);
     let program = args.command.first().cloned().unwrap_or_default();
     let size =
-        (front == LocalIo::Terminal).then(|| terminal::size().unwrap_or(DEFAULT_TERMINAL_SIZE));
+        (local_io == LocalIo::Terminal).then(|| terminal::size().unwrap_or(DEFAULT_TERMINAL_SIZE));
     let request = ExecRequest {
         app,
         service: ServiceName::new(&args.service),
@@ -93,5 +88,5 @@ pub(crate) async fn run(
     context.set_interrupt_hint(format!(
         "the input to `{program}` was closed, but it may still be running"
     ));
-    Ok(exit_outcome(interact(front, input_tx, output).await?))
+    Ok(exit_outcome(interact(local_io, input_tx, output).await?))
 }

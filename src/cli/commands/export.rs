@@ -11,7 +11,7 @@ use serde::Serialize;
 use crate::Context;
 use crate::args::ProjectArgs;
 use crate::deploy::load;
-use crate::errors::{CliError, Kind, Outcome};
+use crate::errors::{CliError, CliResult, Kind, Outcome};
 use crate::ui::printer::Paint;
 use crate::ui::show;
 use muster_kubernetes::{Export, Gateway, Publish, RealDisk, Report, RouteArg, Secrets, Vpa};
@@ -172,11 +172,7 @@ struct ExportOutput<'a> {
     keys: Vec<&'a ReportRow>,
 }
 
-pub(crate) fn run(
-    args: ExportArgs,
-    global: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+pub(crate) fn run(args: ExportArgs, global: ProjectArgs, context: &Context) -> CliResult {
     if let Some(folder) = &args.validate {
         return validate::run(folder, context);
     }
@@ -242,12 +238,8 @@ fn print_report(
     let differing = || rows.iter().filter(|row| row.note.verdict != Verdict::Done);
     if context.json && !stdout {
         let files = export.files.iter().map(|file| file.path.as_str()).collect();
-        return context.printer.json(&ExportOutput {
-            app,
-            summary: *summary,
-            files,
-            keys: differing().collect(),
-        });
+        let keys = differing().collect();
+        return context.printer.json(&ExportOutput { app, summary: *summary, files, keys });
     }
     for row in differing() {
         context.printer.say(&line(row));

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep_until};
 use crate::Context;
 use crate::args::ProjectArgs;
 use crate::deploy::load;
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult};
 use muster_api::client::{Client, ClientError};
 use muster_api::tunnel::{Session, bytes_over, relay_stream};
 use muster_api::{ApiError, ErrorKind, ForwardRequest, Frame};
@@ -77,11 +77,7 @@ fn parse_ports(text: &str) -> Result<PortMapping, String> {
     if ports.remote == 0 { Err(invalid()) } else { Ok(ports) }
 }
 
-pub(crate) async fn run(
-    args: ForwardArgs,
-    global: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: ForwardArgs, global: ProjectArgs, context: &Context) -> CliResult {
     let app = load::app_name(&global.merge(args.project))?;
     let service = ServiceName::new(&args.service);
     let destination = Destination { client: context.client(), app, service, index: args.index };
@@ -99,9 +95,7 @@ pub(crate) async fn run(
         let message = format!("forwarding {address} to port {port} of `{}`", destination.service);
         context.printer.say(&message);
     }
-    if context.json {
-        context.printer.json(&opened)?;
-    }
+    context.print_if_json(&opened)?;
     let connections = Connections {
         context,
         destination,
@@ -194,7 +188,7 @@ struct Connections<'c> {
 }
 
 impl Connections<'_> {
-    async fn run(mut self, listeners: Vec<(TcpListener, u16)>) -> Result<Outcome, CliError> {
+    async fn run(mut self, listeners: Vec<(TcpListener, u16)>) -> CliResult {
         let mut accepted: SelectAll<BoxStream<io::Result<PendingConnection>>> =
             listeners.into_iter().map(|(listener, port)| incoming(listener, port)).collect();
         loop {

@@ -3,7 +3,7 @@
 use crate::Context;
 use crate::args::ProjectArgs;
 use crate::deploy::load;
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliResult, Outcome};
 use crate::ui::show::Column;
 use crate::ui::{printer, show};
 use muster_api::RevisionView;
@@ -24,11 +24,7 @@ pub(crate) struct HistoryArgs {
     app: Option<String>,
 }
 
-pub(crate) async fn run(
-    args: HistoryArgs,
-    global: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: HistoryArgs, global: ProjectArgs, context: &Context) -> CliResult {
     let app = match args.app {
         Some(app) => AppName::new(app),
         None => load::app_name(&global.merge(args.project))?,

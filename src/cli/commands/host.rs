@@ -8,7 +8,7 @@ pub(crate) mod ssh;
 pub(crate) mod steps;
 
 use crate::Context;
-use crate::errors::{CliError, Outcome};
+use crate::errors::CliResult;
 
 /// Set up hosts over SSH, from any machine
 #[derive(Debug, clap::Args)]
@@ -23,7 +23,7 @@ enum HostCommand {
     Rm(rm::RmArgs),
 }
 
-pub(crate) async fn run(args: HostArgs, context: &Context) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: HostArgs, context: &Context) -> CliResult {
     match args.command {
         HostCommand::Add(args) => add::run(args, context).await,
         HostCommand::Rm(args) => rm::run(args, context).await,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::Context;
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::reconnect::warn_unresponsive;
 use crate::ui::show::{self, Column};
 use crate::ui::terminal;
@@ -47,7 +47,7 @@ enum ImageCommand {
     },
 }
 
-pub(crate) async fn run(args: ImageArgs, context: &Context) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: ImageArgs, context: &Context) -> CliResult {
     match args.command {
         ImageCommand::Ls => ls(context).await,
         ImageCommand::Rm { force, images } => rm(images, force, context).await,
@@ -62,28 +62,23 @@ struct Row {
     hosts: Vec<String>,
 }
 
-async fn ls(context: &Context) -> Result<Outcome, CliError> {
+async fn ls(context: &Context) -> CliResult {
     let images = context.client().images().await?;
     if context.json {
         context.printer.json(&images)?;
     } else {
         let columns = ["IMAGE", "SIZE", "CREATED", "HOSTS", "NEEDED BY"].map(Column::new);
         let rows: Vec<(String, Row)> = by_name(&images).into_iter().collect();
-        context.print_list(
-            &rows,
-            |(name, _)| name,
-            &columns,
-            |(name, row)| {
-                let apps: Vec<&str> = row.image.apps.iter().map(|app| app.as_str()).collect();
-                vec![
-                    name.clone(),
-                    show::decimal_bytes(row.image.image.size),
-                    show::time(row.image.image.created.0),
-                    row.hosts.join(", "),
-                    show::or_dash(&apps.join(", ")),
-                ]
-            },
-        )?;
+        let row = |(name, row): &(String, Row)| {
+            vec![
+                name.clone(),
+                show::decimal_bytes(row.image.image.size),
+                show::time(row.image.image.created.0),
+                row.hosts.join(", "),
+                show::or_dash(&show::list(&row.image.apps)),
+            ]
+        };
+        context.print_list(&rows, |(name, _)| name, &columns, row)?;
     }
     warn_unresponsive(&context.printer, &images.silent);
     Ok(Outcome::Done)
@@ -121,7 +116,7 @@ pub(super) fn short_id(id: &str) -> String {
     id.strip_prefix("sha256:").unwrap_or(id).chars().take(12).collect()
 }
 
-async fn rm(names: Vec<String>, force: bool, context: &Context) -> Result<Outcome, CliError> {
+async fn rm(names: Vec<String>, force: bool, context: &Context) -> CliResult {
     context.set_interrupt_hint("some images may have been removed; run `muster image ls`");
     let request = RemoveImages { names: names.clone(), force, ..RemoveImages::default() };
     let removed = context.client().remove_images(&request).await?;
@@ -140,12 +135,7 @@ async fn rm(names: Vec<String>, force: bool, context: &Context) -> Result<Outcom
         .hint("`--force` also removes images that are only needed for a rollback"))
 }
 
-async fn prune(
-    all: bool,
-    dry_run: bool,
-    yes: bool,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+async fn prune(all: bool, dry_run: bool, yes: bool, context: &Context) -> CliResult {
     context.set_interrupt_hint("nothing was changed");
     let unused = Some(if all { Unused::All } else { Unused::Untagged });
     let client = context.client();

@@ -4,7 +4,7 @@ use super::image::short_id;
 use crate::Context;
 use crate::args::ProjectArgs;
 use crate::deploy::load;
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliResult, Outcome};
 use crate::ui::format::{self, Format};
 use crate::ui::reconnect::warn_unresponsive;
 use crate::ui::show::{self, Column};
@@ -38,11 +38,7 @@ struct ContainerImage {
     created: String,
 }
 
-pub(crate) async fn run(
-    args: ImagesArgs,
-    global: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: ImagesArgs, global: ProjectArgs, context: &Context) -> CliResult {
     let app = load::app_name(&global.merge(args.project))?;
     let client = context.client();
     let (detail, images) = (client.app(&app).await?, client.images().await?);
@@ -50,16 +46,11 @@ pub(crate) async fn run(
         args.services.is_empty()
             || args.services.iter().any(|s| s == replica.replica.service.as_str())
     };
-    let used: Vec<ContainerImage> = detail
-        .replicas
-        .iter()
-        .filter(is_wanted)
-        .filter_map(|replica| of(replica, &images))
-        .collect();
+    let replicas = detail.replicas.iter().filter(is_wanted);
+    let used: Vec<_> = replicas.filter_map(|replica| image_of(replica, &images)).collect();
     if args.format == Format::Json {
         // Docker Compose prints a single array.
-        context.printer.json(&used)?;
-        return Ok(Outcome::Done);
+        return context.finish_with_json(&used);
     }
     let rows: Vec<format::Row> = used.iter().map(fields).collect();
     if !context.json && !context.quiet() && format::print(&args.format, &rows, context)? {
@@ -67,22 +58,18 @@ pub(crate) async fn run(
     }
     let columns =
         ["CONTAINER", "HOST", "REPOSITORY", "TAG", "IMAGE ID", "SIZE", "CREATED"].map(Column::new);
-    context.print_list(
-        &used,
-        |image| &image.id,
-        &columns,
-        |image| {
-            vec![
-                image.container_name.clone(),
-                image.host.clone(),
-                image.repository.clone(),
-                image.tag.clone(),
-                short_id(&image.id),
-                show::decimal_bytes(image.size),
-                image.created.clone(),
-            ]
-        },
-    )?;
+    let row = |image: &ContainerImage| {
+        vec![
+            image.container_name.clone(),
+            image.host.clone(),
+            image.repository.clone(),
+            image.tag.clone(),
+            short_id(&image.id),
+            show::decimal_bytes(image.size),
+            image.created.clone(),
+        ]
+    };
+    context.print_list(&used, |image| &image.id, &columns, row)?;
     warn_unresponsive(&context.printer, &images.silent);
     Ok(Outcome::Done)
 }
@@ -101,7 +88,7 @@ fn fields(used: &ContainerImage) -> format::Row {
 }
 
 /// Returns the image that a replica's container uses, or `None` if its host did not respond.
-fn of(replica: &ReplicaView, images: &ClusterImages) -> Option<ContainerImage> {
+fn image_of(replica: &ReplicaView, images: &ClusterImages) -> Option<ContainerImage> {
     let host = images.hosts.iter().find(|host| host.host == replica.host)?;
     let view = host.images.iter().find(|view| view.image.is_called(&replica.image))?;
     let reference = normal_reference(&replica.image);

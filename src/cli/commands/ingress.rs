@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use crate::Context;
 use crate::deploy::stored;
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliResult, Outcome};
 use crate::ui::format::{self, Format};
 use crate::ui::show;
 use crate::ui::text_file::read;
@@ -61,7 +61,7 @@ enum CertificateCommand {
     },
 }
 
-pub(crate) async fn run(args: IngressArgs, context: &Context) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: IngressArgs, context: &Context) -> CliResult {
     match args.command {
         IngressCommand::Ls { format } => {
             let outcome = ls::run(&format, context).await?;
@@ -83,16 +83,13 @@ pub(crate) async fn run(args: IngressArgs, context: &Context) -> Result<Outcome,
     }
 }
 
-async fn add(cert: &Path, key: &Path, context: &Context) -> Result<Outcome, CliError> {
+async fn add(cert: &Path, key: &Path, context: &Context) -> CliResult {
     let request = AddCertificate { certificate: read(cert)?, key: read(key)? };
     context.set_interrupt_hint("it may have been stored; check with `muster ingress ls`");
     let added = context.client().add_certificate(&request).await?;
-    if context.json {
-        context.printer.json(&added)?;
-    }
+    context.print_if_json(&added)?;
     let CertificateAdded { certificate, stored } = added;
-    let hosts: Vec<String> = certificate.hosts.iter().map(|host| format!("`{host}`")).collect();
-    let (hosts, expires) = (hosts.join(", "), show::time(certificate.expires));
+    let (hosts, expires) = (show::quoted_list(&certificate.hosts), show::time(certificate.expires));
     let message = format!("the certificate for {hosts}, which expires at {expires}, is stored");
     stored::report(stored, &message, context);
     Ok(Outcome::Done)

@@ -2,7 +2,7 @@
 
 use ipnet::Ipv4Net;
 
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult, Outcome};
 use crate::{Context, args};
 use muster_api::{InitRequest, Status};
 use muster_model::Overlay;
@@ -43,7 +43,7 @@ pub(crate) struct InitArgs {
     labels: Vec<(String, String)>,
 }
 
-pub(crate) async fn run(args: InitArgs, context: &Context) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: InitArgs, context: &Context) -> CliResult {
     let (advertise, advertise_more) = args::split_advertised(args.advertise);
     let request = InitRequest {
         name: args.name,

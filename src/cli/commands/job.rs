@@ -7,7 +7,7 @@ use super::run::parse_variables;
 use crate::Context;
 use crate::args::{ProjectArgs, ProjectArgsLong};
 use crate::deploy::load;
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::follow_run::{attach, logs_query, outcome};
 use crate::ui::show;
 use crate::ui::show::Column;
@@ -85,11 +85,7 @@ struct RmArgs {
     run: u32,
 }
 
-pub(crate) async fn run(
-    args: JobArgs,
-    global: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: JobArgs, global: ProjectArgs, context: &Context) -> CliResult {
     match args.command {
         JobCommand::Ls(args) => ls(args, global, context).await,
         JobCommand::Run(args) => start(args, global, context).await,
@@ -98,7 +94,7 @@ pub(crate) async fn run(
     }
 }
 
-async fn ls(args: LsArgs, global: ProjectArgs, context: &Context) -> Result<Outcome, CliError> {
+async fn ls(args: LsArgs, global: ProjectArgs, context: &Context) -> CliResult {
     let app = load::app_name(&global.merge(args.project))?;
     let jobs = context.client().jobs(&app).await?;
     let Some(name) = args.job else {
@@ -129,8 +125,7 @@ async fn ls(args: LsArgs, global: ProjectArgs, context: &Context) -> Result<Outc
     let runs: Vec<(String, &RunView)> =
         job.runs.iter().map(|run| (run.run.to_string(), run)).collect();
     if context.json {
-        context.printer.json(&job.runs)?;
-        return Ok(Outcome::Done);
+        return context.finish_with_json(&job.runs);
     }
     context.print_list(&runs, |(number, _)| number, &columns, |(_, run)| run_row(run))?;
     if runs.is_empty() {
@@ -198,11 +193,7 @@ fn time(seconds: u64) -> String {
     at.map(|at| at.to_string()).unwrap_or_default()
 }
 
-async fn start(
-    args: StartArgs,
-    global: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+async fn start(args: StartArgs, global: ProjectArgs, context: &Context) -> CliResult {
     context.set_interrupt_hint("nothing was run");
     let app = load::app_name(&global.merge(args.project))?;
     let client = context.client();
@@ -224,14 +215,12 @@ async fn start(
     if args.wait {
         return outcome(&attach(context, &client, &app, &start).await?);
     }
-    if context.json {
-        context.printer.json(&start)?;
-    }
+    context.print_if_json(&start)?;
     context.printer.say(&format!("started run {} of job `{}`; {hint}", start.run, start.name));
     Ok(Outcome::Done)
 }
 
-async fn logs(args: LogsArgs, global: ProjectArgs, context: &Context) -> Result<Outcome, CliError> {
+async fn logs(args: LogsArgs, global: ProjectArgs, context: &Context) -> CliResult {
     let app = load::app_name(&global.merge(args.project))?;
     let client = context.client();
     let job = find(client.jobs(&app).await?, &app, &args.job)?;
@@ -261,7 +250,7 @@ async fn logs(args: LogsArgs, global: ProjectArgs, context: &Context) -> Result<
     Ok(Outcome::Done)
 }
 
-async fn rm(args: RmArgs, global: ProjectArgs, context: &Context) -> Result<Outcome, CliError> {
+async fn rm(args: RmArgs, global: ProjectArgs, context: &Context) -> CliResult {
     let app = load::app_name(&global.merge(args.project))?;
     let request = ForgetRun { app, name: ServiceName::new(&args.job), run: args.run };
     let RunName { name, run } = context.client().forget_run(&request).await?;

@@ -3,7 +3,7 @@
 use std::io::{BufRead, Read};
 
 use super::init;
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult, Outcome};
 use crate::{Context, args};
 use muster_api::JoinRequest;
 
@@ -26,7 +26,7 @@ pub(crate) struct JoinArgs {
     labels: Vec<(String, String)>,
 }
 
-pub(crate) async fn run(args: JoinArgs, context: &Context) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: JoinArgs, context: &Context) -> CliResult {
     let (advertise, advertise_more) = args::split_advertised(args.advertise);
     let request = JoinRequest {
         token: read_token(args.token)?,

@@ -3,7 +3,7 @@
 use crate::Context;
 use crate::args::ProjectArgs;
 use crate::deploy::lifecycle::{ServiceArgs, existing, request_action};
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult, Outcome};
 use muster_model::{ContainerAction, Held, signal};
 
 /// Kill services, or send a signal to them
@@ -21,11 +21,7 @@ pub(crate) struct KillArgs {
     chosen: ServiceArgs,
 }
 
-pub(crate) async fn run(
-    args: KillArgs,
-    global: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: KillArgs, global: ProjectArgs, context: &Context) -> CliResult {
     let name = args.signal.to_ascii_uppercase();
     let kills = ["9", "KILL", "SIGKILL"].contains(&name.as_str());
     let signal = signal(&args.signal);

@@ -1,7 +1,7 @@
 //! `muster leave`.
 
 use crate::Context;
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliResult, Outcome};
 use muster_api::LeaveRequest;
 
 /// Delete this host's cluster so that it can join another one
@@ -15,12 +15,10 @@ pub(crate) struct LeaveArgs {
     force: bool,
 }
 
-pub(crate) async fn run(args: LeaveArgs, context: &Context) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: LeaveArgs, context: &Context) -> CliResult {
     context.set_interrupt_hint("the agent may have left; check with `muster nodes`");
     let left = context.client().leave(&LeaveRequest { force: args.force }).await?;
-    if context.json {
-        context.printer.json(&left)?;
-    }
+    context.print_if_json(&left)?;
     for app in &left.apps {
         context.printer.say(&format!("removed the containers of app `{app}`; its volumes stay"));
     }

@@ -2,7 +2,7 @@
 
 use crate::Context;
 use crate::deploy::stored;
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliResult, Outcome};
 use crate::ui::destinations;
 use crate::ui::show::Column;
 use muster_api::{AddLogSink, LogSinkView, NameRequest};
@@ -45,7 +45,7 @@ enum LogSinkCommand {
     },
 }
 
-pub(crate) async fn run(args: LogSinkArgs, context: &Context) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: LogSinkArgs, context: &Context) -> CliResult {
     let client = context.client();
     match args.command {
         LogSinkCommand::Add { name, url, apps, no_test } => {

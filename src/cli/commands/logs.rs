@@ -3,7 +3,7 @@
 use super::ps;
 use crate::args::{ProjectArgs, ProjectArgsLong};
 use crate::deploy::load;
-use crate::errors::{CliError, Kind, Outcome};
+use crate::errors::{CliError, CliResult, Kind, Outcome};
 use crate::ui::logs::{Output, Prefixes, Style, print};
 use crate::ui::printer;
 use crate::{Context, args};
@@ -69,11 +69,7 @@ fn parse_tail(text: &str) -> Result<Tail, String> {
     text.parse().map(Tail::Last).map_err(|_| format!("`{text}` is neither a number nor `all`"))
 }
 
-pub(crate) async fn run(
-    args: LogsArgs,
-    global: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: LogsArgs, global: ProjectArgs, context: &Context) -> CliResult {
     let app = load::app_name(&global.merge(args.project))?;
     let is_search = args.since.is_some() || args.until.is_some() || args.grep.is_some();
     let query = LogsQuery {

@@ -2,13 +2,12 @@
 
 use crate::Context;
 use crate::compose_cli::drop_in::Dialect;
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult, Outcome, if_found};
 use crate::ui::format::container::State;
 use crate::ui::format::{self, Format, container};
 use crate::ui::show::Column;
 use crate::ui::{printer, show};
 use muster_api::AppSummary;
-use muster_api::client::Client;
 use muster_model::Intent;
 
 /// List the apps of the cluster
@@ -31,16 +30,18 @@ fn parse_filter(text: &str) -> Result<String, String> {
     name.ok_or_else(|| format!("unknown filter `{text}`: use `name=TEXT`"))
 }
 
-pub(crate) async fn run(args: LsArgs, context: &Context) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: LsArgs, context: &Context) -> CliResult {
     let mut apps = context.client().apps().await?;
     apps.retain(|app| args.filter.iter().all(|pattern| matches_pattern(app.app.as_str(), pattern)));
     let is_compose = context.dialect == Dialect::Compose;
     if !context.json && (is_compose || !context.quiet() && args.format != Format::Table) {
         let mut rows = Vec::new();
         for app in &apps {
-            let states = states(app, &context.client()).await?;
+            // The app may have been removed in the meantime.
+            let detail = if_found(context.client().app(&app.app).await)?;
+            let states = detail.iter().flat_map(|detail| &detail.replicas).map(State::of);
             let runs = |state: &State| !is_compose || args.all || state.is_active();
-            let states: Vec<State> = states.into_iter().filter(runs).collect();
+            let states: Vec<State> = states.filter(runs).collect();
             if !is_compose || !states.is_empty() {
                 rows.push(fields(app, states));
             }
@@ -74,16 +75,6 @@ fn matches_pattern(name: &str, pattern: &str) -> bool {
         (true, false) => name.starts_with(part),
         (false, true) => name.ends_with(part),
         (false, false) => name.contains(part),
-    }
-}
-
-/// Returns the states of an app's containers.
-async fn states(app: &AppSummary, client: &Client) -> Result<Vec<State>, CliError> {
-    match client.app(&app.app).await {
-        Ok(detail) => Ok(detail.replicas.iter().map(State::of).collect()),
-        // The app has been removed in the meantime.
-        Err(error) if error.is_not_found() => Ok(Vec::new()),
-        Err(error) => Err(error.into()),
     }
 }
 

@@ -1,7 +1,7 @@
 //! `muster network`.
 
 use crate::Context;
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::show::Column;
 use crate::ui::{printer, show};
 use muster_api::{ApiError, ErrorKind, NetworkService, NetworkView, did_you_mean};
@@ -26,7 +26,7 @@ enum NetworkCommand {
     },
 }
 
-pub(crate) async fn run(args: NetworkArgs, context: &Context) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: NetworkArgs, context: &Context) -> CliResult {
     let all = context.client().networks().await?;
     match args.command {
         NetworkCommand::Ls => list(&all, context)?,
@@ -67,26 +67,20 @@ fn list(all: &[NetworkView], context: &Context) -> Result<(), CliError> {
         Column::new("PART OF"),
         Column::wrapping("SUBNETS").optional(1),
     ];
-    context.print_list(
-        all,
-        |network| &network.name,
-        &columns,
-        |network| {
-            let replicas: usize =
-                network.services.iter().map(|service| service.replicas.len()).sum();
-            let subnets: Vec<String> = network.blocks.values().map(ToString::to_string).collect();
-            vec![
-                network.name.clone(),
-                network.app.to_string(),
-                network.blocks.len().to_string(),
-                network.services.len().to_string(),
-                replicas.to_string(),
-                if network.internal { "yes" } else { "-" }.to_owned(),
-                network.shared.clone().unwrap_or_else(|| "-".to_owned()),
-                show::or_dash(&subnets.join(", ")),
-            ]
-        },
-    )
+    let row = |network: &NetworkView| {
+        let replicas: usize = network.services.iter().map(|service| service.replicas.len()).sum();
+        vec![
+            network.name.clone(),
+            network.app.to_string(),
+            network.blocks.len().to_string(),
+            network.services.len().to_string(),
+            replicas.to_string(),
+            if network.internal { "yes" } else { "-" }.to_owned(),
+            network.shared.clone().unwrap_or_else(|| "-".to_owned()),
+            show::or_dash(&show::list(network.blocks.values())),
+        ]
+    };
+    context.print_list(all, |network| &network.name, &columns, row)
 }
 
 /// Shows a network. The services of a `shared` one are listed with their app.

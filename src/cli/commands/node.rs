@@ -10,7 +10,7 @@ use std::time::Duration;
 use super::nodes::{self, NodesArgs};
 use crate::deploy::drain::{self, DrainResult};
 use crate::deploy::submit::show_changes;
-use crate::errors::{CliError, Kind, Outcome};
+use crate::errors::{CliError, CliResult, Kind, Outcome};
 use crate::ui::printer::Paint;
 use crate::ui::{printer, show};
 use crate::{Context, args};
@@ -99,7 +99,7 @@ struct ChangeOutput {
     end: Option<DrainResult>,
 }
 
-pub(crate) async fn run(args: NodeArgs, context: &Context) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: NodeArgs, context: &Context) -> CliResult {
     match args.command {
         NodeCommand::Ls(args) => nodes::run(args, context).await,
         NodeCommand::Drain(DrainArgs { with_volumes, change: ChangeArgs { host, how } }) => {
@@ -134,7 +134,7 @@ async fn apply(
     (how, with_volumes): (&CommonArgs, bool),
     message: &str,
     context: &Context,
-) -> Result<Outcome, CliError> {
+) -> CliResult {
     context.set_interrupt_hint("nothing was changed");
     let client = context.client();
     let mut plan = client.plan_host(&change).await?;
@@ -170,7 +170,7 @@ async fn apply(
     finish(ChangeOutput { changed, end: Some(end) }, with_volumes, context)
 }
 
-fn dry_run(plan: &HostPlan, message: &str, context: &Context) -> Result<Outcome, CliError> {
+fn dry_run(plan: &HostPlan, message: &str, context: &Context) -> CliResult {
     if context.json {
         context.printer.json(plan)?;
     } else if !plan.changes.is_empty() {
@@ -186,10 +186,8 @@ fn dry_run(plan: &HostPlan, message: &str, context: &Context) -> Result<Outcome,
 }
 
 /// Reports the result and returns the exit code. Replicas with data may stay, unless their volumes were to move.
-fn finish(done: ChangeOutput, with_volumes: bool, context: &Context) -> Result<Outcome, CliError> {
-    if context.json {
-        context.printer.json(&done)?;
-    }
+fn finish(done: ChangeOutput, with_volumes: bool, context: &Context) -> CliResult {
+    context.print_if_json(&done)?;
     let (Some(end), host) = (&done.end, &done.changed.host) else { return Ok(Outcome::Done) };
     if !end.moved.is_empty() {
         let (count, time) = (show::count(end.moved.len(), "replica"), show::elapsed(end.elapsed));

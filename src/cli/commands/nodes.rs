@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::Context;
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliResult, Outcome};
 use crate::ui::show::Column;
 use crate::ui::{paths, show};
 use muster_api::{Liveness, Node, Reserved};
@@ -17,7 +17,7 @@ use muster_runtime::version::Version;
 #[derive(Debug, clap::Args)]
 pub(crate) struct NodesArgs {}
 
-pub(crate) async fn run(_: NodesArgs, context: &Context) -> Result<Outcome, CliError> {
+pub(crate) async fn run(_: NodesArgs, context: &Context) -> CliResult {
     let nodes = context.client().nodes().await?;
     // Only few hosts have devices.
     let has_devices = nodes.iter().any(|node| !node.inventory.is_empty());
@@ -73,18 +73,11 @@ fn inventory(node: &Node) -> String {
         kind.reserved += u64::from(device.held_by.is_some());
     }
     kinds.extend(node.inventory.resources.iter().map(|(kind, one)| (kind.clone(), *one)));
-    let parts: Vec<String> =
-        kinds.iter().map(|(kind, one)| format!("{}/{} {kind}", one.reserved, one.all)).collect();
-    parts.join(", ")
+    show::list(kinds.iter().map(|(kind, one)| format!("{}/{} {kind}", one.reserved, one.all)))
 }
 
 fn row(node: &Node) -> Vec<String> {
-    let liveness = match node.liveness {
-        Liveness::Alive => "alive",
-        Liveness::Suspect => "suspect",
-        Liveness::Dead => "dead",
-    };
-    let mut status = liveness.to_owned();
+    let mut status = show::liveness(node.liveness).to_owned();
     if node.availability == Availability::Drain {
         status += ", drain";
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::deploy::stored;
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliResult, Outcome};
 use crate::ui::show::Column;
 use crate::ui::{destinations, show};
 use crate::{Context, args};
@@ -73,30 +73,25 @@ struct AddArgs {
     no_test: bool,
 }
 
-pub(crate) async fn run(args: NotifyArgs, context: &Context) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: NotifyArgs, context: &Context) -> CliResult {
     match args.command {
         NotifyCommand::Add(args) => add(*args, context).await,
         NotifyCommand::Ls => ls(context).await,
         NotifyCommand::Test { name } => {
             let tested = context.client().test_channel(&NameRequest { name: name.clone() }).await?;
-            if context.json {
-                context.printer.json(&tested)?;
-            }
+            context.print_if_json(&tested)?;
             context.printer.say(&format!("`{}` sent a test message to `{name}`", tested.host));
             Ok(Outcome::Done)
         }
         NotifyCommand::Rm { name } => {
             let message = format!("channel `{name}` is removed");
-            stored::finish(
-                context.client().remove_channel(&NameRequest { name }).await?,
-                &message,
-                context,
-            )
+            let changed = context.client().remove_channel(&NameRequest { name }).await?;
+            stored::finish(changed, &message, context)
         }
     }
 }
 
-async fn add(args: AddArgs, context: &Context) -> Result<Outcome, CliError> {
+async fn add(args: AddArgs, context: &Context) -> CliResult {
     let AddArgs { name, webhook, ntfy, email, smtp, from, command, after, no_test } = args;
     context.set_interrupt_hint("nothing was changed");
     let url = async |text| destinations::url(text, context).await;
@@ -117,11 +112,10 @@ async fn add(args: AddArgs, context: &Context) -> Result<Outcome, CliError> {
     stored::finish(context.client().add_channel(&request).await?, &message, context)
 }
 
-async fn ls(context: &Context) -> Result<Outcome, CliError> {
+async fn ls(context: &Context) -> CliResult {
     let all = context.client().alerts().await?;
     if context.json {
-        context.printer.json(&all)?;
-        return Ok(Outcome::Done);
+        return context.finish_with_json(&all);
     }
     let AlertsView { channels, open } = all;
     let columns = ["NAME", "TYPE", "TARGET", "AFTER"].map(Column::new);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::show;
 use crate::ui::show::Column;
 use crate::{Context, args};
@@ -64,7 +64,7 @@ impl From<RoleArg> for Role {
     }
 }
 
-pub(crate) async fn run(args: OperatorArgs, context: &Context) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: OperatorArgs, context: &Context) -> CliResult {
     match args.command {
         OperatorCommand::Create { name, role, ttl } => {
             create(name, role.into(), ttl, context).await
@@ -74,20 +74,14 @@ pub(crate) async fn run(args: OperatorArgs, context: &Context) -> Result<Outcome
     }
 }
 
-async fn create(
-    name: String,
-    role: Role,
-    ttl: Duration,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+async fn create(name: String, role: Role, ttl: Duration, context: &Context) -> CliResult {
     if ttl.as_secs() == 0 {
         return Err(CliError::user("an invitation must be valid for at least a second"));
     }
     let request = OperatorRequest { name, role, ttl_seconds: ttl.as_secs() };
     let token = context.client().create_operator(&request).await?;
     if context.json {
-        context.printer.json(&token)?;
-        return Ok(Outcome::Done);
+        return context.finish_with_json(&token);
     }
     context.printer.data(&token.token)?;
     context.printer.say(&format!(
@@ -104,7 +98,7 @@ async fn create(
     Ok(Outcome::Done)
 }
 
-async fn list(context: &Context) -> Result<Outcome, CliError> {
+async fn list(context: &Context) -> CliResult {
     let all = context.client().operators().await?;
     let columns = [
         Column::new("NAME"),
@@ -120,19 +114,16 @@ async fn list(context: &Context) -> Result<Outcome, CliError> {
 
 fn row(operator: &OperatorView) -> Vec<String> {
     let OperatorView { id, name, role, invited_by, host, since } = operator;
-    let time = jiff::Timestamp::from_second(i64::try_from(*since).unwrap_or(i64::MAX));
-    let since = time.map_or_else(|_| since.to_string(), |time| time.to_string());
+    let since = show::time(*since);
     let invited_by = show::or_dash(invited_by);
     vec![name.clone(), role.to_string(), id.to_string(), invited_by, host.clone(), since]
 }
 
-async fn remove(operator: String, context: &Context) -> Result<Outcome, CliError> {
+async fn remove(operator: String, context: &Context) -> CliResult {
     context.set_interrupt_hint("it may have been removed; check with `muster operator ls`");
     let request = RemoveOperatorRequest { operator };
     let removed = context.client().remove_operator(&request).await?;
-    if context.json {
-        context.printer.json(&removed)?;
-    }
+    context.print_if_json(&removed)?;
     let (name, stored) = (&removed.name, removed.stored);
     let hosts = show::count(removed.alive as usize, "live host");
     context.printer.say(&format!("removed operator `{name}`; stored on {stored} of {hosts}"));

@@ -3,7 +3,7 @@
 use crate::Context;
 use crate::args::ProjectArgs;
 use crate::deploy::lifecycle::{ServiceArgs, required};
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliResult, Outcome};
 use muster_model::Held;
 
 /// Pause the processes of services
@@ -15,11 +15,7 @@ pub(crate) struct PauseArgs {
     chosen: ServiceArgs,
 }
 
-pub(crate) async fn run(
-    args: PauseArgs,
-    global: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: PauseArgs, global: ProjectArgs, context: &Context) -> CliResult {
     let project = global.merge(args.project);
     let found = required(&project, &args.chosen.services, context).await?;
     let Some(mut change) = found else { return Ok(Outcome::Done) };

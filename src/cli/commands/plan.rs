@@ -4,7 +4,7 @@ use crate::Context;
 use crate::args::ProjectArgs;
 use crate::deploy::desired::{DesiredApp, Selection};
 use crate::deploy::submit;
-use crate::errors::{CliError, Outcome};
+use crate::errors::CliResult;
 use muster_api::edits::ApplyOptions;
 
 /// Show what `up` would change
@@ -16,11 +16,7 @@ pub(crate) struct PlanArgs {
     selection: Selection,
 }
 
-pub(crate) async fn run(
-    args: PlanArgs,
-    global: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: PlanArgs, global: ProjectArgs, context: &Context) -> CliResult {
     let mut wanted = DesiredApp::load(args.selection, global, "plan", context)?;
     let (preview, missing) = wanted.preview(&context.client(), &ApplyOptions::default()).await?;
     for image in missing {

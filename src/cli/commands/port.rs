@@ -4,7 +4,7 @@ use super::ps;
 use crate::Context;
 use crate::args::ProjectArgs;
 use crate::deploy::load;
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::show;
 use muster_model::{PortMode, PublishedPort};
 
@@ -29,11 +29,7 @@ pub(crate) struct PortArgs {
     port: u16,
 }
 
-pub(crate) async fn run(
-    args: PortArgs,
-    global: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: PortArgs, global: ProjectArgs, context: &Context) -> CliResult {
     let PortArgs { project, protocol, index, service, port } = args;
     let app = load::app_name(&global.merge(project))?;
     let mut detail = context.client().app(&app).await?;

@@ -2,7 +2,7 @@
 
 use crate::Context;
 use crate::deploy::{stored, submit};
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::printer;
 use crate::ui::show::{self, Column};
 use muster_api::{GrantRole, NameRequest, ProjectChanged, ProjectView, SetLimits};
@@ -113,7 +113,7 @@ impl From<LimitArgs> for SetLimits {
     }
 }
 
-pub(crate) async fn run(args: ProjectArgs, context: &Context) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: ProjectArgs, context: &Context) -> CliResult {
     let client = context.client();
     let maybe = |app: &AppName| {
         let check = format!("check with `muster project show {app}`");
@@ -148,9 +148,7 @@ pub(crate) async fn run(args: ProjectArgs, context: &Context) -> Result<Outcome,
 }
 
 fn report(changed: &ProjectChanged, message: &str, context: &Context) -> Result<(), CliError> {
-    if context.json {
-        context.printer.json(changed)?;
-    }
+    context.print_if_json(changed)?;
     match changed.stored.changed {
         true => stored::report(changed.stored, &format!("{message}; stored"), context),
         false => context.printer.say(&format!("{message}; nothing changed")),
@@ -178,8 +176,7 @@ fn list(all: &[ProjectView], context: &Context) -> Result<(), CliError> {
                 None => used,
             }
         });
-        let members: Vec<&str> = project.members.keys().map(String::as_str).collect();
-        let members = show::or_dash(&members.join(", "));
+        let members = show::or_dash(&show::list(project.members.keys()));
         [project.app.to_string()].into_iter().chain(amounts).chain([members]).collect()
     };
     context.print_list(all, |project| project.app.as_str(), &columns, row)
@@ -192,10 +189,7 @@ fn print(project: &ProjectView, context: &Context) -> Result<(), CliError> {
     let width = printer::stdout_width();
     let mut parts = vec![usage(project, width)];
     let members = project.members.iter().map(|(name, role)| vec![name.clone(), role.to_string()]);
-    let members: Vec<_> = members.collect();
-    if !members.is_empty() {
-        parts.push(show::table(&["MEMBER", "ROLE"].map(Column::new), &members, width));
-    }
+    parts.extend(show::table_if_any(&["MEMBER", "ROLE"].map(Column::new), members, width));
     context.printer.data(&parts.join("\n\n"))?;
     for resource in ProjectResource::ALL {
         let both = project.usage.get(resource).zip(project.limits.get(resource));

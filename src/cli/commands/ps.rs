@@ -7,7 +7,7 @@ use crate::Context;
 use crate::args::{ProjectArgs, now};
 use crate::compose_cli::drop_in::Dialect;
 use crate::deploy::load;
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::format::container::State;
 use crate::ui::format::{self, Format, container};
 use crate::ui::show::Column;
@@ -49,11 +49,7 @@ fn parse_filter(text: &str) -> Result<State, String> {
     state.ok_or_else(|| format!("unknown filter `{text}`: use `status=running` or another state"))
 }
 
-pub(crate) async fn run(
-    args: PsArgs,
-    global: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: PsArgs, global: ProjectArgs, context: &Context) -> CliResult {
     let app = load::app_name(&global.merge(args.project))?;
     let is_compose = context.dialect == Dialect::Compose;
     let mut detail = match context.client().app(&app).await {
@@ -78,8 +74,7 @@ pub(crate) async fn run(
         });
     }
     if context.json {
-        context.printer.json(&detail)?;
-        return Ok(Outcome::Done);
+        return context.finish_with_json(&detail);
     }
     let width = printer::stdout_width();
     let now = now();

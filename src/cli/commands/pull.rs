@@ -7,7 +7,7 @@ use futures_util::{StreamExt, stream};
 use crate::Context;
 use crate::args::ProjectArgs;
 use crate::deploy::desired::{DesiredApp, Selection};
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::show;
 use muster_api::client::Client;
 use muster_api::{PullImage, PulledImage};
@@ -38,11 +38,7 @@ pub(crate) struct PullArgs {
     services: Vec<String>,
 }
 
-pub(crate) async fn run(
-    args: PullArgs,
-    global: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: PullArgs, global: ProjectArgs, context: &Context) -> CliResult {
     context.set_interrupt_hint("running containers were not changed");
     let selection = Selection::new(args.project, args.services, !args.include_deps);
     let wanted = DesiredApp::load(selection, global, "pull", context)?;
@@ -65,9 +61,7 @@ pub(crate) async fn run(
     if let Some(error) = failed {
         return Err(error);
     }
-    if context.json {
-        context.printer.json(&pulled)?;
-    }
+    context.print_if_json(&pulled)?;
     let new = pulled.iter().filter(|image| image.changed).count();
     context.printer.say(&match new {
         0 => "all images are up to date".to_owned(),

@@ -2,7 +2,7 @@
 
 use crate::args::ProjectArgs;
 use crate::deploy::desired::{DesiredApp, Selection};
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult, Outcome};
 use crate::{Context, build};
 use muster_api::PushImage;
 use muster_api::client::Client;
@@ -26,11 +26,7 @@ pub(crate) struct PushArgs {
     services: Vec<String>,
 }
 
-pub(crate) async fn run(
-    args: PushArgs,
-    global: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: PushArgs, global: ProjectArgs, context: &Context) -> CliResult {
     let selection = Selection::new(args.project, args.services, !args.include_deps);
     let mut wanted = DesiredApp::load(selection, global, "push", context)?;
     let client = context.client();

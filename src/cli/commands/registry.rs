@@ -6,7 +6,7 @@ use data_encoding::BASE64;
 
 use crate::Context;
 use crate::deploy::stored;
-use crate::errors::{CliError, Kind, Outcome};
+use crate::errors::{CliError, CliResult, Kind, Outcome};
 use crate::ui::show::Column;
 use crate::ui::{show, terminal};
 use muster_api::client::Client;
@@ -54,7 +54,7 @@ struct LoginArgs {
     password_stdin: bool,
 }
 
-pub(crate) async fn run(args: RegistryArgs, context: &Context) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: RegistryArgs, context: &Context) -> CliResult {
     match args.command {
         RegistryCommand::Login(args) => login(args, context).await,
         RegistryCommand::Logout { registry } => {
@@ -82,7 +82,7 @@ fn name(address: Option<&str>) -> String {
     address.map_or(DOCKER_HUB, registry_of_address).to_owned()
 }
 
-async fn login(args: LoginArgs, context: &Context) -> Result<Outcome, CliError> {
+async fn login(args: LoginArgs, context: &Context) -> CliResult {
     context.set_interrupt_hint("nothing was changed");
     let registry = name(args.registry.as_deref());
     let username = match args.username {

@@ -3,7 +3,7 @@
 use crate::Context;
 use crate::args::ProjectArgs;
 use crate::deploy::lifecycle::{ServiceArgs, parse_grace, request_action, required};
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliResult, Outcome};
 use muster_api::edits;
 use muster_model::ContainerAction;
 
@@ -25,11 +25,7 @@ pub(crate) struct RestartArgs {
     chosen: ServiceArgs,
 }
 
-pub(crate) async fn run(
-    args: RestartArgs,
-    global: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: RestartArgs, global: ProjectArgs, context: &Context) -> CliResult {
     let project = global.merge(args.project);
     let found = required(&project, &args.chosen.services, context).await?;
     let Some(mut change) = found else { return Ok(Outcome::Done) };

@@ -4,7 +4,7 @@ use super::backup::{short_id, with_progress};
 use crate::args::ProjectArgs;
 use crate::deploy::load;
 use crate::deploy::volume_users::WaitArgs;
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::show::Column;
 use crate::ui::{printer, show, terminal};
 use crate::{Context, args};
@@ -43,11 +43,7 @@ pub(crate) struct RestoreArgs {
     wait: WaitArgs,
 }
 
-pub(crate) async fn run(
-    args: RestoreArgs,
-    global: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: RestoreArgs, global: ProjectArgs, context: &Context) -> CliResult {
     context.set_interrupt_hint("nothing was changed");
     let app = match args.app {
         Some(app) => app,
@@ -65,8 +61,7 @@ pub(crate) async fn run(
     let client = context.client();
     let plan = client.restore_volumes(&preview).await?;
     if args.dry_run && context.json {
-        context.printer.json(&plan)?;
-        return Ok(Outcome::Done);
+        return context.finish_with_json(&plan);
     }
     let text = table(&plan);
     if args.dry_run {
@@ -105,9 +100,7 @@ pub(crate) async fn run(
     let until = plan.volumes.iter().map(|volume| volume.snapshot.at.0).max();
     let request = RestoreVolumes { dry_run: false, until: preview.until.or(until), ..preview };
     let restored = with_progress(context, client.restore_volumes(&request)).await?;
-    if context.json {
-        context.printer.json(&restored)?;
-    }
+    context.print_if_json(&restored)?;
     let mut failures = restored.volumes.iter().filter_map(|volume| {
         let reason = volume.failure.as_ref()?;
         let message =

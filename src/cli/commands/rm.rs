@@ -3,7 +3,7 @@
 use crate::Context;
 use crate::args::{ProjectArgs, ProjectArgsLong};
 use crate::deploy::lifecycle::{ServiceArgs, existing};
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliResult, Outcome};
 use muster_model::ServiceName;
 
 /// Remove the containers of stopped services
@@ -30,11 +30,7 @@ pub(crate) struct RmArgs {
     chosen: ServiceArgs,
 }
 
-pub(crate) async fn run(
-    args: RmArgs,
-    global: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: RmArgs, global: ProjectArgs, context: &Context) -> CliResult {
     let project = global.merge(args.project);
     let found = existing(&project, &args.chosen.services, context).await?;
     let Some(mut change) = found else { return Ok(Outcome::Done) };

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::args::ProjectArgs;
 use crate::deploy::load;
 use crate::deploy::submit::{self, Wait, apply};
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliResult, Outcome};
 use crate::{Context, args};
 use muster_api::{SubmitRequest, edits};
 
@@ -32,11 +32,7 @@ pub(crate) struct RollbackArgs {
     timeout: Duration,
 }
 
-pub(crate) async fn run(
-    args: RollbackArgs,
-    global: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: RollbackArgs, global: ProjectArgs, context: &Context) -> CliResult {
     context.set_interrupt_hint("nothing was changed");
     let app = load::app_name(&global.merge(args.project))?;
     let client = context.client();

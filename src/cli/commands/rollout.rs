@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::args::ProjectArgs;
 use crate::deploy::load;
 use crate::deploy::submit::{self, Wait, apply};
-use crate::errors::{CliError, Kind, Outcome};
+use crate::errors::{CliResult, Kind, Outcome};
 use crate::ui::show;
 use crate::ui::show::Column;
 use crate::{Context, args};
@@ -50,11 +50,7 @@ struct DecideArgs {
     timeout: Duration,
 }
 
-pub(crate) async fn run(
-    args: RolloutArgs,
-    global: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: RolloutArgs, global: ProjectArgs, context: &Context) -> CliResult {
     match args.command {
         RolloutCommand::Status(args) => status(args, global, context).await,
         RolloutCommand::Promote(args) => decide(args, RolloutOrder::Promote, global, context).await,
@@ -62,14 +58,10 @@ pub(crate) async fn run(
     }
 }
 
-async fn status(
-    args: StatusArgs,
-    global: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+async fn status(args: StatusArgs, global: ProjectArgs, context: &Context) -> CliResult {
     let app = load::app_name(&global.merge(args.project))?;
     let detail = context.client().app(&app).await?;
-    let under_way: Vec<&ServiceView> =
+    let updating: Vec<&ServiceView> =
         detail.services.iter().filter(|service| service.rollout.is_some()).collect();
     let columns = [
         Column::new("SERVICE"),
@@ -78,22 +70,18 @@ async fn status(
         Column::new("FAILED"),
         Column::wrapping("REASON"),
     ];
-    context.print_list(
-        &under_way,
-        |service| service.service.as_str(),
-        &columns,
-        |service| {
-            let Some(rollout) = &service.rollout else { return vec![String::new(); 5] };
-            vec![
-                service.service.to_string(),
-                rollout.stage.to_string(),
-                format!("{}/{}", rollout.updated, rollout.total),
-                rollout.failed.to_string(),
-                show::or_dash(rollout.reason.as_deref().unwrap_or_default()),
-            ]
-        },
-    )?;
-    if under_way.is_empty() {
+    let row = |service: &&ServiceView| {
+        let Some(rollout) = &service.rollout else { return vec![String::new(); 5] };
+        vec![
+            service.service.to_string(),
+            rollout.stage.to_string(),
+            format!("{}/{}", rollout.updated, rollout.total),
+            rollout.failed.to_string(),
+            show::or_dash(rollout.reason.as_deref().unwrap_or_default()),
+        ]
+    };
+    context.print_list(&updating, |service| service.service.as_str(), &columns, row)?;
+    if updating.is_empty() {
         context.printer.say(&format!("no service of app `{app}` is being updated"));
     }
     Ok(Outcome::Done)
@@ -104,7 +92,7 @@ async fn decide(
     order: RolloutOrder,
     global: ProjectArgs,
     context: &Context,
-) -> Result<Outcome, CliError> {
+) -> CliResult {
     context.set_interrupt_hint("nothing was changed");
     let app = load::app_name(&global.merge(args.project))?;
     let client = context.client();
@@ -116,14 +104,9 @@ async fn decide(
     let command = format!("rollout {verb} {}", args.service);
     let decided = RolloutDecision { service: ServiceName::new(&args.service), order };
     let expected = Some(current.id().clone());
-    let request = SubmitRequest {
-        order: Some(decided),
-        ..SubmitRequest::new(
-            load::with_origin(load::edit_revision(&current)?, &command),
-            expected,
-            command,
-        )
-    };
+    let revision = load::with_origin(load::edit_revision(&current)?, &command);
+    let request =
+        SubmitRequest { order: Some(decided), ..SubmitRequest::new(revision, expected, command) };
     let wait = Wait::from_flags(args.detach, args.timeout);
     let aborts = order == RolloutOrder::Abort;
     let applied = match apply(context, &client, request, wait).await {

@@ -14,7 +14,7 @@ use crate::compose_cli::drop_in::Dialect;
 use crate::deploy::desired::{DesiredApp, Selection};
 use crate::deploy::submit::{Wait, apply};
 use crate::deploy::{autostart, load};
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::follow_run::{attach, attach_terminal, outcome};
 use crate::ui::interactive::LocalIo;
 use muster_api::edits::ApplyOptions;
@@ -102,17 +102,13 @@ pub(crate) struct RunArgs {
     command: Vec<String>,
 }
 
-pub(crate) async fn run(
-    args: RunArgs,
-    global: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: RunArgs, global: ProjectArgs, context: &Context) -> CliResult {
     context.set_interrupt_hint("nothing was run");
     if let Some(name) = args.name.as_ref().filter(|name| !muster_compose::is_container_name(name)) {
         let message = format!("invalid container name `{name}`");
         return Err(CliError::user(message).hint("use letters, digits, `_`, `.` and `-`"));
     }
-    let front = LocalIo::select(args.interactive && !args.detach, args.no_tty);
+    let local_io = LocalIo::select(args.interactive && !args.detach, args.no_tty);
     let project = global.merge(args.project);
     let app = load::app_name(&project)?;
     let service = ServiceName::new(&args.service);
@@ -151,7 +147,7 @@ pub(crate) async fn run(
         user: args.user,
         working_dir: args.workdir,
         extras,
-        attended: match front {
+        attended: match local_io {
             LocalIo::Terminal => Some(Attended::Terminal),
             LocalIo::Pipes => Some(Attended::Pipes),
             LocalIo::OutputOnly => None,
@@ -162,7 +158,7 @@ pub(crate) async fn run(
     let name = format!("{}/{}", run.name, run.run);
     if args.detach {
         if context.json {
-            return context.printer.json(&run).map(|()| Outcome::Done);
+            return context.finish_with_json(&run);
         }
         let shown = match context.dialect {
             Dialect::Muster => name,
@@ -180,10 +176,10 @@ pub(crate) async fn run(
          `muster job rm {} {}`",
         run.name, run.run, run.name, run.run
     ));
-    let finished = match front {
+    let finished = match local_io {
         LocalIo::OutputOnly => attach(context, &client, &app, &run).await?,
         LocalIo::Terminal | LocalIo::Pipes => {
-            attach_terminal(context, &client, (&app, &run), front).await?
+            attach_terminal(context, &client, (&app, &run), local_io).await?
         }
     };
     if args.rm {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::args::ProjectArgs;
 use crate::deploy::load;
 use crate::deploy::submit::{self, Wait, apply};
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliResult, Outcome};
 use crate::{Context, args};
 use muster_api::{SubmitRequest, edits};
 use muster_model::ServiceName;
@@ -30,11 +30,7 @@ pub(crate) struct ScaleArgs {
     timeout: Duration,
 }
 
-pub(crate) async fn run(
-    args: ScaleArgs,
-    global: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: ScaleArgs, global: ProjectArgs, context: &Context) -> CliResult {
     context.set_interrupt_hint("nothing was changed");
     let app = load::app_name(&global.merge(args.project))?;
     let client = context.client();

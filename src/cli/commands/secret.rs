@@ -3,7 +3,7 @@
 use crate::Context;
 use crate::deploy::rotate::{self, RotateArgs};
 use crate::deploy::stored::{self, CreateArgs, RmArgs};
-use crate::errors::{CliError, Outcome};
+use crate::errors::CliResult;
 use muster_model::StoredKind;
 
 /// Manage secrets that several apps can use
@@ -28,7 +28,7 @@ enum SecretCommand {
     Rotate(RotateArgs),
 }
 
-pub(crate) async fn run(args: SecretArgs, context: &Context) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: SecretArgs, context: &Context) -> CliResult {
     let kind = StoredKind::Secret;
     match args.command {
         SecretCommand::Create(args) => stored::create(kind, args, context).await,

@@ -3,7 +3,7 @@
 use crate::Context;
 use crate::args::ProjectArgs;
 use crate::deploy::lifecycle::{Change, ServiceArgs, manually_stopped, request_action};
-use crate::errors::{CliError, Outcome};
+use crate::errors::CliResult;
 use muster_api::AppDetail;
 use muster_model::{ContainerAction, Phase, ServiceName};
 
@@ -21,11 +21,7 @@ pub(crate) struct StartArgs {
     chosen: ServiceArgs,
 }
 
-pub(crate) async fn run(
-    args: StartArgs,
-    global: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: StartArgs, global: ProjectArgs, context: &Context) -> CliResult {
     let chosen = ServiceArgs { until_ready: args.wait, ..args.chosen };
     let mut change = Change::begin(global.merge(args.project), &chosen, context).await?;
     let detail = context.client().app(&change.revision.app).await?;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::Context;
 use crate::args::ProjectArgs;
 use crate::deploy::load;
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::format::{self, Format};
 use crate::ui::reconnect::{is_retryable, reopen, report_host, warn_unresponsive};
 use crate::ui::show::{Column, table};
@@ -35,11 +35,7 @@ pub(crate) struct StatsArgs {
     only: Vec<String>,
 }
 
-pub(crate) async fn run(
-    args: StatsArgs,
-    global: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: StatsArgs, global: ProjectArgs, context: &Context) -> CliResult {
     let app = load::app_name(&global.merge(args.project.clone()))?;
     let width = printer::stdout_width();
     let is_table = args.format == Format::Table;

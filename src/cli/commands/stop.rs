@@ -3,7 +3,7 @@
 use crate::Context;
 use crate::args::ProjectArgs;
 use crate::deploy::lifecycle::{ServiceArgs, existing, parse_grace};
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliResult, Outcome};
 use muster_model::Held;
 
 /// Stop services without removing their containers
@@ -21,11 +21,7 @@ pub(crate) struct StopArgs {
     chosen: ServiceArgs,
 }
 
-pub(crate) async fn run(
-    args: StopArgs,
-    global: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: StopArgs, global: ProjectArgs, context: &Context) -> CliResult {
     let project = global.merge(args.project);
     let found = existing(&project, &args.chosen.services, context).await?;
     let Some(mut change) = found else { return Ok(Outcome::Done) };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::reconnect::warn_unresponsive;
 use crate::ui::show;
 use crate::ui::show::Column;
@@ -42,7 +42,7 @@ enum TokenCommand {
     },
 }
 
-pub(crate) async fn run(args: TokenArgs, context: &Context) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: TokenArgs, context: &Context) -> CliResult {
     match args.command {
         TokenCommand::Create { reusable, ttl } => create(reusable, ttl, context).await,
         TokenCommand::Ls => list(context).await,
@@ -50,15 +50,14 @@ pub(crate) async fn run(args: TokenArgs, context: &Context) -> Result<Outcome, C
     }
 }
 
-async fn create(uses: u32, ttl: Duration, context: &Context) -> Result<Outcome, CliError> {
+async fn create(uses: u32, ttl: Duration, context: &Context) -> CliResult {
     if ttl.as_secs() == 0 {
         return Err(CliError::user("a token must be valid for at least a second"));
     }
     let request = TokenRequest { ttl_seconds: ttl.as_secs(), uses };
     let token = context.client().create_token(&request).await?;
     if context.json {
-        context.printer.json(&token)?;
-        return Ok(Outcome::Done);
+        return context.finish_with_json(&token);
     }
     context.printer.data(&token.token)?;
     let time = show::age(token.ttl_seconds);
@@ -72,7 +71,7 @@ async fn create(uses: u32, ttl: Duration, context: &Context) -> Result<Outcome, 
     Ok(Outcome::Done)
 }
 
-async fn list(context: &Context) -> Result<Outcome, CliError> {
+async fn list(context: &Context) -> CliResult {
     let all = context.client().tokens().await?;
     let columns = ["ID", "FOR", "EXPIRES", "CREATED BY", "HOST"].map(Column::new);
     context.print_list(&all.tokens, |token| &token.id, &columns, row)?;
@@ -89,7 +88,7 @@ fn row(token: &TokenView) -> Vec<String> {
     vec![token.id.clone(), admits, expires, created_by, token.host.clone()]
 }
 
-async fn remove(token: String, context: &Context) -> Result<Outcome, CliError> {
+async fn remove(token: String, context: &Context) -> CliResult {
     let id = match token.parse::<Token>() {
         Ok(token) => token.id(),
         Err(TokenError::NotAToken) => token,
@@ -97,9 +96,7 @@ async fn remove(token: String, context: &Context) -> Result<Outcome, CliError> {
     };
     context.set_interrupt_hint("it may have been revoked; check with `muster token ls`");
     let removed = context.client().remove_token(&RemoveToken { id }).await?;
-    if context.json {
-        context.printer.json(&removed)?;
-    }
+    context.print_if_json(&removed)?;
     let TokenView { id, name, host, .. } = removed;
     context.printer.say(&match name {
         Some(name) => format!("revoked invitation `{id}` for `{name}` on host `{host}`"),

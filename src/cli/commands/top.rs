@@ -16,14 +16,13 @@ use self::state::{Key, Snapshot, State};
 use crate::Context;
 use crate::args::ProjectArgs;
 use crate::deploy::load;
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult, Outcome, if_found};
 use crate::ui::printer;
 use muster_api::client::ClientError;
 use muster_model::AppName;
 
 /// Polling interval. Hosts do not measure more often.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Polling interval for keys.
 const KEY_POLL_INTERVAL: Duration = Duration::from_millis(40);
 
 /// Watch services, replicas and hosts on the whole screen
@@ -37,11 +36,7 @@ pub(crate) struct TopArgs {
     project: ProjectArgs,
 }
 
-pub(crate) async fn run(
-    args: TopArgs,
-    global: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: TopArgs, global: ProjectArgs, context: &Context) -> CliResult {
     if context.json || context.quiet() {
         return Err(CliError::user("`muster top` cannot print data for programs")
             .hint("use `muster stats --json`"));
@@ -103,10 +98,9 @@ async fn fetch(app: Option<&AppName>, context: &Context) -> Result<Snapshot, Cli
     let (apps, nodes) = tokio::try_join!(client.apps(), client.visible_nodes())?;
     let wanted = apps.into_iter().map(|app| app.app).filter(|name| app.is_none_or(|a| a == name));
     let stats = join_all(wanted.map(async |app| client.stats(&app).await)).await;
-    // The app was removed in the meantime.
-    let is_there =
-        |result: &Result<_, ClientError>| !result.as_ref().is_err_and(|e| e.is_not_found());
-    let stats = stats.into_iter().filter(is_there).collect::<Result<Vec<_>, _>>()?;
+    // An app may have been removed in the meantime.
+    let stats = stats.into_iter().filter_map(|response| if_found(response).transpose());
+    let stats = stats.collect::<Result<Vec<_>, _>>()?;
     Ok(Snapshot { stats, nodes })
 }
 

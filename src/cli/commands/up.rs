@@ -15,11 +15,10 @@ use crate::deploy::foreground::{OutputArgs, Session};
 use crate::deploy::lifecycle::manually_stopped;
 use crate::deploy::submit::{self, ApplyOutput, Wait, apply, apply_until};
 use crate::deploy::{autostart, exits, folders, single_host};
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult, Outcome, if_found};
+use muster_api::SubmitRequest;
 use muster_api::client::Client;
 use muster_api::edits::{ApplyOptions, Recreate};
-use muster_api::{AppDetail, SubmitRequest};
-use muster_model::AppName;
 
 /// Run a Compose file on the cluster
 ///
@@ -140,7 +139,7 @@ pub(super) async fn without_starting(
     timeout: Duration,
     global: ProjectArgs,
     context: &Context,
-) -> Result<Outcome, CliError> {
+) -> CliResult {
     let timeout = Timeout { duration: timeout, is_explicit: true };
     bring_up(UpArgs { wait: true, no_start: true, timeout, ..UpArgs::new(common) }, global, context)
         .await
@@ -181,11 +180,7 @@ async fn up_detached(common: CommonArgs, context: &Context) -> Result<(), CliErr
     bring_up(args, ProjectArgs::default(), context).await.map(|_| ())
 }
 
-pub(crate) async fn run(
-    args: UpArgs,
-    global: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: UpArgs, global: ProjectArgs, context: &Context) -> CliResult {
     if !args.watch {
         return bring_up(args, global, context).await;
     }
@@ -196,11 +191,7 @@ pub(crate) async fn run(
     watching.run(up, context).await
 }
 
-async fn bring_up(
-    args: UpArgs,
-    global: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+async fn bring_up(args: UpArgs, global: ProjectArgs, context: &Context) -> CliResult {
     context.set_interrupt_hint("nothing was changed");
     let command = if args.no_start { "create" } else { "up" };
     let in_foreground = args.stays_in_foreground(context.dialect);
@@ -246,7 +237,7 @@ async fn bring_up(
     };
     build::build_images(context, &client, &mut wanted.translation, mode).await?;
     let mut session = None;
-    let before = current_state(&client, &wanted.translation.revision.app).await?;
+    let before = if_found(client.app(&wanted.translation.revision.app).await)?;
     // In the foreground, the last command has shown how its containers ended.
     for failure in before.iter().filter(|_| !in_foreground).flat_map(earlier_failures) {
         context.printer.warn(&format!("since the last change, {failure}"));
@@ -332,20 +323,11 @@ pub(crate) async fn apply_project(
 ) -> Result<ApplyOutput, CliError> {
     let client = context.client();
     build::build_images(context, &client, &mut wanted.translation, Mode::Missing).await?;
-    let before = current_state(&client, &wanted.translation.revision.app).await?;
+    let before = if_found(client.app(&wanted.translation.revision.app).await)?;
     let stopped = before.as_ref().map(manually_stopped).unwrap_or_default();
     let options = ApplyOptions { stopped, ..ApplyOptions::default() };
     let request = prepare_request(wanted, (&options, false), command, &client, context).await?;
     apply_until(context, &client, request, until).await
-}
-
-/// Returns the current state of an app, or `None` if it does not exist.
-async fn current_state(client: &Client, app: &AppName) -> Result<Option<AppDetail>, CliError> {
-    match client.app(app).await {
-        Ok(detail) => Ok(Some(detail)),
-        Err(error) if error.is_not_found() => Ok(None),
-        Err(error) => Err(error.into()),
-    }
 }
 
 #[cfg(test)]

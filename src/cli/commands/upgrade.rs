@@ -11,7 +11,7 @@ use super::host::provision::{copy, read_binary};
 use super::host::ssh::{ControlSockets, Machine, shell_quote};
 use super::host::steps::Binary;
 use crate::deploy::follow::is_transient;
-use crate::errors::{CliError, ErrorMessage, Outcome};
+use crate::errors::{CliError, CliResult, ErrorMessage, Outcome};
 use crate::ui::progress_line::ProgressLine;
 use crate::ui::show;
 use crate::{Context, args};
@@ -19,7 +19,6 @@ use muster_api::client::{Client, ClientError};
 use muster_api::{AppSummary, Liveness, Node};
 use muster_model::HostId;
 
-/// Polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Replaces `$path` by the copied binary, keeps the previous one, and restarts the agent.
@@ -91,7 +90,7 @@ struct UpgradedHost {
     changed: bool,
 }
 
-pub(crate) async fn run(args: UpgradeArgs, context: &Context) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: UpgradeArgs, context: &Context) -> CliResult {
     context.set_interrupt_hint("nothing was changed");
     let start = Instant::now();
     let client = context.client();
@@ -116,9 +115,7 @@ pub(crate) async fn run(args: UpgradeArgs, context: &Context) -> Result<Outcome,
             changed: !host.is_current,
         })
         .collect();
-    if context.json {
-        context.printer.json(&done)?;
-    }
+    context.print_if_json(&done)?;
     let changed = show::count(done.iter().filter(|host| host.changed).count(), "host");
     let message = match args.dry_run {
         true => format!("{changed} would change"),

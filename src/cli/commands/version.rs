@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use crate::Context;
 use crate::compose_cli::drop_in::{self, Dialect};
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliResult, Outcome};
 use muster_api::client::{Client, ClientError};
 use muster_runtime::version::Version;
 
@@ -42,7 +42,7 @@ struct AgentVersion {
     build: Version,
 }
 
-pub(crate) async fn run(args: VersionArgs, context: &Context) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: VersionArgs, context: &Context) -> CliResult {
     let (printer, own) = (&context.printer, Version::own());
     let is_json = context.json || args.format == "json";
     match (context.dialect, args.short, is_json) {

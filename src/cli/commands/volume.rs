@@ -7,13 +7,12 @@ mod promote;
 use std::time::{Duration, Instant};
 
 use crate::Context;
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::reconnect::warn_unresponsive;
 use crate::ui::show::{self, Column};
 use crate::ui::{printer, terminal};
 use muster_api::client::Client;
 use muster_api::{ClusterVolumes, RemoveVolumes, RemovedVolume, VolumeView, VolumesRemoved};
-use muster_model::AppName;
 
 /// Longest pause between two listings of volumes, for which Docker reads all their files.
 const POLL_INTERVAL_MAX: Duration = Duration::from_secs(5);
@@ -56,7 +55,7 @@ enum VolumeCommand {
     Promote(promote::PromoteArgs),
 }
 
-pub(crate) async fn run(args: VolumeArgs, context: &Context) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: VolumeArgs, context: &Context) -> CliResult {
     match args.command {
         VolumeCommand::Ls => ls(context).await,
         VolumeCommand::Rm { host, yes, volumes } => {
@@ -93,7 +92,7 @@ pub(crate) async fn poll(
     }
 }
 
-async fn ls(context: &Context) -> Result<Outcome, CliError> {
+async fn ls(context: &Context) -> CliResult {
     let all = context.client().volumes().await?;
     if context.json {
         context.printer.json(&all)?;
@@ -104,21 +103,16 @@ async fn ls(context: &Context) -> Result<Outcome, CliError> {
             .flat_map(|host| host.volumes.iter().map(|volume| (host.host.as_str(), volume)))
             .collect();
         let columns = ["VOLUME", "HOST", "SIZE", "APPS", "STATE"].map(Column::new);
-        context.print_list(
-            &rows,
-            |(_, view)| &view.volume.name,
-            &columns,
-            |(host, view)| {
-                let apps: Vec<&str> = view.apps.iter().map(AppName::as_str).collect();
-                vec![
-                    printer::line(&view.volume.name),
-                    (*host).to_owned(),
-                    view.volume.size.map_or_else(|| "-".to_owned(), show::decimal_bytes),
-                    show::or_dash(&apps.join(", ")),
-                    state(view),
-                ]
-            },
-        )?;
+        let row = |(host, view): &(&str, &VolumeView)| {
+            vec![
+                printer::line(&view.volume.name),
+                (*host).to_owned(),
+                view.volume.size.map_or_else(|| "-".to_owned(), show::decimal_bytes),
+                show::or_dash(&show::list(&view.apps)),
+                state(view),
+            ]
+        };
+        context.print_list(&rows, |(_, view)| &view.volume.name, &columns, row)?;
     }
     warn_unresponsive(&context.printer, &all.silent);
     Ok(Outcome::Done)
@@ -138,7 +132,7 @@ fn state(view: &VolumeView) -> String {
     }
 }
 
-async fn remove(request: RemoveVolumes, yes: bool, context: &Context) -> Result<Outcome, CliError> {
+async fn remove(request: RemoveVolumes, yes: bool, context: &Context) -> CliResult {
     context.set_interrupt_hint("nothing was changed");
     let client = context.client();
     let preview = RemoveVolumes { dry_run: true, ..request.clone() };

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::Context;
 use crate::args::ProjectArgs;
 use crate::deploy::load;
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliResult, Outcome};
 use crate::ui::format::{self, Format};
 use crate::ui::show::Column;
 use crate::ui::{printer, show};
@@ -42,11 +42,7 @@ struct VolumeRow {
     labels: Vec<String>,
 }
 
-pub(crate) async fn run(
-    args: VolumesArgs,
-    global: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: VolumesArgs, global: ProjectArgs, context: &Context) -> CliResult {
     let app = load::app_name(&global.merge(args.project))?;
     let client = context.client();
     let revision = client.revision(&app).await?;
@@ -91,21 +87,15 @@ pub(crate) async fn run(
         return Ok(Outcome::Done);
     }
     let columns = ["DRIVER", "VOLUME NAME", "SERVICES", "HOSTS"].map(Column::new);
-    context.print_list(
-        &all,
-        |row| &row.name,
-        &columns,
-        |row| {
-            let services: Vec<&str> = row.services.iter().map(ServiceName::as_str).collect();
-            let hosts: Vec<&str> = row.hosts.iter().map(String::as_str).collect();
-            vec![
-                row.driver.clone(),
-                printer::line(&row.name),
-                show::or_dash(&services.join(", ")),
-                show::or_dash(&hosts.join(", ")),
-            ]
-        },
-    )?;
+    let cells = |row: &VolumeRow| {
+        vec![
+            row.driver.clone(),
+            printer::line(&row.name),
+            show::or_dash(&show::list(&row.services)),
+            show::or_dash(&show::list(&row.hosts)),
+        ]
+    };
+    context.print_list(&all, |row| &row.name, &columns, cells)?;
     Ok(Outcome::Done)
 }
 

@@ -9,7 +9,7 @@ use crate::args::ProjectArgs;
 use crate::deploy::follow::{POLL_INTERVAL, RESPONSE_TIMEOUT, is_transient};
 use crate::deploy::load;
 use crate::deploy::submit::Wait;
-use crate::errors::{CliError, Kind, Outcome};
+use crate::errors::{CliError, CliResult, Kind, Outcome};
 use crate::ui::show;
 use muster_api::{AppDetail, ReplicaView, ServiceView};
 use muster_model::{AppName, Held, Phase};
@@ -32,11 +32,7 @@ pub(crate) struct WaitArgs {
 /// Maximum time for removing the app.
 const DOWN_TIMEOUT: Duration = Duration::from_secs(600);
 
-pub(crate) async fn run(
-    args: WaitArgs,
-    global: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: WaitArgs, global: ProjectArgs, context: &Context) -> CliResult {
     let app = load::app_name(&global.merge(args.project))?;
     let code = await_exits(&app, &args.services, args.down_project, context).await?;
     if args.down_project {
@@ -102,11 +98,8 @@ fn have_all_exited(detail: &AppDetail, exit_codes: &BTreeMap<String, i64>) -> bo
             detail.replicas.iter().any(|replica| replica.replica.service == service.service);
         has_replicas || service.wanted == 0 || service.held.is_some()
     };
-    detail.services.iter().all(is_planned)
-        && detail
-            .replicas
-            .iter()
-            .all(|replica| exit_codes.contains_key(&show::replica_name(replica)))
+    let has_exited = |replica: &ReplicaView| exit_codes.contains_key(&show::replica_name(replica));
+    detail.services.iter().all(is_planned) && detail.replicas.iter().all(has_exited)
 }
 
 /// Returns the exit code of a replica that has exited since `before`, or that is not running.

@@ -20,7 +20,7 @@ use self::session::Session;
 use super::up;
 use crate::Context;
 use crate::args::ProjectArgs;
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult};
 use muster_model::AppName;
 
 /// Update containers when source files change
@@ -77,7 +77,7 @@ impl WatchConfig {
         self,
         up: impl Future<Output = Result<bool, CliError>>,
         context: &Context,
-    ) -> Result<Outcome, CliError> {
+    ) -> CliResult {
         // Start now, so that changes made while the services start are not missed.
         let mut session = Session::begin(self, context).await?;
         if up.await? {
@@ -88,11 +88,7 @@ impl WatchConfig {
     }
 }
 
-pub(crate) async fn run(
-    args: WatchArgs,
-    global: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: WatchArgs, global: ProjectArgs, context: &Context) -> CliResult {
     let WatchArgs { project, no_up, services } = args;
     let project = global.merge(project);
     let watching = WatchConfig::load(project.clone(), &services, Vec::new(), context)?;

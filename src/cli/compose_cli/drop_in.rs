@@ -10,7 +10,7 @@ use clap::{Arg, ArgAction, Command};
 
 use super::bool_flags;
 use crate::Context;
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliResult, Outcome};
 
 /// Which command-line conventions to follow where the two differ.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -145,7 +145,7 @@ struct Metadata {
 }
 
 /// Describes the plugin to the Docker CLI.
-pub(crate) fn describe(context: &Context) -> Result<Outcome, CliError> {
+pub(crate) fn describe(context: &Context) -> CliResult {
     context.printer.json(&Metadata {
         schema_version: "0.1.0",
         vendor: "muster",

@@ -171,8 +171,8 @@ pub const COMMANDS: &[(&str, &str, &str)] = &[
     ),
 ];
 
-/// Commands that support `--dry-run`. In Docker Compose, it is a global option.
-const DRY_RUN_COMMANDS: &str = "dry_run";
+/// Parser id of `--dry-run`. In Docker Compose, it is a global option.
+const DRY_RUN_ID: &str = "dry_run";
 
 /// Arguments of a command without an equivalent.
 #[derive(Debug, clap::Args)]
@@ -193,7 +193,7 @@ pub fn parser() -> Command {
     let own = Cli::command();
     let names: Vec<String> =
         own.get_subcommands().map(|command| command.get_name().to_owned()).collect();
-    let dry_run = Arg::new(DRY_RUN_COMMANDS).long("dry-run").global(true).hide(true);
+    let dry_run = Arg::new(DRY_RUN_ID).long("dry-run").global(true).hide(true);
     let mut all = with_options(own, "").arg(dry_run.action(ArgAction::SetTrue));
     for name in names {
         all = all.mut_subcommand(&name, |command| with_options(command, &name));
@@ -296,8 +296,8 @@ fn wants_dry_run(matches: &ArgMatches) -> bool {
         let Some(next) = command.find_subcommand(name).cloned() else { break };
         (command, matches) = (next, below);
     }
-    let has_own = command.get_arguments().any(|arg| arg.get_id() == DRY_RUN_COMMANDS);
-    !has_own && matches.try_get_one::<bool>(DRY_RUN_COMMANDS).ok().flatten() == Some(&true)
+    let has_own = command.get_arguments().any(|arg| arg.get_id() == DRY_RUN_ID);
+    !has_own && matches.try_get_one::<bool>(DRY_RUN_ID).ok().flatten() == Some(&true)
 }
 
 /// Checks the given options, and prints a note for those without effect.

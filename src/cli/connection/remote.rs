@@ -171,6 +171,13 @@ impl RemoteCluster {
         ClientError::Away { way: self.describe(), detail: chain(error), hint, is_ours }
     }
 
+    /// Returns the error of a context that cannot be used.
+    fn context_error(&self, error: &CliError) -> ClientError {
+        let hint = error.complaints.first().and_then(|message| message.hint.clone());
+        let is_ours = error.kind == Kind::User;
+        ClientError::Away { way: self.describe(), detail: error.to_string(), hint, is_ours }
+    }
+
     fn describe(&self) -> String {
         format!("context `{}`", self.name)
     }
@@ -239,15 +246,6 @@ impl Connect for RemoteCluster {
             RemoteError::Lost { .. } => None,
             error => Some(self.connect_error(&error)),
         }
-    }
-}
-
-impl RemoteCluster {
-    /// Returns the error of a context that cannot be used.
-    fn context_error(&self, error: &CliError) -> ClientError {
-        let hint = error.complaints.first().and_then(|message| message.hint.clone());
-        let is_ours = error.kind == Kind::User;
-        ClientError::Away { way: self.describe(), detail: error.to_string(), hint, is_ours }
     }
 }
 

@@ -203,14 +203,12 @@ mod tests {
 
     use super::*;
 
+    fn options(from: &Path, name: Option<&str>, owners: Ownership) -> PackOptions {
+        PackOptions { from: from.to_owned(), name: name.map(str::to_owned), owners, sparse: true }
+    }
+
     fn packed(from: &Path, name: Option<&str>, owners: Ownership) -> (CopyStats, Vec<u8>) {
-        let packing = PackOptions {
-            from: from.to_owned(),
-            name: name.map(str::to_owned),
-            owners,
-            sparse: true,
-        };
-        pack(&packing, Vec::new()).unwrap()
+        pack(&options(from, name, owners), Vec::new()).unwrap()
     }
 
     fn list_archive(tar: &[u8]) -> Vec<String> {
@@ -293,12 +291,7 @@ mod tests {
             file.set_len(SIZE).unwrap();
             places.iter().for_each(|at| file.write_all_at(b"data", *at).unwrap());
         }
-        let packing = PackOptions {
-            from: from.path().to_owned(),
-            name: None,
-            owners: Ownership::Kept,
-            sparse: true,
-        };
+        let packing = options(from.path(), None, Ownership::Kept);
         let mut tar = vec![0; 4_000_000];
         pack(&packing, tar.as_mut_slice()).unwrap();
         tar::Archive::new(tar.as_slice()).unpack(to.path()).unwrap();
@@ -337,12 +330,8 @@ mod tests {
         let (done, tar) = packed(folder.path(), None, Ownership::OfTheOtherSide);
         assert_eq!(list_archive(&tar), [""; 0]);
         assert_eq!(done.left_out, [path.display().to_string()]);
-        let packing = PackOptions {
-            from: folder.path().join("nothing"),
-            name: None,
-            owners: Ownership::OfTheOtherSide,
-            sparse: false,
-        };
+        let missing = options(&folder.path().join("nothing"), None, Ownership::OfTheOtherSide);
+        let packing = PackOptions { sparse: false, ..missing };
         let error = pack(&packing, io::sink()).map(|_| ()).unwrap_err();
         assert!(error.to_string().starts_with("cannot read `"), "{error}");
     }

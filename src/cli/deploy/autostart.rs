@@ -15,7 +15,6 @@ use muster_runtime::config::DEFAULT_DATA_DIR;
 
 /// Maximum time for an agent to start. It inspects Docker and the kernel first.
 const START_TIMEOUT: Duration = Duration::from_secs(15);
-/// Polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Starts an agent and a cluster of this host unless an agent is running.

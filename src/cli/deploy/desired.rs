@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::load::TranslatedProject;
 use super::{folders, load, single_host};
 use crate::args::ProjectArgs;
-use crate::errors::CliError;
+use crate::errors::{CliError, if_found};
 use crate::{Context, build};
 use muster_api::client::Client;
 use muster_api::edits::ApplyOptions;
@@ -116,12 +116,9 @@ impl DesiredApp {
         let is_partial = !self.selected.is_empty();
         let current = match is_partial || options.needs_current() {
             false => None,
-            true => match client.revision(&self.translation.revision.app).await {
-                Ok(current) => Some(current).filter(|current| current.intent == Intent::Run),
-                Err(error) if error.is_not_found() => None,
-                Err(error) => return Err(error.into()),
-            },
+            true => if_found(client.revision(&self.translation.revision.app).await)?,
         };
+        let current = current.filter(|current| current.intent == Intent::Run);
         Ok(options.revision(&self.translation, current.as_ref(), is_partial)?.into())
     }
 }

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::follow::{POLL_INTERVAL, RESPONSE_TIMEOUT, is_transient};
 use crate::Context;
-use crate::errors::{CliError, ErrorMessage, Kind};
+use crate::errors::{CliError, ErrorMessage, Kind, if_found};
 use crate::ui::progress::{Progress, describe};
 use crate::ui::show;
 use muster_api::client::{Client, ClientError};
@@ -36,7 +36,6 @@ pub(crate) struct DrainResult {
     pub(crate) elapsed: Duration,
 }
 
-/// Current state of the drain.
 struct DrainState {
     host: HostDetail,
     /// Replicas that are leaving or have left, on any host.
@@ -108,18 +107,13 @@ async fn fetch_state(
     let apps: BTreeSet<&AppName> = watched.iter().map(|replica| &replica.app).collect();
     let (mut replicas, mut failed) = (Vec::new(), BTreeSet::new());
     for app in apps {
-        match client.app(app).await {
-            Ok(detail) => {
-                if detail.failed {
-                    failed.insert(app.clone());
-                }
-                let matching = detail.replicas.into_iter();
-                replicas.extend(matching.filter(|replica| watched.contains(&replica.replica)));
-            }
-            // The app was removed in the meantime.
-            Err(error) if error.is_not_found() => {}
-            Err(error) => return Err(error),
+        // The app may have been removed in the meantime.
+        let Some(detail) = if_found(client.app(app).await)? else { continue };
+        if detail.failed {
+            failed.insert(app.clone());
         }
+        let matching = detail.replicas.into_iter();
+        replicas.extend(matching.filter(|replica| watched.contains(&replica.replica)));
     }
     Ok(DrainState { host, replicas, failed })
 }

@@ -282,14 +282,8 @@ pub(crate) fn earlier_failures(detail: &AppDetail) -> Vec<String> {
 /// Returns true if a replica or an update has changed.
 pub(crate) fn has_progressed(before: &AppDetail, now: &AppDetail) -> bool {
     let state = |replica: &ReplicaView| {
-        (
-            replica.replica.clone(),
-            replica.host.clone(),
-            replica.phase,
-            replica.ready,
-            replica.current,
-            replica.restarts,
-        )
+        let ReplicaView { replica, host, phase, ready, current, restarts, .. } = replica;
+        (replica.clone(), host.clone(), *phase, *ready, *current, *restarts)
     };
     let all = |detail: &AppDetail| detail.replicas.iter().map(state).collect::<Vec<_>>();
     let stages = |detail: &AppDetail| {

@@ -15,7 +15,7 @@ use super::follow::{self, RESPONSE_TIMEOUT, is_transient};
 use super::lifecycle::Change;
 use super::submit::{Wait, apply, submit};
 use crate::Context;
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::interactive::exit_outcome;
 use crate::ui::logs::Output;
 use crate::ui::progress_bars::Bars;
@@ -105,7 +105,7 @@ impl<'c> Session<'c> {
         mut self,
         request: SubmitRequest,
         limit: Option<Duration>,
-    ) -> Result<Outcome, CliError> {
+    ) -> CliResult {
         if let Some(output) = self.output.as_mut().filter(|_| request.expected.is_some()) {
             output.skip().await?;
         }

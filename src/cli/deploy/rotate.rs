@@ -9,7 +9,8 @@ use serde::Serialize;
 use super::load;
 use super::stored::{InputArgs, of_kind, report};
 use super::submit::{self, ApplyOutput, Wait, apply};
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliResult, Outcome};
+use crate::ui::show;
 use crate::{Context, args};
 use muster_api::{StoreRequest, StoredChanged, SubmitRequest};
 use muster_model::{AppName, Revision, RevisionId, SealedRevision, StoredKind, StoredName};
@@ -46,11 +47,7 @@ struct RotateOutput {
     apps: Vec<ApplyOutput>,
 }
 
-pub(crate) async fn run(
-    kind: StoredKind,
-    args: RotateArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+pub(crate) async fn run(kind: StoredKind, args: RotateArgs, context: &Context) -> CliResult {
     context.set_interrupt_hint("nothing was changed");
     let RotateArgs { name, input, no_update, detach, timeout } = args;
     let name = StoredName { kind, name };
@@ -96,20 +93,15 @@ pub(crate) async fn run(
         submit::report(&output, app.as_str(), context);
         applied.push(output);
     }
-    if context.json {
-        context.printer.json(&RotateOutput { stored, apps: applied })?;
-    }
+    context.print_if_json(&RotateOutput { stored, apps: applied })?;
     Ok(Outcome::Done)
 }
 
 /// Reports the apps that were not updated.
 fn report_skipped(apps: &[AppName], kind: StoredKind, context: &Context) {
     if !apps.is_empty() {
-        let apps: Vec<String> = apps.iter().map(|app| format!("`{app}`")).collect();
-        let message = format!(
-            "not updated to the new {kind}: {}; run `muster up` to update",
-            apps.join(", ")
-        );
+        let names = show::quoted_list(apps);
+        let message = format!("not updated to the new {kind}: {names}; run `muster up` to update");
         context.printer.say(&format!("{message} {}", if apps.len() == 1 { "it" } else { "them" }));
     }
 }

@@ -90,12 +90,8 @@ fn advice(detail: &AppDetail, local_host: &str) -> Option<Advice> {
     if names.len() > LISTED_MAX {
         named.push(format!("{} more", names.len() - LISTED_MAX));
     }
-    let hosts: Vec<String> = hosts.into_iter().collect();
-    let message = format!(
-        "`docker` does not show {} here, because they run on {}",
-        named.join(", "),
-        hosts.join(", ")
-    );
+    let (named, hosts) = (named.join(", "), show::list(hosts));
+    let message = format!("`docker` does not show {named} here, because they run on {hosts}");
     let hint = format!(
         "for scripts that use `docker`, keep the app on this host: set `{ENV_VAR}={local_host}` in \
          `.env` or the environment, and run `up` again"

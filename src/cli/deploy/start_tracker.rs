@@ -111,16 +111,9 @@ mod tests {
             (ReplicaView { exit_code: Some(1), ..failed.clone() }, Some(false)),
         ] {
             let detail = detail(db, waiting());
-            assert_eq!(
-                result(&mut StartTracker::default(), &detail, STALL_TIMEOUT),
-                expected,
-                "{detail:?}"
-            );
-            assert_eq!(
-                result(&mut StartTracker::default(), &detail, Duration::ZERO),
-                None,
-                "{detail:?}"
-            );
+            let after = |unchanged| result(&mut StartTracker::default(), &detail, unchanged);
+            assert_eq!(after(STALL_TIMEOUT), expected, "{detail:?}");
+            assert_eq!(after(Duration::ZERO), None, "{detail:?}");
         }
         // It may have failed long ago, and is tried again.
         let detail = AppDetail { failed: true, ..detail(failed, waiting()) };

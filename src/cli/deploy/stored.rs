@@ -6,12 +6,12 @@ use std::path::PathBuf;
 
 use data_encoding::BASE64;
 
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::show::Column;
 use crate::ui::{show, terminal};
 use crate::{Context, args};
 use muster_api::{StoreRequest, StoredChanged, StoredView, UnstoreRequest};
-use muster_model::{AppName, StoredKind, StoredName};
+use muster_model::{StoredKind, StoredName};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct CreateArgs {
@@ -87,11 +87,7 @@ impl InputArgs {
     }
 }
 
-pub(crate) async fn create(
-    kind: StoredKind,
-    args: CreateArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+pub(crate) async fn create(kind: StoredKind, args: CreateArgs, context: &Context) -> CliResult {
     context.set_interrupt_hint("nothing was changed");
     let CreateArgs { name, input, labels } = args;
     let name = StoredName { kind, name };
@@ -104,7 +100,7 @@ pub(crate) async fn create(
     finish(changed, &format!("{name} is stored"), context)
 }
 
-pub(crate) async fn ls(kind: StoredKind, context: &Context) -> Result<Outcome, CliError> {
+pub(crate) async fn ls(kind: StoredKind, context: &Context) -> CliResult {
     let all = of_kind(kind, context).await?;
     let columns = [
         Column::new("NAME"),
@@ -138,23 +134,18 @@ pub(crate) async fn of_kind(
 
 fn row(file: &StoredView) -> Vec<String> {
     let StoredView { name, created, updated, size, labels, apps } = file;
-    let apps: Vec<&str> = apps.iter().map(AppName::as_str).collect();
     vec![
         name.name.clone(),
         // Viewers do not get the size of a secret.
         if *size == 0 { "-".to_owned() } else { show::bytes(*size) },
-        show::or_dash(&apps.join(", ")),
+        show::or_dash(&show::list(apps)),
         show::time(*updated),
         show::time(*created),
         show::or_dash(&show::labels(labels)),
     ]
 }
 
-pub(crate) async fn rm(
-    kind: StoredKind,
-    args: RmArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+pub(crate) async fn rm(kind: StoredKind, args: RmArgs, context: &Context) -> CliResult {
     let ls = format!("{} ls", kind.command());
     context.set_interrupt_hint(format!("some may have been removed; check with `{ls}`"));
     let names: Vec<String> = args.names.iter().map(|name| format!("`{name}`")).collect();
@@ -164,14 +155,8 @@ pub(crate) async fn rm(
     finish(changed, &format!("{kind}{noun} {} {verb} removed", names.join(", ")), context)
 }
 
-pub(crate) fn finish(
-    changed: StoredChanged,
-    message: &str,
-    context: &Context,
-) -> Result<Outcome, CliError> {
-    if context.json {
-        context.printer.json(&changed)?;
-    }
+pub(crate) fn finish(changed: StoredChanged, message: &str, context: &Context) -> CliResult {
+    context.print_if_json(&changed)?;
     report(changed, message, context);
     Ok(Outcome::Done)
 }

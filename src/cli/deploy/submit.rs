@@ -7,7 +7,7 @@ use serde::Serialize;
 use super::follow::{Goal, Until, await_revision, follow, status_hint};
 use crate::Context;
 use crate::compose_cli::drop_in::Dialect;
-use crate::errors::{CliError, ErrorMessage, Kind, Outcome};
+use crate::errors::{CliError, CliResult, ErrorMessage, Kind, Outcome};
 use crate::ui::printer::{self, Paint};
 use crate::ui::show;
 use muster_api::client::Client;
@@ -88,7 +88,7 @@ pub(crate) fn show_plan(preview: &PlanPreview, context: &Context) -> Result<(), 
 /// # Errors
 ///
 /// If the plan has refusals.
-pub(crate) fn print_plan(preview: &PlanPreview, context: &Context) -> Result<Outcome, CliError> {
+pub(crate) fn print_plan(preview: &PlanPreview, context: &Context) -> CliResult {
     if context.json {
         context.printer.json(preview)?;
     } else if preview.changes.is_empty() {
@@ -211,9 +211,7 @@ fn report_stored(submitted: &Submitted, context: &Context) {
 
 /// Reports the result, and prints it as JSON with `--json`.
 pub(crate) fn finish(applied: &ApplyOutput, app: &str, context: &Context) -> Result<(), CliError> {
-    if context.json {
-        context.printer.json(applied)?;
-    }
+    context.print_if_json(applied)?;
     report(applied, app, context);
     Ok(())
 }
@@ -236,10 +234,9 @@ pub(crate) fn report(applied: &ApplyOutput, app: &str, context: &Context) {
         context.printer.say(&format!("app `{app}` is up; nothing changed"));
     }
     if !detail.watched.is_empty() {
-        let names: Vec<String> = detail.watched.iter().map(|name| format!("`{name}`")).collect();
+        let names = show::quoted_list(&detail.watched);
         context.printer.say(&format!(
-            "the cluster is still watching {} for crashes; check with `muster ps -p {app}`",
-            names.join(", ")
+            "the cluster is still watching {names} for crashes; check with `muster ps -p {app}`"
         ));
     }
 }

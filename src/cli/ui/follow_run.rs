@@ -7,13 +7,12 @@ use futures_util::StreamExt;
 use super::interactive::{LocalIo, input_channel, interact};
 use crate::Context;
 use crate::deploy::follow::{RESPONSE_TIMEOUT, is_transient};
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult, Outcome};
 use muster_api::client::{Client, ClientError};
 use muster_api::{ApiError, AttachRequest, LogLine, LogsQuery, RunName, RunView};
 use muster_docker::BoxStream;
 use muster_model::{AppName, RunState};
 
-/// Polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// Polling interval while a user waits for a prompt.
 const FAST_POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -105,7 +104,7 @@ pub(crate) async fn attach_terminal(
     context: &Context,
     client: &Client,
     (app, run): (&AppName, &RunName),
-    front: LocalIo,
+    local_io: LocalIo,
 ) -> Result<RunView, CliError> {
     let mut waited_for = String::new();
     loop {
@@ -119,14 +118,14 @@ pub(crate) async fn attach_terminal(
     let (input_tx, input) = input_channel();
     let request = AttachRequest { app: app.clone(), name: run.name.clone(), run: run.run };
     let output = match client.attach(&request, input).await {
-        Ok(said) => said,
+        Ok(output) => output,
         Err(error) if error.is_not_found() => {
             context.printer.warn(&format!("{error}; its input is not forwarded"));
             return attach(context, client, app, run).await;
         }
         Err(error) => return Err(error.into()),
     };
-    let result = interact(front, input_tx, output).await;
+    let result = interact(local_io, input_tx, output).await;
     result.map_err(|error| {
         let (name, run) = (&run.name, run.run);
         error.hint(format!("show its output with `muster job logs {name} {run}`"))
@@ -211,7 +210,7 @@ fn report_waiting(context: &Context, run: &RunView, last_message: &mut String) {
 }
 
 /// Returns the result of a command whose run has ended, with the exit code of its program.
-pub(crate) fn outcome(run: &RunView) -> Result<Outcome, CliError> {
+pub(crate) fn outcome(run: &RunView) -> CliResult {
     match (run.state, run.exit_code) {
         (RunState::Succeeded, _) => Ok(Outcome::Done),
         // Codes above 255 become 1, so that an error is never reported as 0.

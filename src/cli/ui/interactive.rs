@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use tokio::fs::File;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
 use super::terminal::{self, RawMode};
@@ -59,20 +59,23 @@ impl LocalIo {
 ///
 /// If the connection is lost, the program cannot continue, or the output cannot be written.
 pub(crate) async fn interact(
-    front: LocalIo,
+    local_io: LocalIo,
     input_tx: InputSender,
     output: Frames,
 ) -> Result<i64, CliError> {
+    let failed = |error: io::Error| CliError::cluster(format!("cannot wait for signals: {error}"));
     // Before the terminal changes, so that no signal is lost.
-    let signals = Signals::listen()?;
-    let _raw = match front {
+    let mut resize = signal(SignalKind::window_change()).map_err(failed)?;
+    let mut terminate = signal(SignalKind::terminate()).map_err(failed)?;
+    let mut hang_up = signal(SignalKind::hangup()).map_err(failed)?;
+    let mut quit = signal(SignalKind::quit()).map_err(failed)?;
+    let _raw = match local_io {
         LocalIo::Terminal => Some(RawMode::enter()?),
         LocalIo::Pipes | LocalIo::OutputOnly => None,
     };
-    let Signals { mut resize, mut terminate, mut hang_up, mut quit } = signals;
     let sizes = async {
         loop {
-            if front == LocalIo::Terminal
+            if local_io == LocalIo::Terminal
                 && let Some(resize) = terminal::size()
                 && input_tx.sender.send(Frame::Resize(resize)).await.is_err()
             {
@@ -87,7 +90,7 @@ pub(crate) async fn interact(
     // When one future completes, the others are no longer needed.
     tokio::select! {
         code = print_output(output) => code,
-        error = send_input(front, &input_tx.sender) => {
+        error = send_input(local_io, &input_tx.sender) => {
             Err(CliError::cluster(format!("cannot read the input: {error}")))
         }
         () = sizes => Err(CliError::cluster("bug: no more sizes")),
@@ -102,26 +105,6 @@ fn signal_error(signal: &str) -> CliError {
         .hint("the remote program was notified, but may still be running")
 }
 
-struct Signals {
-    resize: Signal,
-    terminate: Signal,
-    hang_up: Signal,
-    quit: Signal,
-}
-
-impl Signals {
-    fn listen() -> Result<Self, CliError> {
-        let failed =
-            |error: io::Error| CliError::cluster(format!("cannot wait for signals: {error}"));
-        Ok(Self {
-            resize: signal(SignalKind::window_change()).map_err(failed)?,
-            terminate: signal(SignalKind::terminate()).map_err(failed)?,
-            hang_up: signal(SignalKind::hangup()).map_err(failed)?,
-            quit: signal(SignalKind::quit()).map_err(failed)?,
-        })
-    }
-}
-
 /// Duplicates a standard stream. Reads and writes block in threads of their own, so that a slow
 /// reader does not interrupt the connection's keep-alive.
 pub(crate) fn dup_stdio(file: impl AsFd) -> io::Result<File> {
@@ -129,8 +112,8 @@ pub(crate) fn dup_stdio(file: impl AsFd) -> io::Result<File> {
 }
 
 /// Sends the input until it ends. Returns only after an error.
-async fn send_input(front: LocalIo, to: &mpsc::Sender<Frame>) -> io::Error {
-    let input_tx = match front {
+async fn send_input(local_io: LocalIo, to: &mpsc::Sender<Frame>) -> io::Error {
+    let input_tx = match local_io {
         LocalIo::Terminal | LocalIo::Pipes => forward_stdin(to).await,
         LocalIo::OutputOnly => Ok(()),
     };

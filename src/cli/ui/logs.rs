@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use futures_util::StreamExt;
 
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::printer;
 use crate::ui::printer::Paint;
 use crate::ui::reconnect::{next, report_host, resume};
@@ -38,7 +38,7 @@ pub(crate) async fn print(
     detail: &AppDetail,
     style: Style,
     context: &Context,
-) -> Result<Outcome, CliError> {
+) -> CliResult {
     let known = detail.replicas.iter().map(|replica| &replica.replica);
     let known = known.filter(|replica| {
         (query.services.is_empty() || query.services.contains(&replica.service))
@@ -131,8 +131,8 @@ impl<'c> Output<'c> {
         let query = LogsQuery { follow: false, tail, timestamps, ..self.reader.ask() };
         let mut lines = self.client.all_logs(&query).await?;
         // Hosts that do not respond can be ignored here.
-        while let Some(told) = lines.next().await {
-            if let FollowItem::Line(line) = told? {
+        while let Some(item) = lines.next().await {
+            if let FollowItem::Line(line) = item? {
                 self.reader.skip(&line);
             }
         }
@@ -149,8 +149,8 @@ impl<'c> Output<'c> {
         self.lines = None;
         let query = LogsQuery { follow: false, ..self.reader.ask() };
         let mut lines = self.client.all_logs(&query).await?;
-        while let Some(told) = lines.next().await {
-            if let FollowItem::Line(line) = told? {
+        while let Some(item) = lines.next().await {
+            if let FollowItem::Line(line) = item? {
                 self.print(line)?;
             }
         }

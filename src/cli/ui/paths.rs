@@ -15,15 +15,11 @@ pub(crate) fn render(report: &NetworkReport, width: Option<u16>) -> String {
     }
     let mut columns = vec![Column::new("FROM \\ TO")];
     columns.extend(report.hosts.iter().map(|host| Column::wrapping(&host.host)));
-    let rows: Vec<Vec<String>> = report
-        .hosts
-        .iter()
-        .map(|from| {
-            let cells = report.hosts.iter().map(|to| cell(from, to));
-            std::iter::once(from.host.clone()).chain(cells).collect()
-        })
-        .collect();
-    table(&columns, &rows, width)
+    let rows = report.hosts.iter().map(|from| {
+        let cells = report.hosts.iter().map(|to| cell(from, to));
+        std::iter::once(from.host.clone()).chain(cells).collect()
+    });
+    table(&columns, &rows.collect::<Vec<_>>(), width)
 }
 
 fn list(report: &NetworkReport, width: Option<u16>) -> String {

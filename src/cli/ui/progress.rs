@@ -29,12 +29,23 @@ pub(crate) struct Progress<'p> {
     last_messages: BTreeMap<Key, String>,
 }
 
-/// State of a replica.
+/// State of a replica or service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Status {
+pub(super) enum Status {
     Succeeded,
     Failed,
     InProgress,
+}
+
+impl Status {
+    /// Returns the symbol, or `None` while in progress.
+    pub(super) fn symbol(self) -> Option<String> {
+        match self {
+            Self::Succeeded => Some(Paint::Green.on("✓")),
+            Self::Failed => Some(Paint::Red.on("✗")),
+            Self::InProgress => None,
+        }
+    }
 }
 
 impl<'p> Progress<'p> {
@@ -73,7 +84,7 @@ impl<'p> Progress<'p> {
         let Some(replicas) = last else { return };
         let shown = self.select_visible(replicas);
         for replica in &shown {
-            let (symbol, line) = (symbol(replica), self.line(replica, &shown));
+            let (symbol, line) = (status(replica).symbol(), self.line(replica, &shown));
             self.printer.say(&format!("{} {line}", symbol.unwrap_or_else(|| "-".to_owned())));
         }
     }
@@ -90,7 +101,7 @@ impl<'p> Progress<'p> {
         });
         for replica in &shown {
             let bar = self.bar(self.key(replica));
-            match symbol(replica) {
+            match status(replica).symbol() {
                 Some(symbol) => {
                     bar.set_style(style("{prefix} {wide_msg}"));
                     bar.set_prefix(self.printer.moving(&symbol));
@@ -172,15 +183,6 @@ impl<'p> Progress<'p> {
             chosen.sort_by_key(|replica| self.key(replica));
         }
         chosen
-    }
-}
-
-/// Returns the symbol for a replica that is finished.
-fn symbol(replica: &ReplicaView) -> Option<String> {
-    match status(replica) {
-        Status::Succeeded => Some(Paint::Green.on("✓")),
-        Status::Failed => Some(Paint::Red.on("✗")),
-        Status::InProgress => None,
     }
 }
 

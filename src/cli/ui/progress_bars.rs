@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use indicatif::{ProgressBar, ProgressStyle};
 
-use super::printer::{Paint, Printer};
-use super::progress::{BARS_MAX, Progress};
+use super::printer::Printer;
+use super::progress::{BARS_MAX, Progress, Status};
 use muster_api::{AppDetail, ReplicaView, RolloutView};
 use muster_model::{Health, Held, Phase, ServiceName, Stage};
 
@@ -27,14 +27,6 @@ struct Line {
     desired: u32,
     /// State and reason.
     message: String,
-}
-
-/// State of a service.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Status {
-    Succeeded,
-    Failed,
-    InProgress,
 }
 
 impl<'p> Bars<'p> {
@@ -62,7 +54,7 @@ impl<'p> Bars<'p> {
         let lines = last.map(lines).unwrap_or_default();
         let width = longest(&lines);
         for Line { service, status, ready, desired, message } in &lines {
-            let symbol = symbol(*status).unwrap_or_else(|| "-".to_owned());
+            let symbol = status.symbol().unwrap_or_else(|| "-".to_owned());
             let name = format!("{:width$}", service.as_str());
             self.printer.say(&format!("{symbol} {name}  {ready}/{desired}  {message}"));
         }
@@ -80,7 +72,7 @@ impl<'p> Bars<'p> {
         let width = longest(lines);
         for line in lines {
             let bar = self.bar(&line.service);
-            let symbol = symbol(line.status).map(|symbol| self.printer.moving(&symbol));
+            let symbol = line.status.symbol().map(|symbol| self.printer.moving(&symbol));
             let head = symbol.as_deref().unwrap_or("{spinner}");
             let template = format!("{head} {{prefix}}  {{bar:12}} {{pos}}/{{len}}  {{wide_msg}}");
             let style = ProgressStyle::with_template(&template)
@@ -111,15 +103,6 @@ impl<'p> Bars<'p> {
     }
 }
 
-/// Returns the symbol for a service that is finished.
-fn symbol(mark: Status) -> Option<String> {
-    match mark {
-        Status::Succeeded => Some(Paint::Green.on("✓")),
-        Status::Failed => Some(Paint::Red.on("✗")),
-        Status::InProgress => None,
-    }
-}
-
 fn longest(lines: &[Line]) -> usize {
     lines.iter().map(|line| line.service.as_str().chars().count()).max().unwrap_or_default()
 }
@@ -141,13 +124,8 @@ fn lines(detail: &AppDetail) -> Vec<Line> {
     }
     for (service, left) in replicas {
         let message = format!("being removed, {} left", left.len());
-        lines.push(Line {
-            service: service.clone(),
-            status: Status::InProgress,
-            ready: 0,
-            desired: 0,
-            message,
-        });
+        let service = service.clone();
+        lines.push(Line { service, status: Status::InProgress, ready: 0, desired: 0, message });
     }
     if lines.len() > BARS_MAX {
         lines.sort_by_key(|line| line.status == Status::Succeeded);
@@ -279,12 +257,12 @@ impl Blocker {
     }
 }
 
-/// Describes an update. `is_calm` means that nothing is changing.
-fn describe_update(rollout: &RolloutView, is_calm: bool) -> String {
+/// Describes an update. `is_idle` means that nothing is changing.
+fn describe_update(rollout: &RolloutView, is_idle: bool) -> String {
     let RolloutView { stage, from: _, updated, total, failed: _, reason } = rollout;
     let why = reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
     match stage {
-        Stage::Rolling if is_calm && updated == total => {
+        Stage::Rolling if is_idle && updated == total => {
             format!("rolling {updated}/{total}, monitoring")
         }
         Stage::Rolling => format!("rolling {updated}/{total}"),
@@ -328,8 +306,8 @@ mod tests {
     }
 
     fn detail(replicas: Vec<ReplicaView>, rollout: Option<(Stage, u32, &str)>) -> AppDetail {
-        let is_well = |replica: &&ReplicaView| replica.current && replica.ready;
-        let ready = replicas.iter().filter(is_well).count() as u32;
+        let is_ready = |replica: &&ReplicaView| replica.current && replica.ready;
+        let ready = replicas.iter().filter(is_ready).count() as u32;
         let over =
             replicas.iter().filter(|replica| replica.phase == Some(Phase::Completed)).count();
         let service = ServiceView {
@@ -395,12 +373,8 @@ mod tests {
         let rolling = |updated| Some((Stage::Rolling, updated, ""));
         let mixed = [runs(1), with_health(2, Health::Starting), old_replica(2), old_replica(3)];
         check(&mixed, rolling(2), Status::InProgress, "rolling 2/3, waiting for health checks");
-        check(
-            &[runs(1), old_replica(2), old_replica(3)],
-            rolling(1),
-            Status::InProgress,
-            "rolling 1/3, 2 old to remove",
-        );
+        let one_new = [runs(1), old_replica(2), old_replica(3)];
+        check(&one_new, rolling(1), Status::InProgress, "rolling 1/3, 2 old to remove");
         let all = [runs(1), runs(2), runs(3)];
         check(&all, rolling(3), Status::InProgress, "rolling 3/3, monitoring");
         let back = Some((Stage::RolledBack, 0, "`web/1` exited with code 1"));

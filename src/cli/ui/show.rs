@@ -1,13 +1,14 @@
 //! Formats tables, sizes, ages, ports and states for users. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 
 use comfy_table::presets::NOTHING;
 use comfy_table::{ColumnConstraint, ContentArrangement, Table, Width};
 
 use super::printer::{self, Paint};
 use muster_api::{Action, Change, ReplicaView, RolloutView, ScalingView, ServiceView};
-use muster_model::{Health, Phase, PortMode, PublishedPort, ReplicaId, Stage};
+use muster_model::{Health, Liveness, Phase, PortMode, PublishedPort, ReplicaId, Stage};
 
 /// Space between two columns.
 const COLUMN_GAP: u16 = 3;
@@ -92,6 +93,16 @@ pub(crate) fn table(columns: &[Column<'_>], rows: &[Vec<String>], width: Option<
     table.trim_fmt()
 }
 
+/// Like [`table`], but returns `None` without rows.
+pub(crate) fn table_if_any(
+    columns: &[Column<'_>],
+    rows: impl Iterator<Item = Vec<String>>,
+    width: Option<u16>,
+) -> Option<String> {
+    let rows: Vec<_> = rows.collect();
+    (!rows.is_empty()).then(|| table(columns, &rows, width))
+}
+
 /// Returns the indices of the columns that fit.
 fn fit_columns(columns: &[Column<'_>], needed: &[usize], width: usize) -> Vec<usize> {
     let mut shown: Vec<usize> = (0..columns.len()).collect();
@@ -123,15 +134,15 @@ pub(crate) fn plan(changes: &[Change], width: Option<u16>) -> String {
         Column::wrapping("REASON"),
     ];
     let text = table(&columns, &rows.collect::<Vec<_>>(), width);
-    let lines: Vec<String> = text.lines().map(paint_action).collect();
+    let lines: Vec<String> = text.lines().map(|line| paint_first_word(line, &ACTIONS)).collect();
     lines.join("\n")
 }
 
-/// Colours the action at the start of a line.
-fn paint_action(line: &str) -> String {
-    let found = ACTIONS
-        .into_iter()
-        .find(|(word, _)| line.strip_prefix(word).is_some_and(|rest| rest.starts_with(' ')));
+/// Colours the first word of a line, if it is one of `words`.
+pub(crate) fn paint_first_word(line: &str, words: &[(&str, Paint)]) -> String {
+    let found = words
+        .iter()
+        .find(|(word, _)| line.strip_prefix(*word).is_some_and(|rest| rest.starts_with(' ')));
     match found {
         Some((word, paint)) => format!("{}{}", paint.on(word), &line[word.len()..]),
         None => line.to_owned(),
@@ -156,7 +167,7 @@ pub(crate) fn plan_summary(changes: &[Change]) -> String {
         let count = changes.iter().filter(|change| action_label(change) == which).count();
         (count > 0).then(|| format!("{count} to {which}"))
     });
-    parts.collect::<Vec<_>>().join(", ")
+    list(parts)
 }
 
 /// Formats the services of an app with their addresses and ports.
@@ -184,14 +195,7 @@ fn endpoints(service: &ServiceView) -> String {
     let ports = (!ports.is_empty()).then_some(ports);
     // Routes with different rules can have the same URL.
     let mut seen = BTreeSet::new();
-    service
-        .urls
-        .iter()
-        .filter(|url| seen.insert(*url))
-        .cloned()
-        .chain(ports)
-        .collect::<Vec<_>>()
-        .join(", ")
+    list(service.urls.iter().filter(|url| seen.insert(*url)).chain(&ports))
 }
 
 /// Returns `2/3`, and how many replicas have completed.
@@ -269,13 +273,12 @@ pub(crate) fn ports(ports: &[PublishedPort]) -> String {
         };
         format!("{ip}{}->{}/{}{mode}", port.published, port.target, port.protocol.as_str())
     };
-    ports.iter().map(one).collect::<Vec<_>>().join(", ")
+    list(ports.iter().map(one))
 }
 
 /// Formats addresses without duplicates.
 pub(crate) fn addresses<'a>(addresses: impl Iterator<Item = &'a std::net::Ipv4Addr>) -> String {
-    let all: std::collections::BTreeSet<_> = addresses.collect();
-    or_dash(&all.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "))
+    or_dash(&list(addresses.collect::<BTreeSet<_>>()))
 }
 
 /// Describes the state of a replica without the reason.
@@ -298,6 +301,15 @@ pub(crate) fn phase(replica: &ReplicaView) -> String {
         Phase::Completed => "completed".to_owned(),
         Phase::Failed => "failed".to_owned(),
         Phase::Backoff => format!("restarting ({})", times(replica.restarts)),
+    }
+}
+
+/// Returns `alive`, `suspect` or `dead`.
+pub(crate) fn liveness(liveness: Liveness) -> &'static str {
+    match liveness {
+        Liveness::Alive => "alive",
+        Liveness::Suspect => "suspect",
+        Liveness::Dead => "dead",
     }
 }
 
@@ -342,10 +354,19 @@ pub(crate) fn wrap_text(text: &str, first: &str, next: &str, width: usize) -> St
     lines + &line + "\n"
 }
 
+/// Joins items with commas.
+pub(crate) fn list(items: impl IntoIterator<Item = impl Display>) -> String {
+    items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(", ")
+}
+
+/// Joins items with commas, each in backticks.
+pub(crate) fn quoted_list(items: impl IntoIterator<Item = impl Display>) -> String {
+    list(items.into_iter().map(|item| format!("`{item}`")))
+}
+
 /// Formats labels: `disk=ssd, room=cellar`.
 pub(crate) fn labels(labels: &BTreeMap<String, String>) -> String {
-    let labels: Vec<String> = labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
-    labels.join(", ")
+    list(labels.iter().map(|(key, value)| format!("{key}={value}")))
 }
 
 /// Returns the text, or `-` if it is empty.

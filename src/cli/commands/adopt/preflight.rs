@@ -10,7 +10,7 @@ use muster_model::{ComposeContainer, Replicas, Revision, ServiceName};
 use muster_translate::Translation;
 
 /// A project of Docker Compose on this host.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
 pub(super) struct Project {
     pub(super) name: String,
     /// Number of running containers.
@@ -24,13 +24,9 @@ pub(super) struct Project {
 pub(super) fn projects(containers: &[ComposeContainer]) -> Vec<Project> {
     let mut projects: BTreeMap<&str, Project> = BTreeMap::new();
     for container in containers {
-        let project = projects.entry(&container.project).or_insert_with(|| Project {
-            name: container.project.clone(),
-            running: 0,
-            folder: String::new(),
-            files: Vec::new(),
-            env_files: Vec::new(),
-        });
+        let project = projects
+            .entry(&container.project)
+            .or_insert_with(|| Project { name: container.project.clone(), ..Project::default() });
         project.running += usize::from(container.running);
         if container.running || project.files.is_empty() {
             project.folder.clone_from(&container.folder);
@@ -117,11 +113,8 @@ impl Survey {
                      muster will use the current one"
                 ));
             }
-            if containers
-                .iter()
-                .flat_map(|container| &container.volumes)
-                .any(|volume| volume.is_anonymous())
-            {
+            let mut volumes = containers.iter().flat_map(|container| &container.volumes);
+            if volumes.any(|volume| volume.is_anonymous()) {
                 survey.notes.push(format!(
                     "`{service}` keeps its volumes without a name, but `muster down` removes them; \
                      name those with important data in the Compose file"

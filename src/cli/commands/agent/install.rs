@@ -13,11 +13,10 @@ use tokio::net::UnixStream;
 use super::unit::{absolute, unit};
 use super::{AgentEntry, RunArgs};
 use crate::Context;
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult, Outcome};
 use muster_runtime::config::DEFAULT_DATA_DIR;
 use muster_runtime::telemetry::chain;
 
-/// Name of the unit.
 const UNIT_NAME: &str = "muster.service";
 /// Folder for units of the administrator.
 const UNIT_DIR: &str = "/etc/systemd/system";
@@ -26,7 +25,6 @@ const SYSTEMD_RUN_DIR: &str = "/run/systemd/system";
 
 /// Maximum time for an agent to stop, the same as in the unit.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
-/// Polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Run the agent as a systemd service
@@ -50,7 +48,7 @@ pub(crate) struct InstallArgs {
 #[derive(Debug, clap::Args)]
 pub(crate) struct UninstallArgs {}
 
-pub(crate) async fn install(args: &InstallArgs, context: &Context) -> Result<Outcome, CliError> {
+pub(crate) async fn install(args: &InstallArgs, context: &Context) -> CliResult {
     let program = std::env::current_exe()
         .map_err(|error| CliError::cluster(format!("cannot find this binary: {error}")))?;
     let unit = unit(&program, &args.agent, &context.socket)?;
@@ -84,7 +82,7 @@ pub(crate) async fn uninstall(
     _: &UninstallArgs,
     entry: AgentEntry,
     context: &Context,
-) -> Result<Outcome, CliError> {
+) -> CliResult {
     require_systemd("stop the agent in the same way as it was started")?;
     let path = Path::new(UNIT_DIR).join(UNIT_NAME);
     if !path.exists() {

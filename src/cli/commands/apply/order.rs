@@ -40,12 +40,8 @@ mod tests {
     fn app(own: &[&str], external: &[&str]) -> Revision {
         let mut revision: Revision = muster_model::testing::revision(1, &[]);
         revision.networks.clear();
-        for name in own {
-            let network = NetworkSpec { name: (*name).to_owned(), ..NetworkSpec::default() };
-            revision.networks.insert(NetworkName::from(*name), network);
-        }
-        for name in external {
-            let shared = Some((*name).to_owned());
+        for name in own.iter().chain(external) {
+            let shared = external.contains(name).then(|| (*name).to_owned());
             let network =
                 NetworkSpec { name: (*name).to_owned(), shared, ..NetworkSpec::default() };
             revision.networks.insert(NetworkName::from(*name), network);

@@ -3,6 +3,15 @@
 use crate::ui::show::{self, Column, table};
 use muster_api::{AutoscaleView, SizeDecisionView, SizeView, VerticalView};
 
+/// Columns of the last decisions, for horizontal scaling too.
+pub(super) const DECISION_COLUMNS: [Column<'static>; 5] = [
+    Column::new("SERVICE"),
+    Column::new("WHEN"),
+    Column::new("FROM"),
+    Column::new("TO"),
+    Column::wrapping("WHY"),
+];
+
 /// Formats the limits and the last decisions. Empty if no service is scaled vertically.
 pub(crate) fn render(all: &[AutoscaleView], width: Option<u16>) -> Vec<String> {
     let sized: Vec<_> =
@@ -17,28 +26,13 @@ pub(crate) fn render(all: &[AutoscaleView], width: Option<u16>) -> Vec<String> {
         [vec![service.to_string()], sizes.to_vec(), vec![format!("{window_seconds} s")]].concat()
     });
     let mut parts = vec![table(&columns, &rows.collect::<Vec<_>>(), width)];
-    let columns = [
-        Column::new("SERVICE"),
-        Column::new("WHEN"),
-        Column::new("FROM"),
-        Column::new("TO"),
-        Column::wrapping("WHY"),
-    ];
     let rows = sized.iter().flat_map(|(service, vertical)| {
         vertical.decisions.iter().map(|SizeDecisionView { at, from, to, reason }| {
-            vec![
-                service.to_string(),
-                show::time(*at),
-                describe(*from),
-                describe(*to),
-                reason.clone(),
-            ]
+            let service = service.to_string();
+            vec![service, show::time(*at), describe(*from), describe(*to), reason.clone()]
         })
     });
-    let rows: Vec<_> = rows.collect();
-    if !rows.is_empty() {
-        parts.push(table(&columns, &rows, width));
-    }
+    parts.extend(show::table_if_any(&DECISION_COLUMNS, rows, width));
     parts
 }
 

@@ -12,7 +12,6 @@ use crate::ui::printer::Printer;
 use muster_api::HostBackupsView;
 use muster_api::client::ClientError;
 
-/// Polling interval.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Waits for the response to a request, and shows the progress of all hosts until then.

@@ -5,13 +5,12 @@ use std::path::PathBuf;
 use crate::Context;
 use crate::commands::cluster::passphrase::{first_line, prompt};
 use crate::commands::run::read_variables;
-use crate::errors::{CliError, Kind, Outcome};
+use crate::errors::{CliError, CliResult, Kind, Outcome};
 use crate::ui::terminal;
 use crate::ui::text_file::read;
 use muster_api::{SetBackups, SilentHost};
 use muster_model::{Retention, Schedule, shown_repository};
 
-/// What is asked for.
 const PASSWORD_PROMPT: &str = "password";
 
 /// Choose the repository and schedule for backups
@@ -92,7 +91,7 @@ impl RetentionArgs {
     }
 }
 
-pub(super) async fn run(args: SetArgs, context: &Context) -> Result<Outcome, CliError> {
+pub(super) async fn run(args: SetArgs, context: &Context) -> CliResult {
     context.set_interrupt_hint("nothing was changed");
     let client = context.client();
     let known = client.volume_backups().await?.settings;
@@ -130,8 +129,7 @@ pub(super) async fn run(args: SetArgs, context: &Context) -> Result<Outcome, Cli
     context.set_interrupt_hint("the settings may have been stored; check with `muster backup ls`");
     let view = client.set_backups(&request).await?;
     if context.json {
-        context.printer.json(&view)?;
-        return Ok(Outcome::Done);
+        return context.finish_with_json(&view);
     }
     let when = match &view.schedule {
         Some(schedule) => format!("`{schedule}`"),

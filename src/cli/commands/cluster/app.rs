@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::Context;
 use crate::deploy::load;
 use crate::deploy::submit::{self, Wait, apply};
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::terminal;
 use muster_api::SubmitRequest;
 use muster_logic::state::backup::Contents;
@@ -26,7 +26,7 @@ pub(super) async fn restore_apps(
     apps: &[AppName],
     yes: bool,
     context: &Context,
-) -> Result<Outcome, CliError> {
+) -> CliResult {
     let found = apps.iter().map(|app| {
         contents.newest(app).ok_or_else(|| {
             CliError::user(format!("the backup has no app `{app}`"))

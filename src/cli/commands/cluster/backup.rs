@@ -7,7 +7,7 @@ use serde::Serialize;
 use super::file::{Target, seal};
 use super::passphrase::PassphraseArgs;
 use crate::Context;
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliResult, Outcome};
 use crate::ui::show;
 use muster_logic::state::backup::{Contents, ExcludedData};
 use muster_model::AppName;
@@ -49,7 +49,7 @@ struct ExcludedItem {
     host: String,
 }
 
-pub(super) async fn run(args: BackupArgs, context: &Context) -> Result<Outcome, CliError> {
+pub(super) async fn run(args: BackupArgs, context: &Context) -> CliResult {
     context.set_interrupt_hint("nothing was written");
     let target = Target::new(args.file.clone(), args.force, context)?;
     let backup = context.client().backup().await?;
@@ -69,8 +69,7 @@ pub(super) async fn run(args: BackupArgs, context: &Context) -> Result<Outcome, 
         not_saved: left.iter().cloned().map(ExcludedItem::from).collect(),
     };
     if context.json {
-        context.printer.json(&saved)?;
-        return Ok(Outcome::Done);
+        return context.finish_with_json(&saved);
     }
     context.printer.say(&format!(
         "saved cluster `{}`: {}, {}, {}; {}",

@@ -13,7 +13,6 @@ use crate::ui::terminal;
 
 /// Environment variable for `cron` and scripts.
 const ENV_VAR: &str = "MUSTER_BACKUP_PASSPHRASE";
-/// What is asked for.
 const PROMPT: &str = "passphrase";
 /// Maximum length of a passphrase in bytes.
 const LENGTH_MAX: u64 = 4096;

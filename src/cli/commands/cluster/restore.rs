@@ -7,7 +7,7 @@ use super::super::init;
 use super::file::{open, read};
 use super::passphrase::PassphraseArgs;
 use super::{app, report_excluded};
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::{show, terminal};
 use crate::{Context, args};
 use muster_api::{RestoreRequest, Status};
@@ -46,7 +46,7 @@ pub(super) struct RestoreArgs {
     passphrase: PassphraseArgs,
 }
 
-pub(super) async fn run(args: RestoreArgs, context: &Context) -> Result<Outcome, CliError> {
+pub(super) async fn run(args: RestoreArgs, context: &Context) -> CliResult {
     context.set_interrupt_hint("nothing was changed");
     let sealed = read(&args.file)?;
     let status = context.client().status().await?;

@@ -63,16 +63,16 @@ impl NameSource {
     }
 
     /// Returns the sorted names. Ignores errors, and a cluster that does not respond.
-    pub(super) fn names(&self, noun: NameKind) -> Vec<String> {
+    pub(super) fn names(&self, kind: NameKind) -> Vec<String> {
         // Do not read the Compose file from standard input, because that would block the shell.
-        let is_in_file = [NameKind::Service, NameKind::Job, NameKind::Profile].contains(&noun);
+        let is_in_file = [NameKind::Service, NameKind::Job, NameKind::Profile].contains(&kind);
         if is_in_file && self.project.files.iter().any(|file| file.as_os_str() == "-") {
             return Vec::new();
         }
-        let mut names = self.local_names(noun);
+        let mut names = self.local_names(kind);
         if let Ok(runtime) = Builder::new_current_thread().enable_all().build() {
             let remote =
-                runtime.block_on(async { timeout(LOOKUP_TIMEOUT, self.cluster_names(noun)).await });
+                runtime.block_on(async { timeout(LOOKUP_TIMEOUT, self.cluster_names(kind)).await });
             names.extend(remote.ok().and_then(Result::ok).unwrap_or_default());
             runtime.shutdown_background();
         }
@@ -80,9 +80,9 @@ impl NameSource {
     }
 
     /// Returns the names in files on this machine.
-    fn local_names(&self, noun: NameKind) -> BTreeSet<String> {
+    fn local_names(&self, kind: NameKind) -> BTreeSet<String> {
         let file = || load::load(&self.project, &[], None).ok().map(|loaded| loaded.project);
-        match noun {
+        match kind {
             NameKind::Context => {
                 let names = ContextStore::for_user().and_then(|all| all.names().ok());
                 names.into_iter().flatten().collect()
@@ -112,9 +112,9 @@ impl NameSource {
     }
 
     /// Returns the names in the cluster.
-    async fn cluster_names(&self, noun: NameKind) -> Result<BTreeSet<String>, ClientError> {
+    async fn cluster_names(&self, kind: NameKind) -> Result<BTreeSet<String>, ClientError> {
         let Some(client) = self.client() else { return Ok(BTreeSet::new()) };
-        Ok(match noun {
+        Ok(match kind {
             NameKind::Context | NameKind::Profile => BTreeSet::new(),
             NameKind::App => client.apps().await?.iter().map(|app| app.app.to_string()).collect(),
             NameKind::Host => client.nodes().await?.into_iter().map(|node| node.name).collect(),

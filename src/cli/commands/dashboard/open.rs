@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 
 use crate::Context;
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::show;
 use muster_dashboard::local::{LINK_TTL, LocalSession};
 use muster_dashboard::{secret, server};
@@ -23,7 +23,7 @@ use muster_runtime::supervisor::Supervisor;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Serves the dashboard until the session ends or the user interrupts the command. Port 0 selects a free one.
-pub(super) async fn run(port: u16, opens: bool, context: &Context) -> Result<Outcome, CliError> {
+pub(super) async fn run(port: u16, opens: bool, context: &Context) -> CliResult {
     let client = context.client();
     // Report a missing agent or cluster here, and not on the page.
     client.apps().await?;

@@ -10,7 +10,7 @@ use crate::args::{CheckoutArgs, CommonProjectArgs, ProjectArgs};
 use crate::commands::up;
 use crate::deploy::desired::{DesiredApp, Selection};
 use crate::deploy::{load, submit};
-use crate::errors::{CliError, Kind, Outcome};
+use crate::errors::{CliError, CliResult, Kind, Outcome};
 use crate::ui::printer;
 use muster_api::client::Client;
 use muster_api::edits::ApplyOptions;
@@ -24,7 +24,7 @@ const LISTED_MAX: usize = 50;
 /// Maximum length of an error in characters.
 const ERROR_MAX: usize = 8000;
 
-pub(super) async fn run(context: &Context) -> Result<Outcome, CliError> {
+pub(super) async fn run(context: &Context) -> CliResult {
     // An agent that restarts deletes the checkout, and a build must not continue with part of it. This only fails for
     // an invalid signal.
     let _ = set_parent_process_death_signal(Some(Signal::KILL));

@@ -11,7 +11,7 @@ use super::wait::{WaitArgs, failure, status_hint};
 use crate::Context;
 use crate::args::{self, CommonProjectArgs, ProjectArgs};
 use crate::deploy::stored;
-use crate::errors::{CliError, Kind, Outcome};
+use crate::errors::{CliError, CliResult, Kind, Outcome};
 use crate::ui::{terminal, text_file};
 use muster_api::client::{Client, ClientError};
 use muster_api::{
@@ -70,11 +70,7 @@ pub(super) struct GitArgs {
     project: ProjectArgs,
 }
 
-pub(super) async fn run(
-    args: GitArgs,
-    global: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+pub(super) async fn run(args: GitArgs, global: ProjectArgs, context: &Context) -> CliResult {
     context.set_interrupt_hint("nothing was changed");
     let client = context.client();
     let request = args.request(global, context).await?;

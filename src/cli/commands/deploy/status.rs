@@ -1,7 +1,7 @@
 //! `muster deploy ls` and `muster deploy status`.
 
 use crate::deploy::submit;
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliResult, Outcome};
 use crate::ui::show::Column;
 use crate::ui::{printer, show};
 use crate::{Context, args};
@@ -11,7 +11,7 @@ use muster_model::AppName;
 /// Width of the labels of `status`.
 const LABEL_WIDTH: usize = 10;
 
-pub(super) async fn list(context: &Context) -> Result<Outcome, CliError> {
+pub(super) async fn list(context: &Context) -> CliResult {
     let all = context.client().git_sources().await?;
     let columns = [
         Column::new("APP"),
@@ -62,10 +62,10 @@ fn ago(time: u64) -> String {
     format!("{} ago", show::age(args::now().0.saturating_sub(time)))
 }
 
-pub(super) async fn show(app: &AppName, context: &Context) -> Result<Outcome, CliError> {
+pub(super) async fn show(app: &AppName, context: &Context) -> CliResult {
     let view = context.client().git_source(app).await?;
     if context.json {
-        return context.printer.json(&view).map(|()| Outcome::Done);
+        return context.finish_with_json(&view);
     }
     for (label, text) in fields(&view) {
         for (index, line) in text.lines().enumerate() {

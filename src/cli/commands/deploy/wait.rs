@@ -6,7 +6,7 @@ use super::status;
 use crate::deploy::follow::{
     Goal, POLL_INTERVAL, RESPONSE_TIMEOUT, Until, follow, follow_current, is_transient,
 };
-use crate::errors::{CliError, Kind, Outcome};
+use crate::errors::{CliError, CliResult, Kind, Outcome};
 use crate::ui::{printer, show};
 use crate::{Context, args};
 use muster_api::client::Client;
@@ -40,13 +40,13 @@ impl WaitArgs {
         app: &AppName,
         accepted: GitAccepted,
         context: &Context,
-    ) -> Result<Outcome, CliError> {
+    ) -> CliResult {
         context.set_interrupt_hint(status_hint(app));
         let (client, start) = (context.client(), Instant::now());
         let mut view = client.git_source(app).await?;
         if self.detach {
             context.printer.say(&status_hint(app));
-            return print_json(&view, context);
+            return context.print_if_json(&view).map(|()| Outcome::Done);
         }
         context.printer.say(&format!("waiting for `{}`, which polls the repository", view.host));
         view = self.until_handled(app, accepted.request, &client).await?;
@@ -66,7 +66,7 @@ impl WaitArgs {
             }
             view = client.git_source(app).await?;
         }
-        print_json(&view, context)?;
+        context.print_if_json(&view)?;
         if let Some(error) = &view.error {
             return Err(failure(error));
         }
@@ -103,13 +103,6 @@ impl WaitArgs {
 /// Returns true if the app has a later revision, for example after `muster restart`.
 async fn is_superseded(client: &Client, app: &AppName, sequence: u64) -> bool {
     client.app(app).await.is_ok_and(|detail| detail.summary.sequence > sequence)
-}
-
-fn print_json(view: &GitView, context: &Context) -> Result<Outcome, CliError> {
-    if context.json {
-        context.printer.json(view)?;
-    }
-    Ok(Outcome::Done)
 }
 
 /// Returns the error for a text with several lines, such as an excerpt of a Compose file.

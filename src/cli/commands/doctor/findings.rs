@@ -1,5 +1,7 @@
 //! Prints the findings of `muster doctor` as a table.
 
+use std::collections::BTreeSet;
+
 use crate::Context;
 use crate::errors::CliError;
 use crate::ui::printer::{self, Paint};
@@ -19,10 +21,7 @@ struct Row {
 
 /// Prints findings. If they are from several hosts, equal ones share a row.
 pub(crate) fn print(findings: &[Finding], context: &Context) -> Result<(), CliError> {
-    let mut hosts: Vec<&String> =
-        findings.iter().filter_map(|finding| finding.host.as_ref()).collect();
-    hosts.sort();
-    hosts.dedup();
+    let hosts: BTreeSet<_> = findings.iter().filter_map(|finding| finding.host.as_ref()).collect();
     let has_hosts = hosts.len() > 1;
     let rows = match has_hosts {
         true => group_by_check(findings),
@@ -43,12 +42,8 @@ pub(crate) fn print(findings: &[Finding], context: &Context) -> Result<(), CliEr
         };
         cells.push(vec![verdict(finding.verdict).0.to_owned(), finding.check, own, finding.found]);
         if let Some(remedy) = finding.remedy {
-            cells.push(vec![
-                String::new(),
-                String::new(),
-                String::new(),
-                format!("hint: {remedy}"),
-            ]);
+            let hint = format!("hint: {remedy}");
+            cells.push(vec![String::new(), String::new(), String::new(), hint]);
         }
     }
     let mut columns = vec![
@@ -62,7 +57,8 @@ pub(crate) fn print(findings: &[Finding], context: &Context) -> Result<(), CliEr
         cells.iter_mut().for_each(|row| _ = row.remove(2));
     }
     let text = show::table(&columns, &cells, printer::stdout_width());
-    let lines: Vec<String> = text.lines().map(paint_verdict).collect();
+    let words = [Verdict::Ok, Verdict::Warning, Verdict::Problem].map(verdict);
+    let lines: Vec<_> = text.lines().map(|line| show::paint_first_word(line, &words)).collect();
     context.printer.data(&lines.join("\n"))
 }
 
@@ -95,18 +91,6 @@ fn summarize(mut rows: Vec<Row>) -> Vec<Row> {
     }
     rows.iter_mut().for_each(|row| row.hosts.sort());
     rows
-}
-
-/// Colours the verdict at the start of a line.
-fn paint_verdict(line: &str) -> String {
-    let all = [Verdict::Ok, Verdict::Warning, Verdict::Problem].map(verdict);
-    let found = all
-        .into_iter()
-        .find(|(word, _)| line.strip_prefix(word).is_some_and(|rest| rest.starts_with(' ')));
-    match found {
-        Some((word, paint)) => format!("{}{}", paint.on(word), &line[word.len()..]),
-        None => line.to_owned(),
-    }
 }
 
 fn verdict(verdict: Verdict) -> (&'static str, Paint) {

@@ -257,8 +257,9 @@ mod tests {
         File { path: path.to_owned(), text: text.to_owned() }
     }
 
-    /// Everything below a folder: which file it is, whose, with which rights, and since when.
-    fn state(folder: &Path, found: &mut BTreeMap<PathBuf, String>) {
+    /// Returns the inode, owner, mode and modification time of everything below a folder.
+    fn state(folder: &Path) -> BTreeMap<PathBuf, String> {
+        let mut found = BTreeMap::new();
         for entry in fs::read_dir(folder).unwrap() {
             let path = entry.unwrap().path();
             let metadata = fs::symlink_metadata(&path).unwrap();
@@ -267,9 +268,10 @@ mod tests {
                 format!("{} {} {:o} {time}", metadata.ino(), metadata.uid(), metadata.mode());
             found.insert(path.clone(), message);
             if metadata.is_dir() {
-                state(&path, found);
+                found.extend(state(&path));
             }
         }
+        found
     }
 
     #[test]
@@ -285,23 +287,17 @@ mod tests {
         symlink("/nowhere", folder.join("dangling")).unwrap();
         symlink(above.path(), folder.join("linked-folder")).unwrap();
         fs::set_permissions(folder.join("a.yaml"), fs::Permissions::from_mode(0o640)).unwrap();
-        let mut before = BTreeMap::new();
-        state(&folder.join(".git"), &mut before);
-        for name in [".git", "link", "dangling", "linked-folder", "same.yaml"] {
-            let path = folder.join(name);
-            before.insert(path.clone(), fs::symlink_metadata(&path).unwrap().ino().to_string());
-        }
+        let untouched = || {
+            let names = [".git", "link", "dangling", "linked-folder", "same.yaml"];
+            let inodes = names.map(|name| fs::symlink_metadata(folder.join(name)).unwrap().ino());
+            (state(&folder.join(".git")), inodes)
+        };
+        let before = untouched();
         let own = fs::metadata(&folder).unwrap().ino();
 
         write(&folder, &[file("a.yaml", "4"), file("same.yaml", "1")], false).unwrap();
 
-        let mut after = BTreeMap::new();
-        state(&folder.join(".git"), &mut after);
-        for name in [".git", "link", "dangling", "linked-folder", "same.yaml"] {
-            let path = folder.join(name);
-            after.insert(path.clone(), fs::symlink_metadata(&path).unwrap().ino().to_string());
-        }
-        assert_eq!(after, before);
+        assert_eq!(untouched(), before);
         assert_eq!(fs::metadata(&folder).unwrap().ino(), own);
         assert_eq!(fs::read_to_string(folder.join("a.yaml")).unwrap(), "4");
         assert_eq!(fs::metadata(folder.join("a.yaml")).unwrap().mode() & 0o777, 0o640);
@@ -368,12 +364,9 @@ mod tests {
         let folder = above.path().join("out");
         write(&folder, &[file("a.yaml", "1"), file("b.yaml", "1")], false).unwrap();
         symlink("/nowhere", folder.join("theirs")).unwrap();
-        let mut before = BTreeMap::new();
-        state(&folder, &mut before);
+        let before = state(&folder);
         let next = [file("a.yaml", "2"), file("new/c.yaml", "2"), file("theirs/d.yaml", "2")];
         assert!(write(&folder, &next, false).is_err());
-        let mut after = BTreeMap::new();
-        state(&folder, &mut after);
-        assert_eq!(after, before);
+        assert_eq!(state(&folder), before);
     }
 }

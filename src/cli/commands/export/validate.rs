@@ -4,22 +4,19 @@ use std::path::Path;
 use std::{fs, io};
 
 use crate::Context;
-use crate::errors::{CliError, ErrorMessage, Kind, Outcome};
+use crate::errors::{CliError, CliResult, ErrorMessage, Kind, Outcome};
 use crate::ui::show;
 use muster_kubernetes::Finding;
 
-/// Maximum number of files.
 const FILES_MAX: usize = 20_000;
 
-pub(crate) fn run(folder: &Path, context: &Context) -> Result<Outcome, CliError> {
+pub(crate) fn run(folder: &Path, context: &Context) -> CliResult {
     let mut files = Vec::new();
     read(folder, "", &mut files)
         .map_err(|error| CliError::user(format!("cannot read `{}`: {error}", folder.display())))?;
     files.sort();
     let findings = muster_kubernetes::validate(&files);
-    if context.json {
-        context.printer.json(&findings)?;
-    }
+    context.print_if_json(&findings)?;
     if findings.is_empty() {
         let files = show::count(files.len(), "file");
         context.printer.say(&format!("checked {files}; found no problems"));

@@ -16,7 +16,7 @@ use super::steps::{Binary, SetupOptions, Step, steps};
 use crate::commands::context as accounts;
 use crate::connection::contexts::ContextStore;
 use crate::connection::remote::RemoteCluster;
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::progress_line::ProgressLine;
 use crate::ui::show;
 use crate::{Context, args};
@@ -31,7 +31,6 @@ const DEFAULT_CONTEXT: &str = "default";
 const TOKEN_TTL: Duration = Duration::from_secs(15 * 60);
 /// Maximum time for a new host to appear in the cluster.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
-/// Polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Add machines to the cluster
@@ -107,7 +106,7 @@ impl Cluster {
     }
 }
 
-pub(crate) async fn run(args: AddArgs, context: &Context) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: AddArgs, context: &Context) -> CliResult {
     if args.name.is_some() && args.machines.len() > 1 {
         let error = CliError::user("`--name` only applies to a single machine");
         return Err(error.hint("add the machines one by one"));
@@ -124,9 +123,7 @@ pub(crate) async fn run(args: AddArgs, context: &Context) -> Result<Outcome, Cli
         machines.push(Machine::connect(target, args.identity.as_deref(), &sockets).await?);
     }
     let added = add(&args, (&path, &program), cluster, &machines, context).await?;
-    if context.json {
-        context.printer.json(&added)?;
-    }
+    context.print_if_json(&added)?;
     if args.dry_run {
         context.printer.say("nothing was changed");
     } else {

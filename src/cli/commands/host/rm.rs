@@ -7,7 +7,7 @@ use super::facts::{BINARY_PATH, MachineFacts};
 use super::ssh::{ControlSockets, Machine};
 use crate::deploy::drain;
 use crate::deploy::submit::show_changes;
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult, Outcome};
 use crate::{Context, args};
 use muster_api::{Action, Change, HostChange, Removal, RemoveRequest};
 use muster_model::{Availability, HostId};
@@ -54,7 +54,7 @@ pub(crate) struct RmArgs {
     dry_run: bool,
 }
 
-pub(crate) async fn run(args: RmArgs, context: &Context) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: RmArgs, context: &Context) -> CliResult {
     context.set_interrupt_hint("nothing was changed");
     let sockets = ControlSockets::create()?;
     let machine = Machine::connect(&args.machine, args.identity.as_deref(), &sockets).await?;

@@ -45,7 +45,7 @@ impl Drop for ControlSockets {
         for socket in sockets.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_socket())) {
             let mut exit = std::process::Command::new("ssh");
             exit.args(["-O", "exit", "-o"]).arg(control_path(&socket.path())).arg("any");
-            // If this fails, the connection ends after `LONGEST`.
+            // If this fails, the connection ends after `CONTROL_PERSIST`.
             _ = exit.stdout(Stdio::null()).stderr(Stdio::null()).status();
         }
         _ = fs::remove_dir_all(&self.0);
@@ -201,10 +201,7 @@ impl Machine {
         let stderr_text = String::from_utf8_lossy(&stderr);
         let hint = stderr_text.lines().find_map(|line| line.trim().strip_prefix("hint: "));
         let error = CliError::cluster(format!("`{}`: {}", self.target, last_line(&stderr_text)));
-        Err(match hint {
-            Some(hint) => error.hint(hint),
-            None => error,
-        })
+        Err(error.hint_if(hint))
     }
 
     /// Returns the IP address that `ssh` connects to, or `None` if it uses a jump host or a proxy.
@@ -279,8 +276,7 @@ mod tests {
     fn last_line_prefers_a_muster_error() {
         let stderr = "warning: old\nerror: no agent is running\n  hint: start one\n";
         assert_eq!(last_line(stderr), "no agent is running");
-        assert_eq!(last_line("Warning: added\nPermission denied (publickey).\n\n"), {
-            "Permission denied (publickey)."
-        });
+        let stderr = "Warning: added\nPermission denied (publickey).\n\n";
+        assert_eq!(last_line(stderr), "Permission denied (publickey).");
     }
 }

@@ -264,10 +264,6 @@ impl DistroFamily {
 mod tests {
     use super::*;
 
-    fn binary() -> Binary {
-        Binary { hash: "new".to_owned(), arch: "x86_64" }
-    }
-
     fn ready_machine() -> MachineFacts {
         MachineFacts {
             os: "Linux".to_owned(),
@@ -283,13 +279,10 @@ mod tests {
     }
 
     fn describe_steps(survey: &MachineFacts, install_docker: bool) -> Result<Vec<String>, String> {
-        let (program, members) = (binary(), BTreeSet::new());
-        let wanted = SetupOptions {
-            binary: &program,
-            install_docker,
-            inspected_at: (900, 1010),
-            members: Some(&members),
-        };
+        let binary = &Binary { hash: "new".to_owned(), arch: "x86_64" };
+        let members = BTreeSet::new();
+        let members = Some(&members);
+        let wanted = SetupOptions { binary, install_docker, inspected_at: (900, 1010), members };
         let steps = steps("pi", survey, &wanted).map_err(|error| error.to_string())?;
         Ok(steps.iter().map(Step::describe).collect())
     }
@@ -318,23 +311,14 @@ mod tests {
     #[test]
     fn package_names_match_the_distribution() {
         let check = |survey: MachineFacts, expected: &str| {
-            assert_eq!(
-                describe_steps(&survey, true).unwrap()[1],
-                format!("install the packages {expected}")
-            );
+            let steps = describe_steps(&survey, true).unwrap();
+            assert_eq!(steps[1], format!("install the packages {expected}"));
         };
-        check(
-            MachineFacts { docker: None, distribution: "fedora".into(), ..ready_machine() },
-            "moby-engine",
-        );
-        check(
-            MachineFacts { docker: None, distribution: "amzn fedora".into(), ..ready_machine() },
-            "docker",
-        );
-        check(
-            MachineFacts { docker: Some(String::new()), lacks_docker_cli: true, ..ready_machine() },
-            "docker-cli",
-        );
+        let bare = || MachineFacts { docker: None, ..ready_machine() };
+        check(MachineFacts { distribution: "fedora".into(), ..bare() }, "moby-engine");
+        check(MachineFacts { distribution: "amzn fedora".into(), ..bare() }, "docker");
+        let stopped = MachineFacts { docker: Some(String::new()), ..ready_machine() };
+        check(MachineFacts { lacks_docker_cli: true, ..stopped }, "docker-cli");
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use crate::Context;
 use crate::deploy::stored;
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult, Outcome};
 use muster_api::{LocalAuthorityRotated, LocalAuthorityView, PermittedNames, RotateLocalAuthority};
 
 /// Print the certificate of the cluster's own CA
@@ -32,7 +32,7 @@ enum CaCommand {
     },
 }
 
-pub(super) async fn run(args: CaArgs, context: &Context) -> Result<Outcome, CliError> {
+pub(super) async fn run(args: CaArgs, context: &Context) -> CliResult {
     match args.command {
         None => print(context).await?,
         Some(CaCommand::Rotate { names, only }) => {
@@ -55,9 +55,7 @@ async fn print(context: &Context) -> Result<(), CliError> {
 async fn rotate(request: &RotateLocalAuthority, context: &Context) -> Result<(), CliError> {
     context.set_interrupt_hint("it may have been rotated; check with `muster ingress ca`");
     let rotated = context.client().rotate_local_authority(request).await?;
-    if context.json {
-        context.printer.json(&rotated)?;
-    }
+    context.print_if_json(&rotated)?;
     let LocalAuthorityRotated { authority, stored } = rotated;
     stored::report(stored, "the new CA is stored", context);
     describe(&authority, context);

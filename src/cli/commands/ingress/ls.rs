@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliResult, Outcome};
 use crate::ui::format::{self, Format};
 use crate::ui::show;
 use crate::ui::show::Column;
@@ -11,11 +11,10 @@ use muster_api::{CertificateOrigin, SiteView, WebAddressesView};
 use muster_logic::ingress::certificates::expires_soon;
 use muster_model::WallSeconds;
 
-pub(super) async fn run(format: &Format, context: &Context) -> Result<Outcome, CliError> {
+pub(super) async fn run(format: &Format, context: &Context) -> CliResult {
     let mut all = context.client().web_addresses().await?;
     if context.json {
-        context.printer.json(&all)?;
-        return Ok(Outcome::Done);
+        return context.finish_with_json(&all);
     }
     if context.quiet() {
         // Several services may share a host name.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::Context;
 use crate::deploy::load;
 use crate::deploy::submit::{Wait, apply};
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult, Outcome};
 use muster_api::{SubmitRequest, edits};
 use muster_model::{AppName, HANDOVER_COMMAND};
 
@@ -23,7 +23,7 @@ pub(super) struct ServeArgs {
     app: String,
 }
 
-pub(super) async fn run(args: ServeArgs, context: &Context) -> Result<Outcome, CliError> {
+pub(super) async fn run(args: ServeArgs, context: &Context) -> CliResult {
     context.set_interrupt_hint("nothing was changed");
     let (app, client) = (AppName::new(args.app), context.client());
     let current = client.revision(&app).await?;
@@ -31,9 +31,7 @@ pub(super) async fn run(args: ServeArgs, context: &Context) -> Result<Outcome, C
     let revision = load::with_origin(load::edit_revision(&current)?, HANDOVER_COMMAND);
     let request = SubmitRequest::new(revision, Some(current.id().clone()), HANDOVER_COMMAND);
     let applied = apply(context, &client, request, Wait::Started(APPLY_TIMEOUT)).await?;
-    if context.json {
-        context.printer.json(&applied)?;
-    }
+    context.print_if_json(&applied)?;
     let mut sites = client.web_addresses().await?.sites;
     sites.retain(|site| site.app == app);
     if let Some(reason) = sites.iter().find_map(|site| site.withheld.as_ref()) {

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use crate::Context;
 use crate::commands::cluster::passphrase::first_line;
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliResult, Outcome};
 use crate::ui::text_file::read;
 use muster_api::{ExternalAccount, SetAcme};
 
@@ -47,7 +47,7 @@ pub(super) struct SetArgs {
     off: bool,
 }
 
-pub(super) async fn run(args: SetArgs, context: &Context) -> Result<Outcome, CliError> {
+pub(super) async fn run(args: SetArgs, context: &Context) -> CliResult {
     context.set_interrupt_hint("nothing was changed");
     let external = match (args.eab_key_id, &args.eab_key_file) {
         (Some(id), Some(file)) => Some(ExternalAccount { id, key: first_line("key", file)? }),
@@ -64,8 +64,7 @@ pub(super) async fn run(args: SetArgs, context: &Context) -> Result<Outcome, Cli
     context.set_interrupt_hint("the settings may be stored; check with `muster ingress ls`");
     let view = context.client().set_acme(&request).await?;
     if context.json {
-        context.printer.json(&view)?;
-        return Ok(Outcome::Done);
+        return context.finish_with_json(&view);
     }
     context.printer.say(&match (&view.directory, &view.email) {
         (Some(directory), Some(email)) => {

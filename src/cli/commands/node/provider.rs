@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliResult, Outcome};
 use crate::ui::show::{Column, table};
 use crate::ui::{printer, show};
 use crate::{Context, args};
@@ -62,7 +62,7 @@ struct SetArgs {
     answer_within: Option<Duration>,
 }
 
-pub(crate) async fn run(args: ProviderArgs, context: &Context) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: ProviderArgs, context: &Context) -> CliResult {
     let client = context.client();
     let change = match args.command {
         None | Some(ProviderCommand::Show) => {
@@ -81,9 +81,7 @@ pub(crate) async fn run(args: ProviderArgs, context: &Context) -> Result<Outcome
         )),
         None => context.printer.say("hosts are no longer added or removed; existing ones stay"),
     }
-    if context.json {
-        context.printer.json(&view)?;
-    }
+    context.print_if_json(&view)?;
     warn(&view, context);
     Ok(Outcome::Done)
 }
@@ -106,10 +104,9 @@ fn change(args: SetArgs) -> ProviderChange {
     }
 }
 
-fn render(view: &ProviderView, context: &Context) -> Result<Outcome, CliError> {
+fn render(view: &ProviderView, context: &Context) -> CliResult {
     if context.json {
-        context.printer.json(view)?;
-        return Ok(Outcome::Done);
+        return context.finish_with_json(view);
     }
     let Some(command) = &view.command else {
         context
@@ -142,16 +139,12 @@ fn render(view: &ProviderView, context: &Context) -> Result<Outcome, CliError> {
     let columns = [Column::new("WHEN"), Column::wrapping("WHAT AND WHY")];
     let rows = view.decisions.iter();
     let rows = rows.map(|ProviderDecisionView { at, what }| vec![show::time(*at), what.clone()]);
-    let rows: Vec<_> = rows.collect();
-    if !rows.is_empty() {
-        parts.push(table(&columns, &rows, width));
-    }
+    parts.extend(show::table_if_any(&columns, rows, width));
     context.printer.data(&parts.join("\n\n"))?;
     warn(view, context);
     Ok(Outcome::Done)
 }
 
-/// Describes the current step.
 fn describe_step(step: &ProviderStepView) -> String {
     let ProviderStepView { stage, machine, host, reason } = step;
     let subject = match (host, machine) {
@@ -168,9 +161,8 @@ fn warn(view: &ProviderView, context: &Context) {
         context.printer.warn(problem);
     }
     if let (Some(command), Some(_)) = (&view.command, view.lacking.first()) {
-        let hosts = view.lacking.iter().map(|host| format!("`{host}`")).collect::<Vec<_>>();
-        let message =
-            format!("`{command}` is missing on {}, so other hosts will run it", hosts.join(", "));
+        let hosts = show::quoted_list(&view.lacking);
+        let message = format!("`{command}` is missing on {hosts}, so other hosts will run it");
         context.printer.detail(&message);
     }
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use crate::deploy::follow::is_transient;
 use crate::deploy::submit::show_changes;
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::{show, terminal};
 use crate::{Context, args};
 use muster_api::client::{Client, ClientError};
@@ -42,7 +42,7 @@ pub(super) struct RebootArgs {
 /// Number of replicas that are not ready, by `app/service`.
 type UnreadyCounts = BTreeMap<String, u32>;
 
-pub(super) async fn run(args: RebootArgs, context: &Context) -> Result<Outcome, CliError> {
+pub(super) async fn run(args: RebootArgs, context: &Context) -> CliResult {
     context.set_interrupt_hint("nothing was changed");
     let client = context.client();
     let nodes = client.nodes().await?;
@@ -87,14 +87,12 @@ pub(super) async fn run(args: RebootArgs, context: &Context) -> Result<Outcome, 
             }
         }
     }
-    if context.json {
-        context.printer.json(&plans)?;
-    }
+    context.print_if_json(&plans)?;
     Ok(Outcome::Done)
 }
 
 fn names(plans: &[RebootPlan]) -> String {
-    plans.iter().map(|plan| format!("`{}`", plan.host)).collect::<Vec<_>>().join(", ")
+    show::quoted_list(plans.iter().map(|plan| &plan.host))
 }
 
 async fn unready(client: &Client) -> Result<UnreadyCounts, ClientError> {

@@ -2,7 +2,7 @@
 
 use crate::Context;
 use crate::deploy::submit::show_changes;
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliResult, Outcome};
 use crate::ui::show;
 use muster_api::RemoveRequest;
 
@@ -25,7 +25,7 @@ pub(crate) struct NodeRmArgs {
     yes: bool,
 }
 
-pub(crate) async fn run(args: NodeRmArgs, context: &Context) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: NodeRmArgs, context: &Context) -> CliResult {
     let NodeRmArgs { host, force, dry_run, yes: _ } = args;
     context.set_interrupt_hint("nothing was changed");
     let client = context.client();
@@ -40,9 +40,7 @@ pub(crate) async fn run(args: NodeRmArgs, context: &Context) -> Result<Outcome, 
         let host = planned.id.to_string();
         client.remove_node(&RemoveRequest { host, force, dry_run: false }).await?
     };
-    if context.json {
-        context.printer.json(&done)?;
-    }
+    context.print_if_json(&done)?;
     let name = &done.name;
     if !done.removed {
         context.printer.say(&format!("host `{name}` would be removed; nothing was changed"));

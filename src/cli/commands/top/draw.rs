@@ -54,14 +54,11 @@ impl Theme {
 
     fn title(&self, state: &State) -> Line<'static> {
         let [apps, services, ready, wanted] = state.totals();
-        let plural = |n: usize, word: &str| match n {
-            1 => format!("1 {word}"),
-            n => format!("{n} {word}s"),
-        };
+        let (apps, services) = (show::count(apps, "app"), show::count(services, "service"));
         let colour = if ready < wanted { Color::Yellow } else { Color::Green };
         let mut spans = vec![
             Span::styled("muster top", Style::new().add_modifier(Modifier::BOLD)),
-            Span::raw(format!("  {}, {}, ", plural(apps, "app"), plural(services, "service"))),
+            Span::raw(format!("  {apps}, {services}, ")),
             Span::styled(format!("{ready} of {wanted} replicas ready"), self.style(colour)),
         ];
         let silent = state.silent_hosts();
@@ -186,12 +183,12 @@ impl Theme {
         Cells::new(Column::ALL.map(|column| {
             let message = heading(column, state.open.is_some());
             let is_sorted = column == state.sort;
-            let arrow = if state.reversed == is_name(column) { '▼' } else { '▲' };
+            let arrow = if state.reversed == column.is_name() { '▼' } else { '▲' };
             let message = if is_sorted { format!("{message}{arrow}") } else { message.to_owned() };
             let style = Style::new().add_modifier(Modifier::BOLD);
             let style = if is_sorted { style.patch(self.style(Color::Cyan)) } else { style };
             let line = Line::styled(message, style);
-            Cell::from(if is_name(column) { line } else { line.right_aligned() })
+            Cell::from(if column.is_name() { line } else { line.right_aligned() })
         }))
     }
 
@@ -233,15 +230,6 @@ impl Theme {
         };
         let keys = format!("q quit  ↑↓ select  ←→ sort  r reverse  / filter  {back}");
         Line::styled(keys, self.style(Color::DarkGray))
-    }
-}
-
-fn is_name(column: Column) -> bool {
-    match column {
-        Column::Name | Column::Placement => true,
-        Column::Cpu | Column::Memory | Column::Connections | Column::Received | Column::Sent => {
-            false
-        }
     }
 }
 

@@ -84,11 +84,11 @@ impl Column {
         Self::Sent,
     ];
 
-    /// Returns true if the highest values come first.
-    fn is_descending(self) -> bool {
+    /// Returns true for columns with names, which sort in ascending order. Numbers sort in descending order.
+    pub(super) fn is_name(self) -> bool {
         match self {
-            Self::Name | Self::Placement => false,
-            Self::Cpu | Self::Memory | Self::Connections | Self::Received | Self::Sent => true,
+            Self::Name | Self::Placement => true,
+            Self::Cpu | Self::Memory | Self::Connections | Self::Received | Self::Sent => false,
         }
     }
 }
@@ -229,7 +229,7 @@ impl State {
         let wanted = self.filter.to_lowercase();
         let is_wanted = |text: &str| text.to_lowercase().contains(&wanted);
         rows.retain(|row| is_wanted(&row.name) || self.open.is_some() && is_wanted(&row.placement));
-        let flips = self.sort.is_descending() != self.reversed;
+        let flips = self.sort.is_name() == self.reversed;
         rows.sort_by(|a, b| {
             let order = compare(self.sort, a, b);
             let order = if flips { order.reverse() } else { order };
@@ -281,16 +281,9 @@ impl State {
     /// Returns the numbers of apps and services, and of ready and wanted replicas.
     pub(super) fn totals(&self) -> [usize; 4] {
         let services = || self.snapshot.stats.iter().flat_map(|stats| &stats.services);
-        let sum = |field: fn(&ServiceStats) -> u32| {
-            services().map(|service| field(service) as usize).sum()
-        };
-        let n_services = services().count();
-        [
-            self.snapshot.stats.len(),
-            n_services,
-            sum(|service| service.ready),
-            sum(|service| service.wanted),
-        ]
+        let ready = services().map(|service| service.ready as usize).sum();
+        let wanted = services().map(|service| service.wanted as usize).sum();
+        [self.snapshot.stats.len(), services().count(), ready, wanted]
     }
 
     fn services(&self) -> Vec<Row> {

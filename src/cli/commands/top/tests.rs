@@ -271,8 +271,6 @@ fn control_characters_are_escaped_wherever_they_are_drawn() {
     check(&state, 3);
     state.update(Snapshot::default());
     state.handle(Key::Char('/'));
-    for letter in EVIL.chars() {
-        state.handle(Key::Char(letter));
-    }
+    press(&mut state, EVIL);
     check(&state, 1);
 }

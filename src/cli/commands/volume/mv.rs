@@ -6,7 +6,7 @@ use super::move_set::{MoveSet, MovedVolume};
 use crate::deploy::follow::Until;
 use crate::deploy::load;
 use crate::deploy::submit::{self, ApplyOutput, apply_until};
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::show;
 use crate::{Context, args};
 use muster_api::client::Client;
@@ -40,7 +40,7 @@ const CUTOVER_BYTES: u64 = 64_000_000;
 /// Maximum number of passes while the services run. More do not help if services write faster than the network.
 const PASSES_MAX: usize = 5;
 
-pub(super) async fn run(args: MoveArgs, context: &Context) -> Result<Outcome, CliError> {
+pub(super) async fn run(args: MoveArgs, context: &Context) -> CliResult {
     context.set_interrupt_hint("nothing was changed");
     let (app, applied) = move_volume(&args, &context.client(), context).await?;
     submit::finish(&applied, app.as_str(), context)?;

@@ -2,7 +2,7 @@
 
 use crate::Context;
 use crate::deploy::volume_users::WaitArgs;
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliResult, Outcome};
 use crate::ui::{show, terminal};
 use muster_api::PromoteVolume;
 
@@ -29,24 +29,22 @@ pub(super) struct PromoteArgs {
     host: Option<String>,
 }
 
-pub(super) async fn run(args: PromoteArgs, context: &Context) -> Result<Outcome, CliError> {
+pub(super) async fn run(args: PromoteArgs, context: &Context) -> CliResult {
     context.set_interrupt_hint("nothing was changed");
     let client = context.client();
     let preview = PromoteVolume { volume: args.volume, host: args.host, dry_run: true };
     let found = client.promote_volume(&preview).await?;
     if args.dry_run && context.json {
-        context.printer.json(&found)?;
-        return Ok(Outcome::Done);
+        return context.finish_with_json(&found);
     }
-    let names: Vec<String> = found.volumes.iter().map(|name| format!("`{name}`")).collect();
+    let names = show::quoted_list(&found.volumes);
     let is_standby = found.volumes.contains(&found.volume);
     let (time, age) = (show::time(found.copied), show::age(found.age_seconds));
     let data = match is_standby {
         true => format!("the copy from {time}, which is {age} old"),
         false => format!("the data that host `{}` set aside at {time}", found.from),
     };
-    let message =
-        format!("{} will continue on host `{}` with {data}", names.join(", "), found.host);
+    let message = format!("{names} will continue on host `{}` with {data}", found.host);
     if args.dry_run {
         context.printer.data(&message)?;
         return Ok(Outcome::Done);
@@ -66,9 +64,7 @@ pub(super) async fn run(args: PromoteArgs, context: &Context) -> Result<Outcome,
     let host = Some(if is_standby { found.host } else { found.from });
     let request = PromoteVolume { dry_run: false, host, ..preview };
     let promoted = client.promote_volume(&request).await?;
-    if context.json {
-        context.printer.json(&promoted)?;
-    }
+    context.print_if_json(&promoted)?;
     let (app, host) = (&promoted.app, &promoted.host);
     context.printer.say(&format!("the volume continues on host `{host}`"));
     let volumes = promoted.volumes.iter().map(|volume| (volume, host));

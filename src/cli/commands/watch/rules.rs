@@ -327,38 +327,31 @@ mod tests {
         rules.map_err(|error| error.to_string())
     }
 
-    /// Checks the targets and actions for a change of each path.
+    /// Checks the targets and actions for a change of a path.
     #[track_caller]
-    fn check(watch: Value, expected: &[(&str, &str)]) {
-        let rules = rules(watch).unwrap();
-        for (path, expected) in expected {
-            let change = Change { before: None, after: Some(EntryKind::File) };
-            let work = plan_work(&rules, &BTreeMap::from([((*path).to_owned(), change)]));
-            let summaries = work.values().map(|work| {
-                let mut parts: Vec<String> =
-                    work.copies.iter().map(|copy| copy.target.clone()).collect();
-                parts.extend(work.restart.then(|| "restart".to_owned()));
-                parts.extend(work.rebuild.then(|| "rebuild".to_owned()));
-                parts.join(" ")
-            });
-            assert_eq!(summaries.collect::<Vec<_>>().join("; "), *expected, "{path}");
-        }
+    fn check(watch: &Value, path: &str, expected: &str) {
+        let rules = rules(watch.clone()).unwrap();
+        let change = Change { before: None, after: Some(EntryKind::File) };
+        let work = plan_work(&rules, &BTreeMap::from([(path.to_owned(), change)]));
+        let summaries = work.values().map(|work| {
+            let mut parts: Vec<_> = work.copies.iter().map(|copy| copy.target.clone()).collect();
+            parts.extend(work.restart.then(|| "restart".to_owned()));
+            parts.extend(work.rebuild.then(|| "rebuild".to_owned()));
+            parts.join(" ")
+        });
+        assert_eq!(summaries.collect::<Vec<_>>().join("; "), expected, "{path}");
     }
 
     #[test]
     fn file_maps_to_its_path_under_the_target() {
         let rule = json!([{ "path": "/shop/web/src", "action": "sync", "target": "/app/src/" }]);
-        check(
-            rule,
-            &[
-                ("/shop/web/src/a/b.py", "/app/src/a/b.py"),
-                ("/shop/web/srcs/a.py", ""),
-                ("/shop/web/a.py", ""),
-            ],
-        );
+        check(&rule, "/shop/web/src/a/b.py", "/app/src/a/b.py");
+        check(&rule, "/shop/web/srcs/a.py", "");
+        check(&rule, "/shop/web/a.py", "");
         let file =
             json!([{ "path": "/shop/web/conf", "action": "sync+restart", "target": "etc/c" }]);
-        check(file, &[("/shop/web/conf", "/etc/c"), ("/shop/web/confx", "")]);
+        check(&file, "/shop/web/conf", "/etc/c");
+        check(&file, "/shop/web/confx", "");
     }
 
     #[test]
@@ -368,14 +361,9 @@ mod tests {
             { "path": "/shop/web/package.json", "action": "rebuild" },
             { "path": "/shop/web/conf", "action": "restart" },
         ]);
-        check(
-            watch,
-            &[
-                ("/shop/web/package.json", "/app/package.json rebuild"),
-                ("/shop/web/conf/a", "/app/conf/a restart"),
-                ("/shop/web/a", "/app/a"),
-            ],
-        );
+        check(&watch, "/shop/web/package.json", "/app/package.json rebuild");
+        check(&watch, "/shop/web/conf/a", "/app/conf/a restart");
+        check(&watch, "/shop/web/a", "/app/a");
     }
 
     #[test]
@@ -384,36 +372,26 @@ mod tests {
             "path": "/shop/web/src", "action": "sync", "target": "/app",
             "include": ["**/*.py", "**/*.log"], "ignore": ["node_modules/", "test_*"],
         }]);
-        check(
-            watch,
-            &[
-                ("/shop/web/src/a.py", "/app/a.py"),
-                ("/shop/web/src/a.js", ""),
-                ("/shop/web/src/node_modules/a.py", ""),
-                ("/shop/web/src/test_a.py", ""),
-                ("/shop/web/src/x/test_a.py", "/app/x/test_a.py"),
-            ],
-        );
+        check(&watch, "/shop/web/src/a.py", "/app/a.py");
+        check(&watch, "/shop/web/src/a.js", "");
+        check(&watch, "/shop/web/src/node_modules/a.py", "");
+        check(&watch, "/shop/web/src/test_a.py", "");
+        check(&watch, "/shop/web/src/x/test_a.py", "/app/x/test_a.py");
     }
 
     #[test]
     fn dockerignored_and_temporary_files_are_ignored() {
         let watch = json!([{ "path": "/shop/web", "action": "sync", "target": "/app" }]);
-        check(
-            watch,
-            &[
-                ("/shop/web/secret/key", ""),
-                ("/shop/web/a.log", ""),
-                ("/shop/web/keep.log", "/app/keep.log"),
-                ("/shop/web/.git/index", ""),
-                ("/shop/web/.gitignore", "/app/.gitignore"),
-                ("/shop/web/a/.b.py.swp", ""),
-                ("/shop/web/a/b.py~", ""),
-                ("/shop/web/a/4913", ""),
-                ("/shop/web/a/.#b.py", ""),
-                ("/shop/web/.idea/workspace.xml", ""),
-            ],
-        );
+        check(&watch, "/shop/web/secret/key", "");
+        check(&watch, "/shop/web/a.log", "");
+        check(&watch, "/shop/web/keep.log", "/app/keep.log");
+        check(&watch, "/shop/web/.git/index", "");
+        check(&watch, "/shop/web/.gitignore", "/app/.gitignore");
+        check(&watch, "/shop/web/a/.b.py.swp", "");
+        check(&watch, "/shop/web/a/b.py~", "");
+        check(&watch, "/shop/web/a/4913", "");
+        check(&watch, "/shop/web/a/.#b.py", "");
+        check(&watch, "/shop/web/.idea/workspace.xml", "");
     }
 
     #[test]

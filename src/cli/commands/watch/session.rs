@@ -129,9 +129,9 @@ impl<'c> Session<'c> {
     /// Runs until the command is interrupted.
     pub(super) async fn run(mut self) -> Infallible {
         let n_files = self.tree.as_ref().map_or(0, |tree| tree.files().count());
-        let names: Vec<String> = self.services.keys().map(|name| format!("`{name}`")).collect();
+        let names = show::quoted_list(self.services.keys());
         let files = show::count(n_files, "file");
-        self.context.printer.say(&format!("watching {files} for {}", names.join(", ")));
+        self.context.printer.say(&format!("watching {files} for {names}"));
         if let Some(tree) = &self.tree {
             self.enqueue(initial_sync(&self.config.rules, tree.files()));
         }

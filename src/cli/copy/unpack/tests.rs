@@ -1,4 +1,4 @@
-//! What well-made archives become on a disk, and what hostile ones do not.
+//! Unpacks well-formed and hostile archives.
 
 use std::os::unix::fs::{MetadataExt, symlink};
 
@@ -9,7 +9,7 @@ fn archive(entries: &[(EntryType, u32, &str, &str)]) -> Vec<u8> {
     let mut tar = Builder::new(Vec::new());
     for (kind, mode, name, content) in entries {
         let mut header = Header::new_gnu();
-        // As they are: the crate would not write what a hostile one has.
+        // Write the raw bytes, because the crate rejects hostile names.
         header.as_old_mut().name[..name.len()].copy_from_slice(name.as_bytes());
         header.set_entry_type(*kind);
         header.set_mode(*mode);
@@ -51,18 +51,17 @@ impl Sandbox {
         self.0.path().join(path)
     }
 
+    fn options(&self, root: &str, base: Option<&str>, is_folder: bool) -> UnpackOptions {
+        let (root, base) = (self.path(root), base.map(str::to_owned));
+        UnpackOptions { root, base, is_folder, owners: Ownership::OfTheOtherSide }
+    }
+
     fn unpack(
         &self,
         (root, base, is_folder): (&str, Option<&str>, bool),
         entries: &[(EntryType, u32, &str, &str)],
     ) -> Result<CopyStats, CliError> {
-        let unpacking = UnpackOptions {
-            root: self.path(root),
-            base: base.map(str::to_owned),
-            is_folder,
-            owners: Ownership::OfTheOtherSide,
-        };
-        unpack(&unpacking, archive(entries).as_slice())
+        unpack(&self.options(root, base, is_folder), archive(entries).as_slice())
     }
 
     /// All below a folder: permissions, and content or target.
@@ -128,7 +127,7 @@ fn folder_keeps_links_modes_and_times() {
     }
     let (file, same) = (disk.path("here/new/closed/file"), disk.path("here/new/closed/same"));
     assert_eq!(fs::metadata(file).unwrap().ino(), fs::metadata(same).unwrap().ino());
-    // Once more, over what is there now: nobody but root can.
+    // Only root can unpack over the read-only folders.
     if rustix::process::geteuid().is_root() {
         disk.unpack(("here/new", Some("etc"), true), &entries).unwrap();
         assert_eq!(disk.listing("here/new"), expected);
@@ -264,12 +263,7 @@ fn control_characters_in_names_are_escaped() {
 #[test]
 fn truncated_archive_is_an_error() {
     let disk = Sandbox::new();
-    let unpacking = UnpackOptions {
-        root: disk.path("here/x"),
-        base: Some("x".to_owned()),
-        is_folder: false,
-        owners: Ownership::OfTheOtherSide,
-    };
+    let unpacking = disk.options("here/x", Some("x"), false);
     let whole = archive(&[(FILE, 0o644, "x", &"text".repeat(1000))]);
     for cut in [100, 600, 4000] {
         assert!(unpack(&unpacking, &whole[..cut]).is_err(), "{cut}");
@@ -297,12 +291,7 @@ fn owners_are_preserved_on_request() {
     for (owners, expected) in
         [(Ownership::OfTheOtherSide, (0, 0, 0o750)), (Ownership::Kept, (12, 34, 0o4750))]
     {
-        let unpacking = UnpackOptions {
-            root: disk.path("here/x"),
-            base: Some("x".to_owned()),
-            is_folder: false,
-            owners,
-        };
+        let unpacking = UnpackOptions { owners, ..disk.options("here/x", Some("x"), false) };
         unpack(&unpacking, tar.as_slice()).unwrap();
         let found = fs::metadata(disk.path("here/x")).unwrap();
         assert_eq!((found.uid(), found.gid(), found.mode() & 0o7777), expected);

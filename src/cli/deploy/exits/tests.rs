@@ -74,12 +74,8 @@ fn exit_code_comes_from_the_selected_service() {
     check(from(OnExit::Stop), &[first], Some("web"), 2);
     check(from(OnExit::Stop), &[first, then], Some("web"), 137);
     check(from(OnExit::Stop), &[&[running("web"), exited("tests", 0)]], Some("tests"), 0);
-    check(
-        from(OnExit::StopAfterFailure),
-        &[&[exited("tests", 0), exited("web", 1)]],
-        Some("web"),
-        0,
-    );
+    let both = [exited("tests", 0), exited("web", 1)];
+    check(from(OnExit::StopAfterFailure), &[&both], Some("web"), 0);
 }
 
 #[test]

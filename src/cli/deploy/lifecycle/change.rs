@@ -8,7 +8,7 @@ use crate::args::ProjectArgs;
 use crate::deploy::follow::Until;
 use crate::deploy::submit::{Wait, apply_until};
 use crate::deploy::{follow, load};
-use crate::errors::{CliError, Outcome};
+use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::show;
 use muster_api::{SubmitRequest, edits};
 use muster_model::{
@@ -112,7 +112,7 @@ impl Change {
         done: &str,
         chosen: ServiceArgs,
         context: &Context,
-    ) -> Result<Outcome, CliError> {
+    ) -> CliResult {
         let wait = Wait::from_flags(chosen.detach, chosen.wait_timeout);
         let wait = if chosen.until_ready { wait } else { wait.for_dialect(context.dialect) };
         let command = match chosen.services.as_slice() {
@@ -129,24 +129,22 @@ impl Change {
         done: &str,
         wait: Wait,
         context: &Context,
-    ) -> Result<Outcome, CliError> {
+    ) -> CliResult {
         let app = self.revision.app.clone();
-        let names: Vec<String> = self.names.iter().map(|name| format!("`{name}`")).collect();
+        let names = show::quoted_list(&self.names);
         let until = match wait {
             Wait::No => None,
             Wait::Ready(limit) => Some((Until::Settled, limit)),
             Wait::Started(limit) => Some((Until::Started, limit)),
         };
         let applied = apply_until(context, &context.client(), self.request(command), until).await?;
-        if context.json {
-            context.printer.json(&applied)?;
-        }
+        context.print_if_json(&applied)?;
         let time = show::elapsed(applied.elapsed);
         context.printer.say(&match (applied.submitted.changed, wait) {
-            (false, _) => format!("nothing to do for {}", names.join(", ")),
+            (false, _) => format!("nothing to do for {names}"),
             (true, Wait::No) => follow::status_hint(&app),
             (true, Wait::Ready(_) | Wait::Started(_)) => {
-                format!("{done} {} after {time}", names.join(", "))
+                format!("{done} {names} after {time}")
             }
         });
         Ok(Outcome::Done)
