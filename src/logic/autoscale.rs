@@ -4,8 +4,8 @@
 //! a missing metric counts as a request for the current number, so that the service does not shrink as soon as the
 //! metric is back. And a manually chosen number is kept for the duration of the window.
 //!
-//! Does not measure, start or stop anything: `readings` provides the metrics, `advice` evaluates each rule, and the
-//! plan contains the result.
+//! Does not measure, start or stop anything: `readings` provides the metrics, `recommendation` evaluates each rule, and
+//! the plan contains the result.
 
 pub mod hosts;
 mod readings;

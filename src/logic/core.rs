@@ -4,8 +4,8 @@
 //! written to disk before other hosts learn about it. Performs no I/O.
 //!
 //! `event` defines input and output, and `change` the changes by users. `exchange` handles messages between hosts, and
-//! `compare` finds out which data one of them lacks. `derive` computes plans, operations and names from the state.
-//! `published` detects whether the network configuration and names may have changed, and `applied` tracks whether all
+//! `anti_entropy` finds what one of them lacks. `derive` computes plans, operations and names from the state.
+//! `network_changes` detects changes to the network configuration and names, and `acknowledgements` tracks whether all
 //! hosts have applied them. `scale` handles autoscaling, and `host_autoscaler` adds and removes hosts. `subnets`
 //! resolves conflicts between subnets, and `stored` keeps configs and secrets. `freeze` stops services while their
 //! volumes are copied, `fence` those whose volumes another host may have taken over, and `standby` notes what this host

@@ -249,9 +249,8 @@ pub fn load_of_others(view: &ClusterView<'_>, except: Option<&AppName>) -> Load 
             // A completed run uses no resources.
             let is_over = plan.run(&assignment.replica).is_some_and(|run| run.state.is_over());
             let deployment = spec_of(view.state, plan, assignment).filter(|_| !is_over);
-            if let Some(deployment) = deployment {
+            if let Some(mut deployment) = deployment {
                 let Assignment { host, replica, devices, .. } = assignment;
-                let mut deployment = deployment;
                 if plan.sizes.contains_key(&replica.service) {
                     let own = deployment.container.resources;
                     let size = plan.size(&replica.service);
@@ -484,12 +483,8 @@ fn rollbacks(
     previous: Option<&Plan>,
     rollouts: &BTreeMap<ServiceName, Rollout>,
 ) -> BTreeMap<RevisionId, String> {
-    let before = previous.iter().flat_map(|plan| &plan.undone);
-    let is_kept = |id: &RevisionId| view.state.revision(app, id).is_some();
-    let mut undone: BTreeMap<RevisionId, String> = before
-        .filter(|(id, _)| is_kept(id))
-        .map(|(id, words)| (id.clone(), words.clone()))
-        .collect();
+    let mut undone = previous.map(|plan| plan.undone.clone()).unwrap_or_default();
+    undone.retain(|id, _| view.state.revision(app, id).is_some());
     let back = rollouts.iter().filter(|(_, rollout)| rollout.stage.is_back());
     let messages: Vec<String> = back
         .map(|(service, rollout)| {

@@ -12,10 +12,10 @@ use super::view::ClusterView;
 use super::{Delta, MemberUpdate, Rng};
 pub use muster_model::testing::*;
 use muster_model::{
-    AppName, Deployment, Generation, Health, HostBackups, HostFacts, HostId, HostStandbys,
-    HostWanted, Liveness, Measured, Moment, Mount, NetworkName, Past, Phase, Plan, Record,
-    RecordBody, RecordKey, ReplicaId, ReplicaStatus, Revision, RunRequest, SealedRevision, Version,
-    WallSeconds,
+    AppName, Availability, Condition, Constraint, Dependency, Deployment, Generation, Health,
+    HostBackups, HostFacts, HostId, HostStandbys, HostWanted, Liveness, Measured, Moment, Mount,
+    NetworkName, Past, Phase, Plan, Record, RecordBody, RecordKey, ReplicaId, ReplicaStatus,
+    Revision, RunRequest, SealedRevision, StandbyCopy, Templates, Version, WallSeconds,
 };
 
 /// A cluster as seen by host 1.
@@ -52,6 +52,13 @@ impl Cluster {
         cluster
     }
 
+    /// Creates a cluster of `n` hosts and deploys a revision.
+    pub fn running(n: usize, revision: Revision) -> Self {
+        let mut cluster = Self::new(n);
+        cluster.deploy(revision);
+        cluster
+    }
+
     /// Changes the properties reported by a host.
     pub fn change(&mut self, index: usize, change: impl FnOnce(&mut HostFacts)) {
         let id = host(index);
@@ -59,6 +66,21 @@ impl Cluster {
         change(&mut facts);
         self.facts.insert(id.clone(), facts.clone());
         self.put_record(&id, RecordKey::Host, RecordBody::of(&facts));
+    }
+
+    /// Makes a host report that it is drained.
+    pub fn drain(&mut self, index: usize) {
+        self.change(index, |facts| facts.availability = Availability::Drain);
+    }
+
+    /// Makes a host report a label.
+    pub fn set_label(&mut self, index: usize, key: &str, value: &str) {
+        self.change(index, |facts| _ = facts.labels.insert(key.to_owned(), value.to_owned()));
+    }
+
+    /// Makes a host report a volume.
+    pub fn add_volume(&mut self, index: usize, name: &str) {
+        self.change(index, |facts| _ = facts.volumes.insert(name.to_owned()));
     }
 
     /// Adds a host with modified properties.
@@ -170,6 +192,12 @@ impl Cluster {
         self.state.add_revision(revision);
     }
 
+    /// Submits a revision and settles. Returns the plan.
+    pub fn deploy(&mut self, revision: Revision) -> Plan {
+        self.submit(revision);
+        self.settle()
+    }
+
     /// Returns the next plan of host 1, and stores it.
     pub fn plan(&mut self) -> Option<Plan> {
         let next = self.look(|view| {
@@ -230,9 +258,14 @@ impl Cluster {
 
     /// Plans and reports everything as ready until nothing changes. Returns the plan.
     pub fn settle(&mut self) -> Plan {
+        self.settle_with(|_| {})
+    }
+
+    /// Like [`Cluster::settle`], with each status modified by `update`.
+    pub fn settle_with(&mut self, update: impl Fn(&mut ReplicaStatus)) -> Plan {
         for _ in 0..50 {
             if self.state.plan(&app()).is_some() {
-                self.report(|_| {});
+                self.report(&update);
             }
             if self.plan().is_none() {
                 return self.current();
@@ -288,4 +321,43 @@ pub fn mounting(mounts: &[Mount]) -> Deployment {
     let mut one = deployment("a", 1);
     one.container.mounts = mounts.to_vec();
     one
+}
+
+/// Returns `n` for the id of host `n`.
+pub fn host_number(id: &HostId) -> usize {
+    id.as_str()[1..].parse().unwrap()
+}
+
+/// Returns the number of replicas that only run until their successor is ready.
+pub fn n_outgoing(plan: &Plan) -> usize {
+    plan.assignments.iter().filter(|assignment| assignment.outgoing).count()
+}
+
+/// Returns the constraint `attribute == value`.
+pub fn constraint(attribute: &str, value: &str) -> Constraint {
+    Constraint { attribute: attribute.to_owned(), equal: true, value: value.to_owned() }
+}
+
+/// Returns a required dependency without `restart`.
+pub fn dependency(condition: Condition) -> Dependency {
+    Dependency { condition, required: true, restart: false }
+}
+
+/// Enables templates such as `{{.Task.Slot}}` for a service.
+pub fn templates(service: &str) -> Templates {
+    Templates { service: service.into(), slot: None, labels: BTreeMap::new() }
+}
+
+/// Returns the report of a host that copied `shop_data` from host `from` at this second.
+pub fn standby_copy(from: usize, at: u64) -> HostStandbys {
+    let copy = StandbyCopy {
+        volumes: ["shop_data".to_owned()].into(),
+        from: host(from),
+        at: WallSeconds(at),
+        number: 0,
+        size: 0,
+        sent: 0,
+        paused_ms: 0,
+    };
+    HostStandbys { copies: [("shop_data".to_owned(), copy)].into(), ..HostStandbys::default() }
 }

@@ -117,14 +117,14 @@ fn is_up(status: &ReplicaStatus, now: WallSeconds) -> bool {
 /// Returns why a replica is not expected to become ready.
 fn failure(status: &ReplicaStatus) -> Option<String> {
     let has_ended = status.phase == Phase::Failed && status.exit_code.is_some();
-    let is_ill = status.health == Health::Unhealthy;
+    let is_unhealthy = status.health == Health::Unhealthy;
     let fails =
         !status.ready && status.failures >= FAILURES_MAX && status.phase != Phase::Completed;
-    let message = if is_ill { "is not healthy" } else { "does not start" };
+    let message = if is_unhealthy { "is not healthy" } else { "does not start" };
     let code = status.exit_code.map(|code| format!("exited with code {code}"));
     let reason = status.reason.clone().or(code).map(|reason| format!(": {reason}"));
     let reason = reason.unwrap_or_default();
-    (has_ended || is_ill || fails).then(|| format!("{message}{reason}"))
+    (has_ended || is_unhealthy || fails).then(|| format!("{message}{reason}"))
 }
 
 #[cfg(test)]
@@ -238,9 +238,9 @@ mod tests {
         crashed.failures = 2;
         let reason = "`web` does not start: exited with code 1".to_owned();
         check(&[ready.clone(), crashed], 12, &Next::Return(reason));
-        let mut ill = status("web", Phase::Running, 11);
-        (ill.ready, ill.health) = (false, Health::Unhealthy);
-        check(&[ready, ill], 12, &Next::Return("`web` is not healthy".to_owned()));
+        let mut unhealthy = status("web", Phase::Running, 11);
+        (unhealthy.ready, unhealthy.health) = (false, Health::Unhealthy);
+        check(&[ready, unhealthy], 12, &Next::Return("`web` is not healthy".to_owned()));
     }
 
     #[test]

@@ -228,13 +228,10 @@ impl HostMachine {
         releases: bool,
         out: &mut Vec<(OperationId, Operation)>,
     ) {
-        let instance_key = key(desired.assignment);
-        let next_try = self.instances.get(&instance_key).map(|instance| instance.next_try);
-        if let Some(next_try) = next_try.filter(|next_try| *next_try > now) {
-            self.wake_at(next_try);
+        if self.in_backoff(now, desired) {
             return;
         }
-        self.begin(Target::Replica(instance_key.0, instance_key.1), false, operation, out);
+        self.begin(Target::of(desired), false, operation, out);
         if releases {
             self.mark_release();
         }
@@ -255,7 +252,6 @@ impl HostMachine {
         container: Option<&Container>,
     ) -> Option<Held> {
         let hold = desired.hold.filter(|_| !desired.assignment.is_over())?;
-        let instance_key = key(desired.assignment);
         let state = container.map(|container| &container.state);
         let is_reached = match (hold.state, state) {
             (Held::Paused, state) => state == Some(&ContainerState::Paused),
@@ -273,7 +269,7 @@ impl HostMachine {
                 ) => false,
             },
         };
-        let is_busy = self.is_busy(&Target::Replica(instance_key.0, instance_key.1));
+        let is_busy = self.is_busy(&Target::of(desired));
         (is_reached && !is_busy).then_some(hold.state)
     }
 }

@@ -43,7 +43,7 @@ pub(super) enum InitState {
 
 /// Returns true if the `post_start` hooks have not run since this start of the container.
 pub(super) fn needs_post_start(desired: &Desired<'_>, instance: &Instance) -> bool {
-    !desired.deployment.container.hooks.post_start.is_empty() && !instance.greeted
+    !desired.deployment.container.hooks.post_start.is_empty() && !instance.post_start_done
 }
 
 impl HostMachine {
@@ -67,7 +67,7 @@ impl HostMachine {
             let instance = self.instances.entry(place).or_default();
             instance.last_exit = recalled.past.last_exit;
             instance.stopped_by_hand = by_hand.then_some(started);
-            instance.greeted |= ran;
+            instance.post_start_done |= ran;
             // The agent may have died while it stopped the container for a moment.
             let was_stopping = recalled.phase == Phase::Stopping;
             let held = recalled.held.or(was_stopping.then_some(Held::Stopped));
@@ -84,16 +84,13 @@ impl HostMachine {
         container: &Container,
         out: &mut Vec<(OperationId, Operation)>,
     ) {
-        let instance_key = key(desired.assignment);
-        let next_try = self.instances.get(&instance_key).map(|instance| instance.next_try);
         // The hook failed, and so did stopping the container.
-        if let Some(next_try) = next_try.filter(|next_try| *next_try > now) {
-            self.wake_at(next_try);
+        if self.in_backoff(now, desired) {
             return;
         }
         let hooks = desired.deployment.container.hooks.post_start.clone();
         let operation = Operation::Greet { container: container.id.clone(), hooks };
-        self.begin(Target::Replica(instance_key.0, instance_key.1), false, operation, out);
+        self.begin(Target::of(desired), false, operation, out);
     }
 
     /// Returns the next init container of a replica.
@@ -133,23 +130,17 @@ impl HostMachine {
         container: &Container,
         out: &mut Vec<(OperationId, Operation)>,
     ) {
-        let instance_key = key(desired.assignment);
-        let instance = self.instances.entry(instance_key.clone()).or_default();
+        let instance = self.instances.entry(key(desired.assignment)).or_default();
         if instance.step_counted.as_ref() != Some(&container.id) {
             instance.step_counted = Some(container.id.clone());
             instance.failures += 1;
             instance.next_try = now + backoff(instance.failures, &mut self.rng);
             instance.reason = Some(failure(container));
         }
-        if desired.deployment.restart == RestartPolicy::Never {
+        if desired.deployment.restart == RestartPolicy::Never || self.in_backoff(now, desired) {
             return;
         }
-        let next_try = instance.next_try;
-        if next_try > now {
-            self.wake_at(next_try);
-            return;
-        }
-        self.begin(Target::Replica(instance_key.0, instance_key.1), false, remove(container), out);
+        self.begin(Target::of(desired), false, remove(container), out);
     }
 
     /// Removes init containers that are no longer needed, because their replica has its main container or should not

@@ -163,9 +163,9 @@ struct Instance {
     /// Details of the progress.
     detail: Option<String>,
     /// Whether the `post_start` hooks have run after the current start.
-    greeted: bool,
+    post_start_done: bool,
     /// Whether they failed, so the container was stopped.
-    greeting_failed: bool,
+    post_start_failed: bool,
     /// Its exits since it was last stable.
     streak: Option<ExitStreak>,
     /// Time of the next attempt, on both clocks.
@@ -203,12 +203,17 @@ enum Target {
     Name(String),
 }
 
+impl Target {
+    fn of(desired: &Desired<'_>) -> Self {
+        Self::Replica(desired.assignment.replica.clone(), desired.assignment.generation)
+    }
+}
+
 #[derive(Debug, Clone)]
 struct PendingOperation {
     target: Target,
     starts: bool,
-    /// It runs the `post_start` hooks.
-    greets: bool,
+    is_post_start: bool,
     /// It starts an exited container.
     restarts: bool,
     /// If it succeeds, the replica is no longer stopped or paused.
@@ -241,7 +246,6 @@ pub struct HostMachine {
     phases: BTreeMap<(ReplicaId, Generation), (Phase, WallSeconds)>,
     /// The last reported status of replicas before this agent started, until they are observed.
     recalled: BTreeMap<(ReplicaId, Generation), ReplicaStatus>,
-    /// Health checks.
     health: HealthMachine,
     /// Time of the last event.
     now: Moment,
@@ -410,16 +414,16 @@ impl HostMachine {
                         backoff(instance.failures, &mut self.rng)
                     };
                 // Stopping it is intentional, so its exit does not count as another failure.
-                instance.end_counted |= busy.greets || busy.restarts;
+                instance.end_counted |= busy.is_post_start || busy.restarts;
                 // It never started, which does not use up an attempt of its restart policy.
                 instance.restarts = instance.restarts.saturating_sub(u32::from(busy.restarts));
-                if busy.greets {
+                if busy.is_post_start {
                     instance.record_exit(now, instance.reason.clone().unwrap_or_default());
                 }
-                instance.greeting_failed = busy.greets;
+                instance.post_start_failed = busy.is_post_start;
             }
         }
-        instance.greeted |= busy.greets && !instance.greeting_failed;
+        instance.post_start_done |= busy.is_post_start && !instance.post_start_failed;
     }
 
     /// Returns the operations to run now.
@@ -464,7 +468,7 @@ impl HostMachine {
         out: &mut Vec<(OperationId, Operation)>,
     ) {
         let instance_key = key(desired.assignment);
-        if self.is_busy(&Target::Replica(instance_key.0.clone(), instance_key.1)) {
+        if self.is_busy(&Target::of(desired)) {
             self.escalate_to_kill(desired, out);
             return;
         }
@@ -503,19 +507,13 @@ impl HostMachine {
             return;
         }
         if has_network && self.has_stale_network(desired, &container) {
-            self.begin(
-                Target::Replica(instance_key.0, instance_key.1),
-                false,
-                remove(&container),
-                out,
-            );
+            self.begin(Target::of(desired), false, remove(&container), out);
             return;
         }
-        let instance = self.instances.entry(instance_key.clone()).or_default();
+        let instance = self.instances.entry(instance_key).or_default();
         match &container.state {
             ContainerState::Running if is_cut_off => {
-                let operation = restart(&container);
-                self.begin(Target::Replica(instance_key.0, instance_key.1), true, operation, out);
+                self.begin(Target::of(desired), true, restart(&container), out);
             }
             ContainerState::Running if needs_post_start(desired, instance) => {
                 self.run_post_start(now, desired, &container, out);
@@ -523,21 +521,21 @@ impl HostMachine {
             ContainerState::Running => {
                 let since = *instance.running_since.get_or_insert(now);
                 // A replica that is unhealthy or was never healthy does not count as stable, however long it runs.
-                let is_well = matches!(container.health, Health::None | Health::Healthy)
+                let is_healthy = matches!(container.health, Health::None | Health::Healthy)
                     && matches!(self.health.live(&container.id), None | Some(Verdict::Passing));
                 if now.since(since) < STABLE_PERIOD {
                     self.wake_at(since + STABLE_PERIOD);
                 } else {
                     // An earlier operation would have stopped it by now.
                     self.stopped_by_us.remove(&container.id);
-                    if is_well {
+                    if is_healthy {
                         instance.record_stable();
                     }
                 }
                 self.restart_unhealthy(now, desired, &container, out);
             }
             ContainerState::Exited { code, .. } => {
-                let code = if instance.greeting_failed { POST_START_EXIT_CODE } else { *code };
+                let code = if instance.post_start_failed { POST_START_EXIT_CODE } else { *code };
                 let restarts = instance.restarts;
                 instance.last_exit = Some(code);
                 if !instance.end_counted {
@@ -561,17 +559,10 @@ impl HostMachine {
                 self.start(now, desired, &container, 0, out);
             }
             ContainerState::Dead => {
-                let next_try = instance.next_try;
-                if next_try > now {
-                    self.wake_at(next_try);
+                if self.in_backoff(now, desired) {
                     return;
                 }
-                self.begin(
-                    Target::Replica(instance_key.0, instance_key.1),
-                    false,
-                    remove(&container),
-                    out,
-                );
+                self.begin(Target::of(desired), false, remove(&container), out);
             }
             ContainerState::Created
             | ContainerState::Paused
@@ -608,18 +599,14 @@ impl HostMachine {
             InitAction::Step(number, step) => Some((number, step)),
             InitAction::Container => None,
         };
-        let next_try = self.instances.get(&instance_key).map(|instance| instance.next_try);
-        if let Some(next_try) = next_try.filter(|next_try| *next_try > now) {
-            self.wake_at(next_try);
+        if self.in_backoff(now, desired) {
             return;
         }
         if self.starts_in_flight() >= STARTS_MAX {
             return;
         }
         let free_name = self.free_name(desired).filter(|_| step.is_none());
-        let leader = desired.deployment.joins.as_ref();
-        let leader = leader.and_then(|leader| self.joined(desired, leader));
-        let joins = leader.map(|leader| leader.id.clone());
+        let joins = self.leader(desired).map(|leader| leader.id.clone());
         match prepare(desired, step) {
             Ok(run) => {
                 let run = RunReplica { usual_name: free_name, joins, ..run };
@@ -627,8 +614,7 @@ impl HostMachine {
                 // Earlier requests do not apply to a new container.
                 instance.held = None;
                 instance.request = desired.request.map_or(0, |due| due.request.number);
-                let target = Target::Replica(instance_key.0, instance_key.1);
-                self.begin(target, true, Operation::Run(Box::new(run)), out);
+                self.begin(Target::of(desired), true, Operation::Run(Box::new(run)), out);
             }
             Err(failure) => {
                 let instance = self.instances.entry(instance_key).or_default();
@@ -666,22 +652,17 @@ impl HostMachine {
         restarts: u32,
         out: &mut Vec<(OperationId, Operation)>,
     ) -> bool {
-        let instance_key = key(desired.assignment);
-        let instance = self.instances.entry(instance_key.clone()).or_default();
-        if instance.next_try > now {
-            let next_try = instance.next_try;
-            self.wake_at(next_try);
+        if self.in_backoff(now, desired) {
             return false;
         }
         if self.starts_in_flight() >= STARTS_MAX {
             return false;
         }
-        let instance = self.instances.entry(instance_key.clone()).or_default();
+        let instance = self.instances.entry(key(desired.assignment)).or_default();
         instance.restarts += restarts;
         let secrets = desired.deployment.container.files.iter().filter(|file| file.secret);
         let (container, secrets) = (container.id.clone(), secrets.cloned().collect());
-        let target = Target::Replica(instance_key.0, instance_key.1);
-        self.begin(target, true, Operation::Start { container, secrets }, out);
+        self.begin(Target::of(desired), true, Operation::Start { container, secrets }, out);
         true
     }
 
@@ -698,19 +679,15 @@ impl HostMachine {
         {
             return;
         }
-        let instance_key = key(desired.assignment);
-        let instance = self.instances.entry(instance_key.clone()).or_default();
-        if instance.next_try > now {
-            let next_try = instance.next_try;
-            self.wake_at(next_try);
+        if self.in_backoff(now, desired) {
             return;
         }
+        let instance = self.instances.entry(key(desired.assignment)).or_default();
         instance.restarts += 1;
         instance.failures += 1;
         instance.running_since = None;
         instance.next_try = now + backoff(instance.failures, &mut self.rng);
-        let operation = restart(container);
-        self.begin(Target::Replica(instance_key.0, instance_key.1), true, operation, out);
+        self.begin(Target::of(desired), true, restart(container), out);
     }
 
     /// Removes containers of known apps that no plan assigns to this host.
@@ -826,6 +803,15 @@ impl HostMachine {
         }
     }
 
+    /// Returns true if a replica's next attempt is not due yet, and schedules it.
+    fn in_backoff(&mut self, now: Moment, desired: &Desired<'_>) -> bool {
+        let next_try = self.instances.get(&key(desired.assignment)).map_or(now, |own| own.next_try);
+        if next_try > now {
+            self.wake_at(next_try);
+        }
+        next_try > now
+    }
+
     /// Returns true if the engine recently failed to remove it; the removal is retried later.
     fn in_removal_backoff(&mut self, now: Moment, target: &Target) -> bool {
         let next_try = self.refused.get(target).map(|(_, next_try)| *next_try);
@@ -871,15 +857,15 @@ impl HostMachine {
             let stops = matches!(operation, Operation::Stop { .. } | Operation::Signal { .. });
             instance.progress = Some(if stops { Phase::Stopping } else { Phase::Starting });
             instance.end_counted = false;
-            instance.greeted = false;
-            instance.greeting_failed = false;
+            instance.post_start_done = false;
+            instance.post_start_failed = false;
             instance.was_ready = false;
             if starts {
                 instance.step_counted = None;
             }
         }
         self.record_agent_stop(&target, &operation);
-        let greets = matches!(operation, Operation::Greet { .. });
+        let is_post_start = matches!(operation, Operation::Greet { .. });
         let has_ended = |id: &String| {
             let mut all = self.seen.containers.iter();
             all.any(|container| {
@@ -888,8 +874,8 @@ impl HostMachine {
         };
         let restarts =
             matches!(&operation, Operation::Start { container, .. } if has_ended(container));
-        self.busy
-            .insert(id, PendingOperation { target, starts, greets, restarts, releases: false });
+        let pending = PendingOperation { target, starts, is_post_start, restarts, releases: false };
+        self.busy.insert(id, pending);
         out.push((id, operation));
     }
 

@@ -15,7 +15,7 @@ impl HostMachine {
     /// Returns the service that has to be running first.
     pub(super) fn awaited_leader<'d>(&self, desired: &'d Desired<'_>) -> Option<&'d ServiceName> {
         let leader = desired.deployment.joins.as_ref()?;
-        let runs = self.joined(desired, leader).is_some_and(|joined| {
+        let runs = self.leader(desired).is_some_and(|joined| {
             matches!(joined.state, ContainerState::Running | ContainerState::Paused)
         });
         (!runs).then_some(leader)
@@ -24,22 +24,10 @@ impl HostMachine {
     /// Returns true if a running container's shared network no longer exists. One that runs to completion is not
     /// restarted because of this.
     pub(super) fn has_lost_network(&self, desired: &Desired<'_>, own: &Container) -> bool {
-        let joins = desired.deployment.joins.as_ref();
-        let joined = joins.and_then(|leader| self.joined(desired, leader));
         desired.deployment.restart != RestartPolicy::Never
-            && joined.is_some_and(|joined| {
+            && self.leader(desired).is_some_and(|joined| {
                 joined.state == ContainerState::Running && joined.started > own.started
             })
-    }
-
-    /// Returns the container that owns the network of a container: itself, or its leader.
-    pub(super) fn network_owner<'s>(
-        &'s self,
-        desired: &Desired<'_>,
-        own: &'s Container,
-    ) -> &'s Container {
-        let leader = desired.deployment.joins.as_ref();
-        leader.and_then(|leader| self.joined(desired, leader)).unwrap_or(own)
     }
 
     /// Returns the address at which a container is probed. That is the host's loopback only with the host's network.
@@ -49,7 +37,7 @@ impl HostMachine {
         own: &Container,
         all: &[Desired<'_>],
     ) -> Option<Ipv4Addr> {
-        let address = self.network_owner(desired, own).addresses.values().next().copied();
+        let address = self.leader(desired).unwrap_or(own).addresses.values().next().copied();
         address.or_else(|| {
             let own = &desired.assignment.replica;
             let service = desired.deployment.joins.as_ref().unwrap_or(&own.service);
@@ -63,15 +51,15 @@ impl HostMachine {
     /// Returns true if a container refers to the network of a container that was replaced. It cannot start again, and
     /// has to be replaced too, unless it runs to completion.
     pub(super) fn has_stale_network(&self, desired: &Desired<'_>, own: &Container) -> bool {
-        let leader = desired.deployment.joins.as_ref();
-        let leader = leader.and_then(|leader| self.joined(desired, leader));
         let is_former =
             |(joins, leader): (&String, &Container)| *joins != leader.id && *joins != leader.name;
         desired.deployment.restart != RestartPolicy::Never
-            && own.joins.as_ref().zip(leader).is_some_and(is_former)
+            && own.joins.as_ref().zip(self.leader(desired)).is_some_and(is_former)
     }
 
-    pub(super) fn joined(&self, desired: &Desired<'_>, leader: &ServiceName) -> Option<&Container> {
+    /// Returns the container whose network a companion shares.
+    pub(super) fn leader(&self, desired: &Desired<'_>) -> Option<&Container> {
+        let leader = desired.deployment.joins.as_ref()?;
         let own = desired.assignment;
         let replica = ReplicaId { service: leader.clone(), ..own.replica.clone() };
         let is_it = |c: &&Container| c.replica == replica && c.generation == own.generation;

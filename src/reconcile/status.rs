@@ -24,9 +24,9 @@ impl HostMachine {
     ) -> BTreeMap<AppName, Vec<ReplicaStatus>> {
         self.adopt_existing(desired);
         // Removed replicas are irrelevant for decisions.
-        let is_told =
+        let is_reported =
             |item: &&Desired<'_>| !item.undecided || self.container(item.assignment).is_some();
-        let desired: Vec<&Desired<'_>> = desired.iter().filter(is_told).collect();
+        let desired: Vec<&Desired<'_>> = desired.iter().filter(is_reported).collect();
         let mut all: BTreeMap<AppName, Vec<ReplicaStatus>> = BTreeMap::new();
         let mut present = BTreeSet::new();
         for item in &desired {
@@ -210,9 +210,7 @@ impl HostMachine {
             },
         }
     }
-}
 
-impl HostMachine {
     /// Combines the container's own health check with those of the agent; the worse result counts. Without a readiness
     /// check, a replica is ready once it listens.
     pub(super) fn health_of(
@@ -310,7 +308,7 @@ fn phase(
         ContainerState::Dead => Phase::Failed,
         ContainerState::Lost => Phase::Backoff,
         ContainerState::Exited { code, .. } => {
-            let code = if instance.greeting_failed { POST_START_EXIT_CODE } else { code };
+            let code = if instance.post_start_failed { POST_START_EXIT_CODE } else { code };
             if desired.assignment.done {
                 Phase::Completed
             } else if desired.assignment.failed {

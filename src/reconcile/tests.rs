@@ -84,6 +84,13 @@ impl Harness {
         bench
     }
 
+    /// Creates a host that should run one replica with this restart policy.
+    fn with_policy(policy: RestartPolicy) -> Self {
+        let mut bench = Self::new(&[assignment(1, 1)]);
+        bench.deployment.restart = policy;
+        bench
+    }
+
     fn want(&mut self, wanted: &[Assignment]) {
         self.desired = wanted.to_vec();
         let generations = wanted.iter().map(|a| (a.replica.clone(), a.generation)).collect();
@@ -114,10 +121,14 @@ impl Harness {
         desired.collect()
     }
 
-    fn observe(&mut self, containers: &[Container]) -> Vec<(OperationId, Operation)> {
+    fn set_containers(&mut self, containers: &[Container]) {
         let mut seen = Observation::default();
         seen.set_containers(containers.to_vec());
         self.machine.handle_observed(seen);
+    }
+
+    fn observe(&mut self, containers: &[Container]) -> Vec<(OperationId, Operation)> {
+        self.set_containers(containers);
         self.step()
     }
 
@@ -210,6 +221,8 @@ fn describe_pre_stop(pre_stop: Option<&PreStopHooks>) -> String {
     pre_stop.map(|pre_stop| format!(" after {}", pre_stop.hooks.len())).unwrap_or_default()
 }
 
+const NOTHING: [&str; 0] = [];
+const RUNNING: ContainerState = ContainerState::Running;
 const EXITED: ContainerState = ContainerState::Exited { code: 1, oom_killed: false };
 const DONE: ContainerState = ContainerState::Exited { code: 0, oom_killed: false };
 
@@ -217,7 +230,7 @@ const DONE: ContainerState = ContainerState::Exited { code: 0, oom_killed: false
 fn missing_replica_is_started_once() {
     let mut bench = Harness::new(&[assignment(1, 1)]);
     assert_eq!(describe(&bench.observe(&[])), ["run 1.1"]);
-    assert_eq!(describe(&bench.step()), [""; 0], "it is under way");
+    assert_eq!(describe(&bench.step()), NOTHING, "it is under way");
 }
 
 #[test]
@@ -226,7 +239,7 @@ fn replica_with_mounts_waits_for_predecessor_being_created() {
     bench.deployment.container.mounts = vec![muster_model::testing::volume("data")];
     let first = bench.observe(&[])[0].0;
     bench.want(&[assignment(1, 2)]);
-    assert_eq!(describe(&bench.step()), [""; 0]);
+    assert_eq!(describe(&bench.step()), NOTHING);
     bench.finish(first, Err("no such image"));
     assert_eq!(describe(&bench.step()), ["run 1.2"]);
 }
@@ -240,7 +253,7 @@ fn waiting_start_does_not_fail_or_back_off() {
         bench.machine.handle_finished(bench.now, operations[0].0, Err(waits));
         let ReplicaStatus { phase, failures, reason, .. } = bench.status();
         assert_eq!((phase, failures, reason.as_deref()), (Phase::Pending, 0, Some("not mounted")));
-        assert_eq!(describe(&bench.step()), [""; 0]);
+        assert_eq!(describe(&bench.step()), NOTHING);
         bench.wait(5_000);
         operations = bench.step();
         assert_eq!(describe(&operations), ["run 1.1"]);
@@ -250,36 +263,31 @@ fn waiting_start_does_not_fail_or_back_off() {
 #[test]
 fn running_containers_are_adopted_without_restart() {
     let mut bench = Harness::new(&[assignment(1, 1), assignment(2, 3)]);
-    let running = ContainerState::Running;
-    let containers = [container(1, 1, running.clone()), container(2, 3, running)];
-    assert_eq!(describe(&bench.observe(&containers)), [""; 0]);
+    let containers = [container(1, 1, RUNNING), container(2, 3, RUNNING)];
+    assert_eq!(describe(&bench.observe(&containers)), NOTHING);
     assert!(bench.status().ready);
 }
 
 #[test]
 fn older_generation_is_refused_while_a_newer_one_exists() {
     let mut bench = Harness::new(&[assignment(1, 1)]);
-    let newer = container(1, 2, ContainerState::Running);
-    assert_eq!(describe(&bench.observe(std::slice::from_ref(&newer))), [""; 0]);
-    let mut statuses = bench.machine.clone();
-    let statuses = statuses.statuses(WallSeconds(0), &bench.desired());
-    let reported = statuses[&app()].iter().find(|status| status.generation == Generation(2));
+    let newer = container(1, 2, RUNNING);
+    assert_eq!(describe(&bench.observe(&[newer])), NOTHING);
+    let reported = bench.statuses().into_iter().find(|status| status.generation == Generation(2));
     assert!(reported.is_some_and(|status| !status.ready), "the coordinator hears of it");
 }
 
 #[test]
 fn older_generation_is_refused_after_a_newer_one_is_gone() {
     let mut bench = Harness::new(&[assignment(1, 2)]);
-    let newer = container(1, 2, ContainerState::Running);
-    assert_eq!(describe(&bench.observe(std::slice::from_ref(&newer))), [""; 0]);
+    let newer = container(1, 2, RUNNING);
+    assert_eq!(describe(&bench.observe(&[newer])), NOTHING);
     // Plans arrive out of order: the one that moved the replica away, then an older one without it.
     bench.want(&[]);
-    assert_eq!(describe(&bench.observe(&[])), [""; 0]);
+    assert_eq!(describe(&bench.observe(&[])), NOTHING);
     bench.want(&[assignment(1, 1)]);
-    assert_eq!(describe(&bench.step()), [""; 0], "an older one never follows it");
-    let mut machine = bench.machine.clone();
-    let reported =
-        machine.statuses(WallSeconds(0), &bench.desired()).remove(&app()).unwrap_or_default();
+    assert_eq!(describe(&bench.step()), NOTHING, "an older one never follows it");
+    let reported = bench.statuses();
     assert!(
         reported.iter().any(|status| status.generation == Generation(2)),
         "the coordinator hears of it"
@@ -292,12 +300,8 @@ fn older_generation_is_refused_after_a_newer_one_is_gone() {
 #[test]
 fn newer_generation_waits_for_removal_of_the_older_one() {
     let mut bench = Harness::new(&[assignment(1, 2)]);
-    let old = container(1, 1, ContainerState::Running);
-    assert_eq!(
-        describe(&bench.observe(std::slice::from_ref(&old))),
-        [""; 0],
-        "its traffic ends first"
-    );
+    let old = container(1, 1, RUNNING);
+    assert_eq!(describe(&bench.observe(&[old])), NOTHING, "its traffic ends first");
     bench.wait(700);
     let remove = bench.step();
     assert_eq!(describe(&remove), ["remove c1.1"]);
@@ -309,7 +313,7 @@ fn newer_generation_waits_for_removal_of_the_older_one() {
 fn outgoing_replica_runs_alongside_its_successor() {
     let old = Assignment { outgoing: true, ..assignment(1, 1) };
     let mut bench = Harness::new(&[old, assignment(1, 2)]);
-    let existing = container(1, 1, ContainerState::Running);
+    let existing = container(1, 1, RUNNING);
     assert_eq!(describe(&bench.observe(&[existing])), ["run 1.2"]);
 }
 
@@ -335,13 +339,13 @@ fn restart_backoff_grows_and_resets_after_a_stable_run() {
     let mut bench = Harness::new(&[assignment(1, 1)]);
     let mut waits = Vec::new();
     for _ in 0..5 {
-        assert_eq!(describe(&bench.observe(&[container(1, 1, EXITED)])), [""; 0]);
+        assert_eq!(describe(&bench.observe(&[container(1, 1, EXITED)])), NOTHING);
         let next = bench.machine.next_deadline().expect("it waits");
         waits.push(next.since(bench.now).as_millis());
         bench.now = next;
         let started = bench.step();
         assert_eq!(describe(&started), ["start c1.1"]);
-        bench.observe(&[container(1, 1, ContainerState::Running)]);
+        bench.observe(&[container(1, 1, RUNNING)]);
         bench.finish(started[0].0, Ok(()));
         bench.step();
     }
@@ -367,8 +371,7 @@ fn restart_policies_are_honored() {
         (RestartPolicy::Never, EXITED, false, Phase::Failed),
     ];
     for (policy, state, restarts, phase) in cases {
-        let mut bench = Harness::new(&[assignment(1, 1)]);
-        bench.deployment.restart = policy;
+        let mut bench = Harness::with_policy(policy);
         bench.observe(&[container(1, 1, state.clone())]);
         assert_eq!(bench.status().phase, phase, "{policy:?} after {state:?}");
         bench.wait(60_000);
@@ -378,9 +381,8 @@ fn restart_policies_are_honored() {
 
 #[test]
 fn exited_replica_reports_its_start_time() {
-    let mut bench = Harness::new(&[assignment(1, 1)]);
-    bench.deployment.restart = RestartPolicy::Never;
-    for (state, start) in [(ContainerState::Running, None), (DONE, Some(WallSeconds(5)))] {
+    let mut bench = Harness::with_policy(RestartPolicy::Never);
+    for (state, start) in [(RUNNING, None), (DONE, Some(WallSeconds(5)))] {
         bench.observe(&[Container { started: 5_900_000_000, ..container(1, 1, state) }]);
         assert_eq!(bench.status().began, start);
     }
@@ -390,14 +392,13 @@ fn exited_replica_reports_its_start_time() {
 
 #[test]
 fn one_shot_runs_once_even_when_its_container_is_gone() {
-    let mut bench = Harness::new(&[assignment(1, 1)]);
-    bench.deployment.restart = RestartPolicy::Never;
+    let mut bench = Harness::with_policy(RestartPolicy::Never);
     bench.observe(&[container(1, 1, DONE)]);
-    assert_eq!(describe(&bench.observe(&[])), [""; 0]);
+    assert_eq!(describe(&bench.observe(&[])), NOTHING);
     // An agent that did not observe the run knows about it from the plan.
     let done = Assignment { done: true, ..assignment(1, 1) };
     let mut bench = Harness::new(&[done]);
-    assert_eq!(describe(&bench.observe(&[])), [""; 0]);
+    assert_eq!(describe(&bench.observe(&[])), NOTHING);
     assert_eq!(bench.status().phase, Phase::Completed);
 }
 
@@ -408,7 +409,7 @@ fn permanent_failure_survives_agent_restart() {
         let mut bench = Harness::new(std::slice::from_ref(&failed));
         bench.deployment.restart = RestartPolicy::OnFailure { max_attempts: Some(3) };
         bench.wait(60_000);
-        assert_eq!(describe(&bench.observe(&containers)), [""; 0]);
+        assert_eq!(describe(&bench.observe(&containers)), NOTHING);
         assert_eq!(bench.status().phase, Phase::Failed);
     }
 }
@@ -416,31 +417,27 @@ fn permanent_failure_survives_agent_restart() {
 #[test]
 fn unhealthy_container_is_restarted() {
     let mut bench = Harness::new(&[assignment(1, 1)]);
-    let sick = Container { health: Health::Unhealthy, ..container(1, 1, ContainerState::Running) };
+    let sick = Container { health: Health::Unhealthy, ..container(1, 1, RUNNING) };
     assert_eq!(describe(&bench.observe(std::slice::from_ref(&sick))), ["restart c1.1"]);
-    let mut bench = Harness::new(&[assignment(1, 1)]);
-    bench.deployment.restart = RestartPolicy::Never;
-    assert_eq!(describe(&bench.observe(&[sick])), [""; 0]);
+    let mut bench = Harness::with_policy(RestartPolicy::Never);
+    assert_eq!(describe(&bench.observe(&[sick])), NOTHING);
     assert!(!bench.status().ready);
 }
 
 #[test]
 fn only_running_healthy_replicas_are_ready() {
     let cases = [
-        (ContainerState::Running, Health::None, true),
-        (ContainerState::Running, Health::Healthy, true),
-        (ContainerState::Running, Health::Starting, false),
-        (ContainerState::Running, Health::Unhealthy, false),
+        (RUNNING, Health::None, true),
+        (RUNNING, Health::Healthy, true),
+        (RUNNING, Health::Starting, false),
+        (RUNNING, Health::Unhealthy, false),
         (ContainerState::Paused, Health::None, false),
         (ContainerState::Created, Health::None, false),
         (EXITED, Health::None, false),
     ];
     for (state, health, ready) in cases {
         let mut bench = Harness::new(&[assignment(1, 1)]);
-        bench.machine.handle_observed(Observation {
-            containers: vec![Container { health, ..container(1, 1, state.clone()) }],
-            ..Observation::default()
-        });
+        bench.set_containers(&[Container { health, ..container(1, 1, state.clone()) }]);
         assert_eq!(bench.status().ready, ready, "{state:?} {health:?}");
     }
 }
@@ -453,7 +450,7 @@ fn engine_errors_are_retried_with_backoff() {
         let remove = bench.observe(&containers);
         assert_eq!(describe(&remove), ["remove c1.1"]);
         bench.finish(remove[0].0, Err("busy"));
-        assert_eq!(describe(&bench.observe(&containers)), [""; 0]);
+        assert_eq!(describe(&bench.observe(&containers)), NOTHING);
         let next = bench.machine.next_deadline().expect("it waits");
         assert!(next.since(bench.now).as_millis() >= least);
         bench.now = next;
@@ -461,7 +458,7 @@ fn engine_errors_are_retried_with_backoff() {
     let mut bench = Harness::new(&[assignment(1, 1)]);
     let run = bench.observe(&[]);
     bench.finish(run[0].0, Err("no such image"));
-    assert_eq!(describe(&bench.step()), [""; 0]);
+    assert_eq!(describe(&bench.step()), NOTHING);
     assert_eq!(bench.status().reason.as_deref(), Some("no such image"));
 }
 
@@ -480,10 +477,8 @@ fn app_objects_are_removed_after_its_containers() {
         (Intent::RemoveWithVolumes, vec!["remove volume v", "remove network n"]),
     ] {
         let mut bench = Harness::new(&[]);
-        bench.known.insert(
-            app(),
-            KnownApp { intent, removal: Some(RemovalOrder::default()), ..KnownApp::default() },
-        );
+        let removal = Some(RemovalOrder::default());
+        bench.known.insert(app(), KnownApp { intent, removal, ..KnownApp::default() });
         let mut seen = Observation {
             containers: vec![container(1, 1, EXITED)],
             steps: Vec::new(),
@@ -526,11 +521,11 @@ fn anonymous_volumes_live_as_long_as_their_replica() {
         own_volumes: own_volumes.clone(),
         ..Observation::default()
     };
-    bench.machine.handle_observed(seen(vec![container(1, 2, ContainerState::Running)]));
-    assert_eq!(describe(&bench.step()), [""; 0]);
+    bench.machine.handle_observed(seen(vec![container(1, 2, RUNNING)]));
+    assert_eq!(describe(&bench.step()), NOTHING);
     assert!(bench.status().own_data);
     bench.want(&[]);
-    assert_eq!(describe(&bench.step()), [""; 0], "its container is still here");
+    assert_eq!(describe(&bench.step()), NOTHING, "its container is still here");
     bench.machine.handle_observed(seen(Vec::new()));
     assert_eq!(describe(&bench.step()), ["set own aside: ReplicaLeft"]);
 }
@@ -548,7 +543,7 @@ fn removed_with_volumes(order: RemovalOrder, containers: Vec<Container>) -> Harn
 #[test]
 fn down_with_volumes_skips_spared_ones_and_reports_failures() {
     let spared = RemovalOrder { spared: ["v".to_owned()].into(), is_late: false };
-    assert_eq!(describe(&removed_with_volumes(spared, Vec::new()).step()), [""; 0]);
+    assert_eq!(describe(&removed_with_volumes(spared, Vec::new()).step()), NOTHING);
     let mut bench = removed_with_volumes(RemovalOrder::default(), Vec::new());
     let (id, _) = bench.step()[0];
     bench.machine.handle_finished(Moment(0), id, Err("volume is in use".to_owned().into()));
@@ -573,23 +568,23 @@ fn late_down_with_volumes_sets_them_aside() {
 fn row_32_container_stops_after_endpoint_removal_or_timeout() {
     for answers in [true, false] {
         let mut bench = Harness::new(&[assignment(1, 1)]);
-        bench.observe(&[container(1, 1, ContainerState::Running)]);
+        bench.observe(&[container(1, 1, RUNNING)]);
         bench.want(&[]);
         let known = bench.known.get_mut(&app()).unwrap();
         (known.plan, known.applied) = (7, 6);
-        assert_eq!(describe(&bench.step()), [""; 0]);
+        assert_eq!(describe(&bench.step()), NOTHING);
         assert_eq!(bench.machine.leaving(), BTreeMap::from([(app(), 7)]));
         bench.wait(4_900);
-        assert_eq!(describe(&bench.step()), [""; 0], "somebody has not answered");
+        assert_eq!(describe(&bench.step()), NOTHING, "somebody has not answered");
         if answers {
             bench.known.get_mut(&app()).unwrap().applied = 7;
         } else {
             bench.wait(100);
         }
-        assert_eq!(describe(&bench.step()), [""; 0], "what is on its way still arrives");
+        assert_eq!(describe(&bench.step()), NOTHING, "what is on its way still arrives");
         assert_eq!(bench.machine.leaving(), BTreeMap::new(), "nobody is asked any more");
         bench.wait(699);
-        assert_eq!(describe(&bench.step()), [""; 0]);
+        assert_eq!(describe(&bench.step()), NOTHING);
         bench.wait(1);
         assert_eq!(describe(&bench.step()), ["remove c1.1"], "{answers}");
     }
@@ -598,14 +593,14 @@ fn row_32_container_stops_after_endpoint_removal_or_timeout() {
 #[test]
 fn row_32_container_drains_for_the_configured_time() {
     let mut bench = Harness::new(&[assignment(1, 1)]);
-    bench.observe(&[container(1, 1, ContainerState::Running)]);
+    bench.observe(&[container(1, 1, RUNNING)]);
     bench.want(&[]);
     let spec = ("web".into(), "spec".to_owned());
     let drains = BTreeMap::from([(spec, Duration::from_secs(20))]);
     bench.known.get_mut(&app()).unwrap().drains = drains;
-    assert_eq!(describe(&bench.step()), [""; 0]);
+    assert_eq!(describe(&bench.step()), NOTHING);
     bench.wait(19_999);
-    assert_eq!(describe(&bench.step()), [""; 0]);
+    assert_eq!(describe(&bench.step()), NOTHING);
     bench.wait(1);
     assert_eq!(describe(&bench.step()), ["remove c1.1"]);
 }
@@ -624,10 +619,10 @@ fn row_28_oom_kill_is_reported_and_restarts_the_container() {
     const KILLED: ContainerState = ContainerState::Exited { code: 137, oom_killed: true };
     let mut bench = Harness::new(&[assignment(1, 1)]);
     bench.deployment.container.resources.memory_limit = Some(64 << 20);
-    bench.observe(&[container(1, 1, ContainerState::Running)]);
+    bench.observe(&[container(1, 1, RUNNING)]);
     let mut pauses = Vec::new();
     for _ in 0..4 {
-        assert_eq!(describe(&bench.observe(&[container(1, 1, KILLED)])), [""; 0]);
+        assert_eq!(describe(&bench.observe(&[container(1, 1, KILLED)])), NOTHING);
         let status = bench.status();
         assert_eq!(status.phase, Phase::Backoff);
         let why = status.reason.unwrap_or_default();
@@ -640,7 +635,7 @@ fn row_28_oom_kill_is_reported_and_restarts_the_container() {
             }
         };
         pauses.push(bench.now.since(ended_at));
-        bench.observe(&[container(1, 1, ContainerState::Running)]);
+        bench.observe(&[container(1, 1, RUNNING)]);
         bench.finish(started, Ok(()));
     }
     assert!(pauses.is_sorted() && pauses[3] >= pauses[0] * 4, "{pauses:?}");
@@ -657,7 +652,7 @@ fn device_is_reassigned_after_its_holder_exits() {
     let runs = |operations: &[(OperationId, Operation)]| {
         operations.iter().any(|(_, operation)| matches!(operation, Operation::Run(_)))
     };
-    assert!(!runs(&bench.observe(&[holder(ContainerState::Running)])));
+    assert!(!runs(&bench.observe(&[holder(RUNNING)])));
     assert!(!runs(&bench.observe(&[holder(ContainerState::Changing)])));
     assert!(runs(&bench.observe(&[holder(EXITED)])));
 }
@@ -665,7 +660,7 @@ fn device_is_reassigned_after_its_holder_exits() {
 #[test]
 fn row_29_crash_loop_reports_reason_and_retry_time() {
     let mut bench = Harness::new(&[assignment(1, 1)]);
-    bench.observe(&[container(1, 1, ContainerState::Running)]);
+    bench.observe(&[container(1, 1, RUNNING)]);
     let mut lines = Vec::new();
     for _ in 0..5 {
         bench.observe(&[container(1, 1, EXITED)]);
@@ -677,7 +672,7 @@ fn row_29_crash_loop_reports_reason_and_retry_time() {
         let started = bench.step();
         assert_eq!(describe(&started), ["start c1.1"]);
         bench.wait(20_000 / 5);
-        bench.observe(&[container(1, 1, ContainerState::Running)]);
+        bench.observe(&[container(1, 1, RUNNING)]);
         bench.finish(started[0].0, Ok(()));
         bench.step();
         let status = bench.status();
@@ -704,21 +699,21 @@ fn row_29_crash_loop_reports_reason_and_retry_time() {
 #[test]
 fn row_31_never_healthy_container_restarts_with_backoff() {
     let mut bench = Harness::new(&[assignment(1, 1)]);
-    let with = |health| Container { health, ..container(1, 1, ContainerState::Running) };
+    let with = |health| Container { health, ..container(1, 1, RUNNING) };
     let mut pauses = Vec::new();
     for _ in 0..13 {
         // Docker takes longer to report it as unhealthy than a stable run takes.
-        assert_eq!(describe(&bench.observe(&[with(Health::Starting)])), [""; 0]);
+        assert_eq!(describe(&bench.observe(&[with(Health::Starting)])), NOTHING);
         bench.wait(30_000);
-        assert_eq!(describe(&bench.step()), [""; 0]);
-        let ill = bench.now;
+        assert_eq!(describe(&bench.step()), NOTHING);
+        let unhealthy_since = bench.now;
         let mut restart = bench.observe(&[with(Health::Unhealthy)]);
         while restart.is_empty() {
             bench.now = bench.machine.next_deadline().expect("it waits");
             restart = bench.step();
         }
         assert_eq!(describe(&restart), ["restart c1.1"]);
-        pauses.push(bench.now.since(ill).as_secs());
+        pauses.push(bench.now.since(unhealthy_since).as_secs());
         bench.observe(&[with(Health::Starting)]);
         bench.finish(restart[0].0, Ok(()));
     }
@@ -736,8 +731,7 @@ fn retry_happens_at_the_reported_time() {
         (RestartPolicy::Always, true),
     ];
     for (policy, expected) in cases {
-        let mut bench = Harness::new(&[assignment(1, 1)]);
-        bench.deployment.restart = policy;
+        let mut bench = Harness::with_policy(policy);
         bench.observe(&[container(1, 1, EXITED)]);
         assert_eq!(bench.status().again.is_some(), expected, "{policy:?}");
         bench.wait(1_000);
@@ -747,15 +741,14 @@ fn retry_happens_at_the_reported_time() {
 
 #[test]
 fn rejected_start_does_not_consume_an_attempt() {
-    let mut bench = Harness::new(&[assignment(1, 1)]);
-    bench.deployment.restart = RestartPolicy::OnFailure { max_attempts: Some(1) };
+    let mut bench = Harness::with_policy(RestartPolicy::OnFailure { max_attempts: Some(1) });
     bench.observe(&[container(1, 1, EXITED)]);
     for n_refused in 1..=3 {
         bench.wait(1_000);
         let start = bench.step();
         assert_eq!(describe(&start), ["start c1.1"], "after {n_refused} tries");
         bench.finish(start[0].0, Err("Docker does not respond"));
-        assert_eq!(describe(&bench.step()), [""; 0]);
+        assert_eq!(describe(&bench.step()), NOTHING);
         let status = bench.status();
         assert_eq!(
             (status.phase, status.restarts, status.again.is_some()),
@@ -768,9 +761,9 @@ fn rejected_start_does_not_consume_an_attempt() {
 #[test]
 fn row_03_containers_restart_when_the_engine_recovers() {
     let mut bench = Harness::new(&[assignment(1, 1)]);
-    bench.observe(&[container(1, 1, ContainerState::Running)]);
+    bench.observe(&[container(1, 1, RUNNING)]);
     assert!(bench.status().ready);
-    assert_eq!(describe(&bench.observe(&[container(1, 1, ContainerState::Lost)])), [""; 0]);
+    assert_eq!(describe(&bench.observe(&[container(1, 1, ContainerState::Lost)])), NOTHING);
     let status = bench.status();
     assert_eq!((status.phase, status.ready), (Phase::Backoff, false));
     assert_eq!(

@@ -65,9 +65,7 @@ mod tests {
     /// Checks the first and last second of the loop of a replica that exits with `code` at these seconds.
     #[track_caller]
     fn check(exits: &[u64], code: i64, expected: Option<(u64, u64)>) {
-        let mut cluster = Cluster::new(1);
-        cluster.submit(revision(1, &[("web", deployment("web", 1))]));
-        cluster.settle();
+        let cluster = Cluster::running(1, revision(1, &[("web", deployment("web", 1))]));
         let mut status = cluster.look(|view| view.statuses().next().unwrap().1.clone());
         status.past.last_exit = Some(code);
         let mut crashes = Crashes::default();

@@ -95,7 +95,7 @@ fn wanted_since(view: &ClusterView<'_>, plan: &Plan, group: &Group) -> WallSecon
 mod tests {
     use super::*;
     use crate::testing::{Cluster, deployment, host, revision, volume};
-    use muster_model::{Availability, HostStandbys, Revision, StandbyCopy, StandbyRules};
+    use muster_model::{HostStandbys, Revision, StandbyCopy, StandbyRules};
 
     /// Returns a revision from this time whose volume is copied every five minutes.
     fn shop(sequence: u64, at: u64) -> Revision {
@@ -162,7 +162,7 @@ mod tests {
             auto.volumes.get_mut("data").unwrap().standby.as_mut().unwrap().auto = true;
             cluster.submit(auto);
             for index in 1..=n_drained {
-                cluster.change(index, |facts| facts.availability = Availability::Drain);
+                cluster.drain(index);
             }
             assert_eq!(cluster.look(without_failover) == ["shop_data"], is_stuck);
         }

@@ -1,7 +1,7 @@
 //! Adds and removes hosts through the provider: decides which requests to make, on which host to run them, and how to
 //! react to responses. Does not run the program, and reads no clock.
 //!
-//! `ask` defines requests and responses, `sight` extracts the relevant data from the cluster's state, and `step`
+//! `request` defines requests and responses, `snapshot` extracts the input from the cluster's state, and `step`
 //! continues an operation in progress.
 
 mod request;
@@ -62,10 +62,10 @@ pub fn decider<'a>(
     };
     let eligible = view.hosts.iter().filter(|(_, host)| can(host));
     let last = fleet.and_then(|fleet| fleet.by.as_ref());
-    let goes_on = fleet.is_some_and(|fleet| fleet.step.is_some());
+    let in_progress = fleet.is_some_and(|fleet| fleet.step.is_some());
     let rank = |id: &'a HostId, host: &HostView<'_>| {
         let (was, own) = (Some(id) == last, machine(host).is_none());
-        (was && goes_on, own, was, weight("provider", id), id)
+        (was && in_progress, own, was, weight("provider", id), id)
     };
     eligible.map(|(id, host)| rank(id, host)).max().map(|(.., id)| id)
 }
@@ -179,11 +179,11 @@ impl HostAutoscaler {
 
 fn track_since<K: Ord>(
     since: &mut BTreeMap<K, Moment>,
-    now_there: impl Iterator<Item = K>,
+    current: impl Iterator<Item = K>,
     now: Moment,
 ) {
     let mut before = std::mem::take(since);
-    since.extend(now_there.map(|key| {
+    since.extend(current.map(|key| {
         let start = before.remove(&key).unwrap_or(now);
         (key, start)
     }));
@@ -236,7 +236,7 @@ impl DecisionContext<'_, '_> {
 
     /// Decides whether to start an operation.
     fn begin(&mut self) {
-        if self.cooldown_until() {
+        if self.in_cooldown() {
             return;
         }
         // A machine that cannot be removed must not block a new one, and must not be forgotten either.
@@ -288,8 +288,8 @@ impl DecisionContext<'_, '_> {
         })
     }
 
-    /// Returns until when to wait, if it is too early for another operation.
-    fn cooldown_until(&mut self) -> bool {
+    /// Returns true if it is too early for another operation, and schedules the next decision.
+    fn in_cooldown(&mut self) -> bool {
         let until = self.autoscaler.pause_until;
         if self.now < until {
             self.wake_at(until);
@@ -350,13 +350,8 @@ impl DecisionContext<'_, '_> {
             return None;
         }
         let wait = Duration::from_millis(self.provider.empty_ms);
-        let due: Vec<(Moment, HostId)> = self
-            .autoscaler
-            .empty
-            .iter()
-            .map(|(host, since)| (*since + wait, host.clone()))
-            .collect();
-        let (first, host) = due.into_iter().min()?;
+        let due = self.autoscaler.empty.iter().map(|(host, since)| (*since + wait, host.clone()));
+        let (first, host) = due.min()?;
         if first > self.now {
             self.wake_at(first);
         }

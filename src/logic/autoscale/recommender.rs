@@ -75,11 +75,9 @@ impl Observed {
 
 /// Returns the recommended reservation from the results of all hosts.
 pub fn recommended<'p>(peaks: impl Iterator<Item = &'p Peak>) -> Option<Peak> {
-    let most =
-        |a: Peak, b: &Peak| Peak { cpus: a.cpus.max(b.cpus), memory: a.memory.max(b.memory) };
-    let peak =
-        peaks.fold(None, |known: Option<Peak>, peak| Some(most(known.unwrap_or(*peak), peak)));
-    peak.map(|peak| Peak { cpus: peak.cpus * SAFETY_FACTOR, memory: peak.memory * SAFETY_FACTOR })
+    let most = |a: Peak, b: Peak| Peak { cpus: a.cpus.max(b.cpus), memory: a.memory.max(b.memory) };
+    let peak = peaks.copied().reduce(most)?;
+    Some(Peak { cpus: peak.cpus * SAFETY_FACTOR, memory: peak.memory * SAFETY_FACTOR })
 }
 
 #[cfg(test)]

@@ -481,8 +481,8 @@ mod of_a_cluster {
     //! Readings of rules from the reports of hosts.
 
     use super::super::{Basis, Reading, readings};
-    use super::{cpu, queue, rule, rules};
-    use crate::testing::{Cluster, app, deployment, host, revision};
+    use super::{cpu, each, queue, rule, rules};
+    use crate::testing::{Cluster, app, deployment, host, host_number, revision};
     use muster_model::{
         Autoscale, Fetched, Liveness, Measured, MeasuredReplica, RecordBody, RecordKey,
         ScaleMetric, ScaleTarget, ServiceName,
@@ -493,10 +493,9 @@ mod of_a_cluster {
         let mut cluster = Cluster::new(3);
         let mut web = deployment("web", 3);
         web.container.resources.cpu_reserved_millis = 500;
-        cluster.submit(revision(1, &[("web", web)]));
-        let plan = cluster.settle();
+        let plan = cluster.deploy(revision(1, &[("web", web)]));
         for assignment in plan.assignments {
-            let index = (1..=3).find(|n| host(*n) == assignment.host).expect("one of three");
+            let index = host_number(&assignment.host);
             let measured = MeasuredReplica {
                 replica: assignment.replica,
                 generation: assignment.generation,
@@ -521,10 +520,6 @@ mod of_a_cluster {
         assert_eq!(known(cluster, &rules(1, 9, std::slice::from_ref(rule))), [expected]);
     }
 
-    fn each(values: &[f64], unready: u32, missing: u32) -> Reading {
-        Reading::Each { values: values.to_vec(), unready, missing }
-    }
-
     #[test]
     fn utilization_is_relative_to_reservations_of_ready_replicas() {
         let mut cluster = cluster([Some(0.25), Some(0.5), None]);
@@ -544,8 +539,7 @@ mod of_a_cluster {
         let mut cluster = cluster([Some(0.25), Some(0.25), Some(0.25)]);
         let mut web = deployment("web:2", 3);
         web.container.resources.cpu_reserved_millis = 500;
-        cluster.submit(revision(2, &[("web", web)]));
-        cluster.settle();
+        cluster.deploy(revision(2, &[("web", web)]));
         check(&cluster, &cpu(50.0), each(&[], 0, 3));
     }
 
@@ -601,8 +595,7 @@ mod of_a_cluster {
         let mut cluster = Cluster::new(3);
         let mut web = deployment("web", 2);
         web.autoscale = Some(rules(1, 9, &[queue(10.0)]));
-        cluster.submit(revision(1, &[("web", web.clone())]));
-        let plan = cluster.settle();
+        let plan = cluster.deploy(revision(1, &[("web", web.clone())]));
         assert_eq!(plan.assignments.len(), 2);
         assert_eq!(plan.scalings[&"web".into()].target, 2);
         // As the coordinator would decide.
@@ -623,8 +616,7 @@ mod of_a_cluster {
         assert_eq!(cluster.settle().assignments.len(), 3);
         // Without rules, the number in the file applies.
         web.autoscale = None;
-        cluster.submit(revision(4, &[("web", web)]));
-        let plan = cluster.settle();
+        let plan = cluster.deploy(revision(4, &[("web", web)]));
         assert_eq!((plan.assignments.len(), plan.scalings.len()), (1, 0));
     }
 }

@@ -198,10 +198,9 @@ impl Tally {
             }
         }
         self.seen = seen;
-        for (door, new) in more {
-            self.services.entry(door.clone()).or_default();
-            let total = self.total(&door) + new;
-            self.services.entry(door).or_default().add(now, total);
+        for (entrypoint, new) in more {
+            let total = self.total(&entrypoint) + new;
+            self.services.entry(entrypoint).or_default().add(now, total);
         }
         // Services without new connections have a rate of zero.
         for history in self.services.values_mut() {
@@ -212,8 +211,8 @@ impl Tally {
         self.prune(counted, owners);
     }
 
-    fn total(&self, door: &ServiceEntrypoint) -> u64 {
-        let history = self.services.get(door);
+    fn total(&self, entrypoint: &ServiceEntrypoint) -> u64 {
+        let history = self.services.get(entrypoint);
         history.and_then(History::latest).map_or(0, |(_, total)| total)
     }
 
@@ -227,17 +226,17 @@ impl Tally {
 
     /// Returns the total connections and the rate of each service, by how it was addressed.
     pub fn services(&self) -> impl Iterator<Item = (&ServiceEntrypoint, u64, Option<f64>)> {
-        self.services.iter().map(|(door, history)| {
-            (door, history.latest().map_or(0, |(_, total)| total), history.per_second())
+        self.services.iter().map(|(entrypoint, history)| {
+            (entrypoint, history.latest().map_or(0, |(_, total)| total), history.per_second())
         })
     }
 
     /// Returns the rate of new connections to a service over at least `least`. Returns 0 for an unknown service, and
     /// `None` if the history is too short.
     pub fn rate_of(&self, app: &AppName, service: &ServiceName, least: Duration) -> Option<f64> {
-        let doors = [AddressKind::Address, AddressKind::Port]
+        let entrypoints = [AddressKind::Address, AddressKind::Port]
             .map(|kind| (app.clone(), service.clone(), kind));
-        let known = doors.iter().filter_map(|door| self.services.get(door));
+        let known = entrypoints.iter().filter_map(|entrypoint| self.services.get(entrypoint));
         known.map(|history| history.per_second_over(least)).sum()
     }
 
@@ -269,6 +268,10 @@ mod tests {
         }
     }
 
+    fn first_owned_by(index: u32) -> AddressOwners {
+        address_owners(&[(FIRST, replica("web", index))])
+    }
+
     /// Checks the connections by address and port, then by replica.
     #[track_caller]
     fn check(tally: &Tally, services: &[(AddressKind, u64)], replicas: &[(u32, u64)]) {
@@ -298,20 +301,12 @@ mod tests {
     #[test]
     fn connections_are_attributed_to_the_address_owner_at_the_time() {
         let mut tally = Tally::default();
-        tally.add(
-            Moment(0),
-            &[(SERVICE, FIRST, 5)],
-            &address_owners(&[(FIRST, replica("web", 1))]),
-        );
+        tally.add(Moment(0), &[(SERVICE, FIRST, 5)], &first_owned_by(1));
         // The replica has stopped, but keeps its previous connections.
         tally.add(Moment(1_000), &[(SERVICE, FIRST, 6)], &address_owners(&[]));
         check(&tally, &[(AddressKind::Address, 6)], &[(1, 6)]);
         // Another replica has the address now.
-        tally.add(
-            Moment(2_000),
-            &[(SERVICE, FIRST, 8)],
-            &address_owners(&[(FIRST, replica("web", 2))]),
-        );
+        tally.add(Moment(2_000), &[(SERVICE, FIRST, 8)], &first_owned_by(2));
         check(&tally, &[(AddressKind::Address, 8)], &[(1, 6), (2, 2)]);
         // The app was removed with its counters.
         tally.add(Moment(3_000), &[(SERVICE, FIRST, 9)], &AddressOwners::default());
@@ -323,17 +318,13 @@ mod tests {
         let mut tally = Tally::default();
         tally.add(Moment(0), &[(HOST, FIRST, 5)], &AddressOwners::default());
         check(&tally, &[], &[]);
-        tally.add(
-            Moment(1_000),
-            &[(HOST, FIRST, 7)],
-            &address_owners(&[(FIRST, replica("web", 1))]),
-        );
+        tally.add(Moment(1_000), &[(HOST, FIRST, 7)], &first_owned_by(1));
         check(&tally, &[(AddressKind::Port, 7)], &[(1, 7)]);
     }
 
     #[test]
     fn idle_service_rate_drops_to_zero() {
-        let web = address_owners(&[(FIRST, replica("web", 1))]);
+        let web = first_owned_by(1);
         let mut tally = Tally::default();
         let mut rate = |at, connections| {
             tally.add(Moment(at), &[(SERVICE, FIRST, connections)], &web);

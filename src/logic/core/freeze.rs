@@ -69,8 +69,8 @@ pub(super) fn freeze(
 mod tests {
     use super::*;
     use crate::core::prepare::desired;
-    use crate::testing::{Cluster, mounting, revision, running, volume};
-    use muster_model::{Deployment, Mount, Replicas, RestartPolicy, Templates};
+    use crate::testing::{Cluster, mounting, revision, running, templates, volume};
+    use muster_model::{Deployment, Mount, Replicas, RestartPolicy};
 
     /// Returns the replicas that are stopped while a volume is frozen, such as `db/1`. `name` is that of `data` in the
     /// revision.
@@ -82,8 +82,7 @@ mod tests {
         let mut cluster = Cluster::new(1);
         let mut revision = revision(1, services);
         revision.volumes.get_mut("data").expect("it is mounted").name = name.to_owned();
-        cluster.submit(revision);
-        let plan = cluster.settle();
+        let plan = cluster.deploy(revision);
         let frozen = BTreeMap::from([(volume.to_owned(), freeze_as)]);
         let running = plan.assignments.iter().map(running);
         let mut seen = Observation::default();
@@ -116,8 +115,7 @@ mod tests {
     #[test]
     fn only_the_replica_with_the_volume_stops() {
         let mut db = Deployment { replicas: Replicas::Count(3), ..mounting(&[volume("data")]) };
-        db.container.templates =
-            Some(Templates { service: "db".into(), slot: None, labels: BTreeMap::new() });
+        db.container.templates = Some(templates("db"));
         for freeze_as in [Freeze::Writers, Freeze::Everyone] {
             let names = ("data-{{.Task.Slot}}", "data-2");
             assert_eq!(stopped(freeze_as, names, &[("db", db.clone())]), ["db/2"]);

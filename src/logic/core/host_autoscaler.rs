@@ -1,4 +1,4 @@
-//! Adds and removes hosts: calls `logic::fleet`, and stores and sends its results. Makes no decisions.
+//! Adds and removes hosts: calls `autoscale::hosts`, and stores and sends its results. Makes no decisions.
 
 use super::{Core, Effect, Now};
 use crate::autoscale::hosts::{FleetAction, Outcome};

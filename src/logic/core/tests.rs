@@ -10,7 +10,7 @@ use crate::{Applied, Delta, MemberUpdate, Message, Page, Probe, ProbeKind};
 use muster_model::{
     Autoscale, Container, ContainerState, Generation, Health, Liveness, Measured, Operator, Plan,
     Record, RecordBody, ReplicaId, Revision, ScaleBehavior, ScaleMetric, ScaleRule, ScaleTarget,
-    SealedRevision, WallSeconds,
+    SealedRevision, Version, WallSeconds,
 };
 
 fn start(peers: &[usize]) -> Core {
@@ -19,6 +19,13 @@ fn start(peers: &[usize]) -> Core {
         ..Start::new(host(1), "10.208.0.0/12".parse().unwrap(), facts(1))
     };
     Core::new(at(1), start)
+}
+
+/// Returns a core that has seen its engine without containers.
+fn start_observed(peers: &[usize]) -> Core {
+    let mut core = start(peers);
+    handle(&mut core, 2, Event::Observed(Observation::default()));
+    core
 }
 
 fn at(millis: u64) -> Now {
@@ -61,23 +68,28 @@ fn container() -> Container {
     }
 }
 
+fn record(owner: usize, key: RecordKey, version: Version, body: &impl serde::Serialize) -> Record {
+    Record { owner: host(owner), key, version, body: RecordBody::of(body) }
+}
+
+fn facts_record(owner: usize, counter: u64) -> Record {
+    let version = Version { epoch: 1, counter };
+    record(owner, RecordKey::Host, version, &facts(owner))
+}
+
+fn delta(records: Vec<Record>) -> Message {
+    Message::Delta(Delta { records, revisions: Vec::new() })
+}
+
 fn ping(news: Vec<MemberUpdate>) -> Message {
     Message::Probe(Probe { kind: ProbeKind::Ping, sequence: 1, news })
 }
 
 /// Returns a core that is synchronized with host 2.
 fn synced_core() -> Core {
-    let mut core = start(&[2]);
-    handle(&mut core, 2, Event::Observed(Observation::default()));
+    let mut core = start_observed(&[2]);
     handle(&mut core, 3, from(2, ping(Vec::new())));
-    let record = Record {
-        owner: host(2),
-        key: RecordKey::Host,
-        version: muster_model::Version { epoch: 1, counter: 1 },
-        body: RecordBody::of(&facts(2)),
-    };
-    let delta = Delta { records: vec![record], revisions: Vec::new() };
-    handle(&mut core, 4, from(2, Message::Delta(delta)));
+    handle(&mut core, 4, from(2, delta(vec![facts_record(2, 1)])));
     let digest = core.state.digest(core.membership.summary(), Vec::new(), false);
     handle(&mut core, 5, from(2, Message::Digest(digest)));
     assert!(core.is_settled(at(5)));
@@ -107,18 +119,15 @@ fn revision_and_first_plan_are_persisted_then_sent_together() {
         .collect();
     let [(index, delta)] = sent.as_slice() else { panic!("one message: {sent:?}") };
     assert_eq!(delta.revisions.len(), 1);
-    assert!(delta.records.iter().any(|record| matches!(record.key, RecordKey::Plan(_))));
+    let is_plan = |record: &Record| matches!(record.key, RecordKey::Plan(_));
+    assert!(delta.records.iter().any(is_plan));
     let durable = out.iter().take(*index).filter_map(|effect| match effect {
         Effect::Persist { write, durable: true } => Some(write),
         _ => None,
     });
     let durable: Vec<_> = durable.collect();
     assert!(durable.iter().any(|write| matches!(write, StoreWrite::Revision(_))));
-    assert!(
-        durable
-            .iter()
-            .any(|write| matches!(write, StoreWrite::Record(record) if matches!(record.key, RecordKey::Plan(_))))
-    );
+    assert!(durable.iter().any(|write| matches!(write, StoreWrite::Record(r) if is_plan(r))));
 }
 
 /// Returns true if the effects store a plan of host 1.
@@ -139,7 +148,7 @@ fn new_coordinator_waits_for_in_flight_plans() {
     let theirs = |number| {
         let assignments = Vec::new();
         let plan = Plan { coordinator: host(2), number, assignments, ..plan.clone() };
-        let version = muster_model::Version { epoch: 1, counter: 1 + number };
+        let version = Version { epoch: 1, counter: 1 + number };
         let key = RecordKey::Plan(revision.app.clone());
         let record = Record { owner: host(2), key, version, body: RecordBody::of(&plan) };
         let delta = Delta { records: vec![record], revisions: vec![revision.clone()] };
@@ -154,8 +163,7 @@ fn new_coordinator_waits_for_in_flight_plans() {
 
 #[test]
 fn service_scales_to_zero_only_after_being_ready() {
-    let mut core = start(&[]);
-    handle(&mut core, 2, Event::Observed(Observation::default()));
+    let mut core = start_observed(&[]);
     let mut web = deployment("web", 1);
     let rule = ScaleRule { metric: ScaleMetric::Requests, target: ScaleTarget::PerReplica(1.0) };
     web.autoscale = Some(Autoscale {
@@ -271,14 +279,8 @@ fn removed_host_stops_its_replicas() {
     let seen = Observation { containers: vec![container], ..Observation::default() };
     handle(&mut core, 11, Event::Observed(seen));
     handle(&mut core, 12, Event::Finished(id, Ok(())));
-    let record = Record {
-        owner: host(2),
-        key: RecordKey::Removed(host(1)),
-        version: muster_model::Version { epoch: 1, counter: 9 },
-        body: RecordBody::of(&true),
-    };
-    let delta = Delta { records: vec![record], revisions: Vec::new() };
-    let out = handle(&mut core, 13, from(2, Message::Delta(delta)));
+    let record = record(2, RecordKey::Removed(host(1)), Version { epoch: 1, counter: 9 }, &true);
+    let out = handle(&mut core, 13, from(2, delta(vec![record])));
     let removed = out.iter().any(|effect| {
         matches!(effect, Effect::Execute(_, Operation::Remove { container, .. }) if container == "c")
     });
@@ -312,14 +314,10 @@ fn operator_is_persisted_gossiped_and_revocable_from_any_host() {
     let position = |is: &dyn Fn(&Effect) -> bool| out.iter().position(is);
     assert!(position(&kept).unwrap() < position(&is_sent).unwrap(), "{out:?}");
     // An operator admitted by the other host remains after that host is removed.
-    let record = Record {
-        owner: host(2),
-        key: RecordKey::Operator("00000000000000bb".into()),
-        version: muster_model::Version { epoch: 1, counter: 9 },
-        body: RecordBody::of(&Operator { name: "ben".to_owned(), ..operator }),
-    };
-    let delta = Delta { records: vec![record], revisions: Vec::new() };
-    handle(&mut core, 11, from(2, Message::Delta(delta)));
+    let key = RecordKey::Operator("00000000000000bb".into());
+    let ben = Operator { name: "ben".to_owned(), ..operator };
+    let record = record(2, key, Version { epoch: 1, counter: 9 }, &ben);
+    handle(&mut core, 11, from(2, delta(vec![record])));
     handle(&mut core, 12, Event::Removed(host(2)));
     let names = |core: &Core| -> Vec<String> {
         core.state().operators().into_values().map(|(_, one)| one.name.clone()).collect()
@@ -366,8 +364,7 @@ fn row_32_plan_is_acknowledged_only_after_the_kernel_applies_it() {
 #[test]
 fn host_fits_more_networks_than_equal_sized_blocks_allow() {
     const NETWORKS: usize = 150;
-    let mut core = start(&[]);
-    handle(&mut core, 2, Event::Observed(Observation::default()));
+    let mut core = start_observed(&[]);
     let mut joined = deployment("web", 1);
     let names = (0..NETWORKS).map(|n| NetworkName::from(format!("n{n}").as_str()));
     joined.networks = names.map(|name| (name, muster_model::Attachment::default())).collect();
@@ -388,8 +385,7 @@ fn restarted_agent_accepts_clients_as_before_until_synced() {
         let mut facts = core.state.facts_of(&core.me);
         facts.find_map(|(_, fact)| Some(fact.as_host()?.own_addresses.clone()))
     };
-    let mut core = start(&[]);
-    handle(&mut core, 2, Event::Observed(Observation::default()));
+    let mut core = start_observed(&[]);
     assert_eq!(reported(&core), Some(None));
     let own = Some(BTreeSet::from([Ipv4Addr::new(192, 0, 2, 1)]));
     handle(&mut core, 3, Event::OwnAddresses(own.clone()));

@@ -88,12 +88,9 @@ mod tests {
     }
 
     fn cluster(route: Route) -> Cluster {
-        let mut cluster = Cluster::new(2);
         let mut web = deployment("a", 2);
         web.routes = vec![Route { hosts: ["a.example".to_owned()].into(), ..route }];
-        cluster.submit(revision(1, &[("web", web), ("login", deployment("b", 1))]));
-        cluster.settle();
-        cluster
+        Cluster::running(2, revision(1, &[("web", web), ("login", deployment("b", 1))]))
     }
 
     #[test]

@@ -255,11 +255,8 @@ pub(crate) fn meets_constraints(
     host: &HostId,
     view: &HostView<'_>,
 ) -> bool {
-    deployment
-        .placement
-        .constraints
-        .iter()
-        .all(|constraint| meets_constraint(constraint, host, view))
+    let mut constraints = deployment.placement.constraints.iter();
+    constraints.all(|constraint| meets_constraint(constraint, host, view))
 }
 
 /// Evaluates a constraint in Docker Swarm's syntax with `node.*` attributes.

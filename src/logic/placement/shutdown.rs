@@ -115,9 +115,8 @@ mod tests {
     /// Returns two hosts with these services. The first one has begun to shut down.
     fn shutting_down(services: &[(&str, Deployment)]) -> Cluster {
         let mut cluster = Cluster::new(2);
-        cluster.change(1, |facts| _ = facts.volumes.insert("shop_data".to_owned()));
-        cluster.submit(revision(1, services));
-        cluster.settle();
+        cluster.add_volume(1, "shop_data");
+        cluster.deploy(revision(1, services));
         cluster.change(1, |facts| facts.boot.shutting_down = true);
         cluster
     }

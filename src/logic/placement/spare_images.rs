@@ -143,7 +143,7 @@ mod tests {
     #[test]
     fn copies_go_to_hosts_with_the_same_platform_and_free_space() {
         let mut cluster = cluster(5, "redis");
-        cluster.change(2, |facts| facts.availability = Availability::Drain);
+        cluster.drain(2);
         cluster.change(3, |facts| facts.platform = "linux/arm64".to_owned());
         cluster.change(4, |facts| facts.disk_full = true);
         let hosts = vec![host(5), host(2)];

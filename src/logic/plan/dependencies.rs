@@ -46,7 +46,7 @@ impl<'a> Planner<'a> {
             |a: &Assignment| self.targets.get(service).is_none_or(|to| to.spec_hash == a.spec_hash);
         let none = replicas().next().is_none();
         let failed = |a: &Assignment| phase(a) == Some(Phase::Failed);
-        let ill = |a: &Assignment| status(a).is_some_and(|s| s.health == Health::Unhealthy);
+        let unhealthy = |a: &Assignment| status(a).is_some_and(|s| s.health == Health::Unhealthy);
         let (met, until) = match dependency.condition {
             Condition::Started => (
                 replicas().any(|a| completed(a) || phase(a) == Some(Phase::Running)),
@@ -61,12 +61,12 @@ impl<'a> Planner<'a> {
             }
         };
         let has_failed = !none && replicas().all(failed);
-        let is_ill = !none && replicas().all(|a| failed(a) || ill(a));
+        let is_unhealthy = !none && replicas().all(|a| failed(a) || unhealthy(a));
         // An optional dependency may have failed, be unhealthy, or be unschedulable.
-        let excused = has_failed || is_ill || none && self.is_unschedulable(service);
+        let excused = has_failed || is_unhealthy || none && self.is_unschedulable(service);
         let until = match dependency.condition {
             _ if has_failed => format!("{until}; it failed"),
-            Condition::Healthy if is_ill => format!("{until}; its health check fails"),
+            Condition::Healthy if is_unhealthy => format!("{until}; its health check fails"),
             Condition::Healthy | Condition::Started | Condition::CompletedSuccessfully => {
                 until.to_owned()
             }

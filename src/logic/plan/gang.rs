@@ -10,8 +10,8 @@ use std::time::Duration;
 use super::Planner;
 use super::targets::Target;
 use muster_model::{
-    Assignment, Deployment, Filter, Gang, GangStage, GangState, Phase, ReplicaId, ReplicaStatus,
-    Replicas, RestartPolicy, ServiceName, Waiting,
+    Assignment, Deployment, Filter, Gang, GangStage, GangState, Phase, ReplicaId, Replicas,
+    RestartPolicy, ServiceName, Waiting,
 };
 
 /// Number of failed attempts to create a container after which a member counts as failed; takes about half a minute.
@@ -50,7 +50,6 @@ pub fn environment(
     pairs.collect()
 }
 
-/// State of a member.
 enum MemberState {
     Healthy,
     Finished,
@@ -160,14 +159,11 @@ impl Planner<'_> {
         if member.done || status.is_some_and(|status| status.phase == Phase::Completed) {
             return MemberState::Finished;
         }
-        let describe = |status: &ReplicaStatus, otherwise: &str| {
-            let why = status.reason.as_deref().unwrap_or(otherwise);
-            format!("{name} failed: {why}")
-        };
         if let Some(status) = status {
             let cannot = status.failures >= CREATE_ATTEMPTS_MAX;
             if status.phase == Phase::Failed && (status.exit_code.is_some() || cannot) {
-                return MemberState::Failed(describe(status, "it ended"));
+                let why = status.reason.as_deref().unwrap_or("it ended");
+                return MemberState::Failed(format!("{name} failed: {why}"));
             }
         }
         if self.view.is_gone(&member.host) {

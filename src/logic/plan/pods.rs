@@ -83,11 +83,11 @@ impl Planner<'_> {
         let revision = self.view.state.revision(self.app, &own.revision)?;
         let mut depends_on = revision.deployments.get(&own.replica.service)?.depends_on.clone();
         let ran_before = self.highest.contains_key(&own.replica);
-        let assignments_of = |service: &ServiceName| {
+        let is_in_pod = |service: &ServiceName| {
             *service == leader.replica.service
                 || revision.companions(&leader.replica.service).contains(service)
         };
-        depends_on.retain(|service, _| assignments_of(service) || !ran_before);
+        depends_on.retain(|service, _| is_in_pod(service) || !ran_before);
         self.unmet(&depends_on, Some(leader))
     }
 

@@ -26,7 +26,6 @@ const IMBALANCE_MIN: u64 = 250;
 /// A replica that moves for this reason uses at most this fraction of the difference.
 const IMBALANCE_DIVISOR: u64 = 4;
 
-/// A move.
 struct Move<'a> {
     replica: ReplicaId,
     target: &'a Target<'a>,
@@ -149,13 +148,8 @@ impl<'a> Planner<'a> {
         let hosts = self.view.hosts.keys().filter(|host| self.accepts_moves(host));
         let to = hosts.min_by_key(|host| (self.share(host), **host)).copied()?;
         let least = self.share(to);
-        let crowded: BTreeSet<&HostId> = self
-            .view
-            .hosts
-            .keys()
-            .copied()
-            .filter(|host| self.share(host) >= least.saturating_add(IMBALANCE_MIN))
-            .collect();
+        let is_crowded = |host: &&HostId| self.share(host) >= least.saturating_add(IMBALANCE_MIN);
+        let crowded: BTreeSet<_> = self.view.hosts.keys().copied().filter(is_crowded).collect();
         if crowded.is_empty() {
             return None;
         }
@@ -180,12 +174,8 @@ impl<'a> Planner<'a> {
                 if load_on(to) < load_on(&assignment.host)
                     && schedule::fits(request, to, view, &self.load)
                 {
-                    return Some(Move {
-                        replica: replica.clone(),
-                        target,
-                        to: to.clone(),
-                        settle: SETTLE_PERIOD,
-                    });
+                    let (replica, to) = (replica.clone(), to.clone());
+                    return Some(Move { replica, target, to, settle: SETTLE_PERIOD });
                 }
             }
         }

@@ -143,11 +143,8 @@ impl Planner<'_> {
 
     /// Returns true if a replica of a service still has to run again on request, so that its last result is outdated.
     pub(super) fn has_pending_rerun(&self, service: &ServiceName, copy: &Assignment) -> bool {
-        let request = self
-            .revision
-            .deployments
-            .get(service)
-            .and_then(|deployment| deployment.request.as_ref());
+        let deployment = self.revision.deployments.get(service);
+        let request = deployment.and_then(|deployment| deployment.request.as_ref());
         let Some(request) = request.filter(|request| request.action.restarts()) else {
             return false;
         };

@@ -22,7 +22,6 @@ const EXIT_THRESHOLD: u32 = 2;
 /// host rejects it. The first attempts may fail because the hosts with the image are not known yet.
 const CREATE_ATTEMPTS_MAX: u32 = 5;
 
-/// The results.
 #[derive(Debug, Default)]
 pub(super) struct Evaluation {
     /// State of each rollout in progress.
@@ -38,7 +37,7 @@ pub(super) fn evaluate(
     previous: Option<&Plan>,
     rivals: &[&Plan],
 ) -> Evaluation {
-    let mut judge = Evaluator { view, revision, requeue_after: None };
+    let mut evaluator = Evaluator { view, revision, requeue_after: None };
     let mut rollouts = BTreeMap::new();
     let Some(previous) = previous else { return Evaluation::default() };
     for (service, deployment) in &revision.deployments {
@@ -63,10 +62,10 @@ pub(super) fn evaluate(
             Some(known) if is_known(&known) => Some(known),
             before => context.start_rollout(before),
         };
-        let rollout = rollout.and_then(|rollout| judge.next(&context, rollout));
+        let rollout = rollout.and_then(|rollout| evaluator.next(&context, rollout));
         rollouts.extend(rollout.map(|rollout| (service.clone(), rollout)));
     }
-    Evaluation { rollouts, requeue_after: judge.requeue_after }
+    Evaluation { rollouts, requeue_after: evaluator.requeue_after }
 }
 
 /// Merges the results of two coordinators that did not know about each other.

@@ -5,12 +5,13 @@ mod dependencies;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::testing::{
-    Cluster, app, bind, deployment, host, revision, revision as revision_of, short, volume,
+    Cluster, app, bind, constraint, dependency, deployment, host, host_number, n_outgoing,
+    revision, revision as revision_of, short, volume,
 };
 use muster_model::{
-    Assignment, Availability, Condition, Constraint, Dependency, Filter, Generation, HostId,
-    HostWanted, Intent, Life, Liveness, Phase, Plan, PortMode, Protocol, PublishedPort,
-    ReplicaStatus, Replicas, RestartPolicy, Revision, ServiceName, UpdatePolicy, Waiting,
+    Assignment, Availability, Condition, Dependency, Filter, Generation, HostId, HostWanted,
+    Intent, Life, Liveness, Phase, Plan, PortMode, Protocol, PublishedPort, ReplicaStatus,
+    Replicas, RestartPolicy, Revision, ServiceName, UpdatePolicy, Waiting,
 };
 
 fn web(replicas: u32, image: &str) -> Revision {
@@ -23,6 +24,11 @@ fn at(sequence: u64, revision: Revision) -> Revision {
 
 fn hosts(assignments: &[Assignment]) -> BTreeSet<&HostId> {
     assignments.iter().map(|assignment| &assignment.host).collect()
+}
+
+fn host_port() -> PublishedPort {
+    let (protocol, mode) = (Protocol::Tcp, PortMode::Host);
+    PublishedPort { host_ip: None, published: 80, target: 80, protocol, mode }
 }
 
 fn with_volume(replicas: u32) -> Revision {
@@ -45,8 +51,7 @@ fn with_dependency(condition: Condition, required: bool) -> Revision {
 #[test]
 fn replicas_spread_one_per_host_and_the_plan_converges() {
     let mut cluster = Cluster::new(3);
-    cluster.submit(web(3, "a"));
-    let plan = cluster.settle();
+    let plan = cluster.deploy(web(3, "a"));
     assert_eq!(hosts(&plan.assignments).len(), 3, "{:?}", short(&plan));
     assert!(plan.assignments.iter().all(|a| a.generation == Generation(1)));
     assert!(plan.waiting.is_empty());
@@ -56,24 +61,18 @@ fn replicas_spread_one_per_host_and_the_plan_converges() {
 #[test]
 fn scaling_touches_no_other_replica() {
     let mut cluster = Cluster::new(3);
-    cluster.submit(web(2, "a"));
-    let before = cluster.settle();
-    cluster.submit(at(2, web(4, "a")));
-    let more = cluster.settle();
+    let before = cluster.deploy(web(2, "a"));
+    let more = cluster.deploy(at(2, web(4, "a")));
     assert_eq!(short(&more)[..2], short(&before)[..]);
     assert_eq!(more.assignments.len(), 4);
-    cluster.submit(at(3, web(1, "a")));
-    let less = cluster.settle();
+    let less = cluster.deploy(at(3, web(1, "a")));
     assert_eq!(short(&less), short(&before)[..1]);
 }
 
 #[test]
 fn generation_is_not_reused_after_scale_down_or_removal() {
-    let mut cluster = Cluster::new(1);
-    cluster.submit(web(2, "a"));
-    cluster.settle();
-    cluster.submit(at(2, web(1, "a")));
-    cluster.settle();
+    let mut cluster = Cluster::running(1, web(2, "a"));
+    cluster.deploy(at(2, web(1, "a")));
     cluster.submit(at(3, web(2, "a")));
     assert_eq!(short(&cluster.settle()), ["web/1@h1.g1", "web/2@h1.g2"]);
     cluster.submit(Revision { intent: Intent::Remove, ..revision(4, &[]) });
@@ -86,9 +85,7 @@ fn generation_is_not_reused_after_scale_down_or_removal() {
 
 #[test]
 fn update_is_start_first_and_one_at_a_time() {
-    let mut cluster = Cluster::new(1);
-    cluster.submit(web(2, "a"));
-    cluster.settle();
+    let mut cluster = Cluster::running(1, web(2, "a"));
     cluster.submit(at(2, web(2, "b")));
     let first = cluster.plan().unwrap();
     assert_eq!(short(&first), ["-web/1@h1.g1", "web/1@h1.g2", "web/2@h1.g1"]);
@@ -105,37 +102,25 @@ fn update_is_start_first_and_one_at_a_time() {
 #[test]
 fn update_honors_parallelism() {
     for (parallelism, expected) in [(1, 1), (2, 2), (3, 3), (0, 4), (9, 4)] {
-        let mut cluster = Cluster::new(2);
-        cluster.submit(web(4, "a"));
-        cluster.settle();
+        let mut cluster = Cluster::running(2, web(4, "a"));
         let mut next = deployment("b", 4);
         next.update = UpdatePolicy { parallelism, ..UpdatePolicy::default() };
         cluster.submit(revision(2, &[("web", next)]));
         let plan = cluster.plan().unwrap();
-        let outgoing = plan.assignments.iter().filter(|a| a.outgoing).count();
-        assert_eq!(outgoing, expected, "parallelism {parallelism}: {:?}", short(&plan));
+        assert_eq!(n_outgoing(&plan), expected, "parallelism {parallelism}: {:?}", short(&plan));
     }
 }
 
 #[test]
 fn replica_with_exclusive_resources_stops_first() {
-    let port = PublishedPort {
-        host_ip: None,
-        published: 80,
-        target: 80,
-        protocol: Protocol::Tcp,
-        mode: PortMode::Host,
-    };
     let mut with_port = deployment("a", 1);
-    with_port.ports.push(port);
+    with_port.ports.push(host_port());
     let mut stop_first = deployment("a", 1);
     stop_first.update.start_first = Some(false);
     let mut with_data = deployment("a", 1);
     with_data.container.mounts.push(volume("data"));
     for before in [with_port, stop_first, with_data] {
-        let mut cluster = Cluster::new(1);
-        cluster.submit(revision(1, &[("web", before.clone())]));
-        cluster.settle();
+        let mut cluster = Cluster::running(1, revision(1, &[("web", before.clone())]));
         let mut after = before;
         after.container.image = "b".to_owned();
         cluster.submit(revision(2, &[("web", after)]));
@@ -145,9 +130,7 @@ fn replica_with_exclusive_resources_stops_first() {
 
 #[test]
 fn restarted_new_replica_stalls_the_update() {
-    let mut cluster = Cluster::new(1);
-    cluster.submit(web(2, "a"));
-    cluster.settle();
+    let mut cluster = Cluster::running(1, web(2, "a"));
     cluster.submit(at(2, web(2, "b")));
     cluster.plan().unwrap();
     cluster.report(|status| {
@@ -164,9 +147,7 @@ fn restarted_new_replica_stalls_the_update() {
 
 #[test]
 fn replicas_move_off_gone_hosts_but_not_silent_ones() {
-    let mut cluster = Cluster::new(3);
-    cluster.submit(web(3, "a"));
-    cluster.settle();
+    let mut cluster = Cluster::running(3, web(3, "a"));
     cluster.liveness.insert(host(3), Liveness::Suspect);
     assert_eq!(cluster.plan(), None, "suspected");
     cluster.liveness.insert(host(3), Liveness::Dead);
@@ -181,7 +162,7 @@ fn replicas_move_off_gone_hosts_but_not_silent_ones() {
     // It lost power, so no containers are running there.
     cluster.report(|_| {});
     let plan = cluster.plan().expect("a host that is back gets its share");
-    assert_eq!(plan.assignments.iter().filter(|a| a.outgoing).count(), 1, "{:?}", short(&plan));
+    assert_eq!(n_outgoing(&plan), 1, "{:?}", short(&plan));
     assert_eq!(hosts(&cluster.settle().assignments).len(), 3);
     assert_eq!(cluster.plan(), None, "and then it stays so");
 }
@@ -189,10 +170,9 @@ fn replicas_move_off_gone_hosts_but_not_silent_ones() {
 #[test]
 fn data_pins_a_replica_to_a_dead_host() {
     let mut cluster = Cluster::new(3);
-    cluster.submit(with_volume(1));
-    let before = cluster.settle();
+    let before = cluster.deploy(with_volume(1));
     let holder = before.assignments[0].host.clone();
-    let index = (1..=3).find(|n| host(*n) == holder).unwrap();
+    let index = host_number(&holder);
     let other = (1..=3).find(|n| *n != index && *n != 1).unwrap();
     if index == 1 {
         return assert_eq!(before.pins["shop_data"], host(1));
@@ -227,11 +207,8 @@ fn volume_pin_precedes_and_outlives_its_replicas() {
 #[test]
 fn existing_volume_is_used_on_its_host() {
     let mut cluster = Cluster::new(3);
-    cluster.change(2, |facts| {
-        facts.volumes.insert("shop_data".to_owned());
-    });
-    cluster.submit(with_volume(2));
-    let plan = cluster.settle();
+    cluster.add_volume(2, "shop_data");
+    let plan = cluster.deploy(with_volume(2));
     assert_eq!(short(&plan), ["db/1@h2.g1", "db/2@h2.g1"], "all that write it are together");
 }
 
@@ -250,9 +227,7 @@ fn bind_mounts_pin_to_the_submitting_host() {
 fn data_on_two_hosts_is_unschedulable() {
     let mut cluster = Cluster::new(2);
     for (index, volume) in [(1, "shop_a"), (2, "shop_b")] {
-        cluster.change(index, |facts| {
-            facts.volumes.insert(volume.to_owned());
-        });
+        cluster.add_volume(index, volume);
     }
     let mut db = deployment("db", 1);
     db.container.mounts.extend([volume("a"), volume("b")]);
@@ -299,14 +274,14 @@ fn optional_dependency_may_fail() {
 #[test]
 fn completed_one_shot_does_not_rerun_after_host_failure() {
     let mut cluster = Cluster::new(3);
-    cluster.change(1, |facts| facts.availability = Availability::Drain);
+    cluster.drain(1);
     let mut job = deployment("job", 1);
     job.restart = RestartPolicy::Never;
     cluster.submit(revision(1, &[("job", job)]));
     let first = cluster.plan().unwrap();
     cluster.report(|status| (status.phase, status.ready) = (Phase::Completed, false));
     assert!(cluster.plan().unwrap().assignments[0].done);
-    let index = (1..=3).find(|n| host(*n) == first.assignments[0].host).unwrap();
+    let index = host_number(&first.assignments[0].host);
     cluster.kill(index);
     assert_eq!(cluster.plan(), None);
 }
@@ -329,7 +304,7 @@ fn failed(status: &mut ReplicaStatus) {
 #[test]
 fn global_job_runs_once_per_host_despite_host_failure() {
     let mut cluster = Cluster::new(3);
-    cluster.change(3, |facts| facts.availability = Availability::Drain);
+    cluster.drain(3);
     cluster.submit(global_job());
     assert_eq!(cluster.plan().unwrap().assignments.len(), 2);
     cluster.report(completed);
@@ -339,7 +314,7 @@ fn global_job_runs_once_per_host_despite_host_failure() {
     assert_eq!(cluster.plan(), None, "what ran there has run");
     cluster.revive(2);
     assert_eq!(cluster.plan(), None);
-    cluster.change(2, |facts| facts.availability = Availability::Drain);
+    cluster.drain(2);
     assert_eq!(cluster.plan(), None);
     cluster.change(3, |facts| facts.availability = Availability::Active);
     let third = cluster.plan().unwrap();
@@ -351,7 +326,7 @@ fn global_job_runs_once_per_host_despite_host_failure() {
 #[test]
 fn failed_job_reruns_only_on_request() {
     let mut cluster = Cluster::new(2);
-    cluster.change(1, |facts| facts.availability = Availability::Drain);
+    cluster.drain(1);
     let job = |attempt| {
         let mut job = deployment("job", 1);
         (job.life, job.attempt) = (Life::OneShot, attempt);
@@ -383,9 +358,7 @@ fn service_out_of_restart_attempts_reruns_on_request() {
         worker.restart = RestartPolicy::OnFailure { max_attempts: Some(2) };
         revision(1 + u64::from(attempt), &[("worker", worker)])
     };
-    let mut cluster = Cluster::new(1);
-    cluster.submit(worker(0));
-    cluster.settle();
+    let mut cluster = Cluster::running(1, worker(0));
     cluster.report(failed);
     assert_eq!(cluster.plan(), None);
     cluster.submit(worker(1));
@@ -416,30 +389,23 @@ fn changed_job_reruns_all_replicas_without_rollback() {
 
 #[test]
 fn drain_evicts_one_at_a_time_and_leaves_data() {
-    let mut cluster = Cluster::new(2);
-    cluster.submit(web(4, "a"));
-    cluster.settle();
-    cluster.change(2, |facts| facts.availability = Availability::Drain);
+    let mut cluster = Cluster::running(2, web(4, "a"));
+    cluster.drain(2);
     let first = cluster.plan().unwrap();
-    assert_eq!(first.assignments.iter().filter(|a| a.outgoing).count(), 1, "{:?}", short(&first));
+    assert_eq!(n_outgoing(&first), 1, "{:?}", short(&first));
     let last = cluster.settle();
     assert_eq!(hosts(&last.assignments), BTreeSet::from([&host(1)]));
 
     let mut cluster = Cluster::new(2);
-    cluster.change(2, |facts| {
-        facts.volumes.insert("shop_data".to_owned());
-    });
-    cluster.submit(with_volume(1));
-    cluster.settle();
-    cluster.change(2, |facts| facts.availability = Availability::Drain);
+    cluster.add_volume(2, "shop_data");
+    cluster.deploy(with_volume(1));
+    cluster.drain(2);
     assert_eq!(cluster.plan(), None);
 }
 
 #[test]
 fn latest_desired_host_state_wins_regardless_of_writer() {
-    let mut cluster = Cluster::new(3);
-    cluster.submit(web(3, "a"));
-    cluster.settle();
+    let mut cluster = Cluster::running(3, web(3, "a"));
     cluster.want(3, 2, HostWanted { number: 1, availability: Availability::Drain, labels: None });
     let hosts_of = |plan: &Plan| hosts(&plan.assignments).into_iter().cloned().collect::<Vec<_>>();
     assert_eq!(hosts_of(&cluster.settle()), [host(1), host(3)]);
@@ -465,8 +431,7 @@ fn replica_is_evicted_when_host_labels_stop_matching() {
     label(&mut cluster, 1, 1, "ssd");
     label(&mut cluster, 2, 1, "hdd");
     let mut web = deployment("a", 2);
-    let attribute = "node.labels.disk".to_owned();
-    web.placement.constraints.push(Constraint { attribute, equal: true, value: "ssd".to_owned() });
+    web.placement.constraints.push(constraint("node.labels.disk", "ssd"));
     cluster.submit(revision(1, &[("web", web)]));
     assert_eq!(hosts(&cluster.settle().assignments), BTreeSet::from([&host(1)]));
     label(&mut cluster, 2, 2, "ssd");
@@ -483,33 +448,24 @@ fn replica_is_evicted_when_host_labels_stop_matching() {
 fn host_port_does_not_force_stop_first_across_hosts() {
     let mut cluster = Cluster::new(2);
     let mut web = deployment("a", 1);
-    web.ports.push(PublishedPort {
-        host_ip: None,
-        published: 80,
-        target: 80,
-        protocol: Protocol::Tcp,
-        mode: PortMode::Host,
-    });
-    cluster.submit(revision(1, &[("web", web)]));
-    let before = cluster.settle();
-    let at = (1..=2).find(|n| host(*n) == before.assignments[0].host).unwrap();
-    cluster.change(at, |facts| facts.availability = Availability::Drain);
+    web.ports.push(host_port());
+    let before = cluster.deploy(revision(1, &[("web", web)]));
+    let at = host_number(&before.assignments[0].host);
+    cluster.drain(at);
     let next = cluster.plan().unwrap();
-    assert_eq!(next.assignments.iter().filter(|a| a.outgoing).count(), 1, "{:?}", short(&next));
+    assert_eq!(n_outgoing(&next), 1, "{:?}", short(&next));
 }
 
 #[test]
 fn drained_host_gets_no_new_replicas_even_with_their_data() {
     let mut cluster = Cluster::new(2);
-    cluster.submit(with_volume(1));
-    let before = cluster.settle();
-    let holder = (1..=2).find(|n| host(*n) == before.assignments[0].host).unwrap();
-    cluster.change(holder, |facts| facts.availability = Availability::Drain);
+    let before = cluster.deploy(with_volume(1));
+    let holder = host_number(&before.assignments[0].host);
+    cluster.drain(holder);
     assert_eq!(cluster.plan(), None, "what runs there runs on");
     let mut none = at(2, with_volume(1));
     none.deployments.values_mut().for_each(|d| d.replicas = Replicas::Count(0));
-    cluster.submit(none);
-    cluster.settle();
+    cluster.deploy(none);
     cluster.submit(at(3, with_volume(1)));
     let plan = cluster.plan().unwrap();
     assert_eq!(plan.assignments, []);
@@ -527,7 +483,7 @@ fn global_service_runs_on_all_eligible_hosts_and_updates_in_place() {
     let mut every = deployment("a", 1);
     every.replicas = Replicas::Global;
     every.container.mounts.push(volume("cache"));
-    cluster.change(3, |facts| facts.availability = Availability::Drain);
+    cluster.drain(3);
     cluster.submit(revision(1, &[("every", every.clone())]));
     assert_eq!(short(&cluster.settle()), ["every/1@h1.g1", "every/2@h2.g1"]);
     every.container.image = "b".to_owned();
@@ -545,8 +501,7 @@ fn partitioned_host_keeps_its_replicas() {
     let mut every = deployment("a", 1);
     every.replicas = Replicas::Global;
     let mut cluster = Cluster::new(3);
-    cluster.submit(revision(1, &[("every", every), ("web", deployment("a", 4))]));
-    let before = cluster.settle();
+    let before = cluster.deploy(revision(1, &[("every", every), ("web", deployment("a", 4))]));
     cluster.kill(3);
     let without = cluster.settle();
     assert!(!hosts(&without.assignments).contains(&host(3)), "{:?}", short(&without));
@@ -577,12 +532,10 @@ fn moved(before: &Plan) -> Plan {
 #[test]
 fn partition_survivor_stays_and_its_replacement_is_removed() {
     let mut cluster = Cluster::new(3);
-    cluster.submit(web(1, "a"));
-    let before = cluster.settle();
+    let before = cluster.deploy(web(1, "a"));
     // The other side moved the replica, and our side made a plan with a higher number that did not.
     let theirs = moved(&before);
-    let mut ours = before.clone();
-    ours.number += 5;
+    let ours = Plan { number: before.number + 5, ..before.clone() };
     cluster.planned_by(2, theirs);
     cluster.planned_by(1, ours);
     let next = cluster.plan().unwrap();
@@ -596,8 +549,7 @@ fn partition_survivor_stays_and_its_replacement_is_removed() {
 #[test]
 fn newer_copy_wins_after_a_partition_if_the_older_is_gone() {
     let mut cluster = Cluster::new(3);
-    cluster.submit(web(1, "a"));
-    let before = cluster.settle();
+    let before = cluster.deploy(web(1, "a"));
     let theirs = moved(&before);
     cluster.report(|status| (status.phase, status.ready) = (Phase::Backoff, false));
     cluster.planned_by(2, theirs.clone());
@@ -608,16 +560,14 @@ fn newer_copy_wins_after_a_partition_if_the_older_is_gone() {
 #[test]
 fn host_with_the_data_wins_a_conflict() {
     let mut cluster = Cluster::new(3);
-    cluster.submit(with_volume(1));
-    let before = cluster.settle();
+    let before = cluster.deploy(with_volume(1));
     let holder = before.assignments[0].host.clone();
     let other_host = (1..=3).map(host).find(|id| *id != holder).unwrap();
     let mut theirs = before.clone();
     theirs.number += 1;
     theirs.assignments[0].generation = Generation(4);
     theirs.assignments[0].host = other_host;
-    let mut ours = before.clone();
-    ours.number += 5;
+    let ours = Plan { number: before.number + 5, ..before.clone() };
     cluster.planned_by(2, theirs);
     cluster.planned_by(1, ours);
     assert_eq!(short(&cluster.settle()), [format!("db/1@{holder}.g1")]);
@@ -625,9 +575,7 @@ fn host_with_the_data_wins_a_conflict() {
 
 #[test]
 fn generation_never_drops_below_a_reported_one() {
-    let mut cluster = Cluster::new(1);
-    cluster.submit(web(1, "a"));
-    cluster.settle();
+    let mut cluster = Cluster::running(1, web(1, "a"));
     // Its host still runs what a lost plan assigned to it.
     cluster.report(|status| status.generation = Generation(7));
     assert_eq!(short(&cluster.plan().unwrap()), ["web/1@h1.g8"]);
@@ -635,9 +583,7 @@ fn generation_never_drops_below_a_reported_one() {
 
 #[test]
 fn mass_failover_is_rate_limited() {
-    let mut cluster = Cluster::new(5);
-    cluster.submit(web(20, "a"));
-    cluster.settle();
+    let mut cluster = Cluster::running(5, web(20, "a"));
     for index in 3..=5 {
         cluster.kill(index);
     }
@@ -655,8 +601,7 @@ fn mass_failover_does_not_overload_survivors() {
     for index in 1..=3 {
         cluster.change(index, |facts| facts.capacity.memory = 1 << 30);
     }
-    cluster.submit(web(12, "a"));
-    cluster.settle();
+    cluster.deploy(web(12, "a"));
     cluster.kill(2);
     cluster.kill(3);
     let last = cluster.settle();
@@ -667,8 +612,7 @@ fn mass_failover_does_not_overload_survivors() {
 #[test]
 fn address_collision_after_a_partition_is_resolved() {
     let mut cluster = Cluster::new(2);
-    cluster.submit(web(1, "a"));
-    let plan = cluster.settle();
+    let plan = cluster.deploy(web(1, "a"));
     cluster.planned_for("a-first", plan.clone(), |_| {});
     let next = cluster.plan().unwrap();
     assert_ne!(next.addresses[0].address, plan.addresses[0].address);
@@ -694,8 +638,7 @@ fn row_21_full_disk_moves_only_replicas_that_cannot_start() {
     assert!(moved.assignments[2].host != host(2), "{:?}", short(&moved));
     cluster.settle();
     // New replicas go where there are resources, however many there are already.
-    cluster.submit(at(2, web(6, "a")));
-    let plan = cluster.settle();
+    let plan = cluster.deploy(at(2, web(6, "a")));
     assert!(plan.assignments.iter().all(|a| a.host != host(2)), "{:?}", short(&plan));
 }
 
@@ -716,9 +659,7 @@ fn row_03_engine_failure_moves_only_stopped_replicas() {
     assert_eq!(short(&moved)[..2], ["web/1@h1.g1", "web/2@h3.g1"]);
     assert!(moved.assignments[2].host != host(2), "{:?}", short(&moved));
 
-    let mut single = Cluster::new(1);
-    single.submit(web(3, "a"));
-    single.settle();
+    let mut single = Cluster::running(1, web(3, "a"));
     single.change(1, |facts| facts.engine_version.clear());
     single.report(exited);
     assert_eq!(single.plan(), None, "there is no other host: its container is started again");

@@ -6,7 +6,7 @@ use super::aside::{self, Reason, SetAsideVolume};
 use super::moves::{self, drop_inherited_locations};
 use super::removal::{Removal, spared};
 use crate::placement::locate::{LocateInput, locate};
-use crate::testing::{Cluster, app, deployment, host, revision, volume};
+use crate::testing::{Cluster, app, deployment, host, host_number, revision, volume};
 use muster_model::{
     DataCopy, Held, Hold, HostId, HostStandbys, Intent, Origin, Revision, SealedRevision,
     WallSeconds,
@@ -147,9 +147,7 @@ fn only_a_move_keeps_the_location_in_its_revision() {
 
 #[test]
 fn stopped_service_releases_its_volume_once_the_container_is_gone() {
-    let mut cluster = Cluster::new(2);
-    cluster.submit(placed(1, None, 2));
-    cluster.settle();
+    let mut cluster = Cluster::running(2, placed(1, None, 2));
     let mut moved = placed(2, Some(2), 1);
     let db = moved.deployments.get_mut(&"db".into()).unwrap();
     db.held = Some(Hold { state: Held::Stopped, timeout: None });
@@ -183,8 +181,7 @@ fn app_follows_a_shared_volume_that_another_app_has_moved() {
         })
     };
     let mut cluster = Cluster::new(2);
-    cluster.submit(placed(1, None, 1));
-    let plan = cluster.settle();
+    let plan = cluster.deploy(placed(1, None, 1));
     cluster.planned_for("blog", plan, |_| {});
     assert_eq!(hosts_of(&cluster), [host(1)]);
     let handed_over = [(DATA.to_owned(), host(2))].into();
@@ -195,9 +192,7 @@ fn app_follows_a_shared_volume_that_another_app_has_moved() {
 
 #[test]
 fn volume_added_after_a_move_is_not_fetched_from_the_old_host() {
-    let mut cluster = Cluster::new(2);
-    cluster.submit(placed(1, Some(1), 2));
-    cluster.settle();
+    let cluster = Cluster::running(2, placed(1, Some(1), 2));
     let copies = BTreeMap::from([(DATA.to_owned(), DataCopy::default())]);
     let found = BTreeMap::from([(host(1), BTreeMap::new()), (host(2), copies)]);
     for keys in [&["data", "logs"][..], &["renamed"]] {
@@ -213,9 +208,7 @@ fn volume_added_after_a_move_is_not_fetched_from_the_old_host() {
 
 #[test]
 fn move_in_progress_allows_only_cancellation() {
-    let mut cluster = Cluster::new(3);
-    cluster.submit(placed(1, Some(1), 2));
-    cluster.settle();
+    let mut cluster = Cluster::running(3, placed(1, Some(1), 2));
     let refused = |cluster: &Cluster, revision: Revision| {
         let found = cluster.look(|view| moves::conflicts(view, &revision.into(), &BTreeMap::new()));
         found.first().map(ToString::to_string).unwrap_or_default()
@@ -243,7 +236,7 @@ fn apps_that_share_a_new_volume_choose_the_same_host() {
     cluster.submit(blog(1));
     let common = choice(&cluster, "blog").unwrap();
     assert_eq!(cluster.settle().pins[DATA], common);
-    let index = (1..=5).find(|index| host(*index) == common).unwrap();
+    let index = host_number(&common);
     cluster.change(index, |facts| facts.disk_full = true);
     assert_eq!(choice(&cluster, "blog"), Some(common), "the first plan decides");
 }

@@ -7,8 +7,9 @@ fn hook(word: &str) -> Hook {
     Hook { command: vec![word.to_owned()], ..Hook::default() }
 }
 
-fn step_of(per_replica: bool) -> Step {
-    Step { container: ContainerSpec::default(), networks: Vec::new(), per_replica }
+fn init_hooks(per_replica: &[bool]) -> Hooks {
+    let step = |per_replica| Step { container: <_>::default(), networks: Vec::new(), per_replica };
+    Hooks { pre_start: per_replica.iter().copied().map(step).collect(), ..Hooks::default() }
 }
 
 fn setup(hooks: Hooks, leads: bool) -> Harness {
@@ -23,13 +24,9 @@ fn step(number: u32, state: ContainerState) -> Container {
     Container { id, name, step: Some(number), ..container(1, 1, state) }
 }
 
-const NOTHING: [&str; 0] = [];
-const RUNNING: ContainerState = ContainerState::Running;
-
 #[test]
 fn init_containers_run_in_order_before_the_main_container() {
-    let pre_start = vec![step_of(false), step_of(true)];
-    let mut bench = setup(Hooks { pre_start, ..Hooks::default() }, true);
+    let mut bench = setup(init_hooks(&[false, true]), true);
     let first = bench.observe(&[]);
     assert_eq!(describe(&first), ["run 1.1 step 0"]);
     assert_eq!(describe(&bench.observe(&[step(0, RUNNING)])), NOTHING);
@@ -59,8 +56,7 @@ fn init_containers_run_in_order_before_the_main_container() {
 
 #[test]
 fn init_containers_resume_after_agent_crash() {
-    let pre_start = vec![step_of(true), step_of(true)];
-    let hooks = Hooks { pre_start, ..Hooks::default() };
+    let hooks = init_hooks(&[true, true]);
     assert_eq!(describe(&setup(hooks.clone(), false).observe(&[step(0, RUNNING)])), NOTHING);
     assert_eq!(
         describe(&setup(hooks.clone(), false).observe(&[step(0, DONE)])),
@@ -72,15 +68,13 @@ fn init_containers_resume_after_agent_crash() {
 
 #[test]
 fn one_time_init_containers_run_on_the_lead_replica() {
-    let pre_start = vec![step_of(false), step_of(true)];
-    let hooks = Hooks { pre_start, ..Hooks::default() };
+    let hooks = init_hooks(&[false, true]);
     assert_eq!(describe(&setup(hooks, false).observe(&[])), ["run 1.1 step 1"]);
 }
 
 #[test]
 fn failed_init_container_is_reported_and_retried_with_backoff() {
-    let hooks = Hooks { pre_start: vec![step_of(true)], ..Hooks::default() };
-    let mut bench = setup(hooks.clone(), false);
+    let mut bench = setup(init_hooks(&[true]), false);
     for failures in 1..4 {
         assert_eq!(describe(&bench.observe(&[step(0, EXITED)])), NOTHING);
         assert_eq!(describe(&bench.step()), NOTHING, "counted once");
@@ -101,8 +95,7 @@ fn failed_init_container_is_reported_and_retried_with_backoff() {
 
 #[test]
 fn failed_init_container_fails_a_one_shot() {
-    let hooks = Hooks { pre_start: vec![step_of(true)], ..Hooks::default() };
-    let mut bench = setup(hooks, false);
+    let mut bench = setup(init_hooks(&[true]), false);
     bench.deployment.restart = RestartPolicy::Never;
     assert_eq!(describe(&bench.observe(&[step(0, EXITED)])), NOTHING);
     bench.wait(60_000);
@@ -115,8 +108,7 @@ fn failed_init_container_fails_a_one_shot() {
 
 #[test]
 fn obsolete_init_containers_are_removed_before_new_ones_start() {
-    let hooks = Hooks { pre_start: vec![step_of(true)], ..Hooks::default() };
-    let mut bench = setup(hooks, false);
+    let mut bench = setup(init_hooks(&[true]), false);
     bench.want(&[assignment(1, 2)]);
     let removed = bench.observe(&[step(0, RUNNING)]);
     assert_eq!(describe(&removed), ["remove s0"]);
@@ -208,9 +200,7 @@ fn terminating_replica_is_reported_until_gone_across_restarts() {
     // Its agent is killed, and the container is no longer wanted when the next one starts.
     let mut after = Harness::new(&[]);
     after.machine.restore_status([std::slice::from_ref(&status)].into_iter());
-    let mut seen = Observation::default();
-    seen.set_containers(vec![container(1, 1, RUNNING)]);
-    after.machine.handle_observed(seen);
+    after.set_containers(&[container(1, 1, RUNNING)]);
     let reported = |bench: &mut Harness| {
         let mut machine = bench.machine.clone();
         machine.statuses(WallSeconds(0), &[]).remove(&app()).unwrap_or_default()

@@ -4,10 +4,9 @@ use super::*;
 use muster_model::{ContainerAction, Held};
 
 const SECOND: i64 = 1_000_000_000;
-const NOTHING: [&str; 0] = [];
 
 fn running(started: i64) -> Container {
-    Container { started: started * SECOND, ..container(1, 1, ContainerState::Running) }
+    Container { started: started * SECOND, ..container(1, 1, RUNNING) }
 }
 
 /// Returns a container that exited after `docker stop`, or otherwise without it.
@@ -64,9 +63,7 @@ fn container_stopped_by_the_agent_restarts() {
     let sick = Container { health: Health::Unhealthy, ..running(10) };
     let restart = bench.observe(&[sick]);
     assert_eq!(describe(&restart), ["restart c1.1"]);
-    let mut seen = Observation::default();
-    seen.set_containers(vec![exited(10, true)]);
-    bench.machine.handle_observed(seen);
+    bench.set_containers(&[exited(10, true)]);
     bench.finish(restart[0].0, Err("Docker hangs"));
     assert_eq!(after_backoff(&mut bench, &exited(10, true)), ["start c1.1"]);
 }

@@ -3,9 +3,6 @@
 use super::*;
 use muster_model::Replicas;
 
-const RUNNING: ContainerState = ContainerState::Running;
-const NOTHING: [&str; 0] = [];
-
 /// Returns a running container of replica 1 with this name.
 fn named(generation: u64, name: &str) -> Container {
     Container { name: name.to_owned(), ..container(1, generation, RUNNING) }
@@ -66,9 +63,8 @@ fn ready_successor_keeps_the_name_until_it_exits() {
     check([usual, second], RUNNING, &["rename c1.1 to shop-web-1.1"]);
     check([first, second], RUNNING, &["rename c1.2 to shop-web-1"]);
     check([first, usual], RUNNING, &[]);
-    let exited = || ContainerState::Exited { code: 1, oom_killed: false };
-    check([first, usual], exited(), &["rename c1.2 to shop-web-1.2"]);
-    check([first, second], exited(), &["rename c1.1 to shop-web-1"]);
+    check([first, usual], EXITED, &["rename c1.2 to shop-web-1.2"]);
+    check([first, second], EXITED, &["rename c1.1 to shop-web-1"]);
 }
 
 #[test]

@@ -2,8 +2,6 @@
 
 use super::*;
 
-const RUNNING: ContainerState = ContainerState::Running;
-
 /// `app/1` shares the network of `web/1`.
 fn setup() -> Harness {
     let app = ReplicaId { service: ServiceName::from("app"), ..replica(1) };
@@ -24,23 +22,11 @@ fn companion(state: ContainerState, started: i64) -> Container {
     Container { id: "app".to_owned(), name, replica, started, ..container(1, 1, state) }
 }
 
-/// Returns a short form of the operations: the created service, or the affected container.
+/// Like `describe`, but names the service of a new container.
 fn summarize(operations: &[(OperationId, Operation)]) -> Vec<String> {
-    let one = |(_, operation): &(OperationId, Operation)| match operation {
+    let one = |entry: &(OperationId, Operation)| match &entry.1 {
         Operation::Run(run) => format!("run {}", run.replica.service),
-        Operation::Start { container, secrets: _ } => format!("start {container}"),
-        Operation::Greet { container, hooks: _ } => format!("greet {container}"),
-        Operation::Restart { container, .. } => format!("restart {container}"),
-        Operation::Stop { container, .. } => format!("stop {container}"),
-        Operation::Pause { container, .. } => format!("pause {container}"),
-        Operation::Signal { container, .. } => format!("signal {container}"),
-        Operation::Rename { container, name: _ } => format!("rename {container}"),
-        Operation::Resize { container, to: _ } => format!("resize {container}"),
-        Operation::Reload { container, files: _ } => format!("reload {container}"),
-        Operation::Remove { container, farewell: _ } => format!("remove {container}"),
-        Operation::RemoveNetwork { name }
-        | Operation::RemoveVolume { name }
-        | Operation::SetVolumeAside { name, .. } => name.clone(),
+        _ => describe(std::slice::from_ref(entry)).remove(0),
     };
     operations.iter().map(one).collect()
 }
@@ -53,7 +39,7 @@ fn companion_is_created_once_its_leader_runs() {
     let reason = bench.statuses().into_iter().find(|s| s.replica.service.as_str() == "app");
     let reason = reason.and_then(|status| status.reason);
     assert_eq!(reason.as_deref(), Some("waiting for `web`, whose network it shares"));
-    assert_eq!(summarize(&bench.observe(&[leader(ContainerState::Created, 0)])), [""; 0]);
+    assert_eq!(summarize(&bench.observe(&[leader(ContainerState::Created, 0)])), NOTHING);
     bench.finish(first[0].0, Ok(()));
     assert_eq!(summarize(&bench.observe(&[leader(RUNNING, 5)])), ["run app"]);
 }
@@ -61,11 +47,11 @@ fn companion_is_created_once_its_leader_runs() {
 #[test]
 fn companion_restarts_after_its_leader() {
     let mut bench = setup();
-    assert_eq!(summarize(&bench.observe(&[leader(RUNNING, 5), companion(RUNNING, 6)])), [""; 0]);
+    assert_eq!(summarize(&bench.observe(&[leader(RUNNING, 5), companion(RUNNING, 6)])), NOTHING);
     let again = bench.observe(&[leader(RUNNING, 7), companion(RUNNING, 6)]);
     assert_eq!(summarize(&again), ["restart app"]);
     bench.finish(again[0].0, Ok(()));
-    assert_eq!(summarize(&bench.observe(&[leader(RUNNING, 7), companion(RUNNING, 8)])), [""; 0]);
+    assert_eq!(summarize(&bench.observe(&[leader(RUNNING, 7), companion(RUNNING, 8)])), NOTHING);
 }
 
 #[test]
@@ -89,7 +75,7 @@ fn companion_is_replaced_with_its_leader() {
     let mut bench = setup();
     let joined = |id: &str| Container { joins: Some(id.to_owned()), ..companion(RUNNING, 6) };
     for name in ["c1.1", "shop-web-1"] {
-        assert_eq!(summarize(&bench.observe(&[leader(RUNNING, 5), joined(name)])), [""; 0]);
+        assert_eq!(summarize(&bench.observe(&[leader(RUNNING, 5), joined(name)])), NOTHING);
     }
     assert_eq!(summarize(&bench.observe(&[leader(RUNNING, 7), joined("gone")])), ["remove app"]);
 }
@@ -110,5 +96,5 @@ fn one_shot_companion_does_not_rerun_with_its_leader() {
     let mut bench = setup();
     let companion_spec = bench.companion.as_mut().expect("there is one");
     companion_spec.restart = RestartPolicy::Never;
-    assert_eq!(summarize(&bench.observe(&[leader(RUNNING, 7), companion(RUNNING, 6)])), [""; 0]);
+    assert_eq!(summarize(&bench.observe(&[leader(RUNNING, 7), companion(RUNNING, 6)])), NOTHING);
 }

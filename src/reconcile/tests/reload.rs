@@ -18,16 +18,16 @@ const RELOAD: &str = r#"reload c1.1 next Some("SIGHUP")"#;
 #[test]
 fn running_container_is_reloaded_once_without_restart() {
     let mut bench = Harness::new(&[next()]);
-    let operations = bench.observe(&[with_files(None, ContainerState::Running)]);
+    let operations = bench.observe(&[with_files(None, RUNNING)]);
     assert_eq!(describe(&operations), [RELOAD]);
     let status = bench.status();
     assert_eq!((status.ready, status.spec_hash.as_str()), (true, "spec"), "it serves on");
-    assert_eq!(describe(&bench.step()), [""; 0], "it is under way");
-    let done = [with_files(Some("next"), ContainerState::Running)];
-    assert_eq!(describe(&bench.observe(&done)), [""; 0]);
+    assert_eq!(describe(&bench.step()), NOTHING, "it is under way");
+    let done = [with_files(Some("next"), RUNNING)];
+    assert_eq!(describe(&bench.observe(&done)), NOTHING);
     bench.finish(operations[0].0, Ok(()));
     bench.wait(3_600_000);
-    assert_eq!(describe(&bench.observe(&done)), [""; 0]);
+    assert_eq!(describe(&bench.observe(&done)), NOTHING);
     let status = bench.status();
     assert_eq!((status.ready, status.spec_hash.as_str()), (true, "next"));
 }
@@ -36,14 +36,11 @@ fn running_container_is_reloaded_once_without_restart() {
 fn interrupted_reload_is_retried() {
     // The agent stopped before it sent the signal.
     let mut bench = Harness::new(&[next()]);
-    assert_eq!(
-        describe(&bench.observe(&[with_files(Some(""), ContainerState::Running)])),
-        [RELOAD]
-    );
+    assert_eq!(describe(&bench.observe(&[with_files(Some(""), RUNNING)])), [RELOAD]);
     // Returns to the spec from which the container was created.
     let back = Assignment { spec_hash: "spec".to_owned(), ..next() };
     let mut bench = Harness::new(&[back]);
-    let operations = bench.observe(&[with_files(Some(""), ContainerState::Running)]);
+    let operations = bench.observe(&[with_files(Some(""), RUNNING)]);
     assert_eq!(describe(&operations), [r#"reload c1.1 spec Some("SIGHUP")"#]);
 }
 
@@ -62,10 +59,10 @@ fn exited_container_gets_new_files_before_start() {
 #[test]
 fn failed_reload_is_reported_and_retried_with_backoff() {
     let mut bench = Harness::new(&[next()]);
-    let old = [with_files(None, ContainerState::Running)];
+    let old = [with_files(None, RUNNING)];
     let operations = bench.observe(&old);
     bench.finish(operations[0].0, Err("no space left"));
-    assert_eq!(describe(&bench.observe(&old)), [""; 0]);
+    assert_eq!(describe(&bench.observe(&old)), NOTHING);
     let status = bench.status();
     assert_eq!((status.ready, status.failures), (true, 1));
     let reason = "cannot update its files: no space left";
@@ -79,12 +76,9 @@ fn plan_without_reload_replaces_only_containers_with_stale_files() {
     // Agents of an older version make such plans.
     let old = Assignment { reload: None, ..next() };
     let mut bench = Harness::new(std::slice::from_ref(&old));
-    assert_eq!(
-        describe(&bench.observe(&[with_files(Some("next"), ContainerState::Running)])),
-        [""; 0]
-    );
+    assert_eq!(describe(&bench.observe(&[with_files(Some("next"), RUNNING)])), NOTHING);
     let mut bench = Harness::new(&[old]);
-    bench.observe(&[with_files(None, ContainerState::Running)]);
+    bench.observe(&[with_files(None, RUNNING)]);
     bench.wait(10_000);
     assert_eq!(describe(&bench.step()), ["remove c1.1"]);
 }

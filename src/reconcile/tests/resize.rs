@@ -4,9 +4,9 @@ use super::*;
 
 const MIB: u64 = 1 << 20;
 
-fn held(cpu_millis: u64, mib: u64) -> Container {
+fn limited(cpu_millis: u64, mib: u64) -> Container {
     let limits = Limits { cpu_millis: Some(cpu_millis), memory: Some(mib * MIB) };
-    Container { limits, ..container(1, 1, ContainerState::Running) }
+    Container { limits, ..container(1, 1, RUNNING) }
 }
 
 /// A replica with the limits in the file, which should get other ones.
@@ -21,26 +21,26 @@ fn setup() -> Harness {
 #[test]
 fn running_container_is_resized_once_and_stays_ready() {
     let mut bench = setup();
-    let operations = bench.observe(&[held(500, 100)]);
-    let words_of = "resize c1.1 Some(250) Some((67108864, 134217728))";
-    assert_eq!(describe(&operations), [words_of]);
+    let operations = bench.observe(&[limited(500, 100)]);
+    let expected = "resize c1.1 Some(250) Some((67108864, 134217728))";
+    assert_eq!(describe(&operations), [expected]);
     assert!(bench.status().ready, "it goes on meanwhile");
     assert_eq!(bench.status().phase, Phase::Running);
-    assert_eq!(describe(&bench.step()), [""; 0], "it is under way");
-    bench.observe(&[held(250, 64)]);
+    assert_eq!(describe(&bench.step()), NOTHING, "it is under way");
+    bench.observe(&[limited(250, 64)]);
     bench.finish(operations[0].0, Ok(()));
-    assert_eq!(describe(&bench.step()), [""; 0]);
+    assert_eq!(describe(&bench.step()), NOTHING);
     assert_eq!(bench.status().not_resized, None);
     // Without a size, the limits in the file apply again.
     bench.size = Size::default();
-    let words_of = "resize c1.1 Some(500) Some((104857600, 209715200))";
-    assert_eq!(describe(&bench.step()), [words_of]);
+    let expected = "resize c1.1 Some(500) Some((104857600, 209715200))";
+    assert_eq!(describe(&bench.step()), [expected]);
 }
 
 #[test]
 fn exited_container_is_resized_before_restart() {
     let mut bench = setup();
-    let exited = Container { state: EXITED, ..held(500, 100) };
+    let exited = Container { state: EXITED, ..limited(500, 100) };
     let operations = describe(&bench.observe(&[exited]));
     assert!(operations[0].starts_with("resize c1.1"), "{operations:?}");
 }
@@ -49,7 +49,7 @@ fn exited_container_is_resized_before_restart() {
 fn row_53_failed_resize_is_reported_and_retried_with_backoff() {
     let mut bench = setup();
     let mut tries = 0;
-    let mut operations = bench.observe(&[held(500, 100)]);
+    let mut operations = bench.observe(&[limited(500, 100)]);
     for second in 0..600 {
         for (id, _) in std::mem::take(&mut operations) {
             tries += 1;
@@ -64,16 +64,16 @@ fn row_53_failed_resize_is_reported_and_retried_with_backoff() {
         assert!(bench.status().not_resized.is_some());
     }
     assert!((5..20).contains(&tries), "{tries} tries in ten minutes");
-    bench.observe(&[held(250, 64)]);
+    bench.observe(&[limited(250, 64)]);
     assert_eq!(bench.status().not_resized, None, "somebody did it by hand");
 }
 
 #[test]
 fn silently_ignored_resize_backs_off() {
     let mut bench = setup();
-    let operations = bench.observe(&[held(500, 100)]);
+    let operations = bench.observe(&[limited(500, 100)]);
     bench.finish(operations[0].0, Ok(()));
-    assert_eq!(describe(&bench.step()), [""; 0]);
+    assert_eq!(describe(&bench.step()), NOTHING);
     assert_eq!(
         bench.status().not_resized.as_deref(),
         Some("the engine did not apply the new limits")
@@ -87,7 +87,7 @@ fn silently_ignored_resize_backs_off() {
 fn container_without_a_size_is_not_resized() {
     let mut bench = setup();
     bench.size = Size::default();
-    let kept = Container { limits: Limits::default(), ..held(1, 1) };
-    assert_eq!(describe(&bench.observe(&[kept])), [""; 0]);
-    assert_eq!(describe(&bench.observe(&[held(500, 100)])), [""; 0]);
+    let kept = Container { limits: Limits::default(), ..limited(1, 1) };
+    assert_eq!(describe(&bench.observe(&[kept])), NOTHING);
+    assert_eq!(describe(&bench.observe(&[limited(500, 100)])), NOTHING);
 }

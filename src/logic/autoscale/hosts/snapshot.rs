@@ -239,11 +239,8 @@ fn needs_capacity(waiting: &Waiting) -> bool {
 /// Returns true if it may only run on a specific existing host.
 fn is_bound(deployment: &Deployment) -> bool {
     let named = |attribute: &str| matches!(attribute, "node.id" | "node.hostname");
-    deployment
-        .placement
-        .constraints
-        .iter()
-        .any(|constraint| constraint.equal && named(&constraint.attribute))
+    let mut constraints = deployment.placement.constraints.iter();
+    constraints.any(|constraint| constraint.equal && named(&constraint.attribute))
 }
 
 fn has_data(revision: &SealedRevision, plan: &Plan, deployment: &Deployment, index: u32) -> bool {

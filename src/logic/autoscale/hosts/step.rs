@@ -204,7 +204,7 @@ impl DecisionContext<'_, '_> {
 
     /// Runs the program, unless it is already running or not due yet.
     fn call_provider(&mut self, verb: Verb, step: &FleetStep) {
-        if self.autoscaler.asked.is_some() || self.cooldown_until() {
+        if self.autoscaler.asked.is_some() || self.in_cooldown() {
             return;
         }
         let Some(command) = self.provider.command.clone() else { return };

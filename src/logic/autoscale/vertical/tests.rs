@@ -5,7 +5,7 @@ use std::time::Duration;
 use proptest::prelude::*;
 
 use super::*;
-use crate::testing::{Cluster, app, deployment, host, revision};
+use crate::testing::{Cluster, app, deployment, host, host_number, revision};
 use muster_model::{
     Capacity, ContainerSpec, Limits, Measured, MeasuredReplica, MemoryLimit, Resize, Resources,
     Usage,
@@ -208,18 +208,15 @@ mod of_a_cluster {
 
     /// A cluster with one more host than replicas of `web`, which is scaled vertically.
     fn cluster() -> Cluster {
-        let mut cluster = Cluster::new(3);
         let mut web = deployment("web", 2);
         web.vertical = Some(rules());
-        cluster.submit(revision(1, &[("web", web)]));
-        cluster.settle();
-        cluster
+        Cluster::running(3, revision(1, &[("web", web)]))
     }
 
     fn measure(cluster: &mut Cluster, cpus: f64, memory: Option<f64>) {
         let plan = cluster.settle();
         for assignment in plan.assignments {
-            let index = (1..=3).find(|n| host(*n) == assignment.host).expect("one of three");
+            let index = host_number(&assignment.host);
             let replica = MeasuredReplica {
                 replica: assignment.replica,
                 generation: assignment.generation,
@@ -269,8 +266,7 @@ mod of_a_cluster {
         assert_eq!(reserved.iter().filter(|on| **on == capacity).count(), 2, "{reserved:?}");
         // Without the option, the limits in the file apply again.
         let web = deployment("web", 2);
-        cluster.submit(revision(2, &[("web", web)]));
-        let plan = cluster.settle();
+        let plan = cluster.deploy(revision(2, &[("web", web)]));
         assert_eq!((plan.sizes.len(), plan.size(&"web".into())), (0, Size::default()));
         let generations = |plan: &muster_model::Plan| {
             plan.assignments.iter().map(|a| a.generation).collect::<Vec<_>>()

@@ -17,15 +17,13 @@ struct Harness {
 impl Harness {
     /// Creates a cluster in which this host has the volume.
     fn new(hosts: usize, auto: bool) -> Self {
-        let mut cluster = Cluster::new(hosts);
         let mut db = deployment("db", 1);
         db.container.mounts = vec![volume("data")];
         db.placement.data_host = Some(host(1));
         let mut shop = revision(1, &[("db", db)]);
         let rules = StandbyRules { auto, ..StandbyRules::default() };
         shop.volumes.get_mut("data").unwrap().standby = Some(rules);
-        cluster.submit(shop);
-        cluster.settle();
+        let cluster = Cluster::running(hosts, shop);
         let (address, timing) = (facts(1).address, Timing::default());
         let mut membership = Membership::new(host(1), address, timing, Rng::new(1));
         for n in 2..=hosts {

@@ -2,24 +2,13 @@
 
 use super::*;
 use crate::Have;
-use muster_model::Version;
 
 const HOSTS: usize = 100;
-
-fn record_of(n: usize) -> Record {
-    Record {
-        owner: host(n),
-        key: RecordKey::Host,
-        version: Version { epoch: 1, counter: 1 },
-        body: RecordBody::of(&facts(n)),
-    }
-}
 
 /// Returns a core that knows all hosts.
 fn large_cluster() -> Core {
     let peers: Vec<usize> = (2..=HOSTS).collect();
-    let mut core = start(&peers);
-    handle(&mut core, 2, Event::Observed(Observation::default()));
+    let mut core = start_observed(&peers);
     for n in peers {
         handle(&mut core, 3, from(n, ping(Vec::new())));
     }
@@ -37,8 +26,8 @@ fn sent(out: Vec<Effect>) -> Vec<(HostId, Message)> {
 #[test]
 fn new_host_fetches_each_record_once_without_gossiping() {
     let mut old = large_cluster();
-    let records = (2..=HOSTS).map(record_of).collect();
-    handle(&mut old, 4, from(2, Message::Delta(Delta { records, revisions: Vec::new() })));
+    let records = (2..=HOSTS).map(|n| facts_record(n, 1)).collect();
+    handle(&mut old, 4, from(2, delta(records)));
     let owners = (2..=HOSTS).map(|n| (host(n), Vec::new())).collect();
     let have = Have { owners, apps: BTreeMap::new(), pages: true };
     let offered = sent(handle(&mut old, 1000, from(2, Message::Have(have))));

@@ -4,19 +4,9 @@ use serde_json::Value;
 
 use super::*;
 use crate::{Digest, Have, Want};
-use muster_model::{Liveness, Version};
 
-fn record(owner: usize, key: RecordKey, version: Version, body: &impl serde::Serialize) -> Record {
-    Record { owner: host(owner), key, version, body: RecordBody::of(body) }
-}
-
-fn facts_record(owner: usize, counter: u64) -> Record {
-    let version = Version { epoch: 1, counter };
-    record(owner, RecordKey::Host, version, &facts(owner))
-}
-
-fn delta(records: Vec<Record>) -> Message {
-    Message::Delta(Delta { records, revisions: Vec::new() })
+fn update(n: usize, incarnation: u64, liveness: Liveness) -> MemberUpdate {
+    MemberUpdate { host: host(n), address: facts(n).address, incarnation, liveness }
 }
 
 /// Returns the relevant state as text.
@@ -29,12 +19,6 @@ fn dump_state(core: &Core) -> String {
 
 /// Captures the messages about host 2 as it joins, runs a replica, is declared dead, and refutes that.
 fn capture(core: &Core) -> Vec<Message> {
-    let update = |n: usize, incarnation, liveness| MemberUpdate {
-        host: host(n),
-        address: facts(n).address,
-        incarnation,
-        liveness,
-    };
     let mut messages = vec![
         ping(vec![update(2, 1, Liveness::Alive)]),
         delta(vec![facts_record(2, 2), facts_record(3, 1)]),
@@ -99,13 +83,7 @@ fn row_36_peers_cannot_forge_the_receivers_records() {
 #[test]
 fn row_36_peers_cannot_declare_the_receiver_dead() {
     let mut core = synced_core();
-    let update = MemberUpdate {
-        host: host(1),
-        address: facts(1).address,
-        incarnation: 5,
-        liveness: Liveness::Dead,
-    };
-    let out = handle(&mut core, 10, from(2, ping(vec![update])));
+    let out = handle(&mut core, 10, from(2, ping(vec![update(1, 5, Liveness::Dead)])));
     let contradicted = out.iter().any(|effect| {
         let Effect::Send { message: Message::Probe(probe), .. } = effect else { return false };
         probe

@@ -1,7 +1,7 @@
 //! Which certificates are used, and which are ordered when.
 
 use super::*;
-use crate::testing::{Cluster, host};
+use crate::testing::{Cluster, host, host_number};
 use muster_model::{KeyPair, OrderFailure, Ordered, Proof, Route, SiteRoute};
 
 const DIRECTORY: &str = "https://ca.example/dir";
@@ -293,7 +293,7 @@ fn one_live_ingress_host_orders_certificates() {
     let mut cluster = Cluster::new(3);
     let first = |cluster: &Cluster| cluster.look(|view| orderer(view).cloned());
     let before = first(&cluster).unwrap();
-    let index = (1..=3).find(|index| host(*index) == before).unwrap();
+    let index = host_number(&before);
     cluster.change(index, |facts| facts.ingress = false);
     assert_ne!(first(&cluster), Some(before), "an older version");
     cluster.change(index, |facts| facts.ingress = true);

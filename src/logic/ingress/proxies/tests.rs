@@ -17,8 +17,7 @@ impl Case {
         let mut case = Self { cluster: Cluster::new(3), origin, sequence: 0 };
         // `Cluster::planned_for` needs a plan to copy.
         case.sequence += 1;
-        case.cluster.submit(revision(case.sequence, &[("web", deployment("a", 1))]));
-        case.cluster.settle();
+        case.cluster.deploy(revision(case.sequence, &[("web", deployment("a", 1))]));
         case
     }
 

@@ -30,8 +30,7 @@ fn intent() -> NetworkIntent {
     }
     let mut revision = revision(1, &[("web", web)]);
     revision.networks.get_mut(&"secret".into()).expect("the service is on it").internal = true;
-    cluster.submit(revision);
-    cluster.settle();
+    cluster.deploy(revision);
     cluster.report(|status| {
         let first = status.addresses[&NetworkName::from("default")];
         let second = Ipv4Addr::from(u32::from(first) + 64);
@@ -82,9 +81,7 @@ fn serving(expose: &[&str], update: fn(&mut ReplicaStatus)) -> Vec<u64> {
         web.container.expose = expose.iter().map(ToString::to_string).collect();
         web
     };
-    let mut cluster = Cluster::new(2);
-    cluster.submit(revision(1, &[("web", web("a"))]));
-    cluster.settle();
+    let mut cluster = Cluster::running(2, revision(1, &[("web", web("a"))]));
     cluster.submit(revision(2, &[("web", web("b"))]));
     cluster.plan();
     cluster.report(|status| {

@@ -10,12 +10,11 @@ use crate::network::endpoints::network_intent;
 use crate::testing::{Cluster, app, deployment, host, revision};
 use muster_model::{
     Affinity, AppName, Attachment, EndpointMode, Liveness, NameTable, NetworkBlock, NetworkIntent,
-    NetworkName, Phase, PortMode, Protocol, PublishedPort, Scope,
+    NetworkName, Phase, PortMode, Protocol, PublishedPort, ReplicaId, Scope,
 };
 
 /// Two replicas of `web` on two hosts, with an alias.
 fn cluster() -> Cluster {
-    let mut cluster = Cluster::new(2);
     let mut web = deployment("a", 2);
     web.container.hostname = Some("Shopfront".to_owned());
     web.networks = BTreeMap::from([(
@@ -30,9 +29,7 @@ fn cluster() -> Cluster {
         mode,
     };
     web.ports = vec![port(80, PortMode::Ingress), port(81, PortMode::Host)];
-    cluster.submit(revision(1, &[("web", web)]));
-    cluster.settle();
-    cluster
+    Cluster::running(2, revision(1, &[("web", web)]))
 }
 
 fn names(cluster: &Cluster) -> NameTable {
@@ -52,18 +49,20 @@ fn address(cluster: &Cluster, index: u32) -> Ipv4Addr {
     })
 }
 
+fn replica_on(cluster: &Cluster, n: usize) -> ReplicaId {
+    cluster.current().assignments.into_iter().find(|a| a.host == host(n)).unwrap().replica
+}
+
 fn default_scope() -> Scope {
     Scope { app: app(), networks: BTreeSet::from(["default".into()]) }
 }
 
 #[test]
 fn srv_records_list_every_ready_replica() {
-    let mut cluster = Cluster::new(2);
     let mut web = deployment("a", 2);
     web.networks = BTreeMap::from([(NetworkName::from("default"), Attachment::default())]);
     web.container.expose = vec!["9000".to_owned(), "53/udp".to_owned()];
-    cluster.submit(revision(1, &[("web", web)]));
-    cluster.settle();
+    let cluster = Cluster::running(2, revision(1, &[("web", web)]));
     let table = names(&cluster);
     let listening = &table.listening[&default_scope()];
     let replicas = |port| {
@@ -111,10 +110,10 @@ fn every_form_of_a_name_resolves() {
 #[test]
 fn only_local_containers_are_clients() {
     let cluster = cluster();
-    let local = cluster.current().assignments.iter().find(|a| a.host == host(1)).cloned().unwrap();
+    let local = replica_on(&cluster, 1);
     let table = names(&cluster);
     let askers: Vec<_> = table.askers.into_iter().collect();
-    assert_eq!(askers, [(address(&cluster, local.replica.index), default_scope())]);
+    assert_eq!(askers, [(address(&cluster, local.index), default_scope())]);
 }
 
 fn on(networks: &[&str]) -> muster_model::Deployment {
@@ -126,14 +125,12 @@ fn on(networks: &[&str]) -> muster_model::Deployment {
 
 #[test]
 fn client_sees_only_its_networks() {
-    let mut cluster = Cluster::new(1);
     let deployments = [
         ("back", on(&["inner"])),
         ("front", on(&["default"])),
         ("middle", on(&["default", "inner"])),
     ];
-    cluster.submit(revision(1, &deployments));
-    cluster.settle();
+    let cluster = Cluster::running(1, revision(1, &deployments));
     // Every replica reports an address on the default network, which is enough to send queries.
     let table = names(&cluster);
     let sees = |networks: &[&str]| -> Vec<String> {
@@ -148,11 +145,9 @@ fn client_sees_only_its_networks() {
 
 #[test]
 fn headless_service_resolves_to_its_replicas() {
-    let mut cluster = Cluster::new(2);
     let mut web = deployment("a", 2);
     web.endpoint_mode = EndpointMode::Dnsrr;
-    cluster.submit(revision(1, &[("web", web)]));
-    cluster.settle();
+    let cluster = Cluster::running(2, revision(1, &[("web", web)]));
     assert_eq!(cluster.current().addresses, []);
     let both = BTreeSet::from([address(&cluster, 1), address(&cluster, 2)]);
     assert_eq!(names(&cluster).views[&default_scope()]["web"], both);
@@ -160,11 +155,9 @@ fn headless_service_resolves_to_its_replicas() {
 
 #[test]
 fn client_affinity_applies_only_where_configured() {
-    let mut cluster = Cluster::new(2);
     let mut web = deployment("a", 2);
     web.affinity = Affinity::Client;
-    cluster.submit(revision(1, &[("any", deployment("b", 2)), ("web", web)]));
-    cluster.settle();
+    let cluster = Cluster::running(2, revision(1, &[("any", deployment("b", 2)), ("web", web)]));
     let addresses = cluster.current().addresses;
     let of_web = addresses.iter().find(|item| item.service.as_str() == "web").unwrap().address;
     let intent = network(&cluster);
@@ -174,9 +167,9 @@ fn client_affinity_applies_only_where_configured() {
 #[test]
 fn suspect_host_leaves_dns_and_endpoints_until_it_recovers() {
     let mut cluster = cluster();
-    let there = cluster.current().assignments.iter().find(|a| a.host == host(2)).cloned().unwrap();
+    let there = replica_on(&cluster, 2);
     let stable = cluster.current().addresses[0].address;
-    let remote = address(&cluster, there.replica.index);
+    let remote = address(&cluster, there.index);
     assert!(network(&cluster).services[&stable].contains(&remote));
     for liveness in [Liveness::Suspect, Liveness::Dead] {
         cluster.liveness.insert(host(2), liveness);
@@ -192,9 +185,9 @@ fn suspect_host_leaves_dns_and_endpoints_until_it_recovers() {
 fn silent_host_keeps_its_endpoints_if_no_others_exist() {
     let mut cluster = cluster();
     let stable = cluster.current().addresses[0].address;
-    let there = cluster.current().assignments.iter().find(|a| a.host == host(2)).cloned().unwrap();
-    let remote = BTreeSet::from([address(&cluster, there.replica.index)]);
-    cluster.report(|status| status.ready = status.replica == there.replica);
+    let there = replica_on(&cluster, 2);
+    let remote = BTreeSet::from([address(&cluster, there.index)]);
+    cluster.report(|status| status.ready = status.replica == there);
     for liveness in [Liveness::Suspect, Liveness::Dead] {
         cluster.liveness.insert(host(2), liveness);
         assert_eq!(network(&cluster).services[&stable], remote, "{liveness:?}");
@@ -232,9 +225,8 @@ fn container_names_resolve_as_soon_as_it_runs() {
 
 #[test]
 fn compose_name_takes_precedence_over_container_name() {
-    let mut cluster = Cluster::new(1);
-    cluster.submit(revision(1, &[("web", deployment("a", 1)), ("web-1", deployment("a", 1))]));
-    cluster.settle();
+    let services = [("web", deployment("a", 1)), ("web-1", deployment("a", 1))];
+    let cluster = Cluster::running(1, revision(1, &services));
     let addresses = cluster.current().addresses;
     let of_service = addresses.iter().find(|item| item.service.as_str() == "web-1").unwrap();
     let found = &names(&cluster).views[&default_scope()]["web-1"];
@@ -243,7 +235,6 @@ fn compose_name_takes_precedence_over_container_name() {
 
 #[test]
 fn alias_resolves_only_on_its_network() {
-    let mut cluster = Cluster::new(1);
     let on = |aliases: [&[&str]; 2]| {
         let mut deployment = deployment("a", 1);
         let attached = ["back", "front"].into_iter().zip(aliases).map(|(network, aliases)| {
@@ -254,8 +245,7 @@ fn alias_resolves_only_on_its_network() {
         deployment
     };
     let db = on([&["both"], &["both", "database"]]);
-    cluster.submit(revision(1, &[("app", on([&[], &[]])), ("db", db)]));
-    cluster.settle();
+    let cluster = Cluster::running(1, revision(1, &[("app", on([&[], &[]])), ("db", db)]));
     let addresses = cluster.current().addresses;
     let addresses_in = |network: &str| {
         let found = addresses
@@ -278,9 +268,7 @@ fn published_port_targets_all_or_only_local_replicas() {
         let mut published = intent.published.iter();
         published.find(|published| published.port == port).map(|found| found.endpoints.clone())
     };
-    let local_result =
-        cluster.current().assignments.iter().find(|a| a.host == host(1)).cloned().unwrap();
-    let local = address(&cluster, local_result.replica.index);
+    let local = address(&cluster, replica_on(&cluster, 1).index);
     let all = BTreeSet::from([(address(&cluster, 1), 8080), (address(&cluster, 2), 8080)]);
     assert_eq!(endpoints(80), Some(all));
     assert_eq!(endpoints(81), Some(BTreeSet::from([(local, 8080)])));
@@ -297,8 +285,8 @@ fn other_hosts_are_reached_through_their_own_address() {
 /// `shop`, and a similar app `other` that has joined the network `front` of `shop`.
 fn neighbours() -> Cluster {
     let mut cluster = Cluster::new(1);
-    cluster.submit(revision(1, &[("web", on(&["default", "front"])), ("db", on(&["default"]))]));
-    let mut plan = cluster.settle();
+    let services = [("web", on(&["default", "front"])), ("db", on(&["default"]))];
+    let mut plan = cluster.deploy(revision(1, &services));
     for item in &mut plan.addresses {
         item.address = Ipv4Addr::from(u32::from(item.address) ^ 0x80);
     }
@@ -363,12 +351,9 @@ fn invalid_hostnames_resolve_and_get_a_valid_alias() {
     let services = ["my_web", "api.v1", "a_b", "a.b", "c_d", "c-d", long.as_str()];
     let mut deployments = services.map(|name| (name, deployment("a", 1)));
     let aliases = vec!["a b".to_owned(), "z".repeat(64), "good".to_owned()];
-    deployments[0]
-        .1
-        .networks
-        .insert("default".into(), Attachment { aliases, ..Attachment::default() });
-    cluster.submit(revision(1, &deployments));
-    cluster.settle();
+    let attachment = Attachment { aliases, ..Attachment::default() };
+    deployments[0].1.networks.insert("default".into(), attachment);
+    cluster.deploy(revision(1, &deployments));
     let table = names(&cluster);
     let view = &table.views[&default_scope()];
     let is_plain = |name: &&String| {
@@ -398,8 +383,7 @@ fn with_static_address() -> Cluster {
     let at = Some("172.28.5.5".parse().unwrap());
     web.networks.insert("default".into(), Attachment { fixed: at, ..Attachment::default() });
     asker.name_servers = ["172.28.5.5", "9.9.9.9"].map(|text| text.parse().unwrap()).to_vec();
-    cluster.submit(revision(2, &[("web", web), ("asker", asker)]));
-    cluster.settle();
+    cluster.deploy(revision(2, &[("web", web), ("asker", asker)]));
     for n in [1, 2] {
         cluster.change(n, |facts| {
             let subnet = format!("10.208.{}.64/26", n * 16).parse().unwrap();

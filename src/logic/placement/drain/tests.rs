@@ -35,14 +35,11 @@ fn drain_reports_an_outcome_per_replica() {
     every.replicas = Replicas::Global;
     let mut db = deployment("db", 1);
     db.container.mounts.push(volume("data"));
-    cluster.change(1, |facts| {
-        facts.volumes.insert("shop_data".to_owned());
-    });
+    cluster.add_volume(1, "shop_data");
     let mut large = deployment("large", 2);
     large.container.resources.memory_reserved = 5 << 30;
     let web = deployment("web", 4);
-    cluster.submit(revision(1, &[("db", db), ("every", every), ("large", large), ("web", web)]));
-    cluster.settle();
+    cluster.deploy(revision(1, &[("db", db), ("every", every), ("large", large), ("web", web)]));
     assert_eq!(describe_drain(&cluster), [""; 0], "nothing leaves an active host");
     cluster.want(2, 1, drained(1));
     let description = describe_drain(&cluster);
@@ -59,9 +56,7 @@ fn drain_reports_an_outcome_per_replica() {
 
 #[test]
 fn drain_preview_matches_the_plan() {
-    let mut cluster = Cluster::new(3);
-    cluster.submit(revision(1, &[("web", deployment("web", 6))]));
-    cluster.settle();
+    let mut cluster = Cluster::running(3, revision(1, &[("web", deployment("web", 6))]));
     cluster.want(3, 1, drained(1));
     let expected: BTreeSet<String> = describe_drain(&cluster).into_iter().collect();
     assert_eq!(expected.len(), 2, "{expected:?}");

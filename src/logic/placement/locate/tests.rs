@@ -1,17 +1,18 @@
 //! Test cases for locating data: what hosts have, and the result.
 
 use super::*;
-use crate::testing::{Cluster, bind, deployment, host, revision, volume};
-use muster_model::{Constraint, DataCopy, Mount, Placement, Templates, VolumeSpec, WallSeconds};
+use crate::testing::{Cluster, bind, constraint, deployment, host, revision, templates, volume};
+use muster_model::{DataCopy, Mount, Placement, VolumeSpec, WallSeconds};
+
+type Found = BTreeMap<HostId, DataCopies>;
 
 /// The host on which `up` is run, unless a case specifies another one.
 const LOCAL_HOST: usize = 1;
 
 /// Data on three hosts: `1:a 3:` means content `a` on host 1 and an empty folder on host 3. A host with `?` does not
 /// respond.
-fn found(name: &str, text: &str) -> BTreeMap<HostId, DataCopies> {
-    let mut found: BTreeMap<HostId, DataCopies> =
-        (1..=3).map(|n| (host(n), DataCopies::new())).collect();
+fn found(name: &str, text: &str) -> Found {
+    let mut found: Found = (1..=3).map(|n| (host(n), DataCopies::new())).collect();
     for word in text.split_whitespace() {
         let (n, content) = word.split_at(1);
         let id = host(n.parse().unwrap());
@@ -40,22 +41,17 @@ fn app(mounts: &[Mount]) -> Revision {
     revision
 }
 
-fn run_locate(
-    cluster: &Cluster,
-    revision: &Revision,
-    origin_host: Option<usize>,
-    found: &BTreeMap<HostId, DataCopies>,
-) -> (Located, Revision) {
-    run_locate_in(None, cluster, revision, origin_host, found)
+fn run_locate(cluster: &Cluster, revision: &Revision, found: &Found) -> (Located, Revision) {
+    run_locate_in(None, cluster, revision, Some(LOCAL_HOST), found)
 }
 
-/// The same for a project in this folder.
+/// The same for a project in `folder` on `origin_host`.
 fn run_locate_in(
     folder: Option<&str>,
     cluster: &Cluster,
     revision: &Revision,
     origin_host: Option<usize>,
-    found: &BTreeMap<HostId, DataCopies>,
+    found: &Found,
 ) -> (Located, Revision) {
     let (sealed, origin_host) = (SealedRevision::new(revision.clone()), origin_host.map(host));
     cluster.look(|view| {
@@ -90,8 +86,7 @@ fn check_from(
             before.origin.host = host(*last);
             let notes = before.deployments.get_mut(&"notes".into()).unwrap();
             notes.placement.data_host = Some(host(*last));
-            cluster.submit(before);
-            cluster.settle();
+            cluster.deploy(before);
         }
         let name =
             requested.volumes.values().next().map_or("/srv/notes", |spec| spec.name.as_str());
@@ -145,14 +140,13 @@ fn shared_path_is_usable_on_all_hosts_that_mount_it() {
         ("1:nas 2:a 3?", &[1, 3]),
     ] {
         let found = found("/mnt/nas", text);
-        let (located, settled) = run_locate(&cluster, &requested, Some(LOCAL_HOST), &found);
+        let (located, settled) = run_locate(&cluster, &requested, &found);
         let hosts: Vec<HostId> = expected.iter().map(|n| host(*n)).collect();
         let shared: Vec<HostId> = located.shared.into_values().flatten().collect();
         assert_eq!(shared, hosts, "{text}");
         assert_eq!(located.data.is_empty(), hosts.len() > 1, "{text}: tied to no host");
         if hosts.len() > 1 {
-            cluster.submit(settled);
-            cluster.settle();
+            cluster.deploy(settled);
             let plan = cluster.look(|view| view.plans[&requested.app].clone());
             assert!(
                 plan.assignments.iter().all(|assignment| hosts.contains(&assignment.host)),
@@ -174,15 +168,12 @@ fn unmounted_share_falls_back_to_local_files_only_after_down() {
         (true, "1:a", false),
     ] {
         let mut cluster = Cluster::new(3);
-        let (_, settled) =
-            run_locate(&cluster, &requested, Some(LOCAL_HOST), &found("/mnt/nas", "1:nas"));
-        cluster.submit(settled);
-        cluster.settle();
+        let (_, settled) = run_locate(&cluster, &requested, &found("/mnt/nas", "1:nas"));
+        cluster.deploy(settled);
         if is_down {
             cluster.submit(Revision { intent: Intent::Remove, ..revision(2, &[]) });
         }
-        let (located, settled) =
-            run_locate(&cluster, &requested, Some(LOCAL_HOST), &found("/mnt/nas", text));
+        let (located, settled) = run_locate(&cluster, &requested, &found("/mnt/nas", text));
         assert_eq!(located.unplaced, [], "{text}");
         let hosts = settled
             .deployments
@@ -231,12 +222,10 @@ fn project_files_use_the_submitting_host() {
 
 #[test]
 fn modified_project_folder_counts_as_data() {
-    let mut cluster = Cluster::new(3);
     let requested = app(&[bind("/srv/notes")]);
     let mut before = requested.clone();
     (before.origin.host, before.origin.at) = (host(3), WallSeconds(100));
-    cluster.submit(before);
-    cluster.settle();
+    let cluster = Cluster::running(3, before);
     for (changed, expected) in [(100, Some(host(1))), (101, None)] {
         let mut all = found("/srv/notes", "1:a 3:b");
         let copy = all.get_mut(&host(3)).unwrap().get_mut("/srv/notes").unwrap();
@@ -250,17 +239,15 @@ fn modified_project_folder_counts_as_data() {
 
 #[test]
 fn abandoned_copy_is_reported() {
-    let mut cluster = Cluster::new(3);
     let requested = app(&[bind("/srv/notes")]);
     let mut before = requested.clone();
     before.origin.host = host(3);
-    cluster.submit(before);
-    cluster.settle();
+    let cluster = Cluster::running(3, before);
     let notes = |text: &str| {
         let all = found("/srv/notes", text);
         let (located, _) =
             run_locate_in(Some("/srv"), &cluster, &requested, Some(LOCAL_HOST), &all);
-        located.notes.iter().map(ToString::to_string).collect::<Vec<_>>()
+        notes_of(&located)
     };
     let expected = "`/srv/notes` will be used on `name1`; the copy on `name3`, which was used \
                     before, stays there";
@@ -300,9 +287,7 @@ fn new_volume_may_be_created_on_any_host() {
 }
 
 fn on(value: &str) -> Placement {
-    let constraint =
-        Constraint { attribute: "node.hostname".to_owned(), equal: true, value: value.to_owned() };
-    Placement { constraints: vec![constraint], ..Placement::default() }
+    Placement { constraints: vec![constraint("node.hostname", value)], ..Placement::default() }
 }
 
 #[test]
@@ -322,8 +307,7 @@ fn constraint_selects_the_host() {
     for (text, expected) in cases {
         let mut requested = app(&[bind("/srv/notes")]);
         requested.deployments.get_mut(&"notes".into()).unwrap().placement = on("name3");
-        let (located, _) =
-            run_locate(&Cluster::new(3), &requested, Some(LOCAL_HOST), &found("/srv/notes", text));
+        let (located, _) = run_locate(&Cluster::new(3), &requested, &found("/srv/notes", text));
         let message = match located.unplaced.first() {
             Some(unplaced) => unplaced.to_string(),
             None => located.data.values().next().unwrap().to_string(),
@@ -337,8 +321,7 @@ fn constraint_may_select_an_unreachable_host() {
     let mut requested = app(&[volume("data")]);
     requested.volumes.values_mut().for_each(|spec| spec.external = true);
     let all = found("shop_data", "3?");
-    let locate_for =
-        |requested: &Revision| run_locate(&Cluster::new(3), requested, Some(LOCAL_HOST), &all).0;
+    let locate_for = |requested: &Revision| run_locate(&Cluster::new(3), requested, &all).0;
     let expected = "if it is on `name3`, select that host: `deploy: {placement: {constraints: \
                     [node.hostname == name3]}}`; otherwise, create it on another one: `docker \
                     volume create shop_data`";
@@ -364,7 +347,7 @@ fn services_sharing_data_are_colocated_or_rejected() {
     );
     let requested = Revision { origin: app(&[]).origin, ..requested };
     let mut all = found("/root/shop/proxy.py", "1:a 3:a");
-    let (located, settled) = run_locate(&Cluster::new(3), &requested, Some(LOCAL_HOST), &all);
+    let (located, settled) = run_locate(&Cluster::new(3), &requested, &all);
     assert!(located.data.values().all(|on| *on == host(1)), "{located:?}");
     let data_host_of = |settled: &Revision, service: &str| {
         settled.deployments[&service.into()].placement.data_host.clone()
@@ -372,11 +355,11 @@ fn services_sharing_data_are_colocated_or_rejected() {
     assert_eq!((&settled.origin.host, data_host_of(&settled, "app")), (&host(1), None));
     let copy = DataCopy::default();
     all.get_mut(&host(3)).unwrap().insert("shop_static".to_owned(), copy.clone());
-    let (located, settled) = run_locate(&Cluster::new(3), &requested, Some(LOCAL_HOST), &all);
+    let (located, settled) = run_locate(&Cluster::new(3), &requested, &all);
     assert_eq!(located.bound[&"app".into()], "shop_static");
     assert_eq!((&settled.origin.host, data_host_of(&settled, "app")), (&host(3), Some(host(3))));
     all.get_mut(&host(3)).unwrap().remove("/root/shop/proxy.py");
-    let (located, _) = run_locate(&Cluster::new(3), &requested, Some(LOCAL_HOST), &all);
+    let (located, _) = run_locate(&Cluster::new(3), &requested, &all);
     let expected = "services `app` and `proxy` share data and have to run on one host, but need \
                     `/root/shop/proxy.py`, which is on `name1`, and `shop_static`, which is on \
                     `name3`";
@@ -388,14 +371,13 @@ fn revision_without_data_changes_is_unmodified() {
     let mut cluster = Cluster::new(3);
     let requested = app(&[bind("/srv/notes"), volume("data")]);
     let all = found("/srv/notes", "3:a");
-    let (_, mut first) = run_locate(&cluster, &requested, Some(LOCAL_HOST), &all);
+    let (_, mut first) = run_locate(&cluster, &requested, &all);
     assert_eq!(first.origin.host, host(3));
     first.origin.asked = Some(host(LOCAL_HOST));
-    cluster.submit(first.clone());
-    let plan = cluster.settle();
+    let plan = cluster.deploy(first.clone());
     assert!(plan.assignments.iter().all(|assignment| assignment.host == host(3)), "{plan:?}");
     for origin_host in [Some(1), Some(2), Some(3), None] {
-        let (located, again) = run_locate(&cluster, &requested, origin_host, &all);
+        let (located, again) = run_locate_in(None, &cluster, &requested, origin_host, &all);
         assert_eq!(
             (&again.origin.host, &again.deployments),
             (&host(3), &first.deployments),
@@ -408,10 +390,8 @@ fn revision_without_data_changes_is_unmodified() {
 #[test]
 fn compose_volume_is_used_in_place() {
     let mut cluster = Cluster::new(3);
-    let (_, settled) =
-        run_locate(&cluster, &app(&[volume("data")]), Some(LOCAL_HOST), &found("shop_data", "3:a"));
-    cluster.submit(settled);
-    let plan = cluster.settle();
+    let (_, settled) = run_locate(&cluster, &app(&[volume("data")]), &found("shop_data", "3:a"));
+    let plan = cluster.deploy(settled);
     assert_eq!(plan.pins["shop_data"], host(3));
     assert_eq!(plan.assignments[0].host, host(3));
 }
@@ -423,20 +403,18 @@ fn per_replica_volumes_are_used_in_place() {
     requested.volumes.get_mut("data").unwrap().name = "data-{{.Task.Slot}}".to_owned();
     let notes = requested.deployments.get_mut(&"notes".into()).unwrap();
     notes.replicas = Replicas::Count(3);
-    notes.container.templates =
-        Some(Templates { service: "notes".into(), slot: None, labels: BTreeMap::new() });
+    notes.container.templates = Some(templates("notes"));
     let mut all = found("data-1", "3:a");
     all.get_mut(&host(1)).unwrap().insert("data-2".to_owned(), DataCopy::default());
     let places = |revision: &Revision| {
         let places = &revision.deployments[&"notes".into()].placement.replica_data;
         places.iter().map(|(name, place)| (name.clone(), place.host.clone())).collect::<Vec<_>>()
     };
-    let (located, settled) = run_locate(&cluster, &requested, Some(LOCAL_HOST), &all);
+    let (located, settled) = run_locate(&cluster, &requested, &all);
     assert_eq!(located.unplaced, []);
     let expected = [("data-1".to_owned(), host(3)), ("data-2".to_owned(), host(1))];
     assert_eq!(places(&settled), expected);
-    cluster.submit(settled);
-    let plan = cluster.settle();
+    let plan = cluster.deploy(settled);
     for (name, location) in expected {
         let index: u32 = name.strip_prefix("data-").unwrap().parse().unwrap();
         let replica =
@@ -444,11 +422,11 @@ fn per_replica_volumes_are_used_in_place() {
         assert_eq!((&replica.host, &plan.pins[&name]), (&location, &location));
     }
     // Another `up` changes nothing.
-    assert_eq!(places(&run_locate(&cluster, &requested, Some(LOCAL_HOST), &all).1).len(), 2);
+    assert_eq!(places(&run_locate(&cluster, &requested, &all).1).len(), 2);
     // A silent host may have the third volume.
     cluster.kill(3);
     let silent = found("data-1", "3?");
-    let notes = notes_of(&run_locate(&cluster, &requested, Some(LOCAL_HOST), &silent).0);
+    let notes = notes_of(&run_locate(&cluster, &requested, &silent).0);
     assert!(
         notes.iter().any(|note| note.contains("service `notes-1` waits for `name3`")),
         "{notes:?}"
@@ -464,14 +442,15 @@ fn remote_client_requires_existing_files() {
     let cluster = Cluster::new(3);
     let requested = app(&[bind("/srv/notes")]);
     for copies in ["2:a", "2:", "1: 2:a"] {
-        let (located, _) = run_locate(&cluster, &requested, None, &found("/srv/notes", copies));
+        let (located, _) =
+            run_locate_in(None, &cluster, &requested, None, &found("/srv/notes", copies));
         assert_eq!(located.data.values().next(), Some(&host(2)), "{copies}");
     }
-    let (located, _) = run_locate(&cluster, &requested, None, &found("/srv/notes", ""));
+    let (located, _) = run_locate_in(None, &cluster, &requested, None, &found("/srv/notes", ""));
     let expected = "service `notes` mounts `/srv/notes`, which does not exist on any host";
     assert_eq!(located.unplaced[0].to_string(), expected);
     // Hosts may not be queried on behalf of a viewer.
-    let (located, _) = run_locate(&cluster, &requested, None, &BTreeMap::new());
+    let (located, _) = run_locate_in(None, &cluster, &requested, None, &BTreeMap::new());
     assert_eq!(located, Located::default());
 }
 
@@ -480,23 +459,20 @@ fn unreachable_hosts_are_reported_once() {
     let mut cluster = Cluster::new(3);
     let requested = app(&[bind("/srv/notes"), volume("data")]);
     let all = found("", "3?");
-    let (located, settled) = run_locate(&cluster, &requested, Some(LOCAL_HOST), &all);
+    let (located, settled) = run_locate(&cluster, &requested, &all);
     let expected = "`/srv/notes` and `shop_data` are not on any host that responded, and start \
                     empty; `name3` did not respond, and it may have the data";
-    assert_eq!(located.notes.iter().map(ToString::to_string).collect::<Vec<_>>(), [expected]);
-    cluster.submit(settled);
-    cluster.settle();
-    assert_eq!(run_locate(&cluster, &requested, Some(LOCAL_HOST), &all).0.notes, []);
+    assert_eq!(notes_of(&located), [expected]);
+    cluster.deploy(settled);
+    assert_eq!(run_locate(&cluster, &requested, &all).0.notes, []);
 }
 
 #[test]
 fn service_waits_for_a_dead_host_with_its_data() {
-    let mut cluster = Cluster::new(3);
     let requested = app(&[bind("/srv/notes")]);
     let mut before = requested.clone();
     before.origin.host = host(3);
-    cluster.submit(before);
-    cluster.settle();
+    let mut cluster = Cluster::running(3, before);
     cluster.kill(3);
     let expected = "service `notes` waits for `name3`, which has `/srv/notes` but does not \
                     respond: to continue without this data, create it empty on another host \
@@ -505,35 +481,27 @@ fn service_waits_for_a_dead_host_with_its_data() {
     assert_eq!(notes(&cluster, &requested, &found("", "3?")), [expected]);
     let mut decided = requested;
     decided.deployments.get_mut(&"notes".into()).unwrap().placement = on("name1");
-    let (located, settled) =
-        run_locate(&cluster, &decided, Some(LOCAL_HOST), &found("/srv/notes", "1: 3?"));
+    let (located, settled) = run_locate(&cluster, &decided, &found("/srv/notes", "1: 3?"));
     assert_eq!(located.unplaced, []);
-    cluster.submit(Revision { sequence: 2, ..settled });
-    let plan = cluster.settle();
+    let plan = cluster.deploy(Revision { sequence: 2, ..settled });
     assert_eq!(plan.assignments[0].host, host(1), "{plan:?}");
 }
 
-fn notes(
-    cluster: &Cluster,
-    requested: &Revision,
-    found: &BTreeMap<HostId, DataCopies>,
-) -> Vec<String> {
-    let (located, _) = run_locate(cluster, requested, Some(LOCAL_HOST), found);
+fn notes(cluster: &Cluster, requested: &Revision, found: &Found) -> Vec<String> {
+    let (located, _) = run_locate(cluster, requested, found);
     let notes = located.notes.iter();
     notes.map(|note| format!("{note}: {}", note.hint().unwrap_or_default())).collect()
 }
 
 #[test]
 fn data_orphaned_by_a_change_is_reported() {
-    let mut cluster = Cluster::new(3);
     let at = |mut mount: Mount| {
         mount.target = "/data".to_owned();
         mount
     };
     let mut before = app(&[at(volume("db")), bind("/srv/conf")]);
     before.origin.host = host(2);
-    cluster.submit(before);
-    cluster.settle();
+    let cluster = Cluster::running(3, before);
     let all = found("shop_db", "2:a");
     let renamed = "`shop_data` replaces `shop_db` and starts empty; the data of `shop_db` stays on \
                    `name2`: to keep using its data, set `name: shop_db` for the volume `data`";
@@ -552,9 +520,7 @@ fn data_orphaned_by_a_change_is_reported() {
 
 #[test]
 fn data_of_a_renamed_project_is_reported() {
-    let mut cluster = Cluster::new(3);
-    cluster.submit(app(&[volume("data")]));
-    cluster.settle();
+    let cluster = Cluster::running(3, app(&[volume("data")]));
     let mut store = app(&[volume("data")]);
     store.app = "store".into();
     store.volumes.get_mut("data").unwrap().name = "store_data".to_owned();

@@ -2,10 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::testing::{Cluster, deployment, host, revision, short};
+use crate::testing::{Cluster, deployment, host, n_outgoing, revision, short};
 use muster_model::{
-    Availability, Deployment, DeviceRequest, DeviceShare, Filter, Handover, HostDevice, Plan,
-    Revision, Waiting,
+    Deployment, DeviceRequest, DeviceShare, Filter, Handover, HostDevice, Plan, Revision, Waiting,
 };
 
 fn gpu(host: usize, number: usize) -> HostDevice {
@@ -67,8 +66,7 @@ fn rejected(plan: &Plan, replica: &str) -> BTreeMap<Filter, u32> {
 #[test]
 fn each_gpu_goes_to_one_replica_and_the_rest_wait() {
     let mut cluster = cluster(&[2, 0, 2]);
-    cluster.submit(train(1, "a", 5));
-    let plan = cluster.settle();
+    let plan = cluster.deploy(train(1, "a", 5));
     assert_eq!(assigned_devices(&plan).len(), 4, "{:?}", short(&plan));
     assert_eq!(rejected(&plan, "shop/train/5"), BTreeMap::from([(Filter::Devices, 3)]));
     assert_eq!(cluster.plan(), None, "no flap");
@@ -77,13 +75,11 @@ fn each_gpu_goes_to_one_replica_and_the_rest_wait() {
 #[test]
 fn devices_held_by_other_apps_are_not_granted() {
     let mut cluster = cluster(&[2]);
-    cluster.submit(train(1, "a", 1));
-    let first = cluster.settle();
+    let first = cluster.deploy(train(1, "a", 1));
     let mut of_other = first.clone();
     of_other.assignments[0].devices = vec![vec!["GPU-11".to_owned()]];
     cluster.planned_for("other", of_other, |_| {});
-    cluster.submit(train(2, "a", 2));
-    let plan = cluster.settle();
+    let plan = cluster.deploy(train(2, "a", 2));
     assert_eq!(
         assigned_devices(&plan),
         assigned_devices(&first),
@@ -97,13 +93,11 @@ fn devices_held_by_other_apps_are_not_granted() {
 fn update_starts_first_only_with_a_free_gpu() {
     for (gpus, outgoing) in [(2, 1), (1, 0)] {
         let mut cluster = cluster(&[gpus]);
-        cluster.submit(train(1, "a", 1));
-        let before = cluster.settle();
+        let before = cluster.deploy(train(1, "a", 1));
         cluster.submit(train(2, "b", 1));
         cluster.report(|_| {});
         let plan = cluster.plan().expect("it is replaced");
-        let n_outgoing = plan.assignments.iter().filter(|a| a.outgoing).count();
-        assert_eq!(n_outgoing, outgoing, "{:?}", short(&plan));
+        assert_eq!(n_outgoing(&plan), outgoing, "{:?}", short(&plan));
         assert_eq!(assigned_devices(&plan).len(), 1 + outgoing);
         assert!(plan.waiting.is_empty(), "{:?}", plan.waiting);
         let after = cluster.settle();
@@ -114,9 +108,8 @@ fn update_starts_first_only_with_a_free_gpu() {
 #[test]
 fn drain_moves_replicas_only_to_free_gpus() {
     let mut cluster = cluster(&[2, 1]);
-    cluster.submit(train(1, "a", 3));
-    cluster.settle();
-    cluster.change(1, |facts| facts.availability = Availability::Drain);
+    cluster.deploy(train(1, "a", 3));
+    cluster.drain(1);
     let plan = cluster.settle();
     assert_eq!(assigned_devices(&plan).len(), 3, "they stay and wait: {:?}", short(&plan));
     assert_eq!(plan.waiting.len(), 2);
@@ -129,8 +122,7 @@ fn drain_moves_replicas_only_to_free_gpus() {
 #[test]
 fn plan_from_an_older_coordinator_is_repaired() {
     let mut cluster = cluster(&[1]);
-    cluster.submit(train(1, "a", 1));
-    let mut plan = cluster.settle();
+    let mut plan = cluster.deploy(train(1, "a", 1));
     plan.number += 1;
     plan.assignments[0].devices.clear();
     cluster.planned_by(1, plan);
@@ -149,16 +141,13 @@ fn generic_resources_come_from_the_engine_or_labels() {
     });
     let mut bridge = deployment("bridge", 4);
     bridge.placement.resources.insert("zigbee".to_owned(), 1);
-    cluster.submit(revision(1, &[("bridge", bridge)]));
-    let plan = cluster.settle();
+    let plan = cluster.deploy(revision(1, &[("bridge", bridge)]));
     let on = |n| plan.assignments.iter().filter(|a| a.host == host(n)).count();
     assert_eq!((on(1), on(2), on(3)), (1, 2, 0), "{:?}", short(&plan));
     let expected = BTreeMap::from([(Filter::GenericResources, 3)]);
     assert_eq!(rejected(&plan, "shop/bridge/4"), expected);
     // A label takes precedence over the engine's information.
-    cluster.change(1, |facts| {
-        facts.labels.insert("muster.resource.zigbee".to_owned(), "2".to_owned());
-    });
+    cluster.set_label(1, "muster.resource.zigbee", "2");
     assert!(cluster.settle().waiting.is_empty());
 }
 

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::Rng;
-use crate::testing::{Cluster, app, deployment, host, revision};
+use crate::testing::{Cluster, app, constraint, deployment, host, revision};
 use muster_model::{HostFacts, PortMode, Protocol, PublishedPort, ServiceName};
 
 fn replica(index: u32) -> ReplicaId {
@@ -39,13 +39,7 @@ fn each_filter_counts_its_rejected_hosts() {
         ),
         (
             |_| {},
-            |d| {
-                d.placement.constraints.push(Constraint {
-                    attribute: "node.labels.disk".to_owned(),
-                    equal: true,
-                    value: "ssd".to_owned(),
-                });
-            },
+            |d| d.placement.constraints.push(constraint("node.labels.disk", "ssd")),
             Filter::Constraints,
         ),
         (
@@ -116,9 +110,7 @@ fn constraints_read_attributes_as_swarm_does() {
 fn replicas_spread_over_labels_first_then_over_hosts() {
     let mut cluster = Cluster::new(4);
     for (index, zone) in [(1, "a"), (2, "a"), (3, "a"), (4, "b")] {
-        cluster.change(index, |facts| {
-            facts.labels.insert("zone".to_owned(), zone.to_owned());
-        });
+        cluster.set_label(index, "zone", zone);
     }
     let mut deployment = deployment("web", 4);
     deployment.placement.spread = vec!["node.labels.zone".to_owned()];
@@ -177,7 +169,7 @@ fn host_port_is_assigned_once() {
 #[test]
 fn pinned_replica_is_replaced_in_place_on_a_drained_host() {
     let mut cluster = Cluster::new(2);
-    cluster.change(2, |facts| facts.availability = Availability::Drain);
+    cluster.drain(2);
     let deployment = deployment("web", 1);
     let (replica, holder) = (replica(1), host(2));
     let mut request = Request {
@@ -209,7 +201,7 @@ fn rejected_hosts_are_listed_if_few() {
     for index in 1..=4 {
         cluster.change(index, |facts| facts.engine_version.clear());
     }
-    cluster.change(6, |facts| facts.availability = Availability::Drain);
+    cluster.drain(6);
     cluster.change(5, |facts| facts.inventory.taken_ports = [(80, Protocol::Tcp)].into());
     let mut deployment = deployment("web", 1);
     deployment.ports = vec![port_80(Protocol::Tcp, PortMode::Host)];
@@ -244,8 +236,7 @@ fn row_33_more_replicas_than_ports_wait_with_the_reason() {
     let mut cluster = Cluster::new(2);
     let mut web = deployment("web", 4);
     web.ports = vec![port_80(Protocol::Tcp, PortMode::Host)];
-    cluster.submit(revision(1, &[("web", web)]));
-    let plan = cluster.settle();
+    let plan = cluster.deploy(revision(1, &[("web", web)]));
     assert_eq!(plan.assignments.len(), 2);
     let message = "no suitable host: port taken (`name1`, `name2`)";
     let reasons: Vec<String> = plan.waiting.values().map(ToString::to_string).collect();

@@ -57,8 +57,9 @@ fn member_failure_restarts_the_gang_after_all_have_stopped() {
     let mut cluster = Cluster::new(3);
     cluster.submit(train(3, GIB, Some(1)));
     cluster.plan().unwrap();
-    let is_ill = |index| if index == 2 { (Phase::Failed, Some(3)) } else { (Phase::Running, None) };
-    phases(&mut cluster, is_ill);
+    let second_fails =
+        |index| if index == 2 { (Phase::Failed, Some(3)) } else { (Phase::Running, None) };
+    phases(&mut cluster, second_fails);
     let stopped = cluster.plan().unwrap();
     assert!(stopped.assignments.is_empty(), "{:?}", short(&stopped));
     assert_eq!(stopped.waiting["shop/train/1"], Waiting::GangLeaves);
@@ -69,7 +70,7 @@ fn member_failure_restarts_the_gang_after_all_have_stopped() {
         again.assignments.iter().map(|a| a.generation).collect();
     assert_eq!((again.assignments.len(), generations), (3, BTreeSet::from([Generation(2)])));
     // The next failure exceeds the limit: the failed member is kept, and the others are removed.
-    phases(&mut cluster, is_ill);
+    phases(&mut cluster, second_fails);
     let failed = cluster.plan().unwrap();
     assert_eq!(gang(&failed).stage, GangStage::Failed);
     assert_eq!(failed.assignments.len(), 1);
@@ -113,8 +114,8 @@ fn gang_completes_when_all_members_succeed() {
     assert_eq!(cluster.plan(), None);
     // Another number of members starts a new training.
     cluster.submit(Revision { sequence: 2, ..train(3, GIB, None) });
-    let anew = cluster.plan().unwrap();
-    assert!(anew.assignments.is_empty() && gang(&anew).size == 3, "{:?}", short(&anew));
+    let next = cluster.plan().unwrap();
+    assert!(next.assignments.is_empty() && gang(&next).size == 3, "{:?}", short(&next));
 }
 
 #[test]

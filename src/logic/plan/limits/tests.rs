@@ -35,8 +35,7 @@ fn waiting(plan: &Plan) -> Vec<String> {
 fn replicas_beyond_a_limit_wait_until_it_is_raised() {
     let mut cluster = Cluster::new(2);
     limit(&mut cluster, |limits| limits.cpu_millis = Some(1000));
-    cluster.submit(revision(1, &[("web", sized("a", 3, 500))]));
-    let plan = cluster.settle();
+    let plan = cluster.deploy(revision(1, &[("web", sized("a", 3, 500))]));
     assert_eq!(
         waiting(&plan),
         ["shop/web/3: waiting until `web` fits into the project's limit of 1 CPU"]
@@ -60,13 +59,10 @@ fn container_without_a_limit_waits_if_the_project_has_one() {
 
 #[test]
 fn lowered_limit_does_not_block_replicas_updates_or_failover() {
-    let mut cluster = Cluster::new(3);
-    cluster.submit(revision(1, &[("web", sized("a", 3, 500))]));
-    cluster.settle();
+    let mut cluster = Cluster::running(3, revision(1, &[("web", sized("a", 3, 500))]));
     limit(&mut cluster, |limits| (limits.replicas, limits.memory) = (Some(1), Some(1)));
     assert_eq!(cluster.plan(), None);
-    cluster.submit(revision(2, &[("web", sized("b", 3, 500))]));
-    let updated = cluster.settle();
+    let updated = cluster.deploy(revision(2, &[("web", sized("b", 3, 500))]));
     assert!(
         updated.assignments.iter().all(|assignment| assignment.generation.0 == 2),
         "{:?}",
@@ -82,10 +78,8 @@ fn lowered_limit_does_not_block_replicas_updates_or_failover() {
 fn replica_keeps_its_old_size_if_the_new_one_does_not_fit() {
     let mut cluster = Cluster::new(1);
     limit(&mut cluster, |limits| limits.cpu_millis = Some(1000));
-    cluster.submit(revision(1, &[("web", sized("a", 1, 500))]));
-    let before = cluster.settle();
-    cluster.submit(revision(2, &[("web", sized("a", 1, 2000))]));
-    let after = cluster.settle();
+    let before = cluster.deploy(revision(1, &[("web", sized("a", 1, 500))]));
+    let after = cluster.deploy(revision(2, &[("web", sized("a", 1, 2000))]));
     assert_eq!((short(&after), after.waiting.len()), (short(&before), 1));
 }
 
@@ -95,8 +89,7 @@ fn global_services_and_pods_count_every_container() {
     limit(&mut cluster, |limits| limits.replicas = Some(5));
     let global = Deployment { replicas: Replicas::Global, ..deployment("a", 1) };
     let companion = Deployment { joins: Some("web".into()), ..global.clone() };
-    cluster.submit(revision(1, &[("web", global), ("proxy", companion)]));
-    let plan = cluster.settle();
+    let plan = cluster.deploy(revision(1, &[("web", global), ("proxy", companion)]));
     assert_eq!((plan.assignments.len(), plan.waiting.len()), (4, 1), "{:?}", short(&plan));
 }
 
@@ -105,8 +98,7 @@ fn runs_wait_for_quota() {
     let mut cluster = Cluster::new(1);
     cluster.wall = Some(WallSeconds(1_800_000_000));
     limit(&mut cluster, |limits| limits.replicas = Some(2));
-    cluster.submit(revision(1, &[("web", deployment("a", 1))]));
-    cluster.settle();
+    cluster.deploy(revision(1, &[("web", deployment("a", 1))]));
     let action = RunAction::Run { of: "web".into(), variant: Variant::default() };
     cluster.ask(1, &[1, 2].map(|number| RunRequest { number, wish: action.clone(), by: None }));
     assert_eq!(

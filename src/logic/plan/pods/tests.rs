@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use crate::testing::{Cluster, bind, deployment, revision, short, volume};
+use crate::testing::{
+    Cluster, bind, constraint, dependency, deployment, n_outgoing, revision, short, volume,
+};
 use muster_model::{
-    Assignment, Condition, Constraint, Dependency, Deployment, Generation, Health, Phase, Plan,
-    Revision, ServiceName, Stage, Waiting,
+    Assignment, Condition, Dependency, Deployment, Generation, Health, Phase, Plan, Revision,
+    ServiceName, Stage, Waiting,
 };
 
 fn joining(leader: &str, replicas: u32) -> Deployment {
@@ -33,17 +35,13 @@ fn placements(plan: &Plan, service: &str) -> Vec<String> {
 }
 
 fn depends(on: &str, condition: Condition) -> BTreeMap<ServiceName, Dependency> {
-    BTreeMap::from([(
-        ServiceName::from(on),
-        Dependency { condition, required: true, restart: false },
-    )])
+    BTreeMap::from([(ServiceName::from(on), dependency(condition))])
 }
 
 #[test]
 fn companions_are_placed_and_updated_with_their_leader() {
     let mut cluster = Cluster::new(3);
-    cluster.submit(pod(1, 3, "app:1", |_| {}));
-    let plan = cluster.settle();
+    let plan = cluster.deploy(pod(1, 3, "app:1", |_| {}));
     assert_eq!(plan.assignments.len(), 6, "{:?}", short(&plan));
     assert_eq!(placements(&plan, "app"), placements(&plan, "vpn"));
     assert_eq!(cluster.plan(), None, "a state that is as wanted gives no plan");
@@ -51,7 +49,7 @@ fn companions_are_placed_and_updated_with_their_leader() {
     cluster.submit(pod(2, 3, "app:2", |_| {}));
     let first = cluster.plan().unwrap();
     assert_eq!(placements(&first, "app"), placements(&first, "vpn"));
-    assert_eq!(first.assignments.iter().filter(|a| a.outgoing).count(), 2, "{:?}", short(&first));
+    assert_eq!(n_outgoing(&first), 2, "{:?}", short(&first));
     let last = cluster.settle();
     assert_eq!(placements(&last, "app"), placements(&last, "vpn"));
     assert!(last.assignments.iter().all(|a| a.generation == Generation(2)), "{:?}", short(&last));
@@ -60,15 +58,9 @@ fn companions_are_placed_and_updated_with_their_leader() {
 #[test]
 fn pod_is_placed_where_all_members_fit() {
     let mut cluster = Cluster::new(3);
-    cluster.change(3, |facts| {
-        facts.labels.insert("disk".to_owned(), "ssd".to_owned());
-    });
+    cluster.set_label(3, "disk", "ssd");
     cluster.submit(pod(1, 1, "app:1", |app| {
-        app.placement.constraints = vec![Constraint {
-            attribute: "node.labels.disk".to_owned(),
-            equal: true,
-            value: "ssd".to_owned(),
-        }];
+        app.placement.constraints = vec![constraint("node.labels.disk", "ssd")];
     }));
     assert_eq!(placements(&cluster.settle(), "vpn"), ["1@h3.g1"]);
     // The companion's data ties the leader to the host too.
@@ -80,8 +72,8 @@ fn pod_is_placed_where_all_members_fit() {
 #[test]
 fn companion_volume_is_pinned_with_its_leader() {
     let mut cluster = Cluster::new(2);
-    cluster.submit(pod(1, 1, "app:1", |app| app.container.mounts = vec![volume("data")]));
-    let plan = cluster.settle();
+    let plan =
+        cluster.deploy(pod(1, 1, "app:1", |app| app.container.mounts = vec![volume("data")]));
     let host = &plan.assignments[0].host;
     assert_eq!(plan.pins.get("shop_data"), Some(host));
     assert!(plan.assignments.iter().all(|a| a.host == *host));
@@ -89,9 +81,7 @@ fn companion_volume_is_pinned_with_its_leader() {
 
 #[test]
 fn companions_fail_over_with_their_leader() {
-    let mut cluster = Cluster::new(2);
-    cluster.submit(pod(1, 2, "app:1", |_| {}));
-    cluster.settle();
+    let mut cluster = Cluster::running(2, pod(1, 2, "app:1", |_| {}));
     cluster.kill(2);
     let plan = cluster.settle();
     assert_eq!(placements(&plan, "app"), placements(&plan, "vpn"));
@@ -138,18 +128,12 @@ fn failed_companion_rolls_back_the_pod() {
     let old = cluster.settle().assignments[0].spec_hash.clone();
     cluster.submit(pod(2, 2, "app:bad", |_| {}));
     cluster.plan().expect("it is another spec");
-    for _ in 0..50 {
-        cluster.report(|status| {
-            let is_bad = status.spec_hash != old && status.replica.service.as_str() == "app";
-            if is_bad {
-                (status.health, status.ready) = (Health::Unhealthy, false);
-            }
-        });
-        if cluster.plan().is_none() {
-            break;
+    let plan = cluster.settle_with(|status| {
+        let is_bad = status.spec_hash != old && status.replica.service.as_str() == "app";
+        if is_bad {
+            (status.health, status.ready) = (Health::Unhealthy, false);
         }
-    }
-    let plan = cluster.current();
+    });
     let rollout = &plan.rollouts[&ServiceName::from("vpn")];
     assert_eq!(rollout.stage, Stage::RolledBack);
     let reason = rollout.reason.as_deref().unwrap_or_default();
@@ -160,22 +144,18 @@ fn failed_companion_rolls_back_the_pod() {
 
 #[test]
 fn joining_a_pod_starts_above_both_generations() {
-    let mut cluster = Cluster::new(1);
     let separate = |sequence, image: &str| {
         revision(sequence, &[("vpn", deployment("vpn:1", 1)), ("app", deployment(image, 1))])
     };
-    cluster.submit(separate(1, "app:1"));
-    cluster.settle();
+    let mut cluster = Cluster::running(1, separate(1, "app:1"));
     for sequence in 2..5 {
-        cluster.submit(separate(sequence, &format!("app:{sequence}")));
-        cluster.settle();
+        cluster.deploy(separate(sequence, &format!("app:{sequence}")));
     }
     assert_eq!(short(&cluster.current()), ["app/1@h1.g4", "vpn/1@h1.g1"]);
     cluster.submit(pod(5, 1, "app:4", |_| {}));
     assert_eq!(short(&cluster.settle()), ["app/1@h1.g5", "vpn/1@h1.g5"]);
     // They are separated again.
-    cluster.submit(separate(6, "app:4"));
-    let apart = cluster.settle();
+    let apart = cluster.deploy(separate(6, "app:4"));
     assert!(apart.assignments.iter().all(|a| a.generation > Generation(5)), "{:?}", short(&apart));
 }
 
@@ -197,8 +177,7 @@ fn completed_companion_stays_completed() {
 #[test]
 fn pod_serves_once_all_members_start_and_survives_one_failing() {
     let mut cluster = Cluster::new(1);
-    cluster.submit(pod(1, 1, "app:1", |_| {}));
-    let plan = cluster.settle();
+    let plan = cluster.deploy(pod(1, 1, "app:1", |_| {}));
     let vpn = plan.assignments.iter().find(|a| a.replica.service.as_str() == "vpn").unwrap();
     let mut serves = |phase, health, failures| {
         cluster.report(|status| {

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::testing::{Cluster, bind, deployment, host, revision, short, volume};
+use crate::testing::{
+    Cluster, bind, deployment, host, host_number, n_outgoing, revision, short, volume,
+};
 use muster_model::{Deployment, Phase, Plan, Replicas, RestartPolicy, ServiceName};
 
 /// Returns the number of assignments by host, except for outgoing ones.
@@ -15,8 +17,7 @@ fn counts(plan: &Plan, n: usize) -> Vec<usize> {
 fn joined(n: usize, deployments: &[(&str, Deployment)]) -> Cluster {
     let mut cluster = Cluster::new(n);
     cluster.kill(n);
-    cluster.submit(revision(1, deployments));
-    cluster.settle();
+    cluster.deploy(revision(1, deployments));
     cluster.revive(n);
     cluster
 }
@@ -28,7 +29,7 @@ fn settle(cluster: &mut Cluster) -> (Plan, usize) {
     for _ in 0..200 {
         cluster.report(|_| {});
         let Some(plan) = cluster.plan() else { return (cluster.current(), moves) };
-        let outgoing = plan.assignments.iter().filter(|a| a.outgoing).count();
+        let outgoing = n_outgoing(&plan);
         assert!(outgoing <= 1, "{:?}", short(&plan));
         moves += outgoing;
     }
@@ -51,8 +52,8 @@ fn new_host_gets_its_share_one_replica_at_a_time() {
 #[test]
 fn row_07_recovered_host_regains_its_share_and_converges() {
     let mut cluster = Cluster::new(3);
-    cluster.submit(revision(1, &[("api", deployment("b", 3)), ("web", deployment("a", 5))]));
-    let before = cluster.settle();
+    let before =
+        cluster.deploy(revision(1, &[("api", deployment("b", 3)), ("web", deployment("a", 5))]));
     cluster.kill(2);
     cluster.settle();
     cluster.revive(2);
@@ -97,8 +98,7 @@ fn unhealthy_or_starting_replicas_block_rebalancing() {
     cluster.submit(revision(2, &[("web", deployment("b", 4))]));
     cluster.report(|_| {});
     let plan = cluster.plan().expect("it is updated");
-    let moved = |plan: &Plan| plan.assignments.iter().filter(|a| a.outgoing).count();
-    assert_eq!(moved(&plan), 1, "the update comes first: {:?}", short(&plan));
+    assert_eq!(n_outgoing(&plan), 1, "the update comes first: {:?}", short(&plan));
     let plan = settle(&mut cluster).0;
     assert_eq!(counts(&plan, 2), [2, 2]);
 }
@@ -149,7 +149,7 @@ fn failed_move_is_cancelled_and_others_continue() {
     // A replica that is placed there later because no other host is suitable has a higher generation.
     assert_eq!(copies_in(&plan)[0].host, host(2));
     cluster.kill(2);
-    cluster.change(1, |facts| facts.availability = muster_model::Availability::Drain);
+    cluster.drain(1);
     let plan = cluster.settle();
     let assignment = copies_in(&plan).pop().expect("it runs");
     assert_eq!(assignment.host, host(3), "a last choice is one: {:?}", short(&plan));
@@ -162,16 +162,13 @@ fn failed_eviction_tries_the_next_host_or_reports_the_reason() {
     let mut cluster = Cluster::new(3);
     cluster.submit(revision(1, &[("web", deployment("a", 1))]));
     let before = cluster.settle().assignments.remove(0);
-    let from = (1..=3).find(|n| host(*n) == before.host).expect("one of them");
-    let drain = |facts: &mut muster_model::HostFacts| {
-        facts.availability = muster_model::Availability::Drain;
-    };
-    cluster.change(from, drain);
+    let from = host_number(&before.host);
+    cluster.drain(from);
     let mut tried = Vec::new();
     for _ in 0..2 {
         let plan = cluster.plan().expect("it leaves");
         let to = plan.moves().next().expect("it is on its way").0.host.clone();
-        let to = (1..=3).find(|n| host(*n) == to).expect("one of them");
+        let to = host_number(&to);
         assert!(to != from && !tried.contains(&to), "{tried:?} {to}");
         tried.push(to);
         report_unhealthy_on(&mut cluster, to);
@@ -209,9 +206,7 @@ fn zone_spread_is_rebalanced_across_zones() {
     web.placement.spread = vec!["node.labels.zone".to_owned()];
     let mut cluster = joined(3, &[("web", web)]);
     for (index, zone) in [(1, "a"), (2, "a"), (3, "b")] {
-        cluster.change(index, |facts| {
-            facts.labels.insert("zone".to_owned(), zone.to_owned());
-        });
+        cluster.set_label(index, "zone", zone);
     }
     let (plan, moves) = settle(&mut cluster);
     assert_eq!((counts(&plan, 3), moves), (vec![2, 2, 4], 4), "{:?}", short(&plan));
@@ -260,8 +255,7 @@ fn rebalancing_always_terminates() {
             });
         }
         cluster.kill(n);
-        cluster.submit(revision(1, &services));
-        cluster.settle();
+        cluster.deploy(revision(1, &services));
         cluster.revive(n);
         let (plan, moves) = settle(&mut cluster);
         assert!(moves <= plan.assignments.len(), "round {round}: {moves} moves");

@@ -2,8 +2,7 @@
 
 use crate::testing::{Cluster, deployment, host, revision, short};
 use muster_model::{
-    Condition, Dependency, Deployment, FileSpec, Generation, Plan, Reload, ReplicaStatus, Revision,
-    Stage,
+    Condition, Dependency, Deployment, FileSpec, Generation, Plan, Reload, Revision, Stage,
 };
 
 fn secret(content: &str) -> FileSpec {
@@ -33,10 +32,7 @@ fn with(sequence: u64, web: Deployment) -> Revision {
 
 /// A cluster that runs the secret `old`.
 fn cluster(signal: Option<&str>) -> Cluster {
-    let mut cluster = Cluster::new(2);
-    cluster.submit(with(1, web("old", signal)));
-    cluster.settle();
-    cluster
+    Cluster::running(2, with(1, web("old", signal)))
 }
 
 fn generations(plan: &Plan) -> Vec<Generation> {
@@ -59,16 +55,14 @@ fn new_secret_rolls_out_without_replacing_containers() {
     let reload = Reload { made_from: old.clone(), signal: "SIGHUP".to_owned() };
     assert_eq!(first.assignments[0].reload, Some(reload.clone()));
     // The first replica still has its old files, so the next one waits.
-    let old_files = old.clone();
-    cluster.report(move |status: &mut ReplicaStatus| status.spec_hash.clone_from(&old_files));
+    cluster.report(|status| status.spec_hash.clone_from(&old));
     assert_eq!(cluster.plan(), None);
     let after = cluster.settle();
     assert_eq!(changed(&after, &old), [true, true]);
     assert_eq!(generations(&after), generations(&before), "{:?}", short(&after));
     assert!(after.rollouts.is_empty(), "{:?}", after.rollouts);
     // Revert the change, like `muster rollback`.
-    cluster.submit(with(3, web("old", Some("SIGHUP"))));
-    let back = cluster.settle();
+    let back = cluster.deploy(with(3, web("old", Some("SIGHUP"))));
     assert_eq!(changed(&back, &old), [false, false]);
     assert_eq!(generations(&back), generations(&before));
     assert_eq!(back.assignments[1].reload, Some(reload));
@@ -86,8 +80,7 @@ fn non_file_changes_replace_the_container() {
     {
         let mut cluster = cluster(hup);
         let before = cluster.current();
-        cluster.submit(with(2, next));
-        let after = cluster.settle();
+        let after = cluster.deploy(with(2, next));
         let is_newer = generations(&after).iter().zip(generations(&before)).all(|(a, b)| *a > b);
         assert!(is_newer, "{case}: {:?}", short(&after));
         assert!(after.assignments.iter().all(|a| a.reload.is_none()), "{case}");
@@ -101,8 +94,7 @@ fn older_host_replaces_instead_of_reloading() {
     let older = before.assignments[0].host.clone();
     let index = usize::from(older == host(2)) + 1;
     cluster.change(index, |facts| facts.reloads = false);
-    cluster.submit(with(2, web("new", Some("SIGHUP"))));
-    let after = cluster.settle();
+    let after = cluster.deploy(with(2, web("new", Some("SIGHUP"))));
     for (old, new) in before.assignments.iter().zip(&after.assignments) {
         assert_eq!(new.generation > old.generation, old.host == older, "{:?}", short(&after));
     }
@@ -114,22 +106,14 @@ fn unhealthy_reload_is_rolled_back() {
     let old = cluster.current().assignments[0].spec_hash.clone();
     cluster.submit(with(2, web("bad", Some("SIGHUP"))));
     cluster.plan().expect("a secret changed");
-    let failing = old.clone();
-    for _ in 0..50 {
-        let old = failing.clone();
-        cluster.report(move |status| {
-            if status.spec_hash != old {
-                // Its host cannot write the files.
-                status.spec_hash.clone_from(&old);
-                status.failures = 2;
-                status.reason = Some("cannot update its files: no space left".to_owned());
-            }
-        });
-        if cluster.plan().is_none() {
-            break;
+    let plan = cluster.settle_with(|status| {
+        if status.spec_hash != old {
+            // Its host cannot write the files.
+            status.spec_hash.clone_from(&old);
+            status.failures = 2;
+            status.reason = Some("cannot update its files: no space left".to_owned());
         }
-    }
-    let plan = cluster.current();
+    });
     let rollout = &plan.rollouts[&"web".into()];
     assert_eq!(rollout.stage, Stage::RolledBack);
     let reason = "replica `web/1` cannot update its files: no space left";
@@ -146,9 +130,7 @@ fn reload_does_not_restart_dependents() {
         revision(sequence, &[("web", web(content, Some("SIGHUP"))), ("app", app)])
     };
     let mut cluster = Cluster::new(2);
-    cluster.submit(both(1, "old"));
-    let before = cluster.settle();
-    cluster.submit(both(2, "new"));
-    let after = cluster.settle();
+    let before = cluster.deploy(both(1, "old"));
+    let after = cluster.deploy(both(2, "new"));
     assert_eq!(generations(&after), generations(&before), "{:?}", short(&after));
 }

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::plan::targets::run_of;
-use crate::testing::{Cluster, deployment, host, revision, short, volume};
+use crate::testing::{Cluster, dependency, deployment, host, revision, short, templates, volume};
 use muster_model::{
-    Availability, Cause, Condition, Dependency, Deployment, HostId, Plan, ReplicaData, ReplicaId,
-    Replicas, Revision, Run, RunState, Templates, Waiting,
+    Cause, Condition, Deployment, HostId, Plan, ReplicaData, ReplicaId, Replicas, Revision, Run,
+    RunState, Waiting,
 };
 
 const GIB: u64 = 1 << 30;
@@ -15,8 +15,7 @@ const GIB: u64 = 1 << 30;
 fn db(image: &str) -> Deployment {
     let mut db = deployment(image, 3);
     db.container.mounts = vec![volume("data")];
-    db.container.templates =
-        Some(Templates { service: "db".into(), slot: None, labels: BTreeMap::new() });
+    db.container.templates = Some(templates("db"));
     db
 }
 
@@ -28,10 +27,7 @@ fn app(sequence: u64, services: &[(&str, Deployment)]) -> Revision {
 
 /// Three hosts with a replica on each.
 fn cluster() -> Cluster {
-    let mut cluster = Cluster::new(3);
-    cluster.submit(app(1, &[("db", db("db:1"))]));
-    cluster.settle();
-    cluster
+    Cluster::running(3, app(1, &[("db", db("db:1"))]))
 }
 
 /// The host of each replica, and of its volume.
@@ -94,8 +90,7 @@ fn recreated_replica_reuses_its_volume() {
     let scale = |cluster: &mut Cluster, sequence, replicas| {
         let mut db = db("db:1");
         db.replicas = Replicas::Count(replicas);
-        cluster.submit(app(sequence, &[("db", db)]));
-        cluster.settle()
+        cluster.deploy(app(sequence, &[("db", db)]))
     };
     assert_eq!(placements(&scale(&mut cluster, 2, 1)).len(), 1);
     assert_eq!(placements(&scale(&mut cluster, 3, 3)), before);
@@ -105,7 +100,7 @@ fn recreated_replica_reuses_its_volume() {
 fn drained_host_keeps_replicas_with_data() {
     let mut cluster = cluster();
     let before = placements(&cluster.current());
-    cluster.change(2, |facts| facts.availability = Availability::Drain);
+    cluster.drain(2);
     assert_eq!(placements(&cluster.settle()), before);
 }
 
@@ -129,7 +124,7 @@ fn replica_follows_its_volume_to_another_host() {
 fn replicas_are_placed_with_existing_volumes() {
     let mut cluster = Cluster::new(3);
     for (n, volume) in [(3, "data-1"), (1, "data-2")] {
-        cluster.change(n, |facts| _ = facts.volumes.insert(volume.to_owned()));
+        cluster.add_volume(n, volume);
     }
     cluster.submit(app(1, &[("db", db("db:1"))]));
     let places = placements(&cluster.settle());
@@ -141,8 +136,7 @@ fn services_sharing_volumes_are_colocated_by_index() {
     let mut cluster = Cluster::new(3);
     let mut backup = db("backup:1");
     backup.container.templates.as_mut().unwrap().service = "backup".into();
-    cluster.submit(app(1, &[("backup", backup), ("db", db("db:1"))]));
-    let plan = cluster.settle();
+    let plan = cluster.deploy(app(1, &[("backup", backup), ("db", db("db:1"))]));
     for index in 1..=3 {
         let on = |service: &str| {
             let replica = ReplicaId { app: plan.app.clone(), service: service.into(), index };
@@ -156,7 +150,7 @@ fn services_sharing_volumes_are_colocated_by_index() {
 fn capacity_is_reserved_on_the_volume_host() {
     let mut cluster = Cluster::new(3);
     for (n, volume) in [(1, "data-1"), (2, "data-2"), (3, "data-3")] {
-        cluster.change(n, |facts| _ = facts.volumes.insert(volume.to_owned()));
+        cluster.add_volume(n, volume);
     }
     let large = |mut one: Deployment| {
         one.container.resources.memory_reserved = 5 * GIB;
@@ -164,12 +158,10 @@ fn capacity_is_reserved_on_the_volume_host() {
     };
     // It waits for another service. Meanwhile, nobody else may take the resources.
     let mut db = large(db("db:1"));
-    let dependency = Dependency { condition: Condition::Healthy, required: true, restart: false };
-    db.depends_on.insert("setup".into(), dependency);
+    db.depends_on.insert("setup".into(), dependency(Condition::Healthy));
     let services =
         [("cache", large(deployment("cache", 1))), ("db", db), ("setup", deployment("setup", 1))];
-    cluster.submit(app(1, &services));
-    let plan = cluster.settle();
+    let plan = cluster.deploy(app(1, &services));
     assert_eq!(plan.of_service(&"db".into()).len(), 3, "{:?}", plan.waiting);
     assert_eq!(plan.of_service(&"cache".into()).len(), 0, "{:?}", short(&plan));
 }

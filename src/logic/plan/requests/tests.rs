@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::testing::{Cluster, deployment, revision};
+use crate::testing::{Cluster, dependency, deployment, revision};
 use muster_model::{
     Condition, ContainerAction, ContainerRequest, Dependency, Deployment, Held, Hold, Phase, Plan,
     ReplicaStatus, RestartPolicy, Revision, ServiceName,
@@ -37,6 +37,12 @@ fn stop(status: &mut ReplicaStatus) {
     (status.phase, status.ready, status.held) = (Phase::Pending, false, Some(Held::Stopped));
 }
 
+fn stop_web(status: &mut ReplicaStatus) {
+    if status.replica.service.as_str() == "web" {
+        stop(status);
+    }
+}
+
 fn due(plan: &Plan, service: &str) -> Vec<u32> {
     let progress = &plan.requests[&ServiceName::from(service)];
     progress.due.iter().copied().collect()
@@ -44,16 +50,10 @@ fn due(plan: &Plan, service: &str) -> Vec<u32> {
 
 #[test]
 fn dependents_stop_first_and_start_last() {
-    let mut cluster = Cluster::new(2);
-    cluster.submit(shop(1, |_| {}));
-    cluster.settle();
+    let mut cluster = Cluster::running(2, shop(1, |_| {}));
     cluster.submit(shop(2, |deployment| deployment.held = STOPPED));
     assert_eq!(held(&cluster.plan().expect("it changed")), ["web"]);
-    cluster.report(|status| {
-        if status.replica.service.as_str() == "web" {
-            stop(status);
-        }
-    });
+    cluster.report(stop_web);
     assert_eq!(held(&cluster.plan().expect("`web` has stopped")), ["db", "web"]);
     cluster.report(stop);
     assert_eq!(cluster.plan(), None, "it stays like this");
@@ -63,11 +63,7 @@ fn dependents_stop_first_and_start_last() {
     assert_eq!(held(&plan), ["web"]);
     let waits = plan.waiting.values().map(ToString::to_string).collect::<Vec<_>>();
     assert_eq!(waits, ["waiting until `db` has started"; 2]);
-    cluster.report(|status| {
-        if status.replica.service.as_str() == "web" {
-            stop(status);
-        }
-    });
+    cluster.report(stop_web);
     let plan = cluster.plan().expect("`db` has started");
     assert_eq!((held(&plan), plan.waiting.len()), (vec![], 0));
 }
@@ -103,9 +99,7 @@ fn stopped_replica_moves_off_a_dead_host_and_stays_stopped() {
 
 #[test]
 fn stopped_service_is_updated_without_a_rollout() {
-    let mut cluster = Cluster::new(1);
-    cluster.submit(shop(1, |_| {}));
-    cluster.settle();
+    let mut cluster = Cluster::running(1, shop(1, |_| {}));
     cluster.submit(shop(2, |deployment| {
         deployment.held = STOPPED;
         deployment.container.image.push('2');
@@ -122,9 +116,7 @@ fn stopped_service_is_updated_without_a_rollout() {
 
 #[test]
 fn replicas_restart_sequentially_after_their_dependency() {
-    let mut cluster = Cluster::new(2);
-    cluster.submit(shop(1, |_| {}));
-    cluster.settle();
+    let mut cluster = Cluster::running(2, shop(1, |_| {}));
     cluster.submit(shop(2, |deployment| deployment.request = restart(2)));
     let plan = cluster.plan().expect("it changed");
     assert_eq!((due(&plan, "db"), due(&plan, "web")), (vec![1], vec![]));
@@ -152,9 +144,7 @@ fn replicas_restart_sequentially_after_their_dependency() {
 
 #[test]
 fn rolling_restart_halts_at_an_unready_replica() {
-    let mut cluster = Cluster::new(1);
-    cluster.submit(revision(1, &[("web", deployment("a", 3))]));
-    cluster.settle();
+    let mut cluster = Cluster::running(1, revision(1, &[("web", deployment("a", 3))]));
     let web = Deployment { request: restart(2), ..deployment("a", 3) };
     cluster.submit(revision(2, &[("web", web)]));
     cluster.report(|status| status.ready = status.replica.index != 3);
@@ -201,13 +191,9 @@ fn dependents_wait_for_a_one_shot_rerun() {
     let app = |sequence, held, request| {
         let restart = RestartPolicy::Never;
         let job = Deployment { restart, held, request, ..deployment("a", 1) };
-        let condition = Condition::CompletedSuccessfully;
-        let dependency = Dependency { condition, required: true, restart: false };
-        let depends_on = BTreeMap::from([("job".into(), dependency)]);
-        revision(
-            sequence,
-            &[("job", job), ("web", Deployment { held, depends_on, ..deployment("b", 1) })],
-        )
+        let depends_on = [("job".into(), dependency(Condition::CompletedSuccessfully))].into();
+        let web = Deployment { held, depends_on, ..deployment("b", 1) };
+        revision(sequence, &[("job", job), ("web", web)])
     };
     let exited = |request| {
         move |status: &mut ReplicaStatus| match status.replica.service.as_str() {

@@ -1,9 +1,9 @@
 //! Updates in small clusters that fail, wait, or are rolled back.
 
-use crate::testing::{Cluster, deployment, host, revision, short};
+use crate::testing::{Cluster, deployment, host, n_outgoing, revision, short};
 use muster_model::{
-    Availability, Canary, FailureAction, Generation, Health, Phase, Plan, ReplicaStatus, Revision,
-    RolloutOrder, Stage, UpdatePolicy,
+    Canary, FailureAction, Generation, Health, Phase, Plan, ReplicaStatus, Revision, RolloutOrder,
+    Stage, UpdatePolicy,
 };
 
 fn web(sequence: u64, replicas: u32, image: &str, policy: UpdatePolicy) -> Revision {
@@ -45,21 +45,10 @@ fn updating(policy: UpdatePolicy) -> (Cluster, String, String) {
     (cluster, old, new)
 }
 
-/// Plans until nothing changes while all replicas with the spec `bad` are unhealthy.
-fn settle_unhealthy(cluster: &mut Cluster, bad: &str) -> Plan {
-    for _ in 0..50 {
-        cluster.report(report_unhealthy(bad));
-        if cluster.plan().is_none() {
-            return cluster.current();
-        }
-    }
-    panic!("never settles: {:?}", short(&cluster.current()));
-}
-
 #[test]
 fn row_31_never_healthy_spec_stays_rolled_back() {
     let (mut cluster, old, new) = updating(UpdatePolicy::default());
-    let plan = settle_unhealthy(&mut cluster, &new);
+    let plan = cluster.settle_with(report_unhealthy(&new));
     assert_eq!(stage(&plan), Some(Stage::RolledBack));
     assert_eq!(count(&plan, &old), (4, 0), "{:?}", short(&plan));
     assert_eq!(plan.revision, *cluster.state.winner(&plan.app).unwrap().id());
@@ -67,8 +56,7 @@ fn row_31_never_healthy_spec_stays_rolled_back() {
     assert_eq!(plan.rollouts[&"web".into()].reason.as_deref(), Some(message));
     assert_eq!(plan.undone[&plan.revision], format!("`web`: {message}"));
     // Additional replicas get the spec that is running.
-    cluster.submit(web(3, 6, "b", UpdatePolicy::default()));
-    let plan = cluster.settle();
+    let plan = cluster.deploy(web(3, 6, "b", UpdatePolicy::default()));
     assert_eq!((stage(&plan), count(&plan, &old)), (Some(Stage::RolledBack), (6, 0)));
     // Another spec starts another update, but a rollback still restores the last healthy one.
     cluster.submit(web(4, 6, "c", UpdatePolicy::default()));
@@ -81,7 +69,7 @@ fn row_31_never_healthy_spec_stays_rolled_back() {
 #[test]
 fn rollout_is_retried_on_request() {
     let (mut cluster, old, new) = updating(UpdatePolicy::default());
-    settle_unhealthy(&mut cluster, &new);
+    cluster.settle_with(report_unhealthy(&new));
     let mut again = web(3, 4, "b", UpdatePolicy::default());
     again.deployments.get_mut(&"web".into()).unwrap().attempt = 1;
     cluster.submit(again);
@@ -150,9 +138,9 @@ fn paused_rollout_waits_for_a_user_decision() {
     let policy = UpdatePolicy { failure_action: FailureAction::Pause, ..UpdatePolicy::default() };
     let decide = |order: RolloutOrder| {
         let (mut cluster, old, new) = updating(policy);
-        let plan = settle_unhealthy(&mut cluster, &new);
+        let plan = cluster.settle_with(report_unhealthy(&new));
         assert_eq!((stage(&plan), count(&plan, &old)), (Some(Stage::Paused), (3, 1)));
-        assert_eq!(plan.assignments.iter().filter(|a| a.outgoing).count(), 1, "its old copy runs");
+        assert_eq!(n_outgoing(&plan), 1, "its old copy runs");
         let mut decided = web(3, 4, "b", policy);
         decided.deployments.get_mut(&"web".into()).unwrap().order = Some(order);
         cluster.submit(decided);
@@ -162,9 +150,9 @@ fn paused_rollout_waits_for_a_user_decision() {
     let plan = cluster.settle();
     assert_eq!((stage(&plan), count(&plan, &old)), (Some(Stage::RolledBack), (4, 0)));
     let (mut cluster, old, new) = decide(RolloutOrder::Force);
-    let plan = settle_unhealthy(&mut cluster, &new);
+    let plan = cluster.settle_with(report_unhealthy(&new));
     assert_eq!((stage(&plan), count(&plan, &old)), (Some(Stage::Rolling), (0, 4)));
-    assert_eq!(plan.assignments.iter().filter(|a| a.outgoing).count(), 4, "nothing is lost");
+    assert_eq!(n_outgoing(&plan), 4, "nothing is lost");
     assert_eq!(stage(&cluster.settle()), None, "they became healthy");
 }
 
@@ -173,17 +161,11 @@ fn rollout_honors_max_failure_ratio() {
     let policy = |max_failure_ratio| UpdatePolicy { max_failure_ratio, ..UpdatePolicy::default() };
     for (ratio, final_stage) in [(0.0, Some(Stage::RolledBack)), (0.25, Some(Stage::Rolling))] {
         let (mut cluster, _, new) = updating(policy(ratio));
-        for _ in 0..50 {
-            cluster.report(|status| {
-                if status.spec_hash == new && status.replica.index == 1 {
-                    (status.health, status.ready) = (Health::Unhealthy, false);
-                }
-            });
-            if cluster.plan().is_none() {
-                break;
+        let plan = cluster.settle_with(|status| {
+            if status.spec_hash == new && status.replica.index == 1 {
+                (status.health, status.ready) = (Health::Unhealthy, false);
             }
-        }
-        let plan = cluster.current();
+        });
         assert_eq!(stage(&plan), final_stage, "{ratio}: {:?}", short(&plan));
         if ratio > 0.0 {
             assert_eq!(count(&plan, &new), (4, 0), "the others were replaced all the same");
@@ -198,7 +180,7 @@ fn canary_count_holds_when_replicas_move() {
     let (mut cluster, old, _) = updating(policy);
     let plan = cluster.settle();
     assert_eq!((stage(&plan), count(&plan, &old)), (Some(Stage::Canary), (3, 1)));
-    cluster.change(2, |facts| facts.availability = Availability::Drain);
+    cluster.drain(2);
     let plan = cluster.settle();
     assert!(plan.assignments.iter().all(|a| a.host == host(1)), "{:?}", short(&plan));
     assert_eq!((stage(&plan), count(&plan, &old)), (Some(Stage::Canary), (3, 1)));
@@ -207,26 +189,19 @@ fn canary_count_holds_when_replicas_move() {
     assert_eq!(count(&cluster.settle(), &old), (5, 1));
     let mut promoted = web(4, 6, "b", policy);
     promoted.deployments.get_mut(&"web".into()).unwrap().order = Some(RolloutOrder::Promote);
-    cluster.submit(promoted);
-    let plan = cluster.settle();
+    let plan = cluster.deploy(promoted);
     assert_eq!((stage(&plan), count(&plan, &old)), (None, (0, 6)));
 }
 
 #[test]
 fn failing_rollback_is_not_retried_forever() {
     let (mut cluster, old, new) = updating(UpdatePolicy::default());
-    let all_ill = |status: &mut ReplicaStatus| {
+    let all_unhealthy = |status: &mut ReplicaStatus| {
         if status.spec_hash == new || status.generation > Generation(1) {
             (status.health, status.ready) = (Health::Unhealthy, false);
         }
     };
-    for _ in 0..50 {
-        cluster.report(all_ill);
-        if cluster.plan().is_none() {
-            break;
-        }
-    }
-    let plan = cluster.current();
+    let plan = cluster.settle_with(all_unhealthy);
     assert_eq!((stage(&plan), count(&plan, &old)), (Some(Stage::RollbackPaused), (4, 0)));
     let outgoing = plan.assignments.iter().filter(|a| a.outgoing && a.spec_hash == old).count();
     assert_eq!(outgoing, 1, "the copy that ran before runs on: {:?}", short(&plan));
@@ -236,21 +211,15 @@ fn failing_rollback_is_not_retried_forever() {
 fn rollback_revision_is_retained_while_needed() {
     let (mut cluster, old, new) = updating(UpdatePolicy::default());
     let first = cluster.current().rollouts[&"web".into()].from.revision.clone();
-    settle_unhealthy(&mut cluster, &new);
+    cluster.settle_with(report_unhealthy(&new));
     for sequence in 3..30 {
-        cluster.submit(web(
-            sequence,
-            4 + u32::try_from(sequence % 2).unwrap(),
-            "b",
-            Default::default(),
-        ));
-        cluster.settle();
+        let replicas = 4 + u32::try_from(sequence % 2).unwrap();
+        cluster.deploy(web(sequence, replicas, "b", Default::default()));
     }
     assert!(cluster.state.revision(&"shop".into(), &first).is_some());
     assert_eq!(count(&cluster.current(), &old), (5, 0));
     // Afterwards, it is part of the history like any other.
-    cluster.submit(web(30, 4, "c", UpdatePolicy::default()));
-    cluster.settle();
+    cluster.deploy(web(30, 4, "c", UpdatePolicy::default()));
     assert!(cluster.state.revision(&"shop".into(), &first).is_none());
 }
 
@@ -264,8 +233,7 @@ fn replica_with_anonymous_volumes_is_replaced_on_the_same_host() {
         cluster.report(|status| status.own_data = own_data);
         cluster.submit(web(2, 1, "b", UpdatePolicy::default()));
         let plan = cluster.plan().expect("it is another spec");
-        let outgoing = plan.assignments.iter().filter(|assignment| assignment.outgoing).count();
-        assert_eq!(outgoing, expected, "copies that still run: {:?}", short(&plan));
+        assert_eq!(n_outgoing(&plan), expected, "copies that still run: {:?}", short(&plan));
         if own_data {
             assert_eq!(plan.assignments[0].host, before);
         }

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use super::*;
-use crate::testing::{Cluster, app, deployment, host, revision, short, volume};
+use crate::testing::{
+    Cluster, app, dependency, deployment, host, host_number, revision, short, volume,
+};
 use muster_model::{
-    Condition, Dependency, Generation, Intent, Life, Phase, Plan, RestartPolicy, Revision,
-    VolumeSpec,
+    Condition, Generation, Intent, Life, Phase, Plan, RestartPolicy, Revision, VolumeSpec,
 };
 
 /// Midnight of an arbitrary day.
@@ -39,8 +40,7 @@ fn cluster(change: impl FnOnce(&mut Job)) -> Cluster {
     cluster.wall = Some(WallSeconds(DAY));
     let mut job = job(true, &["*/10 * * * *"]);
     change(&mut job);
-    cluster.submit(with_jobs(&[("tidy", job)]));
-    cluster.settle();
+    cluster.deploy(with_jobs(&[("tidy", job)]));
     cluster
 }
 
@@ -54,6 +54,10 @@ fn request_run(number: u64, service: &str, command: Option<&[&str]>) -> RunReque
 fn runs(plan: &Plan, name: &str) -> Vec<String> {
     let Some(runs) = plan.runs.get(&name.into()) else { return Vec::new() };
     runs.runs.iter().map(|(number, run)| format!("{number} {}", run.state)).collect()
+}
+
+fn job_assignments(plan: &Plan) -> Vec<Assignment> {
+    plan.of_service(&"tidy".into()).to_vec()
 }
 
 fn later(cluster: &mut Cluster, seconds: u64) -> Option<Plan> {
@@ -131,9 +135,8 @@ fn failed_run_is_reported_and_not_retried() {
     let mut cluster = cluster(|_| {});
     later(&mut cluster, 600);
     let start = cluster.plan().unwrap();
-    let assignment =
-        start.assignments.iter().find(|a| a.replica.service.as_str() == "tidy").unwrap();
-    let index = (1..=3).find(|n| host(*n) == assignment.host).unwrap();
+    let assignment = &job_assignments(&start)[0];
+    let index = host_number(&assignment.host);
     report_runs(&mut cluster, Phase::Failed, Some(3));
     let over = cluster.plan().unwrap();
     let run = &over.runs[&"tidy".into()].runs[&1];
@@ -141,12 +144,8 @@ fn failed_run_is_reported_and_not_retried() {
     assert_eq!(run.ended, Some(WallSeconds(DAY + 600)));
     cluster.kill(index);
     let after = cluster.plan();
-    let moved = after.iter().flat_map(|plan| &plan.assignments);
-    assert!(
-        moved
-            .into_iter()
-            .all(|a| a.generation == Generation(1) || a.replica.service.as_str() == "web")
-    );
+    let mut moved = after.iter().flat_map(|plan| &plan.assignments);
+    assert!(moved.all(|a| a.generation == Generation(1) || a.replica.service.as_str() == "web"));
 }
 
 #[test]
@@ -155,28 +154,25 @@ fn run_fails_over_with_the_same_number() {
     cluster.change(1, |_| {});
     later(&mut cluster, 600);
     let start = cluster.plan().unwrap();
-    let assignment_in = |plan: &Plan| {
-        plan.assignments.iter().find(|a| a.replica.service.as_str() == "tidy").cloned().unwrap()
-    };
-    let first = assignment_in(&start);
+    let first = &job_assignments(&start)[0];
     report_runs(&mut cluster, Phase::Running, None);
     cluster.plan();
-    let index = (1..=3).find(|n| host(*n) == first.host).unwrap();
+    let index = host_number(&first.host);
     if index == 1 {
         return; // Whoever looks does not die.
     }
     cluster.kill(index);
     let moved = cluster.plan().unwrap();
     assert_eq!(runs(&moved, "tidy"), ["1 running"]);
-    assert_eq!(assignment_in(&moved).generation, Generation(2));
-    assert_ne!(assignment_in(&moved).host, first.host);
+    assert_eq!(job_assignments(&moved)[0].generation, Generation(2));
+    assert_ne!(job_assignments(&moved)[0].host, first.host);
 }
 
 #[test]
 fn overlapping_run_is_skipped_or_queued() {
-    for (concurrency, expected) in [
-        (Concurrency::Forbid, vec!["1 running"]),
-        (Concurrency::Queue, vec!["1 running", "2 queued"]),
+    for (concurrency, expected, reason) in [
+        (Concurrency::Forbid, vec!["1 running"], "was still in progress"),
+        (Concurrency::Queue, vec!["1 running", "2 queued"], "was already queued"),
     ] {
         let mut cluster = cluster(|job| job.schedule[0].concurrency = concurrency);
         later(&mut cluster, 600);
@@ -189,12 +185,7 @@ fn overlapping_run_is_skipped_or_queued() {
         let left_out = plan.runs[&"tidy".into()].left_out.clone().expect("some were");
         assert_eq!(left_out.at, WallSeconds(DAY + 4 * 600));
         let message = left_out.why.to_string();
-        let said = if concurrency == Concurrency::Forbid {
-            "was still in progress"
-        } else {
-            "was already queued"
-        };
-        assert!(message.contains(said), "{message}");
+        assert!(message.contains(reason), "{message}");
         report_runs(&mut cluster, Phase::Completed, Some(0));
         cluster.plan();
         let last = cluster.current();
@@ -241,8 +232,7 @@ fn duplicate_request_runs_once() {
     let gone = Revision { intent: Intent::Remove, sequence: 2, ..with_jobs(&[]) };
     cluster.submit(Revision { deployments: BTreeMap::new(), ..gone });
     cluster.plan().unwrap();
-    cluster.submit(Revision { sequence: 3, ..with_jobs(&[("tidy", job(true, &[]))]) });
-    cluster.settle();
+    cluster.deploy(Revision { sequence: 3, ..with_jobs(&[("tidy", job(true, &[]))]) });
     assert_eq!(runs(&cluster.current(), "tidy"), [""; 0]);
 }
 
@@ -295,9 +285,7 @@ fn run_history_is_bounded_and_removed_with_its_job() {
     let kept = &plan.runs[&"tidy".into()];
     assert_eq!(kept.runs.len(), HISTORY);
     assert_eq!(kept.runs.keys().next_back(), Some(&(HISTORY as u32 + 5)));
-    let n_containers =
-        plan.assignments.iter().filter(|a| a.replica.service.as_str() == "tidy").count();
-    assert_eq!(n_containers, HISTORY);
+    assert_eq!(job_assignments(&plan).len(), HISTORY);
     cluster.submit(Revision { sequence: 2, ..with_jobs(&[]) });
     let without = cluster.plan().unwrap();
     assert!(without.runs.is_empty() && without.assignments.len() == 1, "{:?}", short(&without));
@@ -312,27 +300,17 @@ fn run_keeps_its_spec_when_the_job_changes() {
     changed.deployment.container.image = "job:2".to_owned();
     cluster.submit(Revision { sequence: 2, ..with_jobs(&[("tidy", changed)]) });
     let plan = cluster.plan().unwrap();
-    let assignment_in = |plan: &Plan| {
-        plan.assignments.iter().find(|a| a.replica.service.as_str() == "tidy").cloned().unwrap()
-    };
-    assert_eq!(assignment_in(&plan), assignment_in(&start));
+    assert_eq!(job_assignments(&plan)[0], job_assignments(&start)[0]);
     cluster.ask(2, &[request_run(2, "tidy", None)]);
     let plan = cluster.plan().unwrap();
-    let hashes: Vec<&String> = plan
-        .assignments
-        .iter()
-        .filter(|a| a.replica.service.as_str() == "tidy")
-        .map(|a| &a.spec_hash)
-        .collect();
-    assert_ne!(hashes[0], hashes[1]);
+    assert_ne!(job_assignments(&plan)[0].spec_hash, job_assignments(&plan)[1].spec_hash);
 }
 
 #[test]
 fn run_waits_for_dependencies_and_data() {
     let mut with_data = job(true, &[]);
     with_data.deployment.container.mounts.push(volume("data"));
-    let need = Dependency { condition: Condition::Healthy, required: true, restart: false };
-    with_data.deployment.depends_on.insert("web".into(), need);
+    with_data.deployment.depends_on.insert("web".into(), dependency(Condition::Healthy));
     let mut revision = with_jobs(&[("tidy", with_data)]);
     let spec = VolumeSpec { name: "shop_data".to_owned(), ..VolumeSpec::default() };
     revision.volumes.insert("data".to_owned(), spec);
@@ -345,9 +323,9 @@ fn run_waits_for_dependencies_and_data() {
     assert!(matches!(waits.waiting["shop/tidy/1"], Waiting::Dependency { .. }));
     cluster.report(|_| {});
     let start = cluster.plan().unwrap();
-    let run = start.assignments.iter().find(|a| a.replica.service.as_str() == "tidy").unwrap();
+    let run = &job_assignments(&start)[0];
     assert_eq!(run.host, pinned);
-    let index = (1..=3).find(|n| host(*n) == pinned).unwrap();
+    let index = host_number(&pinned);
     if index != 1 {
         cluster.kill(index);
         let plan = cluster.plan().unwrap();

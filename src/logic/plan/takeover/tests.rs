@@ -3,11 +3,9 @@
 use std::collections::BTreeMap;
 
 use crate::plan::plan;
-use crate::testing::{Cluster, app, deployment, host, revision, volume};
+use crate::testing::{Cluster, app, deployment, host, revision, standby_copy, volume};
 use crate::view::Promotion;
-use muster_model::{
-    HostId, HostStandbys, Moment, Plan, Revision, StandbyCopy, StandbyRules, WallSeconds,
-};
+use muster_model::{HostId, HostStandbys, Moment, Plan, Revision, StandbyRules, WallSeconds};
 
 fn shop(sequence: u64) -> Revision {
     let mut db = deployment("db", 1);
@@ -34,20 +32,9 @@ fn failed() -> (Cluster, Plan) {
     let mut shop = shop(1);
     let db = shop.deployments.values_mut().next().unwrap();
     db.placement.data_host = Some(host(3));
-    cluster.submit(shop);
-    let before = cluster.settle();
+    let before = cluster.deploy(shop);
     assert_eq!(before.assignments[0].host, host(3));
-    let copy = StandbyCopy {
-        volumes: ["shop_data".to_owned()].into(),
-        from: host(3),
-        at: WallSeconds(100),
-        number: 0,
-        size: 0,
-        sent: 0,
-        paused_ms: 0,
-    };
-    let copies = [("shop_data".to_owned(), copy)].into();
-    cluster.report_standbys(1, &HostStandbys { copies, ..HostStandbys::default() });
+    cluster.report_standbys(1, &standby_copy(3, 100));
     cluster.kill(3);
     (cluster, before)
 }

@@ -19,8 +19,7 @@ fn generations(plan: &Plan, service: &str) -> Vec<u64> {
 #[test]
 fn dependent_with_restart_is_replaced_once_after_its_dependency() {
     let mut cluster = Cluster::new(2);
-    cluster.submit(with_restart_dependency(1, "db:1", "web:1"));
-    let first = cluster.settle();
+    let first = cluster.deploy(with_restart_dependency(1, "db:1", "web:1"));
     assert_eq!((generations(&first, "db"), generations(&first, "web")), (vec![1, 1], vec![1, 1]));
     cluster.submit(with_restart_dependency(2, "db:2", "web:1"));
     let mut web_began = false;
@@ -48,30 +47,24 @@ fn dependent_with_restart_is_replaced_once_after_its_dependency() {
         plain.deployments.get_mut(&ServiceName::from("web")).unwrap().depends_on.clear();
         plain
     };
-    cluster.submit(plain(4));
-    cluster.settle();
+    cluster.deploy(plain(4));
     cluster.submit(with_restart_dependency(5, "db:3", "web:3"));
     assert_eq!(generations(&cluster.settle(), "web"), [3, 3]);
 }
 
 #[test]
 fn dependent_without_restart_is_not_replaced() {
-    let mut cluster = Cluster::new(2);
-    cluster.submit(with_dependency(Condition::Started, true));
-    cluster.settle();
+    let mut cluster = Cluster::running(2, with_dependency(Condition::Started, true));
     let mut next = with_dependency(Condition::Started, true);
     next.sequence = 2;
     next.deployments.get_mut(&ServiceName::from("db")).unwrap().container.image = "db:2".into();
-    cluster.submit(next);
-    let last = cluster.settle();
+    let last = cluster.deploy(next);
     assert_eq!((generations(&last, "db"), generations(&last, "web")), (vec![2], vec![1]));
 }
 
 #[test]
 fn dependency_failover_does_not_replace_dependents() {
-    let mut cluster = Cluster::new(3);
-    cluster.submit(with_restart_dependency(1, "db:1", "web:1"));
-    cluster.settle();
+    let mut cluster = Cluster::running(3, with_restart_dependency(1, "db:1", "web:1"));
     cluster.kill(3);
     let last = cluster.settle();
     let moved = last.assignments.iter().filter(|a| a.generation.0 > 1);
@@ -170,8 +163,7 @@ fn optional_dependency_may_be_failed_unhealthy_or_unschedulable() {
     let mut nowhere = with_dependency(Condition::Started, false);
     let db = nowhere.deployments.get_mut(&ServiceName::from("db")).unwrap();
     db.placement.platform = Some("linux/riscv64".to_owned());
-    cluster.submit(nowhere);
-    let plan = cluster.settle();
+    let plan = cluster.deploy(nowhere);
     assert_eq!(short(&plan), ["web/1@h1.g1"], "{:?}", plan.waiting);
 }
 
@@ -179,9 +171,7 @@ fn optional_dependency_may_be_failed_unhealthy_or_unschedulable() {
 fn chain() -> Revision {
     let on = |image: &str, other: &str| {
         let mut deployment = deployment(image, 1);
-        let dependency =
-            Dependency { condition: Condition::Started, required: true, restart: false };
-        deployment.depends_on.insert(ServiceName::from(other), dependency);
+        deployment.depends_on.insert(ServiceName::from(other), dependency(Condition::Started));
         deployment
     };
     let db = deployment("db:1", 1);
@@ -195,9 +185,7 @@ fn services(plan: &Plan) -> Vec<&str> {
 #[test]
 fn services_stop_in_reverse_order_unless_they_have_no_container() {
     for intent in [Intent::Remove, Intent::RemoveWithVolumes] {
-        let mut cluster = Cluster::new(3);
-        cluster.submit(chain());
-        cluster.settle();
+        let mut cluster = Cluster::running(3, chain());
         report(&mut cluster, |_| {});
         assert_eq!(cluster.plan(), None);
         let down = Revision { intent, ..revision(2, &[]) };
@@ -215,9 +203,7 @@ fn services_stop_in_reverse_order_unless_they_have_no_container() {
         assert_eq!(plan.addresses, []);
     }
     // Replicas that never started are not created just to be removed.
-    let mut cluster = Cluster::new(3);
-    cluster.submit(chain());
-    cluster.settle();
+    let mut cluster = Cluster::running(3, chain());
     cluster.submit(Revision { intent: Intent::Remove, ..revision(2, &[]) });
     assert_eq!(services(&cluster.plan().unwrap()), [""; 0]);
 }
@@ -225,8 +211,7 @@ fn services_stop_in_reverse_order_unless_they_have_no_container() {
 #[test]
 fn removed_services_stop_in_reverse_order_ignoring_dead_hosts() {
     let mut cluster = Cluster::new(3);
-    cluster.submit(chain());
-    let plan = cluster.settle();
+    let plan = cluster.deploy(chain());
     report(&mut cluster, |_| {});
     let mut rest = chain();
     rest.sequence = 2;
@@ -240,7 +225,7 @@ fn removed_services_stop_in_reverse_order_ignoring_dead_hosts() {
         all.find(|a| a.replica.service.as_str() == service).unwrap().host.clone()
     };
     // The host of `web` dies while it is being stopped.
-    let web = (1..=3).find(|n| host(*n) == host_of("web")).unwrap();
+    let web = host_number(&host_of("web"));
     assert!(host_of("api") != host_of("web"), "one a host");
     if web != 1 {
         cluster.kill(web);
@@ -259,8 +244,7 @@ fn pod_stops_as_a_unit_after_its_dependents() {
     side.depends_on.insert(ServiceName::from("api"), dependency);
     with_pod.deployments.insert("side".into(), side);
     let mut cluster = Cluster::new(2);
-    cluster.submit(with_pod);
-    let plan = cluster.settle();
+    let plan = cluster.deploy(with_pod);
     assert_eq!(services(&plan), ["api", "db", "side", "web"]);
     report(&mut cluster, |_| {});
     assert_eq!(cluster.plan(), None);

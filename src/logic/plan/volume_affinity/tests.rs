@@ -2,10 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::testing::{Cluster, bind, deployment, host, mounting, revision, short, volume};
+use crate::testing::{
+    Cluster, bind, constraint, dependency, deployment, host, mounting, n_outgoing, revision, short,
+    volume,
+};
 use muster_model::{
-    Availability, Condition, Constraint, Dependency, Deployment, HostFacts, HostId, Job, Mount,
-    MountSource, Replicas, Revision, ServiceName, VolumeSpec,
+    Condition, Deployment, HostId, Job, Mount, MountSource, Replicas, Revision, ServiceName,
+    VolumeSpec,
 };
 
 const GIB: u64 = 1 << 30;
@@ -16,22 +19,9 @@ fn with_memory(gib: u64, mounts: &[Mount]) -> Deployment {
     deployment
 }
 
-fn on_label(label: &str, deployment: Deployment) -> Deployment {
-    let mut one = deployment;
-    let attribute = format!("node.labels.{label}");
-    one.placement.constraints.push(Constraint { attribute, equal: true, value: "1".to_owned() });
-    one
-}
-
-fn label(name: &'static str) -> impl Fn(&mut HostFacts) {
-    move |facts| drop(facts.labels.insert(name.to_owned(), "1".to_owned()))
-}
-
-/// Host 2 reports a volume.
-fn has_volume(cluster: &mut Cluster, name: &str) {
-    cluster.change(2, |facts| {
-        facts.volumes.insert(name.to_owned());
-    });
+fn on_label(label: &str, mut deployment: Deployment) -> Deployment {
+    deployment.placement.constraints.push(constraint(&format!("node.labels.{label}"), "1"));
+    deployment
 }
 
 /// Returns the hosts with replicas.
@@ -80,10 +70,10 @@ fn chosen_host_fits_the_whole_group() {
     ];
     let mut cluster = Cluster::new(4);
     for index in 1..=4 {
-        cluster.change(index, label("ssd"));
+        cluster.set_label(index, "ssd", "1");
     }
     for index in 2..=4 {
-        cluster.change(index, label("west"));
+        cluster.set_label(index, "west", "1");
     }
     cluster.submit(revision(1, &services));
     cluster.plan().unwrap();
@@ -101,18 +91,13 @@ fn chosen_host_fits_the_whole_group() {
 fn replicas_are_colocated_with_data_up_to_capacity() {
     let mut deployment = with_memory(3, &[volume("data")]);
     deployment.replicas = Replicas::Count(4);
-    let mut cluster = Cluster::new(3);
-    cluster.submit(revision(
-        1,
-        &[("a", deployment.clone()), ("b", with_memory(1, &[volume("data")]))],
-    ));
-    cluster.settle();
+    let services = [("a", deployment), ("b", with_memory(1, &[volume("data")]))];
+    let cluster = Cluster::running(3, revision(1, &services));
     assert_eq!((hosts(&cluster).len(), cluster.current().assignments.len()), (1, 3));
     // A host with enough resources for all is preferred.
     let mut cluster = Cluster::new(3);
     cluster.change(2, |facts| facts.capacity.memory = 16 * GIB);
-    cluster.submit(revision(1, &[("a", deployment), ("b", with_memory(1, &[volume("data")]))]));
-    cluster.settle();
+    cluster.deploy(revision(1, &services));
     assert_eq!(hosts(&cluster), [host(2)].into());
     assert_eq!(cluster.current().assignments.len(), 5);
 }
@@ -120,21 +105,19 @@ fn replicas_are_colocated_with_data_up_to_capacity() {
 #[test]
 fn existing_data_pins_the_whole_group() {
     let mut cluster = Cluster::new(3);
-    has_volume(&mut cluster, "shop_old");
+    cluster.add_volume(2, "shop_old");
     let both = mounting(&[volume("old"), volume("new")]);
-    cluster.submit(revision(1, &[("a", mounting(&[volume("new")])), ("b", both)]));
-    cluster.settle();
+    cluster.deploy(revision(1, &[("a", mounting(&[volume("new")])), ("b", both)]));
     assert_eq!(hosts(&cluster), [host(2)].into());
 }
 
 #[test]
 fn split_data_is_reported_and_nothing_starts_empty() {
     let mut cluster = Cluster::new(3);
-    has_volume(&mut cluster, "shop_old");
+    cluster.add_volume(2, "shop_old");
     let a = mounting(&[volume("new"), volume("old")]);
     let b = mounting(&[volume("new"), bind("/srv/site")]);
-    cluster.submit(revision(1, &[("a", a), ("b", b), ("c", deployment("c", 1))]));
-    let plan = cluster.settle();
+    let plan = cluster.deploy(revision(1, &[("a", a), ("b", b), ("c", deployment("c", 1))]));
     assert_eq!(plan.assignments.len(), 1, "{:?}", short(&plan));
     assert_eq!(plan.assignments[0].replica.service, ServiceName::from("c"));
     assert!(!plan.pins.contains_key("shop_new"));
@@ -144,15 +127,13 @@ fn split_data_is_reported_and_nothing_starts_empty() {
 
 #[test]
 fn adding_a_shared_volume_colocates_services() {
-    let mut cluster = Cluster::new(3);
     let alone = deployment("a", 1);
-    cluster.submit(revision(1, &[("a", alone.clone()), ("b", alone.clone()), ("c", alone)]));
-    cluster.settle();
+    let services = [("a", alone.clone()), ("b", alone.clone()), ("c", alone)];
+    let mut cluster = Cluster::running(3, revision(1, &services));
     assert_eq!(hosts(&cluster).len(), 3);
     let sharing = mounting(&[volume("data")]);
     let next = [("a", sharing.clone()), ("b", sharing.clone()), ("c", sharing)];
-    cluster.submit(revision(2, &next));
-    let plan = cluster.settle();
+    let plan = cluster.deploy(revision(2, &next));
     assert_eq!((hosts(&cluster).len(), plan.assignments.len()), (1, 3), "{:?}", short(&plan));
 }
 
@@ -160,8 +141,7 @@ fn adding_a_shared_volume_colocates_services() {
 fn unschedulable_update_keeps_running_replicas() {
     let mut cluster = Cluster::new(2);
     let alone = with_memory(5, &[]);
-    cluster.submit(revision(1, &[("a", alone.clone()), ("b", alone)]));
-    let before = cluster.settle();
+    let before = cluster.deploy(revision(1, &[("a", alone.clone()), ("b", alone)]));
     let sharing = with_memory(5, &[volume("data")]);
     cluster.submit(revision(2, &[("a", sharing.clone()), ("b", sharing)]));
     cluster.plan().unwrap();
@@ -175,8 +155,7 @@ fn unschedulable_update_keeps_running_replicas() {
 #[test]
 fn capacity_is_reserved_for_services_that_start_later() {
     let mut late = with_memory(3, &[volume("data")]);
-    let dependency = Dependency { condition: Condition::Healthy, required: true, restart: false };
-    late.depends_on.insert("db".into(), dependency);
+    late.depends_on.insert("db".into(), dependency(Condition::Healthy));
     // The cache comes first by name, but one host only has enough resources for the others if it goes elsewhere.
     let services =
         [("cache", with_memory(4, &[])), ("db", with_memory(4, &[volume("data")])), ("late", late)];
@@ -185,8 +164,7 @@ fn capacity_is_reserved_for_services_that_start_later() {
         let mut all = revision(1, &services);
         all.deployments.get_mut(&"db".into()).unwrap().container.mounts.push(bind("/srv/db"));
         all.origin.host = host(bound);
-        cluster.submit(all);
-        let plan = cluster.settle();
+        let plan = cluster.deploy(all);
         assert_eq!(plan.assignments.len(), 3, "{:?}", reasons(&cluster));
         let at = |service: &str| &plan.of_service(&service.into())[0].host;
         assert_eq!((at("db"), at("late")), (&host(bound), &host(bound)));
@@ -205,9 +183,8 @@ fn companions_and_jobs_belong_to_the_group() {
     let job = Job { deployment, manual: true, schedule: Vec::new() };
     all.jobs.insert("backup".into(), job);
     let mut cluster = Cluster::new(3);
-    cluster.change(3, label("tape"));
-    cluster.submit(all);
-    cluster.settle();
+    cluster.set_label(3, "tape", "1");
+    cluster.deploy(all);
     assert_eq!(hosts(&cluster), [host(3)].into());
     assert_eq!(cluster.current().assignments.len(), 3);
 }
@@ -232,9 +209,8 @@ fn non_local_data_does_not_pin_services() {
     all.origin.host = host(2);
     let mut cluster = Cluster::new(3);
     // Each host has the volume once a replica was there.
-    has_volume(&mut cluster, "shop_nas");
-    cluster.submit(all);
-    let plan = cluster.settle();
+    cluster.add_volume(2, "shop_nas");
+    let plan = cluster.deploy(all);
     for service in ["a", "b"] {
         let on: BTreeSet<&HostId> =
             plan.of_service(&service.into()).iter().map(|assignment| &assignment.host).collect();
@@ -245,7 +221,7 @@ fn non_local_data_does_not_pin_services() {
     cluster.kill(3);
     assert_eq!(cluster.settle().assignments.len(), 6);
     assert_eq!(hosts(&cluster), [host(1), host(2)].into());
-    cluster.change(2, |facts| facts.availability = Availability::Drain);
+    cluster.drain(2);
     cluster.settle();
     assert_eq!(hosts(&cluster), [host(1)].into());
 }
@@ -265,7 +241,7 @@ fn shared_tmpfs_stays_on_one_host_and_moves_with_its_services() {
         let index = (2..=3).find(|index| host(*index) == at);
         match index {
             Some(index) => cluster.kill(index),
-            None => cluster.change(1, |facts| facts.availability = Availability::Drain),
+            None => cluster.drain(1),
         }
         cluster.settle();
         assert!(!hosts(&cluster).contains(&at), "{:?}", short(&cluster.current()));
@@ -283,14 +259,13 @@ fn single_writer_never_overlaps_during_an_update() {
         nas.driver_opts.insert("type".to_owned(), "nfs4".to_owned());
         cluster.submit(all);
     };
-    for (replicas, n_outgoing) in [(1, 0), (2, 1)] {
+    for (replicas, expected) in [(1, 0), (2, 1)] {
         let mut cluster = Cluster::new(1);
         submit(&mut cluster, 1, replicas, "a");
         cluster.settle();
         submit(&mut cluster, 2, replicas, "b");
         let plan = cluster.plan().unwrap();
-        let outgoing = plan.assignments.iter().filter(|assignment| assignment.outgoing);
-        assert_eq!(outgoing.count(), n_outgoing, "{:?}", short(&plan));
+        assert_eq!(n_outgoing(&plan), expected, "{:?}", short(&plan));
     }
 }
 

@@ -31,8 +31,7 @@ fn shop() -> Cluster {
     });
     let mut db = deployment("db", 1);
     db.container.mounts.push(volume("data"));
-    cluster.submit(revision(1, &[("db", db), ("web", deployment("web", 2))]));
-    cluster.settle();
+    cluster.deploy(revision(1, &[("db", db), ("web", deployment("web", 2))]));
     cluster
 }
 

@@ -33,8 +33,7 @@ fn zone_comes_from_the_label_or_nearby_hosts() {
 /// Two hosts in the zone of host 1 and two elsewhere, with a replica on each.
 fn serving(web: Deployment) -> Cluster {
     let mut cluster = cluster(&[(1, ""), (1, ""), (3, ""), (3, "")]);
-    cluster.submit(revision(1, &[("web", web)]));
-    cluster.settle();
+    cluster.deploy(revision(1, &[("web", web)]));
     cluster
 }
 
@@ -53,15 +52,8 @@ fn traffic_stays_in_the_zone_until_its_replicas_are_overloaded_or_gone() {
         cluster.change(overloaded, |facts| facts.inventory.busy = 4);
         assert_eq!(n_endpoints(&cluster), expected, "with {overloaded} overloaded hosts");
     }
-    let plan = cluster.look(|view| view.plans.values().next().map(|plan| (*plan).clone())).unwrap();
-    let far = plan
-        .assignments
-        .iter()
-        .find(|assignment| assignment.host == host(3))
-        .unwrap()
-        .replica
-        .clone();
-    cluster.report(|status| status.ready = status.replica == far);
+    let far = cluster.current().assignments.into_iter().find(|a| a.host == host(3)).unwrap();
+    cluster.report(|status| status.ready = status.replica == far.replica);
     assert_eq!(n_endpoints(&cluster), 1);
 }
 

@@ -2,10 +2,10 @@
 
 use super::restore::{RestoreError, SnapshotSelector, choose, is_moving, sample};
 use super::*;
-use crate::testing::{Cluster, app, bind, host, mounting, revision, volume};
+use crate::testing::{Cluster, app, bind, constraint, host, mounting, revision, templates, volume};
 use muster_model::{
-    Constraint, Held, Hold, HostId, HostStandbys, Mount, Replicas, RestartPolicy, Revision,
-    ServiceRules, Snapshot, Templates, WallSeconds,
+    Held, Hold, HostId, HostStandbys, Mount, Replicas, RestartPolicy, Revision, ServiceRules,
+    Snapshot, WallSeconds,
 };
 
 fn reads(name: &str) -> Mount {
@@ -17,12 +17,9 @@ fn hook(command: &str) -> Hook {
 }
 
 fn cluster(services: &[(&str, Deployment)], change: impl FnOnce(&mut Revision)) -> Cluster {
-    let mut cluster = Cluster::new(1);
     let mut revision = revision(1, services);
     change(&mut revision);
-    cluster.submit(revision);
-    cluster.settle();
-    cluster
+    Cluster::running(1, revision)
 }
 
 /// Describes groups, such as `shop_data! shop_logs`; `!` marks volumes for which services stop.
@@ -108,15 +105,11 @@ fn excluded_data_has_a_reason() {
 fn members(hosts: usize, rules: ServiceRules) -> Cluster {
     let mut db = mounting(&[volume("data")]);
     db.replicas = Replicas::Count(3);
-    db.container.templates =
-        Some(Templates { service: "db".into(), slot: None, labels: BTreeMap::new() });
+    db.container.templates = Some(templates("db"));
     db.backup = rules;
-    let mut cluster = Cluster::new(hosts);
     let mut revision = revision(1, &[("db", db)]);
     revision.volumes.get_mut("data").unwrap().name = "data-{{.Task.Slot}}".to_owned();
-    cluster.submit(revision);
-    cluster.settle();
-    cluster
+    Cluster::running(hosts, revision)
 }
 
 #[test]
@@ -234,10 +227,8 @@ fn newest_matching_snapshot_is_restored_on_the_volume_host() {
 
 #[test]
 fn global_service_restores_each_hosts_volumes() {
-    let mut cluster = Cluster::new(3);
     let global = Deployment { replicas: Replicas::Global, ..mounting(&[volume("data")]) };
-    cluster.submit(revision(1, &[("agent", global)]));
-    cluster.settle();
+    let cluster = Cluster::running(3, revision(1, &[("agent", global)]));
     let all = restored(&cluster, SnapshotSelector::default()).unwrap();
     assert_eq!(all, [("cccc3".to_owned(), host(1)), ("bbbb2".to_owned(), host(2))]);
     let selector =
@@ -247,12 +238,9 @@ fn global_service_restores_each_hosts_volumes() {
 
 #[test]
 fn data_on_a_dead_host_is_not_restored_elsewhere() {
-    let mut cluster = Cluster::new(2);
     let mut db = mounting(&[volume("data")]);
-    let (attribute, value) = ("node.hostname".to_owned(), "name2".to_owned());
-    db.placement.constraints = vec![Constraint { attribute, equal: true, value }];
-    cluster.submit(revision(1, &[("db", db)]));
-    cluster.settle();
+    db.placement.constraints = vec![constraint("node.hostname", "name2")];
+    let mut cluster = Cluster::running(2, revision(1, &[("db", db)]));
     assert_eq!(restored(&cluster, SnapshotSelector::default()).unwrap()[0].1, host(2));
     cluster.kill(2);
     let refused = restored(&cluster, SnapshotSelector::default()).unwrap_err();
@@ -262,8 +250,7 @@ fn data_on_a_dead_host_is_not_restored_elsewhere() {
 #[test]
 fn volume_is_not_restored_during_a_move_or_a_takeover() {
     let mut cluster = Cluster::new(2);
-    cluster.submit(revision(1, &[("db", mounting(&[volume("data")]))]));
-    let mut plan = cluster.settle();
+    let mut plan = cluster.deploy(revision(1, &[("db", mounting(&[volume("data")]))]));
     let moves = |cluster: &Cluster, plan: &Plan| {
         cluster.look(|view| {
             is_moving(view, (view.state.winner(&app()).unwrap(), plan), ("data", "shop_data"))

@@ -1,8 +1,8 @@
 //! Which replicas are single writers, and when another host may take over.
 
 use super::*;
-use crate::testing::{Cluster, bind, deployment, host, revision, volume};
-use muster_model::{HostStandbys, Mount, Templates};
+use crate::testing::{Cluster, bind, constraint, deployment, host, revision, templates, volume};
+use muster_model::{HostStandbys, Mount};
 
 const SHARE: &str = "/mnt/nas/db";
 
@@ -22,12 +22,10 @@ fn changed(replicas: u32, change: impl FnOnce(&mut Deployment)) -> Deployment {
 
 #[test]
 fn single_writer_requires_exclusive_write_access() {
-    let on_host =
-        Constraint { attribute: "node.hostname".to_owned(), equal: true, value: "h".to_owned() };
+    let on_host = constraint("node.hostname", "h");
     let own_folders = |db: &mut Deployment| {
         db.container.mounts = vec![bind("/mnt/nas/{{.Task.Slot}}")];
-        db.container.templates =
-            Some(Templates { service: "db".into(), slot: None, labels: <_>::default() });
+        db.container.templates = Some(templates("db"));
         let hosts = |n| (format!("/mnt/nas/{n}"), [host(2), host(3)].into());
         db.placement.shared = [1, 2].map(hosts).into();
     };

@@ -2,8 +2,8 @@
 
 use super::work::{Work, work};
 use super::*;
-use crate::testing::{Cluster, bind, host, mounting, revision, volume};
-use muster_model::{Availability, HostStandbys};
+use crate::testing::{Cluster, bind, host, host_number, mounting, revision, standby_copy, volume};
+use muster_model::Availability;
 
 /// Returns a revision in which these volumes have copies.
 fn copied(services: &[(&str, Deployment)], keys: &[(&str, StandbyRules)]) -> Revision {
@@ -12,19 +12,6 @@ fn copied(services: &[(&str, Deployment)], keys: &[(&str, StandbyRules)]) -> Rev
         all.volumes.get_mut(*key).unwrap().standby = Some(*rules);
     }
     all
-}
-
-fn copy(from: usize, at: u64) -> HostStandbys {
-    let copy = StandbyCopy {
-        volumes: ["shop_data".to_owned()].into(),
-        from: host(from),
-        at: WallSeconds(at),
-        number: 0,
-        size: 0,
-        sent: 0,
-        paused_ms: 0,
-    };
-    HostStandbys { copies: [("shop_data".to_owned(), copy)].into(), ..HostStandbys::default() }
 }
 
 #[test]
@@ -78,9 +65,8 @@ fn standby_hosts(cluster: &Cluster, now: u64) -> Vec<HostId> {
 }
 
 fn shop(cluster: &mut Cluster) -> usize {
-    cluster.submit(copied(&[("db", mounting(&[volume("data")]))], &[("data", Default::default())]));
-    let plan = cluster.settle();
-    (1..=6).find(|n| host(*n) == plan.assignments[0].host).unwrap()
+    let shop = copied(&[("db", mounting(&[volume("data")]))], &[("data", Default::default())]);
+    host_number(&cluster.deploy(shop).assignments[0].host)
 }
 
 #[test]
@@ -92,7 +78,7 @@ fn standby_host_keeps_its_copy_while_it_may_return() {
     // The first host looks at the others.
     let mut others = (2..=6).filter(|n| *n != from && host(*n) != first[0]);
     let (other, old) = (others.next().unwrap(), others.next().unwrap());
-    cluster.report_standbys(other, &copy(from, 1_000));
+    cluster.report_standbys(other, &standby_copy(from, 1_000));
     assert_eq!(standby_hosts(&cluster, 1_000), [host(other)], "it has one already");
     cluster.kill(other);
     assert_eq!(standby_hosts(&cluster, 1_899), [host(other)]);
@@ -117,8 +103,8 @@ fn work_lists_copies_to_sync_and_remove() {
     other.kill(2);
     assert_eq!(shop(&mut other), 1);
     other.revive(2);
-    other.report_standbys(1, &copy(2, 0));
-    other.report_standbys(2, &copy(1, 0));
+    other.report_standbys(1, &standby_copy(2, 0));
+    other.report_standbys(2, &standby_copy(1, 0));
     let found = other.look(|view| work(view, WallSeconds(0)));
     assert!(found.orders.is_empty() && found.unneeded.iter().eq(["shop_data"]), "{found:?}");
 }
@@ -129,10 +115,10 @@ fn copy_from_a_removed_host_is_neither_deleted_nor_overwritten() {
     for (away, next) in [(3, 1), (1, 3)] {
         let mut cluster = Cluster::new(3);
         cluster.remove(2);
-        cluster.change(away, |facts| facts.availability = Availability::Drain);
+        cluster.drain(away);
         assert_eq!(shop(&mut cluster), next);
         cluster.change(away, |facts| facts.availability = Availability::Active);
-        cluster.report_standbys(1, &copy(2, 0));
+        cluster.report_standbys(1, &standby_copy(2, 0));
         let found = cluster.look(|view| work(view, WallSeconds(0)));
         let orphaned = ["shop_data".to_owned()].into();
         assert_eq!(found, Work { orphaned, ..Work::default() }, "on host {next}");
