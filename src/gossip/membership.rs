@@ -165,7 +165,7 @@ pub struct Membership {
     next_round: Moment,
     sequence: u64,
     relays: BTreeMap<u64, Relay>,
-    spreading: GossipQueue,
+    gossip: GossipQueue,
     /// Hash of the information last confirmed by another member, and the number of consecutive confirmations.
     agreed: (u64, u32),
     changes: u64,
@@ -190,7 +190,7 @@ impl Membership {
             next_round: Moment::default(),
             sequence: 0,
             relays: BTreeMap::new(),
-            spreading: GossipQueue::default(),
+            gossip: GossipQueue::default(),
             agreed: (0, 0),
             changes: 0,
             rng,
@@ -287,7 +287,7 @@ impl Membership {
             self.sum ^= member.hash;
         }
         self.silent.remove(host);
-        self.spreading.remove(host);
+        self.gossip.remove(host);
         self.rounds.retain(|round| round.target != *host);
         self.changes += 1;
     }
@@ -442,13 +442,13 @@ impl Membership {
             return;
         }
         for item in updates {
-            let is_spread = self.spreading.contains(&item.host) || item.host == self.me;
+            let is_spread = self.gossip.contains(&item.host) || item.host == self.me;
             self.apply_update(now, item);
             // In a large cluster, most of it is already known, and the rest is forwarded by those that received it with
             // probes.
             let is_old = updates.len() > BULK_MIN && item.liveness == Liveness::Alive;
             if is_old && !is_spread {
-                self.spreading.remove(&item.host);
+                self.gossip.remove(&item.host);
             }
         }
         self.refute_death(updates, from, address, out);
@@ -465,7 +465,7 @@ impl Membership {
             let lives = |host: &HostId| {
                 members.get(host).is_none_or(|member| member.liveness == Liveness::Alive)
             };
-            self.spreading.retain(|host| !lives(host));
+            self.gossip.retain(|host| !lives(host));
         }
     }
 
@@ -812,8 +812,8 @@ impl Membership {
 
     /// Each update is sent with `3 log2(n)` probes, which reaches all members with high probability (SWIM 4.1).
     fn queue_update(&mut self, host: &HostId) {
-        let rides = 3 * ((self.members.len() as u32 + 2).ilog2() + 1);
-        self.spreading.insert(host, rides);
+        let transmits = 3 * ((self.members.len() as u32 + 2).ilog2() + 1);
+        self.gossip.insert(host, transmits);
     }
 
     fn send(
@@ -830,7 +830,7 @@ impl Membership {
     }
 
     fn pick_updates(&mut self, to: &HostId) -> Vec<MemberUpdate> {
-        let hosts = self.spreading.take(to, UPDATES_MAX);
+        let hosts = self.gossip.take(to, UPDATES_MAX);
         let updates = hosts.iter().filter_map(|host| {
             if *host == self.me {
                 return Some(self.local_update());

@@ -105,7 +105,7 @@ impl State {
         records: Vec<Record>,
         revisions: Vec<SealedRevision>,
     ) -> Self {
-        // After [`State::outgrow`], records on disk may have a later epoch than the disk's own counter.
+        // After [`State::bump_epoch`], records on disk may have a later epoch than the disk's own counter.
         let written = records
             .iter()
             .filter(|record| record.owner == me)

@@ -2,9 +2,10 @@
 
 use std::process::Command;
 
-use muster::api::{Advice, ApiError, LogLine, Refusal};
-use muster::model::{Intent, ReplicaId, Replicas, Revision, SealedRevision};
+use muster::api::{Advice, ApiError, Refusal};
+use muster::model::{Intent, Replicas, Revision, SealedRevision};
 
+use crate::fixtures::log_line;
 use crate::harness::{Cluster, check, wait_until};
 
 const SHOP: &str = "\
@@ -20,12 +21,6 @@ services:
     image: node-exporter
     deploy: {mode: global}
 ";
-
-fn line(service: &str, index: u32, text: &str) -> Result<LogLine, ApiError> {
-    let replica = ReplicaId { app: "shop".into(), service: service.into(), index };
-    let (host, line) = ("alpha".to_owned(), text.to_owned());
-    Ok(LogLine { replica, host, stderr: false, line, container: None })
-}
 
 #[test]
 fn nodes_prints_a_table_or_json() {
@@ -166,8 +161,7 @@ create   web/1     beta    new
 create   web/2     gamma   new
 ";
     check(&cluster.run("plan"), 2, table, "app `shop`: 6 to create\n");
-    let ended = cluster.exits("plan --json db", 2);
-    let json: serde_json::Value = serde_json::from_str(&ended.stdout).unwrap();
+    let json = cluster.exits("plan --json db", 2).json();
     assert_eq!(json["changes"].as_array().unwrap().len(), 1);
     assert!(cluster.agent.state().submitted.is_empty());
 }
@@ -255,8 +249,10 @@ error: no app `mall` in this cluster
 #[test]
 fn failing_service_fails_up_with_the_reason() {
     let cluster = Cluster::new("services:\n  web:\n    image: broken:1\n");
-    cluster.agent.state().logs =
-        vec![line("web", 1, "reading settings"), line("web", 1, "no settings")];
+    cluster.agent.state().logs = vec![
+        log_line("web", 1, "alpha", "reading settings"),
+        log_line("web", 1, "alpha", "no settings"),
+    ];
     let ended = cluster.exits("up", 1);
     let end = "\
 web/1 on beta: failed: exited with code 1
@@ -339,15 +335,8 @@ fn scale_changes_only_the_replica_count() {
     let state = cluster.agent.state();
     let request = state.submitted.last().unwrap();
     assert_eq!(request.command, "scale");
-    assert_eq!(
-        request.expected.as_ref(),
-        Some(&state.submitted[0].revision)
-            .map(|first| {
-                let stored = Revision { sequence: 1, ..(**first).clone() };
-                SealedRevision::new(stored).id().clone()
-            })
-            .as_ref()
-    );
+    let first = Revision { sequence: 1, ..(*state.submitted[0].revision).clone() };
+    assert_eq!(request.expected.as_ref(), Some(SealedRevision::new(first).id()));
     let replicas = request.revision.deployments.values().map(|deployment| deployment.replicas);
     let wanted = [Replicas::Global, Replicas::Count(0), Replicas::Count(3)];
     assert_eq!(replicas.collect::<Vec<_>>(), wanted);
@@ -396,8 +385,10 @@ removed app `shop` after [TIME] s
 #[test]
 fn logs_are_prefixed_and_go_to_stdout() {
     let cluster = Cluster::running(SHOP);
-    cluster.agent.state().logs =
-        vec![line("web", 1, "hello"), line("agent", 3, "hi \u{1b}[1mthere")];
+    cluster.agent.state().logs = vec![
+        log_line("web", 1, "alpha", "hello"),
+        log_line("agent", 3, "alpha", "hi \u{1b}[1mthere"),
+    ];
     let lines = "web-1   | hello\nagent-3 | hi \u{1b}[1mthere\n";
     check(&cluster.run("logs"), 0, lines, "");
     check(&cluster.run("logs --no-log-prefix web"), 0, "hello\n", "");
@@ -411,7 +402,7 @@ fn logs_are_prefixed_and_go_to_stdout() {
 fn broken_log_stream_reports_the_reason() {
     let cluster = Cluster::running(SHOP);
     let error = ApiError::cluster("host `beta` went away");
-    cluster.agent.state().logs = vec![line("web", 1, "hello"), Err(error)];
+    cluster.agent.state().logs = vec![log_line("web", 1, "alpha", "hello"), Err(error)];
     let message = "\
 error: host `beta` went away
   hint: repeat the command, because the output is incomplete
@@ -486,7 +477,7 @@ error: the token is unknown or was used
 #[test]
 fn following_logs_reports_agent_shutdown() {
     let cluster = Cluster::running(SHOP);
-    cluster.agent.state().logs = vec![line("web", 1, "hello")];
+    cluster.agent.state().logs = vec![log_line("web", 1, "alpha", "hello")];
     let mut child = cluster.sandbox.command("logs -f").spawn().unwrap();
     let mut first = String::new();
     let mut out = std::io::BufReader::new(child.stdout.take().unwrap());

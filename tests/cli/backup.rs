@@ -12,7 +12,7 @@ use muster::api::client::Client;
 use muster::api::{Liveness, Node};
 use muster::model::AppName;
 
-use crate::access::operators::{Host, assert_ok, laptop};
+use crate::access::operators::{Host, assert_ok};
 use crate::exec::interactive::Terminal;
 use crate::harness::{Cluster, isolated, wait_until};
 
@@ -247,9 +247,7 @@ fn lost_cluster_is_restored_and_operators_keep_access() {
         lost.succeeds("init --name one --label disk=ssd");
         lost.succeeds("up --no-monitor");
         lost.succeeds("configs create shared key");
-        let laptop = laptop();
-        let invitation = lost.token("operator create anna");
-        laptop.succeeds(&format!("context add lab {invitation}"));
+        let laptop = lost.invite("anna");
         laptop.refuses("--context lab cluster backup x.age", "only available on the host itself");
         lost.run("cluster backup save.age").assert_exit(0, "`shop_data` of app `shop`, on `one`");
         let (before, authority) = (revision(&lost).unwrap(), fingerprint(&lost));
@@ -294,9 +292,7 @@ fn live_cluster_is_not_restored_twice_and_old_host_rejoins() {
         old.succeeds("init --name old");
         old.succeeds("up --no-monitor");
         old.succeeds("cluster backup save.age");
-        let laptop = laptop();
-        let invitation = old.token("operator create anna");
-        laptop.succeeds(&format!("context add lab {invitation}"));
+        let laptop = old.invite("anna");
         copy_backup(&old, &new);
         let restore = "cluster restore save.age --yes --name new";
         new.refuses(restore, "is still running: host `old` responds at 127.0.0.1:7400");

@@ -56,8 +56,7 @@ fn errors_print_nothing() {
 
 #[test]
 fn names_in_the_cluster_are_completed() {
-    let cluster = Cluster::new(SHOP);
-    cluster.succeeds("up -q");
+    let cluster = Cluster::running_quietly(SHOP);
     let sandbox = &cluster.sandbox;
     check_completions(sandbox, &["node", "drain", ""], "alpha beta gamma");
     check_completions(sandbox, &["-p", ""], "shop");
@@ -98,8 +97,7 @@ fn man_pages_are_written_to_a_folder() {
 
 #[test]
 fn closest_name_is_suggested() {
-    let cluster = Cluster::new(SHOP);
-    cluster.succeeds("up -q");
+    let cluster = Cluster::running_quietly(SHOP);
     for (message, expected) in [
         ("up wbe", "  hint: did you mean `web`?"),
         ("ps wbe", "  hint: did you mean `web`?"),

@@ -84,16 +84,9 @@ fn export_prints_objects_and_a_machine_readable_report() {
     let printed = sandbox.run("export --to kubernetes --stdout -q");
     assert_eq!((printed.code, printed.stderr.as_str()), (0, ""));
     assert_eq!(printed.stdout.matches("\nkind: ").count(), 3, "{}", printed.stdout);
-    let json = sandbox.run("export --to kubernetes -o out --json");
-    let json: serde_json::Value = serde_json::from_str(&json.stdout).unwrap();
-    assert!(
-        json["keys"]
-            .as_array()
-            .unwrap()
-            .iter()
-            .any(|key| key["path"] == "services.web.ports.published")
-    );
-    let check = sandbox.run("check --target kubernetes --json");
-    let check: serde_json::Value = serde_json::from_str(&check.stdout).unwrap();
+    let json = sandbox.run("export --to kubernetes -o out --json").json();
+    let keys = json["keys"].as_array().unwrap();
+    assert!(keys.iter().any(|key| key["path"] == "services.web.ports.published"));
+    let check = sandbox.run("check --target kubernetes --json").json();
     assert_eq!(check["summary"], json["summary"]);
 }

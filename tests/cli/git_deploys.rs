@@ -3,7 +3,7 @@
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 use data_encoding::BASE64;
@@ -288,12 +288,8 @@ fn token_opens_a_private_repository_and_is_never_shown() {
         let (host, repository) = (Host::initialized(), Repository::new());
         let commit = repository.commit("compose.yaml", &version(1));
         let add = format!("deploy git {}", repository.serve("127.0.0.1", "hidden"));
-        let with_token = |token: &str| {
-            let mut command = host.sandbox.command(&format!("{add} --token-stdin"));
-            let mut child = command.stdin(Stdio::piped()).spawn().unwrap();
-            writeln!(child.stdin.take().unwrap(), "{token}").unwrap();
-            host.sandbox.end_of(child)
-        };
+        let with_stdin = format!("{add} --token-stdin");
+        let with_token = |token: &str| host.run_with_input(&with_stdin, &format!("{token}\n"));
         host.refuses(&add, "`--token-stdin`");
         assert_refused(&with_token("wrong"), 1, "Authentication failed");
         let added = with_token("hidden");

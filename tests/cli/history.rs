@@ -13,8 +13,7 @@ services:
 
 /// A cluster with two revisions of the app.
 fn with_two_revisions() -> Cluster {
-    let cluster = Cluster::new(SHOP);
-    cluster.succeeds("up -q");
+    let cluster = Cluster::running_quietly(SHOP);
     cluster.sandbox.write("compose.yaml", &SHOP.replace("1.27", "1.28"));
     cluster.succeeds("up -q");
     cluster
@@ -118,8 +117,7 @@ fn rollback_shows_its_plan_and_makes_an_older_revision_the_newest() {
 
 #[test]
 fn up_and_ps_report_a_rollback_with_its_reason() {
-    let cluster = Cluster::new(SHOP);
-    cluster.succeeds("up -q");
+    let cluster = Cluster::running_quietly(SHOP);
     let reason = "replica `web/2` is not healthy: its health check fails";
     let view = rolling(Stage::RolledBack, Some(reason));
     cluster.agent.state().rollouts.insert("web".into(), view);
@@ -137,8 +135,7 @@ fn up_and_ps_report_a_rollback_with_its_reason() {
 
 #[test]
 fn rollout_can_be_inspected_and_controlled() {
-    let cluster = Cluster::new(SHOP);
-    cluster.succeeds("up -q");
+    let cluster = Cluster::running_quietly(SHOP);
     check(
         &cluster.run("rollout status"),
         0,

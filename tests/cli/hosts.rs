@@ -1,8 +1,5 @@
 //! Commands that operate hosts, against a fake agent.
 
-use std::io::Write;
-use std::process::Stdio;
-
 use muster::api::{ClusterEvent, ClusterEventKind, ProviderStepView};
 use muster::model::{Availability, FleetStage};
 
@@ -104,38 +101,20 @@ fn labels_are_set_and_removed() {
     assert_eq!(cluster.run("node ls -q").stdout, "alpha\nbeta\ngamma\n");
 }
 
-fn cluster_event(
-    at: u64,
-    kind: ClusterEventKind,
-    app: Option<&str>,
-    message: &str,
-) -> ClusterEvent {
-    ClusterEvent {
+#[test]
+fn events_print_time_and_host_or_json() {
+    let cluster = Cluster::new(SHOP);
+    let event = |at, kind, app: Option<&str>, message: &str| ClusterEvent {
         at,
         host: "beta".to_owned(),
         kind,
         subject: "shop/web/1".to_owned(),
         app: app.map(Into::into),
         message: message.to_owned(),
-    }
-}
-
-#[test]
-fn events_print_time_and_host_or_json() {
-    let cluster = Cluster::new(SHOP);
+    };
     cluster.agent.state().happenings = vec![
-        cluster_event(
-            1_700_000_000,
-            ClusterEventKind::HostDead,
-            None,
-            "host `gamma` is considered dead",
-        ),
-        cluster_event(
-            1_700_000_001,
-            ClusterEventKind::ReplicaReady,
-            Some("shop"),
-            "`shop/web/1` is ready",
-        ),
+        event(1_700_000_000, ClusterEventKind::HostDead, None, "host `gamma` is considered dead"),
+        event(1_700_000_001, ClusterEventKind::ReplicaReady, Some("shop"), "`shop/web/1` is ready"),
     ];
     let lines = "\
 2023-11-14T22:13:20Z beta: host `gamma` is considered dead
@@ -153,7 +132,7 @@ fn doctor_without_an_agent_checks_locally_and_exits_with_1() {
     let sandbox = Sandbox::new();
     let output =
         sandbox.exits("doctor --json --docker unix:///nowhere/docker.sock --listen 127.0.0.1:0", 1);
-    let findings: serde_json::Value = serde_json::from_str(&output.stdout).unwrap();
+    let findings = output.json();
     let finding_for = |check: &str| {
         let mut all = findings.as_array().unwrap().iter();
         all.find(|value| value["check"] == check).expect("it is looked at").clone()
@@ -328,12 +307,7 @@ fn provider_is_set_changed_shown_and_removed() {
 fn token_is_read_from_standard_input() {
     let cluster = Cluster::new(SHOP);
     cluster.agent.state().in_cluster = false;
-    let join = |input: &str| {
-        let mut command = cluster.sandbox.command("join -");
-        let mut child = command.stdin(Stdio::piped()).spawn().unwrap();
-        child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
-        cluster.sandbox.end_of(child)
-    };
+    let join = |input: &str| cluster.run_with_input("join -", input);
     join("\n").assert_exit(1, "there is no token on standard input");
     let output = join("good-token\n");
     assert_eq!((output.code, output.stderr.contains("joined: host")), (0, true), "{output:?}");

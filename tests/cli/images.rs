@@ -109,9 +109,7 @@ error: the image of service `web` has not been built
 #[test]
 fn failed_build_reports_why_and_submits_nothing() {
     let cluster = cluster();
-    cluster
-        .sandbox
-        .write("compose.yaml", "services:\n  web:\n    build: {context: ., target: broken}\n");
+    cluster.write("compose.yaml", "services:\n  web:\n    build: {context: ., target: broken}\n");
     let ended = cluster.exits("up -q", 1);
     let message = "\
 Step 1/1 : FROM scratch

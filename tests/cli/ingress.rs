@@ -111,8 +111,7 @@ fn submit_sites(host: &Host, sites: &[&str]) {
 #[track_caller]
 fn wait_for(host: &Host, origin: &str) {
     wait_until(origin, || {
-        let output = host.run("ingress ls --json");
-        let all: serde_json::Value = serde_json::from_str(&output.stdout).unwrap();
+        let all = host.run("ingress ls --json").json();
         let site = &all["sites"][0];
         site["certificate"] == origin && site["expires"].is_u64() && site["problem"].is_null()
     });

@@ -1,8 +1,6 @@
 //! Jobs and single runs, against a fake agent.
 
-use muster::api::LogLine;
-use muster::model::ReplicaId;
-
+use crate::fixtures::log_line;
 use crate::harness::{Cluster, check};
 
 const SHOP: &str = "\
@@ -26,12 +24,6 @@ jobs:
     triggers: {manual: false, schedule: [\"@weekly\"]}
 ";
 
-fn line(service: &str, index: u32, text: &str) -> Result<LogLine, muster::api::ApiError> {
-    let replica = ReplicaId { app: "shop".into(), service: service.into(), index };
-    let (host, line) = ("beta".to_owned(), text.to_owned());
-    Ok(LogLine { replica, host, stderr: false, line, container: None })
-}
-
 #[test]
 fn up_waits_for_one_shots_and_reports_them() {
     let cluster = Cluster::new(SHOP);
@@ -47,8 +39,7 @@ fn up_waits_for_one_shots_and_reports_them() {
 
 #[test]
 fn jobs_and_their_runs_are_listed() {
-    let cluster = Cluster::new(SHOP);
-    cluster.succeeds("up -q");
+    let cluster = Cluster::running_quietly(SHOP);
     let none = "\
 JOB      TRIGGERS                         LAST RUN   NEXT                   LEFT OUT
 backup   manual, 0 3 * * * Europe/Paris   -          2027-01-15T08:10:00Z   -
@@ -81,10 +72,12 @@ error: app `shop` has no job `nightly`
 
 #[test]
 fn run_output_is_printed_in_full() {
-    let cluster = Cluster::new(SHOP);
-    cluster.succeeds("up -q");
-    cluster.agent.state().logs =
-        vec![line("tidy", 1, "one"), line("web", 1, "other"), line("tidy", 2, "two")];
+    let cluster = Cluster::running_quietly(SHOP);
+    cluster.agent.state().logs = vec![
+        log_line("tidy", 1, "beta", "one"),
+        log_line("web", 1, "beta", "other"),
+        log_line("tidy", 2, "beta", "two"),
+    ];
     check(&cluster.run("job run tidy --wait"), 0, "one\n", "");
     check(&cluster.run("job run tidy -q"), 0, "", "");
     check(&cluster.run("job logs tidy"), 0, "two\n", "");
@@ -98,9 +91,8 @@ error: job `tidy` has no run 7
 
 #[test]
 fn run_starts_one_container_and_forwards_its_exit_code() {
-    let cluster = Cluster::new(SHOP);
-    cluster.succeeds("up -q");
-    cluster.agent.state().logs = vec![line("web-run", 1, "hello")];
+    let cluster = Cluster::running_quietly(SHOP);
+    cluster.agent.state().logs = vec![log_line("web-run", 1, "beta", "hello")];
     check(&cluster.run("run -e A=1 --user root -w /srv web exit 3"), 3, "hello\n", "");
     let started = cluster.agent.state().started[0].clone();
     assert_eq!(started.command.as_deref().unwrap().join(" "), "exit 3");

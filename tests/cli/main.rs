@@ -14,6 +14,7 @@ mod exec;
 mod exit_codes;
 mod export;
 mod file_access;
+mod fixtures;
 mod git_deploys;
 mod harness;
 mod history;

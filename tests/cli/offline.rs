@@ -23,38 +23,10 @@ fn help_separates_command_options_from_project_options() {
 fn help_lists_every_command() {
     let output = Sandbox::new().run("--help");
     assert_eq!((output.code, output.stderr.as_str()), (0, ""));
-    let commands = [
-        "init",
-        "join",
-        "leave",
-        "token",
-        "nodes",
-        "node",
-        "network",
-        "operator",
-        "context",
-        "ca",
-        "cluster",
-        "up",
-        "plan",
-        "down",
-        "ps",
-        "ls",
-        "logs",
-        "run",
-        "exec",
-        "cp",
-        "top",
-        "scale",
-        "check",
-        "config",
-        "registry",
-        "audit",
-        "agent",
-        "version",
-        "completion",
-    ];
-    for command in commands {
+    let commands = "init join leave token nodes node network operator context ca cluster up plan \
+                    down ps ls logs run exec cp top scale check config registry audit agent \
+                    version completion";
+    for command in commands.split(' ') {
         let line = output.stdout.lines().find(|line| {
             line.strip_prefix("  ").is_some_and(|line| line.split(' ').next() == Some(command))
         });
@@ -192,8 +164,7 @@ fn check_fails_when_a_key_is_refused() {
         (1, "error: the app cannot be run: 1 key refused\n")
     );
     assert!(output.stdout.contains("  line 4  services.web.use_api_socket\n"), "{}", output.stdout);
-    let ended = sandbox.exits("check --json", 1);
-    let json: serde_json::Value = serde_json::from_str(&ended.stdout).unwrap();
+    let json = sandbox.exits("check --json", 1).json();
     assert_eq!(json["app"], "shop");
     assert_eq!(json["summary"]["refused"], 1);
     assert_eq!(json["keys"].as_array().unwrap().len(), 3);
@@ -204,8 +175,7 @@ fn check_fails_when_a_key_is_refused() {
     );
     assert_eq!(key["location"]["line"], 4);
     assert!(key["remedy"].is_string() && key["reason"].is_string(), "{key}");
-    let json: serde_json::Value =
-        serde_json::from_str(&sandbox.run("check --all --json").stdout).unwrap();
+    let json = sandbox.run("check --all --json").json();
     assert_eq!(json["keys"].as_array().unwrap().len(), 7);
 }
 

@@ -1,14 +1,13 @@
 //! `muster secret` and `muster configs`: their output with a fake agent, then real agents with a fake engine.
 
 use std::io::Write;
-use std::process::Stdio;
 
 use muster::api::client::Client;
 use muster::model::{AppName, ServiceName};
 
 use crate::access::operators::{Host, assert_ok, assert_refused, laptop};
 use crate::exec::interactive::Terminal;
-use crate::harness::{Cluster, Ended, Sandbox, check, isolated, wait_until};
+use crate::harness::{Cluster, Sandbox, check, isolated, wait_until};
 
 const SHOP: &str = "\
 services:
@@ -22,13 +21,6 @@ configs:
   site: {external: true}
 ";
 
-/// Runs a command with this text on standard input.
-fn with_input(sandbox: &Sandbox, args: &str, input: &str) -> Ended {
-    let mut child = sandbox.command(args).stdin(Stdio::piped()).spawn().unwrap();
-    child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
-    sandbox.end_of(child)
-}
-
 #[test]
 fn secrets_are_listed_with_the_apps_that_use_them() {
     let cluster = Cluster::new(SHOP);
@@ -37,7 +29,7 @@ fn secrets_are_listed_with_the_apps_that_use_them() {
     cluster.sandbox.write("site", "server {}\n");
     let stored = "secret `db_password` is stored on 2 of 3 hosts\n";
     let create = "secret create db_password --label team=a";
-    check(&with_input(&cluster.sandbox, create, "very secret"), 0, "", stored);
+    check(&cluster.run_with_input(create, "very secret"), 0, "", stored);
     let stored = "config `site` is stored on 2 of 3 hosts\n";
     check(&cluster.run("configs create site site"), 0, "", stored);
     cluster.succeeds("up -q");
@@ -63,7 +55,7 @@ fn login_is_stored_per_registry_and_up_shares_the_docker_login() {
     assert_eq!(cluster.run("registry ls").stderr, none);
     let login = "registry login -u me --password-stdin https://registry.example:5000/v2/";
     let stored = "the login for `registry.example:5000` is stored on 2 of 3 hosts\n";
-    check(&with_input(&cluster.sandbox, login, "pw\n"), 0, "", stored);
+    check(&cluster.run_with_input(login, "pw\n"), 0, "", stored);
     cluster.sandbox.write("docker/config.json", r#"{"auths": {"ghcr.io": {"auth": "bWU6cHc="}}}"#);
     let folder = cluster.sandbox.project().join("docker");
     cluster.sandbox.set("DOCKER_CONFIG", folder.to_str().unwrap());
@@ -78,9 +70,9 @@ fn login_is_stored_per_registry_and_up_shares_the_docker_login() {
 #[test]
 fn rotation_shows_a_plan_and_updates_each_app() {
     let cluster = Cluster::new(SHOP);
-    assert_ok(&with_input(&cluster.sandbox, "secret create db_password", "one"));
+    assert_ok(&cluster.run_with_input("secret create db_password", "one"));
     cluster.succeeds("up -q");
-    let output = with_input(&cluster.sandbox, "secret rotate db_password", "two");
+    let output = cluster.run_with_input("secret rotate db_password", "two");
     assert_ok(&output);
     let shown = [
         "app `shop` will be updated:",
@@ -145,11 +137,11 @@ fn external_secret_reaches_the_app_but_not_viewers() {
         one.refuses("plan", missing);
         one.refuses("up", "run `muster configs create site FILE` to create it");
         assert_eq!(one.run("ls -q").stdout, "", "nothing was changed");
-        assert_ok(&with_input(&one.sandbox, "secret create db_password", "first"));
-        assert_ok(&with_input(&one.sandbox, "configs create site", "server {}"));
-        let twice = with_input(&one.sandbox, "secret create db_password", "x");
+        assert_ok(&one.run_with_input("secret create db_password", "first"));
+        assert_ok(&one.run_with_input("configs create site", "server {}"));
+        let twice = one.run_with_input("secret create db_password", "x");
         assert_refused(&twice, 1, "secret `db_password` already exists");
-        assert_refused(&with_input(&one.sandbox, "secret create new", ""), 1, "is empty");
+        assert_refused(&one.run_with_input("secret create new", ""), 1, "is empty");
         one.refuses("secret create new /dev/zero", "larger than 500 KiB");
 
         // From the other host.
@@ -160,11 +152,11 @@ fn external_secret_reaches_the_app_but_not_viewers() {
         assert_eq!(two.run("plan").code, 0, "nothing would change");
         two.refuses("secret rm db_password", "secret `db_password` is used by app `shop`");
 
-        let output = with_input(&two.sandbox, "secret rotate db_password --no-update", "second");
+        let output = two.run_with_input("secret rotate db_password --no-update", "second");
         output.assert_exit(0, "not updated to the new secret: `shop`");
         assert_eq!(contents(&two)[1], "Zmlyc3Q=");
         assert_eq!(two.run("plan").code, 2, "the next `up` takes the new one");
-        assert_ok(&with_input(&two.sandbox, "secret rotate db_password", "third"));
+        assert_ok(&two.run_with_input("secret rotate db_password", "third"));
         assert_eq!(contents(&two)[1], "dGhpcmQ=");
         let history = two.run("history");
         assert!(history.stdout.contains("secret rotate db_password"), "{}", history.stdout);

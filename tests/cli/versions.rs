@@ -60,8 +60,7 @@ fn version_needs_no_agent() {
     let sandbox = Sandbox::new();
     check(&sandbox.run("version"), 0, &format!("muster {}\n", cli_version()), "");
     check(&sandbox.run("--version"), 0, &format!("muster {VERSION}\n"), "");
-    let json: serde_json::Value =
-        serde_json::from_str(&sandbox.run("version --json").stdout).unwrap();
+    let json = sandbox.run("version --json").json();
     assert_eq!(json, json!({"version": VERSION, "commit": commit(), "agents": []}));
 }
 

@@ -23,7 +23,6 @@ use muster::model::{Availability, ContainerState, Held, Intent, Moment};
 
 use self::backups::Backups;
 use self::contents::Writes;
-use crate::simulator::apps::{images, registry};
 use crate::simulator::world::World;
 
 /// Seeds in `make test`.
@@ -274,15 +273,9 @@ impl Model {
                 self.world.power_off(is_on(self.members().max_by_key(newest)?)?);
             }
             Action::PowerOff(host) => self.world.power_off(is_on(host)?),
-            Action::Isolate(host) => {
-                let rest: Vec<usize> = (0..N_HOSTS).filter(|other| *other != host).collect();
-                self.world.partition(&[host], &rest);
-            }
+            Action::Isolate(host) => self.world.isolate(host),
             Action::KillAgent(host) => self.world.kill_agent(host),
-            Action::HangAgent(host) => {
-                self.world.hosts[host].paused_until = self.world.now + HANG_DURATION;
-                self.world.fault_counts.pauses += 1;
-            }
+            Action::HangAgent(host) => self.world.pause(host, HANG_DURATION),
             Action::FillDisk(host) => self.set_disk_full(host, true),
             Action::Heal => self.clear_faults(true),
             _ => {
@@ -331,7 +324,7 @@ impl Model {
 
 /// Runs steps, and returns those that were accepted. Panics if an invariant does not hold.
 fn run(seed: u64, steps: &[Step], is_traced: bool) -> Vec<Action> {
-    let mut world = World::new(seed, N_HOSTS, &images(), &registry());
+    let mut world = World::new(seed, N_HOSTS);
     // Commands on both sides of a partition may give a generation to two hosts.
     world.diverged = true;
     let confirmed = Writes::new();

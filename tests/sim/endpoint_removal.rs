@@ -67,20 +67,14 @@ pub(crate) fn measure_removal(n: usize, times: usize, loss: u64, seed: u64) -> R
 
 /// Returns the host, container and address of a running replica, rotating by round.
 fn ready_replica(world: &World, service: &str, round: usize) -> (usize, String, Ipv4Addr) {
-    let hosts = world.hosts.iter().enumerate();
-    let containers = hosts.flat_map(|(index, host)| {
-        let all = host.engine.truth(world.now).into_iter();
-        all.map(move |container| (index, container))
-    });
-    let running = containers.filter(|(_, container)| {
-        container.replica.service.as_str() == service && container.state == ContainerState::Running
-    });
-    let mut found: Vec<_> = running
-        .filter_map(|(index, container)| {
-            let address = *container.addresses.values().next()?;
-            Some((index, container.id, address))
-        })
-        .collect();
+    let mut found = Vec::new();
+    for host in 0..world.hosts.len() {
+        let containers = world.containers_on(host, service).into_iter();
+        for container in containers.filter(|container| container.state == ContainerState::Running) {
+            let address = container.addresses.values().next().copied();
+            found.extend(address.map(|address| (host, container.id, address)));
+        }
+    }
     let at = round % found.len();
     found.swap_remove(at)
 }

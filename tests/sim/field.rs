@@ -79,7 +79,7 @@ impl MembershipSim {
             next_sync: Moment(0),
             changes: 0,
         };
-        let mut field = Self {
+        let mut sim = Self {
             now: Moment(1),
             members: (0..n).map(new_member).collect(),
             ids,
@@ -93,13 +93,13 @@ impl MembershipSim {
             false_deaths: 0,
         };
         for index in 0..n {
-            field.start(index);
+            sim.start(index);
         }
-        assert!(field.run_until(Duration::from_secs(60), Self::all_agree), "they did not meet");
-        field.loss = loss;
-        field.datagrams = 0;
-        field.false_deaths = 0;
-        field
+        sim.wait_until("they did not meet", Self::all_agree);
+        sim.loss = loss;
+        sim.datagrams = 0;
+        sim.false_deaths = 0;
+        sim
     }
 
     /// Powers on a host. Its agent remembers its peers.
@@ -115,17 +115,13 @@ impl MembershipSim {
         member.changes = machine.changes();
         member.machine = Some(machine);
         member.next_sync = self.now + Duration::from_millis(spread);
-        self.rest(index);
+        self.schedule_wake(index);
     }
 
     /// The host loses power.
     pub(crate) fn power_off(&mut self, index: usize) {
         self.members[index].machine = None;
         self.members[index].wakes_at = Moment(u64::MAX);
-    }
-
-    pub(crate) fn n_hosts(&self) -> usize {
-        self.members.len()
     }
 
     /// Returns a number below `bound` from the simulation's own RNG.
@@ -136,7 +132,7 @@ impl MembershipSim {
     /// Returns a host's liveness as seen by each powered host.
     pub(crate) fn liveness_of(&self, target: usize) -> impl Iterator<Item = Liveness> {
         let others = self.members.iter().enumerate().filter(move |(index, _)| *index != target);
-        let machines = others.filter_map(|(_, seat)| seat.machine.as_ref());
+        let machines = others.filter_map(|(_, member)| member.machine.as_ref());
         machines.map(move |machine| machine.liveness(&self.ids[target]))
     }
 
@@ -150,20 +146,14 @@ impl MembershipSim {
         })
     }
 
-    /// Runs until `done`, polled every 50 ms of virtual time, for at most `limit`.
-    pub(crate) fn run_until(
-        &mut self,
-        limit: Duration,
-        mut done: impl FnMut(&Self) -> bool,
-    ) -> bool {
-        let end = self.now + limit;
-        while self.now < end {
-            if done(self) {
-                return true;
-            }
+    /// Runs until `done`, polled every 50 ms of virtual time. Panics with `failure` after a minute.
+    #[track_caller]
+    pub(crate) fn wait_until(&mut self, failure: &str, done: impl Fn(&Self) -> bool) {
+        let end = self.now + Duration::from_secs(60);
+        while !done(self) {
+            assert!(self.now < end, "{failure}");
             self.run_for(Duration::from_millis(50));
         }
-        done(self)
     }
 
     /// Runs for the given time.
@@ -226,7 +216,7 @@ impl MembershipSim {
             self.send(index, outgoing);
         }
         self.count_false_deaths(index);
-        self.rest(index);
+        self.schedule_wake(index);
     }
 
     /// Periodically sends the full member list to a random member.
@@ -325,7 +315,7 @@ impl MembershipSim {
         self.members[by].changes = changes;
     }
 
-    fn rest(&mut self, index: usize) {
+    fn schedule_wake(&mut self, index: usize) {
         let member = &mut self.members[index];
         let Some(machine) = &member.machine else { return };
         let next = machine.next_deadline().min(member.next_sync);

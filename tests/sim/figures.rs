@@ -15,8 +15,6 @@ use crate::{endpoint_removal, weight};
 
 /// Minimum number of seeds that enables the measurements that take minutes.
 const FULL_RUN_SEEDS: u64 = 1_000;
-/// Timeout for all hosts to detect a death.
-const DETECTION_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Time from a power cut until it is detected by the first host, and by all hosts.
 #[derive(Debug, Default)]
@@ -25,50 +23,31 @@ struct Detection {
     all: Vec<Duration>,
 }
 
-impl Detection {
-    /// Returns the 99th percentile.
-    fn p99(times: &[Duration]) -> f64 {
-        let mut sorted = times.to_vec();
-        sorted.sort();
-        sorted[(sorted.len() * 99).div_ceil(100) - 1].as_secs_f64()
-    }
-
-    fn first_p99(&self) -> f64 {
-        Self::p99(&self.first)
-    }
-
-    fn all_p99(&self) -> f64 {
-        Self::p99(&self.all)
-    }
+/// Returns the 99th percentile in seconds.
+fn p99(times: &[Duration]) -> f64 {
+    let mut sorted = times.to_vec();
+    sorted.sort();
+    sorted[(sorted.len() * 99).div_ceil(100) - 1].as_secs_f64()
 }
 
 /// Kills one host after another and brings each back before the next.
 fn detect(n: usize, loss: Loss, kills: usize, seed: u64) -> Detection {
-    let mut field = MembershipSim::new(n, loss, seed);
+    let mut sim = MembershipSim::new(n, loss, seed);
     let mut found = Detection::default();
     for _ in 0..kills {
         // Somewhere between two rounds.
-        let wait = field.random_below(1_000) as u64;
-        field.run_for(Duration::from_millis(wait));
-        let victim = field.random_below(field.n_hosts());
-        field.power_off(victim);
-        let died = field.now;
+        let wait = sim.random_below(1_000) as u64;
+        sim.run_for(Duration::from_millis(wait));
+        let victim = sim.random_below(n);
+        sim.power_off(victim);
+        let died = sim.now;
         let dead = |liveness| liveness == Liveness::Dead;
-        assert!(
-            field.run_until(DETECTION_TIMEOUT, |field| field.liveness_of(victim).any(dead)),
-            "nobody noticed"
-        );
-        found.first.push(field.now.since(died));
-        assert!(
-            field.run_until(DETECTION_TIMEOUT, |field| field.liveness_of(victim).all(dead)),
-            "not all noticed"
-        );
-        found.all.push(field.now.since(died));
-        field.start(victim);
-        assert!(
-            field.run_until(DETECTION_TIMEOUT, MembershipSim::all_agree),
-            "it did not come back"
-        );
+        sim.wait_until("nobody noticed", |sim| sim.liveness_of(victim).any(dead));
+        found.first.push(sim.now.since(died));
+        sim.wait_until("not all noticed", |sim| sim.liveness_of(victim).all(dead));
+        found.all.push(sim.now.since(died));
+        sim.start(victim);
+        sim.wait_until("it did not come back", MembershipSim::all_agree);
     }
     found
 }
@@ -86,9 +65,9 @@ struct IdleStats {
 fn measure_idle(n: usize, loss: Loss, host_hours: f64, seed: u64) -> IdleStats {
     let time = Duration::from_secs_f64(host_hours * 3600.0 / n as f64 / 2.0);
     let half = move |seed| {
-        let mut field = MembershipSim::new(n, loss, seed);
-        field.run_for(time);
-        (field.false_deaths, field.datagrams)
+        let mut sim = MembershipSim::new(n, loss, seed);
+        sim.run_for(time);
+        (sim.false_deaths, sim.datagrams)
     };
     let other = thread::spawn(move || half(seed ^ 1 << 32));
     let (deaths, datagrams) = half(seed);
@@ -168,8 +147,8 @@ fn deaths(figures: &mut Figures, seeds: u64, seed: u64) {
         }
         let found = detect(n, LOSSY, kills as usize, seed);
         let name = format!("a death among {n} hosts, 10 % loss, p99 of {kills}");
-        figures.add(&format!("{name}, to the first"), found.first_p99(), goal, "s", model);
-        figures.add(&format!("{name}, to all"), found.all_p99(), goal + 1.0, "s", "-");
+        figures.add(&format!("{name}, to the first"), p99(&found.first), goal, "s", model);
+        figures.add(&format!("{name}, to all"), p99(&found.all), goal + 1.0, "s", "-");
     }
 }
 
@@ -251,7 +230,7 @@ fn partitions(figures: &mut Figures, seeds: u64, seed: u64) {
         }
         let HealStats { durations, packets, bytes } = healing::heal(n, times as usize, seed);
         let name = format!("from a partition's end to equal state, {n} hosts, p99 of {times}");
-        figures.add(&name, Detection::p99(&durations), goal, "s", "15 to 30");
+        figures.add(&name, p99(&durations), goal, "s", "15 to 30");
         if n == 50 {
             let name = "packets a second and host of 50, streams too, 10 % loss";
             figures.add(name, packets, 15.0, "/s", "-");
@@ -270,8 +249,8 @@ fn endpoints(figures: &mut Figures, seeds: u64, seed: u64) {
         let left = endpoint_removal::measure_removal(50, times as usize, loss, seed);
         let name =
             format!("an endpoint not ready to not handed out, 50 hosts, {name}, p99 of {times}");
-        figures.add(&format!("{name}, its host"), Detection::p99(&left.local), 0.25, "s", "-");
-        figures.add(&format!("{name}, all"), Detection::p99(&left.all), 1.0, "s", "-");
+        figures.add(&format!("{name}, its host"), p99(&left.local), 0.25, "s", "-");
+        figures.add(&format!("{name}, all"), p99(&left.all), 1.0, "s", "-");
     }
 }
 

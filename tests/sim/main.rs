@@ -2,7 +2,7 @@
 //! network with loss, delay, cuts and crashes, with a fake engine on every host.
 //!
 //! Each run is decided by its seed alone; a failing run prints the command that replays it. After
-//! every event the invariants of `checks` must hold.
+//! every event the `invariants` must hold.
 
 #![expect(
     clippy::print_stdout,
@@ -213,9 +213,7 @@ fn removed_app_is_purged_and_never_resurrected() {
 #[test]
 fn row_06_07_host_deaths_reschedule_replicas() {
     let faults = run_sampled(ALL_SEEDS, SEEDS, "deaths", scenario::deaths, &[2, 3, 5]);
-    if has_enough_seeds() {
-        faults.require(&[("deaths", faults.deaths), ("moved replicas", faults.moved)]);
-    }
+    faults.require_if_enough_seeds(&[("deaths", faults.deaths), ("moved replicas", faults.moved)]);
 }
 
 #[test]
@@ -239,9 +237,10 @@ fn row_07_move_is_abandoned_if_the_replica_fails_to_start() {
 #[test]
 fn row_09_12_43_partitions_heal_and_converge() {
     let faults = run_sampled(ALL_SEEDS, SEEDS, "partitions", scenario::partitions, &[2, 3, 5]);
-    if has_enough_seeds() {
-        faults.require(&[("partitions", faults.partitions), ("conflicts", faults.conflicts)]);
-    }
+    faults.require_if_enough_seeds(&[
+        ("partitions", faults.partitions),
+        ("conflicts", faults.conflicts),
+    ]);
 }
 
 #[test]
@@ -296,42 +295,34 @@ fn row_02_short_pauses_move_nothing() {
 fn row_01_agent_crashes_stop_no_container() {
     let faults = run_sampled(ALL_SEEDS, SEEDS, "crashes", scenario::crashes, &[2, 3]);
     faults.require(&[("crashes", faults.crashes)]);
-    if has_enough_seeds() {
-        faults.require(&[("lost records", faults.records_lost)]);
-    }
+    faults.require_if_enough_seeds(&[("lost records", faults.records_lost)]);
 }
 
 #[test]
 fn row_05_containers_fail_and_recover() {
     let faults =
         run_sampled(ALL_SEEDS, SEEDS, "containers_fail", scenario::containers_fail, &[1, 3]);
-    if has_enough_seeds() {
-        faults.require(&[
-            ("killed containers", faults.killed),
-            ("sick containers", faults.made_unhealthy),
-            ("engines down", faults.engines_down),
-        ]);
-    }
+    faults.require_if_enough_seeds(&[
+        ("killed containers", faults.killed),
+        ("sick containers", faults.made_unhealthy),
+        ("engines down", faults.engines_down),
+    ]);
 }
 
 #[test]
 fn pods_stay_together_under_faults() {
     let faults = run_seeds("pods", pods::pods, &[1, 3]);
-    if has_enough_seeds() {
-        faults.require(&[
-            ("killed containers", faults.killed),
-            ("crashes", faults.crashes),
-            ("deaths", faults.deaths),
-        ]);
-    }
+    faults.require_if_enough_seeds(&[
+        ("killed containers", faults.killed),
+        ("crashes", faults.crashes),
+        ("deaths", faults.deaths),
+    ]);
 }
 
 #[test]
 fn replicas_stay_with_their_volumes_under_faults() {
     let faults = run_seeds("members", stateful::members, &[3, 5]);
-    if has_enough_seeds() {
-        faults.require(&[("partitions", faults.partitions), ("deaths", faults.deaths)]);
-    }
+    faults.require_if_enough_seeds(&[("partitions", faults.partitions), ("deaths", faults.deaths)]);
 }
 
 #[test]
@@ -363,9 +354,7 @@ fn row_45_rollback_survives_coordinator_crash_at_each_step() {
     let faults =
         run_seeds("row_45_an_update_that", rollouts::coordinator_dies_during_rollback, &[3, 5]);
     faults.require(&[("undone", faults.rollbacks)]);
-    if has_enough_seeds() {
-        faults.require(&[("killed coordinators", faults.coordinators_killed)]);
-    }
+    faults.require_if_enough_seeds(&[("killed coordinators", faults.coordinators_killed)]);
 }
 
 #[test]
@@ -471,9 +460,7 @@ fn manual_runs_execute_once() {
 #[test]
 fn drain_moves_replicas_without_downtime() {
     let faults = run_seeds("drain", scenario::drain, &[2, 3, 5]);
-    if has_enough_seeds() {
-        faults.require(&[("moved replicas", faults.moved)]);
-    }
+    faults.require_if_enough_seeds(&[("moved replicas", faults.moved)]);
 }
 
 #[test]
@@ -539,26 +526,20 @@ fn row_51_poison_records_are_quarantined() {
 #[test]
 fn row_23_disks_that_fail_to_sync_lose_nothing() {
     let faults = run_seeds("failing_syncs", faults::failing_syncs, &[2, 3]);
-    if has_enough_seeds() {
-        faults.require(&[("refused writes", faults.refused_writes)]);
-    }
+    faults.require_if_enough_seeds(&[("refused writes", faults.refused_writes)]);
 }
 
 #[test]
 fn row_25_damaged_disks_are_repaired_from_peers() {
     let faults = run_seeds("damaged_disks", faults::damaged_disks, &[2, 3]);
     faults.require(&[("damaged disks", faults.damages)]);
-    if has_enough_seeds() {
-        faults.require(&[("damages that were noticed", faults.damaged)]);
-    }
+    faults.require_if_enough_seeds(&[("damages that were noticed", faults.damaged)]);
 }
 
 #[test]
 fn row_26_power_cuts_during_writes_lose_nothing() {
     let faults = run_sampled(ALL_SEEDS, SEEDS, "power_cuts", faults::power_cuts, &[1, 2, 3]);
-    if has_enough_seeds() {
-        faults.require(&[("power cuts during a write", faults.torn_writes)]);
-    }
+    faults.require_if_enough_seeds(&[("power cuts during a write", faults.torn_writes)]);
 }
 
 #[test]
@@ -587,9 +568,7 @@ fn row_42_one_of_two_concurrent_ups_gets_a_conflict() {
 fn row_45_update_survives_coordinator_crash_at_each_step() {
     let faults =
         run_seeds("home_dies_at_each_step", faults::coordinator_dies_at_each_step, &[3, 5]);
-    if has_enough_seeds() {
-        faults.require(&[("killed coordinators", faults.coordinators_killed)]);
-    }
+    faults.require_if_enough_seeds(&[("killed coordinators", faults.coordinators_killed)]);
 }
 
 #[test]
@@ -659,14 +638,12 @@ fn row_47_removed_host_gives_up_its_containers_when_it_returns() {
 #[test]
 fn chaos_converges() {
     let faults = run_sampled(ALL_SEEDS, SEEDS, "chaos", scenario::chaos, &[3, 5]);
-    if has_enough_seeds() {
-        faults.require(&[
-            ("deaths", faults.deaths),
-            ("partitions", faults.partitions),
-            ("crashes", faults.crashes),
-            ("pauses", faults.pauses),
-        ]);
-    }
+    faults.require_if_enough_seeds(&[
+        ("deaths", faults.deaths),
+        ("partitions", faults.partitions),
+        ("crashes", faults.crashes),
+        ("pauses", faults.pauses),
+    ]);
 }
 
 #[test]
@@ -739,7 +716,7 @@ fn updates_leave_nothing_behind() {
     assert!(after.disk < 1.1 * before.disk, "the store grows: {months:?}");
 }
 
-/// The process that [`year::weighed`] starts.
+/// The process that [`year::monthly_usage`] starts.
 #[test]
 #[ignore = "weighs this process: only for one that does nothing else"]
 fn weigh_a_year() {

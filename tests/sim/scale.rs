@@ -8,7 +8,6 @@ use muster::model::Liveness;
 use crate::figures::{AGENT_BASELINE_MB, Figures};
 use crate::hosts::large_state::configs;
 use crate::planning::{peak_memory, timed};
-use crate::simulator::apps::{images, registry};
 use crate::simulator::world::World;
 use crate::weight::proc_status;
 use crate::year::{app, app_name, monthly_usage};
@@ -23,9 +22,8 @@ const CHURN_RATE: f64 = 0.05;
 /// Returns true if all hosts consider each other alive and have the same state.
 pub(crate) fn is_converged(world: &World) -> bool {
     let n = world.running().count();
-    let mut cores = world.running().filter_map(|host| host.core.as_ref());
-    let Some(first) = cores.next().map(|core| core.state().summary()) else { return true };
-    world.running().filter_map(|host| host.core.as_ref()).all(|core| {
+    let Some(first) = world.cores().next().map(|core| core.state().summary()) else { return true };
+    world.cores().all(|core| {
         let members = core.membership().members().values();
         let n_alive = members.filter(|member| member.liveness == Liveness::Alive).count();
         core.state().summary() == first && n_alive + 1 == n
@@ -86,7 +84,7 @@ fn measured<T>(run: impl FnOnce() -> T) -> T {
 }
 
 fn setup(hosts: usize) -> World {
-    let mut world = World::new(1, hosts, &images(), &registry());
+    let mut world = World::new(1, hosts);
     wait(&mut world, "after the start", is_converged);
     world
 }
@@ -141,7 +139,7 @@ pub(crate) fn large(hosts: usize, apps: usize, replicas: u32) -> ScaleStats {
         assert!(world.submit(n % hosts, app(n, replicas, "1"), "up"), "it is taken");
     }
     let serving = |world: &World| {
-        let view = world.hosts[0].core.as_ref().expect("it runs").view();
+        let view = world.hosts[0].core().view();
         let plans = (0..apps).filter_map(|n| view.plans.get(&app_name(n)));
         plans
             .flat_map(|plan| &plan.assignments)

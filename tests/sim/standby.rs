@@ -6,15 +6,13 @@ use std::time::Duration;
 use muster::logic::core::{Event, StandbyEvent};
 use muster::logic::volumes::standby::TAKEOVER_DELAY;
 use muster::logic::volumes::standby::work::{Former, Order, work};
-use muster::model::{ContainerState, Revision, StandbyCopy, StandbyRules, Takeover};
+use muster::model::{Revision, StandbyCopy, StandbyRules, Takeover};
 
-use crate::simulator::apps::{shop, shop_name};
+use crate::simulator::apps::shop;
 use crate::simulator::run::Run;
 use crate::simulator::world::World;
 
 const VOLUME: &str = "shop_data";
-/// Longest time until a copy has taken over and its service runs.
-const FAILOVER_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The shop, whose database has a copy on another host.
 fn shop_with_standby(auto: bool, tag: &str) -> Revision {
@@ -70,35 +68,15 @@ fn advance_by(step: Duration, run: &mut Run, time: Duration) {
     }
 }
 
-/// Returns the host on which the database runs.
-fn host_of_db(world: &World) -> Option<usize> {
-    let runs = |host: &crate::simulator::world::SimHost| {
-        host.powered
-            && host.engine.truth(world.now).iter().any(|container| {
-                container.replica.service.as_str() == "db"
-                    && container.state == ContainerState::Running
-            })
-    };
-    world.hosts.iter().position(runs)
-}
-
 fn takeover(run: &Run) -> Option<Takeover> {
-    let core = run.world.running().next().and_then(|host| host.core.as_ref());
-    core?.state().plan(&shop_name())?.takeovers.get(VOLUME).cloned()
+    run.world.plan()?.takeovers.get(VOLUME).cloned()
 }
 
 /// Begins with a copy of a volume, and returns the host that has it.
 fn setup(run: &mut Run, auto: bool) -> usize {
     run.deploy(&shop_with_standby(auto, "1"), "with a copy of its volume");
     advance(run, Duration::from_secs(20));
-    host_of_db(&run.world).expect("it runs")
-}
-
-#[track_caller]
-fn expect_failover(run: &mut Run, from: usize) -> Duration {
-    let has_moved = |world: &World| host_of_db(world).is_some_and(|host| host != from);
-    let took = run.world.wait_for(FAILOVER_TIMEOUT, has_moved);
-    took.unwrap_or_else(|| panic!("it does not run elsewhere: {}", run.describe()))
+    run.world.host_of("db").expect("it runs")
 }
 
 /// A host loses power, along with all writes since the last sync, and returns after the failover.
@@ -108,15 +86,15 @@ pub(crate) fn deaths(run: &mut Run) {
         let last = run.world.wall(from);
         run.wait_millis(0, 5_000);
         run.world.power_off(from);
-        let took = expect_failover(run, from);
+        let took = run.expect_failover("db", from);
         assert!(took >= TAKEOVER_DELAY, "after {took:?}");
         let copied = takeover(run).expect("a copy has taken over").copied;
         assert!(copied.0 + 5 >= last.0, "{copied:?} is older than the last copy at {last:?}");
-        let now = host_of_db(&run.world);
+        let now = run.world.host_of("db");
         run.world.power_on(from);
         advance(run, Duration::from_secs(10));
         run.expect_settled("after the host came back");
-        assert_eq!(host_of_db(&run.world), now, "it stays with the newer data");
+        assert_eq!(run.world.host_of("db"), now, "it stays with the newer data");
     }
 }
 
@@ -124,14 +102,10 @@ pub(crate) fn deaths(run: &mut Run) {
 pub(crate) fn cuts(run: &mut Run) {
     for _ in 0..2 {
         let from = setup(run, true);
-        let rest: Vec<usize> = (0..run.n_hosts()).filter(|host| *host != from).collect();
         if run.rng.below(2) == 0 {
-            run.world.partition(&[from], &rest);
+            run.world.isolate(from);
         } else {
-            let is_out = run.rng.below(2) == 0;
-            let cut = rest.iter().map(|host| if is_out { (from, *host) } else { (*host, from) });
-            run.world.network.cut.extend(cut);
-            run.world.fault_counts.one_way += 1;
+            run.world.isolate_one_way(from, run.rng.below(2) == 0);
         }
         run.wait_millis(1_000, 150_000);
         run.world.network.cut.clear();
@@ -154,12 +128,9 @@ fn chaos_by(step: Duration, run: &mut Run) {
     setup(run, true);
     for round in 0..8 {
         let victim = run.random_host();
-        let rest: Vec<usize> = (0..run.n_hosts()).filter(|host| *host != victim).collect();
         match run.rng.below(4) {
             0 if run.world.hosts[victim].powered => run.world.power_off(victim),
-            1 => {
-                run.world.partition(&[victim], &rest);
-            }
+            1 => run.world.isolate(victim),
             2 if run.world.hosts[victim].powered => {
                 run.world.kill_agent(victim);
                 run.world.start_agent(victim);
@@ -183,10 +154,10 @@ pub(crate) fn promoted(run: &mut Run) {
     let other = 1 - from;
     run.world.power_off(from);
     run.world.run_for(Duration::from_secs(100));
-    assert_eq!(host_of_db(&run.world), None, "nobody has decided");
+    assert_eq!(run.world.host_of("db"), None, "nobody has decided");
     let to = run.world.hosts[other].id.clone();
     run.world.event(other, Event::Promoted(VOLUME.to_owned(), to));
-    expect_failover(run, from);
+    run.expect_failover("db", from);
     // It comes back without a network.
     run.world.partition(&[from], &[other]);
     run.world.power_on(from);
@@ -194,5 +165,5 @@ pub(crate) fn promoted(run: &mut Run) {
     run.world.network.cut.clear();
     advance(run, Duration::from_secs(20));
     run.expect_settled("after the host came back");
-    assert_eq!(host_of_db(&run.world), Some(other));
+    assert_eq!(run.world.host_of("db"), Some(other));
 }

@@ -43,7 +43,7 @@ pub(crate) fn in_subprocess(test: &str, args: &str) -> Vec<String> {
 
 /// Returns the arguments that the parent process passed to this one.
 pub(crate) fn subprocess_args() -> Vec<usize> {
-    let args = std::env::var(ARGS_VARIABLE).expect("`in_own_process` sets it");
+    let args = std::env::var(ARGS_VARIABLE).expect("`in_subprocess` sets it");
     args.split(' ').map(|number| number.parse().expect("a number")).collect()
 }
 

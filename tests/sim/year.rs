@@ -11,7 +11,7 @@ use muster::model::{
 use muster::swarm::{Durability, Encryption, Store};
 
 use crate::scale::is_converged;
-use crate::simulator::apps::{images, registry, shop};
+use crate::simulator::apps::shop;
 use crate::simulator::invariants::settled;
 use crate::simulator::run::SETTLE_TIMEOUT;
 use crate::simulator::world::{World, host_id};
@@ -48,13 +48,13 @@ pub(crate) struct StateSize {
 }
 
 fn state_size(world: &World, host: usize) -> StateSize {
-    let all = world.hosts[host].core.as_ref().expect("it runs").state().everything();
+    let all = world.hosts[host].core().state().everything();
     StateSize { records: all.records.len(), revisions: all.revisions.len() }
 }
 
 /// Updates all apps daily. Returns a host's state size at the end of each period of `days` days.
 pub(crate) fn year(hosts: usize, apps: usize, periods: usize, days: i64) -> Vec<StateSize> {
-    let mut world = World::new(1, hosts, &images(), &registry());
+    let mut world = World::new(1, hosts);
     world
         .wait_for_by(Duration::from_secs(1), SETTLE_TIMEOUT, is_converged)
         .expect("they find each other");

@@ -17,11 +17,11 @@ pub(super) struct GossipQueue {
 
 impl GossipQueue {
     /// Schedules an update about `host` to be sent this many times.
-    pub(super) fn insert(&mut self, host: &HostId, rides: u32) {
+    pub(super) fn insert(&mut self, host: &HostId, transmits: u32) {
         self.remove(host);
-        if rides > 0 {
-            self.transmits_left.insert(host.clone(), rides);
-            self.order.insert((Reverse(rides), host.clone()));
+        if transmits > 0 {
+            self.transmits_left.insert(host.clone(), transmits);
+            self.order.insert((Reverse(transmits), host.clone()));
         }
     }
 
@@ -31,8 +31,8 @@ impl GossipQueue {
     }
 
     pub(super) fn remove(&mut self, host: &HostId) {
-        if let Some(rides) = self.transmits_left.remove(host) {
-            self.order.remove(&(Reverse(rides), host.clone()));
+        if let Some(transmits) = self.transmits_left.remove(host) {
+            self.order.remove(&(Reverse(transmits), host.clone()));
         }
     }
 
@@ -47,11 +47,11 @@ impl GossipQueue {
         let first = self
             .transmits_left
             .get_key_value(to)
-            .map(|(host, rides)| (Reverse(*rides), host.clone()));
+            .map(|(host, transmits)| (Reverse(*transmits), host.clone()));
         let others = self.order.iter().filter(|(_, host)| host != to);
         let taken: Vec<_> = first.into_iter().chain(others.cloned()).take(max).collect();
-        for (Reverse(rides), host) in &taken {
-            self.insert(host, rides - 1);
+        for (Reverse(transmits), host) in &taken {
+            self.insert(host, transmits - 1);
         }
         taken.into_iter().map(|(_, host)| host).collect()
     }
@@ -68,8 +68,8 @@ mod tests {
     #[test]
     fn recipient_comes_first_then_least_sent_updates() {
         let mut spread = GossipQueue::default();
-        for (name, rides) in [("a", 1), ("b", 3), ("c", 2), ("d", 2)] {
-            spread.insert(&host(name), rides);
+        for (name, transmits) in [("a", 1), ("b", 3), ("c", 2), ("d", 2)] {
+            spread.insert(&host(name), transmits);
         }
         let mut take = |to: &str| spread.take(&host(to), 2);
         assert_eq!(take("a"), [host("a"), host("b")]);
@@ -86,7 +86,7 @@ mod tests {
         spread.insert(&host("a"), 2);
         spread.insert(&host("b"), 2);
         spread.remove(&host("b"));
-        let rides = std::iter::from_fn(|| spread.take(&host("x"), 9).pop());
-        assert_eq!(rides.count(), 2);
+        let transmits = std::iter::from_fn(|| spread.take(&host("x"), 9).pop());
+        assert_eq!(transmits.count(), 2);
     }
 }

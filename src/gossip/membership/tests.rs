@@ -121,8 +121,6 @@ impl Net {
         for member in self.members.values() {
             let of_news = member.news().into_iter().fold(0, |sum, news| sum ^ hash(news));
             assert_eq!(member.summary(), of_news, "a kept hash is not that of the news");
-        }
-        for member in self.members.values() {
             let sum = member.hashes().fold(0, |sum, (_, hash)| sum ^ hash);
             assert_eq!(member.summary(), sum);
         }
@@ -135,13 +133,15 @@ impl Net {
     #[track_caller]
     fn assert_liveness(&self, target: usize, expected: Liveness) {
         for by in self.members.keys().filter(|by| **by != target) {
-            assert_eq!(
-                self.liveness(*by, target),
-                expected,
-                "m{by} of m{target} at {:?}",
-                self.now
-            );
+            let found = self.liveness(*by, target);
+            assert_eq!(found, expected, "m{by} of m{target} at {:?}", self.now);
         }
+    }
+
+    /// Returns an update with the incarnation that member 1 knows.
+    fn update_about(&self, target: usize, liveness: Liveness) -> MemberUpdate {
+        let incarnation = self.incarnation(1, target);
+        MemberUpdate { host: id(target), address: address(target), incarnation, liveness }
     }
 
     fn incarnation(&self, by: usize, target: usize) -> u64 {
@@ -228,12 +228,7 @@ fn three_second_outage_causes_no_failover() {
 fn false_suspicion_is_refuted() {
     let mut net = Net::new(3);
     let before = net.incarnation(1, 3);
-    let update = MemberUpdate {
-        host: id(3),
-        address: address(3),
-        incarnation: before,
-        liveness: Liveness::Suspect,
-    };
+    let update = net.update_about(3, Liveness::Suspect);
     let now = net.now;
     gossip(net.members.get_mut(&1).unwrap(), now, &update);
     assert_eq!(net.liveness(1, 3), Liveness::Suspect);
@@ -253,12 +248,7 @@ fn false_suspicion_is_refuted() {
 #[test]
 fn gossip_alone_does_not_mark_a_member_dead() {
     let mut net = Net::new(3);
-    let update = MemberUpdate {
-        host: id(3),
-        address: address(3),
-        incarnation: net.incarnation(1, 3),
-        liveness: Liveness::Dead,
-    };
+    let update = net.update_about(3, Liveness::Dead);
     let now = net.now;
     gossip(net.members.get_mut(&1).unwrap(), now, &update);
     assert_eq!(net.liveness(1, 3), Liveness::Suspect);
@@ -340,12 +330,7 @@ fn paused_member_does_not_suspect_others() {
     let mut net = Net::new(3);
     // Member 1 was paused for half a minute just after it started to suspect another one.
     let now = net.now;
-    let update = MemberUpdate {
-        host: id(3),
-        address: address(3),
-        incarnation: net.incarnation(1, 3),
-        liveness: Liveness::Suspect,
-    };
+    let update = net.update_about(3, Liveness::Suspect);
     let member = net.members.get_mut(&1).unwrap();
     gossip(member, now, &update);
     net.now = now + Duration::from_secs(30);

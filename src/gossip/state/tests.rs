@@ -1,7 +1,5 @@
 //! Properties of merging, and the results of comparing digests.
 
-use std::collections::BTreeMap;
-
 use proptest::prelude::*;
 use serde_json::json;
 
@@ -9,8 +7,8 @@ use super::State;
 use crate::message::{Delta, Want};
 use muster_model::testing::{app, deployment, host, revision};
 use muster_model::{
-    Fact, Generation, HostId, Intent, Plan, Record, RecordBody, RecordKey, Revision, RevisionId,
-    SealedRevision, StoreWrite, Version,
+    Fact, HostId, Plan, Record, RecordBody, RecordKey, RevisionId, SealedRevision, StoreWrite,
+    Version, WallSeconds,
 };
 
 fn state(me: &str) -> State {
@@ -31,6 +29,12 @@ fn record(owner: usize, key: u8, epoch: u64, counter: u64) -> Record {
         version: Version { epoch, counter },
         body: RecordBody::of(&body),
     }
+}
+
+/// Returns the record with which host 3 removes another one.
+fn removal_of(removed: usize) -> Record {
+    let key = RecordKey::Removed(host(removed));
+    Record { key, body: RecordBody::of(&true), ..record(3, 0, 1, 1) }
 }
 
 fn records() -> impl Strategy<Value = Vec<Record>> {
@@ -146,13 +150,8 @@ fn winner_has_the_highest_sequence_then_the_highest_id() {
     let mut state = state("me");
     let one = revision(2, &[("web", deployment("a", 1))]);
     let two = revision(2, &[("web", deployment("b", 1))]);
-    let late = Revision {
-        origin: muster_model::Origin {
-            at: muster_model::WallSeconds(u64::MAX),
-            ..one.origin.clone()
-        },
-        ..revision(1, &[])
-    };
+    let mut late = revision(1, &[]);
+    late.origin.at = WallSeconds(u64::MAX);
     let [one, two, late] = [one, two, late].map(SealedRevision::new);
     for revision in [&one, &two, &late] {
         state.add_revision(revision.clone());
@@ -164,46 +163,18 @@ fn winner_has_the_highest_sequence_then_the_highest_id() {
 
 /// Returns a plan without replicas.
 fn plan_of(coordinator: usize, number: u64, revision: &SealedRevision) -> Plan {
-    Plan {
-        app: app(),
-        number,
-        coordinator: host(coordinator),
-        revision: revision.id().clone(),
-        intent: Intent::Run,
-        assignments: Vec::new(),
-        addresses: Vec::new(),
-        waiting: BTreeMap::new(),
-        pins: BTreeMap::new(),
-        takeovers: BTreeMap::new(),
-        retired: Generation(0),
-        seen: BTreeMap::new(),
-        rollouts: BTreeMap::new(),
-        undone: BTreeMap::new(),
-        scalings: BTreeMap::new(),
-        sizes: BTreeMap::new(),
-        runs: BTreeMap::new(),
-        setbacks: Default::default(),
-        given_up: Default::default(),
-        asked: BTreeMap::new(),
-        gangs: BTreeMap::new(),
-        away: Vec::new(),
-        held: BTreeMap::new(),
-        requests: BTreeMap::new(),
-        behind_proxy: <_>::default(),
-        closed: false,
-    }
+    let plan = json!({
+        "app": app(), "number": number, "home": host(coordinator), "revision": revision.id(),
+        "intent": "run",
+    });
+    serde_json::from_value(plan).unwrap()
 }
 
 #[test]
 fn plan_waits_for_its_revision_unless_superseded() {
     let mut state = state("me");
     let revision = SealedRevision::new(revision(1, &[("web", deployment("a", 1))]));
-    let plan = |owner: usize, number: u64| Record {
-        owner: host(owner),
-        key: RecordKey::Plan(app()),
-        version: Version { epoch: 1, counter: number },
-        body: RecordBody::of(&plan_of(owner, number, &revision)),
-    };
+    let plan = |owner, number| plan_record(owner, number, &revision);
     let early = state.merge(Delta { records: vec![plan(2, 7)], revisions: Vec::new() });
     assert!(early.is_empty() && early.writes.is_empty() && state.plan(&app()).is_none());
     let want = Want {
@@ -217,7 +188,7 @@ fn plan_waits_for_its_revision_unless_superseded() {
     // An obsolete plan needs nothing: its revisions may be deleted everywhere.
     let unknown = RevisionId::from("0".repeat(64).as_str());
     let mut old = plan(3, 6);
-    old.body = body_with_revision(&old, &unknown);
+    old.body = RecordBody::of(&Plan { revision: unknown, ..plan_of(3, 6, &revision) });
     assert!(!state.merge(Delta { records: vec![old], revisions: Vec::new() }).is_empty());
 }
 
@@ -236,12 +207,7 @@ fn old_revisions_are_pruned_from_disk() {
 #[test]
 fn records_of_a_removed_host_are_ignored() {
     let mut state = state("me");
-    let removal = Record {
-        owner: host(3),
-        key: RecordKey::Removed(host(2)),
-        body: RecordBody::of(&true),
-        ..record(3, 0, 1, 1)
-    };
+    let removal = removal_of(2);
     let before =
         Delta { records: vec![record(2, 0, 1, 1), record(3, 0, 1, 2)], revisions: Vec::new() };
     state.merge(before);
@@ -254,38 +220,21 @@ fn records_of_a_removed_host_are_ignored() {
 }
 
 /// Returns a plan written by `owner`.
-fn plan_record(owner: usize, number: u64) -> Record {
-    let plan = json!({
-        "app": "shop", "number": number, "home": host(owner), "revision": "r", "intent": "run",
-        "assignments": [], "addresses": [],
-    });
-    Record { body: RecordBody::of(&plan), ..record(owner, 2, 1, number) }
-}
-
-fn body_with_revision(record: &Record, id: &RevisionId) -> RecordBody {
-    let plan: Plan = record.body.read().unwrap();
-    RecordBody::of(&Plan { revision: id.clone(), ..plan })
+fn plan_record(owner: usize, number: u64, revision: &SealedRevision) -> Record {
+    let body = RecordBody::of(&plan_of(owner, number, revision));
+    Record { body, ..record(owner, 2, 1, number) }
 }
 
 #[test]
 fn removed_coordinators_plan_applies_until_replaced() {
-    let removal = Record {
-        key: RecordKey::Removed(host(2)),
-        body: RecordBody::of(&true),
-        ..record(3, 0, 1, 1)
-    };
+    let removal = removal_of(2);
     let records = |records: &[&Record]| Delta {
         records: records.iter().map(|record| (*record).clone()).collect(),
         revisions: Vec::new(),
     };
     let revision = SealedRevision::new(revision(1, &[("web", deployment("a", 1))]));
     let number = |state: &State| state.plan(&app()).map(|plan| plan.number);
-    let (old, new) = (plan_record(2, 5), plan_record(3, 6));
-    let named = |record: &Record| Record {
-        body: body_with_revision(record, revision.id()),
-        ..record.clone()
-    };
-    let (old, new) = (named(&old), named(&new));
+    let (old, new) = (plan_record(2, 5, &revision), plan_record(3, 6, &revision));
     let mut one = state("me");
     one.add_revision(revision.clone());
     one.merge(records(&[&old, &removal]));

@@ -132,6 +132,14 @@ impl Host {
         ended.stdout.trim().to_owned()
     }
 
+    /// Returns the laptop of a new operator, with the context `lab`. Options may follow the name.
+    #[track_caller]
+    pub(crate) fn invite(&self, name: &str) -> Sandbox {
+        let (laptop, invitation) = (laptop(), self.token(&format!("operator create {name}")));
+        laptop.succeeds(&format!("context add lab {invitation}"));
+        laptop
+    }
+
     /// Returns the action and result of each audit entry for `actor`.
     fn audit_entries(&self, actor: &str) -> Vec<(String, String)> {
         let log = self.json("audit --json");
@@ -229,8 +237,7 @@ fn check_agent_selection(laptop: &Sandbox) {
     let output = laptop.run("context ls");
     assert!(output.stdout.contains("lab *"), "{}", output.stdout);
     check(&laptop.run("nodes -q"), 0, "one\n", "");
-    let shown = laptop.run("context show --json");
-    let shown: serde_json::Value = serde_json::from_str(&shown.stdout).unwrap();
+    let shown = laptop.run("context show --json").json();
     assert_eq!(shown["role"], "operator");
     assert_eq!(shown["members"].as_array().unwrap().len(), 1);
     // The socket wins.
@@ -331,9 +338,7 @@ fn ca_rotation_with_an_offline_host_keeps_operator_access() {
         let (one, two) = (Host::new(), Host::at(7401));
         one.succeeds("init --name one");
         two.join(&one, "--name two");
-        let laptop = laptop();
-        let invitation = one.token("operator create anna");
-        laptop.succeeds(&format!("context add lab {invitation}"));
+        let laptop = one.invite("anna");
         let void = one.token("operator create ben");
         wait_until("both hosts in the list", || one.ca_status() == (1, names(&["one", "two"])));
         two.stop();

@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
-use super::operators::{Host, laptop};
+use super::operators::Host;
 use crate::harness::{Sandbox, check, isolated, wait_until};
 
 const BLOG: &str = "name: blog\nservices:\n  web: {image: 'nginx:1.27', volumes: [data:/data]}\nvolumes: {data: }\n";
@@ -18,9 +18,7 @@ fn cluster() -> Host {
 
 /// Returns the machine of a new member with a role in `shop`.
 pub(crate) fn member(host: &Host, name: &str, role: &str) -> Sandbox {
-    let token = host.token(&format!("operator create {name} --role member"));
-    let mut laptop = laptop();
-    laptop.succeeds(&format!("context add lab {token}"));
+    let mut laptop = host.invite(&format!("{name} --role member"));
     laptop.set("MUSTER_CONTEXT", "lab");
     host.succeeds(&format!("project grant shop {name} {role}"));
     laptop

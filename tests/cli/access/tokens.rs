@@ -19,8 +19,7 @@ fn two_hosts() -> (Host, Host) {
 
 /// Returns the laptop of a person whom a host has admitted.
 fn admit(host: &Host, user: &str) -> Sandbox {
-    let (laptop, invitation) = (laptop(), host.token(&format!("operator create {user}")));
-    laptop.succeeds(&format!("context add lab {invitation}"));
+    let laptop = host.invite(user);
     laptop.succeeds("context use lab");
     laptop
 }
@@ -145,10 +144,8 @@ fn sessions_and_their_invitations_expire_with_their_creator() {
         host.succeeds("dashboard enable");
         let invite = |session: &str, name: &str| {
             let request = json!({"name": name, "role": "operator", "ttl_seconds": 3600});
-            request_json(session, "operators/create", Some(request))["token"]
-                .as_str()
-                .unwrap()
-                .to_owned()
+            let response = request_json(session, "operators/create", Some(request));
+            response["token"].as_str().unwrap().to_owned()
         };
         let has_ended = |session: &str| request_json(session, "me", None)["kind"] == "forbidden";
 

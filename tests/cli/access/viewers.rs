@@ -2,7 +2,7 @@
 
 use muster::model::SealedRevision;
 
-use super::operators::{Host, laptop};
+use super::operators::Host;
 use crate::harness::{Sandbox, isolated};
 
 /// Every credential contains the variable `TOKEN`, which has eight characters.
@@ -35,9 +35,7 @@ fn output(machine: &Sandbox, token: &str, args: &str) -> (Option<i32>, String) {
 }
 
 fn invite(host: &Host, name: &str, role: &str) -> Sandbox {
-    let mut machine = laptop();
-    let invitation = host.token(&format!("operator create {name} --role {role}"));
-    machine.succeeds(&format!("context add lab {invitation}"));
+    let mut machine = host.invite(&format!("{name} --role {role}"));
     machine.set("MUSTER_CONTEXT", "lab");
     machine.write("compose.yaml", SHOP);
     machine

@@ -1,9 +1,7 @@
 //! Common commands of Docker Compose work unchanged.
 
-use std::collections::BTreeMap;
-
 use muster::cli::compose_cli::unsupported::{COMMANDS, OPTIONS, parser};
-use muster::model::{ContainerAction, Deployment, Held, Revision, ServiceName};
+use muster::model::{ContainerAction, Held, ServiceName};
 
 use crate::harness::{Cluster, check};
 
@@ -79,29 +77,9 @@ fn table_lists_only_compose_options() {
     }
 }
 
-fn up(file: &str) -> Cluster {
-    let cluster = Cluster::new(file);
-    cluster.succeeds("up -q");
-    cluster
-}
-
-/// The services of the last revision.
-fn services(cluster: &Cluster) -> BTreeMap<ServiceName, Deployment> {
-    let state = cluster.agent.state();
-    let last = state.submitted.last().expect("something was submitted");
-    let revision: Revision = last.revision.open().unwrap();
-    revision.deployments
-}
-
-fn hold_states(cluster: &Cluster) -> Vec<(String, Option<Held>)> {
-    let all = services(cluster).into_iter();
-    all.map(|(name, deployment)| (name.to_string(), deployment.held.map(|hold| hold.state)))
-        .collect()
-}
-
 #[test]
 fn services_are_stopped_paused_removed_and_started() {
-    let cluster = up(SHOP);
+    let cluster = Cluster::running_quietly(SHOP);
     let stopped = Some(Held::Stopped);
     for (message, db, web, expected_text) in [
         ("stop web", None, stopped, "stopped `web` after [TIME] s"),
@@ -118,7 +96,7 @@ fn services_are_stopped_paused_removed_and_started() {
         let ended = cluster.succeeds(message);
         assert!(ended.stderr.trim_end().ends_with(expected_text), "{message}: {}", ended.stderr);
         let expected = [("db".to_owned(), db), ("web".to_owned(), web)];
-        assert_eq!(hold_states(&cluster), expected, "{message}");
+        assert_eq!(cluster.hold_states(), expected, "{message}");
     }
     let nothing = "no stopped services; add `--stop` to stop and remove them\n";
     check(&cluster.run("rm"), 0, "", nothing);
@@ -131,7 +109,7 @@ error: app `shop` has no service `nothing`
 
 #[test]
 fn restarts_and_signals_are_requests_to_containers() {
-    let cluster = up(SHOP);
+    let cluster = Cluster::running_quietly(SHOP);
     let restart = |timeout| Some(ContainerAction::restart(timeout));
     let signal = |name: &str| Some(ContainerAction::Signal(name.to_owned()));
     let recreate = Some(ContainerAction::Recreate);
@@ -142,7 +120,7 @@ fn restarts_and_signals_are_requests_to_containers() {
         ("up --force-recreate", recreate.clone(), recreate.clone()),
     ] {
         cluster.succeeds(message);
-        let services = services(&cluster);
+        let services = cluster.last_revision().deployments;
         let action = |name: &str| {
             let request = services[&ServiceName::from(name)].request.clone();
             request.map(|request| request.action)
@@ -161,18 +139,19 @@ fn services_are_created_without_being_started() {
     let cluster = Cluster::new(SHOP);
     cluster.succeeds("create");
     let stopped = Some(Held::Stopped);
-    assert_eq!(hold_states(&cluster), [("db".to_owned(), stopped), ("web".to_owned(), stopped)]);
+    assert_eq!(cluster.hold_states(), [("db".to_owned(), stopped), ("web".to_owned(), stopped)]);
     cluster.succeeds("start db");
     cluster.succeeds("up --no-start");
-    assert_eq!(hold_states(&cluster), [("db".to_owned(), None), ("web".to_owned(), stopped)]);
+    assert_eq!(cluster.hold_states(), [("db".to_owned(), None), ("web".to_owned(), stopped)]);
 }
 
 #[test]
 fn changed_file_does_not_recreate_kept_services() {
-    let cluster = up(SHOP);
+    let cluster = Cluster::running_quietly(SHOP);
     cluster.sandbox.write("compose.yaml", &SHOP.replace("nginx:1.27", "nginx:1.28"));
-    let image =
-        |cluster: &Cluster| services(cluster)[&ServiceName::from("web")].container.image.clone();
+    let image = |cluster: &Cluster| {
+        cluster.last_revision().deployments[&ServiceName::from("web")].container.image.clone()
+    };
     cluster.succeeds("up --no-recreate");
     assert_eq!(image(&cluster), "nginx:1.27");
     cluster.succeeds("up");
@@ -181,7 +160,7 @@ fn changed_file_does_not_recreate_kept_services() {
 
 #[test]
 fn ps_supports_compose_output_formats() {
-    let cluster = up(SHOP);
+    let cluster = Cluster::running_quietly(SHOP);
     cluster.succeeds("stop db");
     check(
         &cluster.run("ps -a --format {{.Service}}:{{.State}}"),
@@ -219,7 +198,7 @@ fn scripts_stop_and_remove_services_that_have_no_containers_yet() {
     assert_eq!(cluster.run("stop nothing").code, 1);
     cluster.succeeds("up -q db");
     cluster.succeeds("rm -fsv web db");
-    assert_eq!(hold_states(&cluster), [("db".to_owned(), Some(Held::Removed))]);
+    assert_eq!(cluster.hold_states(), [("db".to_owned(), Some(Held::Removed))]);
     cluster.succeeds("down");
     check(&cluster.run("rm --stop --force"), 0, "", nothing);
 }
@@ -233,7 +212,7 @@ fn options_can_be_repeated() {
 
 #[test]
 fn ports_and_volumes_are_found() {
-    let cluster = up(SHOP);
+    let cluster = Cluster::running_quietly(SHOP);
     check(&cluster.run("port web 80"), 0, "0.0.0.0:8080\n", "");
     let refused = "\
 error: service `web` does not publish 81/tcp
@@ -251,7 +230,7 @@ local    shop_data     db         beta
 
 #[test]
 fn wait_returns_the_container_exit_code() {
-    let cluster = up(SHOP);
+    let cluster = Cluster::running_quietly(SHOP);
     cluster.succeeds("stop db");
     check(&cluster.run("wait db"), 0, "`db/1` exited with code 0\n", "");
     let removed = cluster.run("wait --down-project db web");
@@ -261,7 +240,7 @@ fn wait_returns_the_container_exit_code() {
 
 #[test]
 fn option_without_an_equivalent_is_explained() {
-    let cluster = up(SHOP);
+    let cluster = Cluster::running_quietly(SHOP);
     let ignored = cluster.succeeds("--ansi never --parallel 4 up --remove-orphans");
     let expected = "ignoring `--parallel`: each host limits its own operations\n";
     assert!(
@@ -283,10 +262,10 @@ error: cannot run `publish`: muster cannot publish Compose files to a registry
 
 #[test]
 fn single_service_is_taken_down() {
-    let cluster = up(SHOP);
+    let cluster = Cluster::running_quietly(SHOP);
     cluster.succeeds("down web");
     assert_eq!(
-        hold_states(&cluster),
+        cluster.hold_states(),
         [("db".to_owned(), None), ("web".to_owned(), Some(Held::Removed))]
     );
     let refused = "\

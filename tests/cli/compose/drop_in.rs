@@ -2,9 +2,7 @@
 
 use std::os::unix::process::CommandExt;
 
-use muster::model::{
-    Deployment, Extras, Held, Mount, MountSource, RestartPolicy, Revision, ServiceName,
-};
+use muster::model::{Deployment, Extras, Held, Mount, MountSource, RestartPolicy, ServiceName};
 
 use crate::harness::{Cluster, Ended, Sandbox, check};
 
@@ -25,11 +23,11 @@ fn compose(cluster: &Cluster, args: &str) -> Ended {
     run(&cluster.sandbox, "/usr/bin/docker-compose", args)
 }
 
-/// Returns the services of the last revision, and whether they are stopped or paused.
-fn hold_states(cluster: &Cluster) -> Vec<(String, Option<Held>)> {
-    let all = last_revision(cluster).deployments.into_iter();
-    all.map(|(name, deployment)| (name.to_string(), deployment.held.map(|hold| hold.state)))
-        .collect()
+#[track_caller]
+fn compose_ok(cluster: &Cluster, args: &str) -> Ended {
+    let output = compose(cluster, args);
+    assert_eq!(output.code, 0, "{args}: {}", output.stderr);
+    output
 }
 
 #[test]
@@ -61,7 +59,7 @@ fn scripts_may_restart_and_pause_before_the_first_up() {
 fn scripts_may_ask_for_containers_before_the_first_up() {
     let cluster = Cluster::new(SHOP);
     check(&compose(&cluster, "ps -q"), 0, "", "");
-    assert_eq!(compose(&cluster, "up -d --pull if_not_present").code, 0);
+    compose_ok(&cluster, "up -d --pull if_not_present");
     check(&compose(&cluster, "ps --services"), 0, "db\nweb\n", "");
 }
 
@@ -69,8 +67,7 @@ fn scripts_may_ask_for_containers_before_the_first_up() {
 fn docker_cli_finds_the_plugin() {
     let cluster = Cluster::new(SHOP);
     let plugin = |message| run(&cluster.sandbox, "docker-muster", message);
-    let metadata = plugin("docker-cli-plugin-metadata");
-    let metadata: serde_json::Value = serde_json::from_str(&metadata.stdout).unwrap();
+    let metadata = plugin("docker-cli-plugin-metadata").json();
     assert_eq!(metadata["SchemaVersion"], "0.1.0");
     assert!(metadata["Vendor"].is_string() && metadata["Version"].is_string(), "{metadata}");
     let output = plugin("--log-level warn muster up -d");
@@ -84,7 +81,7 @@ fn options_behave_as_in_docker_compose() {
     let cluster = Cluster::new(SHOP);
     // `-d` returns once the containers are running.
     compose(&cluster, "up -d --timeout 5 --wait-timeout 60").assert_exit(0, "app `shop` is up");
-    assert_eq!(compose(&cluster, "stop db").code, 0);
+    compose_ok(&cluster, "stop db");
     check(&compose(&cluster, "ps -q"), 0, "shop-web-1\n", "");
     check(&compose(&cluster, "ps -aq"), 0, "shop-db-1\nshop-web-1\n", "");
     let table = "\
@@ -95,10 +92,9 @@ shop-web-1   server:1   web       beta   About a minute ago   Up About a minute
     check(&compose(&cluster, "top web"), 0, "web-1\n\n", "");
     let request = cluster.agent.state().executed.last().cloned().unwrap();
     assert_eq!(request.hook.command[..2], ["sh", "-c"]);
-    let output = compose(&cluster, "export -o files.tar web");
-    assert_eq!(output.code, 0, "{}", output.stderr);
+    compose_ok(&cluster, "export -o files.tar web");
     assert!(cluster.sandbox.project().join("files.tar").metadata().unwrap().len() >= 1024);
-    assert_eq!(compose(&cluster, "down --timeout 3").code, 0);
+    compose_ok(&cluster, "down --timeout 3");
     let state = cluster.agent.state();
     let stopped = &state.submitted[state.submitted.len() - 2].revision;
     assert_eq!(stopped.deployments[&"web".into()].held.and_then(|hold| hold.timeout), Some(3));
@@ -110,7 +106,7 @@ fn command_runs_before_the_app_is_up() {
     let output = compose(&cluster, "run --rm -T -v data:/seen:ro -v ./src:/src web exit 4");
     assert_eq!(output.code, 4, "{}", output.stderr);
     assert_eq!(
-        hold_states(&cluster),
+        cluster.hold_states(),
         [("db".to_owned(), None), ("web".to_owned(), Some(Held::Stopped))]
     );
     let source = MountSource::Volume { name: "data".to_owned(), nocopy: false, subpath: None };
@@ -125,16 +121,16 @@ fn command_runs_before_the_app_is_up() {
         "{source:?}"
     );
     // A running service does not change.
-    assert_eq!(compose(&cluster, "up -d").code, 0);
-    assert_eq!(compose(&cluster, "run -T web true").code, 0);
-    assert_eq!(hold_states(&cluster), [("db".to_owned(), None), ("web".to_owned(), None)]);
+    compose_ok(&cluster, "up -d");
+    compose_ok(&cluster, "run -T web true");
+    assert_eq!(cluster.hold_states(), [("db".to_owned(), None), ("web".to_owned(), None)]);
 }
 
 #[test]
 fn run_container_can_be_found_and_reached() {
     let cluster = Cluster::new(SHOP);
     let message = "run -d --name backup -l a=b --label c -p 8080:80 -P --use-aliases web";
-    check_run(&compose(&cluster, message), "backup\n");
+    assert_eq!(compose_ok(&cluster, message).stdout, "backup\n");
     let extras = cluster.agent.state().started.last().cloned().unwrap().extras;
     assert_eq!(extras.name.as_deref(), Some("backup"));
     let labels: Vec<_> = extras.labels.into_iter().collect();
@@ -147,15 +143,8 @@ fn run_container_can_be_found_and_reached() {
         ("run --publish 80 web", "it has to name one port to publish"),
         ("run --name=-a web", "invalid container name `-a`"),
     ] {
-        let output = compose(&cluster, message);
-        assert_eq!(output.code, 1, "{message}");
-        assert!(output.stderr.contains(expected), "{message}: {}", output.stderr);
+        compose(&cluster, message).assert_exit(1, expected);
     }
-}
-
-#[track_caller]
-fn check_run(output: &Ended, stdout: &str) {
-    assert_eq!((output.code, output.stdout.as_str()), (0, stdout), "{}", output.stderr);
 }
 
 #[test]
@@ -172,8 +161,7 @@ fn missing_command_prints_help() {
 #[test]
 fn boolean_flags_accept_values() {
     let cluster = Cluster::new(SHOP);
-    let output = compose(&cluster, "up --watch=false --detach=true --quiet-pull=false");
-    assert_eq!(output.code, 0, "{}", output.stderr);
+    compose_ok(&cluster, "up --watch=false --detach=true --quiet-pull=false");
     check(&compose(&cluster, "ps --quiet=true --all=false web"), 0, "shop-web-1\n", "");
     let wrong = compose(&cluster, "ps --all=maybe");
     assert_eq!(wrong.code, 2, "{}", wrong.stderr);
@@ -195,23 +183,21 @@ fn run_can_override_service_settings() {
         ("run --volume data:relative web", "invalid mount `data:relative`"),
         ("run --env-from-file none.env web", "cannot read variables from `none.env`"),
     ] {
-        let output = cluster.run(message);
-        assert_eq!(output.code, 1, "{message}");
-        assert!(output.stderr.contains(expected), "{message}: {}", output.stderr);
+        cluster.run(message).assert_exit(1, expected);
     }
 }
 
 #[test]
 fn projects_without_running_containers_are_only_listed_on_request() {
     let cluster = Cluster::new(SHOP);
-    assert_eq!(compose(&cluster, "up -d").code, 0);
-    assert_eq!(compose(&cluster, "stop db").code, 0);
+    compose_ok(&cluster, "up -d");
+    compose_ok(&cluster, "stop db");
     let list =
         |status| format!("[{{\"Name\":\"shop\",\"Status\":\"{status}\",\"ConfigFiles\":\"\"}}]\n");
     check(&compose(&cluster, "ls --format json"), 0, &list("running(1)"), "");
     check(&compose(&cluster, "ls --format json -a"), 0, &list("exited(1), running(1)"), "");
     check(&compose(&cluster, "ls"), 0, "NAME   STATUS       CONFIG FILES\nshop   running(1)\n", "");
-    assert_eq!(compose(&cluster, "stop").code, 0);
+    compose_ok(&cluster, "stop");
     check(&compose(&cluster, "ls --format json"), 0, "[]\n", "");
     check(&compose(&cluster, "ls -q"), 0, "", "");
     check(&compose(&cluster, "ls -aq"), 0, "shop\n", "");
@@ -240,7 +226,7 @@ fn completed_services_rerun_on_the_next_up() {
         "services: {web: {image: \"server:1\"}, setup: {image: \"setup:1\", restart: \"no\"}}";
     let cluster = Cluster::new(file);
     let services = || {
-        let found = last_revision(&cluster).deployments.into_iter();
+        let found = cluster.last_revision().deployments.into_iter();
         found.map(|(name, deployment)| {
             (name.to_string(), deployment.restart, deployment.request.is_some())
         })
@@ -251,16 +237,11 @@ fn completed_services_rerun_on_the_next_up() {
     for (message, setup, web) in
         [("up -d", setup(false), web(on_failure)), ("up -d", setup(true), web(on_failure))]
     {
-        assert_eq!(compose(&cluster, message).code, 0);
+        compose_ok(&cluster, message);
         assert_eq!(services().collect::<Vec<_>>(), [setup, web]);
     }
     cluster.succeeds("up");
     assert_eq!(services().next_back(), Some(web(RestartPolicy::Always)));
-}
-
-/// Returns the last revision.
-fn last_revision(cluster: &Cluster) -> Revision {
-    cluster.agent.state().submitted.last().unwrap().revision.open().unwrap()
 }
 
 /// Returns the constraints of each service in the last revision.
@@ -269,7 +250,7 @@ fn constraints(cluster: &Cluster) -> Vec<Vec<String>> {
         let all = deployment.placement.constraints.iter();
         all.map(|constraint| format!("{} {}", constraint.attribute, constraint.value)).collect()
     };
-    last_revision(cluster).deployments.values().map(constraints_of).collect()
+    cluster.last_revision().deployments.values().map(constraints_of).collect()
 }
 
 #[test]
@@ -285,12 +266,12 @@ and run `up` again
     assert!(!cluster.run("up").stderr.contains("`docker`"));
 
     cluster.sandbox.write(".env", "MUSTER_HOST=alpha\n");
-    assert_eq!(compose(&cluster, "up -d --force-recreate").code, 0);
+    compose_ok(&cluster, "up -d --force-recreate");
     let local = vec!["node.hostname alpha".to_owned()];
     assert_eq!(constraints(&cluster), [local.clone(), local.clone()]);
     let elsewhere = "restart: always, deploy: {placement: {constraints: [node.hostname == beta]}}";
     cluster.sandbox.write("compose.yaml", &SHOP.replacen("restart: always", elsewhere, 1));
-    assert_eq!(compose(&cluster, "up -d --force-recreate").code, 0);
+    compose_ok(&cluster, "up -d --force-recreate");
     assert_eq!(constraints(&cluster), [local, vec!["node.hostname beta".to_owned()]]);
 
     let before = cluster.agent.state().submitted.len();

@@ -3,9 +3,9 @@
 use std::io::{BufRead, BufReader};
 use std::process::Child;
 
-use muster::api::LogLine;
-use muster::model::{Held, ReplicaId, RestartPolicy, Revision};
+use muster::model::{Held, RestartPolicy, Revision};
 
+use crate::fixtures::log_line;
 use crate::harness::{Cluster, check};
 
 const TESTS: &str = "\
@@ -19,27 +19,11 @@ services:
 ";
 
 fn write(cluster: &Cluster, service: &str, text: &str) {
-    let line = LogLine {
-        replica: ReplicaId { app: "shop".into(), service: service.into(), index: 1 },
-        host: "alpha".to_owned(),
-        stderr: false,
-        line: text.to_owned(),
-        container: None,
-    };
-    cluster.agent.state().logs.push(Ok(line));
-}
-
-fn last_revision(cluster: &Cluster) -> Revision {
-    let state = cluster.agent.state();
-    state.submitted.last().expect("something was submitted").revision.open().unwrap()
+    cluster.agent.state().logs.push(log_line(service, 1, "alpha", text));
 }
 
 fn hold_states(cluster: &Cluster) -> Vec<Option<Held>> {
-    last_revision(cluster)
-        .deployments
-        .values()
-        .map(|deployment| deployment.held.map(|hold| hold.state))
-        .collect()
+    cluster.hold_states().into_iter().map(|(_, state)| state).collect()
 }
 
 #[test]
@@ -88,7 +72,7 @@ fn interrupt_stops_the_services() {
         rustix::process::kill_process(rustix::process::Pid::from_child(&child), signal).unwrap();
         let output = cluster.sandbox.end_of(child);
         assert_eq!((output.code, output.stdout.as_str()), (130, "db-1 | ready\n"));
-        let held = last_revision(&cluster).deployments[&"db".into()].held;
+        let held = cluster.last_revision().deployments[&"db".into()].held;
         assert_eq!(held.map(|hold| (hold.state, hold.timeout)), Some((Held::Stopped, Some(7))));
     }
 }
@@ -125,9 +109,7 @@ services:
 fn unknown_service_changes_nothing() {
     let cluster = Cluster::new(TESTS);
     for message in ["up --exit-code-from test", "up --attach test"] {
-        let output = cluster.run(message);
-        assert_eq!(output.code, 1, "{message}");
-        assert!(output.stderr.contains("`test`"), "{message}: {}", output.stderr);
+        cluster.run(message).assert_exit(1, "`test`");
     }
     for message in ["up -d --exit-code-from tests", "up --wait --attach db"] {
         assert_eq!(cluster.run(message).code, 2, "{message}");

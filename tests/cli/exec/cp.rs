@@ -1,10 +1,8 @@
 //! `muster cp` against a fake agent that keeps files in memory.
 
 use std::fs;
-use std::io::Write;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::PathBuf;
-use std::process::Stdio;
 
 use muster::api::{ApiError, CopyStep};
 use muster::docker::fake::{FakeNode, FakeTree};
@@ -15,8 +13,7 @@ const SHOP: &str = "services: {web: {image: \"nginx:1.27\", deploy: {replicas: 2
 
 /// A service whose containers have a few files.
 fn shop() -> Cluster {
-    let cluster = Cluster::new(SHOP);
-    cluster.succeeds("up -q");
+    let cluster = Cluster::running_quietly(SHOP);
     files(&cluster, |files| {
         let mut file = |path: &str, text: &str, mode| {
             files.put(path, FakeNode::File(text.to_owned().into()), mode);
@@ -131,17 +128,11 @@ fn download_destinations_match_docker_cp() {
     check_download("web:srv/site/index.html", "to-there", &[("there/index.html", page)]);
     check_download("web:/srv/site/index.html", "file", &[("file", page)]);
     check_download("web:/srv/site/index.html", "new", &[("new", page)]);
-    let tree = |folder: &str, more: &[(&str, &str)]| {
-        let inside =
-            [("index.html", page), ("deep/data", "file 600 data"), ("home", "link index.html")];
-        let inside = inside.map(|(path, shown)| (format!("{folder}/{path}"), shown.to_owned()));
-        let more = more.iter().map(|(path, shown)| ((*path).to_owned(), (*shown).to_owned()));
-        inside.into_iter().chain(more).collect::<Vec<_>>()
-    };
     let check_tree = |from: &str, to: &str, folder: &str, more: &[(&str, &str)]| {
-        let expected = tree(folder, more);
-        let expected: Vec<_> =
-            expected.iter().map(|(path, shown)| (path.as_str(), shown.as_str())).collect();
+        let paths = ["index.html", "deep/data", "home"].map(|path| format!("{folder}/{path}"));
+        let tree = paths.iter().map(String::as_str).zip([page, "file 600 data", "link index.html"]);
+        let mut expected: Vec<(&str, &str)> = tree.collect();
+        expected.extend_from_slice(more);
         check_download(from, to, &expected);
     };
     check_tree("web:/srv/site", ".", "site", &[("site", "folder 750")]);
@@ -210,14 +201,7 @@ fn dash_means_a_tar_stream() {
         out.stdout.len() as f64 / 1024.0
     );
     assert_eq!(String::from_utf8_lossy(&out.stderr), expected);
-    let mut child = cluster
-        .sandbox
-        .command("cp -q --index 1 - web:/tmp")
-        .stdin(Stdio::piped())
-        .spawn()
-        .unwrap();
-    child.stdin.take().unwrap().write_all(&out.stdout).unwrap();
-    check(&cluster.sandbox.end_of(child), 0, "", "");
+    check(&cluster.run_with_input("cp -q --index 1 - web:/tmp", &out.stdout), 0, "", "");
     assert_eq!(container_entry(&cluster, "/tmp/site/deep/data"), "file 600 data");
     let message = "\
 error: folder `/tmp/none` does not exist, so a stream cannot be unpacked there
@@ -260,72 +244,50 @@ fn cp_errors_are_one_sentence() {
     let cluster = shop();
     write(&cluster, "one", "1", 0o644);
     write(&cluster, "a/two", "2", 0o644);
-    let project = "[DIR]/shop";
     for (message, expected) in [
         (
             "cp one two",
             "neither `one` nor `two` is in a service\n  \
-             hint: use `SERVICE:PATH` for a path in a service"
-                .to_owned(),
+             hint: use `SERVICE:PATH` for a path in a service",
         ),
         (
             "cp web:/a web:/b",
             "both `web:/a` and `web:/b` are in services\n  \
-             hint: use two steps: `muster cp web:/a - | muster cp - SERVICE:FOLDER`"
-                .to_owned(),
+             hint: use two steps: `muster cp web:/a - | muster cp - SERVICE:FOLDER`",
         ),
-        (
-            "cp web: .",
-            "`web:` has no path in service `web`\n  hint: use `web:/` for all files".to_owned(),
-        ),
-        ("cp nothing:/a .", "app `shop` has no service `nothing`".to_owned()),
-        ("cp web:/none .", "`/none` does not exist in replica 1 of `web` on `alpha`".to_owned()),
-        (
-            "cp -L web:/srv/lost .",
-            "`/srv/nowhere` does not exist in replica 1 of `web` on `alpha`".to_owned(),
-        ),
+        ("cp web: .", "`web:` has no path in service `web`\n  hint: use `web:/` for all files"),
+        ("cp nothing:/a .", "app `shop` has no service `nothing`"),
+        ("cp web:/none .", "`/none` does not exist in replica 1 of `web` on `alpha`"),
+        ("cp -L web:/srv/lost .", "`/srv/nowhere` does not exist in replica 1 of `web` on `alpha`"),
         (
             "cp web:/srv/site one",
-            format!(
-                "cannot copy folder `/srv/site` to `{project}/one`, which is not a folder\n  \
-                 hint: choose a folder or a new name"
-            ),
+            "cannot copy folder `/srv/site` to `[DIR]/shop/one`, which is not a folder\n  \
+             hint: choose a folder or a new name",
         ),
         (
             "cp web:/srv no/where",
-            format!(
-                "folder `{project}/no` does not exist\n  \
-                 hint: create the folder first"
-            ),
+            "folder `[DIR]/shop/no` does not exist\n  \
+             hint: create the folder first",
         ),
         (
             "cp one web:/srv/new/",
             "folder `/srv/new` does not exist\n  \
-             hint: create the folder, or remove the `/` to use this name for the file"
-                .to_owned(),
+             hint: create the folder, or remove the `/` to use this name for the file",
         ),
         (
             "cp a web:/srv/site/index.html",
-            format!(
-                "cannot copy folder `{project}/a` to `/srv/site/index.html`, which is not a \
-                 folder\n  hint: choose a folder or a new name"
-            ),
+            "cannot copy folder `[DIR]/shop/a` to `/srv/site/index.html`, which is not a \
+             folder\n  hint: choose a folder or a new name",
         ),
         (
             "cp none web:/srv",
-            format!("cannot read `{project}/none`: No such file or directory (os error 2)"),
+            "cannot read `[DIR]/shop/none`: No such file or directory (os error 2)",
         ),
     ] {
         check(&cluster.run(message), 1, "", &format!("error: {expected}\n"));
     }
-    assert!(
-        cluster
-            .agent
-            .state()
-            .copied
-            .iter()
-            .all(|request| matches!(request.step, CopyStep::Look { .. }))
-    );
+    let state = cluster.agent.state();
+    assert!(state.copied.iter().all(|request| matches!(request.step, CopyStep::Look { .. })));
 }
 
 #[test]

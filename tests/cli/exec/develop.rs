@@ -1,15 +1,14 @@
 //! `muster watch` and `muster forward` against a fake agent, whose containers all have the same files.
 
 use std::fs;
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
-use std::process::Child;
-use std::sync::{Arc, Mutex};
 
 use muster::api::{ApiError, CopyStep};
 use muster::docker::fake::FakeNode;
 use muster::model::ContainerAction;
 
+use crate::fixtures::RunningCommand;
 use crate::harness::{Cluster, check, wait_until};
 
 const SHOP: &str = "\
@@ -30,42 +29,6 @@ services:
   plain:
     image: nginx:1.27
 ";
-
-/// A running command and its messages so far.
-struct RunningCommand {
-    child: Child,
-    output: Arc<Mutex<String>>,
-}
-
-impl RunningCommand {
-    fn new(cluster: &Cluster, args: &str) -> Self {
-        let mut child = cluster.sandbox.command(args).spawn().unwrap();
-        let output = Arc::new(Mutex::new(String::new()));
-        let (from, into) = (child.stderr.take().unwrap(), Arc::clone(&output));
-        std::thread::spawn(move || {
-            for line in BufReader::new(from).lines() {
-                into.lock().unwrap().push_str(&(line.unwrap() + "\n"));
-            }
-        });
-        Self { child, output }
-    }
-
-    #[track_caller]
-    fn await_message(&self, message: &str) {
-        wait_until(message, || self.output.lock().unwrap().contains(message));
-    }
-}
-
-impl Drop for RunningCommand {
-    fn drop(&mut self) {
-        self.child.kill().unwrap();
-        self.child.wait().unwrap();
-        if std::thread::panicking() {
-            let output = self.output.lock().unwrap();
-            std::io::stderr().write_all(output.as_bytes()).unwrap();
-        }
-    }
-}
 
 fn shop() -> Cluster {
     let cluster = Cluster::new(SHOP);
@@ -155,13 +118,8 @@ fn deletions_are_synced_before_commands_run() {
 fn restarts(cluster: &Cluster, service: &str) -> usize {
     let state = cluster.agent.state();
     let requests = state.submitted.iter().filter_map(|request| {
-        request
-            .revision
-            .deployments
-            .get(&service.into())?
-            .request
-            .as_ref()
-            .map(|request| &request.action)
+        let deployment = request.revision.deployments.get(&service.into())?;
+        deployment.request.as_ref().map(|request| &request.action)
     });
     requests.filter(|action| matches!(action, ContainerAction::Restart { .. })).count()
 }
@@ -194,12 +152,9 @@ services:
     cluster.sandbox.write("Dockerfile", "FROM scratch\n");
     cluster.sandbox.write("code", "1");
     let builds = || cluster.agent.state().builds.len();
-    let _watch = {
-        let watch = RunningCommand::new(&cluster, "up --watch");
-        watch.await_message("app `shop` is up");
-        assert_eq!(builds(), 1);
-        watch
-    };
+    let watch = RunningCommand::new(&cluster, "up --watch");
+    watch.await_message("app `shop` is up");
+    assert_eq!(builds(), 1);
     cluster.sandbox.write("code", "2");
     wait_until("another build", || builds() == 2);
     let image = || {
@@ -272,7 +227,7 @@ fn forward_connects_ports_to_a_service() {
     });
     let forward = RunningCommand::new(&cluster, &format!("forward db :{port}"));
     forward.await_message(&format!("to port {port} of `db`\n"));
-    let output = forward.output.lock().unwrap().clone();
+    let output = forward.err.text();
     let address = output.split_whitespace().nth(1).unwrap().to_owned();
     let much = vec![7; 3 << 20];
     let round_trip = || {

@@ -1,12 +1,13 @@
 //! Interactive sessions against a fake agent: pipes, a terminal (from `script`), and restoring the terminal.
 
-use std::io::{Read, Write};
+use std::io::Write;
 use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 
 use muster::api::{ApiError, LogLine};
-use muster::model::{Attended, ReplicaId};
+use muster::model::Attended;
 
+use crate::fixtures::log_line;
 use crate::harness::{Cluster, check, wait_until};
 
 const SHOP: &str = "\
@@ -14,12 +15,6 @@ services:
   web: {image: \"nginx:1.27\", deploy: {replicas: 2}}
   broken: {image: \"nginx:1.27\"}
 ";
-
-fn shop() -> Cluster {
-    let cluster = Cluster::new(SHOP);
-    cluster.succeeds("up -q");
-    cluster
-}
 
 /// Runs a command with this input on stdin.
 fn with_input(cluster: &Cluster, args: &str, input: &[u8]) -> Output {
@@ -35,7 +30,7 @@ fn with_input(cluster: &Cluster, args: &str, input: &[u8]) -> Output {
 
 #[test]
 fn exec_separates_streams_and_forwards_the_exit_code() {
-    let cluster = shop();
+    let cluster = Cluster::running_quietly(SHOP);
     check(&cluster.run("exec web both"), 3, "out\n", "err\n");
     check(&cluster.run("exec web true"), 0, "", "");
     check(&cluster.run("exec web exit 127"), 127, "", "");
@@ -58,7 +53,7 @@ fn exec_separates_streams_and_forwards_the_exit_code() {
 
 #[test]
 fn stdin_is_forwarded_unchanged_until_eof() {
-    let cluster = shop();
+    let cluster = Cluster::running_quietly(SHOP);
     let bytes: Vec<u8> = (0..3 << 20).map(|at: usize| (at ^ (at >> 11)) as u8).collect();
     let output = with_input(&cluster, "exec web cat", &bytes);
     assert_eq!(output.status.code(), Some(0), "{}", String::from_utf8_lossy(&output.stderr));
@@ -72,7 +67,7 @@ fn stdin_is_forwarded_unchanged_until_eof() {
 
 #[test]
 fn exec_errors_are_one_sentence() {
-    let cluster = shop();
+    let cluster = Cluster::running_quietly(SHOP);
     check(&cluster.run("exec nothing ls"), 1, "", "error: app `shop` has no service `nothing`\n");
     let message = "\
 error: no replica of `broken` is running: it has failed
@@ -95,14 +90,12 @@ error: the command and its environment variables exceed 48 KiB
 }
 
 fn written(index: u32, text: &str, stderr: bool) -> Result<LogLine, ApiError> {
-    let replica = ReplicaId { app: "shop".into(), service: "web-run".into(), index };
-    let (host, line) = ("beta".to_owned(), text.to_owned());
-    Ok(LogLine { replica, host, stderr, line, container: None })
+    log_line("web-run", index, "beta", text).map(|line| LogLine { stderr, ..line })
 }
 
 #[test]
 fn run_attaches_from_the_first_byte() {
-    let cluster = shop();
+    let cluster = Cluster::running_quietly(SHOP);
     cluster.agent.state().logs = vec![written(1, "first", false), written(1, "bad", true)];
     let output = with_input(&cluster, "run web cat", b"second\n");
     assert_eq!(output.status.code(), Some(0));
@@ -119,7 +112,7 @@ fn run_attaches_from_the_first_byte() {
 
 #[test]
 fn run_prints_all_output_if_it_cannot_attach() {
-    let cluster = shop();
+    let cluster = Cluster::running_quietly(SHOP);
     cluster.agent.state().unattended = true;
     cluster.agent.state().logs = vec![written(1, "first", false)];
     let warning = "\
@@ -161,11 +154,8 @@ impl Terminal {
     }
 
     pub(crate) fn screen(&self) -> String {
-        let mut text = Vec::new();
         // The file may not exist yet.
-        if let Ok(mut file) = std::fs::File::open(self.folder.join("shown")) {
-            file.read_to_end(&mut text).unwrap();
-        }
+        let text = std::fs::read(self.folder.join("shown")).unwrap_or_default();
         String::from_utf8_lossy(&text).into_owned()
     }
 
@@ -203,7 +193,7 @@ impl Terminal {
 
 #[test]
 fn terminal_size_is_forwarded_and_mode_restored() {
-    let cluster = shop();
+    let cluster = Cluster::running_quietly(SHOP);
     let mut terminal = Terminal::run(&cluster, "MUSTER exec web size");
     terminal.await_screen("30x100");
     let tty = terminal.read("tty");
@@ -221,7 +211,7 @@ fn terminal_size_is_forwarded_and_mode_restored() {
 #[test]
 fn terminal_is_restored_when_the_command_is_terminated() {
     for (signal, code) in [("TERM", 130), ("HUP", 130), ("INT", 130)] {
-        let cluster = shop();
+        let cluster = Cluster::running_quietly(SHOP);
         let line = "sh -c 'echo $$ > pid; exec MUSTER run web size'";
         let terminal = Terminal::run(&cluster, line);
         terminal.await_screen("30x100");
@@ -234,7 +224,7 @@ fn terminal_is_restored_when_the_command_is_terminated() {
 
 #[test]
 fn terminal_is_restored_when_the_agent_disconnects() {
-    let cluster = shop();
+    let cluster = Cluster::running_quietly(SHOP);
     let terminal = Terminal::run(&cluster, "MUSTER exec web size");
     terminal.await_screen("30x100");
     cluster.stop();

@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use muster::docker::fake::{Behaviour, FakeImage};
 
 use super::receivers::Receiver;
-use crate::access::operators::{Host, laptop};
+use crate::access::operators::Host;
 use crate::harness::{isolated, wait_until};
 
 const TEST: &str = "this is a test";
@@ -47,8 +47,7 @@ fn each_type_of_channel_gets_a_test_message() {
         let received = fs::read_to_string(program.with_extension("json")).unwrap();
         assert_eq!(received.lines().filter(|line| line.contains(TEST)).count(), 2);
 
-        let laptop = laptop();
-        laptop.succeeds(&format!("context add lab {}", host.token("operator create anna")));
+        let laptop = host.invite("anna");
         laptop.refuses(&format!("--context lab {command}"), "can only be chosen on a host");
         let shown =
             ["notify ls", "notify ls --json", "audit"].map(|message| host.run(message).stdout);

@@ -6,15 +6,14 @@ use std::net::UdpSocket;
 use jiff::Timestamp;
 
 use super::receivers::Receiver;
-use crate::access::operators::{Host, laptop};
+use crate::access::operators::Host;
 use crate::harness::{check, isolated, wait_until};
 
 /// Deploys or updates a single-container app.
 fn deploy(host: &Host, version: u32) {
     let file =
         format!("services:\n  web:\n    image: nginx:1.27\n    environment: [V={version}]\n");
-    host.sandbox
-        .write("compose.yaml", &format!("{file}    deploy: {{update_config: {{monitor: 1ms}}}}\n"));
+    host.write("compose.yaml", &format!("{file}    deploy: {{update_config: {{monitor: 1ms}}}}\n"));
     host.succeeds("up");
 }
 
@@ -86,8 +85,7 @@ fn every_line_reaches_each_sink_once_despite_outages() {
         assert_eq!([counts("line 1"), counts("line 2")], [[1; 3]; 2]);
         assert_eq!(fs::read_to_string(format!("{}2", file.display())).unwrap().lines().count(), 1);
 
-        let laptop = laptop();
-        laptop.succeeds(&format!("context add lab {}", host.token("operator create anna")));
+        let laptop = host.invite("anna");
         laptop.refuses(&format!("--context lab {to_file}"), "can only be chosen on a host");
         laptop.succeeds("--context lab log-sink rm disk");
         check(&host.run("log-sink ls -q"), 0, "loki\nnas\nother\n", "");

@@ -90,8 +90,7 @@ warning   dns     the resolver of `beta` at 10.208.16.1 cannot resolve names out
 ";
     let summary = "error: 6 checks: 1 problem, 1 warning\n";
     assert_eq!((ended.stdout.as_str(), ended.stderr.as_str()), (table, summary));
-    let output = cluster.run("doctor --network --json");
-    let json: serde_json::Value = serde_json::from_str(&output.stdout).unwrap();
+    let json = cluster.run("doctor --network --json").json();
     assert_eq!(json["overlay"], "quic");
     assert_eq!(json["hosts"][0]["found"]["paths"][0]["packets"]["answered"], 10);
     assert_eq!(json["hosts"][2]["liveness"], "dead");

@@ -123,7 +123,7 @@ impl World {
         }
         let writes = self.read(host, from, name, true)?;
         let (source, to) = (self.index[from], self.hosts[host].id.clone());
-        let view = self.hosts[source].core.as_ref().expect("it has answered").view();
+        let view = self.hosts[source].core().view();
         if handover::other_recipient(&view, name, &to).is_some() {
             return Err(format!("volume `{name}` was handed over").into());
         }

@@ -7,7 +7,7 @@ use muster::logic::autoscale::hosts::{ProviderRequest, Reply, Verb};
 use muster::logic::core::Event;
 use muster::model::{HostId, PROVIDER_LABEL, Provider, Resources, Revision};
 
-use crate::simulator::apps::shop;
+use crate::simulator::apps::{service_mut, shop};
 use crate::simulator::run::Run;
 use crate::simulator::world::{SimEvent, World};
 
@@ -52,7 +52,7 @@ pub(crate) struct Cloud {
 }
 
 impl Cloud {
-    fn asked(&self, verb: Verb) -> usize {
+    fn n_calls(&self, verb: Verb) -> usize {
         self.calls.iter().filter(|(_, one, _)| *one == verb).count()
     }
 }
@@ -88,11 +88,7 @@ impl World {
                 Reply::Accepted(self.cloud.machines.keys().copied().collect())
             }
         };
-        let incarnation = self.hosts[host].incarnation;
-        self.schedule(
-            RESPONSE_DELAY,
-            SimEvent::ProviderReplied { host, incarnation, request: Box::new(request), reply },
-        );
+        self.event_after(host, RESPONSE_DELAY, Event::Provided(Box::new(request), reply));
     }
 
     /// Boots a machine, which joins once its token's issuer is up.
@@ -118,8 +114,8 @@ impl World {
 /// The shop whose `web` reserves half a host for each replica.
 fn heavy_shop(replicas: u32) -> Revision {
     let mut revision = shop(replicas, "1");
-    let web = revision.deployments.get_mut(&"web".into()).expect("the shop has one");
-    web.container.resources = Resources { cpu_reserved_millis: 2000, ..Resources::default() };
+    service_mut(&mut revision, "web").container.resources =
+        Resources { cpu_reserved_millis: 2000, ..Resources::default() };
     revision
 }
 
@@ -169,7 +165,9 @@ pub(crate) fn scale_up(run: &mut Run) {
     setup(run, |_| {});
     let before = run.n_hosts();
     run.up(&heavy_shop(capacity(before) + 1), "up");
-    wait_for(run, "a machine is asked for", LONG_TIMEOUT, |world| world.cloud.asked(Verb::Add) > 0);
+    wait_for(run, "a machine is asked for", LONG_TIMEOUT, |world| {
+        world.cloud.n_calls(Verb::Add) > 0
+    });
     let (decider, ..) = run.world.cloud.calls[0];
     run.wait_millis(0, 25_000);
     run.world.kill_agent(decider);
@@ -191,7 +189,7 @@ pub(crate) fn scale_up(run: &mut Run) {
     run.expect_settled("with the old hosts");
     let gone: Vec<HostId> = run.world.hosts[before..].iter().map(|host| host.id.clone()).collect();
     for host in run.world.running() {
-        let core = host.core.as_ref().expect("it runs");
+        let core = host.core();
         assert!(gone.iter().all(|id| core.state().is_removed(id)), "{} keeps it", host.name);
     }
     assert_eq!(run.world.running().count(), before, "nobody else was taken back");
@@ -210,7 +208,7 @@ pub(crate) fn oscillating_load(run: &mut Run) {
     }
     let machines = run.world.fault_counts.machines;
     assert!((1..=2).contains(&machines), "three more need two hosts: {:?}", run.world.cloud);
-    assert_eq!(run.world.cloud.asked(Verb::Remove), 0, "it swings still: {:?}", run.world.cloud);
+    assert_eq!(run.world.cloud.n_calls(Verb::Remove), 0, "it swings still: {:?}", run.world.cloud);
 }
 
 /// The provider stays in each failure mode for a long time, and then recovers.
@@ -218,13 +216,13 @@ pub(crate) fn provider_fails(run: &mut Run) {
     setup(run, |_| {});
     let before = run.n_hosts();
     run.up(&heavy_shop(capacity(before) + 1), "up");
-    for mood in [ProviderMode::Reject, ProviderMode::FalseSuccess, ProviderMode::InvalidOutput] {
-        run.world.cloud.mode = mood;
+    for mode in [ProviderMode::Reject, ProviderMode::FalseSuccess, ProviderMode::InvalidOutput] {
+        run.world.cloud.mode = mode;
         run.world.cloud.calls.clear();
         run.world.run_for(Duration::from_secs(5400));
         let n_requests = run.world.cloud.calls.len();
-        assert!((3..=14).contains(&n_requests), "{mood:?}: asked {n_requests} times in 90 min");
-        assert!(!problem(run).is_empty(), "{mood:?}: nobody says why");
+        assert!((3..=14).contains(&n_requests), "{mode:?}: asked {n_requests} times in 90 min");
+        assert!(!problem(run).is_empty(), "{mode:?}: nobody says why");
     }
     assert_eq!(run.world.fault_counts.machines, 0);
     run.world.cloud.mode = ProviderMode::Normal;

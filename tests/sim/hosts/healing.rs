@@ -36,8 +36,7 @@ pub(crate) fn heal(n: usize, times: usize, seed: u64) -> HealStats {
         run.world.submit(b[0], shop(5, "right"), "up");
         run.wait_millis(5_000, 10_000);
         run.world.network.cut.clear();
-        let healed = run.world.wait_for(CONVERGENCE_TIMEOUT, agree);
-        durations.push(healed.unwrap_or_else(|| panic!("no agreement: {}", run.describe())));
+        durations.push(run.expect_within(CONVERGENCE_TIMEOUT, "no agreement", agree));
         run.deploy(&shop(3, "1"), "after the partition healed");
     }
     HealStats { durations, packets, bytes }
@@ -80,7 +79,6 @@ fn partitions_in_a_row(run: &mut Run, times: usize) {
         run.world.network.cut.clear();
         run.wait_millis(0, 4_000);
     }
-    let agreed = run.world.wait_for(SETTLE_TIMEOUT, agree).is_some();
-    assert!(agreed, "no agreement after {times} partitions: {}", run.describe());
+    run.expect_within(SETTLE_TIMEOUT, &format!("no agreement after {times} partitions"), agree);
     run.deploy(&shop(3, "1"), "after many partitions");
 }

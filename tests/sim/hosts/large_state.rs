@@ -5,7 +5,7 @@ use std::time::Duration;
 use muster::model::{FileSpec, Revision};
 use muster::swarm::MESSAGE_MAX;
 
-use crate::simulator::apps::shop;
+use crate::simulator::apps::{service_mut, shop};
 use crate::simulator::invariants::agree;
 use crate::simulator::run::Run;
 
@@ -35,8 +35,7 @@ pub(crate) fn configs(edition: usize, n: usize) -> Vec<FileSpec> {
 /// The shop with large configs.
 fn with_configs(tag: &str, edition: usize, n: usize) -> Revision {
     let mut revision = shop(2, tag);
-    let web = revision.deployments.get_mut(&"web".into()).expect("the shop has it");
-    web.container.files = configs(edition, n);
+    service_mut(&mut revision, "web").container.files = configs(edition, n);
     revision
 }
 
@@ -63,7 +62,7 @@ pub(crate) fn large_catch_up(run: &mut Run) {
     }
     let before = run.world.network.bytes;
     run.world.power_on(late);
-    let others: Vec<usize> = (0..run.n_hosts()).filter(|index| *index != late).collect();
+    let others = run.world.others(late);
     for _ in 0..3 {
         run.world.run_for(Duration::from_millis(700));
         run.world.network.partition(&[late], &others);

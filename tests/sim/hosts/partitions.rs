@@ -67,8 +67,7 @@ pub(crate) fn long_pause(run: &mut Run) {
     let before = setup(run);
     let victim = run.random_host();
     let time = run.millis(9_000, 60_000);
-    run.world.hosts[victim].paused_until = run.world.now + time;
-    run.world.fault_counts.pauses += 1;
+    run.world.pause(victim, time);
     run.world.run_for(time + Duration::from_secs(1));
     run.expect_settled("after a long pause");
     expect_untouched(run, &before, "after a long pause");

@@ -76,8 +76,7 @@ pub(crate) fn poison_reaches_all_hosts(run: &mut Run) {
     let all_ignore = |world: &World| {
         (0..world.hosts.len()).all(|host| world.quarantine(host).iter().any(record))
     };
-    let done = run.world.wait_for(SETTLE_TIMEOUT, all_ignore).is_some();
-    assert!(done, "not every host ignores the label: {}", run.describe());
+    run.expect_within(SETTLE_TIMEOUT, "not every host ignores the label", all_ignore);
     run.expect_settled("beside a label that nobody can read");
     let after: Vec<_> = run.world.running_of("web").map(|container| container.id).collect();
     assert_eq!(after, before, "containers were replaced");
@@ -87,12 +86,11 @@ pub(crate) fn poison_reaches_all_hosts(run: &mut Run) {
         let is_it = |one: &Suspect| matches!(one, Suspect::Planning(app, _) if *app == poisoned());
         (0..world.hosts.len()).any(|host| world.quarantine(host).iter().any(is_it))
     };
-    let done = run.world.wait_for(SETTLE_TIMEOUT, is_frozen).is_some();
-    assert!(done, "nobody stopped to plan the App: {}", run.describe());
+    run.expect_within(SETTLE_TIMEOUT, "nobody stopped to plan the App", is_frozen);
     // Other apps can be changed, and hosts pass on what they ignore.
     run.deploy(&shop(4, "2"), "beside an App that nobody can plan");
     for host in run.world.running() {
-        let state = host.core.as_ref().expect("it runs").state();
+        let state = host.core().state();
         assert!(state.winner(&poisoned()).is_some(), "{} lost the App", host.name);
         assert_eq!(state.plan(&poisoned()), None, "{} has a Plan", host.name);
         assert!(state.plan(&shop_name()).is_some(), "{} has no Plan of the shop", host.name);
@@ -105,12 +103,11 @@ pub(crate) fn poison_reaches_all_hosts(run: &mut Run) {
     let is_cured = |world: &World| {
         world.running().count() == world.hosts.len()
             && world.running().all(|host| {
-                let view = host.core.as_ref().expect("it runs").view();
+                let view = host.core().view();
                 let labelled = view.hosts.get(&labelled);
                 view.plans.contains_key(&poisoned())
                     && labelled.is_some_and(|host| host.labels().contains_key("fine"))
             })
     };
-    let done = run.world.wait_for(SETTLE_TIMEOUT, is_cured).is_some();
-    assert!(done, "the good ones are not read: {}", run.describe());
+    run.expect_within(SETTLE_TIMEOUT, "the good ones are not read", is_cured);
 }

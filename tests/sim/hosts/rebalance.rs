@@ -7,9 +7,9 @@ use std::time::Duration;
 use muster::docker::fake::{Behaviour, FakeHealth, FakeImage};
 use muster::model::{Assignment, Health, HostId, Plan, ServiceName};
 
+use crate::simulator::apps::{images, shop, shop_name};
 use crate::simulator::invariants;
 use crate::simulator::run::Run;
-use crate::simulator::world::World;
 
 /// Timeout for one move, which only starts after everything has been ready for a minute.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(90);
@@ -23,7 +23,7 @@ const FAILOVER_TIMEOUT: Duration = Duration::from_secs(60);
 fn expect_failover(run: &mut Run, replicas: u32) {
     let found = run.world.wait_for(FAILOVER_TIMEOUT, |world| {
         let mut hosts = (0..world.hosts.len()).filter(|host| world.hosts[*host].core.is_some());
-        hosts.all(|host| invariants::serving(world, host, &Run::app()) >= replicas)
+        hosts.all(|host| invariants::serving(world, host, &shop_name()) >= replicas)
     });
     assert!(found.is_some(), "not {replicas} serve without the dead host: {}", run.describe());
 }
@@ -31,8 +31,7 @@ fn expect_failover(run: &mut Run, replicas: u32) {
 /// A host dies and comes back.
 pub(crate) fn host_returns(run: &mut Run) {
     let wanted = 2 * run.n_hosts();
-    run.up(&crate::simulator::apps::shop(wanted as u32, "1"), "scale");
-    run.expect_settled("with two replicas for each host");
+    run.apply(&shop(wanted as u32, "1"), "scale", "with two replicas for each host");
     let victim = run.random_host();
     run.lose_power(victim);
     run.world.power_on(victim);
@@ -42,11 +41,8 @@ pub(crate) fn host_returns(run: &mut Run) {
     let limit = MOVE_TIMEOUT * (wanted as u32);
     let n = run.n_hosts();
     let even = run.world.wait_for_by(Duration::from_secs(1), limit, |world| {
-        let core = world.running().next().and_then(|host| host.core.as_ref());
-        let plan = core.and_then(|core| core.state().plan(&Run::app()));
-        plan.is_some_and(|plan| {
-            let web = plan.assignments.iter().filter(|a| a.replica.service.as_str() == "web");
-            let web: Vec<&Assignment> = web.collect();
+        world.plan().is_some_and(|plan| {
+            let web = web(plan);
             let outgoing = web.iter().filter(|a| a.outgoing).count();
             assert!(outgoing <= 1, "{outgoing} are on their way at once");
             outgoing == 0 && imbalance(&web, n) <= 1
@@ -64,8 +60,7 @@ pub(crate) fn host_returns(run: &mut Run) {
 /// While one host is down, the other runs all replicas. When it returns, one replica moves within seconds, without the
 /// usual one-minute delay.
 pub(crate) fn all_on_one_host(run: &mut Run) {
-    run.up(&crate::simulator::apps::shop(4, "1"), "scale");
-    run.expect_settled("with four replicas on two hosts");
+    run.apply(&shop(4, "1"), "scale", "with four replicas on two hosts");
     let victim = run.random_host();
     run.lose_power(victim);
     expect_failover(run, 4);
@@ -73,13 +68,11 @@ pub(crate) fn all_on_one_host(run: &mut Run) {
     // The host that came back must also know that they serve.
     expect_failover(run, 4);
     run.world.serving_min = Some(4);
-    let spread = run.world.wait_for(Duration::from_secs(30), |world| {
-        plan(world).is_some_and(|plan| {
-            let web = plan.assignments.iter().filter(|a| a.replica.service.as_str() == "web");
-            web.map(|a| &a.host).collect::<BTreeSet<_>>().len() == 2
+    run.expect_within(Duration::from_secs(30), "all are still on one host", |world| {
+        world.plan().is_some_and(|plan| {
+            web(plan).iter().map(|a| &a.host).collect::<BTreeSet<_>>().len() == 2
         })
     });
-    assert!(spread.is_some(), "all are still on one host: {}", run.describe());
     run.world.serving_min = None;
 }
 
@@ -87,12 +80,11 @@ pub(crate) fn all_on_one_host(run: &mut Run) {
 /// gets its share once it is repaired.
 pub(crate) fn bad_host(run: &mut Run) {
     let wanted = 2 * run.n_hosts();
-    run.up(&crate::simulator::apps::shop(wanted as u32, "1"), "scale");
-    run.expect_settled("with two replicas for each host");
+    run.apply(&shop(wanted as u32, "1"), "scale", "with two replicas for each host");
     let victim = run.random_host();
     let id = run.world.hosts[victim].id.clone();
     run.lose_power(victim);
-    let images = crate::simulator::apps::images();
+    let images = images();
     let image = |name: &str| {
         let found = images.iter().find(|(one, _)| *one == name);
         found.expect("it is one of them").1.clone()
@@ -106,13 +98,10 @@ pub(crate) fn bad_host(run: &mut Run) {
     run.world.power_on(victim);
     expect_failover(run, wanted as u32);
     run.world.serving_min = Some(wanted);
-    let on_victim = |plan: &Plan| {
-        let web = plan.assignments.iter().filter(|a| a.replica.service.as_str() == "web");
-        web.filter(|a| a.host == id).count()
-    };
+    let on_victim = |plan: &Plan| web(plan).iter().filter(|a| a.host == id).count();
     let given_up =
         run.world.wait_for_by(Duration::from_secs(1), MOVE_TIMEOUT + ABANDON_TIMEOUT, |world| {
-            plan(world).is_some_and(|plan| {
+            world.plan().is_some_and(|plan| {
                 let backoff =
                     plan.setbacks.get(&ServiceName::from("web")).and_then(|hosts| hosts.get(&id));
                 backoff.is_some_and(|backoff| backoff.times == 1) && on_victim(plan) == 0
@@ -123,26 +112,20 @@ pub(crate) fn bad_host(run: &mut Run) {
     run.world.fault_counts.failed_moves += 1;
     run.world.hosts[victim].engine.add_image("app:1", image("app:1"));
     let n = run.n_hosts();
-    let even = run.world.wait_for_by(
-        Duration::from_secs(1),
-        MOVE_TIMEOUT * (2 + wanted as u32),
-        |world| {
-            plan(world).is_some_and(|plan| {
-                let web = plan.assignments.iter().filter(|a| a.replica.service.as_str() == "web");
-                let web: Vec<&Assignment> = web.collect();
-                web.iter().all(|a| !a.outgoing) && imbalance(&web, n) <= 1
-            })
-        },
-    );
+    let limit = MOVE_TIMEOUT * (2 + wanted as u32);
+    let even = run.world.wait_for_by(Duration::from_secs(1), limit, |world| {
+        let web = world.plan().map(web);
+        web.is_some_and(|web| web.iter().all(|a| !a.outgoing) && imbalance(&web, n) <= 1)
+    });
     assert!(even.is_some(), "the mended host was not used: {}", run.describe());
     run.world.serving_min = None;
     run.expect_settled("after it was evened out");
-    let left = plan(&run.world).map(|plan| plan.setbacks.len());
+    let left = run.world.plan().map(|plan| plan.setbacks.len());
     assert_eq!(left, Some(0), "what works there now is no setback: {}", run.describe());
 }
 
-fn plan(world: &World) -> Option<&Plan> {
-    world.running().next()?.core.as_ref()?.state().plan(&Run::app())
+fn web(plan: &Plan) -> Vec<&Assignment> {
+    plan.assignments.iter().filter(|a| a.replica.service.as_str() == "web").collect()
 }
 
 /// Returns the difference in replica count between the fullest and the emptiest host.

@@ -57,7 +57,7 @@ impl World {
 
 /// Returns the subnet that an agent would assign to the next host.
 fn offered_subnet(world: &World, issuer: usize) -> Ipv4Net {
-    let core = world.hosts[issuer].core.as_ref().expect("it runs");
+    let core = world.hosts[issuer].core();
     let members = core.membership().members().iter();
     let alive = members.filter(|(_, member)| member.liveness == Liveness::Alive).map(|(id, _)| id);
     let members: Vec<&HostId> = alive.chain([core.me()]).collect();
@@ -120,9 +120,9 @@ pub(crate) fn partitioned_joins(run: &mut Run) {
     let before = containers(run);
     assert!(before.iter().any(|host| !host.is_empty()), "no replica runs on a new host");
     run.world.network.cut.clear();
-    let moved =
-        run.world.wait_for(SETTLE_TIMEOUT, |world| world.fault_counts.renumbered > 0).is_some();
-    assert!(moved, "two hosts keep the same addresses: {}", run.describe());
+    run.expect_within(SETTLE_TIMEOUT, "two hosts keep the same addresses", |world| {
+        world.fault_counts.renumbered > 0
+    });
     // Its containers keep running with new addresses.
     let after = containers(run);
     for (before, after) in before.iter().zip(&after) {

@@ -21,8 +21,7 @@ fn advance_days(run: &mut Run, days: i64) {
 
 /// Returns how many revisions of the shop each running agent stores.
 fn revision_counts(run: &Run) -> Vec<usize> {
-    let cores = run.world.running().filter_map(|host| host.core.as_ref());
-    cores.map(|core| core.state().revisions(&shop_name()).count()).collect()
+    run.world.cores().map(|core| core.state().revisions(&shop_name()).count()).collect()
 }
 
 /// The history of a removed app is deleted after a month, also on disk. A host that was offline all the time does not
@@ -37,18 +36,12 @@ pub(crate) fn months(run: &mut Run) {
     }
     run.up(&removed(Intent::Remove), "down");
     run.world.run_for(CLEANUP_DELAY);
-    assert!(
-        revision_counts(run).iter().all(|n| *n > 1),
-        "`rollback` needs its history: {:?}",
-        revision_counts(run)
-    );
+    let counts = revision_counts(run);
+    assert!(counts.iter().all(|n| *n > 1), "`rollback` needs its history: {counts:?}");
     // A month plus the maximum clock skew.
     advance_days(run, 33);
-    assert!(
-        revision_counts(run).iter().all(|n| *n == 1),
-        "after a month: {:?}",
-        revision_counts(run)
-    );
+    let counts = revision_counts(run);
+    assert!(counts.iter().all(|n| *n == 1), "after a month: {counts:?}");
     advance_days(run, 150);
     let agents: Vec<usize> = (0..run.n_hosts()).filter(|index| Some(*index) != away).collect();
     for index in agents {
@@ -59,14 +52,10 @@ pub(crate) fn months(run: &mut Run) {
         run.world.power_on(away);
     }
     run.world.run_for(Duration::from_secs(30));
-    assert!(
-        revision_counts(run).iter().all(|n| *n == 1),
-        "after half a year: {:?}",
-        revision_counts(run)
-    );
+    let counts = revision_counts(run);
+    assert!(counts.iter().all(|n| *n == 1), "after half a year: {counts:?}");
     for host in run.world.running() {
-        let core = host.core.as_ref().expect("it runs");
-        let winner = core.state().winner(&shop_name());
+        let winner = host.core().state().winner(&shop_name());
         let is_wanted = winner.is_some_and(|winner| winner.intent == Intent::Run);
         assert!(!is_wanted, "{} wants it again", host.name);
         let left = host.engine.containers().expect("up").len();

@@ -13,7 +13,7 @@ use crate::simulator::apps::{shop, shop_name};
 use crate::simulator::faults::kill_all;
 use crate::simulator::invariants::settled;
 use crate::simulator::run::{Run, SETTLE_TIMEOUT};
-use crate::simulator::world::{SimEvent, World};
+use crate::simulator::world::World;
 
 /// Tracks which of an agent's decisions are withheld and which are on disk.
 #[derive(Debug, Default)]
@@ -84,11 +84,7 @@ impl World {
         }
         if held.is_refused == taken {
             held.is_refused = !taken;
-            let incarnation = host.incarnation;
-            self.schedule(
-                Duration::ZERO,
-                SimEvent::Writable { host: index, incarnation, writable: taken },
-            );
+            self.event_after(index, Duration::ZERO, Event::Writable(taken));
         }
     }
 
@@ -149,8 +145,9 @@ pub(crate) fn transient_write_failures(run: &mut Run) {
         // A host with a working disk plans, so the last change is applied everywhere.
         run.up(&shop(3, &format!("{round}")), "up");
         let app = shop_name();
-        let done = run.world.wait_for(SETTLE_TIMEOUT, |world| settled(world, &app)).is_some();
-        assert!(done, "not settled while some disks refuse writes: {}", run.describe());
+        run.expect_within(SETTLE_TIMEOUT, "not settled while some disks refuse writes", |world| {
+            settled(world, &app)
+        });
         if run.rng.below(2) == 0 {
             let victim = refusing[0];
             run.world.power_off(victim);
@@ -186,8 +183,8 @@ fn set_availability(run: &mut Run, active: bool) {
         let number = before.as_ref().map_or(0, |wanted| wanted.number) + 1;
         let wanted = HostWanted { number, availability, labels: None };
         if !run.world.change(at, Event::Wanted(id.clone(), wanted)) {
-            let core = run.world.hosts[at].core.as_ref().expect("it runs");
-            let now = core.view().hosts[&id].wanted.map_or(0, |wanted| wanted.number);
+            let view = run.world.hosts[at].core().view();
+            let now = view.hosts[&id].wanted.map_or(0, |wanted| wanted.number);
             assert!(now < number, "a host knows of a change that its disk refused");
         }
     }

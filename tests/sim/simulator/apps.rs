@@ -7,8 +7,8 @@ use muster::docker::fake::{Answers, Behaviour, FakeExit, FakeHealth, FakeImage};
 use muster::logic::testing;
 use muster::model::{
     AppName, Check, Checks, Condition, ContainerSpec, Dependency, Deployment, Health, HostId,
-    Intent, Mount, NetworkSpec, Origin, ProbeAction, RestartPolicy, Revision, ServiceName,
-    Templates, UpdatePolicy, VolumeSpec, WallSeconds,
+    Intent, Mount, Origin, ProbeAction, RestartPolicy, Revision, ServiceName, Templates,
+    UpdatePolicy, VolumeSpec,
 };
 
 /// Images that every host has.
@@ -20,10 +20,7 @@ pub(crate) fn images() -> Vec<(&'static str, FakeImage)> {
         let after = Duration::from_millis(after);
         Some(FakeExit { after, code, oom_killed: false })
     };
-    let oom = |after: u64| {
-        let after = Duration::from_millis(after);
-        Some(FakeExit { after, code: 137, oom_killed: true })
-    };
+    let oom = Some(FakeExit { after: Duration::from_millis(700), code: 137, oom_killed: true });
     let image = |behaviour| FakeImage::new(behaviour);
     let late = Duration::from_secs(2);
     vec![
@@ -31,7 +28,7 @@ pub(crate) fn images() -> Vec<(&'static str, FakeImage)> {
         ("db:1", image(Behaviour { health: health(300, Health::Healthy), ..run.clone() })),
         ("stubborn:1", image(Behaviour { stop_delay: Duration::from_secs(20), ..run.clone() })),
         ("sudden:1", image(run.clone())),
-        ("hungry:1", image(Behaviour { exit: oom(700), ..run.clone() })),
+        ("hungry:1", image(Behaviour { exit: oom, ..run.clone() })),
         ("job:1", image(Behaviour { exit: exit(800, 0), ..run.clone() })),
         ("crash:1", image(Behaviour { exit: exit(1_500, 1), ..run.clone() })),
         ("latecrash:1", image(Behaviour { exit: exit(5_000, 1), ..run.clone() })),
@@ -64,27 +61,15 @@ pub(crate) fn shop_of(image: &str, replicas: u32, tag: &str) -> Revision {
     let data = testing::volume("data");
     let db =
         ContainerSpec { image: "db:1".to_owned(), mounts: vec![data], ..ContainerSpec::default() };
-    let job = ContainerSpec { image: "job:1".to_owned(), ..ContainerSpec::default() };
     let need = |condition| Dependency { condition, required: true, restart: false };
-    let mut migrate = deployment(job, 1);
+    let mut migrate = testing::deployment("job:1", 1);
     migrate.restart = RestartPolicy::Never;
     migrate.depends_on.insert(ServiceName::from("db"), need(Condition::Healthy));
     let mut web = deployment(web, replicas);
     web.depends_on.insert(ServiceName::from("db"), need(Condition::Started));
     web.depends_on.insert(ServiceName::from("migrate"), need(Condition::CompletedSuccessfully));
-    let deployments = BTreeMap::from([
-        (ServiceName::from("web"), web),
-        (ServiceName::from("migrate"), migrate),
-        (ServiceName::from("db"), deployment(db, 1)),
-    ]);
-    let network = NetworkSpec { name: "shop_default".to_owned(), ..NetworkSpec::default() };
-    let volume = VolumeSpec { name: "shop_data".to_owned(), ..VolumeSpec::default() };
-    Revision {
-        deployments,
-        networks: BTreeMap::from([("default".into(), network)]),
-        volumes: BTreeMap::from([("data".to_owned(), volume)]),
-        ..removed(Intent::Run)
-    }
+    let services = [("web", web), ("migrate", migrate), ("db", deployment(db, 1))];
+    Revision { origin: removed(Intent::Run).origin, ..testing::revision(0, &services) }
 }
 
 /// A check that runs every second and fails after two bad responses.
@@ -99,21 +84,23 @@ pub(crate) fn check() -> Check {
     }
 }
 
+pub(crate) fn service_mut<'a>(revision: &'a mut Revision, name: &str) -> &'a mut Deployment {
+    revision.deployments.get_mut(&ServiceName::from(name)).expect("the app has this service")
+}
+
 /// Sets the probes of `web`.
 pub(crate) fn with_probes(
     mut revision: Revision,
     ready: Option<Check>,
     live: Option<Check>,
 ) -> Revision {
-    let web = revision.deployments.get_mut(&ServiceName::from("web")).expect("the shop has one");
-    web.checks = Checks { ready, live };
+    service_mut(&mut revision, "web").checks = Checks { ready, live };
     revision
 }
 
 /// Changes how `web` is updated.
 pub(crate) fn with_update_policy(mut revision: Revision, update: UpdatePolicy) -> Revision {
-    let web = revision.deployments.get_mut(&ServiceName::from("web")).expect("the shop has one");
-    web.update = update;
+    service_mut(&mut revision, "web").update = update;
     revision
 }
 
@@ -153,23 +140,9 @@ pub(crate) fn shop_with_members(tag: &str) -> Revision {
 
 /// Returns the revision that takes the app down.
 pub(crate) fn removed(intent: Intent) -> Revision {
-    Revision {
-        app: shop_name(),
-        sequence: 0,
-        parents: Vec::new(),
-        intent,
-        deployments: BTreeMap::new(),
-        jobs: BTreeMap::new(),
-        networks: BTreeMap::new(),
-        volumes: BTreeMap::new(),
-        origin: Origin {
-            host: HostId::from(""),
-            command: String::new(),
-            at: WallSeconds(0),
-            by: None,
-            asked: None,
-        },
-    }
+    let empty = testing::revision(0, &[]);
+    let origin = Origin { host: HostId::from(""), command: String::new(), ..empty.origin.clone() };
+    Revision { intent, origin, ..empty }
 }
 
 pub(crate) fn deployment(container: ContainerSpec, replicas: u32) -> Deployment {

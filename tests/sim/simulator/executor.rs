@@ -11,7 +11,7 @@ use muster::logic::host::health::{Probe, ProbeResult};
 use muster::logic::host::operation::{Failure, Observation, Operation, OperationId, RunReplica};
 use muster::model::{AppName, ContainerState, Hook, HostFacts, Phase, PreStopHooks};
 
-use super::world::{SimEvent, SimHost, World};
+use super::world::{AgentEvent, SimHost, World};
 
 /// The remaining step of a slow operation.
 pub(crate) enum Continuation {
@@ -32,8 +32,12 @@ const RESYNC_INTERVAL: Duration = Duration::from_secs(5);
 /// Time to create a container from a local image.
 const CREATE_DELAY: Duration = Duration::from_millis(350);
 
-fn words(error: EngineError) -> Failure {
+fn to_failure(error: EngineError) -> Failure {
     Failure { no_room: error.is_for_want_of_room(), ..Failure::from(error.to_string()) }
+}
+
+fn finish_after(millis: u64, result: Result<(), EngineError>) -> (Duration, Continuation) {
+    (Duration::from_millis(millis), Continuation::Finish(result.map_err(to_failure)))
 }
 
 /// Runs the post-start hooks until one fails.
@@ -87,76 +91,68 @@ impl World {
                         let pull = Duration::from_millis(1_000 + self.rng.below(5_000));
                         (pull, Continuation::Run(run))
                     }
-                    Err(error) => (Duration::ZERO, Continuation::Finish(Err(words(error)))),
+                    Err(error) => finish_after(0, Err(error)),
                 }
             }
             Operation::Start { container, secrets: _ } => {
-                let result = host.engine.start(&container).map_err(words);
-                (Duration::from_millis(60), Continuation::Finish(result))
+                finish_after(60, host.engine.start(&container))
             }
             Operation::Greet { container, hooks } => run_post_start(host, container, &hooks),
             Operation::Restart { container, farewell, timeout } => {
                 run_pre_stop(host, &container, farewell.as_ref());
                 match host.engine.stop_within(&container, timeout) {
                     Ok(end) => (end.since(now), Continuation::Start(container)),
-                    Err(error) => (Duration::ZERO, Continuation::Finish(Err(words(error)))),
+                    Err(error) => finish_after(0, Err(error)),
                 }
             }
             Operation::Stop { container, farewell, timeout } => {
                 run_pre_stop(host, &container, farewell.as_ref());
                 match host.engine.stop_within(&container, timeout) {
                     Ok(end) => (end.since(now), Continuation::Finish(Ok(()))),
-                    Err(error) => (Duration::ZERO, Continuation::Finish(Err(words(error)))),
+                    Err(error) => finish_after(0, Err(error)),
                 }
             }
             Operation::Pause { container, paused } => {
-                let result = host.engine.pause(&container, paused).map_err(words);
-                (Duration::from_millis(20), Continuation::Finish(result))
+                finish_after(20, host.engine.pause(&container, paused))
             }
             Operation::Signal { container, signal } => {
-                let result = host.engine.signal(&container, &signal).map_err(words);
-                (Duration::from_millis(20), Continuation::Finish(result))
+                finish_after(20, host.engine.signal(&container, &signal))
             }
             Operation::Rename { container, name } => {
-                let result = host.engine.rename(&container, &name).map_err(words);
-                (Duration::from_millis(5), Continuation::Finish(result))
+                finish_after(5, host.engine.rename(&container, &name))
             }
             Operation::Resize { container, to } => {
-                let usage = host.engine.usage(&container).map_err(words);
+                let usage = host.engine.usage(&container).map_err(to_failure);
                 let fits = usage.and_then(|usage| match (to.memory, usage) {
                     (Some(memory), Some(usage)) => Ok(fits(memory.limit, &usage)?),
                     (_, _) => Ok(()),
                 });
-                let result = fits.and_then(|()| host.engine.resize(&container, &to).map_err(words));
+                let result =
+                    fits.and_then(|()| host.engine.resize(&container, &to).map_err(to_failure));
                 (Duration::from_millis(20), Continuation::Finish(result))
             }
             Operation::Reload { container, files } => {
-                let result = host.engine.reload(&container, &files).map_err(words);
-                (Duration::from_millis(20), Continuation::Finish(result))
+                finish_after(20, host.engine.reload(&container, &files))
             }
             Operation::Remove { container, farewell } => {
                 run_pre_stop(host, &container, farewell.as_ref());
                 match host.engine.stop_within(&container, None) {
                     Ok(end) => (end.since(now), Continuation::Remove(container)),
-                    Err(error) => (Duration::ZERO, Continuation::Finish(Err(words(error)))),
+                    Err(error) => finish_after(0, Err(error)),
                 }
             }
             Operation::RemoveNetwork { name } => {
-                let result = host.engine.remove_network(&name).map_err(words);
-                (Duration::from_millis(20), Continuation::Finish(result))
+                finish_after(20, host.engine.remove_network(&name))
             }
             Operation::RemoveVolume { name } => {
-                let result = self.delete_volume(index, &name).map(drop).map_err(words);
-                (Duration::from_millis(20), Continuation::Finish(result))
+                finish_after(20, self.delete_volume(index, &name).map(drop))
             }
             Operation::SetVolumeAside { name, .. } => {
-                let result = self.set_aside(index, &name).map_err(words);
-                (Duration::from_millis(20), Continuation::Finish(result))
+                finish_after(20, self.set_aside(index, &name))
             }
         };
-        let incarnation = self.hosts[index].incarnation;
         let after = after.max(Duration::from_millis(1));
-        self.schedule(after, SimEvent::Continue { host: index, incarnation, id, then });
+        self.schedule_on(index, after, AgentEvent::Continue(id, then));
     }
 
     pub(crate) fn proceed(&mut self, index: usize, id: OperationId, then: Continuation) {
@@ -185,10 +181,10 @@ impl World {
                     .and_then(|()| networks(&run).iter().try_for_each(|n| engine.ensure_network(n)))
                     .and_then(|()| volumes(&run).iter().try_for_each(|v| engine.ensure_volume(v)))
                     .and_then(|()| engine.run(&container(&run, "sim")).map(|_| ()))
-                    .map_err(words)
+                    .map_err(to_failure)
             }
-            Continuation::Remove(container) => engine.remove(&container).map_err(words),
-            Continuation::Start(container) => engine.start(&container).map_err(words),
+            Continuation::Remove(container) => engine.remove(&container).map_err(to_failure),
+            Continuation::Start(container) => engine.start(&container).map_err(to_failure),
             Continuation::Stop(container, failure) => {
                 // If the engine does not respond now, a later poll picks up its state.
                 let _ = engine.stop(&container, Duration::ZERO);
@@ -210,8 +206,7 @@ impl World {
             Err(_) => (Duration::from_millis(1), ProbeResult::Unknown),
         };
         self.fault_counts.probes += 1;
-        let incarnation = host.incarnation;
-        self.schedule(after, SimEvent::Probed { host: index, incarnation, id: probe.id, answer });
+        self.event_after(index, after, Event::Answered(probe.id, answer));
     }
 
     /// Reports the engine's state to the host's core.
@@ -223,9 +218,8 @@ impl World {
         let soonest = host.engine.next_change().map(|moment| moment.since(now));
         let wait =
             soonest.unwrap_or(RESYNC_INTERVAL).clamp(Duration::from_millis(1), RESYNC_INTERVAL);
-        let incarnation = host.incarnation;
         host.poll_at = now + wait;
-        self.schedule(wait, SimEvent::Poll { host: index, incarnation, at: now + wait });
+        self.schedule_on(index, wait, AgentEvent::Poll(now + wait));
         let host = &self.hosts[index];
         let engine = &host.engine;
         let (Ok(containers), Ok(networks), Ok(volumes)) =

@@ -3,162 +3,104 @@
 use std::fmt;
 use std::time::Duration;
 
-/// Counters of one run, or of many.
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct FaultCounts {
-    pub(crate) submits: u64,
-    pub(crate) deaths: u64,
-    pub(crate) moved: u64,
-    /// Abandoned moves.
-    pub(crate) failed_moves: u64,
-    pub(crate) partitions: u64,
-    pub(crate) one_way: u64,
-    pub(crate) pauses: u64,
-    pub(crate) crashes: u64,
-    pub(crate) records_lost: u64,
-    pub(crate) torn_writes: u64,
-    pub(crate) refused_writes: u64,
-    pub(crate) damaged: u64,
-    pub(crate) killed: u64,
-    pub(crate) made_unhealthy: u64,
-    pub(crate) engines_down: u64,
-    pub(crate) pulls: u64,
-    pub(crate) lost: u64,
-    pub(crate) duplicated: u64,
-    pub(crate) conflicts: u64,
-    pub(crate) throttled: u64,
-    pub(crate) bad_revisions: u64,
-    /// Updates that were rolled back.
-    pub(crate) rollbacks: u64,
-    /// Serving containers that were stopped in a fault-free cluster.
-    pub(crate) graceful_stops: u64,
-    pub(crate) damages: u64,
-    pub(crate) flaps: u64,
-    pub(crate) coordinators_killed: u64,
-    /// Hosts whose engine refused to change limits.
-    pub(crate) refused_resizes: u64,
-    pub(crate) returns: u64,
-    pub(crate) clock_jumps: u64,
-    pub(crate) reordered: u64,
-    /// Minutes on slow links.
-    pub(crate) slow: u64,
-    pub(crate) removals: u64,
-    /// Probes sent to replicas.
-    pub(crate) probes: u64,
-    /// Job runs.
-    pub(crate) job_runs: u64,
-    /// Completed gangs.
-    pub(crate) gangs: u64,
-    /// Machines that joined.
-    pub(crate) machines: u64,
-    /// Hosts that moved to another subnet.
-    pub(crate) renumbered: u64,
-    pub(crate) events: u64,
-    /// The longest time until all hosts detected a death.
-    pub(crate) detect: Duration,
-    /// The longest time until all replicas of a dead host ran elsewhere.
-    pub(crate) failover: Duration,
-    /// The longest time from the last host's start until all were healthy, after a full outage.
-    pub(crate) cold_start: Duration,
-    /// The longest time to converge after a partition healed.
-    pub(crate) heal: Duration,
+/// Declares the fields once, so that `add` cannot miss one.
+macro_rules! fault_counts {
+    (
+        sums { $($(#[$sum_doc:meta])* $sum:ident,)* }
+        maxima { $($(#[$max_doc:meta])* $max:ident,)* }
+    ) => {
+        /// Counters of one run, or of many.
+        #[derive(Debug, Clone, Copy, Default)]
+        pub(crate) struct FaultCounts {
+            $($(#[$sum_doc])* pub(crate) $sum: u64,)*
+            $($(#[$max_doc])* pub(crate) $max: Duration,)*
+        }
+
+        impl FaultCounts {
+            pub(crate) fn add(&mut self, other: &Self) {
+                $(self.$sum += other.$sum;)*
+                $(self.$max = self.$max.max(other.$max);)*
+            }
+        }
+    };
+}
+
+fault_counts! {
+    sums {
+        submits,
+        deaths,
+        moved,
+        /// Abandoned moves.
+        failed_moves,
+        partitions,
+        one_way,
+        pauses,
+        crashes,
+        records_lost,
+        torn_writes,
+        refused_writes,
+        damaged,
+        killed,
+        made_unhealthy,
+        engines_down,
+        pulls,
+        lost,
+        duplicated,
+        conflicts,
+        throttled,
+        bad_revisions,
+        /// Updates that were rolled back.
+        rollbacks,
+        /// Serving containers that were stopped in a fault-free cluster.
+        graceful_stops,
+        damages,
+        flaps,
+        coordinators_killed,
+        /// Hosts whose engine refused to change limits.
+        refused_resizes,
+        returns,
+        clock_jumps,
+        reordered,
+        /// Minutes on slow links.
+        slow,
+        removals,
+        /// Probes sent to replicas.
+        probes,
+                job_runs,
+        /// Completed gangs.
+        gangs,
+        /// Machines that joined.
+        machines,
+        /// Hosts that moved to another subnet.
+        renumbered,
+        events,
+    }
+    maxima {
+        /// The longest time until all hosts detected a death.
+        detect,
+        /// The longest time until all replicas of a dead host ran elsewhere.
+        failover,
+        /// The longest time from the last host's start until all were healthy, after a full outage.
+        cold_start,
+        /// The longest time to converge after a partition healed.
+        heal,
+    }
 }
 
 impl FaultCounts {
-    pub(crate) fn add(&mut self, other: &FaultCounts) {
-        let FaultCounts {
-            submits,
-            deaths,
-            moved,
-            failed_moves,
-            partitions,
-            one_way,
-            pauses,
-            crashes,
-            records_lost,
-            torn_writes,
-            refused_writes,
-            damaged,
-            killed,
-            made_unhealthy,
-            engines_down,
-            pulls,
-            lost,
-            duplicated,
-            conflicts,
-            throttled,
-            bad_revisions,
-            rollbacks,
-            graceful_stops,
-            damages,
-            flaps,
-            coordinators_killed,
-            refused_resizes,
-            returns,
-            clock_jumps,
-            reordered,
-            slow,
-            removals,
-            probes,
-            job_runs,
-            gangs,
-            machines,
-            renumbered,
-            events,
-            detect,
-            failover,
-            cold_start,
-            heal,
-        } = other;
-        self.submits += submits;
-        self.deaths += deaths;
-        self.moved += moved;
-        self.failed_moves += failed_moves;
-        self.partitions += partitions;
-        self.one_way += one_way;
-        self.pauses += pauses;
-        self.crashes += crashes;
-        self.records_lost += records_lost;
-        self.torn_writes += torn_writes;
-        self.refused_writes += refused_writes;
-        self.damaged += damaged;
-        self.killed += killed;
-        self.made_unhealthy += made_unhealthy;
-        self.engines_down += engines_down;
-        self.pulls += pulls;
-        self.lost += lost;
-        self.duplicated += duplicated;
-        self.conflicts += conflicts;
-        self.throttled += throttled;
-        self.bad_revisions += bad_revisions;
-        self.rollbacks += rollbacks;
-        self.graceful_stops += graceful_stops;
-        self.damages += damages;
-        self.flaps += flaps;
-        self.coordinators_killed += coordinators_killed;
-        self.refused_resizes += refused_resizes;
-        self.returns += returns;
-        self.clock_jumps += clock_jumps;
-        self.reordered += reordered;
-        self.slow += slow;
-        self.removals += removals;
-        self.probes += probes;
-        self.job_runs += job_runs;
-        self.gangs += gangs;
-        self.machines += machines;
-        self.renumbered += renumbered;
-        self.events += events;
-        self.detect = self.detect.max(*detect);
-        self.failover = self.failover.max(*failover);
-        self.cold_start = self.cold_start.max(*cold_start);
-        self.heal = self.heal.max(*heal);
-    }
-
     /// Panics if one of these faults never occurred.
     #[track_caller]
     pub(crate) fn require(&self, wanted: &[(&str, u64)]) {
         for (what, count) in wanted {
             assert!(*count > 0, "no run met {what}, which they are about: {self}");
+        }
+    }
+
+    /// Like [`Self::require`], for faults that only some seeds cause. Checks nothing if too few seeds ran.
+    #[track_caller]
+    pub(crate) fn require_if_enough_seeds(&self, wanted: &[(&str, u64)]) {
+        if crate::has_enough_seeds() {
+            self.require(wanted);
         }
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use muster::model::{ContainerState, Intent, SealedRevision};
 
 use super::apps::{removed, shop, shop_name};
-use super::invariants::{serving, settled};
+use super::invariants::{all_serve, settled};
 use super::run::{Run, SETTLE_TIMEOUT};
 use super::world::SubmitOutcome;
 
@@ -83,9 +83,10 @@ pub(crate) fn unwritable_disks(run: &mut Run) {
     let victim = run.random_host();
     kill_all(run, victim);
     // Hosts do not gossip their decisions now, so their state may differ.
-    let app = Run::app();
-    let done = run.world.wait_for(SETTLE_TIMEOUT, |world| settled(world, &app)).is_some();
-    assert!(done, "not settled with disks that refuse everything: {}", run.describe());
+    let app = shop_name();
+    run.expect_within(SETTLE_TIMEOUT, "not settled with disks that refuse everything", |world| {
+        settled(world, &app)
+    });
     for host in &run.world.hosts {
         host.disk.files.set_room(None);
         host.disk.files.set_read_only(false);
@@ -113,7 +114,7 @@ pub(crate) fn failing_syncs(run: &mut Run) {
 /// A link goes down for 2 s every 10 s.
 pub(crate) fn flapping_link(run: &mut Run) {
     let victim = run.random_host();
-    let rest: Vec<usize> = (0..run.n_hosts()).filter(|host| *host != victim).collect();
+    let rest = run.world.others(victim);
     let before = run.web();
     for _ in 0..6 {
         run.world.network.partition(&[victim], &rest);
@@ -128,14 +129,14 @@ pub(crate) fn flapping_link(run: &mut Run) {
 
 /// All hosts lose power, and all but one return in random order.
 pub(crate) fn cold_start(run: &mut Run) {
-    let data = run.world.host_with("db");
-    let others: Vec<usize> = (0..run.n_hosts()).filter(|host| *host != data).collect();
+    let (data, _) = run.world.first_container("db");
+    let others = run.world.others(data);
     let missing = others[run.rng.below(others.len() as u64) as usize];
     for host in 0..run.n_hosts() {
         run.world.power_off(host);
     }
     run.world.run_for(Duration::from_secs(60));
-    let mut order: Vec<usize> = (0..run.n_hosts()).filter(|host| *host != missing).collect();
+    let mut order = run.world.others(missing);
     run.rng.shuffle(&mut order);
     for host in order {
         run.wait_millis(0, 8_000);
@@ -144,11 +145,10 @@ pub(crate) fn cold_start(run: &mut Run) {
         run.world.power_on(host);
     }
     let start = run.world.now;
-    let healthy = run.world.wait_for(Duration::from_secs(30), |world| {
+    let took = run.expect_within(Duration::from_secs(30), "not healthy within 30 s", |world| {
         let running = world.running_of("web").count() + world.running_of("db").count();
-        running == 4 && super::invariants::settled(world, &shop_name())
+        running == 4 && settled(world, &shop_name())
     });
-    let took = healthy.unwrap_or_else(|| panic!("not healthy within 30 s: {}", run.describe()));
     assert_eq!(took, run.world.now.since(start));
     run.world.fault_counts.cold_start = run.world.fault_counts.cold_start.max(took);
     run.world.power_on(missing);
@@ -162,17 +162,16 @@ pub(crate) fn concurrent_ups(run: &mut Run) {
         let seen = winner(run);
         let first = shop(4, &format!("first {round}"));
         let second = shop(5, &format!("second {round}"));
-        let outcomes = [
-            run.world.submit_after(one, first, &seen),
-            run.world.submit_after(other, second, &seen),
-        ];
+        let outcomes = [(one, first), (other, second)].map(|(at, revision)| {
+            run.world.submit_to_coordinator(at, revision, Some(seen.id()), "up")
+        });
         assert_eq!(
             outcomes,
             [SubmitOutcome::Accepted, SubmitOutcome::Conflict],
             "in round {round}"
         );
         run.expect_settled("after two changes at once");
-        let core = run.world.running().next().and_then(|host| host.core.as_ref()).expect("it runs");
+        let core = run.world.cores().next().expect("it runs");
         assert!(core.state().conflicts(&shop_name()).is_empty());
         assert_eq!(run.web().len(), 4, "what was refused runs");
     }
@@ -293,21 +292,16 @@ pub(crate) fn engine_unavailable(run: &mut Run) {
 /// Stops an engine, which ends all containers on its host.
 pub(crate) fn engine_stops(run: &mut Run) {
     let victim = run.random_host();
-    let n_there = {
-        let containers = run.world.hosts[victim].engine.truth(run.world.now).into_iter();
-        containers.filter(|container| container.replica.service.as_str() == "web").count() as u32
-    };
+    let n_there = run.world.containers_on(victim, "web").len() as u32;
     run.world.hosts[victim].engine.set_up(false);
     run.world.fault_counts.engines_down += 1;
     kill_all(run, victim);
-    let out = run.world.wait_for(Duration::from_secs(1), |world| {
-        (0..world.hosts.len()).all(|host| serving(world, host, &shop_name()) == 3 - n_there)
+    run.expect_within(Duration::from_secs(1), "some host still sends there", |world| {
+        all_serve(world, 3 - n_there)
     });
-    assert!(out.is_some(), "some host still sends there: {}", run.describe());
-    let has_moved = run.world.wait_for(Duration::from_secs(12), |world| {
-        (0..world.hosts.len()).all(|host| serving(world, host, &shop_name()) == 3)
+    run.expect_within(Duration::from_secs(12), "it does not run elsewhere", |world| {
+        all_serve(world, 3)
     });
-    assert!(has_moved.is_some(), "it does not run elsewhere: {}", run.describe());
     run.world.hosts[victim].engine.set_up(true);
     run.world.observe(victim);
     run.expect_settled("after a stopped engine came back");
@@ -331,19 +325,12 @@ pub(crate) fn reorder(run: &mut Run) {
 }
 
 fn winner(run: &Run) -> SealedRevision {
-    let all = run.world.running().filter_map(|host| {
-        let core = host.core.as_ref()?;
-        core.state().winner(&shop_name()).cloned()
-    });
+    let all = run.world.cores().filter_map(|core| core.state().winner(&shop_name()).cloned());
     all.max_by_key(|revision| (revision.sequence, revision.id().clone())).expect("the App is there")
 }
 
 fn plan_number(run: &Run) -> u64 {
-    let numbers = run.world.running().filter_map(|host| {
-        let core = host.core.as_ref()?;
-        core.state().plan(&shop_name()).map(|plan| plan.number)
-    });
-    numbers.max().expect("it is planned")
+    run.world.latest_plan().expect("it is planned").number
 }
 
 pub(crate) fn kill_all(run: &mut Run, victim: usize) {

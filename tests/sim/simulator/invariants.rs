@@ -69,7 +69,7 @@ pub(crate) fn check_min_serving(world: &World, floor: usize) {
         .flat_map(|container| container.addresses.into_values())
         .collect();
     for host in world.running() {
-        let core = host.core.as_ref().expect("it runs");
+        let core = host.core();
         let Some(plan) = core.state().plan(&shop_name()) else { continue };
         let address = plan.addresses.iter().find(|address| address.service.as_str() == "web");
         let services = host.applied_network.as_ref().map(|kernel| &kernel.services);
@@ -92,7 +92,7 @@ pub(crate) fn check_drained(world: &mut World, on: usize, id: &str) {
     let Some(container) = containers.into_iter().find(|container| container.id == id) else {
         return;
     };
-    let core = world.hosts[on].core.as_ref().expect("it acts");
+    let core = world.hosts[on].core();
     let runs = core.state().winner(&container.replica.app).is_some_and(|r| r.intent == Intent::Run);
     if container.state != ContainerState::Running || !runs {
         return;
@@ -132,21 +132,15 @@ fn check_generation(
 
 /// Returns true if every running agent sees the desired state.
 pub(crate) fn settled(world: &World, app: &AppName) -> bool {
-    world.running().all(|host| {
-        let core = host.core.as_ref().expect("it runs");
-        match views::app(core, app, WallSeconds(0)) {
-            Ok(detail) => detail.settled,
-            Err(_) => false,
-        }
-    })
+    let mut details = world.cores().map(|core| views::app(core, app, WallSeconds(0)));
+    details.all(|detail| detail.is_ok_and(|detail| detail.settled))
 }
 
 /// Returns true if all running agents have the same state and consider each other alive.
 pub(crate) fn agree(world: &World) -> bool {
-    let cores = || world.running().map(|host| host.core.as_ref().expect("it runs"));
-    let Some(first) = cores().next() else { return true };
-    let n_running = cores().count();
-    cores().all(|core| {
+    let Some(first) = world.cores().next() else { return true };
+    let n_running = world.cores().count();
+    world.cores().all(|core| {
         let members = core.membership().members().values();
         let alive = members.filter(|m| m.liveness == Liveness::Alive).count();
         alive + 1 == n_running && core.state().hashes().eq(first.state().hashes())
@@ -162,15 +156,20 @@ pub(crate) fn serving(world: &World, host: usize, app: &AppName) -> u32 {
     assignments.unwrap_or_default().iter().filter(web).count() as u32
 }
 
+/// Returns true if every host sees exactly `count` serving replicas of `web`.
+pub(crate) fn all_serve(world: &World, count: u32) -> bool {
+    (0..world.hosts.len()).all(|host| serving(world, host, &shop_name()) == count)
+}
+
 /// Asserts, once settled, that all running agents have the same state, that the containers match the plan, and that
 /// names and addresses resolve to them.
 pub(crate) fn converged(world: &World, app: &AppName) {
     let first = world.running().next().expect("some agent runs");
-    let first_core = first.core.as_ref().expect("it runs");
+    let first_core = first.core();
     let plan = first_core.state().plan(app).expect("a settled App has a Plan");
     let revision = first_core.state().winner(app).expect("a settled App has a Revision");
     for host in world.running() {
-        let core = host.core.as_ref().expect("it runs");
+        let core = host.core();
         let same = core.state().winner(app).map(|revision| revision.id());
         assert_eq!(same, Some(revision.id()), "{} runs another Revision", host.name);
         assert_eq!(core.state().plan(app), Some(plan), "{} holds another Plan", host.name);
@@ -248,7 +247,7 @@ fn is_rebalance(before: &Plan, next: &Plan) -> bool {
 /// Every replica can look up every Service it shares a network with.
 fn check_dns(world: &World, app: &AppName) {
     for host in world.running() {
-        let core = host.core.as_ref().expect("it runs");
+        let core = host.core();
         let plan = core.state().plan(app).expect("it has one");
         for (asker, scope) in host.names.askers.iter().filter(|(_, scope)| scope.app == *app) {
             let names = host.names.views.get(scope).expect("every scope has a view");

@@ -21,7 +21,7 @@ pub(crate) struct SimNetwork {
     pub(crate) loss: u64,
     /// Messages duplicated per thousand.
     pub(crate) duplicate: u64,
-    /// Messages per thousand that are delayed by up to [`LATE`].
+    /// Messages per thousand that are delayed by up to [`REORDER_DELAY`].
     pub(crate) late: u64,
     /// The shortest delay.
     pub(crate) delay: Duration,

@@ -4,15 +4,18 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use muster::logic::Rng;
-use muster::model::{AppName, Assignment, Liveness, Revision, WallSeconds};
+use muster::model::{Assignment, Liveness, Revision, WallSeconds};
 
-use super::apps::{images, registry, shop, shop_name};
+use super::apps::{shop, shop_name};
 use super::fault_counts::FaultCounts;
 use super::invariants::{agree, converged, serving, settled};
 use super::world::World;
 
 /// Timeout for a cluster to form or recover.
 pub(crate) const SETTLE_TIMEOUT: Duration = Duration::from_secs(90);
+
+/// Longest time until a service with data runs on another host.
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Interval between full checks when the elapsed time is not being measured.
 const SLOW_POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -43,7 +46,7 @@ pub(crate) fn run(name: &'static str, scenario: Scenario, seed: u64, hosts: usiz
 
 /// Prints what a core spends on each kind of event: while many replicas come up, and when idle.
 pub(crate) fn measure(hosts: usize, replicas: u32) {
-    let world = World::new(1, hosts, &images(), &registry());
+    let world = World::new(1, hosts);
     let mut run = Run { world, rng: Rng::new(1) };
     run.world.cpu_time = Some(BTreeMap::new());
     run.settle_hosts();
@@ -90,7 +93,7 @@ impl Drop for FailureReporter {
 impl Run {
     /// A cluster that runs the app.
     pub(crate) fn start(seed: u64, hosts: usize) -> Self {
-        let world = World::new(seed, hosts, &images(), &registry());
+        let world = World::new(seed, hosts);
         let mut run = Self { world, rng: Rng::new(seed ^ 0xfa17) };
         run.settle_hosts();
         run.deploy(&shop(3, "1"), "after the first up");
@@ -165,8 +168,31 @@ impl Run {
 
     /// Submits a revision with `up`, and expects the cluster to settle.
     pub(crate) fn deploy(&mut self, revision: &Revision, when: &str) {
-        self.up(revision, "up");
+        self.apply(revision, "up", when);
+    }
+
+    /// Like [`Self::deploy`], for any command.
+    pub(crate) fn apply(&mut self, revision: &Revision, command: &str, when: &str) {
+        self.up(revision, command);
         self.expect_settled(when);
+    }
+
+    /// Runs until `done`, and returns how long it took. After `limit`, panics with `failure` and the state of all hosts.
+    pub(crate) fn expect_within(
+        &mut self,
+        limit: Duration,
+        failure: &str,
+        done: impl FnMut(&World) -> bool,
+    ) -> Duration {
+        let took = self.world.wait_for(limit, done);
+        took.unwrap_or_else(|| panic!("{failure}: {}", self.describe()))
+    }
+
+    /// Waits until a service runs on another host than `from`, and returns how long it took.
+    pub(crate) fn expect_failover(&mut self, service: &str, from: usize) -> Duration {
+        let has_moved = |world: &World| world.host_of(service).is_some_and(|host| host != from);
+        let failure = format!("`{service}` does not run elsewhere");
+        self.expect_within(FAILOVER_TIMEOUT, &failure, has_moved)
     }
 
     pub(crate) fn expect_settled(&mut self, when: &str) {
@@ -193,10 +219,8 @@ impl Run {
         converged(&self.world, &app);
     }
 
-    /// The number of the current plan.
     fn plan_number(&self) -> Option<u64> {
-        let core = self.world.running().next()?.core.as_ref()?;
-        Some(core.state().plan(&shop_name())?.number)
+        self.world.plan().map(|plan| plan.number)
     }
 
     /// Expects the cluster to settle while a removed host's agent still runs. The others ignore it.
@@ -209,8 +233,7 @@ impl Run {
     /// Asserts that all hosts converge within 5 s of virtual time after a partition heals.
     pub(crate) fn expect_agreement(&mut self, when: &str) {
         let limit = Duration::from_secs(if self.n_hosts() > 10 { 8 } else { 5 });
-        let took = self.world.wait_for(limit, agree);
-        let took = took.unwrap_or_else(|| panic!("no agreement {when}: {}", self.describe()));
+        let took = self.expect_within(limit, &format!("no agreement {when}"), agree);
         self.world.fault_counts.heal = self.world.fault_counts.heal.max(took);
     }
 
@@ -248,9 +271,7 @@ impl Run {
     }
 
     pub(crate) fn web(&self) -> Vec<Assignment> {
-        let host = self.world.running().next().expect("some agent runs");
-        let core = host.core.as_ref().expect("it runs");
-        let plan = core.state().plan(&shop_name()).expect("the App has a Plan");
+        let plan = self.world.plan().expect("the App has a Plan");
         let web = plan.assignments.iter().filter(|a| a.replica.service.as_str() == "web");
         web.filter(|a| !a.outgoing).cloned().collect()
     }
@@ -274,19 +295,13 @@ impl Run {
         let died = self.world.now;
         let large = self.n_hosts() > 10;
         let limit = Duration::from_secs(if large { 6 } else { 4 });
-        let knows = |world: &World, worst: Liveness| {
-            let liveness_on = |host: &super::world::SimHost| {
-                host.core.as_ref().map(|core| core.membership().liveness(&id))
-            };
-            world.running().all(|host| liveness_on(host).is_some_and(|liveness| liveness >= worst))
-        };
-        let took = self.world.wait_for(limit, |world| knows(world, Liveness::Dead));
-        let took = took.unwrap_or_else(|| panic!("not all know of a death: {}", self.describe()));
+        let took = self.expect_within(limit, "not all know of a death", |world| {
+            world.cores().all(|core| core.membership().liveness(&id) >= Liveness::Dead)
+        });
         self.world.fault_counts.detect = self.world.fault_counts.detect.max(took);
         self.expect_no_traffic_to(victim);
         let elsewhere = |world: &World| {
-            world.running().all(|host| {
-                let core = host.core.as_ref().expect("it runs");
+            world.cores().all(|core| {
                 let view = core.view();
                 let plan = view.plans.get(&shop_name());
                 let assignments = plan.map(|plan| plan.assignments.as_slice()).unwrap_or_default();
@@ -295,8 +310,7 @@ impl Run {
             })
         };
         let rest = Duration::from_secs(10).saturating_sub(self.world.now.since(died));
-        let done = self.world.wait_for(rest, elsewhere).is_some();
-        assert!(done, "not all run elsewhere: {}", self.describe());
+        self.expect_within(rest, "not all run elsewhere", elsewhere);
         let took = self.world.now.since(died);
         self.world.fault_counts.failover = self.world.fault_counts.failover.max(took);
     }
@@ -337,10 +351,5 @@ impl Run {
             text += &containers.collect::<String>();
         }
         text
-    }
-
-    /// The app's name.
-    pub(crate) fn app() -> AppName {
-        shop_name()
     }
 }

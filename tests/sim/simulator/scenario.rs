@@ -5,15 +5,14 @@ use std::time::Duration;
 use muster::logic::core::Event;
 use muster::model::{Availability, Intent, UpdatePolicy, Waiting};
 
-use super::apps::{removed, shop, shop_of, with_update_policy};
+use super::apps::{removed, shop, shop_name, shop_of, with_update_policy};
 use super::invariants::serving;
 use super::run::Run;
 
 /// Scales, updates in two ways, removes and redeploys the app, without faults.
 pub(crate) fn calm(run: &mut Run) {
     for replicas in [5, 1, 4] {
-        run.up(&shop(replicas, "1"), "scale");
-        run.expect_settled("after scaling");
+        run.apply(&shop(replicas, "1"), "scale", "after scaling");
     }
     run.up(&shop_of("slow:1", 4, "2"), "up");
     run.expect_serving(4, Duration::from_secs(45), "during a start-first update");
@@ -30,8 +29,7 @@ pub(crate) fn calm(run: &mut Run) {
     run.expect_settled("after the second update");
     // The second batch waits until the first has been up for two seconds.
     assert!(run.world.now.since(start) >= Duration::from_secs(4));
-    run.up(&removed(Intent::Remove), "down");
-    run.expect_settled("after down");
+    run.apply(&removed(Intent::Remove), "down", "after down");
     for host in run.world.running() {
         let left =
             host.engine.containers().expect("up").len() + host.engine.networks().expect("up").len();
@@ -75,8 +73,8 @@ pub(crate) fn partitions(run: &mut Run) {
         run.wait_millis(0, 15_000);
         run.world.network.cut.clear();
         run.expect_agreement("after the partition healed");
-        let core = run.world.hosts[left].core.as_ref().expect("it runs");
-        let conflict = !core.state().conflicts(&Run::app()).is_empty();
+        let core = run.world.hosts[left].core();
+        let conflict = !core.state().conflicts(&shop_name()).is_empty();
         assert!(!conflict || (one && other), "a conflict that nobody made");
         run.world.fault_counts.conflicts += u64::from(conflict);
         run.expect_settled("after the partition healed");
@@ -129,15 +127,13 @@ pub(crate) fn pauses(run: &mut Run) {
     for seconds in [3, 8] {
         let victim = run.random_host();
         let before = run.web();
-        run.world.hosts[victim].paused_until = run.world.now + Duration::from_secs(seconds);
-        run.world.fault_counts.pauses += 1;
+        run.world.pause(victim, Duration::from_secs(seconds));
         run.world.run_for(Duration::from_secs(seconds + 6));
         assert_eq!(before, run.web(), "a pause of {seconds} s moved replicas");
         run.expect_settled("after a pause");
     }
     let victim = run.random_host();
-    run.world.hosts[victim].paused_until = run.world.now + Duration::from_secs(30);
-    run.world.fault_counts.pauses += 1;
+    run.world.pause(victim, Duration::from_secs(30));
     run.world.run_for(Duration::from_secs(31));
     run.expect_settled("after a long pause");
 }
@@ -213,8 +209,8 @@ pub(crate) fn bad_revisions(run: &mut Run) {
         // A version that crashes only after serving for a while is caught at the first replica.
         let least = if image == "latecrash:1" { 2 } else { 3 };
         run.expect_serving(least, Duration::from_secs(60), "beside a bad revision");
-        let core = run.world.running().next().and_then(|host| host.core.as_ref());
-        let now = serving(&run.world, 0, &Run::app());
+        let core = run.world.cores().next();
+        let now = serving(&run.world, 0, &shop_name());
         assert!(core.is_some() && now >= least);
         run.deploy(&shop(3, "1"), "after a bad revision was replaced");
     }
@@ -225,13 +221,11 @@ pub(crate) fn drain(run: &mut Run) {
     let victim = run.random_host();
     let id = run.world.hosts[victim].id.clone();
     run.world.fault_counts.moved += run.web().iter().filter(|a| a.host == id).count() as u64;
-    run.world.hosts[victim].availability = Availability::Drain;
-    run.world.observe(victim);
+    run.world.set_availability(victim, Availability::Drain);
     run.expect_serving(3, Duration::from_secs(30), "during a drain");
     run.expect_settled("after the drain");
     assert!(run.web().iter().all(|a| a.host != id), "replicas stayed: {}", run.describe());
-    run.world.hosts[victim].availability = Availability::Active;
-    run.world.observe(victim);
+    run.world.set_availability(victim, Availability::Active);
     run.expect_settled("after the host is active again");
 }
 
@@ -243,8 +237,7 @@ pub(crate) fn mass_failure(run: &mut Run) {
         run.world.hosts[host].memory = MEMORY;
         run.world.observe(host);
     }
-    run.up(&shop(REPLICAS, "1"), "scale");
-    run.expect_settled("with many replicas");
+    run.apply(&shop(REPLICAS, "1"), "scale", "with many replicas");
     let order = run.shuffled();
     let n_dead = run.n_hosts() / 2 + 1;
     let (dead, alive) = order.split_at(n_dead);
@@ -261,8 +254,8 @@ pub(crate) fn mass_failure(run: &mut Run) {
         assert!(now <= last + 5 * alive.len(), "a storm: from {last} to {now} containers");
         last = now;
     }
-    let core = run.world.hosts[alive[0]].core.as_ref().expect("it runs");
-    let plan = core.state().plan(&Run::app()).expect("it has one");
+    let core = run.world.hosts[alive[0]].core();
+    let plan = core.state().plan(&shop_name()).expect("it has one");
     let reasons = plan.waiting.values();
     let short = reasons.filter(|w| matches!(w, Waiting::NoHostFits { .. })).count() as u64;
     for host in &alive {
@@ -319,15 +312,14 @@ fn remove(run: &mut Run, victim: usize) -> Vec<Vec<String>> {
         (0..run.n_hosts()).find(|host| *host != victim && run.world.hosts[*host].core.is_some());
     run.world.event(by.expect("another host runs"), Event::Removed(id.clone()));
     run.world.fault_counts.removals += 1;
-    let took = run.world.wait_for(Duration::from_secs(5), |world| {
+    run.expect_within(Duration::from_secs(5), "not all know of a removal", |world| {
         let mut others = world.running().filter(|host| host.id != id);
         others.all(|host| {
-            let core = host.core.as_ref().expect("it runs");
+            let core = host.core();
             let known = core.view().hosts.contains_key(&id);
             host.refused.contains(&id) && !known && core.state().is_removed(&id)
         })
     });
-    assert!(took.is_some(), "not all know of a removal: {}", run.describe());
     kept
 }
 
@@ -341,12 +333,11 @@ fn expect_untouched(run: &Run, removed: usize, kept: &[Vec<String>]) {
 }
 
 fn expect_empty(run: &mut Run, host: usize) {
-    let gone = run.world.wait_for(Duration::from_secs(30), |world| {
+    run.expect_within(Duration::from_secs(30), "a removed host keeps containers", |world| {
         let host = &world.hosts[host];
         host.engine.truth(world.now).is_empty()
             && host.engine.networks().is_ok_and(|n| n.is_empty())
     });
-    assert!(gone.is_some(), "a removed host keeps containers: {}", run.describe());
 }
 
 /// Everything at once.
@@ -359,10 +350,7 @@ pub(crate) fn chaos(run: &mut Run) {
         match run.rng.below(9) {
             0 if run.world.hosts[victim].powered => run.world.power_off(victim),
             1 => run.world.kill_agent(victim),
-            2 => {
-                let rest: Vec<usize> = (0..n).filter(|host| *host != victim).collect();
-                run.world.partition(&[victim], &rest);
-            }
+            2 => run.world.isolate(victim),
             3 => {
                 let (tag, replicas) = (format!("{round}"), 2 + run.rng.below(5) as u32);
                 run.world.submit(victim, shop(replicas, &tag), "up");
@@ -373,8 +361,7 @@ pub(crate) fn chaos(run: &mut Run) {
             }
             5 => {
                 let pause = run.millis(500, 15_000);
-                run.world.hosts[victim].paused_until = run.world.now + pause;
-                run.world.fault_counts.pauses += 1;
+                run.world.pause(victim, pause);
             }
             6 => {
                 run.world.hosts[victim].clock_skew += run.rng.below(20_000_000) as i64 - 10_000_000;

@@ -9,21 +9,20 @@ use ipnet::Ipv4Net;
 use muster::agent::apps::preview::{SubmitOptions, next_revision};
 use muster::api::RolloutDecision;
 use muster::docker::EngineInfo;
-use muster::docker::fake::{FakeHost, FakeImage};
+use muster::docker::fake::FakeHost;
 use muster::logic::addresses::nth_subnet;
-use muster::logic::autoscale::hosts::{ProviderRequest, Reply};
 use muster::logic::core::{Core, Effect, Event, Now, Start};
-use muster::logic::host::health::{ProbeId, ProbeResult};
 use muster::logic::host::operation::OperationId;
 use muster::logic::membership::Timing;
 use muster::logic::state::quarantine::{self, Suspect};
 use muster::logic::{Delta, Message, Rng};
 use muster::model::{
     AppName, Availability, Capacity, Container, ContainerState, Generation, Health, HostFacts,
-    HostId, Inventory, Liveness, Moment, NameTable, NetworkIntent, Record, RecordKey, ReplicaId,
-    Revision, RevisionId, RolloutOrder, SealedRevision, StoreWrite, WallSeconds,
+    HostId, Inventory, Liveness, Moment, NameTable, NetworkIntent, Plan, Record, RecordKey,
+    ReplicaId, Revision, RevisionId, RolloutOrder, SealedRevision, StoreWrite, WallSeconds,
 };
 
+use super::apps::{images, registry, shop_name};
 use super::disk::Disk;
 use super::executor::Continuation;
 use super::fault_counts::FaultCounts;
@@ -93,17 +92,20 @@ pub(crate) enum SubmitOutcome {
 
 /// A scheduled event.
 pub(crate) enum SimEvent {
-    Wake { host: usize, incarnation: u64, at: Moment },
+    Agent { host: usize, incarnation: u64, event: AgentEvent },
     Deliver { from: usize, to: usize, message: Message },
-    TcpProbed { host: usize, incarnation: u64, target: usize, answered: bool },
-    Poll { host: usize, incarnation: u64, at: Moment },
-    Continue { host: usize, incarnation: u64, id: OperationId, then: Continuation },
-    NetworkApplied { host: usize, incarnation: u64, intent: Box<NetworkIntent> },
-    Probed { host: usize, incarnation: u64, id: ProbeId, answer: ProbeResult },
-    ProviderReplied { host: usize, incarnation: u64, request: Box<ProviderRequest>, reply: Reply },
     Boot { machine: u64 },
     Restart { host: usize },
-    Writable { host: usize, incarnation: u64, writable: bool },
+}
+
+/// An event for one incarnation of an agent. It is dropped if that agent has died.
+pub(crate) enum AgentEvent {
+    Wake(Moment),
+    Poll(Moment),
+    Continue(OperationId, Continuation),
+    NetworkApplied(Box<NetworkIntent>),
+    /// Passed to the core unchanged.
+    Core(Box<Event>),
 }
 
 /// All hosts, the network, and the event queue.
@@ -159,22 +161,17 @@ const RULE_APPLY_DELAY: Duration = Duration::from_millis(30);
 const WALL_CLOCK_START: u64 = 1_800_000_000;
 
 impl World {
-    /// `n` hosts that know each other. `images` are on every host, `registry` can be pulled.
-    pub(crate) fn new(
-        seed: u64,
-        n: usize,
-        images: &[(&str, FakeImage)],
-        registry: &[(&str, FakeImage)],
-    ) -> Self {
+    /// Creates `n` hosts that know each other.
+    pub(crate) fn new(seed: u64, n: usize) -> Self {
         let mut rng = Rng::new(seed);
         let pool = pool(n);
         let mut hosts: Vec<SimHost> = (0..n).map(|index| SimHost::new(index, pool)).collect();
         for host in &mut hosts {
-            for (reference, image) in images {
-                host.engine.add_image(reference, image.clone());
+            for (reference, image) in images() {
+                host.engine.add_image(reference, image);
             }
-            for (reference, image) in registry {
-                host.engine.add_to_registry(reference, image.clone());
+            for (reference, image) in registry() {
+                host.engine.add_to_registry(reference, image);
             }
             host.clock_skew = rng.below(200_000) as i64 - 100_000;
         }
@@ -212,6 +209,34 @@ impl World {
         self.fault_counts.partitions += 1;
     }
 
+    /// Returns all hosts except one.
+    pub(crate) fn others(&self, host: usize) -> Vec<usize> {
+        (0..self.hosts.len()).filter(|other| *other != host).collect()
+    }
+
+    pub(crate) fn isolate(&mut self, host: usize) {
+        self.partition(&[host], &self.others(host));
+    }
+
+    /// Cuts either all outgoing or all incoming links of a host.
+    pub(crate) fn isolate_one_way(&mut self, host: usize, is_outgoing: bool) {
+        for other in self.others(host) {
+            self.network.cut.insert(if is_outgoing { (host, other) } else { (other, host) });
+        }
+        self.fault_counts.one_way += 1;
+    }
+
+    /// Pauses a host's agent. Its containers keep running.
+    pub(crate) fn pause(&mut self, host: usize, time: Duration) {
+        self.hosts[host].paused_until = self.now + time;
+        self.fault_counts.pauses += 1;
+    }
+
+    pub(crate) fn set_availability(&mut self, host: usize, availability: Availability) {
+        self.hosts[host].availability = availability;
+        self.observe(host);
+    }
+
     fn both_clocks(&self, host: usize) -> Now {
         Now { moment: self.now, wall: self.wall(host) }
     }
@@ -225,6 +250,17 @@ impl World {
     pub(crate) fn schedule(&mut self, after: Duration, item: SimEvent) {
         self.next_item += 1;
         self.queue.insert((self.now + after, self.next_item), Box::new(item));
+    }
+
+    /// Schedules an event for the current incarnation of a host's agent.
+    pub(crate) fn schedule_on(&mut self, host: usize, after: Duration, event: AgentEvent) {
+        let incarnation = self.hosts[host].incarnation;
+        self.schedule(after, SimEvent::Agent { host, incarnation, event });
+    }
+
+    /// Like [`Self::event`], after a delay.
+    pub(crate) fn event_after(&mut self, host: usize, after: Duration, event: Event) {
+        self.schedule_on(host, after, AgentEvent::Core(Box::new(event)));
     }
 
     /// Runs until `until`, or until `done` holds after an event. Returns true in the latter case.
@@ -300,53 +336,13 @@ impl World {
             return self.schedule(wait, item);
         }
         match item {
-            SimEvent::Wake { host, incarnation, at } => {
-                if self.is_alive(host, incarnation) && self.hosts[host].wake_at == at {
-                    self.hosts[host].wake_at = Moment(u64::MAX);
-                    self.event(host, Event::Timer);
-                }
-            }
-            SimEvent::Poll { host, incarnation, at } => {
-                if self.is_alive(host, incarnation) && self.hosts[host].poll_at == at {
-                    self.retry_writes(host);
-                    self.observe(host);
-                    self.renumber(host);
-                }
-            }
-            SimEvent::Continue { host, incarnation, id, then } => {
-                if self.is_alive(host, incarnation) {
-                    self.proceed(host, id, then);
-                }
-            }
-            SimEvent::NetworkApplied { host, incarnation, intent } => {
-                if self.is_alive(host, incarnation) {
-                    self.hosts[host].applied_network = Some((*intent).clone());
-                    self.event(host, Event::InPlace(intent));
-                }
-            }
-            SimEvent::Probed { host, incarnation, id, answer } => {
-                if self.is_alive(host, incarnation) {
-                    self.event(host, Event::Answered(id, answer));
-                }
-            }
-            SimEvent::ProviderReplied { host, incarnation, request, reply } => {
-                if self.is_alive(host, incarnation) {
-                    self.event(host, Event::Provided(request, reply));
+            SimEvent::Agent { host, incarnation, event } => {
+                if self.hosts[host].core.is_some() && self.hosts[host].incarnation == incarnation {
+                    self.step_agent(host, event);
                 }
             }
             SimEvent::Boot { machine } => self.boot(machine),
             SimEvent::Restart { host } => self.start_agent(host),
-            SimEvent::Writable { host, incarnation, writable } => {
-                if self.is_alive(host, incarnation) {
-                    self.event(host, Event::Writable(writable));
-                }
-            }
-            SimEvent::TcpProbed { host, incarnation, target, answered } => {
-                if self.is_alive(host, incarnation) {
-                    let target = self.hosts[target].id.clone();
-                    self.event(host, Event::Knocked { host: target, answered });
-                }
-            }
             SimEvent::Deliver { from, to, .. } if self.refuses(to, from) => {
                 // The transport rejects messages from a removed host, and tells it why.
                 let removed = self.hosts[from].id.clone();
@@ -363,6 +359,27 @@ impl World {
         }
     }
 
+    fn step_agent(&mut self, host: usize, event: AgentEvent) {
+        match event {
+            AgentEvent::Wake(at) if self.hosts[host].wake_at == at => {
+                self.hosts[host].wake_at = Moment(u64::MAX);
+                self.event(host, Event::Timer);
+            }
+            AgentEvent::Poll(at) if self.hosts[host].poll_at == at => {
+                self.retry_writes(host);
+                self.observe(host);
+                self.renumber(host);
+            }
+            AgentEvent::Wake(_) | AgentEvent::Poll(_) => {}
+            AgentEvent::Continue(id, then) => self.proceed(host, id, then),
+            AgentEvent::NetworkApplied(intent) => {
+                self.hosts[host].applied_network = Some((*intent).clone());
+                self.event(host, Event::InPlace(intent));
+            }
+            AgentEvent::Core(event) => self.event(host, *event),
+        }
+    }
+
     fn refuses(&self, host: usize, other: usize) -> bool {
         let host = &self.hosts[host];
         host.core.is_some() && host.refused.contains(&self.hosts[other].id)
@@ -371,23 +388,12 @@ impl World {
     /// Returns the time until which the event's host is paused.
     fn paused(&self, item: &SimEvent) -> Option<Moment> {
         let host = match item {
-            SimEvent::Wake { host, .. }
-            | SimEvent::Poll { host, .. }
-            | SimEvent::TcpProbed { host, .. }
-            | SimEvent::NetworkApplied { host, .. }
-            | SimEvent::Probed { host, .. }
-            | SimEvent::ProviderReplied { host, .. }
-            | SimEvent::Writable { host, .. }
-            | SimEvent::Continue { host, .. } => host,
+            SimEvent::Agent { host, .. } => host,
             SimEvent::Deliver { to, .. } => to,
             SimEvent::Boot { .. } | SimEvent::Restart { .. } => return None,
         };
         let until = self.hosts[*host].paused_until;
         (until > self.now).then_some(until)
-    }
-
-    fn is_alive(&self, host: usize, boot: u64) -> bool {
-        self.hosts[host].core.is_some() && self.hosts[host].incarnation == boot
     }
 
     pub(crate) fn event(&mut self, index: usize, event: Event) {
@@ -409,11 +415,10 @@ impl World {
             *spent = (spent.0 + 1, spent.1 + start.elapsed());
         }
         let deadline = core.next_deadline().max(self.now + Duration::from_millis(1));
-        let incarnation = host.incarnation;
         if deadline != host.wake_at {
             host.wake_at = deadline;
             let wait = deadline.since(self.now);
-            self.schedule(wait, SimEvent::Wake { host: index, incarnation, at: deadline });
+            self.schedule_on(index, wait, AgentEvent::Wake(deadline));
         }
         for effect in effects {
             if self.hosts[index].core.is_none() {
@@ -478,13 +483,9 @@ impl World {
             Effect::Execute(id, operation) => self.execute(index, id, operation),
             Effect::Probe(probe) => self.run_probe(index, probe),
             Effect::Network(intent) => {
-                let host = &mut self.hosts[index];
-                host.network = Some(intent.clone());
-                let incarnation = host.incarnation;
-                self.schedule(
-                    RULE_APPLY_DELAY,
-                    SimEvent::NetworkApplied { host: index, incarnation, intent: Box::new(intent) },
-                );
+                self.hosts[index].network = Some(intent.clone());
+                let applied = AgentEvent::NetworkApplied(Box::new(intent));
+                self.schedule_on(index, RULE_APPLY_DELAY, applied);
             }
             Effect::Names(names) => self.hosts[index].names = names,
             Effect::Know(_) => {}
@@ -524,7 +525,6 @@ impl World {
     /// A kernel answers as long as it has power, whatever its agent does.
     fn tcp_probe(&mut self, index: usize, to: &HostId) {
         let Some(target) = self.index.get(to).copied() else { return };
-        let incarnation = self.hosts[index].incarnation;
         let mut one_way = |from, to| {
             self.network.delivery_delays(from, to, true, &mut self.rng).into_iter().min()
         };
@@ -533,7 +533,7 @@ impl World {
         let delay = delay.filter(|_| self.hosts[target].powered);
         let answered = delay.filter(|delay| *delay < TCP_PROBE_TIMEOUT).is_some();
         let after = delay.unwrap_or(TCP_PROBE_TIMEOUT);
-        self.schedule(after, SimEvent::TcpProbed { host: index, incarnation, target, answered });
+        self.event_after(index, after, Event::Knocked { host: to.clone(), answered });
     }
 
     /// Starts an agent from what is on its disk.
@@ -564,13 +564,9 @@ impl World {
             timing: Timing::default(),
         };
         host.core = Some(Core::new(now, start));
-        let incarnation = host.incarnation;
         let poll_interval = Duration::from_millis(5);
         host.poll_at = self.now + poll_interval;
-        self.schedule(
-            poll_interval,
-            SimEvent::Poll { host: index, incarnation, at: self.now + poll_interval },
-        );
+        self.schedule_on(index, poll_interval, AgentEvent::Poll(self.now + poll_interval));
         self.event(index, Event::Timer);
         self.event(index, Event::Provides(self.cloud.program.clone()));
     }
@@ -601,7 +597,7 @@ impl World {
     fn is_sole_plan_holder(&self, index: usize) -> bool {
         let number = |host: &SimHost| {
             let core = host.core.as_ref()?;
-            core.state().plan(&super::apps::shop_name()).map(|plan| plan.number)
+            core.state().plan(&shop_name()).map(|plan| plan.number)
         };
         let others = self.hosts.iter().enumerate().filter(|(other, _)| *other != index);
         let others: Vec<_> = others.filter_map(|(_, host)| number(host)).collect();
@@ -627,16 +623,6 @@ impl World {
         let outcome = self.submit_to_coordinator(at, revision, None, "rollout");
         self.decision = None;
         outcome == SubmitOutcome::Accepted
-    }
-
-    /// Submits a revision that is based on `seen`.
-    pub(crate) fn submit_after(
-        &mut self,
-        at: usize,
-        revision: Revision,
-        seen: &SealedRevision,
-    ) -> SubmitOutcome {
-        self.submit_to_coordinator(at, revision, Some(seen.id()), "up")
     }
 
     pub(crate) fn submit_to_coordinator(
@@ -693,7 +679,7 @@ impl World {
 
     /// Returns an app's coordinator, as seen by the first running agent.
     pub(crate) fn coordinator_of(&self, app: &AppName) -> usize {
-        let core = self.running().next().and_then(|host| host.core.as_ref()).expect("one runs");
+        let core = self.cores().next().expect("one runs");
         self.index[core.coordinator(app)]
     }
 
@@ -718,13 +704,23 @@ impl World {
         of_it.filter(|container| container.replica.service.as_str() == service).count()
     }
 
-    /// A host that has a container of a Service.
-    pub(crate) fn host_with(&self, service: &str) -> usize {
-        let has = |host: &SimHost| {
-            let containers = host.engine.truth(self.now);
-            containers.iter().any(|container| container.replica.service.as_str() == service)
-        };
-        self.hosts.iter().position(has).expect("it runs somewhere")
+    /// Returns a service's containers on a host, in any state.
+    pub(crate) fn containers_on(&self, host: usize, service: &str) -> Vec<Container> {
+        let all = self.hosts[host].engine.truth(self.now).into_iter();
+        all.filter(|container| container.replica.service.as_str() == service).collect()
+    }
+
+    /// Returns the host and id of a service's first container, in any state.
+    pub(crate) fn first_container(&self, service: &str) -> (usize, String) {
+        let first = |host| Some((host, self.containers_on(host, service).into_iter().next()?.id));
+        (0..self.hosts.len()).find_map(first).expect("it runs somewhere")
+    }
+
+    /// Returns the first host on which a service is running.
+    pub(crate) fn host_of(&self, service: &str) -> Option<usize> {
+        let is_running = |container: &Container| container.state == ContainerState::Running;
+        let mut powered = (0..self.hosts.len()).filter(|host| self.hosts[*host].powered);
+        powered.find(|host| self.containers_on(*host, service).iter().any(is_running))
     }
 
     pub(crate) fn reaches(&self, a: usize, b: usize) -> bool {
@@ -734,6 +730,21 @@ impl World {
     /// Hosts whose agent runs.
     pub(crate) fn running(&self) -> impl Iterator<Item = &SimHost> {
         self.hosts.iter().filter(|host| host.core.is_some())
+    }
+
+    pub(crate) fn cores(&self) -> impl Iterator<Item = &Core> {
+        self.running().map(SimHost::core)
+    }
+
+    /// Returns the shop's plan, as seen by the first running agent.
+    pub(crate) fn plan(&self) -> Option<&Plan> {
+        self.cores().next()?.state().plan(&shop_name())
+    }
+
+    /// Returns the shop's newest plan on any running agent.
+    pub(crate) fn latest_plan(&self) -> Option<&Plan> {
+        let plans = self.cores().filter_map(|core| core.state().plan(&shop_name()));
+        plans.max_by_key(|plan| plan.number)
     }
 
     /// Returns the hosts that a running agent considers dead, each paired with that observer.
@@ -856,6 +867,11 @@ impl SimHost {
             poll_at: Moment(0),
             created: BTreeMap::new(),
         }
+    }
+
+    #[track_caller]
+    pub(crate) fn core(&self) -> &Core {
+        self.core.as_ref().expect("its agent runs")
     }
 
     pub(crate) fn facts(&self) -> HostFacts {

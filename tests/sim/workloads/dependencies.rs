@@ -2,21 +2,14 @@
 
 use std::time::Duration;
 
-use muster::model::{ContainerState, Intent, Revision, ServiceName};
+use muster::model::{Intent, Revision, ServiceName};
 
-use crate::simulator::apps::{removed, shop};
+use crate::simulator::apps::{removed, service_mut, shop};
 use crate::simulator::run::Run;
 use crate::simulator::world::World;
 
 fn n_of(world: &World, service: &str) -> usize {
     world.count_containers(service, None)
-}
-
-fn db_runs(world: &World) -> bool {
-    let mut all = world.hosts.iter().flat_map(|host| host.engine.truth(world.now));
-    all.any(|container| {
-        container.replica.service.as_str() == "db" && container.state == ContainerState::Running
-    })
 }
 
 /// `db` stops after all its dependents, even if an agent dies.
@@ -34,7 +27,8 @@ pub(crate) fn down(run: &mut Run) {
                 run.world.start_agent(victim);
             }
             let left = n_of(&run.world, "web") + n_of(&run.world, "migrate");
-            assert!(left == 0 || db_runs(&run.world), "{left} outlive `db`: {}", run.describe());
+            let is_ordered = left == 0 || run.world.host_of("db").is_some();
+            assert!(is_ordered, "{left} outlive `db`: {}", run.describe());
             if step > at + 100 && left + n_of(&run.world, "db") == 0 {
                 break;
             }
@@ -48,12 +42,9 @@ pub(crate) fn down(run: &mut Run) {
 /// The shop in which replacing `db` also replaces `web`.
 fn cascading_shop(replicas: u32, db: &str) -> Revision {
     let mut revision = shop(replicas, "1");
-    let service = |name: &str| ServiceName::from(name);
-    let web = revision.deployments.get_mut(&service("web")).expect("it has one");
-    web.depends_on.get_mut(&service("db")).expect("it does").restart = true;
-    let environment =
-        &mut revision.deployments.get_mut(&service("db")).expect("it has one").container;
-    environment.environment.insert("DB".to_owned(), db.to_owned());
+    let web = service_mut(&mut revision, "web");
+    web.depends_on.get_mut(&ServiceName::from("db")).expect("it does").restart = true;
+    service_mut(&mut revision, "db").container.environment.insert("DB".to_owned(), db.to_owned());
     revision
 }
 
@@ -77,13 +68,8 @@ pub(crate) fn cascading_update(run: &mut Run) {
     let last = generations(run);
     assert!(after.iter().zip(&last).all(|(then, now)| now > then), "{after:?} {last:?}");
     // A crash of the dependency replaces nothing.
-    let host = run.world.host_with("db");
-    let all = run.world.hosts[host].engine.truth(run.world.now);
-    let db = all
-        .into_iter()
-        .find(|container| container.replica.service.as_str() == "db")
-        .expect("it runs");
-    run.world.hosts[host].engine.kill(&db.id);
+    let (host, id) = run.world.first_container("db");
+    run.world.hosts[host].engine.kill(&id);
     run.world.fault_counts.killed += 1;
     run.world.observe(host);
     run.expect_settled("after `db` was killed");

@@ -30,13 +30,12 @@ fn with_gang(image: &str, size: u32, restarts: Option<u32>) -> Revision {
 }
 
 fn stage(world: &World) -> Option<GangStage> {
-    let core = world.running().next()?.core.as_ref()?;
-    core.state().plan(&shop_name())?.gangs.get(&train()).map(|gang| gang.stage)
+    world.plan()?.gangs.get(&train()).map(|gang| gang.stage)
 }
 
 /// Each plan has all members of one attempt, or none. Attempts never overlap unless there is a partition.
 fn check_gang(world: &mut World, size: usize) {
-    for core in world.running().filter_map(|host| host.core.as_ref()) {
+    for core in world.cores() {
         let Some(plan) = core.state().plan(&shop_name()) else { continue };
         let is_open = plan.gangs.get(&train()).is_some_and(|gang| gang.stage == GangStage::Running);
         let members: Vec<_> =
@@ -104,8 +103,7 @@ pub(crate) fn members_fail(run: &mut Run) {
     let restarts = run.rng.below(3) as u32;
     run.up(&with_gang("crash:1", size as u32, Some(restarts)), "up");
     wait(run, size, GangStage::Failed, "after members failed");
-    let core = run.world.running().next().and_then(|host| host.core.as_ref());
-    let plan = core.and_then(|core| core.state().plan(&shop_name())).expect("it has a Plan");
+    let plan = run.world.plan().expect("it has a Plan");
     let gang = &plan.gangs[&train()];
     assert_eq!(gang.failures, restarts + 1);
     let assignments = plan.assignments.iter().filter(|a| a.replica.service == train());

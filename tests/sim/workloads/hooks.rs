@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use muster::model::{ContainerSpec, Hook, Hooks, Revision, ServiceName, Step};
+use muster::model::{ContainerSpec, Hook, Hooks, Revision, Step};
 
-use crate::simulator::apps::shop;
+use crate::simulator::apps::{service_mut, shop};
 use crate::simulator::run::Run;
 
 fn hook(word: &str) -> Vec<Hook> {
@@ -20,13 +20,11 @@ fn with_hooks(replicas: u32, tag: &str) -> Revision {
         networks: vec!["default".into()],
         per_replica,
     };
-    let hooks = Hooks {
+    service_mut(&mut revision, "web").container.hooks = Hooks {
         pre_start: vec![step(false), step(true)],
         post_start: hook("hello"),
         pre_stop: hook("bye"),
     };
-    let web = revision.deployments.get_mut(&ServiceName::from("web"));
-    web.expect("the shop has one").container.hooks = hooks;
     revision
 }
 
@@ -49,8 +47,7 @@ pub(crate) fn calm(run: &mut Run) {
     run.deploy(&with_hooks(3, "1"), "with hooks");
     assert_eq!(n_steps(run), 1 + 3, "one for all, and one for each");
     assert_eq!(exec_counts(run, "hello").len(), 3);
-    run.up(&with_hooks(5, "1"), "scale");
-    run.expect_settled("after scaling");
+    run.apply(&with_hooks(5, "1"), "scale", "after scaling");
     assert_eq!(n_steps(run), 1 + 5, "what is for all is not run again for more replicas");
     run.deploy(&with_hooks(5, "2"), "after an update");
     assert_eq!(n_steps(run), 1 + 5 + 1 + 5, "a changed spec runs all of them again");
@@ -59,11 +56,7 @@ pub(crate) fn calm(run: &mut Run) {
     assert_eq!(hello.len(), 10);
     assert!(hello.values().all(|n| *n == 1), "{hello:?}");
     // A container that exits on its own gets no pre-stop hook, but every start runs the post-start hook.
-    let victim = run.world.host_with("web");
-    let containers = run.world.hosts[victim].engine.truth(run.world.now);
-    let mut web =
-        containers.into_iter().filter(|container| container.replica.service.as_str() == "web");
-    let id = web.next().expect("it has one").id;
+    let (victim, id) = run.world.first_container("web");
     run.world.hosts[victim].engine.kill(&id);
     run.world.fault_counts.killed += 1;
     run.world.observe(victim);

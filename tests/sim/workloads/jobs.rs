@@ -62,7 +62,7 @@ impl ObservedRuns {
     }
 
     fn observe(&mut self, world: &World) {
-        for core in world.running().filter_map(|host| host.core.as_ref()) {
+        for core in world.cores() {
             let Some(plan) = core.state().plan(&shop_name()) else { continue };
             let runs = plan.runs.get(&tick()).into_iter().flat_map(|runs| &runs.runs);
             for (number, run) in runs {
@@ -101,8 +101,7 @@ fn setup(run: &mut Run, skew: u64) -> ObservedRuns {
     }
     run.up(&with_job("jobs"), "up");
     let app = shop_name();
-    let done = run.world.wait_for(SETTLE_TIMEOUT, |world| settled(world, &app)).is_some();
-    assert!(done, "not settled with a job: {}", run.describe());
+    run.expect_within(SETTLE_TIMEOUT, "not settled with a job", |world| settled(world, &app));
     ObservedRuns::default()
 }
 

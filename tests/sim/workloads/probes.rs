@@ -6,31 +6,18 @@ use muster::agent::apps::views;
 use muster::model::{Check, Phase, ReplicaStatus, WallSeconds};
 
 use crate::simulator::apps::{check, shop, shop_name, shop_of, with_probes};
-use crate::simulator::invariants::serving;
+use crate::simulator::invariants::{all_serve, serving};
 use crate::simulator::run::Run;
-
-/// A running container of `web` and the host it is on.
-fn some_web(run: &Run) -> (usize, String) {
-    let host = run.world.host_with("web");
-    let all = run.world.hosts[host].engine.truth(run.world.now);
-    let web = all.into_iter().find(|container| container.replica.service.as_str() == "web");
-    (host, web.expect("it has one").id)
-}
 
 /// Returns the status that a container's host reports for its replica.
 fn status(run: &Run, (host, id): &(usize, String)) -> ReplicaStatus {
     let all = run.world.hosts[*host].engine.truth(run.world.now);
     let container = all.into_iter().find(|container| container.id == *id).expect("it is there");
-    let core = run.world.hosts[*host].core.as_ref().expect("it runs");
-    let view = core.view();
+    let view = run.world.hosts[*host].core().view();
     let mut statuses = view.statuses().map(|(_, status)| status);
     let found =
         statuses.find(|s| s.replica == container.replica && s.generation == container.generation);
     found.expect("its host tells of it").clone()
-}
-
-fn all_serve(run: &Run, count: u32) -> bool {
-    (0..run.n_hosts()).all(|host| serving(&run.world, host, &shop_name()) == count)
 }
 
 /// An unready replica gets no traffic but keeps running. One that fails its liveness probe restarts.
@@ -40,11 +27,11 @@ pub(crate) fn ready_and_live(run: &mut Run) {
     run.deploy(&with_probes(shop_of("late:1", 3, "1"), Some(check()), None), "with a ready check");
     let is_late = run.world.running_of("web").all(|container| container.image == "late:1");
     assert!(is_late, "it was undone: {}", run.describe());
-    let one = some_web(run);
+    let one = run.world.first_container("web");
     run.world.hosts[one.0].engine.deafen(&one.1);
     // Two probes that time out after 500 ms each, plus propagation to the other hosts.
     let out = run.world.wait_for_by(Duration::from_millis(10), Duration::from_secs(5), |world| {
-        (0..world.hosts.len()).all(|host| serving(world, host, &shop_name()) == 2)
+        all_serve(world, 2)
     });
     let limit = Duration::from_millis(2 * 1_100 + 2 * 500 + 250);
     assert!(out.is_some_and(|took| took <= limit), "it took {out:?}: {}", run.describe());
@@ -56,14 +43,13 @@ pub(crate) fn ready_and_live(run: &mut Run) {
         "{reported:?}"
     );
     assert_eq!(reported.reason.as_deref(), Some("not ready: no answer"));
-    let core = run.world.hosts[one.0].core.as_ref().expect("it runs");
+    let core = run.world.hosts[one.0].core();
     let view = views::app(core, &shop_name(), WallSeconds(0)).unwrap();
     assert!(view.started && !view.settled, "{view:?}");
     run.world.hosts[one.0].engine.hear(&one.1);
-    let back = run.world.wait_for(Duration::from_secs(3), |world| {
-        (0..world.hosts.len()).all(|host| serving(world, host, &shop_name()) == 3)
+    run.expect_within(Duration::from_secs(3), "one good answer brings it back", |world| {
+        all_serve(world, 3)
     });
-    assert!(back.is_some(), "one good answer brings it back: {}", run.describe());
 
     // A restarted agent assumes the previous state until a probe contradicts it.
     for host in 0..run.n_hosts() {
@@ -85,13 +71,12 @@ pub(crate) fn ready_and_live(run: &mut Run) {
     let same = run.web().iter().zip(&before).all(|(now, then)| now.generation == then.generation);
     assert!(same, "a change of a check replaced a container: {}", run.describe());
     run.world.hosts[one.0].engine.deafen(&one.1);
-    let again = run.world.wait_for(Duration::from_secs(10), |world| {
+    run.expect_within(Duration::from_secs(10), "it was not started again", |world| {
         let container = world.hosts[one.0].engine.truth(world.now);
         container.iter().any(|c| c.id == one.1) && world.hosts[one.0].engine.n_starts(&one.1) == 2
     });
-    assert!(again.is_some(), "it was not started again: {}", run.describe());
     run.expect_settled("after it was started again");
     assert_eq!(status(run, &one).restarts, 1);
-    assert!(all_serve(run, 3), "{}", run.describe());
+    assert!(all_serve(&run.world, 3), "{}", run.describe());
     run.deploy(&shop(3, "1"), "without checks");
 }

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use muster::model::{FileSpec, Generation, ReplicaId, Revision, ServiceName};
+use muster::model::{FileSpec, Generation, ReplicaId, Revision};
 
-use crate::simulator::apps::shop;
+use crate::simulator::apps::{service_mut, shop};
 use crate::simulator::run::Run;
 
 /// Replicas of `web`.
@@ -12,7 +12,7 @@ const REPLICAS: u32 = 4;
 
 fn shop_with(secret: &str) -> Revision {
     let mut shop = shop(REPLICAS, "1");
-    let web = shop.deployments.get_mut(&ServiceName::from("web")).expect("the shop has one");
+    let web = service_mut(&mut shop, "web");
     web.reload = Some("SIGHUP".to_owned());
     web.container.files = vec![FileSpec {
         target: "/run/secrets/key".to_owned(),

@@ -61,8 +61,7 @@ fn n_running(run: &Run) -> usize {
 /// Services stay stopped while agents and hosts fail and recover, and run again after `start`.
 pub(crate) fn stopped(run: &mut Run) {
     let all = REPLICAS as usize + 1;
-    run.up(&held(Held::Stopped), "stop");
-    run.expect_settled("after a stop");
+    run.apply(&held(Held::Stopped), "stop", "after a stop");
     assert_eq!(n_running(run), 0, "{}", run.describe());
 
     run.crash_an_agent(1_000);
@@ -73,15 +72,12 @@ pub(crate) fn stopped(run: &mut Run) {
     run.expect_settled("after a power cut");
     assert_eq!(n_running(run), 0, "{}", run.describe());
 
-    run.up(&shop(REPLICAS, "1"), "start");
-    run.expect_settled("after a start");
+    run.apply(&shop(REPLICAS, "1"), "start", "after a start");
     assert_eq!(n_running(run), all, "{}", run.describe());
 
-    run.up(&held(Held::Paused), "pause");
-    run.expect_settled("after a pause");
+    run.apply(&held(Held::Paused), "pause", "after a pause");
     assert_eq!(n_in(run, &ContainerState::Paused), all, "{}", run.describe());
-    run.up(&held(Held::Removed), "rm");
-    run.expect_settled("after the containers were removed");
+    run.apply(&held(Held::Removed), "rm", "after the containers were removed");
     assert!(starts(run).is_empty(), "{}", run.describe());
     run.deploy(&shop(REPLICAS, "1"), "at the end");
     assert_eq!(n_running(run), all, "{}", run.describe());
@@ -91,8 +87,7 @@ pub(crate) fn stopped(run: &mut Run) {
 pub(crate) fn restarted(run: &mut Run) {
     let before = starts(run);
     run.world.serving_min = Some(REPLICAS as usize - 1);
-    run.up(&request(&ContainerAction::restart(None)), "restart");
-    run.expect_settled("after a restart");
+    run.apply(&request(&ContainerAction::restart(None)), "restart", "after a restart");
     run.world.serving_min = None;
     let once: BTreeSet<_> = before.into_iter().map(|(host, id, n)| (host, id, n + 1)).collect();
     assert_eq!(starts(run), once, "{}", run.describe());

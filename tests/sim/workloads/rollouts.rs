@@ -9,7 +9,7 @@ use muster::model::{
 };
 
 use crate::simulator::apps::{
-    check, removed, shop, shop_name, shop_of, with_probes, with_update_policy,
+    check, removed, service_mut, shop, shop_name, shop_of, with_probes, with_update_policy,
 };
 use crate::simulator::run::Run;
 use crate::simulator::world::World;
@@ -90,8 +90,7 @@ pub(crate) fn bad_versions(run: &mut Run) {
             expect_rolled_back(run, &before, image, "after another try");
         } else {
             let more = with_update_policy(shop_of(image, REPLICAS + 1, "bad"), policy(1, true));
-            run.up(&more, "scale");
-            run.expect_settled("after scaling what was rolled back");
+            run.apply(&more, "scale", "after scaling what was rolled back");
             assert_eq!(spec(run), Some(before), "scaling is no other try");
             assert_eq!(run.web().len(), REPLICAS as usize + 1);
         }
@@ -104,8 +103,7 @@ pub(crate) fn bad_versions(run: &mut Run) {
 pub(crate) fn bad_first_deploy(run: &mut Run) {
     for (image, monitor_ms) in [("crash:1", None), ("hungry:1", None), ("latecrash:1", Some(8_000))]
     {
-        run.up(&removed(Intent::Remove), "down");
-        run.expect_settled("after down");
+        run.apply(&removed(Intent::Remove), "down", "after down");
         run.up(&bad(image, UpdatePolicy { monitor_ms, ..UpdatePolicy::default() }), "up");
         run.world.fault_counts.bad_revisions += 1;
         let found = run.world.wait_for(ROLLBACK_TIMEOUT, |world| {
@@ -123,8 +121,8 @@ pub(crate) fn bad_first_deploy(run: &mut Run) {
 
 /// Returns true if a host tells `up` that it may return before `web` has proven stable.
 fn is_watched(world: &World) -> bool {
-    let cores = world.running().filter_map(|host| host.core.as_ref());
-    let mut apps = cores.filter_map(|core| views::app(core, &shop_name(), WallSeconds(0)).ok());
+    let mut apps =
+        world.cores().filter_map(|core| views::app(core, &shop_name(), WallSeconds(0)).ok());
     apps.any(|app| app.watched.contains(&"web".into()))
 }
 
@@ -133,16 +131,15 @@ fn is_watched(world: &World) -> bool {
 pub(crate) fn watched(run: &mut Run) {
     let version = |image: &str, expose: &[&str]| {
         let mut revision = with_update_policy(shop_of(image, REPLICAS, "watched"), policy(0, true));
-        let web = revision.deployments.get_mut(&"web".into()).expect("the shop has one");
-        web.container.expose = expose.iter().map(ToString::to_string).collect();
+        service_mut(&mut revision, "web").container.expose =
+            expose.iter().map(ToString::to_string).collect();
         revision
     };
     let is_watched_soon = |run: &mut Run, revision: Revision| {
         run.up(&revision, "up");
         run.world.wait_for(Duration::from_secs(15), is_watched).is_some()
     };
-    run.up(&removed(Intent::Remove), "down");
-    run.expect_settled("after down");
+    run.apply(&removed(Intent::Remove), "down", "after down");
     assert!(!is_watched_soon(run, version("app:1", &[])), "nothing shows that it works");
     run.expect_settled("after the first start");
     let before = spec(run).expect("all run the same");
@@ -212,8 +209,7 @@ pub(crate) fn coordinator_dies_during_rollback(run: &mut Run) {
 }
 
 fn plan_number(run: &Run) -> u64 {
-    let cores = run.world.running().filter_map(|host| host.core.as_ref());
-    cores.filter_map(|core| Some(core.state().plan(&shop_name())?.number)).max().unwrap_or_default()
+    run.world.latest_plan().map_or(0, |plan| plan.number)
 }
 
 /// The cluster is partitioned during a bad rollout, and both sides reach the same verdict.

@@ -11,7 +11,7 @@ use muster::model::{
     ScaleRule, ScaleTarget, Scaling,
 };
 
-use crate::simulator::apps::{shop, shop_name};
+use crate::simulator::apps::{service_mut, shop, shop_name};
 use crate::simulator::run::Run;
 
 /// Thousandths of a CPU that each replica reserves.
@@ -28,7 +28,7 @@ const SCALE_DOWN_WINDOW: Duration = Duration::from_secs(300);
 /// The shop with rules for `web`.
 fn scaled(replicas: u32) -> Revision {
     let mut revision = shop(replicas, "scaled");
-    let web = revision.deployments.get_mut(&"web".into()).expect("the shop has one");
+    let web = service_mut(&mut revision, "web");
     web.container.resources =
         Resources { cpu_reserved_millis: RESERVED_MILLICPUS, ..Resources::default() };
     let rule = ScaleRule { metric: ScaleMetric::Cpu, target: ScaleTarget::Utilization(50.0) };
@@ -47,9 +47,7 @@ fn scaled(replicas: u32) -> Revision {
 
 /// Returns the autoscaler's result, as seen by a running host.
 fn scaling(run: &Run) -> Option<Scaling> {
-    let plans =
-        run.world.running().filter_map(|host| host.core.as_ref()?.state().plan(&shop_name()));
-    plans.max_by_key(|plan| plan.number)?.scalings.get(&"web".into()).cloned()
+    run.world.latest_plan()?.scalings.get(&"web".into()).cloned()
 }
 
 fn target(run: &Run) -> u32 {
@@ -64,11 +62,9 @@ fn measure(run: &mut Run, cpus: Option<f64>) {
         if run.world.hosts[index].core.is_none() {
             continue;
         }
-        let containers = run.world.hosts[index].engine.truth(run.world.now);
-        let containers =
-            containers.iter().filter(|container| container.replica.service.as_str() == "web");
+        let containers = run.world.containers_on(index, "web").into_iter();
         let replicas = containers.map(|container| MeasuredReplica {
-            replica: container.replica.clone(),
+            replica: container.replica,
             generation: container.generation,
             cpus: each,
             memory: None,

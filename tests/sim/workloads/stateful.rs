@@ -8,7 +8,7 @@ use crate::simulator::apps::shop_with_members;
 use crate::simulator::run::Run;
 use crate::simulator::scenario::{clear_faults, inject_fault};
 
-/// Hosts, agents and links fail during an update, and each replica stays with its volume. The invariants in `checks`
+/// Hosts, agents and links fail during an update, and each replica stays with its volume. The invariants
 /// ensure that no volume has two writers.
 pub(crate) fn members(run: &mut Run) {
     run.deploy(&shop_with_members("1"), "with members");

@@ -31,7 +31,7 @@ fn stored(core: &Core) -> Option<char> {
 fn expect(run: &mut Run, letter: Option<char>, when: &str) {
     run.expect_agreement(when);
     for host in run.world.running() {
-        let core = host.core.as_ref().expect("it runs");
+        let core = host.core();
         assert_eq!(stored(core), letter, "{} {when}", host.name);
         let mut facts = core.state().facts();
         let is_left = |text: &str| text.chars().next().is_some_and(|c| Some(c) != letter);
@@ -56,7 +56,7 @@ pub(crate) fn two_writers(run: &mut Run) {
         run.wait_millis(100, 20_000);
         run.world.network.cut.clear();
         run.expect_agreement("after a partition");
-        let core = run.world.hosts[one[0]].core.as_ref().expect("it runs");
+        let core = run.world.hosts[one[0]].core();
         let winner = stored(core);
         assert!(matches!(winner, Some('b' | 'c')), "{winner:?}");
         expect(run, winner, "after a partition");

@@ -9,7 +9,7 @@ use muster::model::{
     Bounds, Container, Limits, Measured, MeasuredReplica, Peak, Revision, Sizing, Vertical,
 };
 
-use crate::simulator::apps::{shop, shop_name};
+use crate::simulator::apps::{service_mut, shop, shop_name};
 use crate::simulator::run::Run;
 
 const MIB: u64 = 1 << 20;
@@ -21,7 +21,7 @@ const IDLE: (u64, u64) = (230, 46);
 /// The shop with limits for `web`, which are autoscaled if `vertical` is set.
 fn sized(replicas: u32, vertical: bool) -> Revision {
     let mut revision = shop(replicas, "sized");
-    let web = revision.deployments.get_mut(&"web".into()).expect("the shop has one");
+    let web = service_mut(&mut revision, "web");
     let resources = &mut web.container.resources;
     resources.cpu_limit_millis = Some(FILE_LIMITS.0);
     resources.memory_limit = Some(FILE_LIMITS.1 * MIB);
@@ -34,9 +34,7 @@ fn sized(replicas: u32, vertical: bool) -> Revision {
 }
 
 fn sizing(run: &Run) -> Option<Sizing> {
-    let plans =
-        run.world.running().filter_map(|host| host.core.as_ref()?.state().plan(&shop_name()));
-    plans.max_by_key(|plan| plan.number)?.sizes.get(&"web".into()).cloned()
+    run.world.latest_plan()?.sizes.get(&"web".into()).cloned()
 }
 
 fn containers(run: &Run) -> Vec<Container> {
@@ -73,12 +71,10 @@ fn measure(run: &mut Run, index: usize, cpus: f64, memory: f64) {
     if run.world.hosts[index].core.is_none() {
         return;
     }
-    let containers = run.world.hosts[index].engine.truth(run.world.now);
-    let containers =
-        containers.iter().filter(|container| container.replica.service.as_str() == "web");
+    let containers = run.world.containers_on(index, "web").into_iter();
     let replicas: Vec<MeasuredReplica> = containers
         .map(|container| MeasuredReplica {
-            replica: container.replica.clone(),
+            replica: container.replica,
             generation: container.generation,
             cpus: Some(cpus),
             memory: Some(memory),
@@ -146,13 +142,13 @@ fn container_dies(run: &mut Run, idle: (f64, f64)) {
 /// One host cannot change limits. This is reported, the others are resized, and no replica is disturbed.
 fn engine_rejects_resize(run: &mut Run) {
     let before = starts(run);
-    let stubborn = run.world.host_with("web");
+    let (stubborn, _) = run.world.first_container("web");
     run.world.hosts[stubborn].engine.fix_limits(true);
     // The replicas hit their limit, so it is raised by 50 %.
     run_under_load(run, SIZING_WINDOW, (0.225, 30.0));
     let more = (350, IDLE.1);
     let refused = |run: &Run| {
-        let host = run.world.hosts[stubborn].core.as_ref().expect("its agent runs");
+        let host = run.world.hosts[stubborn].core();
         let view = host.view();
         let statuses = view.statuses().map(|(_, status)| status);
         statuses.filter_map(|status| status.not_resized.clone()).collect::<Vec<_>>()
