@@ -153,9 +153,7 @@ impl Access {
 pub(super) struct Route {
     /// Path in axum's syntax.
     pub(super) path: &'static str,
-    /// Required access.
     pub(super) access: Access,
-    /// Its handler.
     pub(super) handler: MethodRouter<ApiState>,
 }
 

@@ -52,10 +52,10 @@ impl BuildOptions {
     ///
     /// If it is not valid base64 or contains invalid options.
     pub fn from_header(value: &[u8]) -> Result<Self, ApiError> {
-        let broken =
+        let invalid =
             |detail: String| ApiError::user(format!("invalid header `{BUILD_HEADER}`: {detail}"));
-        let json = BASE64.decode(value).map_err(|error| broken(error.to_string()))?;
-        serde_json::from_slice(&json).map_err(|error| broken(error.to_string()))
+        let json = BASE64.decode(value).map_err(|error| invalid(error.to_string()))?;
+        serde_json::from_slice(&json).map_err(|error| invalid(error.to_string()))
     }
 }
 
@@ -122,10 +122,9 @@ where
 {
     Box::pin(futures_util::stream::unfold(
         (pieces, BytesMut::new()),
-        |(mut pieces, mut held)| async move {
+        |(mut pieces, mut buffer)| async move {
             loop {
-                while let Some(frame) = take_frame(&mut held)? {
-                    let (kind, channel, content) = frame;
+                while let Some((kind, channel, content)) = take_frame(&mut buffer)? {
                     let answer = match kind {
                         CHUNK => Answer::Piece(content),
                         END => Answer::End,
@@ -133,26 +132,26 @@ where
                         // Later versions may add types.
                         _ => continue,
                     };
-                    return Some(((channel, answer), (pieces, held)));
+                    return Some(((channel, answer), (pieces, buffer)));
                 }
-                held.extend_from_slice(&pieces.next().await?.ok()?);
+                buffer.extend_from_slice(&pieces.next().await?.ok()?);
             }
         },
     ))
 }
 
 /// Returns a complete frame, or `Some(None)` if there is none yet. `None` means that the frame is invalid.
-fn take_frame(held: &mut BytesMut) -> Option<Option<(u8, u32, Bytes)>> {
-    let Some(mut head) = held.get(..HEADER_LEN) else { return Some(None) };
+fn take_frame(buffer: &mut BytesMut) -> Option<Option<(u8, u32, Bytes)>> {
+    let Some(mut head) = buffer.get(..HEADER_LEN) else { return Some(None) };
     let (kind, channel, length) = (head.get_u8(), head.get_u32(), head.get_u32() as usize);
     if length > FRAME_MAX {
         return None;
     }
-    if held.len() < HEADER_LEN + length {
+    if buffer.len() < HEADER_LEN + length {
         return Some(None);
     }
-    held.advance(HEADER_LEN);
-    Some(Some((kind, channel, held.split_to(length).freeze())))
+    buffer.advance(HEADER_LEN);
+    Some(Some((kind, channel, buffer.split_to(length).freeze())))
 }
 
 #[cfg(test)]

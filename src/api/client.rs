@@ -108,9 +108,8 @@ pub trait Connect: fmt::Debug + Send + Sync {
     fn end(&self) -> Option<ClientError>;
 }
 
-/// How an agent is reached.
 #[derive(Debug, Clone)]
-enum Way {
+enum Transport {
     Socket(PathBuf),
     Remote(Arc<dyn Connect>),
 }
@@ -118,39 +117,37 @@ enum Way {
 /// Sends requests to one agent. They fail if there is no response, or if the agent returns an error.
 #[derive(Debug, Clone)]
 pub struct Client {
-    way: Way,
+    transport: Transport,
     connections: Supervisor,
 }
 
 impl Client {
     /// Creates a client for the agent on `socket`. Does not connect yet.
     pub fn new(socket: impl Into<PathBuf>) -> Self {
-        Self { way: Way::Socket(socket.into()), connections: Supervisor::new() }
+        Self { transport: Transport::Socket(socket.into()), connections: Supervisor::new() }
     }
 
     /// Creates a client for a remote agent. Does not connect yet.
     pub fn elsewhere(connect: Arc<dyn Connect>) -> Self {
-        Self { way: Way::Remote(connect), connections: Supervisor::new() }
+        Self { transport: Transport::Remote(connect), connections: Supervisor::new() }
     }
 
     /// Returns the socket, or `None` for a remote agent.
     pub fn socket(&self) -> Option<&Path> {
-        match &self.way {
-            Way::Socket(socket) => Some(socket),
-            Way::Remote(_) => None,
+        match &self.transport {
+            Transport::Socket(socket) => Some(socket),
+            Transport::Remote(_) => None,
         }
     }
-}
 
-impl Client {
     pub(crate) async fn get<T: DeserializeOwned>(
         &self,
         path: &str,
         limit: Duration,
     ) -> Result<T, ClientError> {
-        match (self.read(get_request(path), limit).await, &self.way) {
+        match (self.read(get_request(path), limit).await, &self.transport) {
             // The member may be gone, but others may respond, and repeating a read-only request is safe.
-            (Err(ClientError::Broken { .. }), Way::Remote(_)) => {
+            (Err(ClientError::Broken { .. }), Transport::Remote(_)) => {
                 self.read(get_request(path), limit).await
             }
             (answer, _) => answer,
@@ -215,9 +212,9 @@ impl Client {
     }
 
     async fn connect(&self) -> Result<Box<dyn Duplex>, ClientError> {
-        let socket = match &self.way {
-            Way::Socket(socket) => socket.clone(),
-            Way::Remote(connect) => return connect.connect().await,
+        let socket = match &self.transport {
+            Transport::Socket(socket) => socket.clone(),
+            Transport::Remote(connect) => return connect.connect().await,
         };
         match UnixStream::connect(&socket).await {
             Ok(stream) => Ok(Box::new(stream)),
@@ -233,16 +230,16 @@ impl Client {
     }
 
     fn agent(&self) -> String {
-        match &self.way {
-            Way::Socket(socket) => format!("the agent on `{}`", socket.display()),
-            Way::Remote(connect) => connect.agent(),
+        match &self.transport {
+            Transport::Socket(socket) => format!("the agent on `{}`", socket.display()),
+            Transport::Remote(connect) => connect.agent(),
         }
     }
 
     fn broken(&self, error: &dyn std::error::Error) -> ClientError {
-        let end = match &self.way {
-            Way::Socket(_) => None,
-            Way::Remote(connect) => connect.end(),
+        let end = match &self.transport {
+            Transport::Socket(_) => None,
+            Transport::Remote(connect) => connect.end(),
         };
         end.unwrap_or_else(|| ClientError::Broken { agent: self.agent(), detail: chain(error) })
     }
@@ -253,7 +250,7 @@ impl Client {
 }
 
 pub(crate) fn get_request(path: &str) -> Request<Body> {
-    Request::builder().uri(path).body(whole(Bytes::new())).expect("the path is escaped")
+    Request::builder().uri(path).body(full_body(Bytes::new())).expect("the path is escaped")
 }
 
 pub(crate) fn post_json(path: &str, body: &impl Serialize) -> Request<Body> {
@@ -263,11 +260,11 @@ pub(crate) fn post_json(path: &str, body: &impl Serialize) -> Request<Body> {
         .method(Method::POST)
         .uri(path)
         .header("content-type", "application/json")
-        .body(whole(Bytes::from(json)))
+        .body(full_body(Bytes::from(json)))
         .expect("the path is a constant")
 }
 
-fn whole(bytes: Bytes) -> Body {
+fn full_body(bytes: Bytes) -> Body {
     Full::new(bytes).map_err(|never| match never {}).boxed_unsync()
 }
 

@@ -270,10 +270,10 @@ pub fn to_header<T: Serialize>(request: &T) -> Result<String, ApiError> {
 ///
 /// If it is not valid base64 or not a valid request.
 pub fn from_header<T: DeserializeOwned>(value: &[u8]) -> Result<T, ApiError> {
-    let unread =
+    let invalid =
         |detail: String| ApiError::user(format!("invalid header `{CONSOLE_HEADER}`: {detail}"));
-    let json = BASE64.decode(value).map_err(|error| unread(error.to_string()))?;
-    serde_json::from_slice(&json).map_err(|error| unread(error.to_string()))
+    let json = BASE64.decode(value).map_err(|error| invalid(error.to_string()))?;
+    serde_json::from_slice(&json).map_err(|error| invalid(error.to_string()))
 }
 
 #[cfg(test)]
@@ -315,14 +315,8 @@ mod tests {
         let long = Bytes::from(vec![7; 2 * FRAME_MAX + 1]);
         let frames = read(vec![Ok(Frame::Output(long.clone()).encode())]).await;
         assert_eq!(frames.len(), 3);
-        let all: Vec<u8> = frames
-            .into_iter()
-            .flat_map(|frame| match frame {
-                Ok(Frame::Output(bytes)) => bytes.to_vec(),
-                other => panic!("{other:?}"),
-            })
-            .collect();
-        assert_eq!(all, long);
+        let expected = long.chunks(FRAME_MAX).map(|chunk| Ok(Frame::Output(long.slice_ref(chunk))));
+        assert_eq!(frames, expected.collect::<Vec<_>>());
         let message = "x".repeat(FRAME_MAX);
         let failed = read(vec![Ok(Frame::Failed(ApiError::user(message)).encode())]).await;
         assert_eq!(failed, [Ok(Frame::Failed(ApiError::user("it failed")))]);

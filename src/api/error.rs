@@ -30,10 +30,14 @@ impl ApiError {
         Self { kind: ErrorKind::Cluster, message: message.into(), hint: None }
     }
 
+    pub(crate) fn not_found(message: impl Into<String>) -> Self {
+        Self { kind: ErrorKind::NotFound, message: message.into(), hint: None }
+    }
+
     /// Returns the error for an app that does not exist. It names no other app.
     pub fn unknown_app(app: &AppName) -> Self {
-        let hint = Some("run `muster ls` to see all apps, or `muster up` to start one".to_owned());
-        Self { kind: ErrorKind::NotFound, message: format!("no app `{app}` in this cluster"), hint }
+        Self::not_found(format!("no app `{app}` in this cluster"))
+            .hint("run `muster ls` to see all apps, or `muster up` to start one")
     }
 
     /// Adds a hint.

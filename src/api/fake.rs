@@ -32,7 +32,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 
 pub use self::state::FakeState;
-use self::views::{changes, detail, drain_plan, host_id, index_of, node, unknown};
+use self::views::{changes, detail, drain_plan, host_id, index_of, node};
 use super::{
     Action, ApiError, AppDetail, AppStats, AppSummary, AuditLog, Authority, AutoscaleView, Backend,
     Change, ClusterEvent, Difference, ErrorKind, EventsQuery, FollowItem, HostChange, HostChanged,
@@ -86,15 +86,17 @@ impl FakeBackend {
             return Err(error);
         }
         if !state.in_cluster {
-            return Err(ApiError {
-                kind: ErrorKind::NotInCluster,
-                message: "this host belongs to no cluster".to_owned(),
-                hint: Some(
-                    "create a cluster with `muster init`, or join one with `muster join TOKEN`"
-                        .to_owned(),
-                ),
-            });
+            let error = ApiError::user("this host belongs to no cluster")
+                .hint("create a cluster with `muster init`, or join one with `muster join TOKEN`");
+            return Err(ApiError { kind: ErrorKind::NotInCluster, ..error });
         }
+        Ok(state)
+    }
+
+    /// Like [`Self::require_cluster`], and records the client that requests a change.
+    fn record_change(&self, principal: &Principal) -> Result<MutexGuard<'_, FakeState>, ApiError> {
+        let mut state = self.require_cluster()?;
+        state.askers.push(principal.clone());
         Ok(state)
     }
 
@@ -199,10 +201,7 @@ impl Backend for FakeBackend {
     }
 
     async fn rotate_authority(&self, principal: &Principal) -> Result<Authority, ApiError> {
-        let mut state = self.require_cluster()?;
-        state.askers.push(principal.clone());
-        state.rotations += 1;
-        drop(state);
+        self.record_change(principal)?.rotations += 1;
         self.authority_view()
     }
 
@@ -252,17 +251,14 @@ impl Backend for FakeBackend {
     async fn stats(&self, app: &AppName) -> Result<AppStats, ApiError> {
         let mut state = self.require_cluster()?;
         state.measured += 1;
-        let (revision, polls) = state.apps.get(app).ok_or_else(|| unknown(app))?;
-        Ok(diagnostics::stats(
-            &detail(revision, *polls),
-            state.measured,
-            diagnostics::silent_hosts(&state),
-        ))
+        let (revision, polls) = state.app(app)?;
+        let silent = diagnostics::silent_hosts(&state);
+        Ok(diagnostics::stats(&detail(revision, *polls), state.measured, silent))
     }
 
     async fn autoscale(&self, app: &AppName) -> Result<Vec<AutoscaleView>, ApiError> {
         let state = self.require_cluster()?;
-        let (revision, polls) = state.apps.get(app).ok_or_else(|| unknown(app))?;
+        let (revision, polls) = state.app(app)?;
         Ok(diagnostics::autoscale(revision, &detail(revision, *polls)))
     }
 
@@ -319,8 +315,7 @@ impl Backend for FakeBackend {
         principal: &Principal,
         change: HostChange,
     ) -> Result<HostChanged, ApiError> {
-        let mut state = self.require_cluster()?;
-        state.askers.push(principal.clone());
+        let mut state = self.record_change(principal)?;
         let index = index_of(&change.host)?;
         let changed = change.availability != Some(node(index).availability);
         state.host_changes.push(change);
@@ -333,7 +328,7 @@ impl Backend for FakeBackend {
         if state.lags() {
             return Ok(Vec::new());
         }
-        Ok(state.apps.values().map(|(revision, looks)| detail(revision, *looks).summary).collect())
+        Ok(state.apps.values().map(|(revision, polls)| detail(revision, *polls).summary).collect())
     }
 
     async fn app(&self, app: &AppName) -> Result<AppDetail, ApiError> {
@@ -341,8 +336,7 @@ impl Backend for FakeBackend {
     }
 
     async fn revision(&self, app: &AppName) -> Result<SealedRevision, ApiError> {
-        let state = self.require_cluster()?;
-        state.apps.get(app).map(|(revision, _)| revision.clone()).ok_or_else(|| unknown(app))
+        Ok(self.require_cluster()?.app(app)?.0.clone())
     }
 
     async fn history(&self, app: &AppName) -> Result<Vec<RevisionView>, ApiError> {
@@ -380,24 +374,18 @@ impl Backend for FakeBackend {
         principal: &Principal,
         request: SubmitRequest,
     ) -> Result<Submitted, ApiError> {
-        let mut state = self.require_cluster()?;
-        state.askers.push(principal.clone());
+        let mut state = self.record_change(principal)?;
         let mut revision = request.revision.open().expect("it was made by this version");
         let old = state.apps.get(&revision.app).map(|(old, _)| old.clone());
         if request.expected.is_some()
             && request.expected.as_ref() != old.as_ref().map(|old| old.id())
         {
-            return Err(ApiError {
-                kind: ErrorKind::Conflict,
-                message: format!(
-                    "app `{}` was changed by somebody else in the meantime",
-                    revision.app
-                ),
-                hint: None,
-            });
+            let message =
+                format!("app `{}` was changed by somebody else in the meantime", revision.app);
+            return Err(ApiError { kind: ErrorKind::Conflict, message, hint: None });
         }
         if old.is_none() && revision.intent != Intent::Run {
-            return Err(unknown(&revision.app));
+            return Err(ApiError::unknown_app(&revision.app));
         }
         state.submitted.push(request);
         let old_sequence = old.as_ref().map_or(0, |old| old.sequence);

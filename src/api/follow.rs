@@ -103,7 +103,7 @@ impl<K: Ord + Clone> Cursors<K> {
 
     fn is_new(&mut self, key: K, at: Option<i128>, line: u64) -> bool {
         if self.0.len() >= CURSORS_MAX && !self.0.contains_key(&key) {
-            let oldest = self.0.iter().min_by_key(|(_, place)| place.at);
+            let oldest = self.0.iter().min_by_key(|(_, cursor)| cursor.at);
             let oldest = oldest.map(|(of, _)| of.clone());
             oldest.and_then(|oldest| self.0.remove(&oldest));
         }
@@ -129,15 +129,15 @@ enum Source {
 pub struct LogsReader {
     query: LogsQuery,
     began: u64,
-    asked: bool,
+    has_requested: bool,
     /// By source and whether it is stderr.
-    places: Cursors<(Source, bool)>,
+    cursors: Cursors<(Source, bool)>,
 }
 
 impl LogsReader {
     /// Creates a reader for `query`. `began` is the current time in seconds since 1970.
     pub fn new(query: LogsQuery, began: u64) -> Self {
-        Self { query, began, asked: false, places: Cursors::new() }
+        Self { query, began, has_requested: false, cursors: Cursors::new() }
     }
 
     /// Returns the next request: the original one at first, later only the part that is missing.
@@ -147,17 +147,17 @@ impl LogsReader {
             return query;
         }
         query.timestamps = true;
-        if !std::mem::replace(&mut self.asked, true) {
+        if !std::mem::replace(&mut self.has_requested, true) {
             return query;
         }
-        self.places.rewind();
+        self.cursors.rewind();
         // The tail was read already. Request everything since then.
         if query.tail.take().is_some() {
             query.since = query.since.max(Some(self.began));
         }
-        for ((source, _), place) in &self.places.0 {
+        for ((source, _), cursor) in &self.cursors.0 {
             if let Source::Container(container) = source {
-                let second = u64::try_from(place.at / SECOND).unwrap_or_default();
+                let second = u64::try_from(cursor.at / SECOND).unwrap_or_default();
                 let from = query.resume.entry(container.clone()).or_default();
                 *from = (*from).max(second.saturating_sub(OVERLAP_SECONDS));
             }
@@ -172,7 +172,7 @@ impl LogsReader {
 
     /// Marks the output of a container up to this line as read. The line must have a timestamp.
     pub fn skip(&mut self, line: &LogLine) {
-        self.asked = true;
+        self.has_requested = true;
         // The time applies to both outputs, because this is the last line of either.
         for stderr in [false, true] {
             self.take(LogLine { stderr, ..line.clone() });
@@ -193,7 +193,7 @@ impl LogsReader {
         let time = leading_time(line.line.as_bytes());
         let text = &line.line[time.map_or(0, |(_, length)| length)..];
         let at = time.map(|(at, _)| at.as_nanosecond());
-        if !self.places.is_new((source, line.stderr), at, hash_of(text)) {
+        if !self.cursors.is_new((source, line.stderr), at, hash_of(text)) {
             return None;
         }
         if !self.query.timestamps {
@@ -208,27 +208,27 @@ impl LogsReader {
 pub struct EventsReader {
     query: EventsQuery,
     /// By the reporting host; `None` for events that every host reports.
-    places: Cursors<Option<String>>,
+    cursors: Cursors<Option<String>>,
 }
 
 impl EventsReader {
     /// Creates a reader for `query`.
     pub fn new(query: EventsQuery) -> Self {
-        Self { query, places: Cursors::new() }
+        Self { query, cursors: Cursors::new() }
     }
 
     /// Returns the next request.
     pub fn ask(&mut self) -> EventsQuery {
-        self.places.rewind();
+        self.cursors.rewind();
         EventsQuery { notes: true, ..self.query.clone() }
     }
 
     /// Returns true if the event was not read before.
     pub fn take(&mut self, event: &ClusterEvent) -> bool {
         let ClusterEvent { at, host, kind, subject, app: _, message } = event;
-        let teller = (!kind.is_seen_by_all()).then(|| host.clone());
+        let reporter = (!kind.is_seen_by_all()).then(|| host.clone());
         let at = i128::from(*at) * SECOND;
-        self.places.is_new(teller, Some(at), hash_of((subject, message)))
+        self.cursors.is_new(reporter, Some(at), hash_of((subject, message)))
     }
 }
 

@@ -15,7 +15,7 @@ use super::access::{Access, Route};
 use super::handler::ApiState;
 use super::handler::bodies::rejection_as_error;
 pub(crate) use super::routes;
-use super::{ApiError, Backend, ErrorKind};
+use super::{ApiError, Backend};
 
 /// Returns the API of `backend`. Streams end with an error when `stop` is cancelled. The listener has to add a
 /// [`Principal`](crate::Principal) to the extensions of each request; clients cannot set it.
@@ -53,12 +53,7 @@ pub fn browser_paths() -> BTreeMap<&'static str, bool> {
 }
 
 pub(super) async fn no_such_endpoint() -> ApiError {
-    ApiError {
-        kind: ErrorKind::NotFound,
-        message: "the agent does not support this request".to_owned(),
-        hint: Some(
-            "check with `muster version` that the agent and the command line have the same version"
-                .to_owned(),
-        ),
-    }
+    ApiError::not_found("the agent does not support this request").hint(
+        "check with `muster version` that the agent and the command line have the same version",
+    )
 }

@@ -173,7 +173,7 @@ async fn remove_stale_socket(socket: &Path) -> Result<(), ServeError> {
 pub struct OperatorServer {
     router: Router,
     supervisor: Supervisor,
-    room: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
 }
 
 impl OperatorServer {
@@ -183,7 +183,7 @@ impl OperatorServer {
         Self {
             router,
             supervisor: supervisor.clone(),
-            room: Arc::new(Semaphore::new(OPERATOR_REQUESTS_MAX)),
+            permits: Arc::new(Semaphore::new(OPERATOR_REQUESTS_MAX)),
         }
     }
 
@@ -194,7 +194,7 @@ impl OperatorServer {
         caller: Caller,
         stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     ) {
-        let Ok(permit) = Arc::clone(&self.room).try_acquire_owned() else {
+        let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() else {
             tracing::warn!(
                 name = caller.name,
                 "rejected an operator's request: too many concurrent requests"

@@ -13,9 +13,9 @@ use super::client::{Client, ClientError};
 use super::fake::FakeBackend;
 use super::server::{Listener, ServeError};
 use super::*;
-use muster_docker::{Answer, BuildKitOptions};
-use muster_model::testing::deployment;
-use muster_model::{Hook, Intent, Origin, ReplicaId, Revision, WallSeconds};
+use muster_docker::{Answer, BuildKitOptions, stream_of};
+use muster_model::testing::{deployment, revision};
+use muster_model::{Hook, ReplicaId};
 use muster_runtime::supervisor::Supervisor;
 
 struct TestServer {
@@ -40,26 +40,6 @@ impl TestServer {
     }
 }
 
-fn revision(app: &str) -> SealedRevision {
-    SealedRevision::new(Revision {
-        app: AppName::from(app),
-        sequence: 0,
-        parents: Vec::new(),
-        intent: Intent::Run,
-        deployments: BTreeMap::new(),
-        jobs: BTreeMap::new(),
-        networks: BTreeMap::new(),
-        volumes: BTreeMap::new(),
-        origin: Origin {
-            host: "".into(),
-            command: "up".to_owned(),
-            at: WallSeconds(0),
-            by: None,
-            asked: None,
-        },
-    })
-}
-
 fn query(follow: bool) -> LogsQuery {
     LogsQuery { follow, ..LogsQuery::new("shop".into()) }
 }
@@ -77,7 +57,7 @@ async fn every_call_reaches_the_backend() {
     assert_eq!(client.status().await.unwrap().hosts_alive, 3);
     assert_eq!(client.nodes().await.unwrap().len(), 3);
     assert_eq!(client.apps().await.unwrap(), []);
-    let revision = revision("shop");
+    let revision = SealedRevision::new(revision(0, &[]));
     assert_eq!(client.plan(&revision, false).await.unwrap().changes, []);
     let request = SubmitRequest::new(revision.clone(), None, "up");
     assert_eq!(client.submit(&request).await.unwrap().stored, 2);
@@ -202,8 +182,7 @@ async fn truncated_context_builds_nothing() {
 #[tokio::test]
 async fn final_output_reaches_a_client_that_is_still_sending() {
     let running = TestServer::new().await;
-    let mut shop = Revision::clone(&revision("shop"));
-    shop.deployments.insert("web".into(), deployment("page:1", 1));
+    let shop = revision(0, &[("web", deployment("page:1", 1))]);
     running.backend.state().apps.insert("shop".into(), (shop.into(), 0));
     let request = ExecRequest {
         app: "shop".into(),
@@ -214,8 +193,7 @@ async fn final_output_reaches_a_client_that_is_still_sending() {
         detach: false,
     };
     let (input_tx, inbox) = tokio::sync::mpsc::channel(1);
-    let input = stream::unfold(inbox, async |mut inbox| Some((inbox.recv().await?, inbox)));
-    let mut frames = running.client.exec(&request, Box::pin(input)).await.unwrap();
+    let mut frames = running.client.exec(&request, stream_of(inbox)).await.unwrap();
     assert_eq!(frames.next().await, Some(Ok(Frame::Begun)));
     // The program did not wait for the input, which is larger than all buffers in between.
     for _ in 0..64 {

@@ -49,11 +49,11 @@ use muster_model::{
 /// A Docker daemon behind a Unix socket.
 #[derive(Debug, Clone)]
 pub struct DockerApi {
-    link: Arc<Daemon>,
+    daemon: Arc<Daemon>,
     /// Root folder of the daemon's mount namespace.
     root: PathBuf,
-    seen: Arc<InspectCache>,
-    held: Arc<PendingAttaches>,
+    cache: Arc<InspectCache>,
+    attaches: Arc<PendingAttaches>,
     secrets: Arc<SecretFolder>,
     stops: Arc<StopRequests>,
 }
@@ -81,10 +81,10 @@ impl DockerApi {
             });
         }
         Ok(Self {
-            link: Arc::new(Daemon::new(path)),
+            daemon: Arc::new(Daemon::new(path)),
             root: root.to_owned(),
-            seen: Arc::default(),
-            held: Arc::default(),
+            cache: Arc::default(),
+            attaches: Arc::default(),
             secrets: Arc::new(SecretFolder::new(root)),
             stops: Arc::default(),
         })
@@ -114,19 +114,19 @@ impl DockerApi {
     /// # Errors
     /// If it does not respond, or supports no suitable API version.
     pub async fn report(&self) -> Result<EngineReport, EngineError> {
-        session::report(&self.link).await
+        session::report(&self.daemon).await
     }
 }
 
 impl Engine for DockerApi {
     async fn info(&self) -> Result<EngineInfo, EngineError> {
-        session::info(&self.link).await
+        session::info(&self.daemon).await
     }
 
     async fn containers(&self) -> Result<Vec<Container>, EngineError> {
         // Containers are also listed periodically, whatever happens.
-        self.held.sweep();
-        let mut containers = containers::list(&self.link, &self.seen).await?;
+        self.attaches.sweep();
+        let mut containers = containers::list(&self.daemon, &self.cache).await?;
         for container in &mut containers {
             container.files = self.secrets.spec_of(container);
             container.was_stopped = container.state.exit_code().is_some()
@@ -136,63 +136,63 @@ impl Engine for DockerApi {
     }
 
     fn changes(&self) -> BoxStream<()> {
-        logs::changes(Arc::clone(&self.link), Arc::clone(&self.stops))
+        logs::changes(Arc::clone(&self.daemon), Arc::clone(&self.stops))
     }
 
     async fn ensure_network(&self, network: &CreateNetwork) -> Result<(), EngineError> {
-        networks::ensure(&self.link, network).await
+        networks::ensure(&self.daemon, network).await
     }
 
     async fn adapt_networks(&self, subnets: &Subnets) -> Result<(), EngineError> {
-        networks::adapt(&self.link, subnets).await
+        networks::adapt(&self.daemon, subnets).await
     }
 
     async fn remove_network(&self, name: &str) -> Result<(), EngineError> {
-        compose_networks::remove(&self.link, name).await
+        compose_networks::remove(&self.daemon, name).await
     }
 
     async fn networks(&self) -> Result<Vec<Labelled>, EngineError> {
-        networks::list(&self.link).await
+        networks::list(&self.daemon).await
     }
 
     async fn ensure_volume(&self, volume: &CreateVolume) -> Result<(), EngineError> {
-        networks::ensure_volume(&self.link, volume).await
+        networks::ensure_volume(&self.daemon, volume).await
     }
 
     async fn remove_volume(&self, name: &str) -> Result<(), EngineError> {
-        networks::remove_volume(&self.link, name).await
+        networks::remove_volume(&self.daemon, name).await
     }
 
     async fn discard_volume(&self, name: &str) -> Result<(), EngineError> {
-        networks::discard_volume(&self.link, name).await
+        networks::discard_volume(&self.daemon, name).await
     }
 
     async fn volume(&self, name: &str) -> Result<Option<VolumeInfo>, EngineError> {
-        networks::volume(&self.link, name).await
+        networks::volume(&self.daemon, name).await
     }
 
     async fn volumes(&self) -> Result<Vec<Labelled>, EngineError> {
-        networks::list_volumes(&self.link).await
+        networks::list_volumes(&self.daemon).await
     }
 
     async fn local_volumes(&self, with_size: bool) -> Result<Vec<LocalVolume>, EngineError> {
-        local_volumes::list(&self.link, with_size).await
+        local_volumes::list(&self.daemon, with_size).await
     }
 
     async fn volume_users(&self, name: &str) -> Result<BTreeSet<String>, EngineError> {
-        local_volumes::users(&self.link, name).await
+        local_volumes::users(&self.daemon, name).await
     }
 
     async fn volume_writers(&self, name: &str) -> Result<BTreeSet<String>, EngineError> {
-        local_volumes::writers(&self.link, name).await
+        local_volumes::writers(&self.daemon, name).await
     }
 
     async fn image(&self, reference: &str) -> Result<Option<ImageInfo>, EngineError> {
-        images::inspect(&self.link, reference).await
+        images::inspect(&self.daemon, reference).await
     }
 
     async fn images(&self) -> Result<BTreeSet<String>, EngineError> {
-        images::list(&self.link).await
+        images::list(&self.daemon).await
     }
 
     async fn pull(
@@ -200,11 +200,11 @@ impl Engine for DockerApi {
         reference: &str,
         login: Option<&RegistryLogin>,
     ) -> Result<(), EngineError> {
-        images::pull(&self.link, reference, login).await
+        images::pull(&self.daemon, reference, login).await
     }
 
     async fn check_login(&self, login: &RegistryLogin) -> Result<(), EngineError> {
-        registries::check_login(&self.link, login).await
+        registries::check_login(&self.daemon, login).await
     }
 
     async fn registry_image(
@@ -212,15 +212,15 @@ impl Engine for DockerApi {
         reference: &str,
         login: Option<&RegistryLogin>,
     ) -> Result<RegistryImage, EngineError> {
-        images::registry_image(&self.link, reference, login).await
+        images::registry_image(&self.daemon, reference, login).await
     }
 
     async fn local_images(&self, with_own_size: bool) -> Result<Vec<LocalImage>, EngineError> {
-        local::list(&self.link, with_own_size).await
+        local::list(&self.daemon, with_own_size).await
     }
 
     async fn remove_image(&self, name: &str) -> Result<(), EngineError> {
-        local::remove(&self.link, name).await
+        local::remove(&self.daemon, name).await
     }
 
     async fn push(
@@ -229,23 +229,23 @@ impl Engine for DockerApi {
         target: &str,
         login: Option<&RegistryLogin>,
     ) -> Result<(), EngineError> {
-        local::push(&self.link, (image, target), login).await
+        local::push(&self.daemon, (image, target), login).await
     }
 
     fn save_image(&self, reference: &str) -> BoxStream<Result<Bytes, EngineError>> {
-        images::save(Arc::clone(&self.link), reference.to_owned())
+        images::save(Arc::clone(&self.daemon), reference.to_owned())
     }
 
     async fn export_image(&self, reference: &str) -> Result<ImageExport, EngineError> {
-        layers::export(&self.link, self.root.clone(), reference).await
+        layers::export(&self.daemon, self.root.clone(), reference).await
     }
 
     async fn missing_layers(&self, image: &ImageOutline) -> Result<BTreeSet<usize>, EngineError> {
-        layers::missing(&self.link, self.root.clone(), image.layers.clone()).await
+        layers::missing(&self.daemon, self.root.clone(), image.layers.clone()).await
     }
 
     async fn load_image(&self, tar: BoxStream<Bytes>) -> Result<(), EngineError> {
-        images::load(&self.link, tar).await
+        images::load(&self.daemon, tar).await
     }
 
     fn build_image(
@@ -254,66 +254,66 @@ impl Engine for DockerApi {
         logins: Vec<RegistryLogin>,
         context: BoxStream<Bytes>,
     ) -> BoxStream<Result<BuildEvent, EngineError>> {
-        build::build(Arc::clone(&self.link), build, logins, context)
+        build::build(Arc::clone(&self.daemon), build, logins, context)
     }
 
     async fn run(&self, container: &CreateContainer) -> Result<String, EngineError> {
-        let own = (&*self.seen, &*self.held, &*self.secrets);
-        let container = compose_networks::with_docker_names(&self.link, container).await?;
-        containers::run(&self.link, own, &container, true).await
+        let own = (&*self.cache, &*self.attaches, &*self.secrets);
+        let container = compose_networks::with_docker_names(&self.daemon, container).await?;
+        containers::run(&self.daemon, own, &container, true).await
     }
 
     async fn write_secrets(&self, id: &str, secrets: &[FileSpec]) -> Result<(), EngineError> {
-        containers::write_secrets(&self.link, &self.secrets, id, secrets).await
+        containers::write_secrets(&self.daemon, &self.secrets, id, secrets).await
     }
 
     async fn start(&self, id: &str) -> Result<(), EngineError> {
-        containers::start(&self.link, &self.seen, id).await
+        containers::start(&self.daemon, &self.cache, id).await
     }
 
     async fn resize(&self, id: &str, to: &Resize) -> Result<(), EngineError> {
-        containers::resize(&self.link, &self.seen, id, to).await
+        containers::resize(&self.daemon, &self.cache, id, to).await
     }
 
     async fn reload(&self, id: &str, files: &NewFiles) -> Result<(), EngineError> {
-        reload::reload(&self.link, &self.secrets, id, files).await
+        reload::reload(&self.daemon, &self.secrets, id, files).await
     }
 
     async fn stop_within(&self, id: &str, timeout: Option<u32>) -> Result<(), EngineError> {
-        signals::stop(&self.link, id, timeout).await
+        signals::stop(&self.daemon, id, timeout).await
     }
 
     async fn pause(&self, id: &str, paused: bool) -> Result<(), EngineError> {
-        pause::set(&self.link, id, paused).await
+        pause::set(&self.daemon, id, paused).await
     }
 
     async fn signal(&self, id: &str, signal: &str) -> Result<(), EngineError> {
-        signals::send(&self.link, id, signal).await
+        signals::send(&self.daemon, id, signal).await
     }
 
     async fn rename(&self, id: &str, name: &str) -> Result<(), EngineError> {
-        names::rename(&self.link, id, name).await
+        names::rename(&self.daemon, id, name).await
     }
 
     async fn remove(&self, id: &str) -> Result<(), EngineError> {
-        drop(self.held.take(id));
-        containers::remove(&self.link, &self.secrets, id).await
+        drop(self.attaches.take(id));
+        containers::remove(&self.daemon, &self.secrets, id).await
     }
 
     async fn exec(&self, id: &str, exec: &Exec) -> Result<ExecEnd, EngineError> {
-        exec::run(&self.link, id, exec).await
+        exec::run(&self.daemon, id, exec).await
     }
 
     async fn open(&self, id: &str, program: &Program) -> Result<Console, EngineError> {
-        interactive::open(&self.link, id, program).await
+        interactive::open(&self.daemon, id, program).await
     }
 
     async fn launch(&self, id: &str, hook: &Hook) -> Result<(), EngineError> {
-        interactive::launch(&self.link, id, hook).await
+        interactive::launch(&self.daemon, id, hook).await
     }
 
     async fn attach(&self, id: &str) -> Result<Option<Console>, EngineError> {
-        Ok(interactive::attach(&self.link, &self.held, id))
+        Ok(interactive::attach(&self.daemon, &self.attaches, id))
     }
 
     async fn resize_terminal(
@@ -321,19 +321,19 @@ impl Engine for DockerApi {
         target: &ConsoleTarget,
         size: TerminalSize,
     ) -> Result<(), EngineError> {
-        interactive::resize(&self.link, target, size).await
+        interactive::resize(&self.daemon, target, size).await
     }
 
     async fn hang_up(&self, target: &ConsoleTarget) -> Result<(), EngineError> {
-        interactive::hang_up(&self.link, target).await
+        interactive::hang_up(&self.daemon, target).await
     }
 
     async fn path_stat(&self, id: &str, path: &str) -> Result<Option<PathStat>, EngineError> {
-        copy::path_stat(&self.link, id, path).await
+        copy::path_stat(&self.daemon, id, path).await
     }
 
     fn read_path(&self, id: &str, path: &str) -> BoxStream<Result<Bytes, EngineError>> {
-        copy::read(Arc::clone(&self.link), id.to_owned(), path.to_owned())
+        copy::read(Arc::clone(&self.daemon), id.to_owned(), path.to_owned())
     }
 
     async fn write_folder(
@@ -342,14 +342,14 @@ impl Engine for DockerApi {
         folder: &str,
         tar: BoxStream<io::Result<Bytes>>,
     ) -> Result<(), EngineError> {
-        copy::write(&self.link, id, folder, tar).await
+        copy::write(&self.daemon, id, folder, tar).await
     }
 
     async fn usage(&self, id: &str) -> Result<Option<Usage>, EngineError> {
-        usage::read(&self.link, id).await
+        usage::read(&self.daemon, id).await
     }
 
     fn logs(&self, id: &str, options: LogOptions) -> BoxStream<Result<LogChunk, EngineError>> {
-        logs::logs(Arc::clone(&self.link), id.to_owned(), options)
+        logs::logs(Arc::clone(&self.daemon), id.to_owned(), options)
     }
 }

@@ -24,11 +24,10 @@ use tokio::time::{Instant, sleep};
 use super::fake::{Behaviour, FakeExec, FakeExit, FakeImage};
 use super::{CreateContainer, CreateNetwork, Engine, EngineError, LogOptions};
 pub use crate::deprecated::contract::*;
-use muster_model::{Container, ContainerSpec, Generation, NetworkSpec, ReplicaId};
+use muster_model::{Container, ContainerSpec, ContainerState, Generation, NetworkSpec, ReplicaId};
 
 /// Timeout. A real daemon on a busy machine takes seconds to start a container.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
-/// Polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Settings for the checks.
@@ -153,28 +152,24 @@ pub fn scripted_image() -> FakeImage {
         output: ("out\n".to_owned(), "err\n".to_owned()),
         ..Behaviour::default()
     };
-    let polite =
-        Behaviour { output: ("ready\n".to_owned(), String::new()), ..Behaviour::default() };
     let exit = FakeExit { after: Duration::from_millis(500), code: 0, oom_killed: false };
     let brief = Behaviour { exit: Some(exit), ..Behaviour::default() };
-    let says = |text: &str, stop_code| Behaviour {
+    let prints = |text: &str, stop_code| Behaviour {
         output: (text.to_owned(), String::new()),
         stop_code,
         ..Behaviour::default()
     };
-    let no_program = Behaviour {
-        fail_start: Some("exec: \"nosuch\": executable file not found in $PATH".to_owned()),
-        ..Behaviour::default()
-    };
+    let not_found = "exec: \"nosuch\": executable file not found in $PATH";
+    let no_program = Behaviour { fail_start: Some(not_found.to_owned()), ..Behaviour::default() };
     let mut image = FakeImage::new(Behaviour::default());
     image.commands = vec![
         (to_args(&SLEEP_FOREVER), forever),
-        (to_args(&EXIT_ON_SIGTERM), polite),
+        (to_args(&EXIT_ON_SIGTERM), prints("ready\n", 0)),
         (to_args(&FAILING), failing),
         (to_args(&SHORT_LIVED), brief),
         (to_args(&MISSING_PROGRAM), no_program),
-        (to_args(&ECHO_INPUT), says("first\n", 4)),
-        (to_args(&EXIT_ON_SIGHUP), says("ready\n", 7)),
+        (to_args(&ECHO_INPUT), prints("first\n", 4)),
+        (to_args(&EXIT_ON_SIGHUP), prints("ready\n", 7)),
     ];
     let exec = |output: &str, errors: &str, code| FakeExec {
         code,
@@ -184,10 +179,7 @@ pub fn scripted_image() -> FakeImage {
     };
     image.execs = vec![
         (to_args(&FAILING), exec("out\n", "err\n", 3)),
-        (
-            to_args(&MISSING_PROGRAM),
-            exec("", "exec: \"nosuch\": executable file not found in $PATH", 127),
-        ),
+        (to_args(&MISSING_PROGRAM), exec("", not_found, 127)),
     ];
     image
 }
@@ -222,8 +214,7 @@ impl Base {
     /// Returns a network with the `index`-th /28 of the pool.
     fn network(&self, key: &str, index: u32) -> Result<CreateNetwork, CheckFailure> {
         let start = u32::from(self.pool.network()) + index * 16;
-        let subnet = Ipv4Net::new(Ipv4Addr::from(start), 28)
-            .map_err(|error| CheckFailure(error.to_string()))?;
+        let subnet = Ipv4Net::new(Ipv4Addr::from(start), 28).map_err(failure)?;
         Ok(CreateNetwork {
             app: self.prefix.clone(),
             key: key.to_owned(),
@@ -238,6 +229,14 @@ impl Base {
 /// Returns an error with `reason` unless `holds` is true.
 fn ensure(holds: bool, reason: impl FnOnce() -> String) -> Result<(), CheckFailure> {
     if holds { Ok(()) } else { Err(CheckFailure(reason())) }
+}
+
+fn ensure_refused<T: fmt::Debug>(result: Result<T, EngineError>) -> Result<(), CheckFailure> {
+    ensure(matches!(result, Err(EngineError::Refused { .. })), || format!("{result:?}"))
+}
+
+fn failure(reason: impl fmt::Display) -> CheckFailure {
+    CheckFailure(reason.to_string())
 }
 
 /// Returns the listed container, if it exists.
@@ -262,6 +261,14 @@ async fn wait_until(
             Some(_) | None => sleep(POLL_INTERVAL).await,
         }
     }
+}
+
+async fn wait_running(engine: &impl Engine, id: &str) -> Result<Container, CheckFailure> {
+    wait_until(engine, id, |found| found.state == ContainerState::Running).await
+}
+
+async fn wait_exited(engine: &impl Engine, id: &str) -> Result<Container, CheckFailure> {
+    wait_until(engine, id, |found| found.state.exit_code().is_some()).await
 }
 
 /// Returns its complete output: standard output, standard error.

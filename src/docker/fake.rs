@@ -279,7 +279,7 @@ impl Engine for FakeEngine {
             let scripted = lock(&engine.builds).get(&build.reference).cloned();
             let action = format!("build image `{}`", build.reference);
             let result = scripted.unwrap_or_else(|| Ok(FakeImage::new(Behaviour::default())));
-            let told = engine.with(|host| {
+            let event = engine.with(|host| {
                 host.info()?;
                 let image = result.map_err(|message| refused(&action, 200, &message))?;
                 host.add_image(&build.reference, image);
@@ -287,7 +287,7 @@ impl Engine for FakeEngine {
                 Ok(BuildEvent::Output(message))
             });
             // Nobody is waiting for the output, but the build completes anyway.
-            drop(sender.send(told).await);
+            drop(sender.send(event).await);
         })
     }
 
@@ -349,7 +349,7 @@ impl Engine for FakeEngine {
     }
 
     async fn launch(&self, id: &str, hook: &Hook) -> Result<(), EngineError> {
-        self.launch_detached(id, hook)
+        self.with(|host| host.exec(id, &hook.command)).map(|_| ())
     }
 
     async fn attach(&self, id: &str) -> Result<Option<Console>, EngineError> {

@@ -185,7 +185,7 @@ engine_trait! {
         async fn launch(&self, id: &str, hook: &Hook) -> Result<(), EngineError>;
 
         /// Returns the streams of a container created with [`ContainerSpec::stdin_once`], including all output since
-        /// its start. Works once, within [`ATTACH_MAX`] of the start; later or for other containers, returns `None`.
+        /// its start. Works once, within [`ATTACH_TIMEOUT`] of the start; later or for other containers, returns `None`.
         async fn attach(&self, id: &str) -> Result<Option<Console>, EngineError>;
 
         /// Sets the size of a terminal.

@@ -41,7 +41,6 @@ struct Entry {
     identitytoken: Option<String>,
 }
 
-/// Output of a credential helper.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct HelperOutput {
@@ -87,7 +86,6 @@ async fn config() -> Option<String> {
     tokio::fs::read_to_string(folder.join("config.json")).await.ok()
 }
 
-/// Where a login is.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum LoginSource {
     Inline(RegistryLogin),
@@ -100,11 +98,11 @@ pub(crate) enum LoginSource {
 pub(crate) fn lookup(text: &str, registry: &str) -> Result<LoginSource, String> {
     let config: ConfigFile = serde_json::from_str(text)
         .map_err(|error| format!("cannot parse Docker's config.json: {error}"))?;
-    let is_it = |address: &&String| registry_of_address(address) == registry;
-    if let Some(helper) = config.helpers.iter().find(|(address, _)| is_it(address)) {
+    let is_match = |address: &&String| registry_of_address(address) == registry;
+    if let Some(helper) = config.helpers.iter().find(|(address, _)| is_match(address)) {
         return Ok(LoginSource::Helper(helper.1.clone()));
     }
-    let entries = config.auths.iter().filter(|(address, _)| is_it(address));
+    let entries = config.auths.iter().filter(|(address, _)| is_match(address));
     for (address, entry) in entries {
         if let Some(login) = decode(address, entry)? {
             return Ok(LoginSource::Inline(login));
@@ -132,7 +130,6 @@ fn decode(address: &str, entry: &Entry) -> Result<Option<RegistryLogin>, String>
     }))
 }
 
-/// Asks a credential helper.
 async fn run_helper(helper: &str, registry: &str) -> Result<Option<StoredLogin>, String> {
     let program = format!("docker-credential-{helper}");
     let address = if registry == DOCKER_HUB { HUB_ADDRESS } else { registry };
@@ -162,14 +159,14 @@ async fn run_helper(helper: &str, registry: &str) -> Result<Option<StoredLogin>,
         let error = format!("`{program}` failed: {}", stdout.trim());
         return if is_unknown { Ok(None) } else { Err(error) };
     }
-    let helped: HelperOutput = serde_json::from_str(&stdout)
+    let response: HelperOutput = serde_json::from_str(&stdout)
         .map_err(|error| format!("cannot parse the output of `{program}`: {error}"))?;
-    let is_token = helped.username == TOKEN_USER;
+    let is_token = response.username == TOKEN_USER;
     let login = RegistryLogin {
         registry: registry.to_owned(),
-        username: if is_token { String::new() } else { helped.username },
-        password: if is_token { String::new() } else { helped.secret.clone() },
-        identity_token: is_token.then_some(helped.secret),
+        username: if is_token { String::new() } else { response.username },
+        password: if is_token { String::new() } else { response.secret.clone() },
+        identity_token: is_token.then_some(response.secret),
     };
     Ok(Some(StoredLogin { login, expires: !KEYCHAINS.contains(&helper) }))
 }

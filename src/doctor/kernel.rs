@@ -16,9 +16,7 @@ const WARN_PERCENT: u64 = 75;
 /// A limit and its use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Limit {
-    /// Name of the check.
     pub(super) check: &'static str,
-    /// Name of the setting.
     pub(super) setting: &'static str,
     /// What it limits.
     pub(super) resource: &'static str,

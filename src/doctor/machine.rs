@@ -111,10 +111,8 @@ fn run_checks(
     findings.push(check_port(subject));
     findings.push(check_privileges());
     findings.push(check_firewall_program());
-    findings.push(check_addresses(
-        subject.pool,
-        muster_network::preflight(subject.pool, subject.overlay),
-    ));
+    let preflight = muster_network::preflight(subject.pool, subject.overlay);
+    findings.push(check_addresses(subject.pool, preflight));
     findings.push(check_forwarding(&setting("net.ipv4.ip_forward"), subject.agent));
     findings.push(check_bridges(setting("net.bridge.bridge-nf-call-iptables").is_some()));
     findings.extend(kernel::limits().iter().map(Limit::check));
@@ -159,12 +157,11 @@ pub(super) fn check_docker(report: &EngineReport) -> Vec<Finding> {
     let EngineReport { version, api_version, live_restore, cgroups, warnings, folder: _ } = report;
     let mut findings =
         vec![Finding::ok("docker", format!("Docker {version} answers, API {api_version}"))];
-    findings.push(match live_restore {
-        true => Finding::ok("live-restore", "containers keep running while Docker restarts"),
-        false => {
-            Finding::ok("live-restore", "off, Docker's default: containers restart with Docker")
-        }
-    });
+    let found = match live_restore {
+        true => "containers keep running while Docker restarts",
+        false => "off, Docker's default: containers restart with Docker",
+    };
+    findings.push(Finding::ok("live-restore", found));
     let limits = warnings.iter().filter(|message| {
         let message = message.to_ascii_lowercase();
         message.contains("memory limit") || message.contains("cpu cfs quota")
@@ -302,21 +299,19 @@ pub(super) fn check_bridges(is_loaded: bool) -> Finding {
 
 /// Checks that the agent can write its state.
 pub(super) fn check_state(folder: &Path) -> Finding {
-    let remedy = "choose a folder that root can write to with `--data-dir`";
+    let path = folder.display();
     match can_write(folder) {
-        Ok(true) => Finding::ok("state", format!("`{}` is writable", folder.display())),
-        Ok(false) => Finding::ok(
-            "state",
-            format!("`{}` does not exist yet and can be created", folder.display()),
-        ),
-        Err(error) => Finding::problem(
-            "state",
-            format!("cannot write to `{}`: {error}", folder.display()),
-            match error.kind() {
+        Ok(true) => Finding::ok("state", format!("`{path}` is writable")),
+        Ok(false) => {
+            Finding::ok("state", format!("`{path}` does not exist yet and can be created"))
+        }
+        Err(error) => {
+            let remedy = match error.kind() {
                 io::ErrorKind::StorageFull => "free some space on its disk",
-                _ => remedy,
-            },
-        ),
+                _ => "choose a folder that root can write to with `--data-dir`",
+            };
+            Finding::problem("state", format!("cannot write to `{path}`: {error}"), remedy)
+        }
     }
 }
 

@@ -21,30 +21,25 @@ pub(super) const HIGH_LATENCY_HINT: &str = "check whether the link is saturated;
 /// Returns the problems of the paths between hosts, and of the resolvers.
 pub fn judge_network(report: &NetworkReport) -> Vec<Finding> {
     let mut findings: Vec<Finding> = report.hosts.iter().filter_map(unresponsive).collect();
-    let (mut n_ways, mut slowest, mut narrowest) = (0, 0, u16::MAX);
+    let (mut n_paths, mut slowest, mut mtu_min) = (0, 0, u16::MAX);
     for (from, found) in responding_hosts(report) {
         for path in found.paths.iter().filter(|path| !is_dead(report, &path.to)) {
-            let judged = check_path(report, from, path);
-            if judged.is_empty() {
-                n_ways += 1;
+            let problems = check_path(report, from, path);
+            if problems.is_empty() {
+                n_paths += 1;
                 slowest = slowest.max(path.packets.avg_us.unwrap_or_default());
-                narrowest = narrowest.min(path.mtu.unwrap_or(u16::MAX));
+                mtu_min = mtu_min.min(path.mtu.unwrap_or(u16::MAX));
             }
-            findings.extend(judged);
+            findings.extend(problems);
         }
     }
-    if n_ways > 0 {
+    if n_paths > 0 {
         let millis = slowest as f64 / 1000.0;
-        findings.insert(
-            0,
-            Finding::ok(
-                "paths",
-                format!(
-                    "all {n_ways} paths between hosts carry packets of at least {narrowest} bytes \
-                     with at most {millis:.1} ms round-trip time"
-                ),
-            ),
+        let found = format!(
+            "all {n_paths} paths between hosts carry packets of at least {mtu_min} bytes \
+             with at most {millis:.1} ms round-trip time"
         );
+        findings.insert(0, Finding::ok("paths", found));
     }
     findings.extend(check_relays(report));
     for (host, found) in responding_hosts(report) {
@@ -157,7 +152,7 @@ fn no_packets(
 }
 
 fn check_mtu(overlay: Overlay, (from, to): (&str, &str), mtu: u16) -> Option<Finding> {
-    let (least, remedy) = match overlay {
+    let (minimum, remedy) = match overlay {
         Overlay::Quic => (
             MTU_MIN,
             "containers cannot use IPv6 between hosts with that; run the check again once the \
@@ -165,7 +160,7 @@ fn check_mtu(overlay: Overlay, (from, to): (&str, &str), mtu: u16) -> Option<Fin
         ),
         Overlay::Direct => (MTU_ETHERNET, "containers send up to 1500 bytes"),
     };
-    (mtu < least).then(|| {
+    (mtu < minimum).then(|| {
         Finding::warning(
             "mtu",
             format!("the path from `{from}` to `{to}` only carries packets of up to {mtu} bytes"),
@@ -253,7 +248,7 @@ mod tests {
         NetworkReport { overlay, hosts: vec![host("a", "b"), host("b", "a")] }
     }
 
-    /// The verdict and words of what is not well.
+    /// Checks the verdict and text of each warning and problem.
     #[track_caller]
     fn check(
         overlay: Overlay,
@@ -273,7 +268,7 @@ mod tests {
         }
     }
 
-    fn of_a(report: &mut NetworkReport) -> &mut PathReport {
+    fn path_from_a(report: &mut NetworkReport) -> &mut PathReport {
         &mut report.hosts[0].found.as_mut().unwrap().paths[0]
     }
 
@@ -288,25 +283,14 @@ mod tests {
 
     #[test]
     fn dropped_packets_are_reported_by_route() {
-        let silence = |report: &mut NetworkReport| of_a(report).packets = round_trips(10, 0);
+        let silence = |report: &mut NetworkReport| path_from_a(report).packets = round_trips(10, 0);
         let message = "the route from `a` to `b` carries no packets";
         check(Overlay::Direct, silence, &[(Verdict::Problem, message)]);
         let message = "there is no tunnel from `a` to `b`";
         check(Overlay::Quic, silence, &[(Verdict::Problem, message)]);
-        let open = TunnelReport {
-            open: true,
-            packet_max: 1_434,
-            round_trip_us: None,
-            sent: 0,
-            lost: 0,
-            carried_out: (0, 0),
-            carried_in: (0, 0),
-            dropped: 0,
-            refused: 0,
-        };
         let blocked = |report: &mut NetworkReport| {
             silence(report);
-            of_a(report).tunnel = Some(open);
+            path_from_a(report).tunnel = Some(crate::tests::tunnel());
         };
         let message = "the tunnel from `a` to `b` is up but carries no packets";
         check(Overlay::Quic, blocked, &[(Verdict::Problem, message)]);
@@ -315,7 +299,7 @@ mod tests {
     #[test]
     fn loss_latency_and_low_mtu_are_warnings() {
         let change = |report: &mut NetworkReport| {
-            let path = of_a(report);
+            let path = path_from_a(report);
             path.packets = round_trips(10, 8);
             path.packets.avg_us = Some(250_000);
             path.mtu = Some(1_400);
@@ -330,7 +314,7 @@ mod tests {
     #[test]
     fn dead_host_is_reported_once() {
         let change = |report: &mut NetworkReport| {
-            let path = of_a(report);
+            let path = path_from_a(report);
             (path.packets, path.agent) = (round_trips(10, 0), round_trips(3, 0));
             let dead = &mut report.hosts[1];
             (dead.liveness, dead.found) = (Liveness::Dead, None);
@@ -342,7 +326,7 @@ mod tests {
     #[test]
     fn unresponsive_agent_and_resolver_are_reported() {
         let change = |report: &mut NetworkReport| {
-            of_a(report).agent = round_trips(3, 0);
+            path_from_a(report).agent = round_trips(3, 0);
             let resolver = &mut report.hosts[1].found.as_mut().unwrap().resolver;
             resolver.cluster.error = Some("nothing is listening there".to_owned());
             resolver.outside.error = Some("an empty response".to_owned());

@@ -50,19 +50,15 @@ pub fn judge_stores(nodes: &[Node]) -> Vec<Finding> {
 
 /// Returns a problem for each reason why a host does not serve sites.
 pub fn judge_ingress(nodes: &[Node]) -> Vec<Finding> {
-    let findings_of = |node: &Node| {
-        let name = node.name.clone();
-        let finding = move |problem: &String| {
-            let message = format!("`{name}` does not serve all sites: {problem}");
-            Finding::problem(
-                "web addresses",
-                message,
-                "stop the other program, or correct the setting",
-            )
-        };
-        node.ingress_problems.iter().map(finding).collect::<Vec<_>>()
-    };
-    nodes.iter().flat_map(findings_of).collect()
+    let remedy = "stop the other program, or correct the setting";
+    let mut findings = Vec::new();
+    for node in nodes {
+        for problem in &node.ingress_problems {
+            let found = format!("`{}` does not serve all sites: {problem}", node.name);
+            findings.push(Finding::problem("web addresses", found, remedy));
+        }
+    }
+    findings
 }
 
 fn check_peer(report: &PeerReport) -> Vec<Finding> {
@@ -88,13 +84,11 @@ fn check_peer(report: &PeerReport) -> Vec<Finding> {
             "run the check again; the link may be losing packets",
         ),
     }];
+    let found = format!("the clock on `{name}` is off by {skew} ms");
+    let remedy = "synchronize the clock of every host, for example with `timedatectl set-ntp true`";
     findings.push(match skew.unsigned_abs() > SKEW_MAX_MS {
-        false => Finding::ok("clocks", format!("the clock on `{name}` is off by {skew} ms")),
-        true => Finding::warning(
-            "clocks",
-            format!("the clock on `{name}` is off by {skew} ms"),
-            "synchronize the clock of every host, for example with `timedatectl set-ntp true`",
-        ),
+        false => Finding::ok("clocks", found),
+        true => Finding::warning("clocks", found, remedy),
     });
     findings.extend(mtu.map(|mtu| match mtu < MTU_FULL {
         false => Finding::ok("mtu", format!("packets of {mtu} bytes reach `{name}`")),

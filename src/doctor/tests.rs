@@ -35,7 +35,7 @@ fn peer() -> PeerReport {
     }
 }
 
-fn tunnel() -> TunnelReport {
+pub(super) fn tunnel() -> TunnelReport {
     TunnelReport {
         open: true,
         packet_max: 1_434,
@@ -51,18 +51,18 @@ fn tunnel() -> TunnelReport {
 
 #[test]
 fn tunnel_is_reported_and_missing_tunnel_is_a_problem() {
-    let judged = |report: TunnelReport| {
+    let finding_for = |report: TunnelReport| {
         let peer = PeerReport { tunnel: Some(report), ..peer() };
         let findings = judge(&[peer]);
         findings.into_iter().find(|finding| finding.check == "tunnels").unwrap()
     };
-    assert_eq!(judged(tunnel()).verdict, Verdict::Ok);
-    let good = judged(tunnel()).found;
+    assert_eq!(finding_for(tunnel()).verdict, Verdict::Ok);
+    let good = finding_for(tunnel()).found;
     assert!(good.contains("1434 bytes") && good.contains("1.0 %"), "{good}");
-    assert_eq!(judged(TunnelReport { lost: 11, ..tunnel() }).verdict, Verdict::Warning);
+    assert_eq!(finding_for(TunnelReport { lost: 11, ..tunnel() }).verdict, Verdict::Warning);
     let few = TunnelReport { sent: 100, ..tunnel() };
-    assert_eq!(judged(few).verdict, Verdict::Ok, "a few packets tell nothing");
-    let none = judged(TunnelReport { open: false, ..tunnel() });
+    assert_eq!(finding_for(few).verdict, Verdict::Ok, "a few packets tell nothing");
+    let none = finding_for(TunnelReport { open: false, ..tunnel() });
     assert_eq!(none.verdict, Verdict::Problem);
     assert!(none.remedy.is_some_and(|remedy| remedy.contains("7400/udp")));
 }

@@ -13,8 +13,8 @@ use muster_logic::autoscale::{
 use muster_logic::core::Core;
 use muster_logic::view::ClusterView;
 use muster_model::{
-    AppName, Autoscale, Bounds, Peak, Plan, Revision, ScaleDecision, ScaleRule, Scaling,
-    ServiceName, Size, SizeDecision, Vertical,
+    AppName, Autoscale, Bounds, Peak, Plan, Revision, ScaleDecision, ScaleRule, ServiceName, Size,
+    SizeDecision, Vertical,
 };
 
 /// Returns every autoscaled service of an app.
@@ -35,6 +35,7 @@ pub fn autoscale(core: &Core, app: &AppName) -> Result<Vec<AutoscaleView>, ApiEr
         let target = scaling.map_or(rules.clamp(replicas), |scaling| scaling.target);
         let basis = Basis::of(&revision.deployments[service].container.resources);
         let known = readings(&view, app, service, rules, basis);
+        let decisions = scaling.into_iter().flat_map(|scaling| scaling.decisions.iter().rev());
         let both = rules.rules.iter().zip(&known);
         let ready = of_service(plan, service).filter(|assignment| view.is_up(assignment)).count();
         AutoscaleView {
@@ -47,7 +48,7 @@ pub fn autoscale(core: &Core, app: &AppName) -> Result<Vec<AutoscaleView>, ApiEr
             rules: both.map(|(rule, reading)| rule_view(rules, rule, reading, target)).collect(),
             recommended: recommended(peaks(&view, app, service).iter()).map(reserved),
             hold: scaling.and_then(|scaling| scaling.hold.clone()),
-            decisions: scaling.map(newest_first).unwrap_or_default(),
+            decisions: decisions.map(decision).collect(),
             vertical: vertical(service),
         }
     };
@@ -88,11 +89,10 @@ fn sizing_view(
     let sizing = plan.and_then(|plan| plan.sizes.get(service));
     let start = Size::of(&revision.deployments[service].container.resources);
     let current = sizing.map(|sizing| sizing.size).unwrap_or_default();
-    let bound = |one: fn(&Bounds) -> u64| {
-        let (cpu_millis, memory) = (vertical.cpu_millis, vertical.memory);
+    let bound = |end: fn(Bounds) -> u64| {
         size_view(Size {
-            cpu_millis: cpu_millis.as_ref().map(one),
-            memory: memory.as_ref().map(one),
+            cpu_millis: vertical.cpu_millis.map(end),
+            memory: vertical.memory.map(end),
         })
     };
     let problems = of_service(plan, service).filter_map(|assignment| {
@@ -143,10 +143,6 @@ fn reserved(Peak { cpus, memory }: Peak) -> RecommendedView {
     // Rounds up to thousandths of a CPU and MiB, the precision of Compose files.
     let cpus = (cpus * 1_000.0).ceil() / 1_000.0;
     RecommendedView { cpus, memory: (memory / f64::from(1 << 20)).ceil() as u64 * (1 << 20) }
-}
-
-fn newest_first(scaling: &Scaling) -> Vec<ScaleDecisionView> {
-    scaling.decisions.iter().rev().map(decision).collect()
 }
 
 fn decision(decision: &ScaleDecision) -> ScaleDecisionView {

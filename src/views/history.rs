@@ -68,11 +68,11 @@ pub fn find<'s>(
         return previous(state, app).ok_or_else(no_earlier);
     }
     let sequence = which.parse::<u64>().ok();
-    let is_meant = |revision: &&SealedRevision| {
+    let is_match = |revision: &&SealedRevision| {
         let by_id = which.len() >= ID_DIGITS_MIN && revision.id().as_str().starts_with(which);
         by_id || sequence == Some(revision.sequence)
     };
-    let found: Vec<_> = newest_first(state, app).into_iter().filter(is_meant).collect();
+    let found: Vec<_> = newest_first(state, app).into_iter().filter(is_match).collect();
     // Of concurrent revisions with the same sequence, return the current one unless an id is given.
     let winner = state.winner(app).filter(|winner| sequence == Some(winner.sequence));
     match (found.as_slice(), winner) {
@@ -106,62 +106,37 @@ fn previous<'s>(state: &'s State, app: &AppName) -> Option<&'s SealedRevision> {
 
 /// Returns the differences by service and key. For secrets, only shows that they differ.
 pub fn differences(from: Option<&SealedRevision>, to: &SealedRevision) -> Vec<Difference> {
-    let mut all = Vec::new();
     let from: Option<&Revision> = from.map(|from| &**from);
-    app_properties(from, to, &mut all);
+    let mut all = from.map(|from| app_differences(from, to)).unwrap_or_default();
     let before = from.into_iter().flat_map(Revision::all_deployments).map(|(name, _)| name);
     let names: BTreeSet<&ServiceName> =
         before.chain(to.all_deployments().map(|(name, _)| name)).collect();
     for name in names {
         let (old, new) = (from.and_then(|from| from.deployment(name)), to.deployment(name));
-        let came_or_went = |before, after| Difference {
-            service: Some(name.clone()),
-            key: String::new(),
-            before,
-            after,
-        };
-        match (old, new) {
-            (None, Some(new)) => {
-                all.push(came_or_went(None, Some(new.container.image.clone())));
-            }
-            (Some(old), None) => {
-                all.push(came_or_went(Some(old.container.image.clone()), None));
-            }
-            (Some(old), Some(new)) => {
-                let (old, new) = (flatten_deployment(old), flatten_deployment(new));
-                for (key, before, after) in diff_keys(&old, &new) {
-                    all.push(Difference { service: Some(name.clone()), key, before, after });
-                }
-            }
-            (None, None) => {}
+        if let (Some(old), Some(new)) = (old, new) {
+            all.extend(diff_keys(Some(name), &flatten_deployment(old), &flatten_deployment(new)));
+        } else {
+            // The service was added or removed.
+            let [before, after] = [old, new].map(|side| Some(side?.container.image.clone()));
+            all.push(Difference { service: Some(name.clone()), key: String::new(), before, after });
         }
     }
     all
 }
 
-/// Returns the properties of the app as a whole.
-fn app_properties(from: Option<&Revision>, to: &Revision, all: &mut Vec<Difference>) {
-    let intent = |revision: &Revision| {
-        match revision.intent {
+/// Returns the differences that belong to no service.
+fn app_differences(from: &Revision, to: &Revision) -> Vec<Difference> {
+    let properties = |revision: &Revision| {
+        let intent = match revision.intent {
             Intent::Run => "run",
             Intent::Remove => "remove",
             Intent::RemoveWithVolumes => "remove with volumes",
-        }
-        .to_owned()
+        };
+        let mut properties = objects(revision);
+        properties.insert("intent".to_owned(), intent.to_owned());
+        properties
     };
-    let (before, after) = (from.map(&intent), intent(to));
-    if before.as_ref().is_some_and(|before| *before != after) {
-        all.push(Difference {
-            service: None,
-            key: "intent".to_owned(),
-            before,
-            after: Some(after),
-        });
-    }
-    let Some(from) = from else { return };
-    for (key, before, after) in diff_keys(&objects(from), &objects(to)) {
-        all.push(Difference { service: None, key, before, after });
-    }
+    diff_keys(None, &properties(from), &properties(to))
 }
 
 /// Returns the networks, volumes and triggers of jobs as keys and values.
@@ -200,11 +175,17 @@ fn triggers(job: &Job) -> Value {
 
 type KeyValues = BTreeMap<String, String>;
 
-fn diff_keys(old: &KeyValues, new: &KeyValues) -> Vec<(String, Option<String>, Option<String>)> {
+fn diff_keys(service: Option<&ServiceName>, old: &KeyValues, new: &KeyValues) -> Vec<Difference> {
     let keys: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
     let differing = keys.into_iter().filter(|key| old.get(*key) != new.get(*key));
     let shown = |value: Option<&String>| value.map(|value| redact(value).to_owned());
-    differing.map(|key| (key.clone(), shown(old.get(key)), shown(new.get(key)))).collect()
+    let difference = |key: &String| Difference {
+        service: service.cloned(),
+        key: key.clone(),
+        before: shown(old.get(key)),
+        after: shown(new.get(key)),
+    };
+    differing.map(difference).collect()
 }
 
 /// Marks values that must not be shown.
@@ -347,15 +328,10 @@ mod tests {
         let new = SealedRevision::new(revision(2, &[("web", new), ("mail", deployment("m:1", 1))]));
         let changes: Vec<String> = differences(Some(&old), &new)
             .into_iter()
-            .map(|difference| {
-                let service =
-                    difference.service.map(|service| service.to_string()).unwrap_or_default();
-                format!(
-                    "{service} {} {} {}",
-                    difference.key,
-                    difference.before.as_deref().unwrap_or("-"),
-                    difference.after.as_deref().unwrap_or("-")
-                )
+            .map(|Difference { service, key, before, after }| {
+                let service = service.map(|service| service.to_string()).unwrap_or_default();
+                let [before, after] = [before, after].map(|value| value.unwrap_or("-".to_owned()));
+                format!("{service} {key} {before} {after}")
             })
             .collect();
         let expected = [

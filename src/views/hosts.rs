@@ -69,8 +69,9 @@ pub fn find<'v, 'a>(
     view: &'v ClusterView<'a>,
     host: &str,
 ) -> Result<(&'a HostId, &'v HostView<'a>), ApiError> {
-    let is_it = |id: &HostId, view: &HostView<'_>| id.as_str() == host || view.facts.name == host;
-    let mut found = view.hosts.iter().filter(|(id, view)| is_it(id, view));
+    let is_match =
+        |id: &HostId, view: &HostView<'_>| id.as_str() == host || view.facts.name == host;
+    let mut found = view.hosts.iter().filter(|(id, view)| is_match(id, view));
     match (found.next(), found.next()) {
         (Some((id, view)), None) => Ok((*id, view)),
         (Some(_), Some(_)) => Err(ApiError::user(format!("multiple hosts are named `{host}`"))
@@ -106,12 +107,14 @@ pub fn host_plan(core: &Core, change: &HostChange) -> Result<HostPlan, ApiError>
             format!("the new labels of `{name}` do not satisfy its constraints")
         }
     };
-    let fates = drain_outcomes(&view, id);
-    let stays = pinned_replicas(&view, &fates, view.liveness(id));
-    let mut changes: Vec<Change> =
-        fates.iter().map(|(replica, fate)| eviction(&view, replica, fate, &name, &why)).collect();
+    let outcomes = drain_outcomes(&view, id);
+    let stays = pinned_replicas(&view, &outcomes, view.liveness(id));
+    let mut changes: Vec<Change> = outcomes
+        .iter()
+        .map(|(replica, outcome)| eviction(&view, replica, outcome, &name, &why))
+        .collect();
     changes.extend(arrivals(core, &view));
-    let leaving = fates.iter().filter(|(_, fate)| fate.leaves());
+    let leaving = outcomes.iter().filter(|(_, outcome)| outcome.leaves());
     let leaving: Vec<ReplicaId> = leaving.map(|(replica, _)| replica.clone()).collect();
     let with_data = view.statuses().filter(|(host, status)| *host == id && status.own_data);
     let with_data: Vec<&ReplicaId> = with_data.map(|(_, status)| &status.replica).collect();
@@ -122,12 +125,12 @@ pub fn host_plan(core: &Core, change: &HostChange) -> Result<HostPlan, ApiError>
 fn eviction(
     view: &ClusterView<'_>,
     replica: &ReplicaId,
-    fate: &DrainOutcome,
+    outcome: &DrainOutcome,
     name: &str,
     why: &str,
 ) -> Change {
     let host_name = || name.to_owned();
-    let (action, host, reason) = match fate {
+    let (action, host, reason) = match outcome {
         DrainOutcome::Moves(to) => (Action::Move, view.host_name(to), why.to_owned()),
         DrainOutcome::Ends => {
             (Action::Remove, host_name(), format!("there is one replica per host, and {why}"))
@@ -146,9 +149,9 @@ fn arrivals(core: &Core, view: &ClusterView<'_>) -> Vec<Change> {
             continue;
         };
         let Some(after) = plan(view, app, revision) else { continue };
-        let come = preview::replicas(view, revision, Some(before), &after);
-        let come = come.into_iter().filter(|change| change.action == Action::Create);
-        changes.extend(come.map(|change| Change {
+        let created = preview::replicas(view, revision, Some(before), &after);
+        let created = created.into_iter().filter(|change| change.action == Action::Create);
+        changes.extend(created.map(|change| Change {
             subject: format!("{app}/{}", change.subject),
             reason: "a host is now available for it".to_owned(),
             ..change
@@ -164,13 +167,13 @@ fn local_data_reason(data: &str) -> String {
 /// Returns the replicas that cannot leave a host, with the reason and a hint.
 fn pinned_replicas(
     view: &ClusterView<'_>,
-    fates: &[(ReplicaId, DrainOutcome)],
+    outcomes: &[(ReplicaId, DrainOutcome)],
     liveness: Liveness,
 ) -> Vec<PinnedReplica> {
-    let one = |(replica, fate): &(ReplicaId, DrainOutcome)| {
+    let one = |(replica, outcome): &(ReplicaId, DrainOutcome)| {
         let ReplicaId { app, service, .. } = replica;
         let (mut volume, mut fits) = (None, None);
-        let (has_data, reason, hint) = match fate {
+        let (has_data, reason, hint) = match outcome {
             DrainOutcome::Moves(_) | DrainOutcome::Ends => return None,
             DrainOutcome::HasData { data, fits: to } => {
                 volume = Some(data.clone()).filter(|data| !data.starts_with('/'));
@@ -196,7 +199,7 @@ fn pinned_replicas(
         };
         Some(PinnedReplica { replica: replica.clone(), has_data, reason, hint, volume, fits })
     };
-    fates.iter().filter_map(one).collect()
+    outcomes.iter().filter_map(one).collect()
 }
 
 /// Returns a host with its replicas and those that are leaving it.
@@ -207,7 +210,7 @@ fn pinned_replicas(
 pub fn host_detail(core: &Core, host: &str, wall: WallSeconds) -> Result<HostDetail, ApiError> {
     let view = core.view();
     let (id, _) = find(&view, host)?;
-    let fates = drain_outcomes(&view, id);
+    let outcomes = drain_outcomes(&view, id);
     let assigned = view.plans.values().flat_map(|plan| &plan.assignments);
     let kept: BTreeMap<_, _> = assigned
         .filter(|a| a.host == *id)
@@ -221,7 +224,7 @@ pub fn host_detail(core: &Core, host: &str, wall: WallSeconds) -> Result<HostDet
     let mut leaving: BTreeSet<ReplicaId> = going.map(|(_, s)| s.replica.clone()).collect();
     let out = kept.iter().filter(|(_, outgoing)| **outgoing);
     leaving.extend(out.map(|((replica, _), _)| (*replica).clone()));
-    let to_leave = fates.iter().filter(|(_, fate)| fate.leaves());
+    let to_leave = outcomes.iter().filter(|(_, outcome)| outcome.leaves());
     leaving.extend(to_leave.map(|(replica, _)| replica.clone()));
     let node = nodes(core).into_iter().find(|node| node.id == *id);
     let node = node.ok_or_else(|| ApiError::cluster("bug: a known host is not listed"))?;
@@ -229,6 +232,6 @@ pub fn host_detail(core: &Core, host: &str, wall: WallSeconds) -> Result<HostDet
         replicas: replicas_on(core, &node.name, wall),
         node,
         leaving: leaving.into_iter().collect(),
-        stays: pinned_replicas(&view, &fates, view.liveness(id)),
+        stays: pinned_replicas(&view, &outcomes, view.liveness(id)),
     })
 }

@@ -74,8 +74,7 @@ pub fn app(core: &Core, app: &AppName, wall: WallSeconds) -> Result<AppDetail, A
     let revision = core.state().winner(app).ok_or_else(|| ApiError::unknown_app(app))?;
     let view = core.view();
     let plan = view.plans.get(app).copied();
-    let replicas = replicas(&view, revision, plan, wall);
-    let mut replicas = replicas;
+    let mut replicas = replicas(&view, revision, plan, wall);
     annotate_drains(&view, &mut replicas);
     annotate_pending_hosts(&view, &mut replicas);
     annotate_standbys(&view, revision, plan, wall, &mut replicas);
@@ -140,10 +139,10 @@ fn annotate_drains(view: &ClusterView<'_>, replicas: &mut [ReplicaView]) {
     let drained = view.hosts.iter().filter(|(_, h)| h.availability() == Availability::Drain);
     for (id, host) in drained {
         let name = &host.facts.name;
-        let fates: BTreeMap<ReplicaId, DrainOutcome> =
+        let outcomes: BTreeMap<ReplicaId, DrainOutcome> =
             drain_outcomes(view, id).into_iter().collect();
         for replica in replicas.iter_mut().filter(|replica| replica.host == *name) {
-            let message = match fates.get(&replica.replica) {
+            let message = match outcomes.get(&replica.replica) {
                 Some(DrainOutcome::HasData { data, .. }) => {
                     format!("its local data `{data}` keeps it on `{name}`, which is being drained")
                 }
@@ -266,12 +265,11 @@ fn replicas(
         plan.and_then(|plan| plan.run(&a.replica)).is_some_and(|run| run.state.is_over())
     };
     for assignment in assignments {
+        seen.insert((assignment.replica.clone(), assignment.generation.0));
         if is_over(assignment) {
             // Its container is kept for its logs, and `muster job ls` shows it.
-            seen.insert((assignment.replica.clone(), assignment.generation.0));
             continue;
         }
-        seen.insert((assignment.replica.clone(), assignment.generation.0));
         let target = targets.get(&assignment.replica.service);
         let is_run = plan.is_some_and(|plan| plan.run(&assignment.replica).is_some());
         let is_wanted = target.is_some_and(|target| target.spec_hash == assignment.spec_hash);

@@ -151,20 +151,9 @@ pub(crate) fn replicas(
     }
     let placed: BTreeSet<String> = new.keys().map(|replica| replica.to_string()).collect();
     for (name, reason) in &after.waiting {
-        let unplaced = !placed.contains(name);
-        match reason {
-            Waiting::Dependency { .. } if unplaced => {
-                let subject = short_name(name);
-                let reason = reason.to_string();
-                changes.push(Change {
-                    action: Action::Create,
-                    subject,
-                    host: String::new(),
-                    reason,
-                    reload: false,
-                });
-            }
-            Waiting::RollingUpdate | Waiting::Run { .. } => {}
+        let action = match reason {
+            Waiting::Dependency { .. } if !placed.contains(name) => Action::Create,
+            Waiting::RollingUpdate | Waiting::Run { .. } => continue,
             Waiting::NoHostFits { .. }
             | Waiting::DataOnDeadHost { .. }
             | Waiting::MassFailure { .. }
@@ -173,14 +162,9 @@ pub(crate) fn replicas(
             | Waiting::GangLeaves
             | Waiting::GangFailed { .. }
             | Waiting::DidNotComeUp { .. }
-            | Waiting::Dependency { .. } => changes.push(Change {
-                action: Action::Wait,
-                subject: short_name(name),
-                host: String::new(),
-                reason: reason.to_string(),
-                reload: false,
-            }),
-        }
+            | Waiting::Dependency { .. } => Action::Wait,
+        };
+        changes.push(change_without_host(action, short_name(name), &reason.to_string()));
     }
     for (replica, then) in &old {
         if !new.contains_key(replica) && !after.waiting.contains_key(&replica.to_string()) {
@@ -198,6 +182,10 @@ fn by_replica(plan: &Plan) -> BTreeMap<&ReplicaId, &Assignment> {
 
 fn change_of(action: Action, replica: &ReplicaId, host: String, reason: String) -> Change {
     Change { action, subject: short_name(&replica.to_string()), host, reason, reload: false }
+}
+
+fn change_without_host(action: Action, subject: String, reason: &str) -> Change {
+    Change { action, subject, host: String::new(), reason: reason.to_owned(), reload: false }
 }
 
 /// Finds replicas that keep their container and only receive new secrets and configs.
@@ -253,13 +241,8 @@ fn objects(old: Option<&Revision>, new: &Revision) -> Vec<Change> {
         networks.chain(volumes.map(|name| format!("volume {name}"))).collect()
     };
     let (before, after) = (names(old), names(Some(new)));
-    let change = |action, subject: &String, reason: &str| Change {
-        action,
-        subject: subject.clone(),
-        host: String::new(),
-        reason: reason.to_owned(),
-        reload: false,
-    };
+    let change =
+        |action, subject: &String, reason| change_without_host(action, subject.clone(), reason);
     let mut changes: Vec<Change> =
         after.difference(&before).map(|subject| change(Action::Create, subject, "new")).collect();
     for subject in before.difference(&after) {
@@ -273,12 +256,8 @@ fn objects(old: Option<&Revision>, new: &Revision) -> Vec<Change> {
 
 /// Returns added, removed and changed jobs.
 fn jobs(old: Option<&SealedRevision>, new: &SealedRevision) -> Vec<Change> {
-    let change = |action, name: &ServiceName, reason: &str| Change {
-        action,
-        subject: format!("job {name}"),
-        host: String::new(),
-        reason: reason.to_owned(),
-        reload: false,
+    let change = |action, name: &ServiceName, reason: &str| {
+        change_without_host(action, format!("job {name}"), reason)
     };
     let mut changes = Vec::new();
     for (name, job) in &new.jobs {
@@ -287,11 +266,8 @@ fn jobs(old: Option<&SealedRevision>, new: &SealedRevision) -> Vec<Change> {
             continue;
         };
         if old.container_hash(name) != new.container_hash(name) {
-            changes.push(change(
-                Action::Replace,
-                name,
-                "its spec changed, which affects future runs",
-            ));
+            let reason = "its spec changed, which affects future runs";
+            changes.push(change(Action::Replace, name, reason));
         } else if (before.manual, &before.schedule) != (job.manual, &job.schedule) {
             changes.push(change(Action::Replace, name, "its schedule or `manual` changed"));
         }
@@ -311,16 +287,13 @@ fn ports(old: Option<&Revision>, new: &Revision) -> Vec<Change> {
         ports.collect()
     };
     let (before, after) = (ports(old), ports(Some(new)));
-    let change = |action, (service, port): &(ServiceName, PublishedPort), reason: &str| Change {
-        action,
-        subject: format!("port {}/{}", port.published, port.protocol.as_str()),
-        host: String::new(),
-        reason: format!("{reason} `{service}` port {}", port.target),
-        reload: false,
+    let change = |action, (service, port): &(ServiceName, PublishedPort), reason: &str| {
+        let subject = format!("port {}/{}", port.published, port.protocol.as_str());
+        change_without_host(action, subject, &format!("{reason} `{service}` port {}", port.target))
     };
-    let come = after.difference(&before).map(|port| change(Action::Create, port, "leads to"));
-    let go = before.difference(&after).map(|port| change(Action::Remove, port, "led to"));
-    come.chain(go).collect()
+    let added = after.difference(&before).map(|port| change(Action::Create, port, "leads to"));
+    let removed = before.difference(&after).map(|port| change(Action::Remove, port, "led to"));
+    added.chain(removed).collect()
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Details of a replica besides its status. Pure.
 
 use muster_logic::view::ClusterView;
-use muster_model::{AppName, ReplicaId, SealedRevision, ServiceName};
+use muster_model::{ReplicaId, SealedRevision, ServiceName};
 
 /// Returns the image of a replica: that of its own revision, or else of the current one.
 pub(super) fn image(
@@ -22,13 +22,8 @@ pub(super) fn image(
     deployment.map(|deployment| deployment.container.image.clone()).unwrap_or_default()
 }
 
-/// Parses a replica id.
 pub(super) fn parse_replica(text: &str) -> Option<ReplicaId> {
     let mut parts = text.split('/');
     let (app, service, index) = (parts.next()?, parts.next()?, parts.next()?);
-    Some(ReplicaId {
-        app: AppName::from(app),
-        service: ServiceName::from(service),
-        index: index.parse().ok()?,
-    })
+    Some(ReplicaId { app: app.into(), service: service.into(), index: index.parse().ok()? })
 }

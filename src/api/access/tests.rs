@@ -3,7 +3,7 @@
 
 mod members;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use super::*;
 use crate::fake::FakeBackend;
 use crate::router::routes;
 use crate::server::{Listener, OperatorServer};
-use muster_model::{FileSpec, Intent, Origin, Revision, WallSeconds};
+use muster_model::{FileSpec, Revision};
 use muster_runtime::supervisor::Supervisor;
 
 const VIEWERS: u8 = 1;
@@ -146,17 +146,12 @@ const PERMISSIONS: &[(&str, u8)] = &[
 
 /// Returns a path with values for its parameters.
 fn fill_path(path: &str) -> String {
-    let names = [
-        ("host", "alpha"),
-        ("app", "shop"),
-        ("which", "1"),
-        ("from", "1"),
-        ("to", "2"),
-        ("name", "site"),
-    ];
-    names
-        .into_iter()
-        .fold(path.to_owned(), |path, (key, name)| path.replace(&format!("{{{key}}}"), name))
+    path.replace("{host}", "alpha")
+        .replace("{app}", "shop")
+        .replace("{which}", "1")
+        .replace("{from}", "1")
+        .replace("{to}", "2")
+        .replace("{name}", "site")
 }
 
 fn caller(role: Role) -> Caller {
@@ -237,23 +232,7 @@ fn revision(secret: &str) -> Revision {
     let files = vec![file("/run/secrets/key", secret, true), file("/etc/motd", "aGVsbG8=", false)];
     let mut deployment = muster_model::testing::deployment("nginx:1.27", 1);
     deployment.container.files = files;
-    Revision {
-        app: "shop".into(),
-        sequence: 1,
-        parents: Vec::new(),
-        intent: Intent::Run,
-        deployments: BTreeMap::from([("web".into(), deployment)]),
-        jobs: BTreeMap::new(),
-        networks: BTreeMap::new(),
-        volumes: BTreeMap::new(),
-        origin: Origin {
-            host: "".into(),
-            command: "up".to_owned(),
-            at: WallSeconds(0),
-            by: None,
-            asked: None,
-        },
-    }
+    muster_model::testing::revision(1, &[("web", deployment)])
 }
 
 #[test]

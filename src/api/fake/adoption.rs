@@ -17,8 +17,7 @@ impl ComposeProjects for FakeBackend {
         principal: &Principal,
         request: AdoptProject,
     ) -> Result<AdoptedImages, ApiError> {
-        let mut state = self.require_cluster()?;
-        state.askers.push(principal.clone());
+        let mut state = self.record_change(principal)?;
         let containers =
             state.compose.iter().filter(|container| container.project == request.project.as_str());
         let images = containers
@@ -41,8 +40,7 @@ impl ComposeProjects for FakeBackend {
         principal: &Principal,
         app: &AppName,
     ) -> Result<Vec<String>, ApiError> {
-        let mut state = self.require_cluster()?;
-        state.askers.push(principal.clone());
+        let mut state = self.record_change(principal)?;
         let is_old =
             |container: &ComposeContainer| container.project == app.as_str() && !container.running;
         let (old, rest): (Vec<_>, Vec<_>) = state.compose.drain(..).partition(is_old);

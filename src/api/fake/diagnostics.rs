@@ -13,7 +13,7 @@ use crate::{
 };
 use muster_docker::BoxStream;
 use muster_model::{
-    Bounds, Liveness, Overlay, ReplicaId, Revision, ScaleRule, ServiceName, Usage, Vertical,
+    Liveness, Overlay, ReplicaId, Revision, ScaleRule, ServiceName, Usage, Vertical,
 };
 
 pub(super) fn peers() -> Vec<PeerReport> {
@@ -188,13 +188,12 @@ fn vertical_view(service: &ServiceName, vertical: &Vertical) -> VerticalView {
         cpus: cpu_millis.map(|millis| millis as f64 / 1_000.0),
         memory,
     };
-    let bound = |bounds: Option<Bounds>, one: fn(Bounds) -> u64| bounds.map(one);
     let (cpu, memory) = (vertical.cpu_millis, vertical.memory);
-    let max = view(bound(cpu, |b| b.max), bound(memory, |b| b.max));
+    let max = view(cpu.map(|b| b.max), memory.map(|b| b.max));
     let half = SizeView { memory: max.memory.map(|bytes| bytes / 2), ..max };
     VerticalView {
         size: half,
-        min: view(bound(cpu, |b| b.min), bound(memory, |b| b.min)),
+        min: view(cpu.map(|b| b.min), memory.map(|b| b.min)),
         max,
         window_seconds: vertical.window().as_secs_f64(),
         hold: Some(format!("`{service}/1` has not been measured yet")),

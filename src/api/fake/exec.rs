@@ -7,12 +7,11 @@ use futures_util::{StreamExt, stream};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 
-use super::views::unknown;
 use super::{BROKEN, FakeBackend, FakeState};
 use crate::tunnel::{bytes_over, serve};
 use crate::{
-    ApiError, AttachRequest, Consoles, CopyRequest, ErrorKind, ExecRequest, FillVolume,
-    ForwardRequest, Frame, Frames, Principal,
+    ApiError, AttachRequest, Consoles, CopyRequest, ExecRequest, FillVolume, ForwardRequest, Frame,
+    Frames, Principal,
 };
 use muster_docker::stream_of;
 use muster_model::{AppName, ServiceName};
@@ -98,10 +97,8 @@ impl Consoles for FakeBackend {
         let AttachRequest { app: _, name, run } = &request;
         let runs = state.runs.get(name).cloned().unwrap_or_default();
         let found = runs.into_iter().find(|known| known.run == *run);
-        let found = found.filter(|_| !state.unattended).ok_or_else(|| ApiError {
-            kind: ErrorKind::NotFound,
-            message: format!("run {run} of `{name}` no longer accepts a terminal"),
-            hint: None,
+        let found = found.filter(|_| !state.unattended).ok_or_else(|| {
+            ApiError::not_found(format!("run {run} of `{name}` no longer accepts a terminal"))
         })?;
         state.askers.push(principal.clone());
         let matching = state
@@ -130,12 +127,11 @@ impl FakeState {
         app: &AppName,
         service: &ServiceName,
     ) -> Result<(), ApiError> {
-        let (revision, _) = self.apps.get(app).ok_or_else(|| unknown(app))?;
+        let (revision, _) = self.app(app)?;
         if revision.deployments.contains_key(service) {
             return Ok(());
         }
-        let message = format!("app `{app}` has no service `{service}`");
-        Err(ApiError { kind: ErrorKind::NotFound, message, hint: None })
+        Err(ApiError::not_found(format!("app `{app}` has no service `{service}`")))
     }
 }
 

@@ -1,6 +1,5 @@
 //! History of apps in the fake agent.
 
-use super::views::unknown;
 use super::{FakeBackend, HOSTS};
 use crate::{ApiError, Difference, RevisionView};
 use muster_model::{AppName, Revision, SealedRevision, ServiceName};
@@ -8,7 +7,7 @@ use muster_model::{AppName, Revision, SealedRevision, ServiceName};
 impl FakeBackend {
     pub(super) fn history_views(&self, app: &AppName) -> Result<Vec<RevisionView>, ApiError> {
         let state = self.require_cluster()?;
-        let (winner, _) = state.apps.get(app).ok_or_else(|| unknown(app))?;
+        let (winner, _) = state.app(app)?;
         let matching = state.history.iter().filter(|revision| revision.app == *app).rev();
         Ok(matching.map(|revision| revision_view(revision, revision.id() == winner.id())).collect())
     }
@@ -27,7 +26,7 @@ impl FakeBackend {
                 revision.sequence.to_string() == number || revision.id().as_str() == number
             }),
         };
-        found.cloned().ok_or_else(|| unknown(app))
+        found.cloned().ok_or_else(|| ApiError::unknown_app(app))
     }
 }
 

@@ -3,24 +3,20 @@
 use super::views::node;
 use super::{FakeBackend, HOSTS};
 use crate::{
-    Action, ApiError, AuditEntry, AuditLog, Authority, AuthorityHost, Change, ErrorKind,
-    OperatorRemoved, Removal, RemoveRequest,
+    Action, ApiError, AuditEntry, AuditLog, Authority, AuthorityHost, Change, OperatorRemoved,
+    Removal, RemoveRequest,
 };
 use muster_model::Liveness;
 
 impl FakeBackend {
     pub(super) fn remove(&self, request: &RemoveRequest) -> Result<Removal, ApiError> {
         let mut state = self.require_cluster()?;
-        let node = (0..HOSTS.len()).map(node);
-        let node = node
-            .into_iter()
-            .find(|node| node.name == request.host || node.id.as_str() == request.host);
-        let node =
-            node.filter(|node| !state.removed.contains(&node.name)).ok_or_else(|| ApiError {
-                kind: ErrorKind::NotFound,
-                message: format!("no host `{}` in this cluster", request.host),
-                hint: Some("run `muster nodes` to see all hosts".to_owned()),
-            })?;
+        let mut nodes = (0..HOSTS.len()).map(node);
+        let node = nodes.find(|node| node.name == request.host || node.id.as_str() == request.host);
+        let node = node.filter(|node| !state.removed.contains(&node.name)).ok_or_else(|| {
+            ApiError::not_found(format!("no host `{}` in this cluster", request.host))
+                .hint("run `muster nodes` to see all hosts")
+        })?;
         if !request.force && node.liveness == Liveness::Alive {
             return Err(ApiError::user(format!("host `{}` is alive", node.name)).hint("stop it"));
         }
@@ -66,10 +62,9 @@ impl FakeBackend {
     pub(super) fn remove_one(&self, operator: &str) -> Result<OperatorRemoved, ApiError> {
         let mut state = self.require_cluster()?;
         let found = state.operators.iter().position(|one| one.name == operator);
-        let found = found.ok_or_else(|| ApiError {
-            kind: ErrorKind::NotFound,
-            message: format!("no operator `{operator}` in this cluster"),
-            hint: Some("run `muster operator ls` to see all operators".to_owned()),
+        let found = found.ok_or_else(|| {
+            ApiError::not_found(format!("no operator `{operator}` in this cluster"))
+                .hint("run `muster operator ls` to see all operators")
         })?;
         let gone = state.operators.remove(found);
         Ok(OperatorRemoved { id: gone.id, name: gone.name, stored: 2, alive: 3 })

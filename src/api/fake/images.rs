@@ -65,8 +65,7 @@ impl Images for FakeBackend {
         principal: &Principal,
         request: PullImage,
     ) -> Result<PulledImage, ApiError> {
-        let mut state = self.require_cluster()?;
-        state.askers.push(principal.clone());
+        let mut state = self.record_change(principal)?;
         let PullImage { reference } = request;
         let digest = format!("sha256:{}", "ab".repeat(32));
         let changed = state.pulled.insert(reference.clone());
@@ -74,9 +73,7 @@ impl Images for FakeBackend {
     }
 
     async fn push_image(&self, principal: &Principal, request: PushImage) -> Result<(), ApiError> {
-        let mut state = self.require_cluster()?;
-        state.askers.push(principal.clone());
-        state.pushed.push((request.image, request.target));
+        self.record_change(principal)?.pushed.push((request.image, request.target));
         Ok(())
     }
 }

@@ -7,10 +7,9 @@ use async_trait::async_trait;
 
 use super::{FakeBackend, HOSTS};
 use crate::{
-    AcmeView, AddCertificate, ApiError, CertificateAdded, CertificateOrigin, ErrorKind,
-    LocalAuthorityRotated, LocalAuthorityView, OwnCertificateView, PermittedNames, Principal,
-    RemoveCertificate, RotateLocalAuthority, SetAcme, SiteView, StoredChanged, WebAddresses,
-    WebAddressesView,
+    AcmeView, AddCertificate, ApiError, CertificateAdded, CertificateOrigin, LocalAuthorityRotated,
+    LocalAuthorityView, OwnCertificateView, PermittedNames, Principal, RemoveCertificate,
+    RotateLocalAuthority, SetAcme, SiteView, StoredChanged, WebAddresses, WebAddressesView,
 };
 
 const STORED: StoredChanged = StoredChanged { changed: true, stored: 2, alive: HOSTS.len() as u32 };
@@ -81,8 +80,7 @@ impl WebAddresses for FakeBackend {
         principal: &Principal,
         request: SetAcme,
     ) -> Result<AcmeView, ApiError> {
-        let mut state = self.require_cluster()?;
-        state.askers.push(principal.clone());
+        let mut state = self.record_change(principal)?;
         state.acme = (!request.off).then_some(request);
         Ok(state.acme.as_ref().map(view).unwrap_or_default())
     }
@@ -92,8 +90,7 @@ impl WebAddresses for FakeBackend {
         principal: &Principal,
         request: AddCertificate,
     ) -> Result<CertificateAdded, ApiError> {
-        let mut state = self.require_cluster()?;
-        state.askers.push(principal.clone());
+        let mut state = self.record_change(principal)?;
         if !request.certificate.contains("BEGIN CERTIFICATE") {
             return Err(ApiError::user("there is no certificate in PEM"));
         }
@@ -112,13 +109,12 @@ impl WebAddresses for FakeBackend {
         principal: &Principal,
         request: RemoveCertificate,
     ) -> Result<StoredChanged, ApiError> {
-        let mut state = self.require_cluster()?;
-        state.askers.push(principal.clone());
+        let mut state = self.record_change(principal)?;
         let before = state.certificates.len();
         state.certificates.retain(|certificate| certificate.name != request.name);
         if state.certificates.len() == before {
             let message = format!("nobody has added a certificate `{}`", request.name);
-            return Err(ApiError { kind: ErrorKind::NotFound, message, hint: None });
+            return Err(ApiError::not_found(message));
         }
         Ok(STORED)
     }

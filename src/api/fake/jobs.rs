@@ -2,11 +2,9 @@
 
 use async_trait::async_trait;
 
-use super::views::unknown;
 use super::{FakeBackend, HOSTS};
 use crate::{
-    ApiError, ErrorKind, ForgetRun, JobView, Jobs, Principal, RunName, RunView, ScheduleView,
-    StartRun,
+    ApiError, ForgetRun, JobView, Jobs, Principal, RunName, RunView, ScheduleView, StartRun,
 };
 use muster_model::{AppName, RunState, ServiceName, run_name};
 
@@ -17,7 +15,7 @@ const CREATED_AT: u64 = 1_800_000_000;
 impl Jobs for FakeBackend {
     async fn jobs(&self, app: &AppName) -> Result<Vec<JobView>, ApiError> {
         let mut state = self.require_cluster()?;
-        let (revision, _) = state.apps.get(app).cloned().ok_or_else(|| unknown(app))?;
+        let (revision, _) = state.app(app)?.clone();
         let mut all: Vec<JobView> = Vec::new();
         for (name, job) in &revision.jobs {
             let one = |text: String| ScheduleView { text, next: Some(CREATED_AT + 600) };
@@ -49,13 +47,12 @@ impl Jobs for FakeBackend {
         request: StartRun,
     ) -> Result<RunName, ApiError> {
         let mut state = self.require_cluster()?;
-        let (revision, _) =
-            state.apps.get(&request.app).ok_or_else(|| unknown(&request.app))?.clone();
+        let (revision, _) = state.app(&request.app)?.clone();
         let name = match revision.jobs.get(&request.of) {
             Some(job) if job.manual => request.of.clone(),
             Some(_) => return Err(ApiError::user("it is not run by hand")),
             None if revision.deployments.contains_key(&request.of) => run_name(&request.of),
-            None => return Err(not_found(format!("there is no `{}`", request.of))),
+            None => return Err(ApiError::not_found(format!("there is no `{}`", request.of))),
         };
         state.askers.push(principal.clone());
         let runs = state.runs.entry(name.clone()).or_default();
@@ -70,21 +67,16 @@ impl Jobs for FakeBackend {
         principal: &Principal,
         request: ForgetRun,
     ) -> Result<RunName, ApiError> {
-        let mut state = self.require_cluster()?;
-        state.askers.push(principal.clone());
+        let mut state = self.record_change(principal)?;
         let ForgetRun { app: _, name, run } = request;
         let runs = state.runs.entry(name.clone()).or_default();
         let before = runs.len();
         runs.retain(|known| known.run != run);
         if runs.len() == before {
-            return Err(not_found(format!("there is no run {run} of `{name}`")));
+            return Err(ApiError::not_found(format!("there is no run {run} of `{name}`")));
         }
         Ok(RunName { name, run })
     }
-}
-
-fn not_found(message: String) -> ApiError {
-    ApiError { kind: ErrorKind::NotFound, message, hint: None }
 }
 
 fn new_run(run: u32, command: Option<Vec<String>>) -> RunView {

@@ -28,8 +28,7 @@ impl Checks for FakeBackend {
     }
 
     async fn fix_hosts(&self, principal: &Principal) -> Result<Vec<Finding>, ApiError> {
-        let mut state = self.require_cluster()?;
-        state.askers.push(principal.clone());
+        let mut state = self.record_change(principal)?;
         let fixed = state.findings.extract_if(.., |finding| finding.fixable);
         Ok(fixed.map(|finding| Finding { verdict: Verdict::Ok, remedy: None, ..finding }).collect())
     }

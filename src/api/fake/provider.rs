@@ -16,8 +16,7 @@ impl Machines for FakeBackend {
         principal: &Principal,
         change: ProviderChange,
     ) -> Result<ProviderView, ApiError> {
-        let mut state = self.require_cluster()?;
-        state.askers.push(principal.clone());
+        let mut state = self.record_change(principal)?;
         let before = state.provider.clone();
         state.provider = ProviderView {
             command: change.command.or(before.command).filter(|_| !change.off),

@@ -122,6 +122,11 @@ pub struct FakeState {
 }
 
 impl FakeState {
+    /// Returns an entry of [`Self::apps`].
+    pub(super) fn app(&self, app: &AppName) -> Result<&(SealedRevision, usize), ApiError> {
+        self.apps.get(app).ok_or_else(|| ApiError::unknown_app(app))
+    }
+
     /// Counts a query towards [`Self::lag`]. Returns true if it must not see the apps yet.
     pub(super) fn lags(&mut self) -> bool {
         let lags = self.lag > 0 && !self.apps.is_empty();
@@ -131,6 +136,6 @@ impl FakeState {
 
     /// Starts the replicas of all apps from the beginning.
     pub(super) fn restart_apps(&mut self) {
-        self.apps.values_mut().for_each(|(_, looks)| *looks = 0);
+        self.apps.values_mut().for_each(|(_, polls)| *polls = 0);
     }
 }

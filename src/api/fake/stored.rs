@@ -4,8 +4,8 @@ use async_trait::async_trait;
 
 use super::{FakeBackend, HOSTS};
 use crate::{
-    ApiError, ConfigContent, ErrorKind, Principal, StoreRequest, StoredChanged, StoredFiles,
-    StoredView, UnstoreRequest,
+    ApiError, ConfigContent, Principal, StoreRequest, StoredChanged, StoredFiles, StoredView,
+    UnstoreRequest,
 };
 use muster_model::{StoredKind, StoredName};
 
@@ -13,8 +13,7 @@ const CHANGED: StoredChanged =
     StoredChanged { changed: true, stored: 2, alive: HOSTS.len() as u32 };
 
 fn unknown(name: &StoredName) -> ApiError {
-    let message = format!("the cluster has no {name}");
-    ApiError { kind: ErrorKind::NotFound, message, hint: None }
+    ApiError::not_found(format!("the cluster has no {name}"))
 }
 
 #[async_trait]
@@ -49,8 +48,7 @@ impl StoredFiles for FakeBackend {
         principal: &Principal,
         request: StoreRequest,
     ) -> Result<StoredChanged, ApiError> {
-        let mut state = self.require_cluster()?;
-        state.askers.push(principal.clone());
+        let mut state = self.record_change(principal)?;
         if request.replace && !state.stored.contains_key(&request.name) {
             return Err(unknown(&request.name));
         }
@@ -63,8 +61,7 @@ impl StoredFiles for FakeBackend {
         principal: &Principal,
         request: UnstoreRequest,
     ) -> Result<StoredChanged, ApiError> {
-        let mut state = self.require_cluster()?;
-        state.askers.push(principal.clone());
+        let mut state = self.record_change(principal)?;
         for name in request.names {
             let name = StoredName { kind: request.kind, name };
             state.stored.remove(&name).ok_or_else(|| unknown(&name))?;

@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 
 use super::FakeBackend;
-use crate::{ApiError, ClusterTokens, ErrorKind, IssuedTokens, Principal, TokenView};
+use crate::{ApiError, ClusterTokens, IssuedTokens, Principal, TokenView};
 
 #[async_trait]
 impl IssuedTokens for FakeBackend {
@@ -14,6 +14,6 @@ impl IssuedTokens for FakeBackend {
 
     async fn remove_token(&self, principal: &Principal, id: &str) -> Result<TokenView, ApiError> {
         self.require_cluster()?.askers.push(principal.clone());
-        Err(ApiError { kind: ErrorKind::NotFound, message: format!("no token `{id}`"), hint: None })
+        Err(ApiError::not_found(format!("no token `{id}`")))
     }
 }

@@ -2,7 +2,6 @@
 
 use async_trait::async_trait;
 
-use super::views::unknown;
 use super::{FakeBackend, FakeState, HOSTS, diagnostics};
 use crate::{ApiError, Series, Trends, TrendsView};
 use muster_model::AppName;
@@ -32,7 +31,7 @@ fn view(names: impl Iterator<Item = String>, seconds: u32, missing: Vec<String>)
 impl Trends for FakeBackend {
     async fn app_trends(&self, app: &AppName, seconds: u32) -> Result<TrendsView, ApiError> {
         let state = self.require_cluster()?;
-        let (revision, _) = state.apps.get(app).ok_or_else(|| unknown(app))?;
+        let (revision, _) = state.app(app)?;
         Ok(view(revision.deployments.keys().map(ToString::to_string), seconds, missing(&state)))
     }
 

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
-use super::{BROKEN, EXITS, FakeState, HOSTS, PINNED, SERVER, SILENT, STUCK};
+use super::{BROKEN, EXITS, FakeState, HOSTS, PINNED, SERVER, SILENT, STUCK, samples};
 use crate::{
-    Action, ApiError, AppDetail, AppSummary, Change, ErrorKind, NetworkReplica, NetworkService,
-    NetworkView, Node, PinnedReplica, ReplicaView, ServiceView, did_you_mean,
+    Action, ApiError, AppDetail, AppSummary, Change, NetworkReplica, NetworkService, NetworkView,
+    Node, PinnedReplica, ReplicaView, ServiceView, did_you_mean,
 };
 use muster_model::{
     AppName, Availability, Capacity, Deployment, Health, HostId, Intent, Liveness, NetworkName,
@@ -65,10 +65,9 @@ pub(super) fn nodes(state: &FakeState) -> Vec<Node> {
 }
 
 pub(super) fn index_of(host: &str) -> Result<usize, ApiError> {
-    HOSTS.iter().position(|name| *name == host).ok_or_else(|| ApiError {
-        kind: ErrorKind::NotFound,
-        message: format!("no host `{host}` in this cluster"),
-        hint: Some(did_you_mean(host, HOSTS, "run `muster nodes` to see all hosts")),
+    HOSTS.iter().position(|name| *name == host).ok_or_else(|| {
+        let hint = did_you_mean(host, HOSTS, "run `muster nodes` to see all hosts");
+        ApiError::not_found(format!("no host `{host}` in this cluster")).hint(hint)
     })
 }
 
@@ -91,29 +90,17 @@ pub(super) fn drain_plan(state: &FakeState, host: usize) -> (Vec<ReplicaId>, Vec
     (leaving, stays)
 }
 
-pub(super) fn unknown(app: &AppName) -> ApiError {
-    ApiError {
-        kind: ErrorKind::NotFound,
-        message: format!("no app `{app}` in this cluster"),
-        hint: Some("run `muster ls` to see all apps, or `muster up` to start one".to_owned()),
-    }
-}
-
 fn replicas_of(revision: &Revision) -> Vec<(ReplicaId, &Deployment)> {
-    let one = |(service, deployment): (&ServiceName, &'_ Deployment)| {
+    let mut replicas = Vec::new();
+    for (service, deployment) in &revision.deployments {
         let count = match deployment.replicas {
             Replicas::Count(count) => count,
             Replicas::Global => HOSTS.len() as u32,
         };
-        (1..=count).map(|index| (service.clone(), index)).collect::<Vec<_>>()
-    };
-    let all = revision.deployments.iter().flat_map(|entry| {
-        let deployment = entry.1;
-        one(entry).into_iter().map(move |(service, index)| {
-            (ReplicaId { app: revision.app.clone(), service, index }, deployment)
-        })
-    });
-    all.collect()
+        let id = |index| ReplicaId { app: revision.app.clone(), service: service.clone(), index };
+        replicas.extend((1..=count).map(|index| (id(index), deployment)));
+    }
+    replicas
 }
 
 /// Returns the networks of an app. Each service has its first replica on all of them.
@@ -177,9 +164,9 @@ pub(super) fn changes(old: Option<&Revision>, new: &Revision) -> Vec<Change> {
 /// Returns the state of an app, and advances its startup by one step.
 pub(super) fn next_detail(state: &mut FakeState, app: &AppName) -> Result<AppDetail, ApiError> {
     if state.lags() {
-        return Err(unknown(app));
+        return Err(ApiError::unknown_app(app));
     }
-    let (revision, polls) = state.apps.get_mut(app).ok_or_else(|| unknown(app))?;
+    let (revision, polls) = state.apps.get_mut(app).ok_or_else(|| ApiError::unknown_app(app))?;
     let mut shown = detail(revision, *polls);
     *polls += 1;
     if shown.settled && revision.intent != Intent::Run {
@@ -235,30 +222,19 @@ pub(super) fn detail(revision: &SealedRevision, polls: usize) -> AppDetail {
             }
         })
         .collect();
+    let settled = step > 0 && replicas.iter().all(is_up);
+    let failed = replicas.iter().any(|replica| replica.phase == Some(Phase::Failed));
+    let started = step > 0 && replicas.iter().all(|replica| is_up(replica) || has_started(replica));
+    let sample = samples::detail(replicas, services);
     let summary = AppSummary {
         app: revision.app.clone(),
         revision: revision.id().clone(),
         sequence: revision.sequence,
         intent: revision.intent,
-        wanted: services.iter().map(|service| service.wanted).sum(),
-        ready: services.iter().map(|service| service.ready).sum(),
-        conflicts: Vec::new(),
         coordinator: Some(host_id(0)),
+        ..sample.summary
     };
-    let settled = step > 0 && replicas.iter().all(is_up);
-    let failed = replicas.iter().any(|replica| replica.phase == Some(Phase::Failed));
-    let started = step > 0 && replicas.iter().all(|replica| is_up(replica) || has_started(replica));
-    AppDetail {
-        summary,
-        replicas,
-        services,
-        settled,
-        started,
-        watched_ms: None,
-        watched: Vec::new(),
-        failed,
-        warnings: Vec::new(),
-    }
+    AppDetail { summary, settled, started, failed, ..sample }
 }
 
 fn has_started(replica: &ReplicaView) -> bool {
@@ -272,18 +248,18 @@ fn is_up(replica: &ReplicaView) -> bool {
 fn replica_view(replica: ReplicaId, deployment: &Deployment, step: usize) -> ReplicaView {
     let (mut phase, mut ready) = STEPS[step];
     let mut reason = None;
-    if ready && deployment.container.image.contains(STUCK) {
+    let image = &deployment.container.image;
+    if ready && image.contains(STUCK) {
         (phase, ready) = (Some(Phase::Starting), false);
     }
-    if ready && deployment.container.image.contains(SILENT) {
+    if ready && image.contains(SILENT) {
         ready = false;
         reason = Some("not ready: port 80: connection refused".to_owned());
     }
-    if ready && deployment.container.image.contains(BROKEN) {
+    if ready && image.contains(BROKEN) {
         (phase, ready) = (Some(Phase::Failed), false);
         reason = Some("exited with code 1".to_owned());
     }
-    let image = &deployment.container.image;
     let exit_code = image.split_once(EXITS).and_then(|(_, code)| code.parse().ok());
     let exit_code: Option<i64> = exit_code.filter(|_| ready && deployment.held.is_none());
     if exit_code.is_some() {

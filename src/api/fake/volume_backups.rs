@@ -83,18 +83,12 @@ impl VolumeBackups for FakeBackend {
         principal: &Principal,
         request: SetBackups,
     ) -> Result<BackupSettingsView, ApiError> {
-        let mut state = self.require_cluster()?;
-        state.askers.push(principal.clone());
-        let shown = view(&request);
-        state.backups = Some(request);
-        Ok(shown)
+        Ok(view(self.record_change(principal)?.backups.insert(request)))
     }
 
     async fn unset_backups(&self, principal: &Principal) -> Result<StoredChanged, ApiError> {
         self.require_settings()?;
-        let mut state = self.require_cluster()?;
-        state.askers.push(principal.clone());
-        state.backups = None;
+        self.record_change(principal)?.backups = None;
         Ok(StoredChanged { changed: true, stored: 2, alive: HOSTS.len() as u32 })
     }
 

@@ -24,8 +24,8 @@ const LOG: Log<'_> = &[
 ];
 
 /// What a host sends when the log has this length.
-fn host_response(log: Log<'_>, query: &LogsQuery, knows: bool) -> Vec<LogLine> {
-    let resumed = query.resume.get("c0ffee").filter(|_| knows).copied();
+fn host_response(log: Log<'_>, query: &LogsQuery, resumable: bool) -> Vec<LogLine> {
+    let resumed = query.resume.get("c0ffee").filter(|_| resumable).copied();
     let since = query.since.max(resumed).unwrap_or_default() as i64;
     let lines = log.iter().filter(|(at, ..)| at / 1_000 >= since);
     let lines: Vec<LogLine> = lines
@@ -36,7 +36,7 @@ fn host_response(log: Log<'_>, query: &LogsQuery, knows: bool) -> Vec<LogLine> {
                 host: "beta".to_owned(),
                 stderr: *stderr,
                 line: if query.timestamps { format!("{time} {text}") } else { (*text).to_owned() },
-                container: (knows && query.notes).then(|| "c0ffee".to_owned()),
+                container: (resumable && query.notes).then(|| "c0ffee".to_owned()),
             }
         })
         .collect();
@@ -56,16 +56,16 @@ fn read(reader: &mut LogsReader, lines: &[LogLine]) -> Vec<String> {
 fn each_line_is_read_once_across_disconnects() {
     let all: Vec<&str> = LOG.iter().map(|(_, _, text)| *text).collect();
     // Older agents do not report the container and send everything again.
-    for knows in [true, false] {
+    for resumable in [true, false] {
         for first in 0..=LOG.len() {
             for second in first..=LOG.len() {
                 let mut reader = LogsReader::new(follow(), 0);
                 let mut lines = Vec::new();
                 for written in [first, second, LOG.len()] {
-                    let query = reader.ask();
-                    lines.extend(read(&mut reader, &host_response(&LOG[..written], &query, knows)));
+                    let response = host_response(&LOG[..written], &reader.ask(), resumable);
+                    lines.extend(read(&mut reader, &response));
                 }
-                assert_eq!(lines, all, "breaks after {first} and {second} lines, {knows}");
+                assert_eq!(lines, all, "breaks after {first} and {second} lines, {resumable}");
             }
         }
     }
@@ -73,16 +73,16 @@ fn each_line_is_read_once_across_disconnects() {
 
 #[test]
 fn earlier_output_is_skipped() {
-    for knows in [true, false] {
+    for resumable in [true, false] {
         let mut reader = LogsReader::new(follow(), 0);
         let query = LogsQuery { tail: Some(1), timestamps: true, notes: true, ..follow() };
-        for line in host_response(&LOG[..5], &query, knows) {
+        for line in host_response(&LOG[..5], &query, resumable) {
             reader.skip(&line);
         }
         let request = reader.ask();
-        assert_eq!(request.resume.len(), usize::from(knows));
-        let lines = read(&mut reader, &host_response(LOG, &request, knows));
-        assert_eq!(lines, ["two", "two", "three", "", "end"], "{knows}");
+        assert_eq!(request.resume.len(), usize::from(resumable));
+        let lines = read(&mut reader, &host_response(LOG, &request, resumable));
+        assert_eq!(lines, ["two", "two", "three", "", "end"], "{resumable}");
     }
 }
 
@@ -146,7 +146,7 @@ fn cursor_state_and_resume_request_are_bounded() {
         assert!(reader.take(line).is_some());
     }
     assert!(reader.take(line).is_some());
-    assert_eq!(reader.places.0.len(), CURSORS_MAX);
+    assert_eq!(reader.cursors.0.len(), CURSORS_MAX);
     let resume = reader.ask().resume;
     assert_eq!(resume.len(), RESUMED_MAX);
     assert!(resume.contains_key(&format!("c{}", CURSORS_MAX + 6)), "the newest are asked for");

@@ -52,16 +52,13 @@ where
         Ok(query) => query,
         Err(error) => return error.into_response(),
     };
-    match call(query).await {
-        Ok(items) => stream(items, stop),
-        Err(error) => error.into_response(),
-    }
+    call(query).await.map(|items| stream(items, stop)).into_response()
 }
 
 pub(crate) async fn read<T: DeserializeOwned>(body: Body) -> Result<T, ApiError> {
     let bytes = collect(BODY_MAX, body).await?.ok_or_else(|| too_large(BODY_MAX))?;
     if Footprint::of_json(&bytes).check().is_err() {
-        return Err(unread(&"it has too many values"));
+        return Err(read_error(&"it has too many values"));
     }
     parse(&bytes)
 }
@@ -94,13 +91,13 @@ async fn collect(limit: usize, body: Body) -> Result<Option<BytesMut>, ApiError>
     let (mut pieces, mut bytes) = (body.into_data_stream(), BytesMut::new());
     loop {
         let piece = timeout(READ_TIMEOUT, pieces.next()).await;
-        match piece.map_err(|_| unread(&"timed out"))? {
+        match piece.map_err(|_| read_error(&"timed out"))? {
             None => return Ok(Some(bytes)),
             Some(Ok(piece)) if bytes.len() + piece.len() <= limit => {
                 bytes.extend_from_slice(&piece);
             }
             Some(Ok(_)) => return Ok(None),
-            Some(Err(error)) => return Err(unread(&error)),
+            Some(Err(error)) => return Err(read_error(&error)),
         }
     }
 }
@@ -111,18 +108,15 @@ pub(crate) fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ApiError> {
 }
 
 fn too_large(limit: usize) -> ApiError {
-    unread(&format!("too large, the limit is {} MiB", limit >> 20))
+    read_error(&format!("too large, the limit is {} MiB", limit >> 20))
 }
 
-fn unread(why: &dyn std::fmt::Display) -> ApiError {
+fn read_error(why: &dyn std::fmt::Display) -> ApiError {
     ApiError::user(format!("cannot read the request: {why}"))
 }
 
 pub(crate) fn json<T: Serialize>(answer: Result<T, ApiError>) -> Response {
-    match answer {
-        Ok(answer) => axum::Json(answer).into_response(),
-        Err(error) => error.into_response(),
-    }
+    answer.map(axum::Json).into_response()
 }
 
 /// Converts the plain text with which axum rejects a path or a query to an error of the API.

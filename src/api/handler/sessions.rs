@@ -40,7 +40,7 @@ pub(crate) fn session<T: DeserializeOwned + Send + 'static>(
     open: Open<T>,
 ) -> MethodRouter<ApiState> {
     post(move |cx: RequestContext, headers: HeaderMap, body: Body| async move {
-        let (input, rest) = typed(body);
+        let (input, rest) = input_frames(body);
         let open = async |request: T| {
             cx.permissions.require(app_of(&request), ProjectRole::Deployer)?;
             let needed = Needed::from([(app_of(&request).clone(), ProjectRole::Deployer)]);
@@ -49,11 +49,11 @@ pub(crate) fn session<T: DeserializeOwned + Send + 'static>(
             let output = open(&*cx.backend, &cx.principal, request, input).await?;
             Ok(while_allowed(&cx, needed, output))
         };
-        answer(question(&headers), open, rest, cx.stop.clone()).await
+        answer(parse_request(&headers), open, rest, cx.stop.clone()).await
     })
 }
 
-fn question<T: DeserializeOwned>(headers: &HeaderMap) -> Result<T, ApiError> {
+fn parse_request<T: DeserializeOwned>(headers: &HeaderMap) -> Result<T, ApiError> {
     match headers.get(CONSOLE_HEADER) {
         Some(value) => from_header(value.as_bytes()),
         None => Err(ApiError::user(format!("the `{CONSOLE_HEADER}` header is missing"))),
@@ -61,12 +61,12 @@ fn question<T: DeserializeOwned>(headers: &HeaderMap) -> Result<T, ApiError> {
 }
 
 /// The body of a request. When dropped, passes the rest of it to [`discard`].
-struct Typed {
+struct InputBody {
     body: Option<BodyDataStream>,
     rest: Option<oneshot::Sender<BodyDataStream>>,
 }
 
-impl Stream for Typed {
+impl Stream for InputBody {
     type Item = Result<Bytes, String>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
@@ -75,7 +75,7 @@ impl Stream for Typed {
     }
 }
 
-impl Drop for Typed {
+impl Drop for InputBody {
     fn drop(&mut self) {
         if let (Some(body), Some(rest)) = (self.body.take(), self.rest.take()) {
             // Without a response, the client is not waiting.
@@ -84,9 +84,9 @@ impl Drop for Typed {
     }
 }
 
-fn typed(body: Body) -> (Frames, oneshot::Receiver<BodyDataStream>) {
+fn input_frames(body: Body) -> (Frames, oneshot::Receiver<BodyDataStream>) {
     let (rest, later) = oneshot::channel();
-    let input_body = Typed { body: Some(body.into_data_stream()), rest: Some(rest) };
+    let input_body = InputBody { body: Some(body.into_data_stream()), rest: Some(rest) };
     (decode_frames(input_body), later)
 }
 
@@ -107,7 +107,7 @@ async fn answer<T>(
     stop: CancellationToken,
 ) -> Response {
     let request = match request {
-        Ok(question) => question,
+        Ok(request) => request,
         Err(error) => return error.into_response(),
     };
     let frames = match open(request).await {
@@ -140,9 +140,8 @@ mod tests {
 
     #[tokio::test]
     async fn response_stays_open_until_the_request_ends() {
-        let (typing, input) = mpsc::channel::<Result<Bytes, Infallible>>(1);
-        let input = stream::unfold(input, |mut input| async { Some((input.recv().await?, input)) });
-        let (input, rest) = typed(Body::from_stream(input));
+        let (input_tx, input) = mpsc::channel::<Result<Bytes, Infallible>>(1);
+        let (input, rest) = input_frames(Body::from_stream(muster_docker::stream_of(input)));
         let open = async |()| {
             drop(input);
             Ok(stream::iter([Ok(Frame::Ended(0))]).boxed())
@@ -152,7 +151,7 @@ mod tests {
         let last_frame = answer.frame().await.unwrap().unwrap().into_data().unwrap();
         assert_eq!(last_frame, Frame::Ended(0).encode());
         assert!(answer.frame().now_or_never().is_none(), "the other side is still sending");
-        drop(typing);
+        drop(input_tx);
         assert!(answer.frame().await.is_none());
     }
 }

@@ -1,7 +1,5 @@
 //! Forwards connections through an in-memory session to test servers.
 
-use std::sync::Arc;
-
 use tokio::net::TcpListener;
 
 use super::*;
@@ -18,7 +16,7 @@ async fn session(tasks: &Supervisor) -> Session {
     let (output, output_rx) = mpsc::channel(2);
     let there = bytes_over(stream_of(input), output, |bytes| Ok(Frame::Output(bytes)));
     let connect = async |port: u16| match port {
-        1 => Err(ApiError { kind: ErrorKind::NotFound, message: "gone".to_owned(), hint: None }),
+        1 => Err(ApiError::not_found("gone")),
         2 => Err(ApiError::user("refused").hint("listen")),
         port => {
             TcpStream::connect(("127.0.0.1", port)).await.map_err(|e| ApiError::user(e.to_string()))
@@ -60,17 +58,21 @@ async fn counting_server(tasks: &Supervisor) -> u16 {
     port
 }
 
+/// Sends `bytes` to a [`counting_server`], half-closes the connection, and checks the response.
+async fn check_byte_count(mut client: TcpStream, bytes: &[u8]) {
+    client.write_all(bytes).await.unwrap();
+    client.shutdown().await.unwrap();
+    let mut output = String::new();
+    client.read_to_string(&mut output).await.unwrap();
+    assert_eq!(output, bytes.len().to_string());
+}
+
 #[tokio::test]
 async fn connection_supports_half_close() {
     let tasks = Supervisor::new();
     let (session, port) = (session(&tasks).await, counting_server(&tasks).await);
     for length in [0, 5, LARGE_TRANSFER_SIZE] {
-        let mut client = open(&session, port, &tasks).await;
-        client.write_all(&vec![7; length]).await.unwrap();
-        client.shutdown().await.unwrap();
-        let mut output = String::new();
-        client.read_to_string(&mut output).await.unwrap();
-        assert_eq!(output, length.to_string());
+        check_byte_count(open(&session, port, &tasks).await, &vec![7; length]).await;
     }
     drop(session);
     tasks.stop().await;
@@ -85,17 +87,12 @@ async fn stalled_connection_does_not_block_others() {
     let (_unread, _) = silent.accept().await.unwrap();
     // The rest can only be written once the client reads.
     let filled = async {
-        let much = vec![7; 4 * LARGE_TRANSFER_SIZE];
-        blocked.write_all(&much).await
+        let payload = vec![7; 4 * LARGE_TRANSFER_SIZE];
+        blocked.write_all(&payload).await
     };
     let others = async {
         let clients = (0..100).map(|_| async {
-            let mut client = open(&session, port, &tasks).await;
-            client.write_all(b"hello").await.unwrap();
-            client.shutdown().await.unwrap();
-            let mut output = String::new();
-            client.read_to_string(&mut output).await.unwrap();
-            assert_eq!(output, "5");
+            check_byte_count(open(&session, port, &tasks).await, b"hello").await;
         });
         futures_util::future::join_all(clients).await
     };
@@ -112,7 +109,7 @@ async fn stalled_connection_does_not_block_others() {
 async fn broken_connection_resets_the_peer() {
     let tasks = Supervisor::new();
     let session = session(&tasks).await;
-    let listener = Arc::new(TcpListener::bind("127.0.0.1:0").await.unwrap());
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
     let mut client = open(&session, port, &tasks).await;
     let (server, _) = listener.accept().await.unwrap();

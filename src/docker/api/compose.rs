@@ -1,7 +1,8 @@
 //! Finds and changes containers of Docker Compose, by its labels.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 
+use bollard::Docker;
 use bollard::models::{
     ContainerInspectResponse, ContainerUpdateBody, PortMap, RestartPolicy, RestartPolicyNameEnum,
 };
@@ -18,37 +19,34 @@ use muster_model::{ComposeContainer, ComposeVolume, DockerRestart, Protocol};
 
 impl ComposeEngine for DockerApi {
     async fn compose_containers(&self) -> Result<Vec<ComposeContainer>, EngineError> {
-        list(&self.link).await
+        let filters = HashMap::from([("label".to_owned(), vec![PROJECT_LABEL.to_owned()])]);
+        let listed =
+            self.daemon.list_containers("list containers of Docker Compose", filters).await?;
+        let mut containers = Vec::new();
+        // Docker returns the newest first.
+        for id in listed.into_iter().rev().filter_map(|container| container.id) {
+            containers.extend(inspect(&self.daemon, &id).await?.and_then(convert));
+        }
+        Ok(containers)
     }
 
     async fn alter(&self, id: &str, change: &Alteration) -> Result<(), EngineError> {
-        alter(&self.link, id, change).await
+        alter(&self.daemon, id, change).await
     }
 
     async fn create(&self, container: &CreateContainer) -> Result<String, EngineError> {
-        let own = (&*self.seen, &*self.held, &*self.secrets);
-        let container = compose_networks::with_docker_names(&self.link, container).await?;
-        containers::run(&self.link, own, &container, false).await
+        let own = (&*self.cache, &*self.attaches, &*self.secrets);
+        let container = compose_networks::with_docker_names(&self.daemon, container).await?;
+        containers::run(&self.daemon, own, &container, false).await
     }
 
     async fn tag(&self, image: &str, reference: &str) -> Result<(), EngineError> {
-        images::add_tag(&self.link, image, reference).await
+        images::add_tag(&self.daemon, image, reference).await
     }
 
     async fn remove_compose_networks(&self, project: &str) -> Result<(), EngineError> {
-        compose_networks::remove_compose_networks(&self.link, project).await
+        compose_networks::remove_compose_networks(&self.daemon, project).await
     }
-}
-
-async fn list(link: &Daemon) -> Result<Vec<ComposeContainer>, EngineError> {
-    let filters = HashMap::from([("label".to_owned(), vec![PROJECT_LABEL.to_owned()])]);
-    let listed = link.list_containers("list containers of Docker Compose", filters).await?;
-    let mut containers = Vec::new();
-    // Docker returns the newest first.
-    for id in listed.into_iter().rev().filter_map(|container| container.id) {
-        containers.extend(inspect(link, &id).await?.and_then(convert));
-    }
-    Ok(containers)
 }
 
 /// Returns `None` for one-off containers, and without the labels of a service.
@@ -95,21 +93,16 @@ pub(super) fn convert(info: ContainerInspectResponse) -> Option<ComposeContainer
 
 /// Returns the published ports of a map such as `{"80/tcp": [{"HostPort": "8080"}]}`.
 fn ports(map: &Option<PortMap>) -> impl Iterator<Item = (u16, Protocol)> {
-    let all: BTreeSet<(u16, Protocol)> = map
-        .iter()
-        .flatten()
-        .flat_map(|(target, places)| {
-            let name = target.split_once('/').map_or("tcp", |(_, name)| name);
-            let protocol = Protocol::ALL.into_iter().find(|protocol| protocol.as_str() == name);
-            let places = places.iter().flatten().filter_map(|binding| binding.host_port.as_ref());
-            let numbers = places.filter_map(|port| port.parse::<u16>().ok()).filter(|n| *n > 0);
-            numbers.filter_map(move |port| Some((port, protocol?)))
-        })
-        .collect();
-    all.into_iter()
+    map.iter().flatten().flat_map(|(target, bindings)| {
+        let name = target.split_once('/').map_or("tcp", |(_, name)| name);
+        let protocol = Protocol::ALL.into_iter().find(|protocol| protocol.as_str() == name);
+        let bindings = bindings.iter().flatten().filter_map(|binding| binding.host_port.as_ref());
+        let numbers = bindings.filter_map(|port| port.parse::<u16>().ok()).filter(|n| *n > 0);
+        numbers.filter_map(move |port| Some((port, protocol?)))
+    })
 }
 
-async fn alter(link: &Daemon, id: &str, change: &Alteration) -> Result<(), EngineError> {
+async fn alter(daemon: &Daemon, id: &str, change: &Alteration) -> Result<(), EngineError> {
     let answer = match change {
         Alteration::Restart(policy) => {
             let body = ContainerUpdateBody {
@@ -117,29 +110,26 @@ async fn alter(link: &Daemon, id: &str, change: &Alteration) -> Result<(), Engin
                 ..ContainerUpdateBody::default()
             };
             let action = format!("set the restart policy of container `{id}`");
-            link.call(&action, CREATE_TIMEOUT, |docker| async move {
-                docker.update_container(id, body).await
-            })
-            .await
+            let update = |docker: Docker| async move { docker.update_container(id, body).await };
+            daemon.call(&action, CREATE_TIMEOUT, update).await
         }
         Alteration::Rename(name) => {
             // After a crash, it may already have this name.
-            let found = inspect(link, id).await?.and_then(|found| found.name);
+            let found = inspect(daemon, id).await?.and_then(|found| found.name);
             if found.is_some_and(|found| found.trim_start_matches('/') == name) {
                 return Ok(());
             }
             let options = RenameContainerOptions { name: name.clone() };
-            link.call(&format!("rename container `{id}`"), CREATE_TIMEOUT, |docker| async move {
-                docker.rename_container(id, options).await
-            })
-            .await
+            let rename = |docker: Docker| async move { docker.rename_container(id, options).await };
+            daemon.call(&format!("rename container `{id}`"), CREATE_TIMEOUT, rename).await
         }
         Alteration::Remove => {
             let options = RemoveContainerOptions { v: false, force: false, link: false };
-            link.call(&format!("remove container `{id}`"), CREATE_TIMEOUT, |docker| async move {
-                docker.remove_container(id, Some(options)).await
-            })
-            .await
+            daemon
+                .call(&format!("remove container `{id}`"), CREATE_TIMEOUT, |docker| async move {
+                    docker.remove_container(id, Some(options)).await
+                })
+                .await
         }
     };
     not_found_as_none(answer).map(|_| ())
@@ -186,7 +176,7 @@ mod tests {
         assert_eq!((found.name.as_str(), found.number, found.running), ("shop-web-2", 2, true));
         assert_eq!(found.files, ["/srv/a.yaml", "/srv/b.yaml"]);
         assert_eq!(found.restart, DockerRestart { name: "on-failure".to_owned(), attempts: 3 });
-        assert_eq!(found.ports, BTreeSet::from([(8080, Protocol::Tcp)]));
+        assert_eq!(Vec::from_iter(found.ports), [(8080, Protocol::Tcp)]);
         assert_eq!(found.volumes.len(), 1);
         assert_eq!(convert(response("True")), None);
     }

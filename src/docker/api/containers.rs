@@ -14,6 +14,7 @@ pub(super) mod usage;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Mutex, PoisonError};
 
+use bollard::Docker;
 use bollard::models::{ContainerInspectResponse, EndpointSettings, NetworkConnectRequest};
 use bollard::query_parameters::{
     ContainerArchiveInfoOptions, CreateContainerOptions, RemoveContainerOptions,
@@ -71,12 +72,12 @@ pub(super) fn managed_filter() -> HashMap<String, Vec<String>> {
 }
 
 pub(super) async fn list(
-    link: &Daemon,
-    seen: &InspectCache,
+    daemon: &Daemon,
+    cache: &InspectCache,
 ) -> Result<Vec<Container>, EngineError> {
-    let summaries = link.list_containers("list containers", managed_filter()).await?;
+    let summaries = daemon.list_containers("list containers", managed_filter()).await?;
     // Taken rather than borrowed: if this fails, the next listing inspects all containers again.
-    let mut known = seen.take();
+    let mut known = cache.take();
     let mut listed = Vec::new();
     for summary in &summaries {
         let id = summary.id.clone().unwrap_or_default();
@@ -85,12 +86,12 @@ pub(super) async fn list(
         listed.push((id, listed_state, cached.map(|(_, container)| container)));
     }
     let inspected: Vec<_> = stream::iter(listed)
-        .map(|(id, glance, cached)| async move {
+        .map(|(id, listed_state, cached)| async move {
             let container = match cached {
                 Some(container) => Some(container),
-                None => inspect_managed(link, &id).await?,
+                None => inspect_managed(daemon, &id).await?,
             };
-            Ok::<_, EngineError>((glance, container))
+            Ok::<_, EngineError>((listed_state, container))
         })
         .buffered(INSPECTIONS_MAX)
         .try_collect()
@@ -106,70 +107,64 @@ pub(super) async fn list(
         }
         containers.push(container);
     }
-    seen.put(remembered);
+    cache.put(remembered);
     Ok(containers)
 }
 
 /// Inspects a container. Returns `None` if it was removed or its labels are not valid.
-async fn inspect_managed(link: &Daemon, id: &str) -> Result<Option<Container>, EngineError> {
-    let Some(info) = inspect(link, id).await? else { return Ok(None) };
-    match observe::container(info) {
-        Ok(container) => Ok(Some(container)),
-        Err(reason) => {
-            tracing::warn!(id, reason, "ignoring a container with invalid muster labels");
-            Ok(None)
-        }
-    }
+async fn inspect_managed(daemon: &Daemon, id: &str) -> Result<Option<Container>, EngineError> {
+    let Some(info) = inspect(daemon, id).await? else { return Ok(None) };
+    let container = observe::container(info).inspect_err(|reason| {
+        tracing::warn!(id, reason, "ignoring a container with invalid muster labels");
+    });
+    Ok(container.ok())
 }
 
 pub(super) async fn inspect(
-    link: &Daemon,
+    daemon: &Daemon,
     name: &str,
 ) -> Result<Option<ContainerInspectResponse>, EngineError> {
-    let answer = link
-        .call(&format!("inspect container `{name}`"), QUERY_TIMEOUT, |docker| async move {
-            docker.inspect_container(name, None).await
-        })
-        .await;
-    not_found_as_none(answer)
+    let action = format!("inspect container `{name}`");
+    let inspect = |docker: Docker| async move { docker.inspect_container(name, None).await };
+    not_found_as_none(daemon.call(&action, QUERY_TIMEOUT, inspect).await)
 }
 
 /// Creates a container, and starts it unless `starts` is false.
 pub(super) async fn run(
-    link: &Daemon,
-    (seen, held, secrets): (&InspectCache, &PendingAttaches, &SecretFolder),
+    daemon: &Daemon,
+    (cache, attaches, secrets): (&InspectCache, &PendingAttaches, &SecretFolder),
     container: &CreateContainer,
     starts: bool,
 ) -> Result<String, EngineError> {
     secrets.write(container)?;
-    let result = provision(link, (seen, held, secrets), container, starts).await;
+    let result = provision(daemon, (cache, attaches, secrets), container, starts).await;
     // If the container exists anyway, its files are written again before it starts.
     result.inspect_err(|_| secrets.discard(container))
 }
 
 async fn provision(
-    link: &Daemon,
-    (seen, held, secrets): (&InspectCache, &PendingAttaches, &SecretFolder),
+    daemon: &Daemon,
+    (cache, attaches, secrets): (&InspectCache, &PendingAttaches, &SecretFolder),
     container: &CreateContainer,
     starts: bool,
 ) -> Result<String, EngineError> {
-    let id = match get_or_create(link, secrets, container).await? {
+    let id = match get_or_create(daemon, secrets, container).await? {
         ExistingContainer::Created(id) => id,
         ExistingContainer::Running(id) => return Ok(id),
         ExistingContainer::Exited(id) if starts => {
-            return start(link, seen, &id).await.map(|()| id);
+            return start(daemon, cache, &id).await.map(|()| id);
         }
         ExistingContainer::Exited(id) => return Ok(id),
         ExistingContainer::Removed => {
             secrets.write(container)?;
-            create(link, container).await.map_err(names::explain_conflict)?
+            create(daemon, container).await.map_err(names::explain_conflict)?
         }
     };
-    match finish_setup(link, held, container, &id, starts).await {
+    match finish_setup(daemon, attaches, container, &id, starts).await {
         Ok(()) => Ok(id),
         Err(error) => {
             // A container that cannot start must not occupy the name. Report the first error.
-            if let Err(second) = remove(link, secrets, &id).await {
+            if let Err(second) = remove(daemon, secrets, &id).await {
                 tracing::warn!(
                     name = container.name, error = %second,
                     "cannot remove a container that failed to start"
@@ -182,44 +177,38 @@ async fn provision(
 
 /// Creates a container, unless it exists.
 async fn get_or_create(
-    link: &Daemon,
+    daemon: &Daemon,
     secrets: &SecretFolder,
     container: &CreateContainer,
 ) -> Result<ExistingContainer, EngineError> {
     if container.usual_name.is_some()
-        && let Some(found) = names::find_existing(link, container).await?
+        && let Some(found) = names::find_existing(daemon, container).await?
     {
-        return reuse(link, secrets, found).await;
+        return reuse(daemon, secrets, found).await;
     }
-    match create(link, container).await {
-        Err(EngineError::Refused { action, status: 409, detail }) => {
-            let refusal = EngineError::Refused { action, status: 409, detail };
-            take_over(link, secrets, container, refusal).await
+    match create(daemon, container).await {
+        Err(refusal @ EngineError::Refused { status: 409, .. }) => {
+            take_over(daemon, secrets, container, refusal).await
         }
         created => created.map(ExistingContainer::Created),
     }
 }
 
-async fn create(link: &Daemon, container: &CreateContainer) -> Result<String, EngineError> {
-    let mut body = create_body(container, link.session().await?.api)?;
+async fn create(daemon: &Daemon, container: &CreateContainer) -> Result<String, EngineError> {
+    let mut body = create_body(container, daemon.session().await?.api)?;
     let image = &container.spec.image;
     // An image that is referenced by digest may have another name on this host.
     if image.contains('@')
-        && let Some((name, _)) = images::find(link, image).await?
+        && let Some((name, _)) = images::find(daemon, image).await?
     {
         body.image = Some(name);
     }
-    let options = CreateContainerOptions {
-        name: Some(container.name.clone()),
-        ..CreateContainerOptions::default()
-    };
+    let options =
+        CreateContainerOptions { name: Some(container.name.clone()), ..Default::default() };
     let action = format!("create container `{}`", container.name);
-    link.call(&action, CREATE_TIMEOUT, |docker| async move {
-        docker.create_container(Some(options), body).await
-    })
-    .await
-    .map(|created| created.id)
-    .map_err(|error| or_no_image(error, &container.spec.image))
+    let create = |docker: Docker| async move { docker.create_container(Some(options), body).await };
+    let result = daemon.call(&action, CREATE_TIMEOUT, create).await;
+    result.map(|created| created.id).map_err(|error| or_no_image(error, image))
 }
 
 /// What was there before a container was created.
@@ -236,23 +225,23 @@ enum ExistingContainer {
 
 /// Inspects the container with the same name. Returns `refusal` if it is not ours or has another generation.
 async fn take_over(
-    link: &Daemon,
+    daemon: &Daemon,
     secrets: &SecretFolder,
     container: &CreateContainer,
     refusal: EngineError,
 ) -> Result<ExistingContainer, EngineError> {
-    let Some(info) = inspect(link, &container.name).await? else {
+    let Some(info) = inspect(daemon, &container.name).await? else {
         return Ok(ExistingContainer::Removed);
     };
     let Ok(found) = observe::container(info) else { return Err(refusal) };
     if found.replica != container.replica || found.generation != container.generation {
         return Err(refusal);
     }
-    reuse(link, secrets, found).await
+    reuse(daemon, secrets, found).await
 }
 
 async fn reuse(
-    link: &Daemon,
+    daemon: &Daemon,
     secrets: &SecretFolder,
     found: Container,
 ) -> Result<ExistingContainer, EngineError> {
@@ -262,56 +251,54 @@ async fn reuse(
         }
         ContainerState::Exited { .. } => Ok(ExistingContainer::Exited(found.id)),
         ContainerState::Created | ContainerState::Dead | ContainerState::Lost => {
-            remove(link, secrets, &found.id).await.map(|()| ExistingContainer::Removed)
+            remove(daemon, secrets, &found.id).await.map(|()| ExistingContainer::Removed)
         }
     }
 }
 
 /// Connects networks, copies files, attaches the user, and starts the container.
 async fn finish_setup(
-    link: &Daemon,
-    held: &PendingAttaches,
+    daemon: &Daemon,
+    attaches: &PendingAttaches,
     container: &CreateContainer,
     id: &str,
     starts: bool,
 ) -> Result<(), EngineError> {
-    if link.session().await?.api < MULTI_NETWORK_SINCE {
+    if daemon.session().await?.api < MULTI_NETWORK_SINCE {
         for network in container.networks.iter().skip(1) {
-            connect(link, id, network, Some(endpoint(container))).await?;
+            connect(daemon, id, network, Some(endpoint(container))).await?;
         }
     }
     if files::to_copy(&container.spec).next().is_some() {
-        upload_files(link, (&container.name, &container.spec), id).await?;
+        upload_files(daemon, (&container.name, &container.spec), id).await?;
     }
-    names::claim_default_name(link, container, id).await?;
+    names::claim_default_name(daemon, container, id).await?;
     if !starts {
         return Ok(());
     }
     if !container.spec.stdin_once {
-        return start_named(link, id, &container.name).await;
+        return start_named(daemon, id, &container.name).await;
     }
     // Attach before the start, so that no output is lost.
-    let connection = interactive::attach_before_start(link, id).await?;
-    start_named(link, id, &container.name).await?;
-    held.put(id, connection, container.spec.tty);
+    let connection = interactive::attach_before_start(daemon, id).await?;
+    start_named(daemon, id, &container.name).await?;
+    attaches.put(id, connection, container.spec.tty);
     Ok(())
 }
 
 pub(super) async fn connect(
-    link: &Daemon,
+    daemon: &Daemon,
     id: &str,
     network: &str,
     endpoint_config: Option<EndpointSettings>,
 ) -> Result<(), EngineError> {
     let request = NetworkConnectRequest { container: id.to_owned(), endpoint_config };
-    link.call(&format!("connect to network `{network}`"), CREATE_TIMEOUT, |docker| async move {
-        docker.connect_network(network, request).await
-    })
-    .await
+    let connect = |docker: Docker| async move { docker.connect_network(network, request).await };
+    daemon.call(&format!("connect to network `{network}`"), CREATE_TIMEOUT, connect).await
 }
 
 pub(super) async fn upload_files(
-    link: &Daemon,
+    daemon: &Daemon,
     (name, spec): (&str, &ContainerSpec),
     id: &str,
 ) -> Result<(), EngineError> {
@@ -322,7 +309,7 @@ pub(super) async fn upload_files(
         let mut missing = BTreeSet::new();
         for folder in upload.folders() {
             let options = ContainerArchiveInfoOptions { path: folder.clone() };
-            let answer = link
+            let answer = daemon
                 .call(&action, QUERY_TIMEOUT, |docker| async move {
                     docker.get_container_archive_info(id, Some(options)).await
                 })
@@ -334,17 +321,18 @@ pub(super) async fn upload_files(
         let tar = upload.archive(&missing).map_err(|error| refused(error.to_string()))?;
         let options =
             UploadToContainerOptions { path: upload.target.clone(), ..Default::default() };
-        link.call(&action, CREATE_TIMEOUT, |docker| async move {
-            let body = bollard::body_full(Bytes::from(tar));
-            docker.upload_to_container(id, Some(options), body).await
-        })
-        .await?;
+        daemon
+            .call(&action, CREATE_TIMEOUT, |docker| async move {
+                let body = bollard::body_full(Bytes::from(tar));
+                docker.upload_to_container(id, Some(options), body).await
+            })
+            .await?;
     }
     Ok(())
 }
 
 pub(super) async fn write_secrets(
-    link: &Daemon,
+    daemon: &Daemon,
     folder: &SecretFolder,
     id: &str,
     secrets: &[FileSpec],
@@ -352,59 +340,57 @@ pub(super) async fn write_secrets(
     if secrets.is_empty() {
         return Ok(());
     }
-    let Some(info) = inspect(link, id).await? else { return Ok(()) };
+    let Some(info) = inspect(daemon, id).await? else { return Ok(()) };
     // Docker prefixes the name with a slash.
     let name = info.name.as_deref().unwrap_or(id).trim_start_matches('/');
     folder.rewrite(name, info.mounts.as_deref().unwrap_or_default(), secrets)
 }
 
-pub(super) async fn start(link: &Daemon, seen: &InspectCache, id: &str) -> Result<(), EngineError> {
-    let answer = start_named(link, id, id).await;
-    seen.invalidate(id);
+pub(super) async fn start(
+    daemon: &Daemon,
+    cache: &InspectCache,
+    id: &str,
+) -> Result<(), EngineError> {
+    let answer = start_named(daemon, id, id).await;
+    cache.invalidate(id);
     answer
 }
 
-async fn start_named(link: &Daemon, id: &str, name: &str) -> Result<(), EngineError> {
-    link.call(&format!("start container `{name}`"), START_TIMEOUT, |docker| async move {
-        docker.start_container(id, None).await
-    })
-    .await
+async fn start_named(daemon: &Daemon, id: &str, name: &str) -> Result<(), EngineError> {
+    let start = |docker: Docker| async move { docker.start_container(id, None).await };
+    daemon.call(&format!("start container `{name}`"), START_TIMEOUT, start).await
 }
 
 /// Fields that are not set stay unchanged.
 pub(super) async fn resize(
-    link: &Daemon,
-    seen: &InspectCache,
+    daemon: &Daemon,
+    cache: &InspectCache,
     id: &str,
     to: &Resize,
 ) -> Result<(), EngineError> {
     let body = update_body(to);
     // Shown to users by `muster autoscale`.
     let short: String = id.chars().take(12).collect();
-    let answer = link
-        .call(
-            &format!("change the limits of container `{short}`"),
-            CREATE_TIMEOUT,
-            |docker| async move { docker.update_container(id, body).await },
-        )
-        .await;
-    seen.invalidate(id);
+    let action = format!("change the limits of container `{short}`");
+    let update = |docker: Docker| async move { docker.update_container(id, body).await };
+    let answer = daemon.call(&action, CREATE_TIMEOUT, update).await;
+    cache.invalidate(id);
     not_found_as_none(answer).map(|_| ())
 }
 
 pub(super) async fn remove(
-    link: &Daemon,
+    daemon: &Daemon,
     secrets: &SecretFolder,
     id: &str,
 ) -> Result<(), EngineError> {
-    let Some(info) = inspect(link, id).await? else { return Ok(()) };
+    let Some(info) = inspect(daemon, id).await? else { return Ok(()) };
     // Delete the files before the name becomes available for another container of the same generation.
     secrets.remove(info.mounts.as_deref().unwrap_or_default());
     if let Ok(container) = observe::container(info) {
         secrets.remove_spec(&container);
     }
     let options = RemoveContainerOptions { v: true, force: true, link: false };
-    let answer = link
+    let answer = daemon
         .call(&format!("remove container `{id}`"), CREATE_TIMEOUT, |docker| async move {
             docker.remove_container(id, Some(options)).await
         })

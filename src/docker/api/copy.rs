@@ -32,13 +32,13 @@ const MODE_STICKY: u32 = 1 << 20;
 const MODE_PERMISSIONS: u32 = 0o777;
 
 pub(super) async fn path_stat(
-    link: &Daemon,
+    daemon: &Daemon,
     id: &str,
     path: &str,
 ) -> Result<Option<PathStat>, EngineError> {
     let action = format!("inspect `{path}` in container `{}`", short_id(id));
     let options = ContainerArchiveInfoOptions { path: path.to_owned() };
-    let answer = link
+    let answer = daemon
         .call(&action, QUERY_TIMEOUT, |docker| async move {
             docker.get_container_archive_info(id, Some(options)).await
         })
@@ -70,13 +70,13 @@ pub(super) fn stat(response: PathStatResponse) -> PathStat {
 }
 
 pub(super) fn read(
-    link: Arc<Daemon>,
+    daemon: Arc<Daemon>,
     id: String,
     path: String,
 ) -> BoxStream<Result<Bytes, EngineError>> {
     generate(|sender| async move {
         let action = format!("copy `{path}` from container `{}`", short_id(&id));
-        let session = match link.session().await {
+        let session = match daemon.session().await {
             Ok(session) => session,
             Err(error) => return drop(sender.send(Err(error)).await),
         };
@@ -86,7 +86,7 @@ pub(super) fn read(
             let item = match timeout(STALL_TIMEOUT, pieces.next()).await {
                 Err(_) => Err(stalled(&action)),
                 Ok(None) => return,
-                Ok(Some(piece)) => piece.map_err(|error| link.map_error(&action, error)),
+                Ok(Some(piece)) => piece.map_err(|error| daemon.map_error(&action, error)),
             };
             let is_last = item.is_err();
             // The reader is gone, so stop.
@@ -98,7 +98,7 @@ pub(super) fn read(
 }
 
 pub(super) async fn write(
-    link: &Daemon,
+    daemon: &Daemon,
     id: &str,
     folder: &str,
     tar: BoxStream<io::Result<Bytes>>,
@@ -106,14 +106,14 @@ pub(super) async fn write(
     let action = format!("copy into `{folder}` of container `{}`", short_id(id));
     let tar: BoxStream<io::Result<Bytes>> = match read_prefix(&action, tar).await? {
         ArchivePrefix::Complete(tar) => {
-            if write_directly(link, id, folder, &tar).await {
+            if write_directly(daemon, id, folder, &tar).await {
                 return Ok(());
             }
             Box::pin(stream::iter([Ok(tar)]))
         }
         ArchivePrefix::Partial(tar) => tar,
     };
-    let session = link.session().await?;
+    let session = daemon.session().await?;
     let options = UploadToContainerOptions {
         path: folder.to_owned(),
         no_overwrite_dir_non_dir: Some("1".to_owned()),
@@ -125,7 +125,7 @@ pub(super) async fn write(
     let answer = session.docker.upload_to_container(id, Some(options), body);
     let mut answer = pin!(stream::once(answer));
     match progress.next(&action, &mut answer).await? {
-        Some(answer) => answer.map_err(|error| link.map_error(&action, error)),
+        Some(answer) => answer.map_err(|error| daemon.map_error(&action, error)),
         None => Ok(()),
     }
 }
@@ -162,8 +162,8 @@ async fn read_prefix(
 }
 
 /// Writes a small archive without Docker, if possible.
-async fn write_directly(link: &Daemon, id: &str, folder: &str, tar: &Bytes) -> bool {
-    let state = inspect(link, id).await.ok().flatten().and_then(|found| found.state);
+async fn write_directly(daemon: &Daemon, id: &str, folder: &str, tar: &Bytes) -> bool {
+    let state = inspect(daemon, id).await.ok().flatten().and_then(|found| found.state);
     let pid = state.filter(|state| state.running == Some(true)).and_then(|state| state.pid);
     let Some(pid) = pid.and_then(|pid| i32::try_from(pid).ok()).filter(|pid| *pid > 0) else {
         return false;

@@ -78,19 +78,9 @@ pub(super) fn root_cause(message: &str) -> String {
         }
     }
     let text = text.trim_end_matches(": unknown").trim_end_matches('.').trim();
-    let end = text.floor_char_boundary_at(DETAIL_MAX);
-    text[..end].to_owned()
-}
-
-/// `str::floor_char_boundary` is newer than the minimum supported Rust version.
-trait FloorCharBoundary {
-    fn floor_char_boundary_at(&self, max: usize) -> usize;
-}
-
-impl FloorCharBoundary for str {
-    fn floor_char_boundary_at(&self, max: usize) -> usize {
-        (0..=max.min(self.len())).rev().find(|at| self.is_char_boundary(*at)).unwrap_or_default()
-    }
+    // `str::floor_char_boundary` is newer than the minimum supported Rust version.
+    let prefix = (0..=DETAIL_MAX).rev().find_map(|end| text.get(..end));
+    prefix.unwrap_or_default().to_owned()
 }
 
 /// Converts "not found" for `reference` into [`EngineError::NoImage`].
@@ -114,6 +104,5 @@ fn is_image_not_found(status: u16, detail: &str) -> bool {
         "reference does not exist",
         "not found: manifest",
     ];
-    (status == 404 || status == 200 || status == 500)
-        && phrases.iter().any(|word| detail.contains(word))
+    matches!(status, 200 | 404 | 500) && phrases.iter().any(|word| detail.contains(word))
 }

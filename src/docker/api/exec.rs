@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use bollard::Docker;
 use bollard::exec::{CreateExecOptions, StartExecResults};
 use bollard::models::ExecInspectResponse;
 use futures_util::StreamExt;
@@ -16,24 +17,24 @@ use muster_model::Hook;
 /// Polling interval for a command that is starting, or has closed its outputs but has not exited.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-pub(super) async fn run(link: &Daemon, id: &str, exec: &Exec) -> Result<ExecEnd, EngineError> {
+pub(super) async fn run(daemon: &Daemon, id: &str, exec: &Exec) -> Result<ExecEnd, EngineError> {
     let program = exec.hook.command.first().map(String::as_str).unwrap_or_default();
     let action = format!("run `{program}` in container `{id}`");
-    let exec_id = create(link, &action, id, options(&exec.hook)).await?;
+    let exec_id = create(daemon, &action, id, options(&exec.hook)).await?;
     let deadline = Instant::now() + exec.limit;
-    let output = match timeout_at(deadline, read(link, &action, &exec_id)).await {
+    let output = match timeout_at(deadline, read(daemon, &action, &exec_id)).await {
         Ok(output) => output?,
-        Err(_) => return Err(kill_timed_out(link, &action, (id, &exec_id), exec.limit).await),
+        Err(_) => return Err(kill_timed_out(daemon, &action, (id, &exec_id), exec.limit).await),
     };
     // The command may close its outputs before it exits.
     loop {
-        let info = inspect_exec(link, &action, &exec_id).await?;
+        let info = inspect_exec(daemon, &action, &exec_id).await?;
         if info.running != Some(true) {
             let code = info.exit_code.unwrap_or_default();
             return Ok(ExecEnd { code, output: String::from_utf8_lossy(&output).into_owned() });
         }
         if Instant::now() >= deadline {
-            return Err(kill_timed_out(link, &action, (id, &exec_id), exec.limit).await);
+            return Err(kill_timed_out(daemon, &action, (id, &exec_id), exec.limit).await);
         }
         sleep(POLL_INTERVAL).await;
     }
@@ -41,14 +42,13 @@ pub(super) async fn run(link: &Daemon, id: &str, exec: &Exec) -> Result<ExecEnd,
 
 /// Creates a command without starting it. Returns its id.
 pub(super) async fn create(
-    link: &Daemon,
+    daemon: &Daemon,
     action: &str,
     id: &str,
     options: CreateExecOptions<String>,
 ) -> Result<String, EngineError> {
-    let created = link
-        .call(action, QUERY_TIMEOUT, |docker| async move { docker.create_exec(id, options).await })
-        .await?;
+    let create = |docker: Docker| async move { docker.create_exec(id, options).await };
+    let created = daemon.call(action, QUERY_TIMEOUT, create).await?;
     Ok(created.id)
 }
 
@@ -67,19 +67,17 @@ pub(super) fn options(hook: &Hook) -> CreateExecOptions<String> {
 }
 
 /// Starts the command and reads its output. Only keeps the end of it.
-async fn read(link: &Daemon, action: &str, exec: &str) -> Result<Vec<u8>, EngineError> {
-    let session = link.session().await?;
+async fn read(daemon: &Daemon, action: &str, exec: &str) -> Result<Vec<u8>, EngineError> {
+    let session = daemon.session().await?;
     let started = session.docker.start_exec(exec, None).await;
     let mut kept = Vec::new();
-    match started.map_err(|error| link.map_error(action, error))? {
-        StartExecResults::Detached => {}
-        StartExecResults::Attached { mut output, input: _input } => {
-            while let Some(chunk) = output.next().await {
-                let chunk = chunk.map_err(|error| link.map_error(action, error))?;
-                kept.extend_from_slice(&chunk.into_bytes());
-                if kept.len() > 2 * OUTPUT_MAX {
-                    kept.drain(..kept.len() - OUTPUT_MAX);
-                }
+    let started = started.map_err(|error| daemon.map_error(action, error))?;
+    if let StartExecResults::Attached { mut output, input: _input } = started {
+        while let Some(chunk) = output.next().await {
+            let chunk = chunk.map_err(|error| daemon.map_error(action, error))?;
+            kept.extend_from_slice(&chunk.into_bytes());
+            if kept.len() > 2 * OUTPUT_MAX {
+                kept.drain(..kept.len() - OUTPUT_MAX);
             }
         }
     }
@@ -88,22 +86,23 @@ async fn read(link: &Daemon, action: &str, exec: &str) -> Result<Vec<u8>, Engine
 }
 
 pub(super) async fn inspect_exec(
-    link: &Daemon,
+    daemon: &Daemon,
     action: &str,
     exec: &str,
 ) -> Result<ExecInspectResponse, EngineError> {
-    link.call(action, QUERY_TIMEOUT, |docker| async move { docker.inspect_exec(exec).await }).await
+    let inspect = |docker: Docker| async move { docker.inspect_exec(exec).await };
+    daemon.call(action, QUERY_TIMEOUT, inspect).await
 }
 
-/// Waits until a command has a process or an exit code. Returns `None` if the engine does not tell in time.
+/// Waits until a command has a process or an exit code. Returns `None` if the engine does not report either in time.
 pub(super) async fn await_start(
-    link: &Daemon,
+    daemon: &Daemon,
     action: &str,
     exec: &str,
 ) -> Option<ExecInspectResponse> {
     let deadline = Instant::now() + QUERY_TIMEOUT;
     while Instant::now() < deadline {
-        let info = inspect_exec(link, action, exec).await.ok()?;
+        let info = inspect_exec(daemon, action, exec).await.ok()?;
         if info.exit_code.is_some() || info.pid.is_some_and(|pid| pid != 0) {
             return Some(info);
         }
@@ -114,13 +113,13 @@ pub(super) async fn await_start(
 
 /// Kills a command that has timed out.
 async fn kill_timed_out(
-    link: &Daemon,
+    daemon: &Daemon,
     action: &str,
     (id, exec): (&str, &str),
     limit: Duration,
 ) -> EngineError {
     // A busy engine may still be starting it. Until then, it has no process to kill.
-    if let Some(info) = await_start(link, action, exec).await {
+    if let Some(info) = await_start(daemon, action, exec).await {
         signal(&info, id, &[Signal::KILL]);
     }
     EngineError::TimedOut { action: action.to_owned(), limit }

@@ -48,18 +48,18 @@ enum RawResponse {
 
 /// Requests an upgraded connection at `path`. `action` completes "failed to …".
 pub(super) async fn hijack(
-    link: &Daemon,
+    daemon: &Daemon,
     action: &str,
     path: &str,
     body: Bytes,
 ) -> Result<Hijacked, EngineError> {
     let request = request(path).header(UPGRADE, "tcp").header(CONTENT_TYPE, "application/json");
-    upgraded(action, send(link, action, request, body).await?)
+    upgraded(action, send(daemon, action, request, body).await?)
 }
 
 /// Upgrades a request to `path` to an HTTP/2 connection.
 pub(super) async fn http2(
-    link: &Daemon,
+    daemon: &Daemon,
     action: &str,
     path: &str,
     headers: &[(&str, &str)],
@@ -67,7 +67,7 @@ pub(super) async fn http2(
     let request = request(path).header(UPGRADE, "h2c");
     let request =
         headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
-    upgraded(action, send(link, action, request, Bytes::new()).await?)
+    upgraded(action, send(daemon, action, request, Bytes::new()).await?)
 }
 
 fn upgraded(action: &str, answer: RawResponse) -> Result<Hijacked, EngineError> {
@@ -78,9 +78,9 @@ fn upgraded(action: &str, answer: RawResponse) -> Result<Hijacked, EngineError> 
 }
 
 /// Returns the builder that the engine prefers, if it names one: `1` is the classic builder, and `2` BuildKit.
-pub(super) async fn builder_version(link: &Daemon) -> Result<Option<String>, EngineError> {
+pub(super) async fn builder_version(daemon: &Daemon) -> Result<Option<String>, EngineError> {
     let request = Request::get("/_ping").header(HOST, "docker");
-    let answer = send(link, "query Docker's builder", request, Bytes::new()).await?;
+    let answer = send(daemon, "query Docker's builder", request, Bytes::new()).await?;
     Ok(match answer {
         RawResponse::Upgraded(_) => None,
         RawResponse::Plain(parts, _) => {
@@ -97,13 +97,13 @@ fn request(path: &str) -> Builder {
 
 /// Sends a request whose response does not matter if it is successful. bollard does not support all of them.
 pub(super) async fn post(
-    link: &Daemon,
+    daemon: &Daemon,
     action: &str,
     path: &str,
     body: Bytes,
 ) -> Result<(), EngineError> {
     let request = request(path).header(UPGRADE, "tcp").header(CONTENT_TYPE, "application/json");
-    match send(link, action, request, body).await? {
+    match send(daemon, action, request, body).await? {
         RawResponse::Plain(parts, body) if !parts.status.is_success() => {
             Err(response_error(action, parts.status, &body))
         }
@@ -111,23 +111,19 @@ pub(super) async fn post(
     }
 }
 
-/// Returns a response that bollard cannot decode.
-async fn get(link: &Daemon, action: &str, path: &str) -> Result<Bytes, EngineError> {
-    let request = Request::get(path).header(HOST, "docker");
-    match send(link, action, request, Bytes::new()).await? {
-        RawResponse::Plain(parts, body) if parts.status.is_success() => Ok(body),
-        RawResponse::Plain(parts, body) => Err(response_error(action, parts.status, &body)),
-        RawResponse::Upgraded(_) => Ok(Bytes::new()),
-    }
-}
-
-/// Like [`get`], and parses the response.
+/// Fetches and parses a response that bollard cannot decode.
 pub(super) async fn get_json<T: serde::de::DeserializeOwned>(
-    link: &Daemon,
+    daemon: &Daemon,
     action: &str,
     path: &str,
 ) -> Result<T, EngineError> {
-    serde_json::from_slice(&get(link, action, path).await?).map_err(|error| EngineError::Refused {
+    let request = Request::get(path).header(HOST, "docker");
+    let body = match send(daemon, action, request, Bytes::new()).await? {
+        RawResponse::Plain(parts, body) if parts.status.is_success() => body,
+        RawResponse::Plain(parts, body) => return Err(response_error(action, parts.status, &body)),
+        RawResponse::Upgraded(_) => Bytes::new(),
+    };
+    serde_json::from_slice(&body).map_err(|error| EngineError::Refused {
         action: action.to_owned(),
         status: 0,
         detail: error.to_string(),
@@ -143,19 +139,19 @@ fn response_error(action: &str, status: StatusCode, body: &[u8]) -> EngineError 
 
 /// Sends a request with the negotiated version before its path.
 async fn send(
-    link: &Daemon,
+    daemon: &Daemon,
     action: &str,
     request: Builder,
     body: Bytes,
 ) -> Result<RawResponse, EngineError> {
-    let api = link.session().await?.api;
+    let api = daemon.session().await?.api;
     let mut request =
         request.body(Full::new(body)).expect("ids and numbers are valid in a path and headers");
     if let Some(uri) = versioned(request.uri(), api) {
         *request.uri_mut() = uri;
     }
-    let answer = with_timeout(action, START_TIMEOUT, round_trip(link.socket(), request)).await?;
-    answer.map_err(|error| link.unreachable(&*error))
+    let answer = with_timeout(action, START_TIMEOUT, round_trip(daemon.socket(), request)).await?;
+    answer.map_err(|error| daemon.unreachable(&*error))
 }
 
 async fn round_trip(
@@ -209,8 +205,8 @@ impl<R: AsyncRead + Unpin> OutputDecoder<R> {
                 self.chunk = (kind, u32::from_be_bytes(length) as usize);
             }
         }
-        let most = if self.terminal { BUFFER_SIZE } else { BUFFER_SIZE.min(self.chunk.1) };
-        let mut bytes = vec![0; most];
+        let limit = if self.terminal { BUFFER_SIZE } else { BUFFER_SIZE.min(self.chunk.1) };
+        let mut bytes = vec![0; limit];
         let length = self.reader.read(&mut bytes).await?;
         match (length, self.terminal) {
             (0, true) => return Ok(None),
@@ -258,7 +254,7 @@ impl PendingAttaches {
     /// Stores a connection until it is requested.
     pub(super) fn put(&self, id: &str, connection: Hijacked, terminal: bool) {
         let mut all = self.lock();
-        let oldest = all.iter().min_by_key(|(_, held)| held.since).map(|(id, _)| id.clone());
+        let oldest = all.iter().min_by_key(|(_, pending)| pending.since).map(|(id, _)| id.clone());
         if let Some(oldest) = oldest.filter(|_| all.len() >= PENDING_MAX) {
             tracing::warn!(
                 container = oldest,
@@ -269,14 +265,13 @@ impl PendingAttaches {
         all.insert(id.to_owned(), PendingAttach { connection, terminal, since: Instant::now() });
     }
 
-    /// Returns a connection and removes it.
     pub(super) fn take(&self, id: &str) -> Option<PendingAttach> {
         self.lock().remove(id)
     }
 
     /// Closes connections that were not requested in time. Their programs see the end of input.
     pub(super) fn sweep(&self) {
-        self.lock().retain(|_, held| held.since.elapsed() < ATTACH_TIMEOUT);
+        self.lock().retain(|_, pending| pending.since.elapsed() < ATTACH_TIMEOUT);
     }
 }
 
@@ -299,7 +294,7 @@ mod tests {
                 Ok(Some(ExecOutput::Errors(bytes))) => {
                     message += &format!("e{}", bytes.escape_ascii())
                 }
-                Ok(Some(ExecOutput::Ended(_))) => unreachable!("it is not told there"),
+                Ok(Some(ExecOutput::Ended(_))) => unreachable!("the stream has no exit code"),
                 Ok(None) => return (message, Ok(())),
                 Err(error) => return (message, Err(error)),
             }

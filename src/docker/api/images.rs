@@ -11,6 +11,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use bollard::Docker;
 use bollard::errors::Error::JsonDataError;
 use bollard::models::ImageInspect;
 use bollard::query_parameters::{
@@ -31,10 +32,10 @@ use muster_model::{
 };
 
 pub(super) async fn inspect(
-    link: &Daemon,
+    daemon: &Daemon,
     reference: &str,
 ) -> Result<Option<ImageInfo>, EngineError> {
-    Ok(find(link, reference).await?.map(|(_, image)| ImageInfo {
+    Ok(find(daemon, reference).await?.map(|(_, image)| ImageInfo {
         platform: platform(&image),
         volumes: image.config.and_then(|config| config.volumes).into_iter().flatten().collect(),
         id: image.id.unwrap_or_default(),
@@ -49,12 +50,12 @@ pub(super) fn platform(image: &ImageInspect) -> String {
 /// Returns an image and its reference on this host. An image that was copied from another host may only have the tag of
 /// [`digest_tag`].
 pub(super) async fn find(
-    link: &Daemon,
+    daemon: &Daemon,
     reference: &str,
 ) -> Result<Option<(String, ImageInspect)>, EngineError> {
     for known in [Some(reference.to_owned()), digest_tag(reference)].into_iter().flatten() {
         let name = &known;
-        let answer = link
+        let answer = daemon
             .call(&format!("inspect image `{reference}`"), QUERY_TIMEOUT, |docker| async move {
                 match docker.inspect_image(name).await {
                     // Docker 28 sends an empty `RootFS` for an incomplete image, which bollard rejects.
@@ -66,7 +67,7 @@ pub(super) async fn find(
             })
             .await;
         if let Some(image) = not_found_as_none(answer)?
-            && is_complete(link, &image).await?
+            && is_complete(daemon, &image).await?
         {
             return Ok(Some((known, image)));
         }
@@ -75,14 +76,14 @@ pub(super) async fn find(
 }
 
 /// The containerd image store also lists images whose layers or configuration are missing.
-async fn is_complete(link: &Daemon, image: &ImageInspect) -> Result<bool, EngineError> {
+async fn is_complete(daemon: &Daemon, image: &ImageInspect) -> Result<bool, EngineError> {
     let Some(architecture) = image.architecture.as_deref().filter(|name| !name.is_empty()) else {
         return Ok(false);
     };
     // Only that store has descriptors. Since Docker 29, it reports the architecture even without the layers.
     let (Some(id), Some(_)) = (&image.id, &image.descriptor) else { return Ok(true) };
     let path = format!("/images/{id}/json?manifests=1");
-    let details: Value = hijack::get_json(link, "inspect the layers of an image", &path).await?;
+    let details: Value = hijack::get_json(daemon, "inspect the layers of an image", &path).await?;
     let is_usable = |manifest: &Value| {
         let data = &manifest["ImageData"];
         // A pull skips the download of layers that are already unpacked.
@@ -92,8 +93,8 @@ async fn is_complete(link: &Daemon, image: &ImageInspect) -> Result<bool, Engine
     Ok(details["Manifests"].as_array().is_none_or(|all| all.iter().any(is_usable)))
 }
 
-pub(super) async fn list(link: &Daemon) -> Result<BTreeSet<String>, EngineError> {
-    let images = link
+pub(super) async fn list(daemon: &Daemon) -> Result<BTreeSet<String>, EngineError> {
+    let images = daemon
         .call("list images", QUERY_TIMEOUT, |docker| async move {
             docker.list_images(Some(ListImagesOptions::default())).await
         })
@@ -107,24 +108,26 @@ pub(super) async fn list(link: &Daemon) -> Result<BTreeSet<String>, EngineError>
 
 /// Returns a tag for saving the image. Without a tag, Docker would save all tags of that name, and archives cannot
 /// contain digest references.
-async fn tagged(link: &Daemon, reference: &str) -> Result<String, EngineError> {
+async fn tagged(daemon: &Daemon, reference: &str) -> Result<String, EngineError> {
     let Some(tag) = digest_tag(reference) else { return Ok(normal_reference(reference)) };
-    let (name, _) = find(link, reference).await?.ok_or_else(|| no_image(reference))?;
+    let (name, _) = find(daemon, reference).await?.ok_or_else(|| no_image(reference))?;
     if name != tag {
-        add_tag(link, &name, &tag).await?;
+        add_tag(daemon, &name, &tag).await?;
     }
     Ok(tag)
 }
 
 /// Adds a reference to an image.
-pub(super) async fn add_tag(link: &Daemon, name: &str, reference: &str) -> Result<(), EngineError> {
+pub(super) async fn add_tag(
+    daemon: &Daemon,
+    name: &str,
+    reference: &str,
+) -> Result<(), EngineError> {
     let (repository, tag) = split_tag(reference);
     let options = TagImageOptions { repo: Some(repository.to_owned()), tag: Some(tag.to_owned()) };
     let action = format!("tag image `{name}` as `{reference}`");
-    link.call(&action, QUERY_TIMEOUT, |docker| async move {
-        docker.tag_image(name, Some(options)).await
-    })
-    .await
+    let tag = |docker: Docker| async move { docker.tag_image(name, Some(options)).await };
+    daemon.call(&action, QUERY_TIMEOUT, tag).await
 }
 
 pub(super) fn no_image(reference: &str) -> EngineError {
@@ -133,7 +136,7 @@ pub(super) fn no_image(reference: &str) -> EngineError {
 }
 
 pub(super) async fn pull(
-    link: &Daemon,
+    daemon: &Daemon,
     reference: &str,
     login: Option<&RegistryLogin>,
 ) -> Result<(), EngineError> {
@@ -145,55 +148,54 @@ pub(super) async fn pull(
         ..CreateImageOptions::default()
     };
     let credentials = registries::credentials(reference, login).await;
-    let session = link.session().await?;
+    let session = daemon.session().await?;
     let stream = session.docker.create_image(Some(options), None, credentials);
-    drain(link, &action, stream, &Progress::default())
+    drain(daemon, &action, stream, &Progress::default())
         .await
         .map_err(|error| or_no_image(registries::or_denied(error, reference), reference))
 }
 
 /// Asks the registry for the image's manifest without downloading the image.
 pub(super) async fn registry_image(
-    link: &Daemon,
+    daemon: &Daemon,
     reference: &str,
     login: Option<&RegistryLogin>,
 ) -> Result<RegistryImage, EngineError> {
     let credentials = registries::credentials(reference, login).await;
-    link.call(
-        &format!("look up `{reference}` in its registry"),
-        QUERY_TIMEOUT,
-        |docker| async move { docker.inspect_registry_image(reference, credentials).await },
-    )
-    .await
-    .map(|info| {
-        let platforms = info.platforms.into_iter().filter_map(|platform| {
-            let (os, arch) = (platform.os?, platform.architecture?);
-            // Attestations are listed with an unknown platform.
-            let is_known = os != "unknown";
-            let variant = platform.variant.filter(|variant| !variant.is_empty());
-            let variant = variant.map(|variant| format!("/{variant}")).unwrap_or_default();
-            is_known.then(|| format!("{os}/{arch}{variant}"))
-        });
-        let platforms = platforms.collect();
-        RegistryImage { digest: info.descriptor.digest.unwrap_or_default(), platforms }
-    })
-    .map_err(|error| match registries::or_denied(error, reference) {
+    let inspect =
+        |docker: Docker| async move { docker.inspect_registry_image(reference, credentials).await };
+    let action = format!("look up `{reference}` in its registry");
+    let answer = daemon.call(&action, QUERY_TIMEOUT, inspect).await;
+    let info = answer.map_err(|error| match registries::or_denied(error, reference) {
         // An unreachable registry cannot provide the image.
         EngineError::Refused { detail, .. } => {
             EngineError::NoImage { reference: reference.to_owned(), detail }
         }
         other => other,
-    })
+    })?;
+    let platforms = info.platforms.into_iter().filter_map(|platform| {
+        let (os, arch) = (platform.os?, platform.architecture?);
+        // Attestations are listed with an unknown platform.
+        let is_known = os != "unknown";
+        let variant = platform.variant.filter(|variant| !variant.is_empty());
+        let variant = variant.map(|variant| format!("/{variant}")).unwrap_or_default();
+        is_known.then(|| format!("{os}/{arch}{variant}"))
+    });
+    let platforms = platforms.collect();
+    Ok(RegistryImage { digest: info.descriptor.digest.unwrap_or_default(), platforms })
 }
 
-pub(super) fn save(link: Arc<Daemon>, reference: String) -> BoxStream<Result<Bytes, EngineError>> {
+pub(super) fn save(
+    daemon: Arc<Daemon>,
+    reference: String,
+) -> BoxStream<Result<Bytes, EngineError>> {
     generate(|sender| async move {
         let action = format!("save image `{reference}`");
-        let session = match link.session().await {
+        let session = match daemon.session().await {
             Ok(session) => session,
             Err(error) => return drop(sender.send(Err(error)).await),
         };
-        let saved = match tagged(&link, &reference).await {
+        let saved = match tagged(&daemon, &reference).await {
             Ok(saved) => saved,
             Err(error) => {
                 let error = or_no_image(error, &reference);
@@ -207,7 +209,7 @@ pub(super) fn save(link: Arc<Daemon>, reference: String) -> BoxStream<Result<Byt
                 Ok(None) => return,
                 Ok(Some(Ok(bytes))) => Ok(bytes),
                 Ok(Some(Err(error))) => {
-                    Err(or_no_image(link.map_error(&action, error), &reference))
+                    Err(or_no_image(daemon.map_error(&action, error), &reference))
                 }
             };
             let is_last = item.is_err();
@@ -219,24 +221,24 @@ pub(super) fn save(link: Arc<Daemon>, reference: String) -> BoxStream<Result<Byt
     })
 }
 
-pub(super) async fn load(link: &Daemon, tar: BoxStream<Bytes>) -> Result<(), EngineError> {
-    let session = link.session().await?;
+pub(super) async fn load(daemon: &Daemon, tar: BoxStream<Bytes>) -> Result<(), EngineError> {
+    let session = daemon.session().await?;
     let progress = Progress::default();
     let body = bollard::body_stream(progress.watch(tar));
     let stream = session.docker.import_image(ImportImageOptions::default(), body, None);
-    drain(link, "load an image", stream, &progress).await
+    drain(daemon, "load an image", stream, &progress).await
 }
 
 /// Reads a progress stream to its end.
 pub(super) async fn drain<T>(
-    link: &Daemon,
+    daemon: &Daemon,
     action: &str,
     stream: impl Stream<Item = Result<T, bollard::errors::Error>>,
     progress: &Progress,
 ) -> Result<(), EngineError> {
     let mut stream = pin!(stream);
     while let Some(item) = progress.next(action, &mut stream).await? {
-        item.map_err(|error| link.map_error(action, error))?;
+        item.map_err(|error| daemon.map_error(action, error))?;
     }
     Ok(())
 }

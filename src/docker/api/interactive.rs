@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bollard::Docker;
 use bollard::exec::{CreateExecOptions, ResizeExecOptions, StartExecOptions};
 use bollard::query_parameters::{KillContainerOptions, ResizeContainerTTYOptions};
 use bytes::Bytes;
@@ -19,7 +20,7 @@ use super::exec::{await_start, create, inspect_exec, options, signal};
 use super::hijack::{Hijacked, OutputDecoder, PendingAttach, PendingAttaches, hijack};
 use super::session::{Daemon, QUERY_TIMEOUT, START_TIMEOUT};
 use crate::stream::generate;
-use crate::{BoxStream, Console, ConsoleTarget, EngineError, ExecOutput, Program};
+use crate::{Console, ConsoleTarget, EngineError, ExecOutput, Program};
 use muster_model::{Hook, TerminalSize};
 use muster_runtime::telemetry::chain;
 
@@ -36,7 +37,7 @@ type Sender = mpsc::Sender<Result<ExecOutput, EngineError>>;
 
 /// Runs an interactive command in a running container. Returns once it has started.
 pub(super) async fn open(
-    link: &Arc<Daemon>,
+    daemon: &Arc<Daemon>,
     id: &str,
     program: &Program,
 ) -> Result<Console, EngineError> {
@@ -48,89 +49,86 @@ pub(super) async fn open(
         detach_keys: terminal.then(|| DETACH_KEYS.to_owned()),
         ..options(&program.hook)
     };
-    let exec_id = create(link, &action, id, options).await?;
+    let exec_id = create(daemon, &action, id, options).await?;
     // Before API 1.42, the initial size cannot be passed.
     let size = program.terminal.map(|size| [size.rows, size.columns]);
     let body = json!({ "Detach": false, "Tty": terminal, "ConsoleSize": size });
     let path = format!("/exec/{exec_id}/start");
-    let connection = hijack(link, &action, &path, body.to_string().into()).await?;
+    let connection = hijack(daemon, &action, &path, body.to_string().into()).await?;
     // Docker responds before it starts the command, and fails it if the container is paused in between.
-    await_start(link, &action, &exec_id).await;
+    await_start(daemon, &action, &exec_id).await;
     let target = ConsoleTarget::Command { container: id.to_owned(), exec: exec_id.clone() };
-    let link = Arc::clone(link);
-    Ok(console(target, terminal, connection, move |from, sender| async move {
-        if forward_output(&link, OutputDecoder::new(from, terminal), &sender).await {
-            let exit = wait_for_exec(&link, &action, &exec_id).await.map(ExecOutput::Ended);
-            drop(sender.send(exit).await);
-        }
+    Ok(console(daemon, target, terminal, connection, move |daemon| async move {
+        wait_for_exec(&daemon, &action, &exec_id).await
     }))
 }
 
 /// Runs a command in a running container without waiting for it.
-pub(super) async fn launch(link: &Daemon, id: &str, hook: &Hook) -> Result<(), EngineError> {
+pub(super) async fn launch(daemon: &Daemon, id: &str, hook: &Hook) -> Result<(), EngineError> {
     let action = action(id, hook);
     let options = CreateExecOptions { attach_stdout: None, attach_stderr: None, ..options(hook) };
-    let exec_id = create(link, &action, id, options).await?;
-    let start = StartExecOptions { detach: true, ..StartExecOptions::default() };
-    link.call(&action, START_TIMEOUT, |docker| async move {
-        docker.start_exec(&exec_id, Some(start)).await
-    })
-    .await
-    .map(|_| ())
+    let exec_id = create(daemon, &action, id, options).await?;
+    let options = Some(StartExecOptions { detach: true, ..StartExecOptions::default() });
+    let start = |docker: Docker| async move { docker.start_exec(&exec_id, options).await };
+    daemon.call(&action, START_TIMEOUT, start).await.map(|_| ())
 }
 
 /// Attaches to a container that has not started yet.
-pub(super) async fn attach_before_start(link: &Daemon, id: &str) -> Result<Hijacked, EngineError> {
+pub(super) async fn attach_before_start(
+    daemon: &Daemon,
+    id: &str,
+) -> Result<Hijacked, EngineError> {
     let keys = DETACH_KEYS.replace('^', "%5E").replace(',', "%2C");
     let path =
         format!("/containers/{id}/attach?stream=1&stdin=1&stdout=1&stderr=1&detachKeys={keys}");
-    hijack(link, &format!("attach to container `{id}`"), &path, Bytes::new()).await
+    hijack(daemon, &format!("attach to container `{id}`"), &path, Bytes::new()).await
 }
 
-/// Returns the streams of a container after `sit_down`.
-pub(super) fn attach(link: &Arc<Daemon>, held: &PendingAttaches, id: &str) -> Option<Console> {
-    held.sweep();
-    let PendingAttach { connection, terminal, .. } = held.take(id)?;
-    let (link, container_id) = (Arc::clone(link), id.to_owned());
-    Some(console(
-        ConsoleTarget::Container(id.to_owned()),
-        terminal,
-        connection,
-        move |from, sender| async move {
-            if forward_output(&link, OutputDecoder::new(from, terminal), &sender).await {
-                let exit = wait_for_container(&link, &container_id).await.map(ExecOutput::Ended);
-                drop(sender.send(exit).await);
-            }
-        },
-    ))
+/// Returns the streams of a container after [`attach_before_start`].
+pub(super) fn attach(
+    daemon: &Arc<Daemon>,
+    attaches: &PendingAttaches,
+    id: &str,
+) -> Option<Console> {
+    attaches.sweep();
+    let PendingAttach { connection, terminal, .. } = attaches.take(id)?;
+    let (target, id) = (ConsoleTarget::Container(id.to_owned()), id.to_owned());
+    Some(console(daemon, target, terminal, connection, move |daemon| async move {
+        wait_for_container(&daemon, &id).await
+    }))
 }
 
-fn console<F>(
+/// Returns a console that forwards the output of `connection`, followed by the result of `exit_code`.
+fn console<F: Future<Output = Result<i64, EngineError>> + Send + 'static>(
+    daemon: &Arc<Daemon>,
     of: ConsoleTarget,
     terminal: bool,
     connection: Hijacked,
-    body: impl FnOnce(ReadHalf<Hijacked>, Sender) -> F,
-) -> Console
-where
-    F: Future<Output = ()> + Send + 'static,
-{
-    let (from, to) = split(connection);
-    let output: BoxStream<Result<ExecOutput, EngineError>> = generate(|sender| body(from, sender));
-    Console { of, terminal, input: Box::pin(to), output }
+    exit_code: impl FnOnce(Arc<Daemon>) -> F,
+) -> Console {
+    let (reader, writer) = split(connection);
+    let (daemon, exit_code) = (Arc::clone(daemon), exit_code(Arc::clone(daemon)));
+    let output = generate(move |sender: Sender| async move {
+        if forward_output(&daemon, OutputDecoder::new(reader, terminal), &sender).await {
+            let exit = exit_code.await.map(ExecOutput::Ended);
+            drop(sender.send(exit).await);
+        }
+    });
+    Console { of, terminal, input: Box::pin(writer), output }
 }
 
-/// Forwards output. Returns false if the exit code was already sent.
+/// Forwards output. Returns false if the connection broke or the reader is gone.
 async fn forward_output(
-    link: &Daemon,
+    daemon: &Daemon,
     mut output: OutputDecoder<ReadHalf<Hijacked>>,
     sender: &Sender,
 ) -> bool {
     loop {
         let item = match output.next().await {
             Ok(None) => return true,
-            Ok(Some(said)) => Ok(said),
+            Ok(Some(chunk)) => Ok(chunk),
             Err(error) => {
-                let (socket, detail) = (link.socket().to_owned(), chain(&error));
+                let (socket, detail) = (daemon.socket().to_owned(), chain(&error));
                 Err(EngineError::Unreachable { socket, detail })
             }
         };
@@ -141,10 +139,10 @@ async fn forward_output(
     }
 }
 
-async fn wait_for_exec(link: &Daemon, action: &str, exec: &str) -> Result<i64, EngineError> {
+async fn wait_for_exec(daemon: &Daemon, action: &str, exec: &str) -> Result<i64, EngineError> {
     let mut pause = POLL_BACKOFF.0;
     loop {
-        let info = inspect_exec(link, action, exec).await?;
+        let info = inspect_exec(daemon, action, exec).await?;
         if info.running != Some(true) {
             return Ok(info.exit_code.unwrap_or_default());
         }
@@ -153,7 +151,7 @@ async fn wait_for_exec(link: &Daemon, action: &str, exec: &str) -> Result<i64, E
     }
 }
 
-async fn wait_for_container(link: &Daemon, id: &str) -> Result<i64, EngineError> {
+async fn wait_for_container(daemon: &Daemon, id: &str) -> Result<i64, EngineError> {
     let refused = |detail: &str| EngineError::Refused {
         action: format!("read the exit code of container `{id}`"),
         status: 404,
@@ -161,7 +159,7 @@ async fn wait_for_container(link: &Daemon, id: &str) -> Result<i64, EngineError>
     };
     let (mut pause, mut waited) = (POLL_BACKOFF.0, Duration::ZERO);
     loop {
-        let state = inspect(link, id).await?.and_then(|state| state.state);
+        let state = inspect(daemon, id).await?.and_then(|state| state.state);
         let state = state.ok_or_else(|| refused("the container was removed"))?;
         if state.running != Some(true) {
             return Ok(state.exit_code.unwrap_or_default());
@@ -176,7 +174,7 @@ async fn wait_for_container(link: &Daemon, id: &str) -> Result<i64, EngineError>
 }
 
 pub(super) async fn resize(
-    link: &Daemon,
+    daemon: &Daemon,
     target: &ConsoleTarget,
     size: TerminalSize,
 ) -> Result<(), EngineError> {
@@ -185,28 +183,25 @@ pub(super) async fn resize(
     match target {
         ConsoleTarget::Command { container: _, exec } => {
             let size = ResizeExecOptions { height: rows, width: columns };
-            link.call(action, QUERY_TIMEOUT, |docker| async move {
-                docker.resize_exec(exec, size).await
-            })
-            .await
+            let resize = |docker: Docker| async move { docker.resize_exec(exec, size).await };
+            daemon.call(action, QUERY_TIMEOUT, resize).await
         }
         ConsoleTarget::Container(id) => {
             let size = ResizeContainerTTYOptions { h: rows.into(), w: columns.into() };
-            link.call(action, QUERY_TIMEOUT, |docker| async move {
-                docker.resize_container_tty(id, size).await
-            })
-            .await
+            let resize =
+                |docker: Docker| async move { docker.resize_container_tty(id, size).await };
+            daemon.call(action, QUERY_TIMEOUT, resize).await
         }
     }
 }
 
 /// Docker does nothing when the connection of an exec terminal closes, and has no API to signal the command, so its
 /// process is signalled directly.
-pub(super) async fn hang_up(link: &Daemon, target: &ConsoleTarget) -> Result<(), EngineError> {
+pub(super) async fn hang_up(daemon: &Daemon, target: &ConsoleTarget) -> Result<(), EngineError> {
     let action = "hang up a terminal";
     match target {
         ConsoleTarget::Command { container, exec } => {
-            let Some(info) = not_found_as_none(inspect_exec(link, action, exec).await)? else {
+            let Some(info) = not_found_as_none(inspect_exec(daemon, action, exec).await)? else {
                 return Ok(());
             };
             signal(&info, container, &[Signal::HUP, Signal::CONT]);
@@ -214,7 +209,7 @@ pub(super) async fn hang_up(link: &Daemon, target: &ConsoleTarget) -> Result<(),
         }
         ConsoleTarget::Container(id) => {
             let options = KillContainerOptions { signal: "SIGHUP".to_owned() };
-            let info = link.call(action, QUERY_TIMEOUT, |docker| async move {
+            let info = daemon.call(action, QUERY_TIMEOUT, |docker| async move {
                 docker.kill_container(id, Some(options)).await
             });
             match info.await {

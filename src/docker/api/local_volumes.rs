@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use bollard::Docker;
 use bollard::models::{ContainerSummary, Volume};
 use bollard::query_parameters::{ListContainersOptions, ListVolumesOptions};
 use serde::Deserialize;
@@ -30,18 +31,15 @@ struct VolumeUsage {
     items: Option<Vec<Volume>>,
 }
 
-pub(super) async fn list(link: &Daemon, with_size: bool) -> Result<Vec<LocalVolume>, EngineError> {
-    let (all, containers) = tokio::try_join!(
-        async {
-            let options = None::<ListVolumesOptions>;
-            link.call("list volumes", CREATE_TIMEOUT, |docker| async move {
-                docker.list_volumes(options).await
-            })
-            .await
-        },
-        containers(link, HashMap::new())
-    )?;
-    let sizes = if with_size { sizes(link).await? } else { BTreeMap::new() };
+pub(super) async fn list(
+    daemon: &Daemon,
+    with_size: bool,
+) -> Result<Vec<LocalVolume>, EngineError> {
+    let volumes = daemon.call("list volumes", CREATE_TIMEOUT, |docker| async move {
+        docker.list_volumes(None::<ListVolumesOptions>).await
+    });
+    let (all, containers) = tokio::try_join!(volumes, containers(daemon, HashMap::new()))?;
+    let sizes = if with_size { sizes(daemon).await? } else { BTreeMap::new() };
     let one = |volume: Volume| {
         let is_ours = volume.labels.contains_key(KEY);
         let app = volume.labels.get(APP).filter(|_| is_ours);
@@ -59,14 +57,17 @@ pub(super) async fn list(link: &Daemon, with_size: bool) -> Result<Vec<LocalVolu
     Ok(all)
 }
 
-pub(super) async fn users(link: &Daemon, volume: &str) -> Result<BTreeSet<String>, EngineError> {
-    let containers = containers(link, volume_filter(volume, &ACTIVE_STATES)).await?;
+pub(super) async fn users(daemon: &Daemon, volume: &str) -> Result<BTreeSet<String>, EngineError> {
+    let containers = containers(daemon, volume_filter(volume, &ACTIVE_STATES)).await?;
     // The filter also matches paths in containers.
     Ok(containers.iter().filter(|container| mounts(container, volume)).filter_map(name).collect())
 }
 
-pub(super) async fn writers(link: &Daemon, volume: &str) -> Result<BTreeSet<String>, EngineError> {
-    let containers = containers(link, volume_filter(volume, &["running"])).await?;
+pub(super) async fn writers(
+    daemon: &Daemon,
+    volume: &str,
+) -> Result<BTreeSet<String>, EngineError> {
+    let containers = containers(daemon, volume_filter(volume, &["running"])).await?;
     let writes = |container: &&ContainerSummary| {
         let mut mounts = container.mounts.iter().flatten();
         mounts.any(|mount| mount.name.as_deref() == Some(volume) && mount.rw != Some(false))
@@ -81,23 +82,16 @@ fn volume_filter(volume: &str, states: &[&str]) -> HashMap<String, Vec<String>> 
 }
 
 async fn containers(
-    link: &Daemon,
+    daemon: &Daemon,
     filters: HashMap<String, Vec<String>>,
 ) -> Result<Vec<ContainerSummary>, EngineError> {
-    let options = ListContainersOptions {
-        all: true,
-        filters: Some(filters),
-        ..ListContainersOptions::default()
-    };
-    link.call("list containers", CREATE_TIMEOUT, |docker| async move {
-        docker.list_containers(Some(options)).await
-    })
-    .await
+    let options = ListContainersOptions { all: true, filters: Some(filters), ..Default::default() };
+    let list = |docker: Docker| async move { docker.list_containers(Some(options)).await };
+    daemon.call("list containers", CREATE_TIMEOUT, list).await
 }
 
 fn mounts(container: &ContainerSummary, volume: &str) -> bool {
-    let mounts = container.mounts.iter().flatten();
-    mounts.into_iter().any(|mount| mount.name.as_deref() == Some(volume))
+    container.mounts.iter().flatten().any(|mount| mount.name.as_deref() == Some(volume))
 }
 
 fn name(container: &ContainerSummary) -> Option<String> {
@@ -106,10 +100,10 @@ fn name(container: &ContainerSummary) -> Option<String> {
 }
 
 /// Returns the sizes of volumes. Older versions also compute those of images, which takes longer.
-async fn sizes(link: &Daemon) -> Result<BTreeMap<String, u64>, EngineError> {
+async fn sizes(daemon: &Daemon) -> Result<BTreeMap<String, u64>, EngineError> {
     let action = "determine the sizes of volumes";
     let usage: DiskUsage =
-        hijack::get_json(link, action, "/system/df?type=volume&verbose=1").await?;
+        hijack::get_json(daemon, action, "/system/df?type=volume&verbose=1").await?;
     let volumes = usage.volume_usage.and_then(|usage| usage.items).or(usage.volumes);
     let sizes = volumes.unwrap_or_default().into_iter().filter_map(|volume| {
         // Negative if the driver does not provide it.

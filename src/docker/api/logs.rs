@@ -31,13 +31,13 @@ const PARTIAL_LINE_SIZE: usize = 16 * 1024;
 
 /// Reads a container's log. With a terminal, the two outputs cannot be distinguished, and bollard returns whole lines.
 pub(super) fn logs(
-    link: Arc<Daemon>,
+    daemon: Arc<Daemon>,
     id: String,
     options: LogOptions,
 ) -> BoxStream<Result<LogChunk, EngineError>> {
     generate(|sender| async move {
         let action = format!("read the log of container `{id}`");
-        let session = match link.session().await {
+        let session = match daemon.session().await {
             Ok(session) => session,
             Err(error) => return drop(sender.send(Err(error)).await),
         };
@@ -58,7 +58,7 @@ pub(super) fn logs(
             let item = match next {
                 None => return,
                 Some(Ok(output)) => Ok(chunk(output, options.timestamps)),
-                Some(Err(error)) => Err(link.map_error(&action, error)),
+                Some(Err(error)) => Err(daemon.map_error(&action, error)),
             };
             let is_last = item.is_err();
             if sender.send(item).await.is_err() || is_last {
@@ -110,18 +110,18 @@ fn join_partial_lines(mut bytes: Bytes) -> Bytes {
 
 /// Sends hints forever: one at each start and end of a connection, and one per event or group of events. Keeps `stops`
 /// up to date.
-pub(super) fn changes(link: Arc<Daemon>, stops: Arc<StopRequests>) -> BoxStream<()> {
+pub(super) fn changes(daemon: Arc<Daemon>, stops: Arc<StopRequests>) -> BoxStream<()> {
     generate(|sender| async move {
         let mut pause = BACKOFF_MIN;
         loop {
-            if follow_events(&link, &stops, &sender).await {
+            if follow_events(&daemon, &stops, &sender).await {
                 pause = BACKOFF_MIN;
                 stops.clear();
                 // The daemon is stopping, and possibly its containers too.
                 hint(&sender);
             }
             // It may return with another version.
-            link.reset();
+            daemon.reset();
             sleep(pause).await;
             pause = (pause * 2).min(BACKOFF_MAX);
         }
@@ -129,8 +129,8 @@ pub(super) fn changes(link: Arc<Daemon>, stops: Arc<StopRequests>) -> BoxStream<
 }
 
 /// Forwards events until the connection ends. Returns whether it was established.
-async fn follow_events(link: &Daemon, stops: &StopRequests, sender: &mpsc::Sender<()>) -> bool {
-    let Ok(session) = link.session().await else { return false };
+async fn follow_events(daemon: &Daemon, stops: &StopRequests, sender: &mpsc::Sender<()>) -> bool {
+    let Ok(session) = daemon.session().await else { return false };
     let mut filters: HashMap<_, _> = managed_filter();
     filters.insert("type".to_owned(), vec!["container".to_owned()]);
     // Earlier events would include those of a daemon that stops all containers when it starts after a crash.

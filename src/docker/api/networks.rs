@@ -10,6 +10,7 @@ pub(super) mod network_names;
 use std::collections::{BTreeMap, HashMap};
 use std::net::Ipv4Addr;
 
+use bollard::Docker;
 use bollard::models::{
     EndpointSettings, Ipam, IpamConfig, NetworkCreateRequest, NetworkDisconnectRequest,
     NetworkInspect, VolumeCreateRequest,
@@ -138,7 +139,6 @@ pub(super) fn difference(found: &NetworkInspect, requested: &NetworkCreateReques
     }
 }
 
-/// Returns the IPv4 subnet of a network.
 fn ipv4_subnet(ipam: &Option<Ipam>) -> Option<Ipv4Net> {
     let mut configs = ipam.iter().flat_map(|ipam| &ipam.config).flatten();
     configs.find_map(|config| config.subnet.as_ref()?.parse().ok())
@@ -154,29 +154,27 @@ pub(super) fn unmanaged_error(action: String, kind: &str, name: &str) -> EngineE
     EngineError::Refused { action, status: 409, detail }
 }
 
-pub(super) async fn ensure(link: &Daemon, network: &CreateNetwork) -> Result<(), EngineError> {
+pub(super) async fn ensure(daemon: &Daemon, network: &CreateNetwork) -> Result<(), EngineError> {
     // One at a time: replicas that start concurrently would all find the network missing, and Docker rejects the second
     // request.
-    let _turn = link.lock_networks().await;
-    let (name, found) = compose_networks::resolve_name(link, network).await?;
-    let request = create_request(network, link.session().await?.api);
+    let _permit = daemon.lock_networks().await;
+    let (name, found) = compose_networks::resolve_name(daemon, network).await?;
+    let request = create_request(network, daemon.session().await?.api);
     let request = NetworkCreateRequest { name, ..request };
     if let Some(found) = found {
         match difference(&found, &request) {
             Difference::None => return Ok(()),
-            Difference::Options => return replace(link, request).await,
-            Difference::SubnetOrBridge => remove(link, &request.name).await?,
+            Difference::Options => return replace(daemon, request).await,
+            Difference::SubnetOrBridge => remove(daemon, &request.name).await?,
         }
     }
-    create(link, request).await
+    create(daemon, request).await
 }
 
-async fn create(link: &Daemon, request: NetworkCreateRequest) -> Result<(), EngineError> {
+async fn create(daemon: &Daemon, request: NetworkCreateRequest) -> Result<(), EngineError> {
     let action = format!("create network `{}`", request.name);
-    let created = link
-        .call(&action, CREATE_TIMEOUT, |docker| async move { docker.create_network(request).await })
-        .await;
-    created.map(|_| ())
+    let create = |docker: Docker| async move { docker.create_network(request).await };
+    daemon.call(&action, CREATE_TIMEOUT, create).await.map(|_| ())
 }
 
 /// Returns the request with an address block in the current subnet of this host.
@@ -202,16 +200,16 @@ fn ipam_configs(block: Ipv4Net, has_ipv6: bool) -> Vec<IpamConfig> {
     std::iter::once(ipv4).chain(ipv6).collect()
 }
 
-pub(super) async fn adapt(link: &Daemon, subnets: &Subnets) -> Result<(), EngineError> {
+pub(super) async fn adapt(daemon: &Daemon, subnets: &Subnets) -> Result<(), EngineError> {
     // The session may have survived an upgrade of the daemon.
-    link.reset();
-    let api = link.session().await?.api;
-    let _turn = link.lock_networks().await;
-    for Labelled { name, .. } in list_actual(link).await? {
-        let Some(found) = inspect(link, &name).await? else { continue };
+    daemon.reset();
+    let api = daemon.session().await?.api;
+    let _permit = daemon.lock_networks().await;
+    for Labelled { name, .. } in list_actual(daemon).await? {
+        let Some(found) = inspect(daemon, &name).await? else { continue };
         let request = renumbered(request_like(&found, api), subnets);
         if difference(&found, &request) != Difference::None {
-            replace(link, request).await?;
+            replace(daemon, request).await?;
         }
     }
     Ok(())
@@ -219,9 +217,9 @@ pub(super) async fn adapt(link: &Daemon, subnets: &Subnets) -> Result<(), Engine
 
 /// Replaces a network by one with other options. Its containers are kept, but running ones are disconnected for a
 /// moment.
-async fn replace(link: &Daemon, request: NetworkCreateRequest) -> Result<(), EngineError> {
+async fn replace(daemon: &Daemon, request: NetworkCreateRequest) -> Result<(), EngineError> {
     let name = request.name.clone();
-    let members = members(link, &name).await?;
+    let members = members(daemon, &name).await?;
     tracing::info!(
         network = name,
         containers = members.len(),
@@ -229,15 +227,15 @@ async fn replace(link: &Daemon, request: NetworkCreateRequest) -> Result<(), Eng
     );
     let replaced = async {
         for (id, _) in &members {
-            disconnect(link, id, &name).await?;
+            disconnect(daemon, id, &name).await?;
         }
-        remove(link, &name).await?;
-        create(link, request).await
+        remove(daemon, &name).await?;
+        create(daemon, request).await
     };
     let mut result = replaced.await;
     // If that failed, the old network may still exist.
     for (id, endpoint) in members {
-        let connected = containers::connect(link, &id, &name, Some(endpoint)).await;
+        let connected = containers::connect(daemon, &id, &name, Some(endpoint)).await;
         result = result.and(connected);
     }
     result
@@ -247,15 +245,15 @@ async fn replace(link: &Daemon, request: NetworkCreateRequest) -> Result<(), Eng
 /// Docker assigns the lowest free address, so most of them keep theirs. A static address would prevent a container from
 /// starting once another one uses it.
 async fn members(
-    link: &Daemon,
+    daemon: &Daemon,
     network: &str,
 ) -> Result<Vec<(String, EndpointSettings)>, EngineError> {
     let filters = HashMap::from([("network".to_owned(), vec![network.to_owned()])]);
     let action = format!("list containers on network `{network}`");
-    let listed = link.list_containers(&action, filters).await?;
+    let listed = daemon.list_containers(&action, filters).await?;
     let mut members = Vec::new();
     for id in listed.into_iter().filter_map(|container| container.id) {
-        let found = containers::inspect(link, &id).await?;
+        let found = containers::inspect(daemon, &id).await?;
         let networks = found.and_then(|found| found.network_settings?.networks);
         let Some(endpoint) = networks.and_then(|mut all| all.remove(network)) else { continue };
         let address = endpoint.ip_address.as_ref().and_then(|text| text.parse::<Ipv4Addr>().ok());
@@ -270,35 +268,29 @@ async fn members(
         members.push((address, id, settings));
     }
     members.sort_by_key(|(address, ..)| *address);
-    Ok(members.into_iter().map(|(_, id, asked)| (id, asked)).collect())
+    Ok(members.into_iter().map(|(_, id, settings)| (id, settings)).collect())
 }
 
-async fn disconnect(link: &Daemon, id: &str, network: &str) -> Result<(), EngineError> {
+async fn disconnect(daemon: &Daemon, id: &str, network: &str) -> Result<(), EngineError> {
     let request = NetworkDisconnectRequest { container: id.to_owned(), force: None };
-    link.call(
-        &format!("disconnect from network `{network}`"),
-        CREATE_TIMEOUT,
-        |docker| async move { docker.disconnect_network(network, request).await },
-    )
-    .await
+    let disconnect =
+        |docker: Docker| async move { docker.disconnect_network(network, request).await };
+    daemon.call(&format!("disconnect from network `{network}`"), CREATE_TIMEOUT, disconnect).await
 }
 
 /// Returns the network with exactly this name. Docker also matches prefixes of ids.
 pub(super) async fn inspect(
-    link: &Daemon,
+    daemon: &Daemon,
     name: &str,
 ) -> Result<Option<NetworkInspect>, EngineError> {
-    let answer = link
-        .call(&format!("inspect network `{name}`"), QUERY_TIMEOUT, |docker| async move {
-            docker.inspect_network(name, None).await
-        })
-        .await;
+    let inspect = |docker: Docker| async move { docker.inspect_network(name, None).await };
+    let answer = daemon.call(&format!("inspect network `{name}`"), QUERY_TIMEOUT, inspect).await;
     Ok(not_found_as_none(answer)?.filter(|found| found.name.as_deref() == Some(name)))
 }
 
 /// Removes the network with this name in Docker.
-pub(super) async fn remove(link: &Daemon, name: &str) -> Result<(), EngineError> {
-    let answer = link
+pub(super) async fn remove(daemon: &Daemon, name: &str) -> Result<(), EngineError> {
+    let answer = daemon
         .call(&format!("remove network `{name}`"), CREATE_TIMEOUT, |docker| async move {
             docker.remove_network(name).await
         })
@@ -306,19 +298,16 @@ pub(super) async fn remove(link: &Daemon, name: &str) -> Result<(), EngineError>
     not_found_as_none(answer).map(|_| ())
 }
 
-pub(super) async fn list(link: &Daemon) -> Result<Vec<Labelled>, EngineError> {
-    let all = list_actual(link).await?.into_iter();
+pub(super) async fn list(daemon: &Daemon) -> Result<Vec<Labelled>, EngineError> {
+    let all = list_actual(daemon).await?.into_iter();
     Ok(all.map(|one| Labelled { name: without_suffix(&one.name).to_owned(), ..one }).collect())
 }
 
 /// Returns muster's networks with their names in Docker.
-pub(super) async fn list_actual(link: &Daemon) -> Result<Vec<Labelled>, EngineError> {
+pub(super) async fn list_actual(daemon: &Daemon) -> Result<Vec<Labelled>, EngineError> {
     let options = ListNetworksOptions { filters: Some(managed_filter()) };
-    let networks = link
-        .call("list networks", QUERY_TIMEOUT, |docker| async move {
-            docker.list_networks(Some(options)).await
-        })
-        .await?;
+    let list = |docker: Docker| async move { docker.list_networks(Some(options)).await };
+    let networks = daemon.call("list networks", QUERY_TIMEOUT, list).await?;
     let named = networks.into_iter().map(|network| (network.name, network.labels));
     Ok(named.map(|(name, labels)| labelled(name.unwrap_or_default(), labels)).collect())
 }
@@ -333,19 +322,16 @@ fn labelled(name: String, labels: Option<HashMap<String, String>>) -> Labelled {
 }
 
 async fn inspect_volume(
-    link: &Daemon,
+    daemon: &Daemon,
     name: &str,
 ) -> Result<Option<bollard::models::Volume>, EngineError> {
-    let answer = link
-        .call(&format!("inspect volume `{name}`"), QUERY_TIMEOUT, |docker| async move {
-            docker.inspect_volume(name).await
-        })
-        .await;
-    not_found_as_none(answer)
+    let action = format!("inspect volume `{name}`");
+    let inspect = |docker: Docker| async move { docker.inspect_volume(name).await };
+    not_found_as_none(daemon.call(&action, QUERY_TIMEOUT, inspect).await)
 }
 
-pub(super) async fn volume(link: &Daemon, name: &str) -> Result<Option<VolumeInfo>, EngineError> {
-    let found = inspect_volume(link, name).await?;
+pub(super) async fn volume(daemon: &Daemon, name: &str) -> Result<Option<VolumeInfo>, EngineError> {
+    let found = inspect_volume(daemon, name).await?;
     Ok(found.map(|found| VolumeInfo {
         driver: found.driver,
         options: found.options.into_iter().collect(),
@@ -353,10 +339,13 @@ pub(super) async fn volume(link: &Daemon, name: &str) -> Result<Option<VolumeInf
     }))
 }
 
-pub(super) async fn ensure_volume(link: &Daemon, volume: &CreateVolume) -> Result<(), EngineError> {
+pub(super) async fn ensure_volume(
+    daemon: &Daemon,
+    volume: &CreateVolume,
+) -> Result<(), EngineError> {
     let name = volume.spec.name.as_str();
     let action = format!("create volume `{name}`");
-    match inspect_volume(link, name).await? {
+    match inspect_volume(daemon, name).await? {
         Some(_) if volume.spec.external => Ok(()),
         // Like Compose, use an existing volume with this name.
         Some(found) => {
@@ -377,26 +366,23 @@ pub(super) async fn ensure_volume(link: &Daemon, volume: &CreateVolume) -> Resul
                 labels: Some(labels(&volume.spec.labels, &volume.app, &volume.key)),
                 cluster_volume_spec: None,
             };
-            link.call(&action, CREATE_TIMEOUT, |docker| async move {
-                docker.create_volume(request).await
-            })
-            .await
-            .map(|_| ())
+            let create = |docker: Docker| async move { docker.create_volume(request).await };
+            daemon.call(&action, CREATE_TIMEOUT, create).await.map(|_| ())
         }
     }
 }
 
-pub(super) async fn remove_volume(link: &Daemon, name: &str) -> Result<(), EngineError> {
-    let Some(found) = inspect_volume(link, name).await? else { return Ok(()) };
+pub(super) async fn remove_volume(daemon: &Daemon, name: &str) -> Result<(), EngineError> {
+    let Some(found) = inspect_volume(daemon, name).await? else { return Ok(()) };
     if !is_managed(Some(&found.labels)) {
         return Err(unmanaged_error(format!("remove volume `{name}`"), "volume", name));
     }
-    discard_volume(link, name).await
+    discard_volume(daemon, name).await
 }
 
-pub(super) async fn discard_volume(link: &Daemon, name: &str) -> Result<(), EngineError> {
+pub(super) async fn discard_volume(daemon: &Daemon, name: &str) -> Result<(), EngineError> {
     let action = format!("remove volume `{name}`");
-    let answer = link
+    let answer = daemon
         .call(&action, CREATE_TIMEOUT, |docker| async move {
             docker.remove_volume(name, None::<RemoveVolumeOptions>).await
         })
@@ -404,13 +390,10 @@ pub(super) async fn discard_volume(link: &Daemon, name: &str) -> Result<(), Engi
     not_found_as_none(answer).map(|_| ())
 }
 
-pub(super) async fn list_volumes(link: &Daemon) -> Result<Vec<Labelled>, EngineError> {
+pub(super) async fn list_volumes(daemon: &Daemon) -> Result<Vec<Labelled>, EngineError> {
     let options = ListVolumesOptions { filters: Some(managed_filter()) };
-    let listed = link
-        .call("list volumes", QUERY_TIMEOUT, |docker| async move {
-            docker.list_volumes(Some(options)).await
-        })
-        .await?;
+    let list = |docker: Docker| async move { docker.list_volumes(Some(options)).await };
+    let listed = daemon.call("list volumes", QUERY_TIMEOUT, list).await?;
     let volumes = listed.volumes.unwrap_or_default();
     Ok(volumes.into_iter().map(|volume| labelled(volume.name, Some(volume.labels))).collect())
 }

@@ -3,6 +3,7 @@
 
 use std::io::Read;
 
+use bollard::Docker;
 use bollard::query_parameters::{DownloadFromContainerOptions, KillContainerOptions};
 use data_encoding::BASE64;
 use futures_util::TryStreamExt;
@@ -15,12 +16,12 @@ use crate::EngineError;
 use muster_model::{ContainerSpec, FileSpec, NewFiles};
 
 pub(super) async fn reload(
-    link: &Daemon,
+    daemon: &Daemon,
     folder: &SecretFolder,
     id: &str,
     new: &NewFiles,
 ) -> Result<(), EngineError> {
-    let Some(info) = inspect(link, id).await? else { return Ok(()) };
+    let Some(info) = inspect(daemon, id).await? else { return Ok(()) };
     let mounts = info.mounts.clone().unwrap_or_default();
     let Ok(container) = observe::container(info) else { return Ok(()) };
     let name = &container.name;
@@ -34,21 +35,19 @@ pub(super) async fn reload(
         let is_mounted = mounts.iter().any(|mount| mount.destination.as_ref() == target);
         // Older versions also copied secrets into the container.
         let is_in_memory = file.secret && is_mounted;
-        if !is_in_memory && !has_content(link, (id, name), file).await? {
+        if !is_in_memory && !has_content(daemon, (id, name), file).await? {
             inside.push(FileSpec { secret: false, ..file.clone() });
         }
     }
     if !inside.is_empty() {
         let spec = ContainerSpec { files: inside, ..new.spec.clone() };
-        upload_files(link, (name, &spec), id).await?;
+        upload_files(daemon, (name, &spec), id).await?;
     }
     if let Some(signal) = &new.signal {
         let options = KillContainerOptions { signal: signal.clone() };
         let action = format!("send `{signal}` to container `{name}`");
-        link.call(&action, QUERY_TIMEOUT, |docker| async move {
-            docker.kill_container(id, Some(options)).await
-        })
-        .await?;
+        let kill = |docker: Docker| async move { docker.kill_container(id, Some(options)).await };
+        daemon.call(&action, QUERY_TIMEOUT, kill).await?;
     }
     folder.record_spec(&container, &new.spec_hash)
 }
@@ -56,12 +55,12 @@ pub(super) async fn reload(
 /// Returns true if a container has a file with this content. Docker does not replace files atomically, so unchanged
 /// ones are left alone.
 async fn has_content(
-    link: &Daemon,
+    daemon: &Daemon,
     (id, name): (&str, &str),
     file: &FileSpec,
 ) -> Result<bool, EngineError> {
     let options = DownloadFromContainerOptions { path: file.target.clone() };
-    let answer = link
+    let answer = daemon
         .call(
             &format!("read a config file of container `{name}`"),
             CREATE_TIMEOUT,

@@ -108,7 +108,6 @@ impl Daemon {
         Self { socket: path.to_owned(), session: RwLock::new(None), network_lock }
     }
 
-    /// Returns the path of the daemon's socket.
     pub(super) fn socket(&self) -> &str {
         &self.socket
     }
@@ -209,9 +208,9 @@ pub(super) async fn with_timeout<F: Future>(
         .map_err(|_| EngineError::TimedOut { action: action.to_owned(), limit })
 }
 
-pub(super) async fn system_info(link: &Daemon) -> Result<SystemInfo, EngineError> {
+pub(super) async fn system_info(daemon: &Daemon) -> Result<SystemInfo, EngineError> {
     let action = "query Docker's system information";
-    link.call(action, QUERY_TIMEOUT, |docker| async move { docker.info().await }).await
+    daemon.call(action, QUERY_TIMEOUT, |docker| async move { docker.info().await }).await
 }
 
 /// Returns true if the daemon keeps its images in containerd's image store.
@@ -221,9 +220,9 @@ pub(super) fn uses_containerd_store(info: &SystemInfo) -> bool {
 }
 
 /// Returns version, platform, CPUs and memory.
-pub(super) async fn info(link: &Daemon) -> Result<EngineInfo, EngineError> {
-    let info = system_info(link).await?;
-    let session = link.session().await?;
+pub(super) async fn info(daemon: &Daemon) -> Result<EngineInfo, EngineError> {
+    let info = system_info(daemon).await?;
+    let session = daemon.session().await?;
     let offers = engine_features(&info);
     Ok(EngineInfo {
         // Use the version in the response, as the session may have survived an upgrade of the daemon.
@@ -279,9 +278,9 @@ fn engine_features(info: &SystemInfo) -> Offers {
 }
 
 /// Returns additional information for diagnostics.
-pub(super) async fn report(link: &Daemon) -> Result<EngineReport, EngineError> {
-    let info = system_info(link).await?;
-    let session = link.session().await?;
+pub(super) async fn report(daemon: &Daemon) -> Result<EngineReport, EngineError> {
+    let info = system_info(daemon).await?;
+    let session = daemon.session().await?;
     Ok(EngineReport {
         version: info.server_version.unwrap_or_else(|| session.engine.clone()),
         api_version: session.api.to_string(),

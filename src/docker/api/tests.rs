@@ -35,6 +35,11 @@ fn mounted(source: MountSource) -> ContainerSpec {
     ContainerSpec { mounts: vec![mount], ..spec() }
 }
 
+fn bind(path: &str, propagation: Option<&str>, create: bool) -> MountSource {
+    let (path, propagation) = (path.to_owned(), propagation.map(str::to_owned));
+    MountSource::Bind { path, create, propagation, recursive: None, selinux: None }
+}
+
 #[test]
 fn minimal_spec_sets_only_muster_defaults() {
     let expected = json!({
@@ -122,13 +127,8 @@ fn health_check_durations_are_in_nanoseconds() {
         ..HealthSpec::default()
     };
     let old = json!({ "Test": ["CMD", "true"], "Interval": 1_500_000_000_i64, "Retries": 4 });
-    check_part(
-        ContainerSpec { health: Some(health.clone()), ..spec() },
-        OLD_API,
-        "/Healthcheck",
-        old,
-    );
     let spec = ContainerSpec { health: Some(health), ..spec() };
+    check_part(spec.clone(), OLD_API, "/Healthcheck", old);
     check_part(spec, RECENT_API, "/Healthcheck/StartInterval", json!(250_000_000));
 }
 
@@ -161,13 +161,7 @@ fn volume_is_mounted_by_its_docker_name() {
 
 #[test]
 fn bind_source_creation_depends_on_the_api_version() {
-    let source = MountSource::Bind {
-        path: "/srv/x".to_owned(),
-        create: true,
-        propagation: Some("rshared".to_owned()),
-        recursive: None,
-        selinux: None,
-    };
+    let source = bind("/srv/x", Some("rshared"), true);
     let old = json!(["/srv/x:/data:ro,rshared"]);
     check_part(mounted(source.clone()), OLD_API, "/HostConfig/Binds", old);
     let new = json!([{
@@ -243,13 +237,6 @@ fn invalid_mount_is_rejected_with_the_reason() {
         "`subpath` of a volume requires Docker API 1.45, but this host has 1.41",
     );
     check_refused(mounted(volume("other", None)), "bug: the volume `other` has no Docker name");
-    let bind = |path: &str, propagation: Option<&str>, create| MountSource::Bind {
-        path: path.to_owned(),
-        create,
-        propagation: propagation.map(str::to_owned),
-        recursive: None,
-        selinux: None,
-    };
     check_refused(
         mounted(bind("/a:b", None, true)),
         "cannot create and mount a folder with a colon in its path: `/a:b`",
@@ -291,9 +278,9 @@ fn check_uploads(
     };
     let actual = match files::volume_folders(&spec) {
         Err(reason) => reason,
-        Ok(carriers) => {
-            let places: Vec<_> = files::uploads(&spec).unwrap().iter().map(show).collect();
-            format!("{} | {}", Vec::from_iter(carriers).join(" "), places.join(", "))
+        Ok(volumes) => {
+            let uploads: Vec<_> = files::uploads(&spec).unwrap().iter().map(show).collect();
+            format!("{} | {}", Vec::from_iter(volumes).join(" "), uploads.join(", "))
         }
     };
     assert_eq!(actual, expected);
@@ -309,30 +296,14 @@ fn files_are_uploaded_to_the_innermost_mount() {
     let tmpfs = MountSource::Tmpfs { size: None, mode: None, options: vec![] };
     let (a, b) = ("/run/secrets/a", "/run/secrets/b/c");
     check_uploads(false, &[], &[a, "/top"], " | /: /run/secrets/a /top");
-    check_uploads(
-        true,
-        &[],
-        &[a, b],
-        "/run/secrets | /run/secrets: /run/secrets/a /run/secrets/b/c",
-    );
-    check_uploads(
-        true,
-        &[],
-        &["/top"],
-        "cannot copy the file `/top` directly into a read-only root",
-    );
-    check_uploads(
-        false,
-        &[("/run", tmpfs.clone())],
-        &[a],
-        "/run/secrets | /run/secrets: /run/secrets/a",
-    );
-    check_uploads(
-        false,
-        &[("/run/secrets", tmpfs)],
-        &[a],
-        "cannot copy the file `/run/secrets/a` directly into a tmpfs mount",
-    );
+    let expected = "/run/secrets | /run/secrets: /run/secrets/a /run/secrets/b/c";
+    check_uploads(true, &[], &[a, b], expected);
+    let expected = "cannot copy the file `/top` directly into a read-only root";
+    check_uploads(true, &[], &["/top"], expected);
+    let expected = "/run/secrets | /run/secrets: /run/secrets/a";
+    check_uploads(false, &[("/run", tmpfs.clone())], &[a], expected);
+    let expected = "cannot copy the file `/run/secrets/a` directly into a tmpfs mount";
+    check_uploads(false, &[("/run/secrets", tmpfs)], &[a], expected);
     check_uploads(true, &[("/run", MountSource::Anonymous)], &[a], " | /run: /run/secrets/a");
     check_uploads(false, &[("/runner", MountSource::Anonymous)], &[a], " | /: /run/secrets/a");
 }
@@ -358,20 +329,20 @@ fn archive_contains_files_and_missing_folders() {
     assert_eq!(entries, expected.map(|(path, mode, size)| (path.to_owned(), mode, size)));
 }
 
-#[test]
-fn network_is_a_bridge_without_masquerading() {
-    let network = CreateNetwork {
+fn front_network(internal: bool, bridge: &str) -> CreateNetwork {
+    CreateNetwork {
         app: "shop".to_owned(),
         key: "front".to_owned(),
-        spec: NetworkSpec {
-            name: "shop_front".to_owned(),
-            internal: true,
-            ..NetworkSpec::default()
-        },
+        spec: NetworkSpec { name: "shop_front".to_owned(), internal, ..NetworkSpec::default() },
         subnet: "10.210.1.32/27".parse().unwrap(),
-        bridge: "ms-1".to_owned(),
+        bridge: bridge.to_owned(),
         beside: false,
-    };
+    }
+}
+
+#[test]
+fn network_is_a_bridge_without_masquerading() {
+    let network = front_network(true, "ms-1");
     let mut expected = json!({
         "Name": "shop_front",
         "Driver": "bridge",
@@ -402,14 +373,7 @@ fn network_is_a_bridge_without_masquerading() {
 /// Checks how a network created by engine `before` differs from the requirements of engine `now`.
 #[track_caller]
 fn check_after_upgrade(internal: bool, before: u16, now: u16, expected: Difference) {
-    let network = CreateNetwork {
-        app: "shop".to_owned(),
-        key: "front".to_owned(),
-        spec: NetworkSpec { name: "shop_front".to_owned(), internal, ..NetworkSpec::default() },
-        subnet: "10.210.1.32/27".parse().unwrap(),
-        bridge: "mst-1".to_owned(),
-        beside: false,
-    };
+    let network = front_network(internal, "mst-1");
     let create = networks::create_request(&network, ApiVersion::minor(before));
     let found: NetworkInspect =
         serde_json::from_value(serde_json::to_value(create).unwrap()).unwrap();
@@ -453,34 +417,24 @@ fn path_is_prefixed_with_the_api_version() {
     assert_eq!(versioned, "unix://2f746d70/v1.41/containers/json?all=true");
 }
 
-#[track_caller]
-fn check_root_cause(message: &str, expected: &str) {
-    assert_eq!(root_cause(message), expected);
-}
-
 #[test]
 fn docker_error_is_trimmed_to_the_root_cause() {
     let no_program = "exec: \"nosuch\": executable file not found in $PATH";
-    check_root_cause(
+    for message in [
         "OCI runtime create failed: container_linux.go:380: starting container process caused: \
          exec: \"nosuch\": executable file not found in $PATH: unknown",
-        no_program,
-    );
-    check_root_cause(
         "failed to create task for container: failed to create shim task: OCI runtime create \
          failed: runc create failed: unable to start container process: exec: \"nosuch\": \
          executable file not found in $PATH: unknown",
-        no_program,
-    );
-    check_root_cause(
         "failed to create task for container: failed to create shim task: OCI runtime create \
          failed: runc create failed: unable to start container process: error during container \
          init: exec: \"nosuch\": executable file not found in $PATH",
-        no_program,
-    );
-    check_root_cause("No such container: x.\nmore", "No such container: x");
-    check_root_cause(&"ä".repeat(300), &"ä".repeat(200));
-    check_root_cause("", "");
+    ] {
+        assert_eq!(root_cause(message), no_program);
+    }
+    assert_eq!(root_cause("No such container: x.\nmore"), "No such container: x");
+    assert_eq!(root_cause(&"ä".repeat(300)), "ä".repeat(200));
+    assert_eq!(root_cause(""), "");
 }
 
 #[track_caller]
@@ -537,19 +491,14 @@ async fn missing_socket_is_reported_as_unreachable_on_first_use() {
     assert!(DockerApi::connect("tcp://127.0.0.1:2375").is_err());
 }
 
-#[track_caller]
-fn check_reference(reference: &str, name: &str, tag: &str) {
-    assert_eq!(split_reference(reference), (name, tag));
-}
-
 #[test]
 fn untagged_reference_defaults_to_latest() {
-    check_reference("web", "web", "latest");
-    check_reference("web:1", "web", "1");
-    check_reference("localhost:5000/web", "localhost:5000/web", "latest");
-    check_reference("localhost:5000/web:1", "localhost:5000/web", "1");
-    check_reference("web:1@sha256:ab", "web", "sha256:ab");
-    check_reference("web@sha256:ab", "web", "sha256:ab");
+    assert_eq!(split_reference("web"), ("web", "latest"));
+    assert_eq!(split_reference("web:1"), ("web", "1"));
+    assert_eq!(split_reference("localhost:5000/web"), ("localhost:5000/web", "latest"));
+    assert_eq!(split_reference("localhost:5000/web:1"), ("localhost:5000/web", "1"));
+    assert_eq!(split_reference("web:1@sha256:ab"), ("web", "sha256:ab"));
+    assert_eq!(split_reference("web@sha256:ab"), ("web", "sha256:ab"));
 }
 
 #[test]

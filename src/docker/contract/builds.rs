@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 
 use super::shell::{expect, run_script};
-use super::{Base, CheckFailure, Outcome, ensure, run_check};
+use super::{Base, CheckFailure, Outcome, ensure, failure, run_check};
 use crate::steps::Steps;
 use crate::{
     Answer, BoxStream, BuildEvent, BuildImage, BuildInput, BuildKitOptions, Engine, EngineError,
@@ -41,9 +41,9 @@ fn tar(files: &[(&str, &str)]) -> Result<Bytes, CheckFailure> {
         header.set_mode(0o644);
         header.set_size(text.len() as u64);
         let added = archive.append_data(&mut header, path, text.as_bytes());
-        added.map_err(|error| CheckFailure(error.to_string()))?;
+        added.map_err(failure)?;
     }
-    archive.into_inner().map(Bytes::from).map_err(|error| CheckFailure(error.to_string()))
+    archive.into_inner().map(Bytes::from).map_err(failure)
 }
 
 /// The output of a build, and its error.
@@ -78,10 +78,7 @@ async fn build(
                     }
                 };
                 for answer in [Answer::Piece(answer), Answer::End] {
-                    ask.output
-                        .send(answer)
-                        .await
-                        .map_err(|error| CheckFailure(error.to_string()))?;
+                    ask.output.send(answer).await.map_err(failure)?;
                 }
             }
             Err(error) => return Ok((text, Err(error))),

@@ -3,15 +3,16 @@
 use std::io::{self, Read};
 
 use bytes::Bytes;
-use futures_util::{StreamExt, stream};
+use futures_util::{StreamExt, TryStreamExt, stream};
 
-use super::{Base, CheckFailure, FAILING, Outcome, SLEEP_FOREVER, ensure, run_check, wait_until};
+use super::{
+    Base, CheckFailure, FAILING, Outcome, SLEEP_FOREVER, ensure, failure, run_check, wait_exited,
+};
 use crate::{BoxStream, Engine, EngineError};
-use muster_model::{ContainerState, PathKind, PathStat};
+use muster_model::{PathKind, PathStat};
 
 /// More than all buffers in between can hold.
 const LARGE_SIZE: usize = 3 << 20;
-/// Chunk size of a stream.
 const CHUNK_SIZE: usize = 32 * 1024;
 
 pub(super) async fn run_all(engine: &impl Engine, base: &Base) -> Vec<Outcome> {
@@ -27,10 +28,6 @@ pub(super) async fn run_all(engine: &impl Engine, base: &Base) -> Vec<Outcome> {
 /// An entry of an archive: name, type, permissions, owner, content or target.
 type Item = (String, tar::EntryType, u32, (u64, u64), Vec<u8>);
 
-fn io_failure(error: io::Error) -> CheckFailure {
-    CheckFailure(error.to_string())
-}
-
 fn item(name: &str, kind: tar::EntryType, mode: u32, content: &[u8]) -> Item {
     (name.to_owned(), kind, mode, (12, 34), content.to_vec())
 }
@@ -38,13 +35,13 @@ fn item(name: &str, kind: tar::EntryType, mode: u32, content: &[u8]) -> Item {
 /// Returns a folder with some entries.
 fn sample_entries() -> Vec<Item> {
     // All byte values, including unusual sequences.
-    let much: Vec<u8> = (0..LARGE_SIZE).map(|at| (at ^ (at >> 9)) as u8).collect();
+    let large: Vec<u8> = (0..LARGE_SIZE).map(|at| (at ^ (at >> 9)) as u8).collect();
     vec![
         item("put", tar::EntryType::Directory, 0o750, b""),
         item("put/deep", tar::EntryType::Directory, 0o755, b""),
         item("put/deep/empty", tar::EntryType::Regular, 0o600, b""),
         item("put/link", tar::EntryType::Symlink, 0o777, b"much"),
-        item("put/much", tar::EntryType::Regular, 0o640, &much),
+        item("put/much", tar::EntryType::Regular, 0o640, &large),
     ]
 }
 
@@ -65,25 +62,25 @@ fn pack(items: &[Item]) -> Result<Vec<u8>, CheckFailure> {
                 archive.append_data(&mut header, name, content.as_slice())
             }
         }
-        .map_err(io_failure)?;
+        .map_err(failure)?;
     }
-    archive.into_inner().map_err(io_failure)
+    archive.into_inner().map_err(failure)
 }
 
 fn unpack(tar: &[u8]) -> Result<Vec<Item>, CheckFailure> {
     let mut archive = tar::Archive::new(tar);
     let mut items = Vec::new();
-    for entry in archive.entries().map_err(io_failure)? {
-        let mut entry = entry.map_err(io_failure)?;
-        let name = entry.path().map_err(io_failure)?.to_string_lossy().into_owned();
+    for entry in archive.entries().map_err(failure)? {
+        let mut entry = entry.map_err(failure)?;
+        let name = entry.path().map_err(failure)?.to_string_lossy().into_owned();
         let header = entry.header().clone();
         let mut content = Vec::new();
-        entry.read_to_end(&mut content).map_err(io_failure)?;
+        entry.read_to_end(&mut content).map_err(failure)?;
         if let Some(target) = entry.link_name_bytes() {
             content = target.into_owned();
         }
-        let owner = (header.uid().map_err(io_failure)?, header.gid().map_err(io_failure)?);
-        let mode = header.mode().map_err(io_failure)?;
+        let owner = (header.uid().map_err(failure)?, header.gid().map_err(failure)?);
+        let mode = header.mode().map_err(failure)?;
         // An archive may specify the root folder explicitly.
         let name = name.trim_end_matches('/');
         let name = name.strip_prefix("./").unwrap_or(name).to_owned();
@@ -99,12 +96,8 @@ fn chunk_stream(tar: &[u8]) -> BoxStream<io::Result<Bytes>> {
 }
 
 async fn read(engine: &impl Engine, id: &str, path: &str) -> Result<Vec<Item>, CheckFailure> {
-    let mut received = Vec::new();
-    let mut pieces = engine.read_path(id, path);
-    while let Some(piece) = pieces.next().await {
-        received.extend_from_slice(&piece?);
-    }
-    unpack(&received)
+    let chunks: Vec<Bytes> = engine.read_path(id, path).try_collect().await?;
+    unpack(&chunks.concat())
 }
 
 fn compare(actual: &[Item], expected: &[Item]) -> Result<(), CheckFailure> {
@@ -119,10 +112,10 @@ fn compare(actual: &[Item], expected: &[Item]) -> Result<(), CheckFailure> {
 
 async fn round_trips(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let id = engine.run(&base.container("copies", &SLEEP_FOREVER)).await?;
-    let things = sample_entries();
-    engine.write_folder(&id, "/tmp", chunk_stream(&pack(&things)?)).await?;
-    compare(&read(engine, &id, "/tmp/put").await?, &things)?;
-    let content: Vec<Item> = things
+    let entries = sample_entries();
+    engine.write_folder(&id, "/tmp", chunk_stream(&pack(&entries)?)).await?;
+    compare(&read(engine, &id, "/tmp/put").await?, &entries)?;
+    let content: Vec<Item> = entries
         .iter()
         .map(|(name, kind, mode, owner, content)| {
             let name = name.strip_prefix("put/").unwrap_or(".").to_owned();
@@ -136,7 +129,7 @@ async fn round_trips(engine: &impl Engine, base: &Base) -> Result<(), CheckFailu
     // Replaces existing files.
     let again = item("put/deep/empty", tar::EntryType::Regular, 0o644, b"more");
     engine.write_folder(&id, "/tmp", chunk_stream(&pack(std::slice::from_ref(&again))?)).await?;
-    let mut changed = things;
+    let mut changed = entries;
     changed[2] = again;
     compare(&read(engine, &id, "/tmp/put").await?, &changed)?;
     Ok(engine.remove(&id).await?)
@@ -163,11 +156,11 @@ async fn stats_paths(engine: &impl Engine, base: &Base) -> Result<(), CheckFailu
         ("/tmp/put/link", PathKind::Link, None, Some("/tmp/put/much")),
     ] {
         let found = engine.path_stat(&id, path).await?;
-        let is_so = found.as_ref().is_some_and(|found| {
+        let is_expected = found.as_ref().is_some_and(|found| {
             let has_mode = mode.is_none_or(|mode| mode == found.mode);
             found.kind == kind && has_mode && found.target.as_deref() == target
         });
-        ensure(is_so, || format!("`{path}`: {found:?}"))?;
+        ensure(is_expected, || format!("`{path}`: {found:?}"))?;
     }
     engine.remove(&id).await?;
     let gone = engine.path_stat(&id, "/tmp").await?;
@@ -176,7 +169,7 @@ async fn stats_paths(engine: &impl Engine, base: &Base) -> Result<(), CheckFailu
 
 async fn copies_after_exit(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let id = engine.run(&base.container("ended", &FAILING)).await?;
-    wait_until(engine, &id, |found| matches!(found.state, ContainerState::Exited { .. })).await?;
+    wait_exited(engine, &id).await?;
     engine.write_folder(&id, "/tmp", chunk_stream(&pack(&sample_entries())?)).await?;
     compare(&read(engine, &id, "/tmp/put").await?, &sample_entries())?;
     Ok(engine.remove(&id).await?)
@@ -189,8 +182,8 @@ async fn is_refused(engine: &impl Engine, base: &Base) -> Result<(), CheckFailur
     let is_missing =
         |error: &EngineError| matches!(error, EngineError::Refused { status: 404, .. });
     ensure(matches!(&missing, Some(Err(error)) if is_missing(error)), || format!("{missing:?}"))?;
-    let thing = [item("thing", tar::EntryType::Regular, 0o644, b"text")];
-    let nowhere = engine.write_folder(&id, "/tmp/nothing", chunk_stream(&pack(&thing)?)).await;
+    let entry = [item("thing", tar::EntryType::Regular, 0o644, b"text")];
+    let nowhere = engine.write_folder(&id, "/tmp/nothing", chunk_stream(&pack(&entry)?)).await;
     ensure(matches!(&nowhere, Err(error) if is_missing(error)), || format!("{nowhere:?}"))?;
     for (name, kind) in
         [("put/deep", tar::EntryType::Regular), ("put/much", tar::EntryType::Directory)]

@@ -5,10 +5,9 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::{
     Base, CheckFailure, Outcome, SHORT_LIVED, SLEEP_FOREVER, WAIT_TIMEOUT, ensure, find, run_check,
-    wait_until,
+    wait_running, wait_until,
 };
 use crate::Engine;
-use muster_model::ContainerState;
 
 pub(super) async fn run_all(engine: &impl Engine, base: &Base) -> Vec<Outcome> {
     vec![
@@ -27,7 +26,7 @@ async fn reports_stops(engine: &impl Engine, base: &Base) -> Result<(), CheckFai
         .await?;
     let request = base.container("asked", &SLEEP_FOREVER);
     let id = engine.run(&request).await?;
-    let runs = wait_until(engine, &id, |found| found.state == ContainerState::Running).await?;
+    let runs = wait_running(engine, &id).await?;
     ensure(runs.created > 0 && runs.created <= runs.started, || format!("{runs:?}"))?;
     engine.stop_within(&id, Some(0)).await?;
     let deadline = Instant::now() + WAIT_TIMEOUT;

@@ -46,11 +46,7 @@ async fn reports_missing_image(engine: &impl Engine, base: &Base) -> Result<(), 
 }
 
 async fn loads(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
-    let mut chunks = Vec::new();
-    let mut saved = engine.save_image(&base.image);
-    while let Some(chunk) = saved.next().await {
-        chunks.push(chunk?);
-    }
+    let chunks: Vec<Bytes> = engine.save_image(&base.image).try_collect().await?;
     engine.load_image(Box::pin(stream::iter(chunks))).await?;
     let info = engine.image(&base.image).await?;
     ensure(info.is_some(), || "it is gone".to_owned())?;

@@ -6,10 +6,10 @@ use tokio::time::timeout;
 
 use super::{
     Base, CheckFailure, ECHO_INPUT, EXIT_ON_SIGHUP, FAILING, MISSING_PROGRAM, Outcome,
-    PRINT_TTY_SIZE, SLEEP_FOREVER, WAIT_TIMEOUT, ensure, run_check, to_args, wait_until,
+    PRINT_TTY_SIZE, SLEEP_FOREVER, WAIT_TIMEOUT, ensure, failure, run_check, to_args, wait_running,
 };
 use crate::{BoxStream, Console, Engine, EngineError, ExecOutput, Program};
-use muster_model::{ContainerState, Hook, TerminalSize};
+use muster_model::{Hook, TerminalSize};
 
 /// More than all pipes in between can buffer.
 const LARGE_SIZE: usize = 3 << 20;
@@ -60,12 +60,8 @@ async fn send_input(
     mut input: impl tokio::io::AsyncWrite + Unpin,
     bytes: &[u8],
 ) -> Result<(), CheckFailure> {
-    let writing = async {
-        input.write_all(bytes).await?;
-        input.shutdown().await?;
-        Ok::<_, std::io::Error>(())
-    };
-    writing.await.map_err(|error| CheckFailure(error.to_string()))
+    input.write_all(bytes).await.map_err(failure)?;
+    input.shutdown().await.map_err(failure)
 }
 
 fn program(command: &[&str], terminal: Option<TerminalSize>) -> Program {
@@ -94,8 +90,8 @@ async fn forwards_input(engine: &impl Engine, base: &Base) -> Result<(), CheckFa
     let Console { output, input, .. } = engine.open(&id, &program(&["cat"], None)).await?;
     // All byte values, including unusual sequences.
     let payload: Vec<u8> = (0..LARGE_SIZE).map(|at| (at ^ (at >> 9)) as u8).collect();
-    let (captured, typed_in) = tokio::join!(read_output(output), send_input(input, &payload));
-    typed_in?;
+    let (captured, sent) = tokio::join!(read_output(output), send_input(input, &payload));
+    sent?;
     let captured = captured?;
     ensure(captured.stdout == payload && captured.code == Some(0), || {
         format!("{} bytes of {LARGE_SIZE}, then {:?}", captured.stdout.len(), captured.code)
@@ -110,8 +106,8 @@ async fn reports_missing_program(engine: &impl Engine, base: &Base) -> Result<()
     let captured = read_output(output).await?;
     let text = [&captured.stdout[..], &captured.stderr[..]].concat();
     let text = String::from_utf8_lossy(&text);
-    let is_told = matches!(captured.code, Some(126 | 127)) && text.contains("nosuch");
-    ensure(is_told, || format!("{text}, then {:?}", captured.code))?;
+    let is_reported = matches!(captured.code, Some(126 | 127)) && text.contains("nosuch");
+    ensure(is_reported, || format!("{text}, then {:?}", captured.code))?;
     Ok(engine.remove(&id).await?)
 }
 
@@ -124,13 +120,13 @@ async fn sets_terminal_size(engine: &impl Engine, base: &Base) -> Result<(), Che
     let writing = async {
         let size = TerminalSize { columns: 97, rows: 31 };
         engine.resize_terminal(&of, size).await?;
-        input.write_all(b"go\r").await.map_err(|error| CheckFailure(error.to_string()))
+        input.write_all(b"go\r").await.map_err(failure)
     };
-    let (heard, sent) = tokio::join!(read_output(output), writing);
+    let (captured, sent) = tokio::join!(read_output(output), writing);
     sent?;
-    let heard = heard?;
-    let text = String::from_utf8_lossy(&heard.stdout);
-    ensure(text.ends_with("31 97\r\n") && heard.code == Some(0), || format!("{heard:?}"))?;
+    let captured = captured?;
+    let text = String::from_utf8_lossy(&captured.stdout);
+    ensure(text.ends_with("31 97\r\n") && captured.code == Some(0), || format!("{captured:?}"))?;
     Ok(engine.remove(&id).await?)
 }
 
@@ -138,19 +134,18 @@ async fn loses_no_data(engine: &impl Engine, base: &Base) -> Result<(), CheckFai
     let mut request = base.container("attended", &ECHO_INPUT);
     (request.spec.stdin_open, request.spec.stdin_once) = (true, true);
     let id = engine.run(&request).await?;
-    wait_until(engine, &id, |found| found.state == ContainerState::Running).await?;
-    let Some(console) = engine.attach(&id).await? else {
-        return Err(CheckFailure("nobody can sit in front of it".to_owned()));
-    };
+    wait_running(engine, &id).await?;
+    let console =
+        engine.attach(&id).await?.ok_or_else(|| failure("nobody can sit in front of it"))?;
     let again = engine.attach(&id).await?;
     ensure(again.is_none() && !console.terminal, || format!("{again:?}"))?;
     let Console { output, input, .. } = console;
-    let (heard, sent) = tokio::join!(read_output(output), send_input(input, b"second\n"));
+    let (captured, sent) = tokio::join!(read_output(output), send_input(input, b"second\n"));
     sent?;
-    let heard = heard?;
+    let captured = captured?;
     let expected =
         CapturedOutput { stdout: b"first\nsecond\n".to_vec(), stderr: Vec::new(), code: Some(4) };
-    ensure(heard == expected, || format!("{heard:?}"))?;
+    ensure(captured == expected, || format!("{captured:?}"))?;
     engine.remove(&id).await?;
     let id = engine.run(&base.container("alone", &ECHO_INPUT)).await?;
     let nobody = engine.attach(&id).await?;
@@ -162,9 +157,8 @@ async fn hangs_up(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure>
     let mut request = base.container("hangs-up", &EXIT_ON_SIGHUP);
     (request.spec.stdin_open, request.spec.stdin_once, request.spec.tty) = (true, true, true);
     let id = engine.run(&request).await?;
-    let Some(console) = engine.attach(&id).await? else {
-        return Err(CheckFailure("nobody can sit in front of it".to_owned()));
-    };
+    let console =
+        engine.attach(&id).await?.ok_or_else(|| failure("nobody can sit in front of it"))?;
     let Console { of, mut output, input: _input, .. } = console;
     let first = next(&mut output).await?;
     ensure(matches!(&first, Some(ExecOutput::Output(_))), || format!("{first:?}"))?;

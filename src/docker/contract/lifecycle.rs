@@ -6,7 +6,8 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     Base, CheckFailure, EXIT_ON_SIGTERM, FAILING, MISSING_PROGRAM, Outcome, POLL_INTERVAL,
-    SLEEP_FOREVER, WAIT_TIMEOUT, ensure, find, output, run_check, wait_until,
+    SLEEP_FOREVER, WAIT_TIMEOUT, ensure, ensure_refused, find, output, run_check, wait_exited,
+    wait_running, wait_until,
 };
 use crate::{CreateContainer, CreateVolume, Engine, EngineError};
 use muster_model::{
@@ -25,9 +26,8 @@ pub(super) async fn run_all(engine: &impl Engine, base: &Base) -> Vec<Outcome> {
             .await,
         run_check("a paused container continues", pauses(engine, base)).await,
         run_check("a signal ends a container", signals(engine, base)).await,
-        run_check("a passing health check makes it healthy", becomes_healthy(engine, base)).await,
-        run_check("a failing health check makes it unhealthy", becomes_unhealthy(engine, base))
-            .await,
+        run_check("a passing health check makes it healthy", health(engine, base, true)).await,
+        run_check("a failing health check makes it unhealthy", health(engine, base, false)).await,
         run_check("volumes are made, listed and removed", volumes(engine, base)).await,
         run_check("a bad command is refused and leaves nothing", bad_command(engine, base)).await,
         run_check("the same Generation is taken over", takes_over(engine, base)).await,
@@ -46,7 +46,7 @@ async fn resizes(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> 
     (request.spec.resources.cpu_limit_millis, request.spec.resources.memory_limit) =
         (Some(500), Some(64 * MIB));
     let id = engine.run(&request).await?;
-    let before = wait_until(engine, &id, |found| found.state == ContainerState::Running).await?;
+    let before = wait_running(engine, &id).await?;
     let limits = |cpu_millis, mib: u64| Limits { cpu_millis, memory: Some(mib * MIB) };
     ensure(before.limits == limits(Some(500), 64), || format!("{before:?}"))?;
     // Above Docker's default for memory and swap together, and below the previous value.
@@ -62,12 +62,11 @@ async fn resizes(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> 
         ensure(is_same, || format!("{now:?}"))?;
     }
     let memory = MemoryLimit { limit: MIB, with_swap: MIB as i64, reserved: 0 };
-    let refused = engine.resize(&id, &Resize { cpu_millis: None, memory: Some(memory) }).await;
-    ensure(matches!(refused, Err(EngineError::Refused { .. })), || format!("{refused:?}"))?;
+    ensure_refused(engine.resize(&id, &Resize { cpu_millis: None, memory: Some(memory) }).await)?;
     // The change persists when it is started again.
     engine.stop(&id).await?;
     engine.start(&id).await?;
-    let again = wait_until(engine, &id, |found| found.state == ContainerState::Running).await?;
+    let again = wait_running(engine, &id).await?;
     ensure(again.limits == limits(Some(250), 32), || format!("{again:?}"))?;
     engine.remove(&id).await?;
     engine.resize(&id, &Resize { cpu_millis: Some(100), memory: None }).await?;
@@ -78,7 +77,7 @@ async fn resizes(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> 
 async fn raises_limits(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let info = engine.info().await?;
     let id = engine.run(&base.container("unlimited", &SLEEP_FOREVER)).await?;
-    let free = wait_until(engine, &id, |found| found.state == ContainerState::Running).await?;
+    let free = wait_running(engine, &id).await?;
     ensure(free.limits == Limits::default(), || format!("{free:?}"))?;
     for (millis, limit) in [(100, 64 << 20), (info.cpu_millis, info.memory)] {
         let with_swap = i64::try_from(limit).unwrap_or(i64::MAX).saturating_mul(2);
@@ -88,8 +87,7 @@ async fn raises_limits(engine: &impl Engine, base: &Base) -> Result<(), CheckFai
         let expected = Limits { cpu_millis: Some(millis), memory: Some(limit) };
         ensure(now.as_ref().is_some_and(|now| now.limits == expected), || format!("{now:?}"))?;
     }
-    engine.remove(&id).await?;
-    Ok(())
+    Ok(engine.remove(&id).await?)
 }
 
 async fn reports_info(engine: &impl Engine) -> Result<(), CheckFailure> {
@@ -107,7 +105,7 @@ async fn reports_info(engine: &impl Engine) -> Result<(), CheckFailure> {
 async fn reports_exit(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let request = base.container("ends", &FAILING);
     let id = engine.run(&request).await?;
-    let exited = wait_until(engine, &id, |found| found.state.exit_code().is_some()).await?;
+    let exited = wait_exited(engine, &id).await?;
     ensure(exited.state.exit_code() == Some(3), || format!("{exited:?}"))?;
     ensure(
         exited.name == request.name
@@ -125,7 +123,7 @@ async fn reports_exit(engine: &impl Engine, base: &Base) -> Result<(), CheckFail
 
 async fn stops(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let id = engine.run(&base.container("stops", &EXIT_ON_SIGTERM)).await?;
-    wait_until(engine, &id, |found| found.state == ContainerState::Running).await?;
+    wait_running(engine, &id).await?;
     // A shell that was not scheduled yet has not set up its trap.
     let deadline = Instant::now() + WAIT_TIMEOUT;
     while output(engine, &id).await?.0 != "ready\n" {
@@ -133,7 +131,7 @@ async fn stops(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
         sleep(POLL_INTERVAL).await;
     }
     engine.stop(&id).await?;
-    let exited = wait_until(engine, &id, |found| found.state.exit_code().is_some()).await?;
+    let exited = wait_exited(engine, &id).await?;
     engine.remove(&id).await?;
     ensure(exited.state.exit_code() == Some(0), || format!("{exited:?}"))
 }
@@ -142,16 +140,16 @@ async fn overrides_grace_period(engine: &impl Engine, base: &Base) -> Result<(),
     let mut request = base.container("sooner", &SLEEP_FOREVER);
     request.spec.stop_grace_ms = Some(600_000);
     let id = engine.run(&request).await?;
-    wait_until(engine, &id, |found| found.state == ContainerState::Running).await?;
+    wait_running(engine, &id).await?;
     engine.stop_within(&id, Some(1)).await?;
-    let exited = wait_until(engine, &id, |found| found.state.exit_code().is_some()).await?;
+    let exited = wait_exited(engine, &id).await?;
     engine.remove(&id).await?;
     ensure(exited.state.exit_code() == Some(137), || format!("{exited:?}"))
 }
 
 async fn pauses(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let id = engine.run(&base.container("pauses", &SLEEP_FOREVER)).await?;
-    let running = wait_until(engine, &id, |found| found.state == ContainerState::Running).await?;
+    let running = wait_running(engine, &id).await?;
     // Repeating it changes nothing.
     for (paused, state) in [
         (true, ContainerState::Paused),
@@ -165,47 +163,44 @@ async fn pauses(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     }
     engine.pause(&id, true).await?;
     engine.stop_within(&id, Some(0)).await?;
-    wait_until(engine, &id, |found| found.state.exit_code().is_some()).await?;
+    wait_exited(engine, &id).await?;
     engine.pause(&id, true).await?;
     engine.remove(&id).await?;
-    engine.pause(&id, true).await?;
-    Ok(())
+    Ok(engine.pause(&id, true).await?)
 }
 
 async fn signals(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let id = engine.run(&base.container("signals", &SLEEP_FOREVER)).await?;
-    wait_until(engine, &id, |found| found.state == ContainerState::Running).await?;
+    wait_running(engine, &id).await?;
     // Process 1 ignores signals without a handler.
     engine.signal(&id, "SIGHUP").await?;
     let after = find(engine, &id).await?;
     let runs = after.as_ref().is_some_and(|found| found.state == ContainerState::Running);
     ensure(runs, || format!("{after:?}"))?;
     engine.signal(&id, "SIGKILL").await?;
-    let exited = wait_until(engine, &id, |found| found.state.exit_code().is_some()).await?;
+    let exited = wait_exited(engine, &id).await?;
     ensure(exited.state.exit_code() == Some(137), || format!("{exited:?}"))?;
     engine.signal(&id, "SIGHUP").await?;
     engine.remove(&id).await?;
-    engine.signal(&id, "SIGHUP").await?;
-    Ok(())
+    Ok(engine.signal(&id, "SIGHUP").await?)
 }
 
 async fn kills(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let mut request = base.container("kills", &SLEEP_FOREVER);
     request.spec.stop_grace_ms = Some(1000);
     let id = engine.run(&request).await?;
-    wait_until(engine, &id, |found| found.state == ContainerState::Running).await?;
+    wait_running(engine, &id).await?;
     engine.stop(&id).await?;
-    let exited = wait_until(engine, &id, |found| found.state.exit_code().is_some()).await?;
+    let exited = wait_exited(engine, &id).await?;
     ensure(exited.state.exit_code() == Some(137), || format!("{exited:?}"))?;
     // Stopping it twice has no further effect.
     engine.stop(&id).await?;
-    engine.remove(&id).await?;
-    Ok(())
+    Ok(engine.remove(&id).await?)
 }
 
 async fn reports_usage(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let id = engine.run(&base.container("takes", &EXIT_ON_SIGTERM)).await?;
-    wait_until(engine, &id, |found| found.state == ContainerState::Running).await?;
+    wait_running(engine, &id).await?;
     let deadline = Instant::now() + WAIT_TIMEOUT;
     let mut first = None;
     let usage = loop {
@@ -224,33 +219,19 @@ async fn reports_usage(engine: &impl Engine, base: &Base) -> Result<(), CheckFai
     ensure(gone.is_none(), || format!("removed, and still takes {gone:?}"))
 }
 
-fn health(test: &str) -> HealthSpec {
-    HealthSpec {
+async fn health(engine: &impl Engine, base: &Base, passes: bool) -> Result<(), CheckFailure> {
+    let (name, test, verdict) = match passes {
+        true => ("passes", "true", Health::Healthy),
+        false => ("fails", "false", Health::Unhealthy),
+    };
+    let mut request = base.container(name, &SLEEP_FOREVER);
+    request.spec.health = Some(HealthSpec {
         test: Some(vec!["CMD".to_owned(), test.to_owned()]),
         interval_ms: Some(1000),
         timeout_ms: Some(5000),
         retries: Some(2),
         ..HealthSpec::default()
-    }
-}
-
-async fn becomes_healthy(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
-    let mut request = base.container("passes", &SLEEP_FOREVER);
-    request.spec.health = Some(health("true"));
-    check_health(engine, request, Health::Healthy).await
-}
-
-async fn becomes_unhealthy(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
-    let mut request = base.container("fails", &SLEEP_FOREVER);
-    request.spec.health = Some(health("false"));
-    check_health(engine, request, Health::Unhealthy).await
-}
-
-async fn check_health(
-    engine: &impl Engine,
-    request: crate::CreateContainer,
-    verdict: Health,
-) -> Result<(), CheckFailure> {
+    });
     let id = engine.run(&request).await?;
     wait_until(engine, &id, |found| found.health == Health::Starting).await?;
     wait_until(engine, &id, |found| found.health == verdict).await?;
@@ -337,15 +318,15 @@ async fn takes_over(engine: &impl Engine, base: &Base) -> Result<(), CheckFailur
     let mut request = base.container("again", &SLEEP_FOREVER);
     request.spec.stop_grace_ms = Some(0);
     let id = engine.run(&request).await?;
-    wait_until(engine, &id, |found| found.state == ContainerState::Running).await?;
+    wait_running(engine, &id).await?;
     ensure(engine.run(&request).await? == id, || "running: made a second one".to_owned())?;
     engine.stop(&id).await?;
-    wait_until(engine, &id, |found| found.state.exit_code().is_some()).await?;
+    wait_exited(engine, &id).await?;
     ensure(engine.run(&request).await? == id, || "ended: made a second one".to_owned())?;
-    wait_until(engine, &id, |found| found.state == ContainerState::Running).await?;
+    wait_running(engine, &id).await?;
     engine.stop(&id).await?;
     engine.start(&id).await?;
-    wait_until(engine, &id, |found| found.state == ContainerState::Running).await?;
+    wait_running(engine, &id).await?;
     Ok(engine.remove(&id).await?)
 }
 
@@ -374,8 +355,7 @@ async fn renames(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> 
         CreateContainer { name: base.name("new"), generation: Generation(2), ..request.clone() };
     let new = engine.run(&newer).await?;
     wait_until(engine, &new, |found| found.name == newer.name).await?;
-    let refusal = engine.rename(&new, &usual).await;
-    ensure(matches!(refusal, Err(EngineError::Refused { .. })), || format!("{refusal:?}"))?;
+    ensure_refused(engine.rename(&new, &usual).await)?;
     engine.rename(&old, &request.name).await?;
     engine.rename(&new, &usual).await?;
     wait_until(engine, &new, |found| found.name == usual).await?;

@@ -1,9 +1,9 @@
 //! Container logs: lines, timestamps and the `since` option.
 
-use futures_util::StreamExt;
+use futures_util::TryStreamExt;
 use jiff::Timestamp;
 
-use super::{Base, CheckFailure, FAILING, Outcome, Programs, ensure, run_check, wait_until};
+use super::{Base, CheckFailure, FAILING, Outcome, Programs, ensure, run_check, wait_exited};
 use crate::{Engine, LogChunk, LogOptions};
 
 /// Shell command that prints a line which Docker stores in three parts.
@@ -26,7 +26,7 @@ pub(super) async fn run_all(engine: &impl Engine, base: &Base) -> Vec<Outcome> {
 
 async fn has_timestamps(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let id = engine.run(&base.container("timed", &FAILING)).await?;
-    wait_until(engine, &id, |found| found.state.exit_code().is_some()).await?;
+    wait_exited(engine, &id).await?;
     let all = chunks(engine, &id, None).await?;
     let mut texts: Vec<_> = all.iter().map(|chunk| (chunk.stderr, &chunk.bytes[..])).collect();
     texts.sort();
@@ -48,7 +48,7 @@ async fn long_line(engine: &impl Engine, base: &Base, tty: bool) -> Result<(), C
     let mut request = base.container(if tty { "long-tty" } else { "long" }, &PRINT_LONG_LINE);
     request.spec.tty = tty;
     let id = engine.run(&request).await?;
-    wait_until(engine, &id, |found| found.state.exit_code().is_some()).await?;
+    wait_exited(engine, &id).await?;
     let line: Vec<u8> =
         chunks(engine, &id, None).await?.into_iter().flat_map(|chunk| chunk.bytes).collect();
     let zeros = line.iter().take_while(|byte| **byte == b'0').count();
@@ -65,10 +65,5 @@ async fn chunks(
     since: Option<u64>,
 ) -> Result<Vec<LogChunk>, CheckFailure> {
     let options = LogOptions { timestamps: true, since, ..LogOptions::default() };
-    let mut stream = engine.logs(id, options);
-    let mut chunks = Vec::new();
-    while let Some(chunk) = stream.next().await {
-        chunks.push(chunk?);
-    }
-    Ok(chunks)
+    Ok(engine.logs(id, options).try_collect::<Vec<_>>().await?)
 }

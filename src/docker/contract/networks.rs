@@ -3,11 +3,11 @@
 use std::net::Ipv4Addr;
 
 use super::{
-    Base, CheckFailure, EXIT_ON_SIGTERM, Outcome, SLEEP_FOREVER, ensure, find, run_check,
-    wait_until,
+    Base, CheckFailure, EXIT_ON_SIGTERM, Outcome, SLEEP_FOREVER, ensure, ensure_refused, find,
+    run_check, wait_exited, wait_running, wait_until,
 };
-use crate::{Engine, EngineError};
-use muster_model::{Container, ContainerState, Subnets};
+use crate::Engine;
+use muster_model::{Container, Subnets};
 
 pub(super) async fn run_all(engine: &impl Engine, base: &Base) -> Vec<Outcome> {
     vec![
@@ -67,29 +67,27 @@ async fn shares_network(engine: &impl Engine, base: &Base) -> Result<(), CheckFa
     companion.spec.extra_hosts = vec!["db:192.0.2.1".to_owned()];
     companion.resolver = Some(Ipv4Addr::new(192, 0, 2, 2));
     let led = engine.run(&leader).await?;
-    wait_until(engine, &led, |found| found.state == ContainerState::Running).await?;
+    wait_running(engine, &led).await?;
     let own = engine.run(&companion).await?;
-    let running = wait_until(engine, &own, |found| found.state == ContainerState::Running).await?;
+    let running = wait_running(engine, &own).await?;
     let before = wait_until(engine, &led, |found| !found.addresses.is_empty()).await?;
     ensure(running.addresses.is_empty() && running.started >= before.started, || {
         format!("{running:?} beside {before:?}")
     })?;
     engine.stop(&led).await?;
-    wait_until(engine, &led, |found| found.state.exit_code().is_some()).await?;
+    wait_exited(engine, &led).await?;
     engine.stop(&own).await?;
-    wait_until(engine, &own, |found| found.state.exit_code().is_some()).await?;
-    let result = engine.start(&own).await;
-    ensure(matches!(result, Err(EngineError::Refused { .. })), || format!("{result:?}"))?;
+    wait_exited(engine, &own).await?;
+    ensure_refused(engine.start(&own).await)?;
     engine.start(&led).await?;
-    let after = wait_until(engine, &led, |found| found.state == ContainerState::Running).await?;
+    let after = wait_running(engine, &led).await?;
     ensure(after.started > running.started, || format!("{after:?} is not after {running:?}"))?;
     engine.start(&own).await?;
-    let again = wait_until(engine, &own, |found| found.state == ContainerState::Running).await?;
+    let again = wait_running(engine, &own).await?;
     ensure(again.started >= after.started, || format!("{again:?} is not after {after:?}"))?;
     engine.remove(&own).await?;
     engine.remove(&led).await?;
-    engine.remove_network(&network.spec.name).await?;
-    Ok(())
+    Ok(engine.remove_network(&network.spec.name).await?)
 }
 
 async fn keeps_subnet(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
@@ -100,8 +98,7 @@ async fn keeps_subnet(engine: &impl Engine, base: &Base) -> Result<(), CheckFail
     request.networks = vec![before.spec.name.clone()];
     let id = engine.run(&request).await?;
     wait_until(engine, &id, |found| found.addresses.len() == 1).await?;
-    let refusal = engine.ensure_network(&after).await;
-    ensure(matches!(refusal, Err(EngineError::Refused { .. })), || format!("{refusal:?}"))?;
+    ensure_refused(engine.ensure_network(&after).await)?;
     engine.remove(&id).await?;
     engine.ensure_network(&after).await?;
     let id = engine.run(&request).await?;
@@ -125,7 +122,7 @@ async fn keeps_containers(engine: &impl Engine, base: &Base) -> Result<(), Check
     let has_address = |found: &Container| found.addresses.values().any(|ip| subnet.contains(ip));
     let before = wait_until(engine, &ids[0], has_address).await?;
     engine.stop(&ids[1]).await?;
-    wait_until(engine, &ids[1], |found| found.state.exit_code().is_some()).await?;
+    wait_exited(engine, &ids[1]).await?;
     network.spec.internal = true;
     engine.ensure_network(&network).await?;
     engine.adapt_networks(&Subnets::new(subnet)).await?;

@@ -7,12 +7,11 @@ use data_encoding::BASE64;
 use tokio::time::Instant;
 
 use super::{
-    Base, CheckFailure, Outcome, SLEEP_FOREVER, WAIT_TIMEOUT, ensure, output, run_check, wait_until,
+    Base, CheckFailure, Outcome, SLEEP_FOREVER, WAIT_TIMEOUT, ensure, ensure_refused, output,
+    run_check, wait_exited, wait_running,
 };
 use crate::{CreateContainer, CreateVolume, Engine, EngineError, Exec, OUTPUT_MAX};
-use muster_model::{
-    ContainerState, FileSpec, Hook, Mount, MountSource, NewFiles, PreStopHooks, VolumeSpec,
-};
+use muster_model::{FileSpec, Hook, Mount, MountSource, NewFiles, PreStopHooks, VolumeSpec};
 
 pub(super) async fn run_all(engine: &impl Engine, base: &Base) -> Vec<Outcome> {
     vec![
@@ -40,7 +39,7 @@ pub(super) async fn run_script(
     request.spec.command =
         Some(vec!["sh".to_owned(), "-c".to_owned(), format!("exec 2>&1; {script}")]);
     let id = engine.run(&request).await?;
-    wait_until(engine, &id, |found| matches!(found.state, ContainerState::Exited { .. })).await?;
+    wait_exited(engine, &id).await?;
     let (text, errors) = output(engine, &id).await?;
     engine.remove(&id).await?;
     Ok(text + &errors)
@@ -82,8 +81,7 @@ async fn files_read_only(engine: &impl Engine, base: &Base) -> Result<(), CheckF
     let script = format!("{SHOW}; touch /new 2>/dev/null || echo refused");
     expect(&run_script(engine, request.clone(), &script).await?, "s3cret\n12:34 440\nrefused\n")?;
     request.spec.files = vec![FileSpec { target: "/top".to_owned(), ..token() }];
-    let refusal = engine.run(&request).await;
-    ensure(matches!(refusal, Err(EngineError::Refused { .. })), || format!("{refusal:?}"))
+    ensure_refused(engine.run(&request).await)
 }
 
 /// Tests locations where other files cannot be copied: below a folder that the image lacks, in a read-only root, and in
@@ -95,8 +93,7 @@ async fn secrets(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> 
     request.spec.files = targets.map(at).to_vec();
     request.spec.read_only = true;
     request.spec.user = Some("12:1".to_owned());
-    let source = MountSource::Tmpfs { size: Some(1 << 20), mode: None, options: vec![] };
-    request.spec.mounts = vec![mount("/memory", source)];
+    request.spec.mounts = vec![tmpfs("/memory", None)];
     let script = "for f in /run/secrets/deep/token /top /memory/token /a:b; do cat $f; stat -c '%u:%g %a' $f; done; \
                   { echo x > /top; } 2>/dev/null || echo refused";
     let expected = format!("{}refused\n", "s3cret\n12:34 440\n".repeat(4));
@@ -163,15 +160,16 @@ async fn wait_for_content(engine: &impl Engine, id: &str, text: &str) -> Result<
 async fn files_tmpfs(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let mut request = base.container("files-tmpfs", &[]);
     request.spec.files = vec![token()];
-    request.spec.mounts = vec![mount(
-        "/run",
-        MountSource::Tmpfs { size: Some(1 << 20), mode: None, options: vec![] },
-    )];
+    request.spec.mounts = vec![tmpfs("/run", None)];
     expect(&run_script(engine, request, SHOW).await?, "s3cret\n12:34 440\n")
 }
 
 fn mount(target: &str, source: MountSource) -> Mount {
     Mount { target: target.to_owned(), read_only: false, source }
+}
+
+fn tmpfs(target: &str, mode: Option<u32>) -> Mount {
+    mount(target, MountSource::Tmpfs { size: Some(1 << 20), mode, options: vec![] })
 }
 
 async fn volume_persists(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
@@ -203,10 +201,7 @@ async fn settings(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure>
     spec.init = Some(true);
     spec.extra_hosts = vec!["other:192.0.2.7".to_owned()];
     spec.resources.memory_limit = Some(64 << 20);
-    spec.mounts = vec![mount(
-        "/memory",
-        MountSource::Tmpfs { size: Some(1 << 20), mode: Some(0o1777), options: vec![] },
-    )];
+    spec.mounts = vec![tmpfs("/memory", Some(0o1777))];
     let script = "echo \"$WORD\"; id -u; id -g; pwd; ulimit -n; hostname; grep -c 192.0.2.7 /etc/hosts; \
                   grep -c ' /memory tmpfs' /proc/mounts; test $$ = 1 || echo init";
     let expected = "a b=c\n5\n6\n/tmp\n100\nsettings-1\n1\n1\ninit\n";
@@ -242,8 +237,7 @@ async fn runs_commands(engine: &impl Engine, base: &Base) -> Result<(), CheckFai
     let kept = end.output.len() <= OUTPUT_MAX && end.output.ends_with("0123456789\nlast\n");
     ensure(end.code == 0 && kept, || format!("{} bytes: {end:?}", end.output.len()))?;
     engine.remove(&id).await?;
-    let refusal = engine.exec(&id, &command("true", WAIT_TIMEOUT)).await;
-    ensure(matches!(refusal, Err(EngineError::Refused { .. })), || format!("{refusal:?}"))
+    ensure_refused(engine.exec(&id, &command("true", WAIT_TIMEOUT)).await)
 }
 
 /// Whether it is also killed depends on the environment: see the cluster tests.
@@ -261,14 +255,14 @@ async fn labels(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let mut request = base.container("labels", &SLEEP_FOREVER);
     request.spec.hooks.pre_stop = vec![command("true", WAIT_TIMEOUT).hook];
     let id = engine.run(&request).await?;
-    let found = wait_until(engine, &id, |found| found.state == ContainerState::Running).await?;
+    let found = wait_running(engine, &id).await?;
     ensure(found.farewell == PreStopHooks::of(&request.spec) && found.step.is_none(), || {
         format!("{found:?}")
     })?;
     engine.remove(&id).await?;
     request.step = Some(4);
     let id = engine.run(&request).await?;
-    let found = wait_until(engine, &id, |found| found.state == ContainerState::Running).await?;
+    let found = wait_running(engine, &id).await?;
     ensure(found.step == Some(4) && found.farewell.is_none(), || format!("{found:?}"))?;
     Ok(engine.remove(&id).await?)
 }

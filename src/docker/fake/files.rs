@@ -14,7 +14,6 @@ use muster_model::{PathKind, PathStat, clean_path};
 
 /// Maximum number of consecutive links, which detects loops.
 const LINKS_MAX: usize = 40;
-/// Size of a chunk in a stream.
 const CHUNK_SIZE: usize = 32 * 1024;
 
 /// An entry of a [`FakeTree`].
@@ -217,7 +216,7 @@ impl FakeEngine {
             let missing = || refused(action, 404, &format!("No such container: {id}"));
             host.made(id).map(|_| ()).ok_or_else(missing)
         })?;
-        Ok(body(lock(&self.trees).entry(id.to_owned()).or_default()))
+        Ok(self.with_files(id, body))
     }
 
     /// Reads or changes the files of a container, whether it exists or not.
@@ -255,17 +254,17 @@ impl FakeEngine {
         mut tar: BoxStream<io::Result<Bytes>>,
     ) -> Result<(), EngineError> {
         let action = format!("copy into `{folder}` of container `{id}`");
-        let (mut came, mut broken) = (BytesMut::new(), None);
+        let (mut received, mut broken) = (BytesMut::new(), None);
         while let Some(piece) = tar.next().await {
             match piece {
-                Ok(piece) => came.extend_from_slice(&piece),
+                Ok(piece) => received.extend_from_slice(&piece),
                 Err(error) => {
                     broken = Some(error.to_string());
                     break;
                 }
             }
         }
-        let written = self.tree(id, &action, |tree| tree.write(folder, &came[..]))?;
+        let written = self.tree(id, &action, |tree| tree.write(folder, &received[..]))?;
         match (written, broken) {
             (Ok(()), None) => Ok(()),
             (Err(message), _) | (Ok(()), Some(message)) => {

@@ -38,7 +38,6 @@ pub(super) struct FakeContainer {
     pub(super) files: Option<String>,
     /// Its current name.
     pub(super) name: String,
-    /// Creation time.
     pub(super) created: Moment,
     /// Whether it was stopped since its last start; see [`Container::was_stopped`].
     pub(super) was_stopped: bool,
@@ -51,7 +50,7 @@ pub struct FakeHost {
     now: Moment,
     up: bool,
     version: u64,
-    n_made: u64,
+    n_created: u64,
     n_started: u32,
     images: BTreeMap<String, FakeImage>,
     registry: BTreeMap<String, FakeImage>,
@@ -62,7 +61,7 @@ pub struct FakeHost {
     executed: Vec<(Moment, String, Vec<String>)>,
     n_steps: u64,
     /// Containers that do not respond to probes.
-    deaf: BTreeSet<String>,
+    unresponsive: BTreeSet<String>,
     /// Whether changing limits fails.
     fixed_limits: bool,
     /// Log lines of containers in addition to their image's script.
@@ -80,7 +79,7 @@ impl FakeHost {
             now: Moment::default(),
             up: true,
             version: 0,
-            n_made: 0,
+            n_created: 0,
             n_started: 0,
             images: BTreeMap::new(),
             registry: BTreeMap::new(),
@@ -89,7 +88,7 @@ impl FakeHost {
             containers: BTreeMap::new(),
             executed: Vec::new(),
             n_steps: 0,
-            deaf: BTreeSet::new(),
+            unresponsive: BTreeSet::new(),
             fixed_limits: false,
             written: BTreeMap::new(),
             signals: Vec::new(),
@@ -117,7 +116,7 @@ impl FakeHost {
 
     /// Sets the number of the next container, so that ids are unique across hosts.
     pub fn number_from(&mut self, number: u64) {
-        self.n_made = number;
+        self.n_created = number;
     }
 
     /// Sets whether the engine responds. Containers keep running if it does not.
@@ -299,10 +298,10 @@ impl FakeHost {
         for network in &request.networks {
             addresses.insert(network.clone(), self.free_address(network, &action)?);
         }
-        self.n_made += 1;
+        self.n_created += 1;
         self.n_steps += u64::from(request.step.is_some());
         // As with real engines, the first characters are unique.
-        let id = format!("{:012x}{:052}", self.n_made, 0);
+        let id = format!("{:012x}{:052}", self.n_created, 0);
         let process = Process::new(behaviour, request.spec.health.as_ref());
         let resources = &request.spec.resources;
         let limits =
@@ -324,8 +323,8 @@ impl FakeHost {
     /// A shared network only exists while the container that owns it is running.
     fn check_joined(&self, joined: Option<&str>, action: &str) -> Result<(), EngineError> {
         let Some(name) = joined else { return Ok(()) };
-        let is_it = |(id, c): &(&String, &FakeContainer)| **id == *name || c.name == *name;
-        match self.containers.iter().find(is_it).map(|(_, joined)| joined) {
+        let is_match = |(id, c): &(&String, &FakeContainer)| **id == *name || c.name == *name;
+        match self.containers.iter().find(is_match).map(|(_, joined)| joined) {
             Some(joined) if joined.process.is_running(self.now) => Ok(()),
             Some(_) => Err(refused(action, 409, "cannot join the network of what does not run")),
             None => Err(refused(action, 404, &format!("no such container: {name}"))),
@@ -364,7 +363,7 @@ impl FakeHost {
             container.was_stopped = false;
         }
         container.process.start(now, nth);
-        self.deaf.remove(id);
+        self.unresponsive.remove(id);
         self.version += 1;
         Ok(())
     }

@@ -12,7 +12,7 @@ use tokio::time::{sleep, sleep_until};
 use super::{FakeEngine, FakeExec, lock};
 use crate::stream::generate;
 use crate::{Console, ConsoleTarget, EngineError, ExecOutput, Program};
-use muster_model::{Hook, TerminalSize};
+use muster_model::TerminalSize;
 
 /// Buffer size of a program's input.
 const INPUT_BUFFER_SIZE: usize = 64 * 1024;
@@ -77,10 +77,6 @@ impl FakeEngine {
         let of = ConsoleTarget::Command { container: id.to_owned(), exec };
         let terminal = program.terminal.is_some();
         Ok(Console { of, terminal, input: Box::pin(ours), output })
-    }
-
-    pub(super) fn launch_detached(&self, id: &str, hook: &Hook) -> Result<(), EngineError> {
-        self.with(|host| host.exec(id, &hook.command)).map(|_| ())
     }
 
     /// Writes the image's output, returns its input, and exits at the end of the input.

@@ -43,7 +43,6 @@ impl Process {
         &self.behaviour
     }
 
-    /// Returns how often it was started.
     pub(super) fn n_starts(&self) -> u32 {
         self.n_starts
     }
@@ -73,7 +72,6 @@ impl Process {
         self.unhealthy = true;
     }
 
-    /// Pauses or unpauses the process.
     pub(super) fn pause(&mut self, paused: bool) {
         self.paused = paused;
     }
@@ -162,10 +160,10 @@ impl Process {
 
     fn transition_times(&self) -> impl Iterator<Item = Moment> {
         let run = self.run;
-        let judged = self.health.zip(run).map(|(health, run)| run.since + health.after);
+        let checked = self.health.zip(run).map(|(health, run)| run.since + health.after);
         let end = run.and_then(|run| run.end).map(|(end, _, _)| end);
-        let judged = judged.filter(|at| end.is_none_or(|end| *at < end));
-        [run.map(|run| run.since), judged, end].into_iter().flatten()
+        let checked = checked.filter(|at| end.is_none_or(|end| *at < end));
+        [run.map(|run| run.since), checked, end].into_iter().flatten()
     }
 
     /// Returns the time of its next automatic change.

@@ -1,6 +1,5 @@
 //! The fake satisfies the contract, and follows its script.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use super::super::contract::{Base, Programs, run_all, scripted_image};
@@ -24,16 +23,7 @@ async fn fake_engine_keeps_the_contract() {
 }
 
 fn host(behaviour: Behaviour) -> FakeHost {
-    let engine = EngineInfo {
-        version: "1".to_owned(),
-        api_version: "1.41".to_owned(),
-        platform: "linux/amd64".to_owned(),
-        cpu_millis: 1000,
-        memory: 1 << 30,
-        folder: PathBuf::new(),
-        offers: Offers::default(),
-    };
-    let mut host = FakeHost::new(engine);
+    let mut host = FakeHost::new(FakeEngine::default().with(|host| host.info()).unwrap());
     host.add_image("web:1", FakeImage::new(behaviour));
     host
 }

@@ -136,7 +136,7 @@ fn is_retry(
     options: &SubmitOptions<'_>,
 ) -> bool {
     let origin = &winner.origin;
-    let is_from_the_same = origin.command == options.command && origin.by.as_deref() == options.by;
+    let has_same_origin = origin.command == options.command && origin.by.as_deref() == options.by;
     // Set by the coordinator, not by the request.
     let plain = |revision: &Revision| {
         let mut plain = Revision {
@@ -155,7 +155,7 @@ fn is_retry(
         plain
     };
     winner.parents.contains(expected)
-        && is_from_the_same
+        && has_same_origin
         && winner.open().is_ok_and(|winner| plain(&winner) == plain(requested))
 }
 
@@ -275,7 +275,7 @@ fn has_failed(plan: &Plan, service: &ServiceName, hash: &str) -> bool {
 
 /// Returns true if a replica has used up the attempts of its restart policy.
 fn is_out_of_restarts(state: &State, app: &AppName, service: &ServiceName, hash: &str) -> bool {
-    let is_it = |status: &ReplicaStatus| {
+    let is_exhausted = |status: &ReplicaStatus| {
         status.replica.app == *app
             && status.replica.service == *service
             && status.spec_hash == hash
@@ -283,7 +283,7 @@ fn is_out_of_restarts(state: &State, app: &AppName, service: &ServiceName, hash:
             && status.exit_code.is_some()
     };
     let mut facts = state.facts();
-    facts.any(|(_, _, fact)| matches!(fact, Fact::Replicas(all) if all.iter().any(is_it)))
+    facts.any(|(_, _, fact)| matches!(fact, Fact::Replicas(all) if all.iter().any(is_exhausted)))
 }
 
 /// Returns true if a rollout needs a retry to continue.

@@ -12,6 +12,14 @@ fn web(image: &str, replicas: u32) -> Revision {
     revision(0, &[("web", deployment(image, replicas))])
 }
 
+/// Returns a cluster of one host that runs `first`.
+fn settled(first: Revision) -> Cluster {
+    let mut cluster = Cluster::new(1);
+    cluster.submit(Revision { sequence: 1, ..first });
+    cluster.settle();
+    cluster
+}
+
 /// Returns a cluster in which `b` was rolled back to `a`.
 fn rolled_back() -> Cluster {
     let mut cluster = Cluster::new(1);
@@ -66,10 +74,8 @@ fn rolled_back_revision_is_retried_on_request() {
 
 #[test]
 fn replica_out_of_restarts_is_retried_on_request() {
-    let (mut cluster, me) = (Cluster::new(1), host(1));
+    let (mut cluster, me) = (settled(web("a", 1)), host(1));
     let (plain, retry) = (plain(&me), SubmitOptions { retry: true, ..plain(&me) });
-    cluster.submit(Revision { sequence: 1, ..web("a", 1) });
-    cluster.settle();
     assert_eq!(next(&cluster, web("a", 1), &retry), Ok(None), "it runs");
     cluster.report(|status| {
         (status.phase, status.ready, status.exit_code) = (Phase::Failed, false, Some(1));
@@ -88,10 +94,8 @@ fn web_with(change: impl FnOnce(&mut Deployment)) -> Revision {
 
 #[test]
 fn container_request_is_numbered_and_survives_later_changes() {
-    let (mut cluster, me) = (Cluster::new(1), host(1));
+    let (mut cluster, me) = (settled(web("a", 2)), host(1));
     let options = plain(&me);
-    cluster.submit(Revision { sequence: 1, ..web("a", 2) });
-    cluster.settle();
     let restart = ContainerRequest { number: 0, action: ContainerAction::restart(None) };
     let again = || web_with(|web| web.request = Some(restart.clone()));
     let number = |revision: &Revision| {
@@ -107,9 +111,7 @@ fn container_request_is_numbered_and_survives_later_changes() {
 
 #[test]
 fn plan_shows_that_up_starts_a_stopped_service() {
-    let (mut cluster, me) = (Cluster::new(1), host(1));
-    cluster.submit(Revision { sequence: 1, ..web("a", 2) });
-    cluster.settle();
+    let (mut cluster, me) = (settled(web("a", 2)), host(1));
     let held = Some(Hold { state: Held::Stopped, timeout: None });
     let stopped = next(&cluster, web_with(|web| web.held = held), &plain(&me)).unwrap().unwrap();
     cluster.submit(stopped);
@@ -258,17 +260,13 @@ fn retried_submit_does_not_conflict_with_itself() {
     let created = next(&cluster, web("b", 2), &options).unwrap().unwrap();
     cluster.submit(created);
     assert_eq!(next(&cluster, web("b", 2), &options), Ok(None));
-    let error_kind =
-        |options: SubmitOptions<'_>, asked| next(&cluster, asked, &options).unwrap_err().kind;
-    assert_eq!(error_kind(options, web("c", 2)), ErrorKind::Conflict);
-    assert_eq!(
-        error_kind(SubmitOptions { by: Some("anna"), ..options }, web("b", 2)),
-        ErrorKind::Conflict
-    );
-    assert_eq!(
-        error_kind(SubmitOptions { command: "scale", ..options }, web("b", 2)),
-        ErrorKind::Conflict
-    );
+    for (options, image) in [
+        (options, "c"),
+        (SubmitOptions { by: Some("anna"), ..options }, "b"),
+        (SubmitOptions { command: "scale", ..options }, "b"),
+    ] {
+        assert_eq!(next(&cluster, web(image, 2), &options).unwrap_err().kind, ErrorKind::Conflict);
+    }
 }
 
 #[test]
@@ -289,9 +287,7 @@ fn replicas_that_only_get_new_secrets_are_reloaded() {
         }];
         requested
     };
-    let mut cluster = Cluster::new(1);
-    cluster.submit(Revision { sequence: 1, ..revision_with("old", None) });
-    cluster.settle();
+    let cluster = settled(revision_with("old", None));
     let shown = |secret, signal| {
         let next = SealedRevision::new(Revision { sequence: 2, ..revision_with(secret, signal) });
         let changes = cluster.look(|view| changes_of(view, &next)).into_iter();
@@ -318,9 +314,7 @@ fn finished_run_is_kept_while_its_job_exists() {
         let job = Job { deployment, manual, schedule: Vec::new() };
         Revision { jobs: [("tidy".into(), job)].into(), ..web("a", 1) }
     };
-    let mut cluster = Cluster::new(1);
-    cluster.submit(Revision { sequence: 1, ..with("job:1", true) });
-    cluster.settle();
+    let mut cluster = settled(with("job:1", true));
     let wish = RunAction::Run { of: "tidy".into(), variant: Variant::default() };
     cluster.ask(1, &[RunRequest { number: 1, wish, by: None }]);
     cluster.plan().expect("it begins");
@@ -345,9 +339,7 @@ fn finished_run_is_kept_while_its_job_exists() {
 
 #[test]
 fn replacement_lists_the_changed_settings() {
-    let mut cluster = Cluster::new(1);
-    cluster.submit(Revision { sequence: 1, ..web("a", 1) });
-    cluster.settle();
+    let cluster = settled(web("a", 1));
     let reason = |change: &dyn Fn(&mut Deployment)| {
         let mut next = Revision { sequence: 2, ..web("a", 1) };
         change(next.deployments.get_mut(&"web".into()).expect("it is there"));

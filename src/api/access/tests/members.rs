@@ -1,6 +1,8 @@
 //! Checks every route with members. The routes that are open to them are repeated here, so that each has to be
 //! reviewed.
 
+use std::collections::BTreeMap;
+
 use serde_json::{Value, json};
 
 use super::*;

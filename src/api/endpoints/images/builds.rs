@@ -26,7 +26,7 @@ use muster_docker::{
 use muster_model::HostId;
 
 /// Number of buffered frames.
-const WAITING_MAX: usize = 2;
+const QUEUE_CAPACITY: usize = 2;
 
 endpoints! {
     impl Backend {
@@ -146,7 +146,7 @@ impl Client {
         build: BuildImage,
         host: Option<HostId>,
     ) -> Result<BoxStream<Result<BuildEvent, ApiError>>, ClientError> {
-        let (frames, body) = mpsc::channel(WAITING_MAX);
+        let (frames, body) = mpsc::channel(QUEUE_CAPACITY);
         let body =
             StreamBody::new(stream_of(body).map(|frame| Ok::<_, io::Error>(Piece::data(frame))));
         let request = request("/v1/builds", BuildOptions { image: build, host })

@@ -33,9 +33,7 @@ pub(in crate::api) fn create_body(
         hostname: hostname(container),
         domainname: spec.domainname.clone().filter(|_| has_own_network(container)),
         user: spec.user.clone(),
-        exposed_ports: has_own_network(container)
-            .then(|| spec.expose.clone())
-            .filter(|e| !e.is_empty()),
+        exposed_ports: non_empty(&spec.expose).filter(|_| has_own_network(container)),
         tty: Some(spec.tty),
         open_stdin: Some(spec.stdin_open),
         stdin_once: spec.stdin_once.then_some(true),
@@ -58,7 +56,6 @@ pub(in crate::api) fn create_body(
     })
 }
 
-/// Returns the body of the update call.
 pub(in crate::api) fn update_body(to: &Resize) -> ContainerUpdateBody {
     let Resize { cpu_millis, memory } = to;
     ContainerUpdateBody {
@@ -113,13 +110,8 @@ fn hostname(container: &CreateContainer) -> Option<String> {
     if !has_own_network(container) {
         return None;
     }
-    if container.spec.hostname.is_some() {
-        return container.spec.hostname.clone();
-    }
-    if is_host_network(container) {
-        return None;
-    }
-    Some(container.replica.hostname())
+    let default = || (!is_host_network(container)).then(|| container.replica.hostname());
+    container.spec.hostname.clone().or_else(default)
 }
 
 fn is_host_network(container: &CreateContainer) -> bool {
@@ -185,7 +177,7 @@ fn set_limits(config: &mut HostConfig, spec: &ContainerSpec) {
         cpu_limit_millis,
         memory_limit,
         pids_limit,
-        cpu_reserved_millis: _, // Counted by the scheduler; Docker has nothing to hold it by.
+        cpu_reserved_millis: _, // Counted by the scheduler; Docker cannot enforce it.
         memory_reserved,
         cpu_shares,
     } = spec.resources;

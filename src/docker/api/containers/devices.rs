@@ -1,6 +1,6 @@
 //! Converts a container's assigned devices into Docker's format. Pure.
 
-use bollard::models::{DeviceMapping, DeviceRequest as Wanted, HostConfig};
+use bollard::models::{DeviceMapping, DeviceRequest as DockerRequest, HostConfig};
 
 use super::convert::hash_map;
 use muster_model::{DeviceRequest, Handover, HostDevice};
@@ -14,7 +14,7 @@ pub(in crate::api) fn add_devices(
     devices: &[(DeviceRequest, Vec<HostDevice>)],
 ) {
     for (request, devices) in devices {
-        let mut wanted: Vec<Wanted> = Vec::new();
+        let mut wanted: Vec<DockerRequest> = Vec::new();
         for device in devices {
             match &device.by {
                 Handover::Driver(driver) => {
@@ -48,14 +48,19 @@ pub(in crate::api) fn add_devices(
 }
 
 /// Adds a device to the request for a driver.
-fn request_device(wanted: &mut Vec<Wanted>, driver: &str, id: &str, request: &DeviceRequest) {
+fn request_device(
+    wanted: &mut Vec<DockerRequest>,
+    driver: &str,
+    id: &str,
+    request: &DeviceRequest,
+) {
     let known = wanted.iter_mut().find(|request| request.driver.as_deref() == Some(driver));
     if let Some(ids) = known.and_then(|request| request.device_ids.as_mut()) {
         ids.push(id.to_owned());
         return;
     }
     let is_cdi = driver == CDI;
-    wanted.push(Wanted {
+    wanted.push(DockerRequest {
         driver: Some(driver.to_owned()),
         count: None,
         device_ids: Some(vec![id.to_owned()]),

@@ -39,13 +39,7 @@ pub(in crate::api) fn convert(
     for mount in &container.spec.mounts {
         match &mount.source {
             // SELinux labels are only available in the older format.
-            MountSource::Bind {
-                path,
-                propagation,
-                recursive: _,
-                create: _,
-                selinux: Some(label),
-            } => {
+            MountSource::Bind { path, propagation, selinux: Some(label), .. } => {
                 let flags = [propagation.as_deref(), Some(label)];
                 mounted.binds.push(bind_line(mount, path, flags, container)?);
             }

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use bollard::Docker;
 use bollard::query_parameters::RenameContainerOptions;
 
 use super::{inspect, observe};
@@ -10,24 +11,25 @@ use crate::api::session::{Daemon, QUERY_TIMEOUT};
 use crate::{CreateContainer, EngineError, label};
 use muster_model::Container;
 
-pub(in crate::api) async fn rename(link: &Daemon, id: &str, name: &str) -> Result<(), EngineError> {
+pub(in crate::api) async fn rename(
+    daemon: &Daemon,
+    id: &str,
+    name: &str,
+) -> Result<(), EngineError> {
     let options = RenameContainerOptions { name: name.to_owned() };
-    let answer = link
-        .call(&format!("rename a container to `{name}`"), QUERY_TIMEOUT, |docker| async move {
-            docker.rename_container(id, options).await
-        })
-        .await;
-    not_found_as_none(answer).map(|_| ())
+    let action = format!("rename a container to `{name}`");
+    let rename = |docker: Docker| async move { docker.rename_container(id, options).await };
+    not_found_as_none(daemon.call(&action, QUERY_TIMEOUT, rename).await).map(|_| ())
 }
 
 /// Gives a new container its usual name. If another one has that name, it keeps its own.
 pub(in crate::api) async fn claim_default_name(
-    link: &Daemon,
+    daemon: &Daemon,
     container: &CreateContainer,
     id: &str,
 ) -> Result<(), EngineError> {
     let Some(name) = &container.usual_name else { return Ok(()) };
-    match rename(link, id, name).await {
+    match rename(daemon, id, name).await {
         Err(EngineError::Refused { detail, .. }) => {
             tracing::info!(name = container.name, detail, "the container keeps its unique name");
             Ok(())
@@ -39,7 +41,7 @@ pub(in crate::api) async fn claim_default_name(
 /// Returns the existing container of a replica with the same generation. It may have been renamed, so that its name
 /// does not prevent another one.
 pub(in crate::api) async fn find_existing(
-    link: &Daemon,
+    daemon: &Daemon,
     request: &CreateContainer,
 ) -> Result<Option<Container>, EngineError> {
     let own = [
@@ -50,9 +52,9 @@ pub(in crate::api) async fn find_existing(
     ];
     let labels = own.iter().map(|(key, value)| format!("{key}={value}")).collect();
     let filters = HashMap::from([("label".to_owned(), labels)]);
-    let found = link.list_containers("list containers", filters).await?;
+    let found = daemon.list_containers("list containers", filters).await?;
     for id in found.into_iter().filter_map(|container| container.id) {
-        let info = inspect(link, &id).await?;
+        let info = inspect(daemon, &id).await?;
         let container = info.and_then(|info| observe::container(info).ok());
         if let Some(container) = container.filter(|container| container.step == request.step) {
             return Ok(Some(container));

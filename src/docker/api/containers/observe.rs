@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::{Ipv4Addr, Ipv6Addr};
+use std::str::FromStr;
 
 use bollard::models::{
     ContainerInspectResponse, ContainerState as State, ContainerStateStatusEnum as Status,
@@ -21,7 +22,7 @@ pub(in crate::api) struct ListedState {
     health: String,
     addresses: BTreeMap<String, Ipv4Addr>,
     /// Docker's endpoint ids by network, which change with every start.
-    places: BTreeMap<String, String>,
+    endpoint_ids: BTreeMap<String, String>,
 }
 
 /// Returns the state of a running container, or `None` for others, as a listing does not contain exit codes.
@@ -37,7 +38,7 @@ pub(in crate::api) fn listed_state(summary: &ContainerSummary) -> Option<ListedS
         name: summary.names.clone().unwrap_or_default(),
         health,
         addresses: networks.map(addresses).unwrap_or_default(),
-        places: networks.map(endpoint_ids).unwrap_or_default(),
+        endpoint_ids: networks.map(endpoint_ids).unwrap_or_default(),
     })
 }
 
@@ -96,43 +97,37 @@ fn text<'a>(labels: &'a HashMap<String, String>, key: &str) -> Result<&'a str, S
     labels.get(key).map(String::as_str).ok_or_else(|| format!("the label `{key}` is missing"))
 }
 
+fn parse_number<T: FromStr>(key: &str, value: &str) -> Result<T, String> {
+    value.parse().map_err(|_| format!("the label `{key}` is not a number"))
+}
+
 fn devices(labels: &HashMap<String, String>) -> BTreeSet<String> {
     let ids = labels.get(label::DEVICES).map(String::as_str).unwrap_or_default();
     ids.split(',').filter(|id| !id.is_empty()).map(str::to_owned).collect()
 }
 
-/// Parses the replica id from the labels.
 pub(in crate::api) fn replica(labels: &HashMap<String, String>) -> Result<ReplicaId, String> {
     let index = text(labels, label::REPLICA)?;
     Ok(ReplicaId {
         app: text(labels, label::APP)?.into(),
         service: text(labels, label::SERVICE)?.into(),
-        index: index
-            .parse()
-            .map_err(|_| format!("the label `{}` is not a number", label::REPLICA))?,
+        index: parse_number(label::REPLICA, index)?,
     })
 }
 
-/// Parses the generation from the labels.
 pub(in crate::api) fn generation(labels: &HashMap<String, String>) -> Result<Generation, String> {
-    let number = text(labels, label::GENERATION)?;
-    let number =
-        number.parse().map_err(|_| format!("the label `{}` is not a number", label::GENERATION))?;
-    Ok(Generation(number))
+    parse_number(label::GENERATION, text(labels, label::GENERATION)?).map(Generation)
 }
 
 /// Parses the index of an init container from the labels.
 fn step(labels: &HashMap<String, String>) -> Result<Option<u32>, String> {
-    let text = labels.get(label::STEP);
-    text.map(|text| text.parse())
-        .transpose()
-        .map_err(|_| format!("the label `{}` is not a number", label::STEP))
+    labels.get(label::STEP).map(|value| parse_number(label::STEP, value)).transpose()
 }
 
 /// Returns the pre-stop hooks. An invalid value is treated like a missing one.
 fn pre_stop_hooks(text: &str) -> Option<PreStopHooks> {
     match serde_json::from_str::<PreStopHooks>(text) {
-        Ok(farewell) => (!farewell.hooks.is_empty()).then_some(farewell),
+        Ok(pre_stop) => (!pre_stop.hooks.is_empty()).then_some(pre_stop),
         Err(error) => {
             tracing::warn!(%error, "cannot parse the label `{}`", label::PRE_STOP);
             None
@@ -159,8 +154,7 @@ fn ipv6_addresses(networks: &HashMap<String, EndpointSettings>) -> BTreeMap<Ipv4
 }
 
 fn endpoint_ids(networks: &HashMap<String, EndpointSettings>) -> BTreeMap<String, String> {
-    let places = networks.iter();
-    places.filter_map(|(name, place)| Some((name.clone(), place.endpoint_id.clone()?))).collect()
+    networks.iter().filter_map(|(name, at)| Some((name.clone(), at.endpoint_id.clone()?))).collect()
 }
 
 /// Parses a time. Docker returns the year 1 for what has not happened.

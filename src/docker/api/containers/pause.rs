@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use bollard::Docker;
 use bollard::models::ContainerState;
 use bollard::query_parameters::ListContainersOptions;
 use tokio::time::timeout;
@@ -21,13 +22,17 @@ use crate::api::session::{CREATE_TIMEOUT, Daemon, QUERY_TIMEOUT};
 const INSPECT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Pauses or unpauses a container, given by name or id.
-pub(in crate::api) async fn set(link: &Daemon, id: &str, paused: bool) -> Result<(), EngineError> {
-    let state = inspect_and_repair(link, id).await?;
+pub(in crate::api) async fn set(
+    daemon: &Daemon,
+    id: &str,
+    paused: bool,
+) -> Result<(), EngineError> {
+    let state = inspect_and_repair(daemon, id).await?;
     if state.running != Some(true) || state.paused == Some(paused) {
         return Ok(());
     }
     let action = if paused { "pause" } else { "unpause" };
-    let answer = link
+    let answer = daemon
         .call(&format!("{action} container `{id}`"), CREATE_TIMEOUT, |docker| async move {
             match paused {
                 true => docker.pause_container(id).await,
@@ -36,25 +41,25 @@ pub(in crate::api) async fn set(link: &Daemon, id: &str, paused: bool) -> Result
         })
         .await;
     if not_found_as_none(answer)?.is_some() && paused {
-        inspect_and_repair(link, id).await?;
+        inspect_and_repair(daemon, id).await?;
     }
     Ok(())
 }
 
 /// Inspects a container, unblocking Docker if needed. If it is paused, ensures that its cgroup is frozen.
-async fn inspect_and_repair(link: &Daemon, id: &str) -> Result<ContainerState, EngineError> {
-    let info = match timeout(INSPECT_TIMEOUT, inspect(link, id)).await {
-        Ok(told) => told,
+async fn inspect_and_repair(daemon: &Daemon, id: &str) -> Result<ContainerState, EngineError> {
+    let info = match timeout(INSPECT_TIMEOUT, inspect(daemon, id)).await {
+        Ok(info) => info,
         Err(_) => {
             if let Some(freezer) =
-                paused_id(link, id).await?.and_then(|id| Freezer::find(&id, None))
+                paused_id(daemon, id).await?.and_then(|id| Freezer::find(&id, None))
             {
                 tracing::info!(container = id, "thawing a paused container that blocks Docker");
                 if let Err(error) = freezer.thaw() {
                     tracing::warn!(container = id, %error, "cannot thaw the container");
                 }
             }
-            inspect(link, id).await
+            inspect(daemon, id).await
         }
     };
     let info = info?.unwrap_or_default();
@@ -73,14 +78,11 @@ async fn inspect_and_repair(link: &Daemon, id: &str) -> Result<ContainerState, E
 }
 
 /// Returns the full id of a container if it is paused. Listings do not need its lock.
-async fn paused_id(link: &Daemon, id: &str) -> Result<Option<String>, EngineError> {
+async fn paused_id(daemon: &Daemon, id: &str) -> Result<Option<String>, EngineError> {
     let filters = [("status".to_owned(), vec!["paused".to_owned()])].into();
     let options = ListContainersOptions { filters: Some(filters), ..Default::default() };
-    let paused = link
-        .call("list paused containers", QUERY_TIMEOUT, |docker| async move {
-            docker.list_containers(Some(options)).await
-        })
-        .await?;
+    let list = |docker: Docker| async move { docker.list_containers(Some(options)).await };
+    let paused = daemon.call("list paused containers", QUERY_TIMEOUT, list).await?;
     let name = format!("/{id}");
     Ok(paused.into_iter().find_map(|container| {
         let is_named = container.names.is_some_and(|names| names.contains(&name));

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bollard::Docker;
 use bollard::query_parameters::{KillContainerOptions, StopContainerOptions};
 
 use super::inspect;
@@ -13,11 +14,11 @@ use crate::api::session::{Daemon, QUERY_TIMEOUT, STOP_EXTRA_TIMEOUT};
 const DEFAULT_GRACE_PERIOD: Duration = Duration::from_secs(10);
 
 pub(in crate::api) async fn stop(
-    link: &Daemon,
+    daemon: &Daemon,
     id: &str,
     timeout: Option<u32>,
 ) -> Result<(), EngineError> {
-    let Some(info) = inspect(link, id).await? else { return Ok(()) };
+    let Some(info) = inspect(daemon, id).await? else { return Ok(()) };
     let of_spec = info.config.and_then(|config| config.stop_timeout);
     let grace = timeout.map(i64::from).or(of_spec);
     let grace = grace.and_then(|seconds| u64::try_from(seconds).ok()).map(Duration::from_secs);
@@ -27,22 +28,19 @@ pub(in crate::api) async fn stop(
         t: Some(i32::try_from(seconds).unwrap_or(i32::MAX)),
         ..StopContainerOptions::default()
     });
-    let answer = link
-        .call(&format!("stop container `{id}`"), limit, |docker| async move {
-            docker.stop_container(id, options).await
-        })
-        .await;
-    not_found_as_none(answer).map(|_| ())
+    let stop = |docker: Docker| async move { docker.stop_container(id, options).await };
+    not_found_as_none(daemon.call(&format!("stop container `{id}`"), limit, stop).await).map(|_| ())
 }
 
-pub(in crate::api) async fn send(link: &Daemon, id: &str, signal: &str) -> Result<(), EngineError> {
+pub(in crate::api) async fn send(
+    daemon: &Daemon,
+    id: &str,
+    signal: &str,
+) -> Result<(), EngineError> {
     let options = KillContainerOptions { signal: signal.to_owned() };
-    let answer = link
-        .call(&format!("send `{signal}` to container `{id}`"), QUERY_TIMEOUT, |docker| async move {
-            docker.kill_container(id, Some(options)).await
-        })
-        .await;
-    match answer {
+    let action = format!("send `{signal}` to container `{id}`");
+    let kill = |docker: Docker| async move { docker.kill_container(id, Some(options)).await };
+    match daemon.call(&action, QUERY_TIMEOUT, kill).await {
         // The container is not running.
         Err(EngineError::Refused { status: 409, .. }) => Ok(()),
         answer => not_found_as_none(answer).map(|_| ()),

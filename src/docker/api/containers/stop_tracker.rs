@@ -18,7 +18,6 @@ impl StopRequests {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes in an event.
     pub(in crate::api) fn record(&self, event: &EventMessage) {
         let Some(actor) = &event.actor else { return };
         let Some(id) = actor.id.clone() else { return };

@@ -10,10 +10,10 @@ use crate::api::error::not_found_as_none;
 use crate::api::session::{Daemon, QUERY_TIMEOUT};
 use muster_model::Usage;
 
-pub(in crate::api) async fn read(link: &Daemon, id: &str) -> Result<Option<Usage>, EngineError> {
+pub(in crate::api) async fn read(daemon: &Daemon, id: &str) -> Result<Option<Usage>, EngineError> {
     let options = StatsOptions { stream: false, one_shot: true };
     let action = format!("read the resource usage of container `{id}`");
-    let answer = link.call(&action, QUERY_TIMEOUT, |docker| async move {
+    let answer = daemon.call(&action, QUERY_TIMEOUT, |docker| async move {
         std::pin::pin!(docker.stats(id, Some(options))).try_next().await
     });
     let stats = not_found_as_none(answer.await)?.flatten();

@@ -25,23 +25,20 @@ const HOST_GATEWAY: &str = "=host-gateway";
 
 /// Builds with BuildKit, or with the classic builder on engines without BuildKit.
 pub(in crate::api) fn build(
-    link: Arc<Daemon>,
+    daemon: Arc<Daemon>,
     build: BuildImage,
     logins: Vec<RegistryLogin>,
     context: BoxStream<Bytes>,
 ) -> BoxStream<Result<BuildEvent, EngineError>> {
     generate(|events| async move {
-        let result = match connect(&link, &build).await {
-            Ok(Some(connections)) => match adapt_options(&link, build, &events).await {
-                Ok(build) => {
-                    buildkit::build(&link, connections, &build, logins, context, &events).await
-                }
-                Err(error) => Err(error),
-            },
-            Ok(None) => build_classic(&link, build, logins, context, &events).await,
-            Err(error) => Err(error),
+        let run = async {
+            let Some(connections) = connect(&daemon, &build).await? else {
+                return build_classic(&daemon, build, logins, context, &events).await;
+            };
+            let build = adapt_options(&daemon, build, &events).await?;
+            buildkit::build(&daemon, connections, &build, logins, context, &events).await
         };
-        if let Err(error) = result {
+        if let Err(error) = run.await {
             // Fails only if the client has disconnected.
             let _ = events.send(Err(error)).await;
         }
@@ -49,13 +46,13 @@ pub(in crate::api) fn build(
 }
 
 /// Connects to BuildKit. Returns `None` if the build needs the classic builder.
-async fn connect(link: &Daemon, build: &BuildImage) -> Result<Option<Connections>, EngineError> {
-    let reason = if hijack::builder_version(link).await?.as_deref() == Some(CLASSIC_BUILDER) {
+async fn connect(daemon: &Daemon, build: &BuildImage) -> Result<Option<Connections>, EngineError> {
+    let reason = if hijack::builder_version(daemon).await?.as_deref() == Some(CLASSIC_BUILDER) {
         "the engine on this host is configured to build without BuildKit"
     } else if needs_network(build) {
         "BuildKit supports only `host`, `none` and `default` as `build.network`"
     } else {
-        match buildkit::connect(link).await {
+        match buildkit::connect(daemon).await {
             Ok(connections) => return Ok(Some(connections)),
             Err(error) if buildkit::is_missing(&error) => "the engine on this host has no BuildKit",
             Err(error) => return Err(error),
@@ -73,7 +70,7 @@ async fn connect(link: &Daemon, build: &BuildImage) -> Result<Option<Connections
 
 /// Adapts the options to what the engine supports.
 async fn adapt_options(
-    link: &Daemon,
+    daemon: &Daemon,
     mut build: BuildImage,
     events: &EventSender,
 ) -> Result<BuildImage, EngineError> {
@@ -81,7 +78,7 @@ async fn adapt_options(
     // Classic image stores can only add the cache to the image.
     let needs_containerd = |cache: &String| !cache.contains(INLINE_CACHE);
     if build.kit.cache_to.iter().any(needs_containerd) {
-        let has_containerd = uses_containerd_store(&system_info(link).await?);
+        let has_containerd = uses_containerd_store(&system_info(daemon).await?);
         let (kept, lost): (Vec<_>, Vec<_>) = std::mem::take(&mut build.kit.cache_to)
             .into_iter()
             .partition(|cache| !needs_containerd(cache) || (has_containerd && !is_local(cache)));
@@ -93,7 +90,7 @@ async fn adapt_options(
             let _ = events.send(Ok(BuildEvent::Output(message))).await;
         }
     }
-    with_gateway(link, build).await
+    with_gateway(daemon, build).await
 }
 
 /// Returns true for a cache in a local folder, which BuildKit would read from the client.
@@ -102,13 +99,13 @@ fn is_local(cache: &str) -> bool {
 }
 
 /// Replaces `host-gateway` by the host's address in Docker's default network, as `docker build` does.
-async fn with_gateway(link: &Daemon, mut build: BuildImage) -> Result<BuildImage, EngineError> {
+async fn with_gateway(daemon: &Daemon, mut build: BuildImage) -> Result<BuildImage, EngineError> {
     let lines = &mut build.kit.extra_hosts;
     if !lines.iter().any(|line| line.ends_with(HOST_GATEWAY)) {
         return Ok(build);
     }
     let network =
-        link.call("inspect Docker's default network", QUERY_TIMEOUT, |docker| async move {
+        daemon.call("inspect Docker's default network", QUERY_TIMEOUT, |docker| async move {
             docker.inspect_network("bridge", None).await
         });
     let pools = network.await?.ipam.and_then(|ipam| ipam.config).unwrap_or_default();
@@ -137,21 +134,21 @@ fn needs_network(build: &BuildImage) -> bool {
 }
 
 async fn build_classic(
-    link: &Daemon,
+    daemon: &Daemon,
     build: BuildImage,
     logins: Vec<RegistryLogin>,
     context: BoxStream<Bytes>,
     events: &EventSender,
 ) -> Result<(), EngineError> {
     let action = format!("build image `{}`", build.reference);
-    let session = link.session().await?;
+    let session = daemon.session().await?;
     let progress = Progress::default();
     let body = bollard::body_stream(progress.watch(context));
     let credentials = Some(registries::for_build(logins).await);
     let mut stream =
         pin!(session.docker.build_image(build_options(build), credentials, Some(body)));
     while let Some(info) = progress.next(&action, &mut stream).await? {
-        let info = info.map_err(|error| link.map_error(&action, error))?;
+        let info = info.map_err(|error| daemon.map_error(&action, error))?;
         if let Some(message) = info.stream.or(info.status)
             && events.send(Ok(BuildEvent::Output(message))).await.is_err()
         {

@@ -51,16 +51,15 @@ pub(in crate::api) struct Connections {
     control: Box<dyn Connection>,
 }
 
-/// Connects to BuildKit.
-pub(in crate::api) async fn connect(link: &Daemon) -> Result<Connections, EngineError> {
+pub(in crate::api) async fn connect(daemon: &Daemon) -> Result<Connections, EngineError> {
     let ids = BuildIds { build: random_id(), session: random_id() };
-    let (session, control) = transport::open(link, &ids.session).await?;
+    let (session, control) = transport::open(daemon, &ids.session).await?;
     Ok(Connections { ids, session, control })
 }
 
 /// Builds an image. Sends everything except for the final result.
 pub(in crate::api) async fn build(
-    link: &Daemon,
+    daemon: &Daemon,
     connections: Connections,
     build: &BuildImage,
     logins: Vec<RegistryLogin>,
@@ -68,7 +67,7 @@ pub(in crate::api) async fn build(
     events: &EventSender,
 ) -> Result<(), EngineError> {
     let Connections { ids, session, control } = connections;
-    let offer = SessionData {
+    let data = SessionData {
         logins,
         secrets: build.kit.secrets.clone(),
         ssh: build.kit.ssh.clone(),
@@ -96,7 +95,7 @@ pub(in crate::api) async fn build(
     };
     let served = async {
         // The build fails as well, and its error explains more.
-        if let Err(error) = session.serve(&ids.session, &offer).await {
+        if let Err(error) = session.serve(&ids.session, &data).await {
             tracing::debug!(%error, "a build session was interrupted");
         }
         std::future::pending().await
@@ -104,7 +103,7 @@ pub(in crate::api) async fn build(
     tokio::select! {
         result = built => result.map_err(|status| refused(&status)),
         never = served => never,
-        error = watch_engine(link) => Err(error),
+        error = watch_engine(daemon) => Err(error),
     }
 }
 
@@ -139,12 +138,12 @@ async fn solve(
 }
 
 /// Returns an error if the engine stops responding. Sends pings, because a build step may be silent for hours.
-async fn watch_engine(link: &Daemon) -> EngineError {
+async fn watch_engine(daemon: &Daemon) -> EngineError {
     loop {
         sleep(STALL_TIMEOUT).await;
         let action = "respond during a build";
         let answer =
-            link.call(action, QUERY_TIMEOUT, |docker| async move { docker.ping().await }).await;
+            daemon.call(action, QUERY_TIMEOUT, |docker| async move { docker.ping().await }).await;
         if let Err(error) = answer {
             return error;
         }

@@ -19,8 +19,8 @@ use muster_model::{digest_tag, normal_reference};
 const CHUNK_SIZE: usize = 256 * 1024;
 
 /// Returns the daemon's image store, or `None` if it cannot be read.
-async fn store(link: &Daemon, root: PathBuf) -> Result<Option<Store>, EngineError> {
-    let info = system_info(link).await?;
+async fn store(daemon: &Daemon, root: PathBuf) -> Result<Option<Store>, EngineError> {
+    let info = system_info(daemon).await?;
     let is_containerd = uses_containerd_store(&info);
     let folder = info.docker_root_dir.unwrap_or_default();
     Ok(Store::detect(&root, &folder, &info.driver.unwrap_or_default(), is_containerd))
@@ -28,11 +28,11 @@ async fn store(link: &Daemon, root: PathBuf) -> Result<Option<Store>, EngineErro
 
 /// Opens an image in the store. `None` if the store cannot be read.
 async fn open(
-    link: &Daemon,
+    daemon: &Daemon,
     root: PathBuf,
     reference: &str,
 ) -> Result<(String, Option<StoredImage>), EngineError> {
-    let Some((_, image)) = images::find(link, reference).await? else {
+    let Some((_, image)) = images::find(daemon, reference).await? else {
         return Err(images::no_image(reference));
     };
     let platform = images::platform(&image);
@@ -40,7 +40,7 @@ async fn open(
         id: image.id.unwrap_or_default(),
         diff_ids: image.root_fs.and_then(|files| files.layers).unwrap_or_default(),
     };
-    let Some(store) = store(link, root).await? else { return Ok((platform, None)) };
+    let Some(store) = store(daemon, root).await? else { return Ok((platform, None)) };
     let opened = tokio::task::spawn_blocking(move || store.open(&known)).await;
     let opened = opened.unwrap_or_else(|error| Err(io::Error::other(error)));
     let opened = opened.inspect_err(|error| {
@@ -50,27 +50,27 @@ async fn open(
 }
 
 pub(in crate::api) async fn export(
-    link: &Arc<Daemon>,
+    daemon: &Arc<Daemon>,
     root: PathBuf,
     reference: &str,
 ) -> Result<ImageExport, EngineError> {
-    let (platform, image) = open(link, root, reference).await?;
+    let (platform, image) = open(daemon, root, reference).await?;
     let layers = image.as_ref().map(StoredImage::layers).unwrap_or_default();
-    let (link, reference) = (Arc::clone(link), reference.to_owned());
+    let (daemon, reference) = (Arc::clone(daemon), reference.to_owned());
     let save: SaveLayers = match image {
         Some(image) => Box::new(move |layers| save(image, reference, layers)),
-        None => Box::new(move |_| images::save(link, reference)),
+        None => Box::new(move |_| images::save(daemon, reference)),
     };
     Ok(ImageExport { outline: ImageOutline { platform, layers }, save })
 }
 
 pub(in crate::api) async fn missing(
-    link: &Daemon,
+    daemon: &Daemon,
     root: PathBuf,
     layers: Vec<Layer>,
 ) -> Result<BTreeSet<usize>, EngineError> {
     let all = (0..layers.len()).collect();
-    let Some(store) = store(link, root).await? else { return Ok(all) };
+    let Some(store) = store(daemon, root).await? else { return Ok(all) };
     let missing = tokio::task::spawn_blocking(move || store.missing(&layers)).await;
     Ok(missing.unwrap_or(all))
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use bollard::Docker;
 use bollard::models::ImageSummary;
 use bollard::query_parameters::{
     ListContainersOptions, ListImagesOptions, PushImageOptions, RemoveImageOptions,
@@ -28,10 +29,10 @@ struct DiskUsage {
 }
 
 pub(in crate::api) async fn list(
-    link: &Daemon,
+    daemon: &Daemon,
     with_own_size: bool,
 ) -> Result<Vec<LocalImage>, EngineError> {
-    let containers = link
+    let containers = daemon
         .call("list containers", CREATE_TIMEOUT, |docker| async move {
             let options = ListContainersOptions { all: true, ..ListContainersOptions::default() };
             docker.list_containers(Some(options)).await
@@ -45,7 +46,7 @@ pub(in crate::api) async fn list(
             .filter(|container| is_used(&container.image_id) || is_used(&container.image))
             .count()
     };
-    let images = summaries(link, with_own_size).await?.into_iter().map(local_image);
+    let images = summaries(daemon, with_own_size).await?.into_iter().map(local_image);
     let images = images.map(|image| {
         let containers = u32::try_from(used(&image)).unwrap_or(u32::MAX);
         LocalImage { containers, ..image }
@@ -53,18 +54,15 @@ pub(in crate::api) async fn list(
     Ok(images.collect())
 }
 
-async fn summaries(link: &Daemon, with_own_size: bool) -> Result<Vec<ImageSummary>, EngineError> {
+async fn summaries(daemon: &Daemon, with_own_size: bool) -> Result<Vec<ImageSummary>, EngineError> {
     let action = "list images";
-    if !with_own_size || link.session().await?.api >= SHARED_SIZE_SINCE {
+    if !with_own_size || daemon.session().await?.api >= SHARED_SIZE_SINCE {
         let options =
             ListImagesOptions { shared_size: with_own_size, ..ListImagesOptions::default() };
-        return link
-            .call(action, CREATE_TIMEOUT, |docker| async move {
-                docker.list_images(Some(options)).await
-            })
-            .await;
+        let list = |docker: Docker| async move { docker.list_images(Some(options)).await };
+        return daemon.call(action, CREATE_TIMEOUT, list).await;
     }
-    let usage: DiskUsage = hijack::get_json(link, action, "/system/df").await?;
+    let usage: DiskUsage = hijack::get_json(daemon, action, "/system/df").await?;
     Ok(usage.images.unwrap_or_default())
 }
 
@@ -85,13 +83,13 @@ fn local_image(image: ImageSummary) -> LocalImage {
     }
 }
 
-pub(in crate::api) async fn remove(link: &Daemon, name: &str) -> Result<(), EngineError> {
+pub(in crate::api) async fn remove(daemon: &Daemon, name: &str) -> Result<(), EngineError> {
     // On this host, the image may only have the tag that replaces its digest.
-    let known = match images::find(link, name).await? {
+    let known = match images::find(daemon, name).await? {
         Some((known, _)) => known,
         None => name.to_owned(),
     };
-    let answer = link
+    let answer = daemon
         .call(&format!("remove image `{name}`"), CREATE_TIMEOUT, |docker| async move {
             docker.remove_image(&known, None::<RemoveImageOptions>, None).await
         })
@@ -100,22 +98,22 @@ pub(in crate::api) async fn remove(link: &Daemon, name: &str) -> Result<(), Engi
 }
 
 pub(in crate::api) async fn push(
-    link: &Daemon,
+    daemon: &Daemon,
     (image, target): (&str, &str),
     login: Option<&RegistryLogin>,
 ) -> Result<(), EngineError> {
-    let Some((known, _)) = images::find(link, image).await? else { return Err(no_image(image)) };
+    let Some((known, _)) = images::find(daemon, image).await? else { return Err(no_image(image)) };
     let target = normal_reference(target);
     let (repository, tag) = split_tag(&target);
     let action = format!("push image `{target}`");
     if normal_reference(&known) != target {
-        images::add_tag(link, &known, &target).await?;
+        images::add_tag(daemon, &known, &target).await?;
     }
     let options = PushImageOptions { tag: Some(tag.to_owned()), ..PushImageOptions::default() };
     // Docker requires the header, even if it contains nothing.
     let credentials = registries::credentials(&target, login).await.unwrap_or_default();
-    let session = link.session().await?;
+    let session = daemon.session().await?;
     let stream = session.docker.push_image(repository, Some(options), Some(credentials));
-    let pushed = drain(link, &action, stream, &Progress::default()).await;
+    let pushed = drain(daemon, &action, stream, &Progress::default()).await;
     pushed.map_err(|error| registries::or_denied(error, &target))
 }

@@ -53,7 +53,7 @@ fn to_docker(login: RegistryLogin) -> DockerCredentials {
 }
 
 pub(in crate::api) async fn check_login(
-    link: &Daemon,
+    daemon: &Daemon,
     login: &RegistryLogin,
 ) -> Result<(), EngineError> {
     let body = serde_json::json!({
@@ -63,7 +63,7 @@ pub(in crate::api) async fn check_login(
         "identitytoken": login.identity_token,
     });
     let action = format!("log in to `{}`", login.registry);
-    let answer = post(link, &action, "/auth", Bytes::from(body.to_string())).await;
+    let answer = post(daemon, &action, "/auth", Bytes::from(body.to_string())).await;
     answer.map_err(|error| match error {
         // Some versions of Docker return 500.
         EngineError::Refused { action, detail, .. } if is_denied(&detail) => {

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use bollard::Docker;
 use bollard::models::NetworkInspect;
 use bollard::query_parameters::ListNetworksOptions;
 
@@ -12,14 +13,14 @@ use crate::{CreateContainer, CreateNetwork, EngineError};
 
 /// Returns the name in Docker for a network to create, and the network if it exists.
 pub(in crate::api) async fn resolve_name(
-    link: &Daemon,
+    daemon: &Daemon,
     network: &CreateNetwork,
 ) -> Result<(String, Option<NetworkInspect>), EngineError> {
     let name = &network.spec.name;
-    if let Some(found) = inspect(link, &with_suffix(name)).await? {
+    if let Some(found) = inspect(daemon, &with_suffix(name)).await? {
         return Ok((with_suffix(name), Some(found)));
     }
-    match inspect(link, name).await? {
+    match inspect(daemon, name).await? {
         Some(found) if is_managed(found.labels.as_ref()) => Ok((name.clone(), Some(found))),
         Some(_) if network.beside => Ok((with_suffix(name), None)),
         Some(_) => Err(unmanaged_error(format!("create network `{name}`"), "network", name)),
@@ -29,12 +30,12 @@ pub(in crate::api) async fn resolve_name(
 
 /// Returns a container to create with the names of its networks in Docker.
 pub(in crate::api) async fn with_docker_names(
-    link: &Daemon,
+    daemon: &Daemon,
     container: &CreateContainer,
 ) -> Result<CreateContainer, EngineError> {
     let mut container = container.clone();
     if !container.networks.is_empty() {
-        let all = list_actual(link).await?;
+        let all = list_actual(daemon).await?;
         for name in &mut container.networks {
             let other = with_suffix(name);
             if all.iter().any(|network| network.name == other) {
@@ -46,37 +47,34 @@ pub(in crate::api) async fn with_docker_names(
 }
 
 /// Removes a network of muster by the name in the Compose file. Succeeds if it does not exist.
-pub(in crate::api) async fn remove(link: &Daemon, name: &str) -> Result<(), EngineError> {
-    if inspect(link, &with_suffix(name)).await?.is_some() {
-        return super::remove(link, &with_suffix(name)).await;
+pub(in crate::api) async fn remove(daemon: &Daemon, name: &str) -> Result<(), EngineError> {
+    if inspect(daemon, &with_suffix(name)).await?.is_some() {
+        return super::remove(daemon, &with_suffix(name)).await;
     }
-    match inspect(link, name).await? {
+    match inspect(daemon, name).await? {
         Some(found) if !is_managed(found.labels.as_ref()) => {
             Err(unmanaged_error(format!("remove network `{name}`"), "network", name))
         }
-        Some(_) => super::remove(link, name).await,
+        Some(_) => super::remove(daemon, name).await,
         None => Ok(()),
     }
 }
 
 /// Removes the networks of a project of Docker Compose that muster has beside them.
 pub(in crate::api) async fn remove_compose_networks(
-    link: &Daemon,
+    daemon: &Daemon,
     project: &str,
 ) -> Result<(), EngineError> {
     let label = format!("{PROJECT_LABEL}={project}");
     let filters = HashMap::from([("label".to_owned(), vec![label])]);
     let options = ListNetworksOptions { filters: Some(filters) };
-    let networks = link
-        .call("list networks of Docker Compose", QUERY_TIMEOUT, |docker| async move {
-            docker.list_networks(Some(options)).await
-        })
-        .await?;
+    let list = |docker: Docker| async move { docker.list_networks(Some(options)).await };
+    let networks = daemon.call("list networks of Docker Compose", QUERY_TIMEOUT, list).await?;
     for name in networks.into_iter().filter_map(|network| network.name) {
-        if inspect(link, &with_suffix(&name)).await?.is_none() {
+        if inspect(daemon, &with_suffix(&name)).await?.is_none() {
             continue;
         }
-        if let Err(error) = super::remove(link, &name).await {
+        if let Err(error) = super::remove(daemon, &name).await {
             // A service that is no longer in the Compose file may still use it.
             tracing::info!(network = name, %error, "keeping a network of Docker Compose");
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{FakeHost, refused};
 use crate::EngineError;
 use crate::fake::image::{Answers, FakeExec};
-use muster_model::{ContainerState, Moment};
+use muster_model::Moment;
 
 impl FakeHost {
     /// Returns the delay and result of a probe.
@@ -15,9 +15,9 @@ impl FakeHost {
         let container = self.containers.get(id).filter(|c| c.process.is_running(now));
         let process = &container.ok_or_else(missing)?.process;
         let ran = process.since().map_or(Duration::ZERO, |since| now.since(since));
-        let (quick, deaf) = (Duration::from_millis(2), self.deaf.contains(id));
+        let (quick, unresponsive) = (Duration::from_millis(2), self.unresponsive.contains(id));
         Ok(match process.behaviour().answers {
-            _ if deaf => (timeout, false),
+            _ if unresponsive => (timeout, false),
             Answers::Well => (quick, true),
             Answers::After(time) => (quick, ran >= time),
             Answers::Badly => (quick, false),
@@ -27,12 +27,12 @@ impl FakeHost {
 
     /// Makes a container ignore probes until it is restarted.
     pub fn deafen(&mut self, id: &str) {
-        self.deaf.insert(id.to_owned());
+        self.unresponsive.insert(id.to_owned());
     }
 
     /// Makes it respond again.
     pub fn hear(&mut self, id: &str) {
-        self.deaf.remove(id);
+        self.unresponsive.remove(id);
     }
 
     /// Returns how often a container was started.
@@ -57,15 +57,7 @@ impl FakeHost {
 
     /// Returns the exit code of a container, or `None` if it is running.
     pub fn exit_code(&self, id: &str) -> Option<i64> {
-        match self.containers.get(id)?.process.state(self.now) {
-            ContainerState::Exited { code, .. } => Some(code),
-            ContainerState::Created
-            | ContainerState::Running
-            | ContainerState::Paused
-            | ContainerState::Changing
-            | ContainerState::Dead
-            | ContainerState::Lost => None,
-        }
+        self.containers.get(id)?.process.state(self.now).exit_code()
     }
 
     /// Returns the total number of created init containers.

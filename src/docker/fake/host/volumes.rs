@@ -13,11 +13,8 @@ impl FakeHost {
         self.check()?;
         if volume.spec.external && !self.volumes.contains_key(&volume.spec.name) {
             let action = format!("create volume `{}`", volume.spec.name);
-            return Err(refused(
-                &action,
-                404,
-                "the volume is external and does not exist on this host",
-            ));
+            let detail = "the volume is external and does not exist on this host";
+            return Err(refused(&action, 404, detail));
         }
         self.volumes.entry(volume.spec.name.clone()).or_insert_with(|| volume.clone());
         Ok(())
@@ -74,12 +71,8 @@ impl FakeHost {
     pub fn volume_writers(&self, name: &str) -> Result<BTreeSet<String>, EngineError> {
         self.check()?;
         let writes = |container: &&FakeContainer| {
-            let key = container
-                .request
-                .volumes
-                .iter()
-                .find(|(_, used)| *used == name)
-                .map(|(key, _)| key);
+            let mut volumes = container.request.volumes.iter();
+            let key = volumes.find(|(_, used)| *used == name).map(|(key, _)| key);
             container.request.spec.mounts.iter().any(|mount| match &mount.source {
                 MountSource::Volume { name, .. } => Some(name) == key && !mount.read_only,
                 MountSource::Bind { .. } | MountSource::Tmpfs { .. } | MountSource::Anonymous => {

@@ -160,17 +160,12 @@ fn unpack_ops(name: &str, address: &str) -> Definition {
         timestamp: -1,
     };
     let unpack = FileAction { input: -1, secondary_input: 0, output: 0, copy: Some(unpack) };
+    let file = Some(FileOperation { actions: vec![unpack] });
     let mut definition = Definition::default();
     let mut last = None;
     let steps = [
         (download, format!("[context {name}] load")),
-        (
-            Operation {
-                file: Some(FileOperation { actions: vec![unpack] }),
-                ..Operation::default()
-            },
-            format!("[context {name}] unpack"),
-        ),
+        (Operation { file, ..Operation::default() }, format!("[context {name}] unpack")),
         // The last operation only refers to the result.
         (Operation::default(), String::new()),
     ];

@@ -1,6 +1,5 @@
 //! gRPC calls over HTTP/2 streams, independent of the service.
 
-use std::fmt;
 use std::future::poll_fn;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -22,7 +21,8 @@ pub(super) const INTERNAL: u32 = 13;
 pub(super) const UNAVAILABLE: u32 = 14;
 
 /// Why a call failed.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
 pub(super) struct Status {
     pub(super) code: u32,
     pub(super) message: String,
@@ -44,7 +44,6 @@ impl Status {
         Err(Self { code, message })
     }
 
-    /// Returns the trailers of a call.
     pub(super) fn trailers(result: &Result<(), Self>) -> HeaderMap {
         let (code, message) = match result {
             Ok(()) => (0, ""),
@@ -56,12 +55,6 @@ impl Status {
             headers.insert("grpc-message", message);
         }
         headers
-    }
-}
-
-impl fmt::Display for Status {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.message)
     }
 }
 

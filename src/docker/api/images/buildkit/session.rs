@@ -6,8 +6,8 @@ use std::sync::{Mutex, PoisonError};
 use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use h2::RecvStream;
 use h2::server::SendResponse;
-use h2::{RecvStream, SendStream};
 use hyper::http::request::Parts;
 use hyper::{Request, Response};
 use tokio::sync::mpsc;
@@ -54,7 +54,7 @@ pub(super) struct SessionData {
 /// Answers BuildKit's calls until the connection closes.
 pub(super) async fn serve(
     connection: Box<dyn Connection>,
-    offer: &SessionData,
+    data: &SessionData,
 ) -> Result<(), h2::Error> {
     let mut connection = h2::server::handshake(connection).await?;
     let mut calls = FuturesUnordered::new();
@@ -63,7 +63,7 @@ pub(super) async fn serve(
             call = connection.accept() => match call {
                 Some(call) => {
                     let (request, response) = call?;
-                    calls.push(handle_call(offer, request, response));
+                    calls.push(handle_call(data, request, response));
                 }
                 None => return Ok(()),
             },
@@ -87,8 +87,7 @@ async fn handle_call(
     if let Err(status) = &result {
         tracing::debug!(method = call.parts.uri.path(), %status, "did not answer the builder");
     }
-    let stream: &mut SendStream<Bytes> = &mut call.outbox.0;
-    let _ = stream.send_trailers(Status::trailers(&result));
+    let _ = call.outbox.0.send_trailers(Status::trailers(&result));
 }
 
 struct Call<'o> {
@@ -210,7 +209,7 @@ impl Call<'_> {
             return Ok(());
         }
         let name = self.session.contexts.get(&path).ok_or_else(unknown)?;
-        let (_typing, mut answers) = self.request_data(BuildInput::Context(name.clone())).await?;
+        let (_input, mut answers) = self.request_data(BuildInput::Context(name.clone())).await?;
         while let Some(piece) = next_chunk(answers.recv().await)? {
             self.send_context(piece).await?;
         }
@@ -238,7 +237,7 @@ impl Call<'_> {
     }
 
     async fn collect(&self, wanted: BuildInput) -> Result<Bytes, Status> {
-        let (_typing, mut answers) = self.request_data(wanted).await?;
+        let (_input, mut answers) = self.request_data(wanted).await?;
         let mut all = BytesMut::new();
         while let Some(piece) = next_chunk(answers.recv().await)? {
             if all.len() + piece.len() > SECRET_MAX {

@@ -31,19 +31,20 @@ pub(super) enum SessionConnection {
 
 /// Returns the connections for the session and for the build itself.
 pub(super) async fn open(
-    link: &Daemon,
+    daemon: &Daemon,
     session_id: &str,
 ) -> Result<(SessionConnection, Box<dyn Connection>), EngineError> {
-    if link.session().await?.api >= NATIVE_GRPC_SINCE {
-        return Ok((SessionConnection::Tunnelled(dial(link).await?), Box::new(dial(link).await?)));
+    if daemon.session().await?.api >= NATIVE_GRPC_SINCE {
+        let session = SessionConnection::Tunnelled(dial(daemon).await?);
+        return Ok((session, Box::new(dial(daemon).await?)));
     }
     let action = "connect to BuildKit";
-    let session = http2(link, action, "/session", &headers(session_id)).await?;
-    Ok((SessionConnection::Upgraded(session), Box::new(http2(link, action, "/grpc", &[]).await?)))
+    let session = http2(daemon, action, "/session", &headers(session_id)).await?;
+    Ok((SessionConnection::Upgraded(session), Box::new(http2(daemon, action, "/grpc", &[]).await?)))
 }
 
-async fn dial(link: &Daemon) -> Result<UnixStream, EngineError> {
-    UnixStream::connect(link.socket()).await.map_err(|error| link.unreachable(&error))
+async fn dial(daemon: &Daemon) -> Result<UnixStream, EngineError> {
+    UnixStream::connect(daemon.socket()).await.map_err(|error| daemon.unreachable(&error))
 }
 
 fn headers(session_id: &str) -> Vec<(&str, &str)> {
@@ -57,13 +58,13 @@ fn headers(session_id: &str) -> Vec<(&str, &str)> {
 
 impl SessionConnection {
     /// Answers BuildKit's calls until the connection closes.
-    pub(super) async fn serve(self, session_id: &str, offer: &SessionData) -> Result<(), Status> {
+    pub(super) async fn serve(self, session_id: &str, data: &SessionData) -> Result<(), Status> {
         match self {
-            Self::Upgraded(connection) => Ok(session::serve(Box::new(connection), offer).await?),
+            Self::Upgraded(connection) => Ok(session::serve(Box::new(connection), data).await?),
             Self::Tunnelled(socket) => {
                 let (server_end, tunnel_end) = tokio::io::duplex(TUNNEL_BUFFER_SIZE);
                 tokio::select! {
-                    served = session::serve(Box::new(server_end), offer) => Ok(served?),
+                    served = session::serve(Box::new(server_end), data) => Ok(served?),
                     closed = tunnel(Box::new(socket), session_id, tunnel_end) => closed,
                 }
             }
