@@ -19,7 +19,7 @@ use crate::local_tasks::LocalExecutor;
 use crate::middleware::compress::AcceptedEncodings;
 use crate::middleware::filter::{self, Rejection};
 use crate::middleware::headers::{
-    Client, apply_changes, request_upgrade, strip_hop_by_hop, strip_path_overrides,
+    Client, apply_changes, join_repeated, request_upgrade, strip_hop_by_hop, strip_path_overrides,
 };
 use crate::pages::{accepts_html, not_ready, plain, redirect};
 use crate::pool::ActiveRequest;
@@ -54,6 +54,7 @@ pub(crate) async fn serve(
         Ok(site) => site,
         Err(refusal) => return Ok(*refusal),
     };
+    join_repeated(&mut parts.headers);
     let is_trusted = site.trusts(client.address);
     let origin = client.origin(&parts.headers, is_trusted);
     let head = (&parts.method, &parts.uri, parts.version, &parts.headers);

@@ -333,6 +333,13 @@ fn bad_requests_and_exceeded_limits_return_specific_statuses() {
 }
 
 #[test]
+fn backend_gets_all_cookies_in_one_header() {
+    let proxy = TestIngress::with_service(vec![http()]);
+    let response = proxy.send_http(&with_header(&get("/"), "Cookie: a=1\r\nCookie: session=2"));
+    assert!(response.contains("cookie: a=1; session=2\r\n"), "{response}");
+}
+
+#[test]
 fn sticky_session_keeps_its_replica() {
     let proxy = TestIngress::new();
     let ((first, _), (second, count)) = (replica(), replica());

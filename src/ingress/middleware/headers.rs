@@ -33,6 +33,29 @@ static PATH_OVERRIDES: [HeaderName; 4] = [
     HeaderName::from_static("x-rewrite-url"),
 ];
 
+/// Joins the lines of headers that we, or many backends, only read once. HTTP/2 clients send one line per cookie (RFC
+/// 9113, section 8.2.3). HAProxy adds the client's address as a new line, after any that the client sent.
+pub(crate) fn join_repeated(headers: &mut HeaderMap) {
+    if headers.len() == headers.keys_len() {
+        return;
+    }
+    let lists = [(COOKIE, "; "), (X_FORWARDED_FOR, ", "), (FORWARDED, ", "), (CONNECTION, ", ")];
+    for (name, separator) in lists {
+        let lines: Vec<&[u8]> = headers.get_all(&name).iter().map(HeaderValue::as_bytes).collect();
+        if lines.len() > 1 {
+            let joined = HeaderValue::try_from(lines.join(separator.as_bytes()));
+            headers.insert(name, joined.expect("each line is valid"));
+        }
+    }
+}
+
+/// Appends an element to a comma-separated header, which need not be ASCII.
+fn append(list: Option<&HeaderValue>, element: HeaderValue) -> HeaderValue {
+    let Some(list) = list else { return element };
+    let joined = [list.as_bytes(), b", ", element.as_bytes()].concat();
+    HeaderValue::try_from(joined).expect("both parts are valid")
+}
+
 /// Removes the headers with which a client could name another path than the one that was authorized.
 pub(crate) fn strip_path_overrides(headers: &mut HeaderMap) {
     remove_all(headers, &PATH_OVERRIDES);
@@ -114,8 +137,9 @@ impl Client {
     /// Returns the address of the person behind a trusted proxy, or of the client itself.
     pub(crate) fn origin(&self, headers: &HeaderMap, is_trusted: bool) -> IpAddr {
         let header = headers.get_all(X_FORWARDED_FOR).iter().next_back().filter(|_| is_trusted);
-        let last = header.and_then(|header| header.to_str().ok()?.rsplit(',').next());
-        last.and_then(|last| last.trim().parse().ok()).unwrap_or(self.address)
+        // The client controls everything before the last element, and can make it invalid text.
+        let last = header.and_then(|header| header.as_bytes().rsplit(|byte| *byte == b',').next());
+        last.and_then(|last| str::from_utf8(last).ok()?.trim().parse().ok()).unwrap_or(self.address)
     }
 
     /// Tells the replica where the request comes from. What untrusted clients claim is removed.
@@ -128,19 +152,12 @@ impl Client {
             Some(host) => [&self.forwarded, ";host=\"", host, "\""].concat(),
             None => self.forwarded.clone(),
         };
-        let before = before.as_ref().and_then(|before| before.to_str().ok());
-        let chain = match before {
-            Some(before) => format!("{before}, {own}"),
-            None => own,
-        };
-        if let Ok(chain) = HeaderValue::try_from(chain) {
-            headers.insert(FORWARDED, chain);
+        if let Ok(own) = HeaderValue::try_from(own) {
+            headers.insert(FORWARDED, append(before.as_ref(), own));
         }
         if is_trusted {
-            let before = headers.get(X_FORWARDED_FOR).and_then(|before| before.to_str().ok());
-            let chain = before.map(|before| format!("{before}, {}", self.address));
-            let chain = chain.and_then(|chain| HeaderValue::from_str(&chain).ok());
-            headers.insert(X_FORWARDED_FOR, chain.unwrap_or_else(|| self.text.clone()));
+            let chain = append(headers.get(X_FORWARDED_FOR), self.text.clone());
+            headers.insert(X_FORWARDED_FOR, chain);
             headers.entry(X_FORWARDED_PROTO).or_insert_with(|| self.proto.clone());
             headers.entry(X_FORWARDED_PORT).or_insert_with(|| self.port.clone());
             headers.entry(X_REAL_IP).or_insert_with(|| self.text.clone());
@@ -172,8 +189,9 @@ pub(crate) fn apply_changes(
 
 /// Returns the value of a cookie.
 pub(crate) fn cookie<'h>(headers: &'h HeaderMap, name: &str) -> Option<&'h str> {
-    let all = headers.get_all(COOKIE).iter().filter_map(|value| value.to_str().ok());
-    let mut pairs = all.flat_map(|text| text.split(';')).filter_map(|pair| pair.split_once('='));
+    let all =
+        headers.get_all(COOKIE).iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
+    let mut pairs = all.filter_map(|pair| str::from_utf8(pair).ok()?.split_once('='));
     pairs.find(|(key, _)| key.trim() == name).map(|(_, value)| value.trim())
 }
 
@@ -231,6 +249,21 @@ mod tests {
         let mut all = headers(&[("forwarded", "for=1.1.1.1"), ("host", "a\"")]);
         Client::new("2001:db8::1".parse().unwrap(), false).set_forwarded(&mut all, true);
         assert_eq!(all["forwarded"], "for=1.1.1.1, for=\"[2001:db8::1]\";proto=http");
+    }
+
+    #[test]
+    fn client_cannot_hide_its_address_behind_a_trusted_proxy() {
+        let proxy = Client::new(IpAddr::from([10, 0, 0, 1]), true);
+        for claim in [&b"10.0.0.9"[..], b"\xff"] {
+            let mut all = HeaderMap::new();
+            for line in [claim, b"192.0.2.7"] {
+                all.append(X_FORWARDED_FOR, HeaderValue::from_bytes(line).unwrap());
+            }
+            join_repeated(&mut all);
+            assert_eq!(proxy.origin(&all, true), IpAddr::from([192, 0, 2, 7]));
+            proxy.set_forwarded(&mut all, true);
+            assert_eq!(all[X_FORWARDED_FOR].as_bytes(), [claim, b", 192.0.2.7, 10.0.0.1"].concat());
+        }
     }
 
     #[test]
