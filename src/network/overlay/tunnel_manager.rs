@@ -118,9 +118,7 @@ impl TunnelManager {
         for gone in before.iter() {
             let keep = now.get(gone.subnet).is_some_and(|peer| Arc::ptr_eq(peer, gone));
             if !keep {
-                gone.update_tunnels(|tunnels| {
-                    tunnels.tunnels.drain(..).for_each(|known| known.tunnel.close())
-                });
+                close_tunnels(gone);
             }
         }
     }
@@ -213,6 +211,8 @@ impl TunnelManager {
     fn ensure_device(&mut self) {
         if self.device.as_ref().is_some_and(|device| device.deleted.load(Ordering::Relaxed)) {
             self.device = None;
+            // Open tunnels would keep writing to the deleted device.
+            self.peers.table().iter().for_each(|peer| close_tunnels(peer));
         }
         let again = self.failed.as_ref().is_none_or(|(when, _)| when.elapsed() >= DIAL_DELAY);
         if self.device.is_some() || !again {
@@ -247,6 +247,10 @@ impl TunnelManager {
             }
         }
     }
+}
+
+fn close_tunnels(peer: &Peer) {
+    peer.update_tunnels(|tunnels| tunnels.tunnels.drain(..).for_each(|known| known.tunnel.close()));
 }
 
 /// Closes all but one of the old tunnels. Keeps the newest one opened by the host with the lower id, or else the

@@ -200,6 +200,10 @@ fn row_54_tunnels_enforce_isolation_and_encrypt_all_traffic() {
     check_custom_dns_server(&cluster);
     check_no_plaintext(&cluster);
     check_connection_survives_agent_kill(&cluster);
+    cluster.exec("h2", &["ip", "link", "delete", "muster1"]).success();
+    wait_for("traffic flows through a new TUN device", SHORT_TIMEOUT, || {
+        python(&cluster, "h1", "far", &[PROBE_SCRIPT, "tcp server 80"]) == "True"
+    });
 }
 
 /// For a service that configures it, the resolver queries the DNS server at its static address.
