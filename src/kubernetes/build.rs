@@ -1,6 +1,7 @@
 //! Commands to build and push images, as Kubernetes does not build any.
 
 use super::draft::{Draft, ManualStep};
+use super::secret_detection;
 use super::unit::Unit;
 
 /// Adds the command that builds and pushes the image of a unit.
@@ -18,8 +19,14 @@ pub(super) fn add_step(draft: &mut Draft<'_>, unit: &Unit, image: &str) {
     for platform in &build.platforms {
         option("--platform", platform);
     }
+    let mut description = format!("`{image}` of `{}`", unit.key);
     for (name, value) in &build.args {
         match value {
+            // The export is meant for a repository. Without a value, Docker reads the environment.
+            Some(value) if secret_detection::is_variable(name, value) => {
+                option("--build-arg", name);
+                description += &format!("; export the secret `{name}` first");
+            }
             Some(value) => option("--build-arg", &format!("{name}={value}")),
             None => option("--build-arg", name),
         }
@@ -41,7 +48,7 @@ pub(super) fn add_step(draft: &mut Draft<'_>, unit: &Unit, image: &str) {
     };
     let step = ManualStep {
         title: "Images to build",
-        description: format!("`{image}` of `{}`", unit.key),
+        description,
         command: Some(format!("{command} && docker push {image}")),
     };
     draft.steps.insert(step);

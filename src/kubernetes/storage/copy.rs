@@ -11,6 +11,7 @@ use crate::names;
 use crate::output::yaml;
 use crate::service::{is_global, namespace_owner, replicas};
 use crate::unit::{Unit, Units};
+use crate::workloads::replicas::volume_names;
 use crate::workloads::task::Task;
 use muster_compose::project::MountType;
 
@@ -47,24 +48,30 @@ pub(crate) fn add_volume_steps(draft: &mut Draft<'_>, units: &Units) {
             if declared.external || claims::is_remote(declared) || !seen.insert(key.clone()) {
                 continue;
             }
-            let volume = declared.name.clone();
             let leader = units.get(units.leader(&unit.key)).unwrap_or(unit);
             let is_own = draft.templates.get(&leader.key).is_some_and(|keys| keys.contains(key));
-            let claim = if is_own {
-                format!("{}-{}-0", names::label(key), leader.name)
-            } else {
-                draft.names.unique("Claim", key)
-            };
             // StatefulSets mount this folder of a claim, unless the file has a `subpath`.
             let has_path = mount.volume.as_ref().is_some_and(|options| options.subpath.is_some());
             let to = if is_own && !has_path { CLAIM_MOUNT_PATH } else { "/to" };
             let target = &mount.target;
-            let message = format!(
-                "the volume `{volume}` into the claim `{claim}`, `{target}` of `{}`",
-                unit.name
-            );
-            let from = format!("docker run --rm -v {volume}:/from:ro busybox tar -C /from -c .");
-            add(draft, (message, &from), (leader, &leader.name), (&claim, to));
+            let n_claims = if is_own { replicas(&leader.service).max(1) } else { 1 };
+            let first = u32::from(draft.numbered.contains(&leader.key));
+            for (ordinal, volume) in
+                (first..).zip(volume_names(draft, unit, &declared.name, n_claims))
+            {
+                let claim = if is_own {
+                    format!("{}-{}-{ordinal}", names::label(key), leader.name)
+                } else {
+                    draft.names.unique("Claim", key)
+                };
+                let message = format!(
+                    "the volume `{volume}` into the claim `{claim}`, `{target}` of `{}`",
+                    unit.name
+                );
+                let from =
+                    format!("docker run --rm -v {volume}:/from:ro busybox tar -C /from -c .");
+                add(draft, (message, &from), (leader, &leader.name), (&claim, to));
+            }
         }
     }
 }

@@ -89,6 +89,10 @@ fn stateful_replicas_keep_ordinals_names_and_volumes() {
     assert_eq!(value("ON"), json!("$(MUSTER_NODE_NAME) for $$5"));
     assert_eq!(value("SERVICE"), json!("app_kv"));
     assert!(notes.iter().any(|note| note.path == "services.kv.environment.FIRST"), "{notes:?}");
+    let page = migration_page(&project);
+    for n in 1..=3 {
+        assert!(page.contains(&format!("`data-{n}` into the claim `data-kv-{n}`")), "{page}");
+    }
     let one = object(&objects, "Service/kv-3");
     assert_eq!(one.pointer("/spec/publishNotReadyAddresses"), Some(&json!(true)));
     assert_valid(&project, &FakeDisk::default(), &Options::default());
@@ -472,4 +476,17 @@ fn gang_is_reported_as_unsupported() {
     let train = json!({"image": "a", "x-gang": true, "deploy": deploy});
     let (_, notes) = objects(&project(json!({"services": {"train": train}})));
     assert!(notes.iter().any(|note| note.path == "services.train.x-gang"), "{notes:?}");
+}
+
+#[test]
+fn secret_build_arguments_stay_out_of_the_migration_page() {
+    let build = json!({"context": "/app", "args": {"NPM_TOKEN": "s3cr3t-value", "VERSION": "2"}});
+    let page = migration_page(&project(json!({"services": {"web": {"build": build}}})));
+    assert!(page.contains("--build-arg NPM_TOKEN ") && page.contains("VERSION=2"), "{page}");
+    assert!(!page.contains("s3cr3t"), "{page}");
+}
+
+fn migration_page(project: &Project) -> String {
+    let files = export(&loaded(project), &FakeDisk::default(), &Options::default()).files;
+    files.into_iter().find(|file| file.path == "MIGRATION.md").unwrap().text
 }

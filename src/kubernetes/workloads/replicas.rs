@@ -45,12 +45,31 @@ pub(crate) fn is_per_replica(draft: &Draft<'_>, key: &str) -> bool {
     draft.project.volumes.get(key).is_some_and(|volume| uses_ordinal(&volume.name))
 }
 
-/// Returns the value of a variable with references to [`FIELDS`] instead of templates, or `None` if it has none.
-pub(crate) fn value(draft: &mut Draft<'_>, unit: &Unit, name: &str, text: &str) -> Option<String> {
+/// Returns the Docker volumes that a name stands for: one per replica if it depends on the replica.
+pub(crate) fn volume_names(
+    draft: &Draft<'_>,
+    unit: &Unit,
+    name: &str,
+    n_replicas: u32,
+) -> Vec<String> {
+    let (templates, app) = (templates(unit), AppName::new(&draft.project.name));
+    let expand = |index| {
+        let values = templates.values(&app, (index, Replicas::Count(n_replicas)), None);
+        values.read(name).and_then(Result::ok).unwrap_or_else(|| name.to_owned())
+    };
+    (1..=if uses_ordinal(name) { n_replicas } else { 1 }).map(expand).collect()
+}
+
+fn templates(unit: &Unit) -> Templates {
     let deploy = unit.service.deploy.as_ref();
     let labels = deploy.into_iter().flat_map(|deploy| &deploy.labels);
     let labels = labels.map(|(key, value)| (key.clone(), value.clone())).collect();
-    let templates = Templates { service: unit.key.as_str().into(), slot: None, labels };
+    Templates { service: unit.key.as_str().into(), slot: None, labels }
+}
+
+/// Returns the value of a variable with references to [`FIELDS`] instead of templates, or `None` if it has none.
+pub(crate) fn value(draft: &mut Draft<'_>, unit: &Unit, name: &str, text: &str) -> Option<String> {
+    let templates = templates(unit);
     let app = AppName::new(&draft.project.name);
     let values = |index| templates.values(&app, (index, Replicas::Count(index)), None);
     let mark = |index: usize| format!("\u{1}{index}\u{2}");
