@@ -197,18 +197,18 @@ fn systemd_unit_includes_the_given_options() {
     assert_eq!(sandbox.run("agent --listen 0.0.0.0:7411 install").code, 2);
 }
 
-/// Needs a machine without systemd, such as most containers.
 #[test]
 fn install_without_systemd_gives_a_hint() {
-    if std::path::Path::new("/run/systemd/system").exists() {
-        return;
-    }
+    let sandbox = Sandbox::new();
+    sandbox.write("install.sh", "mount -t tmpfs tmpfs /run && exec \"$1\" agent install");
+    let options = ["--user", "--map-root-user", "--mount", "sh", "install.sh"];
+    let output = sandbox.end_of(sandbox.run_by("unshare", &options, "").spawn().unwrap());
     let message = "\
 error: this machine does not use systemd
   hint: run `muster agent` as root with your service manager; \
 `muster agent install --print` prints the unit as an example
 ";
-    check(&Sandbox::new().run("agent install"), 1, "", message);
+    check(&output, 1, "", message);
 }
 
 /// Simulates a machine with systemd: its `systemctl` only records the arguments.

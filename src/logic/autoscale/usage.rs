@@ -88,7 +88,7 @@ impl History<u64> {
         self.per_second_over(RATE_WINDOW_MIN)
     }
 
-    /// Returns the rate over at least `least`, or `None` if the history is shorter.
+    /// Returns the rate over at least `least`, or over the whole history if that is shorter.
     pub fn per_second_over(&self, least: Duration) -> Option<f64> {
         let (before, last, time) = self.span_of(least)?;
         Some(rate(last - before, time))
@@ -112,7 +112,7 @@ impl History<Usage> {
         self.rates_over(RATE_WINDOW_MIN)
     }
 
-    /// Returns the resource usage over at least `least`, or `None` if the history is shorter.
+    /// Returns the resource usage over at least `least`, or over the whole history if that is shorter.
     pub fn rates_over(&self, least: Duration) -> Option<Rates> {
         let (before, last, time) = self.span_of(least)?;
         Some(Rates {

@@ -170,13 +170,11 @@ fn replicas_move_off_gone_hosts_but_not_silent_ones() {
 #[test]
 fn data_pins_a_replica_to_a_dead_host() {
     let mut cluster = Cluster::new(3);
+    // Host 1 plans, so it must not be the one that dies.
+    cluster.drain(1);
     let before = cluster.deploy(with_volume(1));
     let holder = before.assignments[0].host.clone();
     let index = host_number(&holder);
-    let other = (1..=3).find(|n| *n != index && *n != 1).unwrap();
-    if index == 1 {
-        return assert_eq!(before.pins["shop_data"], host(1));
-    }
     cluster.kill(index);
     let plan = cluster.plan().unwrap();
     assert_eq!(short(&plan), short(&before));
@@ -184,7 +182,6 @@ fn data_pins_a_replica_to_a_dead_host() {
     let expected =
         Waiting::DataOnDeadHost { data: "shop_data".to_owned(), host: format!("name{index}") };
     assert_eq!(*waiting, expected);
-    assert_ne!(index, other);
 }
 
 #[test]

@@ -134,7 +134,7 @@ fn environment_lists_interpolation_values() {
     let sandbox = Sandbox::with_file(SHOP);
     sandbox.write(".env", "FROM_DOT_ENV=1\n");
     let output = sandbox.run("config --environment --no-env-resolution");
-    assert_eq!((output.code, output.stderr.as_str()), (1, output.stderr.as_str()));
+    output.assert_exit(1, "`api`, which is disabled by its profiles");
     let mut sandbox = shop();
     sandbox.write(".env", "FROM_DOT_ENV=1\nKEY=lost\n");
     sandbox.set("COMPOSE_PROJECT_NAME", "mall");

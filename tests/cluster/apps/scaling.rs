@@ -152,9 +152,15 @@ fn check_missing_metrics(cluster: &Cluster) {
 fn check_manual_scaling(cluster: &Cluster) {
     let refused = cluster.muster("h2", &["scale", "-p", "scaling", "by-json=13"]);
     refused.assert_exit(1, "can have 1 to 12 replicas");
+    // Without its metric, the autoscaler cannot scale down before the replicas are counted.
+    queue(cluster, "rm /srv/stats.json");
+    wait_for("the metric is missing", SHORT_TIMEOUT, || {
+        autoscale(cluster, "h2", "scaling").iter().any(|view| view.hold.is_some())
+    });
     cluster.muster("h2", &["scale", "-p", "scaling", "by-json=4"]).success();
     assert_eq!(running(cluster, "by-json"), 4);
-    wait_for("the rules go on", LONG_TIMEOUT, || running(cluster, "by-json") == 2);
+    set_length(cluster, 12);
+    wait_for("autoscaling resumes", LONG_TIMEOUT, || running(cluster, "by-json") == 2);
 }
 
 /// Each replica has a limit of 0.2 CPUs and a target of 0.1.

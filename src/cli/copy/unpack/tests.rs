@@ -274,22 +274,22 @@ fn truncated_archive_is_an_error() {
 
 #[test]
 fn owners_are_preserved_on_request() {
-    if !rustix::process::geteuid().is_root() {
-        return;
-    }
+    let (uid, gid) = (rustix::process::geteuid().as_raw(), rustix::process::getegid().as_raw());
+    // Only root can give a file away.
+    let (owner, group) = if uid == 0 { (12, 34) } else { (uid, gid) };
     let disk = Sandbox::new();
     let mut header = Header::new_gnu();
     header.set_path("x").unwrap();
     header.set_mode(0o4750);
-    header.set_uid(12);
-    header.set_gid(34);
+    header.set_uid(owner.into());
+    header.set_gid(group.into());
     header.set_size(0);
     header.set_cksum();
     let mut tar = Builder::new(Vec::new());
     tar.append(&header, io::empty()).unwrap();
     let tar = tar.into_inner().unwrap();
     for (owners, expected) in
-        [(Ownership::OfTheOtherSide, (0, 0, 0o750)), (Ownership::Kept, (12, 34, 0o4750))]
+        [(Ownership::OfTheOtherSide, (uid, gid, 0o750)), (Ownership::Kept, (owner, group, 0o4750))]
     {
         let unpacking = UnpackOptions { owners, ..disk.options("here/x", Some("x"), false) };
         unpack(&unpacking, tar.as_slice()).unwrap();

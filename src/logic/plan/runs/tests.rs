@@ -151,17 +151,14 @@ fn failed_run_is_reported_and_not_retried() {
 #[test]
 fn run_fails_over_with_the_same_number() {
     let mut cluster = cluster(|_| {});
-    cluster.change(1, |_| {});
+    // Host 1 plans, so it must not be the one that dies.
+    cluster.drain(1);
     later(&mut cluster, 600);
     let start = cluster.plan().unwrap();
     let first = &job_assignments(&start)[0];
     report_runs(&mut cluster, Phase::Running, None);
     cluster.plan();
-    let index = host_number(&first.host);
-    if index == 1 {
-        return; // Whoever looks does not die.
-    }
-    cluster.kill(index);
+    cluster.kill(host_number(&first.host));
     let moved = cluster.plan().unwrap();
     assert_eq!(runs(&moved, "tidy"), ["1 running"]);
     assert_eq!(job_assignments(&moved)[0].generation, Generation(2));
