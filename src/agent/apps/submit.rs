@@ -55,10 +55,11 @@ const REPLICATION_FACTOR: u32 = 2;
 const COMMAND_MAX: usize = 64 * 1024;
 
 /// Result of validating a revision.
-struct Validation {
-    /// The revision with the location of its data; `None` if it reaches outside a member's project.
-    data: Option<LocatedData>,
-    refusals: Vec<Refusal>,
+enum Validation {
+    /// It reaches outside a member's project: the first violation, and the others.
+    Forbidden(Refusal, Vec<Refusal>),
+    /// The revision with the location of its data, and any reasons why it cannot run.
+    Checked(Box<LocatedData>, Vec<Refusal>),
 }
 
 impl Agent {
@@ -95,13 +96,16 @@ impl Agent {
         // Other hosts fetch images from here that were just built or loaded.
         cluster.observer.refresh().await;
         let (from, folder) = (request.expected.clone(), request.folder.take());
-        let Validation { data, refusals } =
-            self.validate(cluster, principal, request.revision, from, folder).await?;
+        let validation = self.validate(cluster, principal, request.revision, from, folder).await?;
+        let (found, refusals) = match validation {
+            Validation::Forbidden(first, _) => {
+                return Err(forbidden(first.message).hint_if(first.hint));
+            }
+            Validation::Checked(found, refusals) => (found, refusals),
+        };
         if let Some(Refusal { message, hint, .. }) = refusals.into_iter().next() {
-            let error = if data.is_some() { ApiError::user(message) } else { forbidden(message) };
-            return Err(error.hint_if(hint));
+            return Err(ApiError::user(message).hint_if(hint));
         }
-        let found = data.ok_or_else(|| ApiError::cluster("bug: the data was not located"))?;
         (request.revision, request.located) = (found.0.revision, true);
         if request.revision.origin.host.as_str().is_empty() {
             let mut revision = unseal(&request.revision)?;
@@ -141,10 +145,14 @@ impl Agent {
         let app = revision.app.clone();
         principal.me(self).await?.require(&app, ProjectRole::Viewer)?;
         let from = self.current_id(cluster, &revision).await?;
-        let Validation { data, refusals } =
+        let validation =
             self.validate(cluster, principal, revision, from.clone(), query.folder).await?;
-        let Some(found) = data else {
-            return Ok(PlanPreview { app, from, changes: Vec::new(), refusals, notes: Vec::new() });
+        let (found, refusals) = match validation {
+            Validation::Forbidden(first, others) => {
+                let refusals = [first].into_iter().chain(others).collect();
+                return Ok(PlanPreview { app, from, changes: vec![], refusals, notes: vec![] });
+            }
+            Validation::Checked(found, refusals) => (found, refusals),
         };
         let known = self.with_platforms(cluster, &found.0.revision).await?;
         let revision = known.map_or_else(|| unseal(&found.0.revision), Ok)?;
@@ -177,9 +185,9 @@ impl Agent {
         // A refusal must not tell a viewer how long the secrets are.
         check_size(cluster, &principal.me(self).await?.redact(revision.clone())).await?;
         let refusals = self.project_violations(cluster, principal, &revision, from).await?;
-        if !refusals.is_empty() {
+        if let Some((first, others)) = refusals.split_first() {
             // The remaining checks would leak details of host files and other projects to a member.
-            return Ok(Validation { data: None, refusals });
+            return Ok(Validation::Forbidden(first.clone(), others.to_vec()));
         }
         let origin = PathOrigin::new(&cluster.host, principal, &revision, folder);
         // Both query other hosts. In parallel, a hanging host costs its timeout only once.
@@ -188,7 +196,7 @@ impl Agent {
             self.refusals(cluster, &revision),
         )?;
         let refusals = missing.into_iter().chain(refusals).chain(data.refusals()).collect();
-        Ok(Validation { data: Some(data), refusals })
+        Ok(Validation::Checked(Box::new(data), refusals))
     }
 
     /// Returns the id of the revision that `requested` would replace.

@@ -214,7 +214,7 @@ impl EffectHandlers {
     }
 
     fn call_provider(&self, request: ProviderRequest, core: CoreHandle) {
-        // The core sends one probe at a time per replica, so it needs a response even if the limit is reached.
+        // The core waits for a response, even if the queue is full.
         if let Err(refused) = self.provider.try_send(request) {
             let request = Box::new(refused.into_inner());
             let reply =

@@ -53,7 +53,7 @@ async fn read(stream: RecvStream, max: u64) -> std::io::Result<Bytes> {
     let mut bytes = Vec::new();
     let n = stream.take(max + 1).read_to_end(&mut bytes).await?;
     if n as u64 > max {
-        return Err(std::io::Error::other(format!("the response exceeds {max} bytes")));
+        return Err(std::io::Error::other(format!("the message exceeds {max} bytes")));
     }
     Ok(bytes.into())
 }
