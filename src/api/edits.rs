@@ -130,17 +130,19 @@ pub fn scale(revision: &mut Revision, service: &str, count: u32) -> Result<(), A
         Replicas::Global => Err(ApiError::user(format!("service `{service}` cannot be scaled"))
             .hint("remove `deploy.mode: global`, which runs it once on each host")),
         Replicas::Count(_) => {
-            // As in Docker Compose, scaling a stopped service starts it.
-            deployment.held = None;
+            let is_autoscaled = deployment.autoscale.is_some();
             if let Some(rules) = &mut deployment.autoscale {
-                return continue_from(rules, service, count);
+                continue_from(rules, service, count)?;
             }
             let own = ServiceName::new(service);
             let all = revision.deployments.iter_mut();
             for (_, deployment) in
                 all.filter(|(name, d)| **name == own || d.joins.as_ref() == Some(&own))
             {
-                deployment.replicas = Replicas::Count(count);
+                if !is_autoscaled {
+                    deployment.replicas = Replicas::Count(count);
+                }
+                // As in Docker Compose, scaling a stopped service starts it.
                 deployment.held = None;
             }
             Ok(())

@@ -258,6 +258,7 @@ impl Steps {
                 continue;
             }
             let line = std::mem::take(&mut step.partial);
+            step.partial.extend((*byte != b'\n').then_some(*byte));
             let line = String::from_utf8_lossy(&line);
             // A progress bar overwrites its line; only the last state counts.
             let line = line.trim_end().rsplit('\r').next().unwrap_or_default().to_owned();
@@ -355,6 +356,14 @@ mod tests {
         let expected =
             ["#1 step a", "#1 one", "#1 two", "#1 2 %", "#1 three", "#1 ERROR: exit code: 7"];
         assert_eq!(lines(&reports), expected);
+    }
+
+    #[test]
+    fn long_line_is_split_without_losing_a_byte() {
+        let logs = vec![log("a", &format!("{}end\n", "x".repeat(LINE_MAX)))];
+        let report =
+            Report { vertexes: vec![vertex("a", at(1, 0), None)], logs, ..Report::default() };
+        assert_eq!(lines(&[report])[2], "#1 end");
     }
 
     #[test]

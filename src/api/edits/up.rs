@@ -89,12 +89,14 @@ impl ApplyOptions {
         self.apply(&mut revision, current);
         self.run_once(translation, &mut revision);
         self.start_stopped(&mut revision);
+        // Scaling would start a service and its sidecars, even with `--no-start`.
+        let holds: Vec<_> =
+            revision.deployments.values().map(|deployment| deployment.held).collect();
         for (service, count) in &self.scale {
-            let held = revision.hold(&ServiceName::new(service));
             super::scale(&mut revision, service, *count)?;
-            if let Some(deployment) = revision.deployments.get_mut(&ServiceName::new(service)) {
-                deployment.held = held;
-            }
+        }
+        for (deployment, held) in revision.deployments.values_mut().zip(holds) {
+            deployment.held = held;
         }
         match current.filter(|_| is_partial) {
             Some(current) => Ok(overlay(super::open(current)?, revision)),

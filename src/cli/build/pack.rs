@@ -97,7 +97,9 @@ pub(crate) async fn pack(source: &Source, out: impl Write) -> Result<PackedConte
         let found = fs::symlink_metadata(&full).map_err(|error| read_error(&full, &error))?;
         let always = path == dockerfile || path == ".dockerignore";
         let ignored = !path.is_empty() && !always && ignore.ignores(&path);
-        if found.is_dir() && depth < DEPTH_MAX && (!ignored || ignore.has_exceptions()) {
+        let is_needed =
+            !ignored || ignore.has_exceptions() || Path::new(&dockerfile).starts_with(&path);
+        if found.is_dir() && depth < DEPTH_MAX && is_needed {
             // Sorted in reverse on a stack, so that the tar does not depend on the file system.
             let mut names = names(&full)?;
             names.sort_by(|a, b| b.cmp(a));
@@ -318,6 +320,15 @@ mod tests {
         assert_eq!(names, [".dockerignore", "Dockerfile", "src", "src/main.rs"]);
         assert_eq!(entries["src/main.rs"], "fn main() {}");
         assert_eq!((packed.dockerfile.as_str(), packed.files), ("Dockerfile", 3));
+    }
+
+    #[tokio::test]
+    async fn dockerfile_in_an_ignored_folder_is_packed() {
+        let folder = tempfile::tempdir().unwrap();
+        write(folder.path(), &[("ci/Dockerfile", ""), ("ci/key", ""), (".dockerignore", "ci")]);
+        let source = Source { dockerfile: Some("ci/Dockerfile".into()), ..source(folder.path()) };
+        let names: Vec<String> = packed(&source).await.1.into_keys().collect();
+        assert_eq!(names, [".dockerignore", "ci/Dockerfile"]);
     }
 
     #[tokio::test]

@@ -9,7 +9,7 @@ use crate::Context;
 use crate::deploy::follow::{RESPONSE_TIMEOUT, is_transient};
 use crate::errors::{CliError, CliResult, Outcome};
 use muster_api::client::{Client, ClientError};
-use muster_api::{ApiError, AttachRequest, LogLine, LogsQuery, RunName, RunView};
+use muster_api::{ApiError, AttachRequest, JobView, LogLine, LogsQuery, RunName, RunView};
 use muster_docker::BoxStream;
 use muster_model::{AppName, RunState};
 
@@ -34,17 +34,7 @@ pub(crate) fn logs_query(app: &AppName, run: &RunName, follow: bool) -> LogsQuer
     }
 }
 
-/// Returns the current state of a run.
-///
-/// # Errors
-///
-/// If it was removed, or the cluster does not respond.
-pub(crate) async fn fetch_run(
-    client: &Client,
-    app: &AppName,
-    run: &RunName,
-) -> Result<RunView, CliError> {
-    let jobs = client.jobs(app).await?;
+fn find_run(jobs: Vec<JobView>, run: &RunName) -> Result<RunView, CliError> {
     let job = jobs.into_iter().find(|job| job.name == run.name);
     let mut runs = job.into_iter().flat_map(|job| job.runs);
     runs.find(|known| known.run == run.run).ok_or_else(|| {
@@ -151,8 +141,7 @@ async fn fetch_with_retry(
             Err(error) if is_transient(&error) && start.elapsed() < RESPONSE_TIMEOUT => {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
-            Err(error) => return Err(error.into()),
-            Ok(_) => return fetch_run(client, app, run).await,
+            jobs => return find_run(jobs?, run),
         }
     }
 }

@@ -4,7 +4,6 @@ pub(crate) mod container;
 
 use serde_json::{Map, Value};
 
-use super::printer;
 use super::show::{Column, table};
 use crate::Context;
 use crate::errors::CliError;
@@ -150,7 +149,7 @@ pub(crate) fn print(format: &Format, rows: &[Row], context: &Context) -> Result<
         let rows: Vec<Vec<String>> = lines.iter().map(cells).collect();
         context.printer.data(&table(&columns, &rows, None))?;
     } else {
-        lines.iter().try_for_each(|line| context.printer.data(&printer::block(line)))?;
+        lines.iter().try_for_each(|line| context.printer.tab_separated(line))?;
     }
     Ok(true)
 }

@@ -71,6 +71,11 @@ impl Printer {
         self.write(&text::block(text))
     }
 
+    /// Like [`Self::data`], but keeps tabs.
+    pub(crate) fn tab_separated(&self, text: &str) -> Result<(), CliError> {
+        self.write(&text.split('\t').map(text::block).collect::<Vec<_>>().join("\t"))
+    }
+
     /// Writes the output of a program, including its control characters.
     ///
     /// # Errors

@@ -237,10 +237,7 @@ impl Blocker {
             Self::Failed => format!("{count}failed"),
             Self::Restarting => format!("{count}restarting"),
             Self::Unhealthy => format!("{count}unhealthy"),
-            Self::Pulling => match &replica.reason {
-                Some(reason) => format!("{count}pulling {}: {reason}", replica.image),
-                None => format!("{count}pulling {}", replica.image),
-            },
+            Self::Pulling => format!("{count}pulling {}", replica.image),
             Self::Starting => format!("{count}starting"),
             Self::Health => format!("{count}waiting for health checks"),
             Self::Pending => format!("{count}waiting for the host"),
@@ -345,6 +342,7 @@ mod tests {
         let pulls = |index| replica(index, Some(Phase::Pulling));
         check(&[runs(1), runs(2), runs(3)], None, Status::Succeeded, "ready on h1, h2, h3");
         check(&[runs(1), pulls(2), pulls(3)], None, Status::InProgress, "2 pulling nginx:1");
+        check(&[with_reason(pulls(1), "slow")], None, Status::InProgress, "pulling nginx:1: slow");
         let starts = replica(3, Some(Phase::Starting));
         check(&[runs(1), pulls(2), starts.clone()], None, Status::InProgress, "pulling nginx:1");
         check(&[runs(1), runs(2), starts], None, Status::InProgress, "starting");

@@ -159,6 +159,22 @@ fn changed_file_does_not_recreate_kept_services() {
 }
 
 #[test]
+fn sidecar_is_started_by_scale_but_not_by_up_no_start() {
+    let cluster = Cluster::running_quietly(
+        "services:
+  web: {image: nginx, x-autoscale: {max: 3, metrics: [{exec: [date], per_replica: 1}]}}
+  sidecar: {image: nginx, network_mode: 'service:web'}
+",
+    );
+    let running = || cluster.run("ps --status running --services -q").stdout;
+    cluster.succeeds("stop");
+    cluster.succeeds("up --no-start --scale web=2");
+    assert_eq!(running(), "");
+    cluster.succeeds("scale web=2");
+    assert_eq!(running(), "sidecar\nweb\n");
+}
+
+#[test]
 fn ps_supports_compose_output_formats() {
     let cluster = Cluster::running_quietly(SHOP);
     cluster.succeeds("stop db");
@@ -168,6 +184,7 @@ fn ps_supports_compose_output_formats() {
         "db:exited\nweb:running\nweb:running\n",
         "",
     );
+    check(&cluster.run(r"ps -a db --format {{.Service}}\t{{.State}}"), 0, "db\texited\n", "");
     check(&cluster.run("ps --status running --services -q"), 0, "web\n", "");
     check(&cluster.run("ps --filter status=exited -q"), 0, "db/1\n", "");
     let lines = cluster.run("ps --format json web").stdout;
