@@ -68,6 +68,7 @@ test-machines: setup ## Follow the guides on Debian 13 with systemd: FIREWALLS="
 	@MUSTER_MACHINES_VIRTUAL=2 tests/lab/machines.sh image
 	@$(if $(MUSTER),,$(CARGO) build --release --locked)
 	@$(foreach firewall,$(FIREWALLS),tests/machines/run.sh $(firewall) $(or $(MUSTER),target/release/muster) &&) true
+	@tests/machines/run.sh ufw $(or $(MUSTER),target/release/muster) homelab
 	@MUSTER_MACHINES_VIRTUAL=2 tests/machines/run.sh ufw $(or $(MUSTER),target/release/muster) memory reboot
 
 # All parts run unless PART names one. FAULTS selects the first part, and STEPS replays a sequence instead.

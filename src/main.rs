@@ -39,7 +39,10 @@ fn main() -> ExitCode {
     };
     let printer = Printer::new(cli.level());
     if cli.is_ingress() {
-        return end(&printer, serve());
+        return end(&printer, serve("sites", muster::ingress::run));
+    }
+    if cli.is_docker_api() {
+        return end(&printer, serve("Docker sockets", muster_docker_api::run));
     }
     let runtime = match set_up(&cli) {
         Ok(runtime) => runtime,
@@ -54,14 +57,17 @@ fn main() -> ExitCode {
     end(&printer, result)
 }
 
-/// Serves sites until an agent ends it.
-fn serve() -> Result<Outcome, CliError> {
+/// Runs a server that outlives the agent.
+fn serve<E: std::fmt::Display>(
+    what: &str,
+    run: fn() -> Result<(), E>,
+) -> Result<Outcome, CliError> {
     let filter = telemetry::filter_from_environment();
     telemetry::init(LogFormat::Human { colours: false }, filter.as_deref())
         .map_err(|error| CliError::user(telemetry::chain(&error)))?;
-    muster::ingress::run()
+    run()
         .map(|()| Outcome::Done)
-        .map_err(|reason| CliError::cluster(format!("cannot serve sites: {reason}")))
+        .map_err(|reason| CliError::cluster(format!("cannot serve {what}: {reason}")))
 }
 
 /// Prints what clap answers instead of a command: help, the version or a usage error.

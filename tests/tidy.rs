@@ -61,6 +61,7 @@ const MAY_SPAWN: &[(&str, &str)] = &[
         "one write to disk at a time, awaited before the next",
     ),
     ("src/ingress/", "a process of its own, which ends with its last connection"),
+    ("src/docker_api/", "a process of its own; each task ends with its connection"),
     ("dns/src/", "a crate of its own; its sets end with the server that owns them"),
 ];
 

@@ -124,6 +124,8 @@ pub(super) struct Cluster {
     pub(super) resolver: Resolver,
     /// Serves sites.
     pub(super) ingress: Ingress,
+    /// Controls the task for floating addresses.
+    pub(super) floating: muster_network::floating::Lifecycle,
     /// Certificates of sites.
     pub(super) certificates: CertificateCache,
     /// Allows one backup or restore at a time, so that no volume is copied twice.

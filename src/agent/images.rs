@@ -6,6 +6,7 @@ pub(crate) mod builds;
 pub(super) mod cleanup;
 mod digests;
 pub(crate) mod logins;
+mod pins;
 pub(crate) mod rate_limit;
 pub(super) mod registry;
 pub(crate) mod replication;
@@ -25,7 +26,9 @@ use self::transfer::{Counter, Receiver, Source};
 use crate::event_loop::progress::Progress;
 use muster_docker::dynamic::Engine;
 use muster_logic::host::operation::Failure;
-use muster_model::{HostId, PullPolicy, RegistryLogin, normal_reference, platform_fits};
+use muster_model::{
+    HostId, ImageVersion, PullPolicy, RegistryLogin, normal_reference, platform_fits,
+};
 use muster_runtime::supervisor::Supervisor;
 use muster_swarm::{Path, Route, Transport};
 
@@ -57,6 +60,7 @@ pub(super) struct ImageFetcher {
     counters: Counters,
     /// Limits the rate at which images are received from other hosts.
     limit: RateLimit,
+    managed: Arc<ManagedImages>,
 }
 
 impl ImageFetcher {
@@ -74,14 +78,14 @@ impl ImageFetcher {
         let worker = Worker {
             engine,
             transport,
-            managed,
+            managed: Arc::clone(&managed),
             limit: limit.clone(),
             supervisor: supervisor.clone(),
             platform,
             counters: Arc::clone(&counters),
         };
         supervisor.spawn_essential("images", worker.run(inbox));
-        Self { requests, counters, limit }
+        Self { requests, counters, limit, managed }
     }
 
     /// Returns once the image is on this host.
@@ -238,7 +242,7 @@ async fn obtain(
     let receiver = Receiver { engine, platform, reference, counter };
     for (host, address) in nearest_first(&request.sources, &transport.paths().all()) {
         match receiver.fetch(&Source { transport, host, address: *address, limit }).await {
-            Ok(()) => return Ok(()),
+            Ok(()) => return pins::restore_tag(engine, managed, reference).await,
             Err(failure) => {
                 let reason = failure.reason;
                 tracing::warn!(%host, reference, reason, "image transfer failed");
@@ -248,6 +252,9 @@ async fn obtain(
         }
     }
     let pulled = match request.policy {
+        _ if ImageVersion::split(reference).is_some() => {
+            Err(Failure::from(pins::unavailable(reference)))
+        }
         PullPolicy::Never => Err(Failure::from(format!(
             "this host has no image `{reference}`, and `pull_policy: never` prevents pulling it"
         ))),

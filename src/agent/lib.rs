@@ -16,6 +16,7 @@ mod embedded;
 mod errors;
 mod event_loop;
 mod exec;
+mod floating;
 pub mod fuzzing;
 mod git;
 mod handle;
@@ -207,6 +208,9 @@ async fn run_once(
     }
     let has_tunnels = |tunnels: &Tunnels| !tunnels.states().is_empty();
     let is_dead = matches!(end, ExitReason::Panicked(_));
+    if !is_dead {
+        floating::hand_over(&agent).await;
+    }
     if !is_dead
         && agent.cluster().is_ok_and(|cluster| cluster.tunnels.as_ref().is_some_and(has_tunnels))
     {

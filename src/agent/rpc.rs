@@ -55,6 +55,8 @@ pub(super) enum StreamHeader {
     Console(Box<RemoteExec>),
     /// Builds an image. The requesting host sends frames and receives JSON lines.
     Build(Box<BuildImage>),
+    /// Reads a replica's details, logs or statistics in Docker's HTTP API.
+    DockerApi,
 }
 
 /// What a host says about services that it pauses.

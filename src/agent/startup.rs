@@ -15,6 +15,7 @@ use super::ingress::Ingress;
 use super::volumes::{Mover, expiry};
 use crate::access::dashboard;
 use crate::containers::adoption::Adoptions;
+use crate::containers::docker_api::{self, DockerSockets};
 use crate::containers::executor::Executor;
 use crate::containers::observer;
 use crate::containers::observer::ObserverDeps;
@@ -115,7 +116,10 @@ pub(super) fn start(agent: &Agent, member: Member) -> Result<Arc<Cluster>, ApiEr
     let pauses = PausedContainers::load(&agent.config.data_dir);
     let adoptions = Adoptions::load(Arc::clone(&agent.engine), &agent.config.data_dir);
     let archive = Archive::start(&agent.config.data_dir, agent.config.keep_logs, supervisor);
+    let paths = muster_docker_api::Paths::new(&agent.config.data_dir, &agent.config.docker);
+    let (docker_sockets, socket_requests) = DockerSockets::new(paths.clone());
     let executor = Executor {
+        docker_sockets,
         archive: archive.clone(),
         engine: Arc::clone(&agent.engine),
         images: images.clone(),
@@ -181,6 +185,7 @@ pub(super) fn start(agent: &Agent, member: Member) -> Result<Arc<Cluster>, ApiEr
     );
     let reporting = ingress.clone().report_problems(core.clone());
     supervisor.spawn_essential("ingress problems", reporting);
+    let floating = muster_network::floating::Lifecycle::new(firewall.subscribe());
     let reporting = report_applied(applied, firewall, ingress.clone(), core.clone());
     supervisor.spawn_essential("in place", reporting);
     let resolver = dns::start(settings.pool, settings.subnet, tables, supervisor);
@@ -210,6 +215,7 @@ pub(super) fn start(agent: &Agent, member: Member) -> Result<Arc<Cluster>, ApiEr
         resolver,
         ingress,
         certificates,
+        floating,
         backup_lock: Semaphore::new(1),
         backup_coordinator: BackupCoordinator::default(),
         path_test_permits: Semaphore::new(paths::REQUESTS_MAX),
@@ -222,6 +228,8 @@ pub(super) fn start(agent: &Agent, member: Member) -> Result<Arc<Cluster>, ApiEr
         engine: Arc::clone(&agent.engine),
         started: Instant::now(),
     });
+    let feeding = docker_api::run(Arc::clone(&cluster), paths, socket_requests, intents.clone());
+    supervisor.spawn_essential("docker sockets", feeding);
     location::start(&cluster, &agent.config, intents, &facts);
     let inbox = Inbox { agent: agent.clone(), cluster: Arc::clone(&cluster), tunnel };
     supervisor.spawn_essential("incoming", inbox.run(incoming));
@@ -239,6 +247,7 @@ fn start_background_tasks(agent: &Agent, cluster: &Arc<Cluster>) {
     agent.keep_running(cluster, "certificates", certificates::task::run);
     agent.keep_running(cluster, "volume moves", |_, cluster| incoming_moves::run(cluster));
     agent.keep_running(cluster, "old data", |_, cluster| expiry::run(cluster));
+    agent.keep_running(cluster, "floating addresses", crate::floating::task::run);
     agent.keep_running(cluster, "alerts", alerts::task::run);
     agent.keep_running(cluster, "volume sizes", crate::access::projects::volumes::run);
     agent.keep_running(cluster, "adoptions", |_, cluster| {

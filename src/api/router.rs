@@ -9,6 +9,7 @@ use axum::extract::{MatchedPath, Request};
 use axum::middleware::{self, Next};
 use axum::response::Response;
 use tokio_util::sync::CancellationToken;
+use tower::Service;
 use tracing::Instrument;
 
 use super::access::{Access, Route};
@@ -26,12 +27,29 @@ pub fn router(backend: Arc<dyn Backend>, stop: CancellationToken) -> Router {
         let (path, handler) = route.into_guarded(&shared);
         router = router.route(path, handler);
     }
+    let router = router.fallback(no_such_endpoint);
+    let by_name =
+        router.clone().method_not_allowed_fallback(no_such_endpoint).with_state(shared.clone());
     router
-        .fallback(no_such_endpoint)
-        .method_not_allowed_fallback(no_such_endpoint)
+        .method_not_allowed_fallback(move |request| route_as_name(by_name.clone(), request))
         .layer(middleware::map_response(rejection_as_error))
         .layer(middleware::from_fn(trace))
         .with_state(shared)
+}
+
+/// Routes a request again, with its last segment as a name: `POST /v1/nodes/plan` must not hide the host `plan`.
+async fn route_as_name(mut router: Router, mut request: Request) -> Response {
+    let (parent, name) = request.uri().path().rsplit_once('/').unwrap_or_default();
+    // An escaped segment only matches parameters.
+    let escaped: String = name.bytes().map(|byte| format!("%{byte:02X}")).collect();
+    if let Ok(uri) =
+        format!("{parent}/{escaped}?{}", request.uri().query().unwrap_or_default()).parse()
+    {
+        *request.uri_mut() = uri;
+    }
+    request.extensions_mut().remove::<MatchedPath>();
+    let Ok(response) = router.call(request).await;
+    response
 }
 
 /// Runs a request in a span. It names the route instead of the path, which may contain a token.

@@ -106,6 +106,8 @@ pub(super) enum Command {
     DockerCliPluginMetadata,
     #[command(hide = true)]
     IngressProxy,
+    #[command(hide = true)]
+    DockerApiProxy,
 }
 
 /// Runs a command.
@@ -196,6 +198,6 @@ pub(super) async fn dispatch(
         Command::ComposeTop(args) => compose_top::run(args, project, context).await,
         Command::DockerCliPluginMetadata => drop_in::describe(context),
         // `main` runs it without a runtime.
-        Command::IngressProxy => Ok(Outcome::Done),
+        Command::IngressProxy | Command::DockerApiProxy => Ok(Outcome::Done),
     }
 }

@@ -79,6 +79,11 @@ impl Cli {
     pub fn is_ingress(&self) -> bool {
         matches!(&self.command, Command::IngressProxy)
     }
+
+    /// Returns true for the process that serves Docker sockets.
+    pub fn is_docker_api(&self) -> bool {
+        matches!(&self.command, Command::DockerApiProxy)
+    }
 }
 
 /// Runs a command. Ctrl-C ends it immediately. Returns the printer, and an error that is not printed yet.

@@ -11,6 +11,7 @@ mod files;
 mod hijack;
 mod images;
 mod interactive;
+mod lans;
 mod local_volumes;
 mod logs;
 mod networks;
@@ -22,7 +23,7 @@ pub mod testing;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -32,7 +33,7 @@ use bytes::Bytes;
 use self::containers::stop_tracker::StopRequests;
 use self::containers::{InspectCache, names, pause, signals, usage};
 use self::hijack::PendingAttaches;
-use self::images::{build, layers, local, registries};
+use self::images::{build, layers, local, registries, versions};
 use self::networks::compose_networks;
 use self::secrets::SecretFolder;
 use self::session::Daemon;
@@ -42,8 +43,8 @@ use super::{
     ImageOutline, Labelled, LogChunk, LogOptions, Program, RegistryImage, VolumeInfo,
 };
 use muster_model::{
-    Container, FileSpec, Hook, LocalImage, LocalVolume, NewFiles, PathStat, RegistryLogin, Resize,
-    Subnets, TerminalSize, Usage,
+    Container, FileSpec, Hook, ImageVersions, LanNetwork, LocalImage, LocalVolume, NewFiles,
+    PathStat, RegistryLogin, Resize, Subnets, TerminalSize, Usage,
 };
 
 /// A Docker daemon behind a Unix socket.
@@ -148,6 +149,9 @@ impl Engine for DockerApi {
     }
 
     async fn remove_network(&self, name: &str) -> Result<(), EngineError> {
+        if let Err(error) = lans::prune(&self.daemon).await {
+            tracing::debug!(%error, "cannot remove unused LAN networks");
+        }
         compose_networks::remove(&self.daemon, name).await
     }
 
@@ -193,6 +197,14 @@ impl Engine for DockerApi {
 
     async fn images(&self) -> Result<BTreeSet<String>, EngineError> {
         images::list(&self.daemon).await
+    }
+
+    async fn image_versions(&self) -> Result<ImageVersions, EngineError> {
+        versions::list(&self.daemon).await
+    }
+
+    async fn lan_networks(&self) -> Result<BTreeMap<String, LanNetwork>, EngineError> {
+        lans::list_unmanaged(&self.daemon).await
     }
 
     async fn pull(

@@ -11,7 +11,7 @@ impl std::fmt::Debug for dyn Engine {
 }
 
 /// Declares a trait whose futures are `Send`, and in the module `boxed` its dyn-compatible counterpart. Provided
-/// methods are not part of the counterpart.
+/// methods are not part of the counterpart. Optional ones return an empty result by default.
 macro_rules! engine_trait {
     (
         $(#[$trait_doc:meta])*
@@ -21,12 +21,16 @@ macro_rules! engine_trait {
         $(streams {
             $($(#[$stream_doc:meta])* fn $open:ident(&self $(, $option:ident: $kind:ty)* $(,)?) -> $stream:ty;)*
         })?
+        $(optional { $($(#[$optional_doc:meta])* async fn $list:ident(&self) -> $listed:ty;)* })?
         $(provided { $($provided:tt)* })?
     ) => {
         $(#[$trait_doc])*
         pub trait $trait $(: $parent + Send + Sync + 'static)? {
             $($(#[$doc])* fn $call(&self $(, $arg: $type)*) -> impl Future<Output = $output> + Send;)*
             $($($(#[$stream_doc])* fn $open(&self $(, $option: $kind)*) -> $stream;)*)?
+            $($($(#[$optional_doc])* fn $list(&self) -> impl Future<Output = $listed> + Send {
+                async { Ok(Default::default()) }
+            })*)?
             $($($provided)*)?
         }
 
@@ -37,6 +41,7 @@ macro_rules! engine_trait {
             #[async_trait::async_trait]
             pub trait $trait: $(crate::dynamic::$parent +)? Send + Sync + 'static {
                 $($(#[$doc])* async fn $call(&self $(, $arg: $type)*) -> $output;)*
+                $($($(#[$optional_doc])* async fn $list(&self) -> $listed;)*)?
                 $($($(#[$stream_doc])* fn $open(&self $(, $option: $kind)*) -> $stream;)*)?
             }
 
@@ -45,6 +50,9 @@ macro_rules! engine_trait {
                 $(async fn $call(&self $(, $arg: $type)*) -> $output {
                     super::$trait::$call(self $(, $arg)*).await
                 })*
+                $($(async fn $list(&self) -> $listed {
+                    super::$trait::$list(self).await
+                })*)?
                 $($(fn $open(&self $(, $option: $kind)*) -> $stream {
                     super::$trait::$open(self $(, $option)*)
                 })*)?

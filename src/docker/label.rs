@@ -24,3 +24,5 @@ pub const CLUSTER: &str = "muster.cluster";
 pub const STEP: &str = "muster.step";
 /// Hooks to run before the container is stopped.
 pub const PRE_STOP: &str = "muster.pre_stop";
+/// Marks a `macvlan` or `ipvlan` network that muster has created, and a container on any such network.
+pub const LAN: &str = "muster.lan";

@@ -45,9 +45,9 @@ use futures_util::Stream;
 
 pub use crate::deprecated::*;
 use muster_model::{
-    Container, ContainerSpec, DeviceRequest, FileSpec, Generation, Hook, HostDevice, LocalImage,
-    LocalVolume, NewFiles, PathStat, RegistryLogin, ReplicaId, Resize, Subnets, TerminalSize,
-    Usage,
+    Container, ContainerSpec, DeviceRequest, FileSpec, Generation, Hook, HostDevice, ImageVersions,
+    LanNetwork, LocalImage, LocalVolume, NewFiles, PathStat, RegistryLogin, ReplicaId, Resize,
+    Subnets, TerminalSize, Usage,
 };
 
 /// A stream that can be sent between tasks.
@@ -230,6 +230,13 @@ engine_trait! {
         fn logs(&self, id: &str, options: LogOptions) -> BoxStream<Result<LogChunk, EngineError>>;
     }
 
+    optional {
+        /// Returns the references of each image by version. Without versions, tags are not pinned.
+        async fn image_versions(&self) -> Result<ImageVersions, EngineError>;
+
+        /// Returns the `macvlan` and `ipvlan` networks that muster did not create, by name.
+        async fn lan_networks(&self) -> Result<BTreeMap<String, LanNetwork>, EngineError>;
+    }
     provided {
         /// Asks a container to stop, and kills it after its grace period. Succeeds if it was removed or has exited.
         fn stop(&self, id: &str) -> impl Future<Output = Result<(), EngineError>> + Send {

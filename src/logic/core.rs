@@ -143,6 +143,7 @@ pub struct Core {
     in_place: Option<NetworkIntent>,
     /// See [`HostFacts::own_addresses`].
     own_addresses: Option<BTreeSet<Ipv4Addr>>,
+    floating: muster_model::FloatingStatuses,
     /// See [`HostFacts::ingress_problems`].
     ingress_problems: Vec<String>,
     /// The disk rejects writes, so this host does not act as coordinator.
@@ -201,6 +202,7 @@ impl Core {
         // The rules of the previous agent are still applied, so other hosts need not change theirs.
         let own_facts = state.facts_of(&me).find_map(|(_, fact)| fact.as_host());
         let own_addresses = own_facts.and_then(|facts| facts.own_addresses.clone());
+        let floating = own_facts.map(|facts| facts.floating.clone()).unwrap_or_default();
         let follows_older_version = own_facts.is_some_and(|facts| !facts.completes_moves);
         let settle = if membership.members().is_empty() { Duration::ZERO } else { SETTLE_TIMEOUT };
         Self {
@@ -235,6 +237,7 @@ impl Core {
             network: None,
             in_place: None,
             own_addresses,
+            floating,
             ingress_problems: Vec::new(),
             steps_aside: false,
             acknowledgements: Acknowledgements::default(),
@@ -378,6 +381,7 @@ impl Core {
             Event::InPlace(intent) => self.in_place = Some(*intent),
             Event::Provides(program) => self.provides = program,
             Event::OwnAddresses(addresses) => self.own_addresses = addresses,
+            Event::Floating(statuses) => self.floating = statuses,
             Event::Ingress(problems) => self.ingress_problems = problems,
             Event::Writable(writable) => self.steps_aside = !writable,
             Event::Provided(ask, reply) => self.keeper.answered(&ask, reply),

@@ -4,6 +4,7 @@
 //! Start with [`crate::core`], which combines everything for one host. ARCHITECTURE.md lists the features in each
 //! folder.
 
+pub mod catalog;
 pub mod core;
 mod deprecated;
 pub mod ingress;

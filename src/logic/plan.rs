@@ -10,7 +10,7 @@
 //! - Missing replicas: [`fill`] places them with [`place`], after their dependencies ([`dependencies`]) and one-time
 //!   init containers ([`one_time_init`]). [`failover_limit`] slows this down after a mass failure. [`volume_affinity`]
 //!   keeps replicas with the data of their service, [`replica_data`] with their own, and [`pods`] with those whose
-//!   network they share.
+//!   network they share. [`preferences`] keeps them near devices and services on the host's network.
 //! - Projects: [`limits`] holds back replicas that would exceed a project's limits.
 //! - Requests of users: [`requests`] stops, starts and restarts containers in order.
 //! - Failed hosts with data: [`takeover`] continues with standby copies.
@@ -28,6 +28,7 @@ mod moves;
 mod one_time_init;
 mod place;
 mod pods;
+mod preferences;
 mod rebalance;
 mod rejoin;
 pub mod reload;
@@ -105,6 +106,7 @@ pub fn decide(
             planner.keep_gangs();
             planner.wind_down();
             planner.init_quota_usage(&sizes);
+            planner.set_preferences();
             planner.pin_volumes();
             planner.update();
             planner.fill();

@@ -235,7 +235,7 @@ impl<'a> ClusterView<'a> {
         let sources = self.hosts.iter().filter(|(host, view)| {
             **host != self.me
                 && view.liveness == Liveness::Alive
-                && view.facts.images.contains(&reference)
+                && view.facts.has_image(&reference)
         });
         sources.map(|(host, view)| (HostId::clone(host), view.facts.address)).collect()
     }

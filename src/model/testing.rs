@@ -57,6 +57,7 @@ pub fn deployment(image: &str, replicas: u32) -> Deployment {
         request: None,
         container_name: None,
         routes: Vec::new(),
+        middlewares: Default::default(),
     }
 }
 
@@ -84,6 +85,7 @@ pub fn running(assignment: &Assignment) -> Container {
         farewell: None,
         limits: Limits::default(),
         exposes: None,
+        lan: None,
         ipv6: BTreeMap::new(),
     }
 }

@@ -122,6 +122,8 @@ pub struct KnownApp {
     pub applied: u64,
     /// Connection draining time by service and spec, if configured.
     pub drains: BTreeMap<(ServiceName, String), Duration>,
+    /// Minimum draining time of all its services.
+    pub drain_min: Duration,
     /// The order to remove its volumes, if it has any on this host.
     pub removal: Option<RemovalOrder>,
 }
@@ -618,9 +620,15 @@ impl HostMachine {
             }
             Err(failure) => {
                 let instance = self.instances.entry(instance_key).or_default();
-                instance.failures += 1;
+                instance.failures += u32::from(!failure.waits);
                 instance.reason = Some(failure.reason);
-                instance.next_try = now + backoff(instance.failures, &mut self.rng);
+                // What it waits for is in the cluster's state, which is cheap to check.
+                let pause = if failure.waits {
+                    ACK_RETRY_INTERVAL
+                } else {
+                    backoff(instance.failures, &mut self.rng)
+                };
+                instance.next_try = now + pause;
                 let next_try = instance.next_try;
                 self.wake_at(next_try);
             }
@@ -744,7 +752,8 @@ impl HostMachine {
             leaving.gone = Some(now);
         }
         let spec = (container.replica.service.clone(), container.spec_hash.clone());
-        let grace = app.drains.get(&spec).copied().unwrap_or_default().max(GRACE_PERIOD);
+        let grace = app.drains.get(&spec).copied().unwrap_or_default();
+        let grace = grace.max(app.drain_min).max(GRACE_PERIOD);
         let until = leaving.gone.map(|gone| gone + grace);
         if !serves || until.is_some_and(|until| until <= now) {
             return true;

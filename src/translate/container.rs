@@ -83,6 +83,7 @@ pub(super) fn convert(scope: &mut Scope<'_>) -> ContainerSpec {
         // `deployment` sets them, because they depend on the networks.
         hooks: Hooks::default(),
         templates: None,
+        lans: BTreeMap::new(),
     }
 }
 

@@ -6,8 +6,8 @@ use super::scope::{Scope, millis};
 use super::service::{is_global, is_job, replica_count};
 use super::{container, networks, placement, pods, templates};
 use crate::container::hooks;
-use crate::extensions::{affinity, autoscale, backup, gang, health, reload, rollout};
-use crate::networks::{addresses, ports};
+use crate::extensions::{affinity, autoscale, backup, docker_api, gang, health, reload, rollout};
+use crate::networks::{addresses, lan, ports};
 use muster_compose::project::{DependsOnCondition, Deploy, Project, Service, UpdateConfig};
 use muster_model::{
     Condition, Dependency, Deployment, EndpointMode, FailureAction, Life, Replicas, RestartPolicy,
@@ -51,7 +51,12 @@ pub(super) fn convert(scope: &mut Scope<'_>) -> Deployment {
         request: None,
         container_name: scope.service.container_name.clone(),
         routes: Vec::new(),
+        middlewares: Default::default(),
     };
+    if let Some(socket) = docker_api::convert(scope, &deployment.container) {
+        deployment.for_each_container(|container| container.set_docker_socket(&socket));
+    }
+    deployment.container.lans = lan::attachments(scope, &deployment);
     let is_one_shot = deployment.is_one_shot();
     deployment.reload = reload::convert(scope, is_one_shot);
     deployment.backup = backup::service_rules(scope, is_one_shot);
@@ -89,13 +94,14 @@ fn depends_on(scope: &mut Scope<'_>) -> BTreeMap<ServiceName, Dependency> {
             scope.ignored(&format!("depends_on.{name}"), reason, "");
             continue;
         }
-        if other.is_none() && scope.project.jobs.contains_key(name) {
-            let reason = "jobs do not start other jobs or wait for them";
-            let remedy = "run them in order, or combine them";
+        let is_job = other.is_none() && scope.project.jobs.contains_key(name);
+        if is_job && scope.section != "jobs" {
+            let reason = "services do not start jobs or wait for them";
+            let remedy = "make it a service, and use `condition: service_completed_successfully`";
             scope.ignored(&format!("depends_on.{name}"), reason, remedy);
             continue;
         }
-        if other.is_none() {
+        if other.is_none() && !is_job {
             let state = match scope.project.disabled_services.contains_key(name) {
                 true => format!("`{name}` is disabled by its profiles"),
                 false => format!("there is no service `{name}`"),

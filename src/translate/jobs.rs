@@ -8,7 +8,7 @@ use super::build::{self, Build};
 use super::deployment;
 use super::scope::Scope;
 use super::service::{as_service, is_shared};
-use super::verdict::Notes;
+use super::verdict::{Notes, Verdict};
 use crate::files::project_files::ProjectFiles;
 use muster_compose::project::Project;
 use muster_model::cron::{CronProblem, Times};
@@ -45,7 +45,31 @@ pub(super) fn convert(
         let schedule = schedule(&mut scope, triggers.get("schedule").unwrap_or(&Value::Null));
         jobs.insert(ServiceName::new(key), Job { deployment, manual, schedule });
     }
+    refuse_cycles(&jobs, notes);
     (jobs, builds)
+}
+
+/// Refuses jobs that would wait forever.
+fn refuse_cycles(jobs: &BTreeMap<ServiceName, Job>, notes: &mut Notes) {
+    let mut left: BTreeSet<&ServiceName> = jobs.keys().collect();
+    loop {
+        let waits = |name: &&ServiceName| {
+            jobs[*name].deployment.depends_on.keys().any(|on| left.contains(on))
+        };
+        let waiting: BTreeSet<_> = left.iter().copied().filter(waits).collect();
+        if waiting.len() == left.len() {
+            break;
+        }
+        left = waiting;
+    }
+    for name in left {
+        notes.add(
+            format!("jobs.{name}.depends_on"),
+            Verdict::Refused,
+            "its dependencies form a cycle",
+            "remove one of them",
+        );
+    }
 }
 
 fn schedule(scope: &mut Scope<'_>, value: &Value) -> Vec<Schedule> {

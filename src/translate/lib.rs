@@ -205,6 +205,7 @@ fn translate_within_limits(
     builds.extend(more_builds);
     let builds = build::sort_by_dependency(builds);
     networks::add_links(project, &mut deployments, &mut notes);
+    networks::note_host_gateways(&deployments, &mut notes);
     extensions::ingress::add(project, &mut deployments, &mut notes);
     let revision = Revision {
         networks: networks::used_networks(project, &deployments, &jobs, &mut notes),

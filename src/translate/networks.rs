@@ -1,6 +1,7 @@
 //! Networks of an app, and how services join them.
 
 pub(crate) mod addresses;
+pub(crate) mod lan;
 pub(crate) mod names;
 pub(crate) mod ports;
 
@@ -11,13 +12,13 @@ use super::scope::Scope;
 use super::service::{is_shared, local_network_mode};
 use super::verdict::{Notes, Verdict};
 use muster_compose::project::{Network, Project};
-use muster_model::{Attachment, Deployment, Job, NetworkName, NetworkSpec, ServiceName};
+use muster_model::{Attachment, Deployment, Job, NetworkName, NetworkSpec, Replicas, ServiceName};
 
 /// Network of services that name none.
 const DEFAULT_NETWORK: &str = "default";
 /// Drivers that attach containers to the hosts' own network. Another kind of network would not be a
 /// replacement.
-const UNDERLAY_DRIVERS: [&str; 4] = ["macvlan", "ipvlan", "host", "none"];
+const UNDERLAY_DRIVERS: [&str; 2] = ["host", "none"];
 
 /// Returns the networks that a service joins.
 pub(super) fn attachments(scope: &mut Scope<'_>) -> BTreeMap<NetworkName, Attachment> {
@@ -118,6 +119,24 @@ pub(super) fn add_links(
                 attachment.aliases = unique(attachment.aliases.iter().chain([&alias.to_owned()]));
             }
         }
+    }
+}
+
+/// Notes that services with `host-gateway` depend on the host of those with `network_mode: host`.
+pub(super) fn note_host_gateways(
+    deployments: &BTreeMap<ServiceName, Deployment>,
+    notes: &mut Notes,
+) {
+    let mut servers = deployments.iter().filter(|(_, it)| it.container.uses_host_network());
+    let Some((server, _)) = servers.find(|(_, it)| it.replicas == Replicas::Count(1)) else {
+        return;
+    };
+    let clients = deployments.iter().filter(|(_, it)| !it.container.uses_host_network());
+    for (name, _) in clients.filter(|(_, it)| it.container.uses_host_gateway()) {
+        let reason = format!(
+            "`host-gateway` is the container's own host, so it runs beside `{server}` unless data or constraints prevent that"
+        );
+        notes.add(format!("services.{name}.extra_hosts"), Verdict::Approximated, reason, "");
     }
 }
 

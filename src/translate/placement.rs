@@ -22,6 +22,7 @@ pub(super) fn convert(scope: &mut Scope<'_>) -> Placement {
     let placement = &deploy.placement;
     let constraints = placement.constraints.iter().filter_map(|text| constraint(scope, text));
     Placement {
+        lan: None,
         constraints: constraints.collect(),
         spread: placement
             .preferences

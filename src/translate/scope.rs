@@ -22,7 +22,13 @@ pub(super) struct Scope<'a> {
 }
 
 impl Scope<'_> {
-    fn note(&mut self, key: &str, verdict: Verdict, reason: impl Into<String>, remedy: &str) {
+    pub(super) fn note(
+        &mut self,
+        key: &str,
+        verdict: Verdict,
+        reason: impl Into<String>,
+        remedy: &str,
+    ) {
         self.notes.add(format!("{}.{}.{key}", self.section, self.key), verdict, reason, remedy);
     }
 

@@ -116,6 +116,15 @@ impl Notes {
         }
     }
 
+    /// Removes the notes about a key.
+    pub(super) fn remove(&mut self, path: &str) {
+        if self.by_path.contains_key(path) {
+            let mut all = std::mem::take(self);
+            all.list.retain(|note| note.path != path);
+            self.extend(all);
+        }
+    }
+
     /// Adds all notes of others.
     pub(super) fn extend(&mut self, others: Self) {
         for Note { path, verdict, reason, remedy } in others.list {

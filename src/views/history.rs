@@ -8,7 +8,8 @@ use muster_api::{ApiError, Difference, ErrorKind, RevisionView};
 use muster_logic::core::Core;
 use muster_logic::state::State;
 use muster_model::{
-    AppName, Intent, Job, Revision, RevisionId, SealedRevision, ServiceName, sha256_hex,
+    AppName, DOCKER_API_LABEL, IMAGE_PIN_LABEL, Intent, Job, Revision, RevisionId, SealedRevision,
+    ServiceName, sha256_hex,
 };
 
 /// Name of the revision that `muster rollback` restores.
@@ -173,11 +174,17 @@ fn triggers(job: &Job) -> Value {
     }})
 }
 
+/// Key for the images that the tags of a service are pinned to.
+const IMAGE_VERSION_KEY: &str = "image version";
+
 type KeyValues = BTreeMap<String, String>;
 
 fn diff_keys(service: Option<&ServiceName>, old: &KeyValues, new: &KeyValues) -> Vec<Difference> {
     let keys: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
     let differing = keys.into_iter().filter(|key| old.get(*key) != new.get(*key));
+    // Another tag implies another version.
+    let differing =
+        differing.filter(|key| *key != IMAGE_VERSION_KEY || old.get("image") == new.get("image"));
     let shown = |value: Option<&String>| value.map(|value| redact(value).to_owned());
     let difference = |key: &String| Difference {
         service: service.cloned(),
@@ -210,6 +217,7 @@ fn flatten_deployment(deployment: &muster_model::Deployment) -> KeyValues {
             placement.remove("data_from");
             placement.remove("replica_data");
             placement.remove("shared");
+            placement.remove("lan");
         }
         if let Some(Value::Object(asked)) =
             all.get_mut("autoscale").map(|rules| &mut rules["asked"])
@@ -244,6 +252,13 @@ fn flatten_deployment(deployment: &muster_model::Deployment) -> KeyValues {
     }
     let mut flat = BTreeMap::new();
     flatten(String::new(), &value, &mut flat);
+    flat.retain(|key, _| !key.ends_with(IMAGE_PIN_LABEL));
+    let pins = deployment.containers().filter_map(|it| it.image_pin()?.references().next());
+    let pins: Vec<String> = pins.collect();
+    flat.extend((!pins.is_empty()).then(|| (IMAGE_VERSION_KEY.to_owned(), pins.join(", "))));
+    if let Some(socket) = flat.remove(&format!("labels.{DOCKER_API_LABEL}")) {
+        flat.insert("x-docker-api".to_owned(), socket);
+    }
     flat
 }
 

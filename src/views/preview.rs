@@ -26,7 +26,7 @@ pub fn changes(core: &Core, revision: &SealedRevision) -> Vec<Change> {
 fn changes_of(view: &ClusterView<'_>, revision: &SealedRevision) -> Vec<Change> {
     let before = view.plans.get(&revision.app).copied();
     let running = view.state.winner(&revision.app).filter(|old| old.intent == Intent::Run);
-    let mut changes = objects(running.map(|old| &**old), revision);
+    let mut changes = objects(view, running.map(|old| &**old), revision);
     if let Some(mut after) = plan(view, &revision.app, revision) {
         // The first plan keeps replicas on which others depend until those are gone. Runs stay until their job is
         // removed, and the schedule starts new ones independently of submits.
@@ -38,6 +38,7 @@ fn changes_of(view: &ClusterView<'_>, revision: &SealedRevision) -> Vec<Change> 
         };
         let is_service = |name: &ServiceName| revision.deployments.contains_key(name);
         after.assignments.retain(|a| is_service(&a.replica.service) || is_run(&a.replica));
+        add_companions(revision, &mut after);
         changes.extend(replicas(view, revision, before, &after));
         let mut started = started(view, running, revision, &after);
         started.retain(|change| !changes.iter().any(|other| other.subject == change.subject));
@@ -46,6 +47,20 @@ fn changes_of(view: &ClusterView<'_>, revision: &SealedRevision) -> Vec<Change> 
     changes.extend(jobs(running, revision));
     changes.extend(ports(running.map(|old| &**old), revision));
     changes
+}
+
+/// Adds the companions that the planner cannot look up, because the revision is not stored yet.
+fn add_companions(revision: &SealedRevision, plan: &mut Plan) {
+    let leaders = plan.assignments.iter().filter(|leader| leader.revision == *revision.id());
+    let companions = leaders.flat_map(|leader| {
+        revision.companions(&leader.replica.service).iter().map(|service| {
+            let replica = ReplicaId { service: service.clone(), ..leader.replica.clone() };
+            Assignment { replica, ..leader.clone() }
+        })
+    });
+    let companions: Vec<Assignment> = companions.collect();
+    plan.assignments.extend(companions);
+    plan.assignments.sort_by(|a, b| (&a.replica, a.generation).cmp(&(&b.replica, b.generation)));
 }
 
 /// Returns the stopped or paused replicas that the change starts again.
@@ -231,7 +246,7 @@ fn short_name(replica: &str) -> String {
 }
 
 /// Returns added and removed networks and volumes.
-fn objects(old: Option<&Revision>, new: &Revision) -> Vec<Change> {
+fn objects(view: &ClusterView<'_>, old: Option<&Revision>, new: &Revision) -> Vec<Change> {
     let names = |revision: Option<&Revision>| -> BTreeSet<String> {
         let networks = revision.into_iter().flat_map(|r| r.networks.values());
         let volumes = revision.into_iter().flat_map(|r| r.volumes.iter().map(move |one| (r, one)));
@@ -243,8 +258,12 @@ fn objects(old: Option<&Revision>, new: &Revision) -> Vec<Change> {
     let (before, after) = (names(old), names(Some(new)));
     let change =
         |action, subject: &String, reason| change_without_host(action, subject.clone(), reason);
-    let mut changes: Vec<Change> =
-        after.difference(&before).map(|subject| change(Action::Create, subject, "new")).collect();
+    let added = after.difference(&before).map(|subject| {
+        let exists =
+            subject.strip_prefix("volume ").is_some_and(|name| view.volume_host(name).is_some());
+        change(Action::Create, subject, if exists { "exists; its data is kept" } else { "new" })
+    });
+    let mut changes: Vec<Change> = added.collect();
     for subject in before.difference(&after) {
         let kept = subject.starts_with("volume ") && new.intent != Intent::RemoveWithVolumes;
         if !kept && new.intent != Intent::Run {
@@ -287,13 +306,21 @@ fn ports(old: Option<&Revision>, new: &Revision) -> Vec<Change> {
         ports.collect()
     };
     let (before, after) = (ports(old), ports(Some(new)));
-    let change = |action, (service, port): &(ServiceName, PublishedPort), reason: &str| {
-        let subject = format!("port {}/{}", port.published, port.protocol.as_str());
-        change_without_host(action, subject, &format!("{reason} `{service}` port {}", port.target))
-    };
-    let added = after.difference(&before).map(|port| change(Action::Create, port, "leads to"));
-    let removed = before.difference(&after).map(|port| change(Action::Remove, port, "led to"));
-    added.chain(removed).collect()
+    let mut changes = Vec::new();
+    for (action, ports, reason) in [
+        (Action::Create, Vec::from_iter(after.difference(&before)), "leads to"),
+        (Action::Remove, Vec::from_iter(before.difference(&after)), "led to"),
+    ] {
+        for ports in ports.chunk_by(|a, b| a.0 == b.0) {
+            for range in muster_model::PortRange::group(ports.iter().map(|(_, port)| port)) {
+                let protocol = range.first.protocol.as_str();
+                let subject = format!("port {}/{protocol}", range.published());
+                let reason = format!("{reason} `{}` port {}", ports[0].0, range.targets());
+                changes.push(change_without_host(action, subject, &reason));
+            }
+        }
+    }
+    changes
 }
 
 #[cfg(test)]

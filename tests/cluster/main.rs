@@ -16,6 +16,7 @@ mod apps {
     mod compose_commands;
     pub(crate) mod databases;
     mod develop;
+    mod docker_api;
     mod git_deploys;
     mod guestbook;
     mod health;
@@ -59,6 +60,7 @@ mod hosts {
 
 mod images {
     mod builds;
+    mod pins;
     mod registries;
     mod transfers;
 }
@@ -72,7 +74,9 @@ mod monitoring {
 mod network {
     mod client_ip;
     mod dns;
+    mod floating;
     mod ipv6;
+    mod lan;
     mod networks;
     pub(crate) mod overlay;
     mod ports;

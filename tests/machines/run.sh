@@ -9,6 +9,7 @@ readonly HERE FIREWALL=${1:?usage: run.sh ufw|firewalld PROGRAM [PART…]}
 PROGRAM=$(realpath "${2:?usage: run.sh ufw|firewalld PROGRAM [PART…]}")
 readonly PROGRAM NET=10.88.1 MACHINES=(1 2 3)
 source "$HERE/files.sh"
+source "$HERE/homelab.sh"
 WORK=$(mktemp -d)
 export MUSTER_MACHINES_NAME=tour-$FIREWALL${MUSTER_MACHINES_VIRTUAL:+-virtual}
 
@@ -207,6 +208,9 @@ set_up() {
   footprint 3 >"$WORK/before"
   # Symbols are half of the program.
   strip -o "$WORK/muster" "$PROGRAM"
+}
+
+deploy_site() {
   step "host add" muster host add "${MACHINES[@]/#/root@$NET.1}"
   step "dashboard enable" muster dashboard enable
   step "up" muster up
@@ -343,4 +347,5 @@ try_guards() {
 parts=("${@:3}")
 ((${#parts[@]} > 0)) || parts=(warnings firewall unit doctor data shutdown reboot pressure failover removal guards)
 set_up
+[[ ${parts[*]} == homelab ]] || deploy_site
 for part in "${parts[@]}"; do "try_$part"; done

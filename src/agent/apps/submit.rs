@@ -8,6 +8,7 @@ mod images;
 mod port_availability;
 mod ports;
 mod proxies;
+mod resolve;
 mod runs;
 mod static_addresses;
 mod templates;
@@ -24,7 +25,7 @@ use crate::access::audit::AuditChange;
 use crate::access::projects::confine;
 use crate::cluster::Cluster;
 use crate::event_loop::changes::Draft;
-use crate::handle::Agent;
+use crate::handle::{Agent, with_short_timeout};
 use crate::rpc::calls;
 use crate::rpc::client::{RPC_TIMEOUT, RpcError, live_members};
 use crate::volumes::locate::{LocatedData, PathOrigin};
@@ -34,6 +35,7 @@ use muster_api::{
 };
 use muster_logic::Delta;
 use muster_logic::core::{Core, Event};
+
 use muster_model::{
     HANDOVER_COMMAND, Intent, ProjectRole, Revision, RevisionId, SealedRevision, WallSeconds,
     limits,
@@ -145,6 +147,8 @@ impl Agent {
         let app = revision.app.clone();
         principal.me(self).await?.require(&app, ProjectRole::Viewer)?;
         let from = self.current_id(cluster, &revision).await?;
+        // An image or a network may just have been created, or a device connected.
+        with_short_timeout(cluster.observer.observe_host()).await;
         let validation =
             self.validate(cluster, principal, revision, from.clone(), query.folder).await?;
         let (found, refusals) = match validation {
@@ -162,6 +166,8 @@ impl Agent {
             let preview = preview::plan_changes(core, revision, query.retry, wall)?;
             let mut preview = found.explain(preview);
             preview.notes.extend(standby::advice(&core.view(), &found.0.revision, wall));
+            preview.notes.extend(resolve::advice(&core.view(), &found.0.revision));
+            preview.notes.extend(views::ingress::advice(&core.view(), &found.0.revision));
             if !is_member {
                 preview.notes.extend(handover::advice(&core.view(), &found.0.revision));
             }
@@ -181,7 +187,9 @@ impl Agent {
         folder: Option<String>,
     ) -> Result<Validation, ApiError> {
         let revision = self.with_digests(cluster, revision).await?;
+        let revision = cluster.with_middlewares(principal, revision).await?;
         let (revision, missing) = self.with_stored(cluster, revision).await?;
+        let (revision, unusable) = self.resolve(cluster, principal, revision).await?;
         // A refusal must not tell a viewer how long the secrets are.
         check_size(cluster, &principal.me(self).await?.redact(revision.clone())).await?;
         let refusals = self.project_violations(cluster, principal, &revision, from).await?;
@@ -195,7 +203,8 @@ impl Agent {
             self.find_data(cluster, &revision, origin),
             self.refusals(cluster, &revision),
         )?;
-        let refusals = missing.into_iter().chain(refusals).chain(data.refusals()).collect();
+        let refusals =
+            missing.into_iter().chain(unusable).chain(refusals).chain(data.refusals()).collect();
         Ok(Validation::Checked(Box::new(data), refusals))
     }
 
@@ -227,7 +236,7 @@ impl Agent {
         cluster.core.on_snapshot(refused).await
     }
 
-    async fn submit_to_coordinator(
+    pub(crate) async fn submit_to_coordinator(
         &self,
         cluster: &Cluster,
         principal: &Principal,

@@ -7,6 +7,7 @@ use muster_dns::ResolvConf;
 use tokio::time::Instant;
 
 use super::adoption::Adoptions;
+use super::docker_api::DockerSockets;
 use super::observer::ObserverHandle;
 use super::requests::{add_search_domain, container, keep_anonymous, networks, volumes};
 use crate::event_loop::core_handle::CoreHandle;
@@ -37,6 +38,7 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) struct Executor {
     pub(crate) engine: Arc<dyn Engine>,
     pub(crate) images: ImageFetcher,
+    pub(crate) docker_sockets: DockerSockets,
     /// Copies volumes from other hosts.
     pub(crate) mover: Arc<Mover>,
     /// Projects of Docker Compose whose containers muster replaces.
@@ -63,6 +65,8 @@ impl Executor {
         match operation {
             Operation::Run(run) => self.run(*run, progress).await,
             Operation::Start { container, secrets } => {
+                // Most containers need none. Those that do are restarted once it is served.
+                _ = self.docker_sockets.ready().await;
                 check_restart(&progress.core, &container).await?;
                 let _starting = self.mover.starts.begin().await;
                 let _guard = self.adoptions.take_over_for(&container).await?;
@@ -181,7 +185,7 @@ impl Executor {
         }
     }
 
-    async fn run(&self, run: RunReplica, progress: &Progress) -> Result<(), Failure> {
+    async fn run(&self, mut run: RunReplica, progress: &Progress) -> Result<(), Failure> {
         check_start(&progress.core, &run.replica, run.generation).await?;
         let is_adopted = self.adoptions.replaces(&run.replica.app).await?;
         progress.report(Phase::Pulling).await;
@@ -191,7 +195,13 @@ impl Executor {
             sources: run.image_sources.clone(),
             login: login(&progress.core, &run.container.image).await,
         };
-        self.images.fetch(request, progress).await?;
+        match run.container.image_pin() {
+            Some(pin) => {
+                run.container.image =
+                    self.images.fetch_pinned(&*self.engine, request, pin, progress).await?
+            }
+            None => self.images.fetch(request, progress).await?,
+        }
         progress.report(Phase::Starting).await;
         for network in networks(&run) {
             let network = CreateNetwork { beside: is_adopted, ..network };
@@ -216,6 +226,7 @@ impl Executor {
             self.engine.ensure_volume(&volume).await?;
         }
         let mut container = container(&run, &self.cluster);
+        self.docker_sockets.mount(&mut container).await?;
         let own = match run.keeps_data {
             true => self.keep_anonymous(&mut container).await?,
             false => Vec::new(),

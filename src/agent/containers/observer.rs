@@ -2,6 +2,7 @@
 //! a time, so that an older result never overwrites a newer one.
 
 mod handle;
+mod hardware;
 mod ports;
 
 use std::path::PathBuf;
@@ -15,6 +16,7 @@ use tokio::time::Instant;
 
 pub(crate) use self::handle::{ObserverHandle, channel};
 use self::handle::{RefreshScope, Request, Requests};
+use self::hardware::LanRouter;
 use super::adoption::Adoptions;
 use super::devices;
 use super::host_load::LoadSampler;
@@ -71,6 +73,7 @@ pub(crate) fn start(
         observed: Observation::default(),
         disk_pressure: DiskPressure::default(),
         load_sampler: LoadSampler::default(),
+        lan_router: LanRouter::default(),
         processes: Processes::default(),
         load: LoadAverage::default(),
         folder: PathBuf::new(),
@@ -88,6 +91,7 @@ struct Observer {
     observed: Observation,
     disk_pressure: DiskPressure,
     load_sampler: LoadSampler,
+    lan_router: LanRouter,
     processes: Processes,
     load: LoadAverage,
     /// Folder with the engine's images; empty while unknown.
@@ -202,6 +206,7 @@ impl Observer {
         match all {
             Ok((mut containers, networks, volumes)) => {
                 self.deps.pauses.hide(&mut containers);
+                self.lan_router.update(&containers, &self.core).await;
                 let own = volumes.iter().filter_map(|one| Some((one.name.clone(), owner(one)?)));
                 let own_volumes = own.collect();
                 let volumes = volumes.into_iter().filter(|volume| owner(volume).is_none());
@@ -226,6 +231,7 @@ impl Observer {
         match self.deps.engine.containers().await {
             Ok(mut containers) => {
                 self.deps.pauses.hide(&mut containers);
+                self.lan_router.update(&containers, &self.core).await;
                 self.observed.set_containers(containers);
                 self.core.event(Event::Observed(self.observed.clone())).await;
             }
@@ -277,6 +283,8 @@ impl Observer {
         };
         // Reading files of a hanging device may block.
         let devices = tokio::task::spawn_blocking(move || devices::find(&root, &offers)).await;
+        let hardware =
+            hardware::inventory((!self.is_engine_down).then_some(&*self.deps.engine)).await;
         let store_failing = self.deps.store.is_failing();
         self.set_facts(|facts| {
             facts.store_failing = store_failing;
@@ -292,8 +300,7 @@ impl Observer {
                     no_pids_limit,
                     busy,
                     taken_ports,
-                    // The caller informs the core.
-                    provider: None,
+                    ..hardware
                 };
             }
         })
@@ -339,8 +346,18 @@ impl Observer {
     }
 
     async fn observe_images(&self) {
-        match self.deps.engine.images().await {
-            Ok(images) => self.set_facts(|facts| facts.images = images).await,
+        let list = async {
+            let versions = self.deps.engine.image_versions().await?;
+            let references = match versions.is_empty() {
+                true => self.deps.engine.images().await?,
+                false => versions.values().flatten().cloned().collect(),
+            };
+            Ok::<_, EngineError>((references, versions))
+        };
+        match list.await {
+            Ok(images) => {
+                self.set_facts(|facts| (facts.images, facts.image_versions) = images).await
+            }
             Err(error) => tracing::debug!(%error, "cannot list images"),
         }
     }

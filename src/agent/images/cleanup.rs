@@ -76,7 +76,10 @@ pub(super) fn needed(state: &State) -> BTreeMap<String, BTreeSet<AppName>> {
     for app in state.apps() {
         let revisions = state.revisions(app).flat_map(|(_, revision)| revision.all_deployments());
         for container in revisions.flat_map(|(_, deployment)| deployment.containers()) {
-            needed.entry(normal_reference(&container.image)).or_default().insert(app.clone());
+            let pinned = container.image_pin().into_iter().flat_map(|pin| pin.references());
+            for reference in pinned.chain([normal_reference(&container.image)]) {
+                needed.entry(reference).or_default().insert(app.clone());
+            }
         }
     }
     needed

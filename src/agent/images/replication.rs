@@ -12,7 +12,7 @@ use crate::handle::Agent;
 use crate::rpc::calls;
 use muster_api::ApiError;
 use muster_logic::placement::spare_images::{Schedule, Single, unreplicated};
-use muster_model::PullPolicy;
+use muster_model::{ImageVersion, PullPolicy};
 
 /// How often this host looks for such images.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -38,10 +38,10 @@ impl Agent {
     async fn make_spare(&self, cluster: &Cluster, single: Single) {
         let Single { image, may_be_pulled, hosts } = single;
         if may_be_pulled {
-            let login = login(&cluster.core, &image).await;
+            let tag = ImageVersion::split(&image).map_or(image.as_str(), |(tag, _)| tag);
+            let login = login(&cluster.core, tag).await;
             // Treat an unreachable registry as not having the image: a failover could not pull from it.
-            if self.registry_cache.get_or_fetch(&*self.engine, &image, login.as_ref()).await.is_ok()
-            {
+            if self.registry_cache.get_or_fetch(&*self.engine, tag, login.as_ref()).await.is_ok() {
                 return;
             }
         }

@@ -180,6 +180,12 @@ impl Agent {
                     }
                 });
             }
+            Ok(StreamHeader::DockerApi) => {
+                let paths =
+                    muster_docker_api::Paths::new(&self.config.data_dir, &self.config.docker);
+                let serve = muster_docker_api::peers::serve(paths, tokio::io::join(receive, send));
+                supervisor.spawn_until_stop("docker-out", serve);
+            }
             Ok(StreamHeader::Request) => {
                 let (agent, cluster) = (self.clone(), Arc::clone(cluster));
                 supervisor.spawn_until_stop("request", async move {

@@ -206,7 +206,12 @@ impl Agent {
         let copied = cluster.mover.prepare(&volume, &from, replace).await;
         // Report the temporary volume, from which other hosts detect the move.
         cluster.observer.observe().await;
-        let copied = copied.map_err(|failure| ApiError::cluster(failure.reason))?;
+        let copied = copied.map_err(|failure| {
+            ApiError::cluster(format!(
+                "cannot copy to host `{}`: {}",
+                cluster.settings.name, failure.reason
+            ))
+        })?;
         let [size, sent] =
             [&copied.total, &copied.received].map(|bytes| bytes.load(Ordering::Relaxed));
         Ok(VolumeCopied { size, sent })

@@ -1,11 +1,11 @@
 //! Turns a translated project and the options of `muster up` into a revision. Pure.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::ApiError;
 use muster_model::{
-    ContainerAction, ContainerRequest, Deployment, Held, Hold, RestartPolicy, Revision,
-    SealedRevision, ServiceName,
+    ContainerAction, ContainerRequest, Deployment, DockerSocket, Held, Hold, RestartPolicy,
+    Revision, SealedRevision, ServiceName,
 };
 use muster_translate::Translation;
 
@@ -68,6 +68,21 @@ pub enum Recreate {
     All,
 }
 
+/// Returns the hashes of the containers without what the agent adds to the Compose file.
+fn written_hashes(revision: &Revision) -> BTreeMap<ServiceName, String> {
+    let mut written = revision.clone();
+    for (_, deployment) in written.all_deployments_mut() {
+        deployment.for_each_container(|container| {
+            container.set_image_pin(None);
+            container.lans.retain(|_, lan| lan.external.is_none());
+            if let Some(DockerSocket::Project(_)) = container.docker_socket(&revision.app) {
+                container.set_docker_socket(&DockerSocket::ReadOnly);
+            }
+        });
+    }
+    written.container_hashes()
+}
+
 impl ApplyOptions {
     /// Returns true if the result depends on the current revision.
     pub fn needs_current(&self) -> bool {
@@ -106,7 +121,8 @@ impl ApplyOptions {
 
     /// Applies the options to the services of a revision. `current` is the running revision.
     fn apply(&self, revision: &mut Revision, current: Option<&SealedRevision>) {
-        let hashes = revision.container_hashes();
+        let (hashes, current_hashes) =
+            (written_hashes(revision), current.map(|it| written_hashes(it)));
         let dependencies =
             revision.deployments.values().flat_map(|deployment| deployment.depends_on.keys());
         let dependencies: BTreeSet<ServiceName> = dependencies.cloned().collect();
@@ -130,7 +146,7 @@ impl ApplyOptions {
                 Recreate::Dependencies => dependencies.contains(name),
                 Recreate::All => true,
             };
-            let hash = current.and_then(|current| current.container_hash(name));
+            let hash = current_hashes.as_ref().and_then(|hashes| hashes.get(name));
             let runs_on = before.is_some_and(|before| before.held.is_none())
                 && hash == hashes.get(name)
                 && !recreates;

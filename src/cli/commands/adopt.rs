@@ -37,6 +37,9 @@ pub(crate) struct AdoptArgs {
     /// Do not ask for confirmation
     #[arg(short = 'y', long)]
     yes: bool,
+    /// Show what would change, and change nothing
+    #[arg(long, conflicts_with = "clean")]
+    dry_run: bool,
     /// Remove the old containers of a project that was taken over
     #[arg(long, conflicts_with = "yes")]
     clean: bool,
@@ -56,7 +59,9 @@ pub(crate) async fn run(args: AdoptArgs, global: ProjectArgs, context: &Context)
     if args.clean {
         return clean(&load::app_name(&project_args)?, &client, context).await;
     }
-    autostart::ensure_agent(context, &client).await?;
+    if !args.dry_run {
+        autostart::ensure_agent(context, &client).await?;
+    }
     let all = client.compose_containers().await?;
     let projects = projects(&all);
     let is_named = project_args.rest.project_name.is_some();
@@ -77,7 +82,8 @@ pub(crate) async fn run(args: AdoptArgs, global: ProjectArgs, context: &Context)
     }
     let mut matching = all.clone();
     matching.retain(|container| container.project == found.name);
-    let takeover = Takeover { app: AppName::new(&found.name), client, context };
+    let takeover =
+        Takeover { app: AppName::new(&found.name), client, context, is_dry_run: args.dry_run };
     takeover.run(&matching, found.files(project_args), args.yes, args.timeout).await
 }
 
@@ -113,6 +119,7 @@ struct Takeover<'c> {
     app: AppName,
     client: Client,
     context: &'c Context,
+    is_dry_run: bool,
 }
 
 impl Takeover<'_> {
@@ -123,7 +130,7 @@ impl Takeover<'_> {
         yes: bool,
         timeout: Duration,
     ) -> CliResult {
-        let Self { app, client, context } = &self;
+        let Self { app, client, context, .. } = &self;
         let running = containers.iter().filter(|container| container.running);
         let services: Vec<String> = running.map(|container| container.service.clone()).collect();
         // The project stays on the host where it runs.
@@ -134,18 +141,30 @@ impl Takeover<'_> {
         let hashes = muster_compose::service_hash(&loaded.project).unwrap_or_default();
         let survey = Survey::of(containers, &translation.revision, &hashes);
         self.show(&survey);
+        let status = client.status().await?;
+        let host = status.host.unwrap_or_else(|| HostId::new(""));
+        pin_to_host(&host, &mut translation);
+        let options = ApplyOptions { scale: survey.scale, ..ApplyOptions::default() };
+        if self.is_dry_run {
+            let mut wanted =
+                DesiredApp { translation, folder, selected: Vec::new(), host: None, monitored };
+            let (mut preview, _) = wanted.preview(client, &options).await?;
+            preflight::explain(containers, &mut preview);
+            preflight::ignore_own_ports(containers, &status.name, &mut preview);
+            return submit::print_plan(&preview, context).map(|_| Outcome::Done);
+        }
         let (project, services) = (app.clone(), survey.services);
         let request = AdoptProject { project, services, seconds: timeout.as_secs() };
         let images = client.adopt(&request).await?.images;
         preflight::keep_images(containers, &images, &mut translation);
         build::build_images(context, client, &mut translation, Mode::Missing).await?;
-        let host = client.status().await?.host.unwrap_or_else(|| HostId::new(""));
-        pin_to_host(&host, &mut translation);
-        let options = ApplyOptions { scale: survey.scale, ..ApplyOptions::default() };
+
         let wanted =
             DesiredApp { translation, folder, selected: Vec::new(), host: None, monitored };
-        let submit =
-            up::prepare_request(wanted, (&options, false), "adopt", client, context).await?;
+        let (submit, mut preview) =
+            up::plan_request(wanted, (&options, false), "adopt", client, context).await?;
+        preflight::explain(containers, &mut preview);
+        submit::show_plan(&preview, context)?;
         terminal::confirm(yes, &context.printer).await?;
         // The time starts now.
         client.adopt(&request).await?;
@@ -171,7 +190,7 @@ impl Takeover<'_> {
 
     /// Waits until it is certain who runs the project. Returns an error if that is Docker Compose.
     async fn follow(&self) -> Result<Option<CliError>, CliError> {
-        let Self { app, client, context } = self;
+        let Self { app, client, context, .. } = self;
         let mut progress = Bars::new(&context.printer);
         let (mut heard, mut last, mut excerpt) = (Instant::now(), None, None);
         let stage = loop {
@@ -222,7 +241,7 @@ impl Takeover<'_> {
 
     /// Allows the services to run on other hosts, and reports the result.
     async fn release(&self, host: &HostId, containers: &[ComposeContainer]) -> CliResult {
-        let Self { app, client, context } = self;
+        let Self { app, client, context, .. } = self;
         let current = client.revision(app).await?;
         let mut revision = load::with_origin(load::edit_revision(&current)?, "adopt");
         let pin = host_constraint(host);

@@ -68,7 +68,7 @@ async fn ls(context: &Context) -> CliResult {
         context.printer.json(&images)?;
     } else {
         let columns = ["IMAGE", "SIZE", "CREATED", "HOSTS", "NEEDED BY"].map(Column::new);
-        let rows: Vec<(String, Row)> = by_name(&images).into_iter().collect();
+        let rows = by_name(&images);
         let row = |(name, row): &(String, Row)| {
             vec![
                 name.clone(),
@@ -84,20 +84,20 @@ async fn ls(context: &Context) -> CliResult {
     Ok(Outcome::Done)
 }
 
-/// Groups the images of all hosts by reference, or by id if they have none.
-fn by_name(images: &ClusterImages) -> BTreeMap<String, Row> {
-    let mut rows: BTreeMap<String, Row> = BTreeMap::new();
+/// Groups the images of all hosts by reference, or by id if they have none. Each build of a tag has its own row.
+fn by_name(images: &ClusterImages) -> Vec<(String, Row)> {
+    let mut rows: BTreeMap<_, Row> = BTreeMap::new();
     for host in &images.hosts {
         for view in &host.images {
             for name in names(&view.image) {
                 let new = || Row { image: view.clone(), hosts: Vec::new() };
-                let row = rows.entry(name).or_insert_with(new);
+                let row = rows.entry((name, view.image.created)).or_insert_with(new);
                 row.hosts.push(host.host.clone());
                 row.image.apps.extend(view.apps.iter().cloned());
             }
         }
     }
-    rows
+    rows.into_iter().map(|((name, _), row)| (name, row)).collect()
 }
 
 /// Returns the tags of an image, or else its digests, or else its id.

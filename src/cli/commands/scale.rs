@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::args::ProjectArgs;
 use crate::deploy::load;
-use crate::deploy::submit::{self, Wait, apply};
+use crate::deploy::submit::{self, Wait, apply_until};
 use crate::errors::{CliResult, Outcome};
 use crate::{Context, args};
 use muster_api::{SubmitRequest, edits};
@@ -53,7 +53,7 @@ pub(crate) async fn run(args: ScaleArgs, global: ProjectArgs, context: &Context)
     submit::show_plan(&preview, context)?;
     let request = SubmitRequest::new(revision, Some(expected), "scale");
     let wait = Wait::from_flags(args.detach, args.timeout).for_dialect(context.dialect);
-    let applied = apply(context, &client, request, wait).await?;
+    let applied = apply_until(context, &client, request, wait.until_settled()).await?;
     if args.detach {
         context.printer.say(&crate::deploy::follow::status_hint(&app));
     }

@@ -16,9 +16,9 @@ use crate::deploy::lifecycle::manually_stopped;
 use crate::deploy::submit::{self, ApplyOutput, Wait, apply, apply_until};
 use crate::deploy::{autostart, exits, folders, single_host};
 use crate::errors::{CliError, CliResult, Outcome, if_found};
-use muster_api::SubmitRequest;
 use muster_api::client::Client;
 use muster_api::edits::{ApplyOptions, Recreate};
+use muster_api::{PlanPreview, SubmitRequest};
 
 /// Run a Compose file on the cluster
 ///
@@ -294,20 +294,31 @@ async fn bring_up(args: UpArgs, global: ProjectArgs, context: &Context) -> CliRe
 /// If an image cannot be pulled, or the plan has refusals.
 pub(crate) async fn prepare_request(
     wanted: DesiredApp,
-    (options, pulls_all): (&ApplyOptions, bool),
+    options: (&ApplyOptions, bool),
     command: &str,
     client: &Client,
     context: &Context,
 ) -> Result<SubmitRequest, CliError> {
+    let (request, preview) = plan_request(wanted, options, command, client, context).await?;
+    submit::show_plan(&preview, context).map(|()| request)
+}
+
+/// Like [`prepare_request`], but returns the plan instead of showing it.
+pub(crate) async fn plan_request(
+    wanted: DesiredApp,
+    (options, pulls_all): (&ApplyOptions, bool),
+    command: &str,
+    client: &Client,
+    context: &Context,
+) -> Result<(SubmitRequest, PlanPreview), CliError> {
     let revision = wanted.revision(client, options).await?;
     registry::share(&revision, client, context).await?;
     pull::for_up(&wanted.translation, pulls_all, client, context).await?;
     folders::send(&wanted, &revision, client, context).await?;
     let preview = client.plan_project(&revision, &wanted.folder).await?;
-    submit::show_plan(&preview, context)?;
     // Refers to the revision of the plan, so that the shown changes are applied.
-    let request = SubmitRequest::new(revision, preview.from, command).retrying();
-    Ok(SubmitRequest { folder: Some(wanted.folder), ..request })
+    let request = SubmitRequest::new(revision, preview.from.clone(), command).retrying();
+    Ok((SubmitRequest { folder: Some(wanted.folder), ..request }, preview))
 }
 
 /// Applies a project like `muster up` with default options. Waits for `until`, if that is given with a time limit.

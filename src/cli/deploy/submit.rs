@@ -31,6 +31,15 @@ impl Wait {
         if detach { Self::No } else { Self::Ready(timeout) }
     }
 
+    /// Returns the goal of a change that updates no service.
+    pub(crate) fn until_settled(self) -> Option<(Until<'static>, Duration)> {
+        match self {
+            Self::Ready(limit) => Some((Until::Settled, limit)),
+            Self::Started(limit) => Some((Until::Started, limit)),
+            Self::No => None,
+        }
+    }
+
     /// Does not wait for ready replicas if the command is one of Docker Compose, which only starts containers.
     pub(crate) fn for_dialect(self, dialect: Dialect) -> Self {
         match (self, dialect) {

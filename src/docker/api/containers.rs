@@ -1,6 +1,7 @@
 //! Lists, creates, starts and removes containers. Cleans up after failed operations.
 
 pub(super) mod convert;
+mod create;
 pub(super) mod devices;
 pub(super) mod freezer;
 pub(super) mod mounts;
@@ -17,19 +18,19 @@ use std::sync::{Mutex, PoisonError};
 use bollard::Docker;
 use bollard::models::{ContainerInspectResponse, EndpointSettings, NetworkConnectRequest};
 use bollard::query_parameters::{
-    ContainerArchiveInfoOptions, CreateContainerOptions, RemoveContainerOptions,
-    UploadToContainerOptions,
+    ContainerArchiveInfoOptions, RemoveContainerOptions, UploadToContainerOptions,
 };
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 
-use self::convert::{MULTI_NETWORK_SINCE, create_body, endpoint, update_body};
+use self::convert::{MULTI_NETWORK_SINCE, endpoint, update_body};
+use self::create::create;
 use self::observe::ListedState;
-use super::error::{not_found_as_none, or_no_image};
+use super::error::not_found_as_none;
 use super::hijack::PendingAttaches;
 use super::secrets::SecretFolder;
 use super::session::{CREATE_TIMEOUT, Daemon, QUERY_TIMEOUT, START_TIMEOUT};
-use super::{files, images, interactive};
+use super::{files, interactive, lans};
 use crate::{CreateContainer, EngineError, label};
 use muster_model::{Container, ContainerSpec, ContainerState, FileSpec, Resize};
 
@@ -194,23 +195,6 @@ async fn get_or_create(
     }
 }
 
-async fn create(daemon: &Daemon, container: &CreateContainer) -> Result<String, EngineError> {
-    let mut body = create_body(container, daemon.session().await?.api)?;
-    let image = &container.spec.image;
-    // An image that is referenced by digest may have another name on this host.
-    if image.contains('@')
-        && let Some((name, _)) = images::find(daemon, image).await?
-    {
-        body.image = Some(name);
-    }
-    let options =
-        CreateContainerOptions { name: Some(container.name.clone()), ..Default::default() };
-    let action = format!("create container `{}`", container.name);
-    let create = |docker: Docker| async move { docker.create_container(Some(options), body).await };
-    let result = daemon.call(&action, CREATE_TIMEOUT, create).await;
-    result.map(|created| created.id).map_err(|error| or_no_image(error, image))
-}
-
 /// What was there before a container was created.
 enum ExistingContainer {
     /// Nothing.
@@ -268,6 +252,10 @@ async fn finish_setup(
         for network in container.networks.iter().skip(1) {
             connect(daemon, id, network, Some(endpoint(container))).await?;
         }
+    }
+    for lan in container.spec.lans.values() {
+        let _permit = daemon.lock_networks().await;
+        connect(daemon, id, &lans::ensure(daemon, lan).await?, Some(lans::endpoint(lan))).await?;
     }
     if files::to_copy(&container.spec).next().is_some() {
         upload_files(daemon, (&container.name, &container.spec), id).await?;

@@ -5,8 +5,9 @@ pub(super) mod buildkit;
 pub(super) mod layers;
 pub(super) mod local;
 pub(super) mod registries;
+pub(super) mod versions;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -28,7 +29,8 @@ use super::session::{Daemon, QUERY_TIMEOUT, STALL_TIMEOUT};
 use crate::stream::generate;
 use crate::{BoxStream, EngineError, ImageInfo, RegistryImage};
 use muster_model::{
-    RegistryLogin, digest_tag, normal_reference, of_digest_tag, split_reference, split_tag,
+    ImageVersion, RegistryLogin, digest_tag, normal_reference, of_digest_tag, split_reference,
+    split_tag,
 };
 
 pub(super) async fn inspect(
@@ -48,8 +50,24 @@ pub(super) fn platform(image: &ImageInspect) -> String {
 }
 
 /// Returns an image and its reference on this host. An image that was copied from another host may only have the tag of
-/// [`digest_tag`].
+/// [`digest_tag`]. One that is referenced by version may only have an id.
 pub(super) async fn find(
+    daemon: &Daemon,
+    reference: &str,
+) -> Result<Option<(String, ImageInspect)>, EngineError> {
+    let found = find_by_name(daemon, reference).await?;
+    let Some((_, version)) = ImageVersion::split(reference) else { return Ok(found) };
+    // Anybody who may build images can choose their tags.
+    if found.as_ref().is_some_and(|(_, image)| versions::of(image) == version) {
+        return Ok(found);
+    }
+    match versions::id(daemon, &version).await? {
+        Some(id) => find_by_name(daemon, &id).await,
+        None => Ok(None),
+    }
+}
+
+async fn find_by_name(
     daemon: &Daemon,
     reference: &str,
 ) -> Result<Option<(String, ImageInspect)>, EngineError> {
@@ -94,22 +112,31 @@ async fn is_complete(daemon: &Daemon, image: &ImageInspect) -> Result<bool, Engi
 }
 
 pub(super) async fn list(daemon: &Daemon) -> Result<BTreeSet<String>, EngineError> {
-    let images = daemon
-        .call("list images", QUERY_TIMEOUT, |docker| async move {
-            docker.list_images(Some(ListImagesOptions::default())).await
-        })
-        .await?;
-    let references = images.into_iter().flat_map(|image| {
+    Ok(references_by_id(daemon).await?.into_values().flatten().collect())
+}
+
+async fn references_by_id(
+    daemon: &Daemon,
+) -> Result<BTreeMap<String, BTreeSet<String>>, EngineError> {
+    let list = |docker: Docker| async move {
+        docker.list_images(Some(ListImagesOptions::default())).await
+    };
+    let mut all: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+    for image in daemon.call("list images", QUERY_TIMEOUT, list).await? {
         let tags = image.repo_tags.into_iter().map(|tag| of_digest_tag(&tag).unwrap_or(tag));
-        tags.chain(image.repo_digests)
-    });
-    Ok(references.filter(|reference| !reference.starts_with("<none>")).collect())
+        let references = tags.chain(image.repo_digests).filter(|name| !name.starts_with("<none>"));
+        all.entry(image.id).or_default().extend(references);
+    }
+    Ok(all)
 }
 
 /// Returns a tag for saving the image. Without a tag, Docker would save all tags of that name, and archives cannot
 /// contain digest references.
 async fn tagged(daemon: &Daemon, reference: &str) -> Result<String, EngineError> {
-    let Some(tag) = digest_tag(reference) else { return Ok(normal_reference(reference)) };
+    let by_version = ImageVersion::split(reference).map(|_| reference.to_owned());
+    let Some(tag) = digest_tag(reference).or(by_version) else {
+        return Ok(normal_reference(reference));
+    };
     let (name, _) = find(daemon, reference).await?.ok_or_else(|| no_image(reference))?;
     if name != tag {
         add_tag(daemon, &name, &tag).await?;

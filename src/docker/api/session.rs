@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::future::Future;
 use std::path::PathBuf;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
 use bollard::models::{ContainerSummary, SystemInfo};
@@ -18,6 +19,7 @@ use super::EngineReport;
 use super::error::engine_error;
 use crate::installation::containerd_root;
 use crate::{EngineError, EngineInfo, Offers, Unsupported};
+use muster_model::ImageVersion;
 use muster_runtime::telemetry::chain;
 
 /// Timeout for queries. A daemon that is busy starting containers on a small board still responds within seconds.
@@ -83,12 +85,14 @@ pub(super) fn select_version(minimum: &str, maximum: &str) -> Result<ApiVersion,
 }
 
 /// A connection to the current daemon.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 pub(super) struct Session {
     /// Sends the negotiated version with each request.
     pub(super) docker: Docker,
     /// The negotiated version.
     pub(super) api: ApiVersion,
+    /// Whether its default log settings set no size limit, once a container has shown that.
+    pub(super) has_unlimited_logs: AtomicBool,
     engine: String,
     platform: String,
 }
@@ -100,12 +104,19 @@ pub(super) struct Daemon {
     session: RwLock<Option<Arc<Session>>>,
     /// A single permit, held while a network is created.
     network_lock: Semaphore,
+    /// Cache of image versions by id.
+    pub(super) image_versions: Mutex<BTreeMap<String, ImageVersion>>,
 }
 
 impl Daemon {
     pub(super) fn new(path: &str) -> Self {
         let network_lock = Semaphore::new(1);
-        Self { socket: path.to_owned(), session: RwLock::new(None), network_lock }
+        Self {
+            socket: path.to_owned(),
+            session: RwLock::new(None),
+            network_lock,
+            image_versions: Mutex::default(),
+        }
     }
 
     pub(super) fn socket(&self) -> &str {
@@ -155,6 +166,7 @@ impl Daemon {
         Ok(Session {
             docker: bare.with_request_modifier(move |request| prepare(request, api)),
             api,
+            has_unlimited_logs: AtomicBool::new(false),
             engine: version.version.unwrap_or_default(),
             platform: format!("{os}/{arch}"),
         })

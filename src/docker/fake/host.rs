@@ -270,6 +270,7 @@ impl FakeHost {
             farewell: PreStopHooks::of(&request.spec).filter(|_| request.step.is_none()),
             limits: container.limits,
             exposes: None,
+            lan: None,
             ipv6: BTreeMap::new(),
         }
     }

@@ -18,7 +18,7 @@ use crate::storage::mounts;
 use crate::unit::Unit;
 use muster_compose::project::Healthcheck;
 use muster_model::{Checks, ProbeAction};
-use muster_translate::extensions::{backup, reload};
+use muster_translate::extensions::{backup, docker_api, reload};
 
 /// The container of a unit.
 pub(crate) fn convert(draft: &mut Draft<'_>, unit: &Unit, pod: &mut Pod) -> Container {
@@ -77,6 +77,16 @@ pub(crate) fn convert(draft: &mut Draft<'_>, unit: &Unit, pod: &mut Pod) -> Cont
                       when its pod is replaced";
         let remedy = "run `kubectl rollout restart` after you change one";
         draft.ignored(unit, reload::KEY, reason, remedy);
+    }
+    if service.other.contains_key(docker_api::KEY) {
+        let reason =
+            "Kubernetes has no Docker API; a node that runs Docker gives the pod its real socket";
+        draft.ignored(
+            unit,
+            docker_api::KEY,
+            reason,
+            "remove the mount, and use the program's Kubernetes provider",
+        );
     }
     if service.other.contains_key(backup::KEY) {
         let reason = "Kubernetes has no backups of volumes";

@@ -9,6 +9,7 @@ use ipnet::Ipv4Net;
 use super::{Core, Effect};
 use crate::addresses::{free_block, resolver_address};
 use crate::autoscale::vertical::size_spec;
+use crate::catalog;
 use crate::host::health::awaited_ports;
 use crate::host::operation::{Failure, Observation, RunReplica};
 use crate::host::{Desired, Due, KnownApp, usual_name};
@@ -20,8 +21,8 @@ use crate::volumes::moves;
 use crate::volumes::standby::work::{continues, incoming_takeover};
 use muster_model::{
     AppName, Assignment, Deployment, DeviceRequest, Generation, HostDevice, HostId, Intent,
-    NetworkBlock, NetworkName, Plan, ReplicaId, SealedRevision, ServiceName, Step, StoreWrite,
-    VolumeSpec,
+    NetworkBlock, NetworkName, Phase, Plan, ReplicaId, SealedRevision, ServiceName, Step,
+    StoreWrite, VolumeSpec,
 };
 
 /// Returns the replicas assigned to this host in all plans, with their deployments.
@@ -100,6 +101,7 @@ pub(super) fn known_apps(
 ) -> BTreeMap<AppName, KnownApp> {
     let local = seen.containers.iter().chain(&seen.steps).map(|container| &container.replica);
     let local: BTreeSet<&ReplicaId> = local.collect();
+    let drain_min = catalog::drain_min(view);
     let known = view.plans.iter().map(|(app, plan)| {
         let mut generations = BTreeMap::new();
         for replica in local.iter().filter(|replica| replica.app == **app) {
@@ -117,11 +119,22 @@ pub(super) fn known_apps(
             generations,
             plan,
             drains: drains(view, app),
+            drain_min,
             ..KnownApp::default()
         };
         ((*app).clone(), known)
     });
     known.collect()
+}
+
+/// Returns true if a live host still runs a predecessor of a replica.
+fn is_running_elsewhere(view: &ClusterView<'_>, assignment: &Assignment) -> bool {
+    view.statuses().any(|(host, status)| {
+        host != view.me
+            && status.replica == assignment.replica
+            && status.generation < assignment.generation
+            && matches!(status.phase, Phase::Starting | Phase::Running | Phase::Stopping)
+    })
 }
 
 /// Containers to be removed belong to an earlier revision.
@@ -187,6 +200,13 @@ impl ReplicaBuilder<'_, '_> {
             let subnet = self.block(app, network)?;
             let block = NetworkBlock { app: app.clone(), network: network.clone(), subnet };
             networks.push((spec, block));
+        }
+        if desired.deployment.container.has_static_lan_address()
+            && is_running_elsewhere(self.view, assignment)
+        {
+            return Err(Failure::waiting(
+                "waiting for its old container to release the address".to_owned(),
+            ));
         }
         let replica = &assignment.replica;
         let volumes = self.volumes(revision, replica, &desired.deployment);

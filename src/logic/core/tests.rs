@@ -64,6 +64,7 @@ fn container() -> Container {
         farewell: None,
         limits: muster_model::Limits::default(),
         exposes: None,
+        lan: None,
         ipv6: BTreeMap::new(),
     }
 }

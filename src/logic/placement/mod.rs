@@ -2,6 +2,9 @@
 
 pub mod drain;
 pub(crate) mod groups;
+pub mod hardware;
+pub mod image_pins;
+pub mod lans;
 pub mod locate;
 pub mod quota;
 pub mod schedule;

@@ -14,6 +14,7 @@ pub use self::colocation::{Part, place_together};
 use self::load::{HostLoad, host_ports, service_key};
 pub use self::load::{Load, Refusal};
 pub use self::ranking::Ranking;
+use super::hardware::{is_on_lan, lacks_device};
 use crate::view::{ClusterView, HostView};
 use muster_model::{
     Architecture, Availability, Constraint, Deployment, Filter, HostId, Liveness, Protocol,
@@ -209,8 +210,14 @@ pub(crate) fn reject_static(
     }
     // Agents with an older version use templates as they are. They would not understand a filter of its own.
     let is_too_old = deployment.container.templates.is_some() && !facts.templates;
-    if is_too_old || !meets_constraints(deployment, host, view) {
+    if is_too_old
+        || !meets_constraints(deployment, host, view)
+        || !is_on_lan(deployment, host, facts)
+    {
         return Some(Filter::Constraints);
+    }
+    if lacks_device(deployment, facts) {
+        return Some(Filter::Devices);
     }
     if !placement.shared.values().all(|hosts| hosts.contains(host)) {
         return Some(Filter::Data);
@@ -247,7 +254,9 @@ pub fn unfit(deployment: &Deployment, host: &HostId, view: &HostView<'_>) -> Opt
     }
     // A host without a working Docker has not reported its properties.
     let is_known = !view.facts.engine_version.is_empty();
-    (is_known && !meets_constraints(deployment, host, view)).then_some(Filter::Constraints)
+    let only = deployment.placement.lan.as_ref().and_then(|lan| lan.host.as_ref());
+    let fits = meets_constraints(deployment, host, view) && only.is_none_or(|only| only == host);
+    (is_known && !fits).then_some(Filter::Constraints)
 }
 
 pub(crate) fn meets_constraints(

@@ -59,8 +59,12 @@ impl Schedule {
 
 /// Returns true if the image of a container was built, or is never pulled.
 pub(crate) fn is_local(container: &ContainerSpec) -> bool {
+    is_built(container) || container.pull_policy == PullPolicy::Never
+}
+
+/// Returns true if muster has built the image of a container.
+pub(super) fn is_built(container: &ContainerSpec) -> bool {
     split_tag(&normal_reference(&container.image)).1.starts_with(BUILT_TAG_PREFIX)
-        || container.pull_policy == PullPolicy::Never
 }
 
 /// Returns the images of running apps that only this host has, and that another one can keep.
@@ -69,20 +73,23 @@ pub fn unreplicated(view: &ClusterView<'_>) -> Vec<Single> {
     // A host that has just failed may only be restarting.
     let is_elsewhere = |image: &String| {
         let mut others = view.hosts.iter().filter(|(host, _)| **host != view.me);
-        others.any(|(host, found)| found.facts.images.contains(image) && !view.is_gone(host))
+        others.any(|(host, found)| found.facts.has_image(image) && !view.is_gone(host))
     };
     let winners = view.state.apps().filter_map(|app| view.state.winner(app));
     let running = winners.filter(|revision| revision.intent == Intent::Run);
     let mut found = BTreeMap::new();
     for (_, deployment) in running.flat_map(|revision| revision.all_deployments()) {
         for container in deployment.containers() {
-            let image = normal_reference(&container.image);
-            if !local_host.facts.images.contains(&image) || is_elsewhere(&image) {
+            let exact = container.exact_image(&local_host.facts.platform);
+            let image = normal_reference(&exact);
+            if !local_host.facts.has_image(&image) || is_elsewhere(&image) {
                 continue;
             }
             found.entry(image).or_insert_with_key(|image| Single {
-                image: container.image.clone(),
-                may_be_pulled: !is_local(container),
+                image: exact,
+                // Without a digest, a pinned image is not the one in the registry.
+                may_be_pulled: !is_local(container)
+                    && container.image_pin().is_none_or(|pin| pin.digest.is_some()),
                 hosts: candidate_hosts(view, image, deployment, &local_host.facts.platform),
             });
         }

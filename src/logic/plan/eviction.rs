@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::Planner;
 use super::gang::gang_of;
 use super::targets::Target;
+use crate::placement::hardware::lacks_device;
 use crate::placement::schedule::{self, Request};
 use crate::placement::shutdown;
 use crate::volumes::shares::{has_stopped, single_writer};
@@ -213,8 +214,8 @@ impl Planner<'_> {
         )
     }
 
-    /// Returns true if another host is suitable, and the replica's own has a full disk or a port conflict, or is
-    /// shutting down.
+    /// Returns true if another host is suitable, and the replica's own has a full disk or a port conflict, lacks a
+    /// device, or is shutting down.
     fn should_relocate(&self, assignment: &Assignment, deployment: &Deployment) -> bool {
         let host = self.view.hosts.get(&assignment.host);
         let full = host.is_some_and(|host| host.facts.disk_full);
@@ -225,7 +226,8 @@ impl Planner<'_> {
         let request = in_place_request(assignment, deployment);
         let is_evicted = host.is_some_and(|host| host.facts.boot.shutting_down)
             && shutdown::may_move(self.view, assignment, deployment);
-        (full && fails || lost || is_evicted)
+        let unplugged = host.is_some_and(|host| lacks_device(deployment, host.facts));
+        ((full || unplugged) && fails || lost || is_evicted)
             && schedule::has_room_elsewhere(request, self.view, &self.load)
     }
 }

@@ -90,6 +90,8 @@ impl<'a> Planner<'a> {
                 && !self.rollouts.contains_key(*service)
                 && self.pins_of(target).is_empty()
                 && !target.is_single_writer(1)
+                && target.deployment.container.lans.is_empty()
+                && !self.load.has_preference(&self.replica(service, 1))
                 && target.revision.replica_data(&target.deployment, 1).is_empty()
                 && !self
                     .of_service(service)

@@ -14,6 +14,7 @@ use super::reload::{has_current_files, reload_monitor_period};
 use super::rollout_health::cap;
 use super::targets::Target;
 use crate::host::backoff::STABLE_PERIOD;
+use crate::placement::hardware::device_paths;
 use muster_model::{
     Assignment, Deployment, Health, Liveness, Phase, PortMode, ReplicaId, Replicas, ServiceName,
     Stage, Waiting,
@@ -155,7 +156,12 @@ impl<'a> Planner<'a> {
         };
         // A replica that cannot run in parallel with its old copy stops first, as does one that is not running.
         // One-shot programs may rely on being the only writer to a file server.
-        let start_first = target.policy.start_first.unwrap_or(!target.writes_alone());
+        // Most devices, such as a serial port, serve one program at a time.
+        let owns_device =
+            deployment.replicas == Replicas::Count(1) && device_paths(deployment).next().is_some();
+        let start_first =
+            target.policy.start_first.unwrap_or(!target.writes_alone() && !owns_device);
+        let start_first = start_first && !deployment.container.has_static_lan_address();
         let start_first = start_first && !target.is_single_writer(old.replica.index);
         let start_first = self.view.is_up(old) && !pinned && start_first;
         self.assignments.remove(&old.replica);

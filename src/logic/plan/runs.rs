@@ -6,6 +6,7 @@
 //! partition, two coordinators may each start a run for the same time; for a job with local data, only the side with
 //! the data does.
 
+mod dependencies;
 mod outcome;
 
 use std::borrow::Cow;
@@ -159,13 +160,14 @@ impl<'a> Planner<'a> {
         self.drop_unwanted_runs();
         self.fire();
         self.handle_run_requests();
+        let blocked = self.start_dependencies();
         let mut all = std::mem::take(&mut self.runs);
         for (name, runs) in &mut all {
             trim(runs);
             let mut before: Option<u32> = None;
             for (number, run) in &mut runs.runs {
                 let replica = self.replica(name, *number);
-                self.advance_run(&replica, run, before);
+                self.advance_run(&replica, run, before, blocked.get(&replica));
                 if !run.state.is_over() {
                     before = Some(*number);
                 }
@@ -252,8 +254,15 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Advances a run by one step. `before` is another unfinished one with the same name.
-    fn advance_run(&mut self, replica: &ReplicaId, run: &mut Run, before: Option<u32>) {
+    /// Advances a run by one step. `before` is another unfinished one with the same name, and `blocked` names a job
+    /// that has to end first.
+    fn advance_run(
+        &mut self,
+        replica: &ReplicaId,
+        run: &mut Run,
+        before: Option<u32>,
+        blocked: Option<&Waiting>,
+    ) {
         let prior = self.prior(replica);
         if run.state.is_over() {
             let kept = prior.filter(|prior| {
@@ -280,9 +289,12 @@ impl<'a> Planner<'a> {
             }
             run.state = RunState::Open;
         }
-        match prior {
-            Some(prior) => self.check_run(prior, run),
-            None => self.place_run(replica, run),
+        match (prior, blocked) {
+            (Some(prior), _) => self.check_run(prior, run),
+            (None, Some(waiting)) => {
+                drop(self.waiting.insert(replica.to_string(), waiting.clone()))
+            }
+            (None, None) => self.place_run(replica, run),
         }
     }
 

@@ -179,6 +179,8 @@ pub fn run_of<'a>(revision: &'a Revision, run: &Run) -> Option<Cow<'a, Deploymen
         attachment.aliases.clear();
     }
     let container = &mut deployment.container;
+    // The service keeps its address.
+    container.lans.retain(|_, lan| is_job || !lan.is_static());
     if let Some(templates) = &mut container.templates {
         // It uses the data of the first replica, whatever its own number.
         templates.slot = Some(1);

@@ -7,8 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Affinity, Attachment, Autoscale, Checks, ContainerRequest, ContainerSpec, EndpointMode,
-    FileSpec, Gang, Hold, HostId, Mount, MountSource, NetworkName, PublishedPort, RolloutOrder,
-    Route, ServiceName, ServiceRules, UpdatePolicy, Vertical, is_system_path, sha256_hex,
+    FileSpec, Gang, Hold, HostId, LanPlacement, Mount, MountSource, NetworkName, PublishedPort,
+    RolloutOrder, Route, ServiceName, ServiceRules, UpdatePolicy, Vertical, is_system_path,
+    sha256_hex,
 };
 
 /// A Compose service with its replicas.
@@ -91,6 +92,9 @@ pub struct Deployment {
     /// Its sites. A change does not replace containers.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub routes: Vec<Route>,
+    /// The middlewares in its labels, which other apps can use as `NAME@docker`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub middlewares: BTreeMap<String, crate::Middleware>,
 }
 
 impl Deployment {
@@ -142,6 +146,14 @@ impl Deployment {
     pub fn containers(&self) -> impl Iterator<Item = &ContainerSpec> {
         let steps = self.container.hooks.pre_start.iter().map(|step| &step.container);
         std::iter::once(&self.container).chain(steps)
+    }
+
+    /// Changes its container and init containers.
+    pub fn for_each_container(&mut self, mut change: impl FnMut(&mut ContainerSpec)) {
+        change(&mut self.container);
+        for step in &mut self.container.hooks.pre_start {
+            change(&mut step.container);
+        }
     }
 
     /// Returns the files of all containers, with the index of the init container, or `None` for the main one.
@@ -278,6 +290,9 @@ pub struct Placement {
     /// Reserved generic resources, by kind.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub resources: BTreeMap<String, u64>,
+    /// Set by the agent for a service on a `macvlan` or `ipvlan` network.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lan: Option<LanPlacement>,
 }
 
 /// Location of a volume or path that belongs to a single replica.

@@ -46,6 +46,8 @@ pub(crate) fn merge_pod<'a>(
         all.cpu_limit_millis = all.cpu_limit_millis.max(more.cpu_limit_millis);
         let requests = deployment.container.device_requests.iter().cloned();
         whole.container.device_requests.extend(requests);
+        whole.container.devices.extend(deployment.container.devices.iter().cloned());
+        whole.container.privileged |= deployment.container.privileged;
         let (all, more) = (&mut whole.placement, &deployment.placement);
         for (kind, amount) in &more.resources {
             let sum = all.resources.entry(kind.clone()).or_default();

@@ -57,6 +57,12 @@ impl Revision {
         self.deployments.iter().chain(jobs)
     }
 
+    /// Like [`Revision::all_deployments`], but mutable.
+    pub fn all_deployments_mut(&mut self) -> impl Iterator<Item = (&ServiceName, &mut Deployment)> {
+        let jobs = self.jobs.iter_mut().map(|(name, job)| (name, &mut job.deployment));
+        self.deployments.iter_mut().chain(jobs)
+    }
+
     /// Returns the files of all containers, including those of jobs.
     pub fn files(&self) -> impl Iterator<Item = &FileSpec> {
         let containers = self.all_deployments().flat_map(|(_, deployment)| deployment.containers());
@@ -65,8 +71,7 @@ impl Revision {
 
     /// Like [`Revision::files`], but mutable.
     pub fn files_mut(&mut self) -> impl Iterator<Item = &mut FileSpec> {
-        let jobs = self.jobs.values_mut().map(|job| &mut job.deployment);
-        let deployments = self.deployments.values_mut().chain(jobs);
+        let deployments = self.all_deployments_mut().map(|(_, deployment)| deployment);
         deployments.flat_map(Deployment::files_mut).map(|(_, file)| file)
     }
 }

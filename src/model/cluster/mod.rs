@@ -2,6 +2,7 @@
 
 pub(crate) mod backup;
 pub(crate) mod body;
+pub(crate) mod boot;
 pub(crate) mod fleet;
 pub(crate) mod operator;
 pub(crate) mod project;

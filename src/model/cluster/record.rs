@@ -8,8 +8,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    AppName, Fleet, HostBackups, HostId, HostStandbys, Inventory, Location, Measured, NetworkBlock,
-    Operator, Piece, PieceKey, Plan, Provider, RecordBody, ReplicaStatus, RunRequest, Version,
+    AppName, BootState, Fleet, HostBackups, HostId, HostStandbys, ImageVersion, ImageVersions,
+    Inventory, Location, Measured, NetworkBlock, Operator, Piece, PieceKey, Plan, Provider,
+    RecordBody, ReplicaStatus, RunRequest, Version,
 };
 
 /// Identifies a record of a host.
@@ -262,9 +263,21 @@ pub struct HostFacts {
     /// Whether it sets aside the data that a restore replaces. Older agents delete it, and do not back up images.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub sets_aside: bool,
+    /// Whether it serves Docker sockets that show the cluster (`x-docker-api`).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub docker_api: bool,
+    /// Whether it connects containers to `macvlan` and `ipvlan` networks.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lan_networks: bool,
+    /// Whether it runs the image that a tag is [pinned](crate::ImagePin) to. Older agents run whichever has the tag.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub pins_images: bool,
     /// Whether it serves sites (`x-ingress`).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ingress: bool,
+    /// Whether its ingress applies named middlewares and rate limits.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub middlewares: bool,
     /// Why its ingress does not serve sites completely.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ingress_problems: Vec<String>,
@@ -278,6 +291,9 @@ pub struct HostFacts {
     /// source address. `None` if other hosts have to translate the source.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub own_addresses: Option<BTreeSet<Ipv4Addr>>,
+    /// Its status for each floating address. Older agents report none.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub floating: crate::FloatingStatuses,
     /// Its place in the network.
     #[serde(default, skip_serializing_if = "Location::is_empty")]
     pub location: Location,
@@ -296,6 +312,9 @@ pub struct HostFacts {
     /// All references of the images on this host. Other hosts can fetch them from here.
     #[serde(default)]
     pub images: BTreeSet<String>,
+    /// The same by version, including images whose tag has moved on.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub image_versions: ImageVersions,
     /// The address block of each network, by app and network.
     #[serde(default)]
     pub blocks: Vec<NetworkBlock>,
@@ -308,6 +327,14 @@ pub struct HostFacts {
 }
 
 impl HostFacts {
+    /// Returns true if it has the image with a normalized reference.
+    pub fn has_image(&self, reference: &str) -> bool {
+        match ImageVersion::split(reference) {
+            Some((_, version)) => self.image_versions.contains_key(&version),
+            None => self.images.contains(reference),
+        }
+    }
+
     /// Creates the facts of a host with this version of muster, before its engine was inspected.
     pub fn new(name: String, address: SocketAddr, subnet: Ipv4Net) -> Self {
         Self {
@@ -333,42 +360,27 @@ impl HostFacts {
             standbys: true,
             completes_moves: true,
             sets_aside: true,
+            docker_api: true,
+            lan_networks: true,
+            pins_images: true,
             ingress: true,
+            middlewares: true,
             ingress_problems: Vec::new(),
             alerts: true,
             sctp: false,
             own_addresses: None,
+            floating: BTreeMap::new(),
             location: Location::default(),
             ipv6: false,
             inventory: Inventory::default(),
             authority: None,
             volumes: BTreeSet::new(),
             images: BTreeSet::new(),
+            image_versions: BTreeMap::new(),
             blocks: Vec::new(),
             stuck_networks: BTreeMap::new(),
             boot: BootState::default(),
         }
-    }
-}
-
-/// A machine's boot state.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
-pub struct BootState {
-    /// The kernel's boot id. `None` if the agent cannot reboot its machine: it is older, or systemd does not run it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub id: Option<String>,
-    /// Whether installed updates need a reboot.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub reboot_required: bool,
-    /// Whether the machine is shutting down.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub shutting_down: bool,
-}
-
-impl BootState {
-    /// Returns true if the agent has reported nothing.
-    pub fn is_unknown(&self) -> bool {
-        *self == Self::default()
     }
 }
 

@@ -7,8 +7,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    DeviceRequest, Hooks, StandbyRules, StoredKind, StoredName, Templates, Tuning, VolumeRules,
-    clean_path,
+    DeviceRequest, Hooks, LanAttachment, NetworkName, StandbyRules, StoredKind, StoredName,
+    Templates, Tuning, VolumeRules, clean_path,
 };
 
 /// A named volume of an app.
@@ -178,9 +178,27 @@ pub struct ContainerSpec {
     /// Set if texts with templates such as `{{.Task.Slot}}` differ between replicas. With `None`, they are literal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub templates: Option<Templates>,
+    /// Its interfaces on the LAN, by network.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub lans: BTreeMap<NetworkName, LanAttachment>,
 }
 
 impl ContainerSpec {
+    /// Returns true if it has a static address on the LAN, which only one container at a time may use.
+    pub fn has_static_lan_address(&self) -> bool {
+        self.lans.values().any(LanAttachment::is_static)
+    }
+
+    /// Returns true if `extra_hosts` has a name for its host, such as `host.docker.internal`.
+    pub fn uses_host_gateway(&self) -> bool {
+        self.extra_hosts.iter().any(|line| line.ends_with(":host-gateway"))
+    }
+
+    /// Returns true for `network_mode: host`.
+    pub fn uses_host_network(&self) -> bool {
+        self.network_mode.as_deref() == Some("host")
+    }
+
     /// Returns the time between the stop signal and SIGKILL.
     pub fn stop_grace(&self) -> Duration {
         Duration::from_millis(self.stop_grace_ms.unwrap_or(10_000))

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::Protocol;
+use crate::{LanNetwork, Protocol};
 
 /// Prefix of host labels that declare a generic resource: `muster.resource.zigbee=1`.
 pub const RESOURCE_LABEL: &str = "muster.resource.";
@@ -38,6 +38,15 @@ pub struct Inventory {
     /// The provider's program, if it is installed and may be used.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub provider: Option<String>,
+    /// Its [paths in `/dev`](crate::is_reported_device); `None` if unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub device_paths: Option<BTreeSet<String>>,
+    /// Network interfaces that can be the parent of a `macvlan` or `ipvlan` network.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub interfaces: BTreeSet<String>,
+    /// Such networks that a user has created, by Docker name.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub lans: BTreeMap<String, LanNetwork>,
 }
 
 impl Inventory {

@@ -3,8 +3,11 @@
 pub(crate) mod console;
 pub(crate) mod container;
 pub(crate) mod device;
+pub(crate) mod device_paths;
+pub(crate) mod docker_socket;
 pub(crate) mod health_check;
 pub(crate) mod hooks;
+pub(crate) mod lan;
 pub(crate) mod observed;
 pub(crate) mod reload;
 pub(crate) mod tuning;

@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{Generation, Limits, PreStopHooks, ReplicaId};
+use crate::{Generation, LanRoutes, Limits, PreStopHooks, ReplicaId};
 
 /// A container with muster's labels, as currently reported by its engine.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -54,6 +54,8 @@ pub struct Container {
     pub limits: Limits,
     /// The first TCP port that it exposes, by its image or the Compose file.
     pub exposes: Option<u16>,
+    /// Set while it runs on a `macvlan` or `ipvlan` network.
+    pub lan: Option<LanRoutes>,
 }
 
 impl Container {

@@ -2,5 +2,6 @@
 
 pub(crate) mod local_image;
 pub(crate) mod login;
+pub(crate) mod pin;
 pub(crate) mod platform;
 pub(crate) mod reference;

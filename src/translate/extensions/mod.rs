@@ -6,6 +6,7 @@
 pub(crate) mod affinity;
 pub mod autoscale;
 pub mod backup;
+pub mod docker_api;
 pub(crate) mod gang;
 pub(crate) mod health;
 pub mod ingress;

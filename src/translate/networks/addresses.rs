@@ -137,6 +137,9 @@ fn unreachable_address(
     network: &str,
     fixed: Ipv4Addr,
 ) -> Option<Problem> {
+    if project.networks.get(network).is_some_and(super::lan::is_lan) {
+        return None;
+    }
     let outside =
         project.services.iter().filter(|(_, user)| !is_on_network(project, user, network));
     let (user, key) = outside.into_iter().find_map(|(user, service)| {

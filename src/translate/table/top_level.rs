@@ -20,8 +20,11 @@ pub(super) const ROWS: &[Row] = &[
     // Networks.
     nested("networks"),
     done("networks.*.name"),
-    informational("networks.*.driver", "all networks are muster's own, whatever the driver"),
-    ignored("networks.*.driver_opts", "all networks are muster's own bridges", ""),
+    informational(
+        "networks.*.driver",
+        "`macvlan` and `ipvlan` connect to the LAN; any other is a cluster network",
+    ),
+    ignored("networks.*.driver_opts", "only `macvlan` and `ipvlan` networks have options", ""),
     ignored("networks.*.ipam", STATIC_ADDRESSES, USE_SERVICE_NAME),
     done("networks.*.external"),
     done("networks.*.internal"),

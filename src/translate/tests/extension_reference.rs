@@ -6,11 +6,12 @@ use super::reference_pages::check;
 use crate::extensions::*;
 
 /// Returns each key with its schema.
-fn keys() -> [(&'static str, &'static Value); 10] {
+fn keys() -> [(&'static str, &'static Value); 11] {
     [
         (affinity::KEY, &affinity::FORMAT.schema),
         (autoscale::KEY, &autoscale::FORMAT.schema),
         (backup::KEY, &backup::FORMAT.schema),
+        (docker_api::KEY, &docker_api::FORMAT.schema),
         (gang::KEY, &gang::FORMAT.schema),
         (health::KEY, &health::FORMAT.schema),
         (ingress::KEY, &ingress::extension::FORMAT.schema),

@@ -687,7 +687,60 @@ fn build_secret_id_is_its_target() {
 }
 
 #[test]
-fn underlay_network_drivers_are_refused() {
+fn docker_socket_depends_on_the_key_and_the_image() {
+    let socket = "/var/run/docker.sock";
+    let mount = |path: &str| json!({"type": "bind", "source": path, "target": path});
+    for (mut service, label, n_mounts) in [
+        (json!({"image": "ghcr.io/gethomepage/homepage:v1"}), Some("cluster"), 1),
+        (json!({"image": "portainer/portainer-ce"}), None, 1),
+        (json!({"image": "traefik", "x-docker-api": "host"}), None, 1),
+        (json!({"x-docker-api": "read-only"}), Some("read-only:/var/run/docker.sock"), 0),
+    ] {
+        service["volumes"] = json!([mount(socket)]);
+        assert_eq!(verdicts(service.clone()).len(), 1, "{service}");
+        let container = deployment(service).container;
+        assert_eq!(
+            (container.labels.get("muster.docker-api").map(String::as_str), container.mounts.len()),
+            (label, n_mounts)
+        );
+    }
+    let updater = verdicts(json!({"image": "containrrr/watchtower", "volumes": [mount(socket)]}));
+    assert_eq!(updater[0], "approximated services.web.image");
+    for volumes in [json!([]), json!([mount(socket), mount("/run")])] {
+        let found = verdicts(json!({"x-docker-api": "read-only", "volumes": volumes}));
+        assert_eq!(found, ["refused services.web.x-docker-api"]);
+    }
+}
+
+#[test]
+fn static_lan_address_allows_one_replica() {
+    for (driver, replicas, refused) in
+        [("ipvlan", 1, &[][..]), ("macvlan", 2, &["services.web.networks.lan"])]
+    {
+        let lan = json!({"driver": driver, "driver_opts": {"parent": "eth0"},
+            "ipam": {"config": [{"subnet": "192.168.1.0/24"}]}});
+        let web = json!({"image": "x", "deploy": {"replicas": replicas},
+            "networks": {"lan": {"ipv4_address": "192.168.1.53"}}});
+        let translation =
+            translate_app(json!({"services": {"web": web}, "networks": {"lan": lan}}));
+        assert_eq!(
+            (paths(&translation.refusals), paths(&translation.notes)),
+            (refused.to_vec(), vec![])
+        );
+        assert!(deployment_of(&translation, "web").container.has_static_lan_address());
+    }
+}
+
+#[test]
+fn cycle_of_jobs_is_refused() {
+    let after = |job: &str| json!({"image": "x", "depends_on": {job: {"condition": "service_started", "required": true}}});
+    let translation = translate_app(json!({"services": {},
+        "jobs": {"a": after("b"), "b": after("a"), "c": after("d"), "d": {"image": "x"}}}));
+    assert_eq!(paths(&translation.refusals), ["jobs.a.depends_on", "jobs.b.depends_on"]);
+}
+
+#[test]
+fn lan_network_without_a_parent_is_refused() {
     let translation = translate_app(json!({
         "services": {"web": {"image": "x", "networks": {"lan": null}}},
         "networks": {"lan": {"driver": "macvlan"}, "unused": {"external": true}}}));

@@ -109,6 +109,9 @@ impl Shop {
 fn project_is_adopted_with_its_data_or_left_running() {
     let Some(shop) = Shop::open(2) else { return };
     let before = shop.docker("ps -q --no-trunc").success();
+    let plan = shop.muster("adopt --dry-run").success();
+    assert!(plan.contains("exists; its data is kept"), "{plan}");
+    assert!(shop.cluster.ps("h1", "shop").is_none());
     let broken = FILE.replace("httpd, -f", "'false', -f");
     std::fs::write(shop.folder.join("compose.yaml"), broken).expect("the folder is ours");
     shop.muster("adopt -y").assert_exit(1, "its old containers run again");

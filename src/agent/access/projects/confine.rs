@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::claims::{Claim, Neighbors, claim, is_valid_name, registry_claim};
-use super::entries::roles_of;
+use super::entries::{entries, roles_of};
 use super::escapes;
 use super::limits::current;
 use super::locks::{self, Locks};
@@ -13,7 +13,10 @@ use muster_api::{ApiError, Principal, Refusal, forbidden};
 use muster_docker::{BuildImage, BuildKitOptions};
 use muster_logic::core::Core;
 use muster_logic::state::State;
-use muster_model::{AppName, Intent, ProjectRole, Revision, RevisionId, ServiceName, Variant};
+use muster_model::{
+    AppName, DockerSocket, Intent, ProjectEntry, ProjectRole, Revision, RevisionId, ServiceName,
+    Variant,
+};
 
 impl Cluster {
     /// Calls `check` with the member's name. Does nothing for other clients.
@@ -75,6 +78,29 @@ pub(crate) fn violations(
     refusals.extend(new.map(|claim| refusal(may_not_use(&claim.description), &claim.hint)));
     refusals.dedup();
     refusals
+}
+
+/// Limits the read-only Docker sockets of a project with members to that project. A service keeps the scope that it
+/// has, unless it is wider and an operator deploys.
+pub(crate) fn limit_sockets(state: &State, requested: &mut Revision, is_member: bool) {
+    let app = requested.app.clone();
+    let has_members = entries(state)
+        .any(|entry| matches!(entry, ProjectEntry::Role { app: of, .. } if of == app));
+    for (name, deployment) in requested.all_deployments_mut() {
+        let before =
+            state.winner(&app).and_then(|it| it.deployment(name)?.container.docker_socket(&app));
+        let is_limited = match before {
+            Some(DockerSocket::Project(_)) => true,
+            // It is locked, so a member cannot change it.
+            Some(DockerSocket::ReadOnly) if is_member => false,
+            Some(DockerSocket::ReadOnly | DockerSocket::Cluster) | None => is_member || has_members,
+        };
+        deployment.for_each_container(|container| {
+            if is_limited && container.docker_socket(&app) == Some(DockerSocket::ReadOnly) {
+                container.set_docker_socket(&DockerSocket::Project(app.clone()));
+            }
+        });
+    }
 }
 
 fn may_not_use(what: &str) -> String {

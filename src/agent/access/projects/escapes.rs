@@ -3,8 +3,8 @@
 //! The settings of a container are destructured, so that a new one has to be reviewed here before the code compiles.
 
 use muster_model::{
-    ContainerSpec, Deployment, Extras, FileSpec, Hook, Mount, MountSource, Revision, Tuning,
-    clean_path, leaves_volume,
+    ContainerSpec, DOCKER_API_LABEL, Deployment, DockerSocket, Extras, FileSpec, Hook,
+    IMAGE_PIN_LABEL, Mount, MountSource, Revision, Tuning, clean_path, leaves_volume,
 };
 
 /// Log drivers that only write to Docker's own folder. Others connect to servers from the host.
@@ -51,6 +51,7 @@ fn in_container(revision: &Revision, container: &ContainerSpec) -> Vec<String> {
         oom_score_adj,
         tuning,
         hooks,
+        lans,
         // Shared with other projects, but without access to the host: see `claims`.
         device_requests: _,
         // Docker only accepts those of the container's own namespaces.
@@ -85,9 +86,20 @@ fn in_container(revision: &Revision, container: &ContainerSpec) -> Vec<String> {
     } = container;
     let options = security_opt.iter().filter(|one| !SAFE_OPTIONS.contains(&one.as_str()));
     let priorities = ulimits.keys().filter(|name| PRIORITY_ULIMITS.contains(&name.as_str()));
-    let own_labels = labels.keys().filter(|key| key.starts_with("muster."));
+    let is_harmless = |key: &str| match key {
+        // The agent has checked it. The options of a run have no image.
+        IMAGE_PIN_LABEL => !container.image.is_empty(),
+        DOCKER_API_LABEL => container.docker_socket(&revision.app).is_some(),
+        _ => false,
+    };
+    let own_labels = labels.keys().filter(|key| key.starts_with("muster.") && !is_harmless(key));
+    let sees_cluster = matches!(
+        container.docker_socket(&revision.app),
+        Some(DockerSocket::Cluster | DockerSocket::ReadOnly)
+    );
     let single = [
         privileged.then(|| "`privileged: true`".to_owned()),
+        sees_cluster.then(|| "a Docker socket that shows other projects".to_owned()),
         unless_allowed("pid", pid.as_ref(), &[]),
         unless_allowed("ipc", ipc.as_ref(), &["private", "shareable", "none"]),
         unless_allowed("userns_mode", userns.as_ref(), &[]),
@@ -102,6 +114,7 @@ fn in_container(revision: &Revision, container: &ContainerSpec) -> Vec<String> {
         .chain(options.map(|option| format!("`security_opt: {}`", abbreviate(option))))
         .chain(priorities.map(|name| format!("`ulimits.{name}`")))
         .chain(own_labels.map(|key| format!("the reserved label `{key}`")))
+        .chain(lans.keys().map(|network| format!("the LAN network `{network}`")))
         .chain(devices.iter().map(|(path, ..)| format!("the device `{path}`")))
         .chain(mounts.iter().filter_map(|mount| host_path(revision, mount)))
         .chain(files.iter().filter_map(stray_file))

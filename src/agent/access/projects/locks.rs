@@ -144,6 +144,10 @@ impl<'r> Locks<'r> {
                 add(format!("the network `{}`", spec.name), key.as_str());
             }
         }
+        if self.revision.jobs.contains_key(locked_name) && open.depends_on.contains_key(locked_name)
+        {
+            add("the runs".to_owned(), "");
+        }
         for own in names(name, open) {
             if names(locked_name, locked).any(|theirs| may_equal(&own, &theirs)) {
                 add(format!("the name `{own}`"), "");

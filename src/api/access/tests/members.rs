@@ -87,7 +87,7 @@ async fn is_refused(running: &TestServer, path: &str) -> bool {
     let (header, body) = (to_header(&body).unwrap(), body.to_string());
     running.backend.state().refused.clear();
     let mut is_refused = false;
-    for method in ["GET", "POST"] {
+    for method in super::methods(path) {
         let request = format!(
             "{method} {real} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\
              {CONSOLE_HEADER}: {header}\r\ncontent-length: {}\r\n\r\n{body}",

@@ -6,6 +6,7 @@ use serde::Serialize;
 
 use crate::args::{CommonProjectArgs, ProjectArgs};
 use crate::ui::show::or_dash;
+use muster_api::PlanPreview;
 use muster_model::{ComposeContainer, Replicas, Revision, ServiceName};
 use muster_translate::Translation;
 
@@ -127,6 +128,9 @@ impl Survey {
             }
             survey.rows.extend(containers.into_iter().map(row));
         }
+        for name in revision.networks.values().filter_map(|network| network.shared.as_ref()) {
+            survey.notes.push(format!("if other projects use the bridge network `{name}`, adopt them next: until then, they cannot reach this one"));
+        }
         survey
     }
 }
@@ -140,6 +144,28 @@ fn row(container: &ComposeContainer) -> Vec<String> {
     });
     let [ports, volumes] = [ports.collect::<Vec<_>>(), volumes.collect()].map(|all| all.join(", "));
     vec![container.service.clone(), container.name.clone(), or_dash(&ports), or_dash(&volumes)]
+}
+
+/// Marks the volumes in a plan that the containers already have.
+pub(super) fn explain(containers: &[ComposeContainer], preview: &mut PlanPreview) {
+    for change in &mut preview.changes {
+        let mut volumes = containers.iter().flat_map(|container| &container.volumes);
+        if volumes.any(|volume| change.subject.strip_prefix("volume ") == Some(&volume.name)) {
+            change.reason = "exists; its data is kept".to_owned();
+        }
+    }
+}
+
+/// Drops refusals for the ports of the containers on `host`. In a dry run, the agent does not know that they give way.
+pub(super) fn ignore_own_ports(
+    containers: &[ComposeContainer],
+    host: &str,
+    preview: &mut PlanPreview,
+) {
+    for (port, protocol) in containers.iter().flat_map(|container| &container.ports) {
+        let start = format!("port {port}/{} is already in use on host `{host}`", protocol.as_str());
+        preview.refusals.retain(|refusal| !refusal.message.starts_with(&start));
+    }
 }
 
 /// Uses the images of running containers for services that are built here, or whose reference now denotes another

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use super::ServiceArgs;
 use crate::Context;
 use crate::args::ProjectArgs;
-use crate::deploy::follow::Until;
 use crate::deploy::submit::{Wait, apply_until};
 use crate::deploy::{follow, load};
 use crate::errors::{CliError, CliResult, Outcome};
@@ -132,11 +131,7 @@ impl Change {
     ) -> CliResult {
         let app = self.revision.app.clone();
         let names = show::quoted_list(&self.names);
-        let until = match wait {
-            Wait::No => None,
-            Wait::Ready(limit) => Some((Until::Settled, limit)),
-            Wait::Started(limit) => Some((Until::Started, limit)),
-        };
+        let until = wait.until_settled();
         let applied = apply_until(context, &context.client(), self.request(command), until).await?;
         context.print_if_json(&applied)?;
         let time = show::elapsed(applied.elapsed);

@@ -94,7 +94,8 @@ fn labels(container: &CreateContainer) -> HashMap<String, String> {
     let pre_stop = pre_stop.unwrap_or(PreStopHooks { hooks: Vec::new(), limit_ms: 0 });
     let pre_stop = serde_json::to_string(&pre_stop).ok().map(|text| (label::PRE_STOP, text));
     let user_labels = container.spec.labels.iter().map(|(key, value)| (key.clone(), value.clone()));
-    let own = own.into_iter().chain(devices).chain(step).chain(pre_stop);
+    let lan = (!container.spec.lans.is_empty()).then(|| (label::LAN, "true".to_owned()));
+    let own = own.into_iter().chain(devices).chain(lan).chain(step).chain(pre_stop);
     user_labels.chain(own.map(|(key, value)| (key.to_owned(), value))).collect()
 }
 

@@ -12,7 +12,7 @@ use bollard::models::{
 use crate::api::networks::network_names::without_suffix;
 use crate::label;
 use muster_model::{
-    Container, ContainerState, Generation, Health, Limits, PreStopHooks, ReplicaId,
+    Container, ContainerState, Generation, Health, LanRoutes, Limits, PreStopHooks, ReplicaId,
 };
 
 /// State of a running container in a listing. While it is unchanged, the container need not be inspected again.
@@ -74,7 +74,17 @@ pub(in crate::api) fn container(info: ContainerInspectResponse) -> Result<Contai
         farewell: labels.get(label::PRE_STOP).and_then(|text| pre_stop_hooks(text)),
         limits,
         exposes,
+        lan: networks
+            .filter(|_| labels.contains_key(label::LAN))
+            .and_then(|all| lan_routes(&state, all)),
     })
+}
+
+fn lan_routes(state: &State, networks: HashMap<String, EndpointSettings>) -> Option<LanRoutes> {
+    let pid = u32::try_from(state.pid?).ok().filter(|pid| *pid > 0)?;
+    let gateways =
+        BTreeMap::from_iter(networks).into_values().filter_map(|it| it.gateway?.parse().ok());
+    Some(LanRoutes { pid, gateways: gateways.collect() })
 }
 
 /// Returns the lowest TCP port of a list such as `443/tcp`, `80/tcp`.

@@ -85,7 +85,7 @@ fn local_image(image: ImageSummary) -> LocalImage {
 
 pub(in crate::api) async fn remove(daemon: &Daemon, name: &str) -> Result<(), EngineError> {
     // On this host, the image may only have the tag that replaces its digest.
-    let known = match images::find(daemon, name).await? {
+    let known = match images::find_by_name(daemon, name).await? {
         Some((known, _)) => known,
         None => name.to_owned(),
     };

@@ -97,7 +97,7 @@ fn rank(
     running: u32,
     load: &Load,
 ) -> (bool, Reverse<u32>, Option<Rank>) {
-    let shuns = |part: &Part<'_>| load.shuns(part.replica, host);
+    let shuns = |part: &Part<'_>| load.avoids(&service_key(part.replica), host);
     let is_last = view.facts.disk_full || parts.iter().any(shuns);
     let first = parts.first().map(|part| {
         let key = service_key(part.replica);

@@ -30,6 +30,8 @@ pub struct Load {
     pub brake: bool,
     /// Hosts that are the last choice for a deployment, by [`service_key`].
     shunned: BTreeSet<(String, HostId)>,
+    /// Hosts that come before all others for a deployment, by [`service_key`].
+    preferred: BTreeMap<String, BTreeSet<HostId>>,
     hosts: BTreeMap<HostId, HostLoad>,
     /// Resources reserved on hosts for replicas that are not placed yet.
     promised: BTreeMap<ReplicaId, (HostId, Arc<Deployment>)>,
@@ -152,13 +154,24 @@ impl Load {
 
     /// Returns true if a host is the last choice for the replica's deployment.
     pub fn shuns(&self, replica: &ReplicaId, host: &HostId) -> bool {
-        self.avoids(&service_key(replica), host)
+        self.shunned.contains(&(service_key(replica), host.clone()))
     }
 
-    /// Like [`Load::shuns`], by [`service_key`].
+    /// Makes these hosts the first choice for the replica's deployment.
+    pub(crate) fn prefer(&mut self, replica: &ReplicaId, hosts: BTreeSet<HostId>) {
+        self.preferred.insert(service_key(replica), hosts);
+    }
+
+    /// Returns true if the replica's deployment prefers some hosts.
+    pub(crate) fn has_preference(&self, replica: &ReplicaId) -> bool {
+        self.preferred.contains_key(&service_key(replica))
+    }
+
+    /// Returns true if a deployment shuns a host or prefers others, by [`service_key`].
     pub(super) fn avoids(&self, key: &str, host: &HostId) -> bool {
         // There are usually none.
         !self.shunned.is_empty() && self.shunned.contains(&(key.to_owned(), host.clone()))
+            || self.preferred.get(key).is_some_and(|hosts| !hosts.contains(host))
     }
 
     /// Reserves the devices of a replica that is being stopped.

@@ -352,3 +352,31 @@ fn runs_merge_without_loss_after_a_partition() {
     assert_eq!(both.asked[&host(2)], 1, "it is not begun again");
     assert_eq!(cluster.plan(), None);
 }
+
+#[test]
+fn dependencies_run_first_and_once_and_pass_on_their_failure() {
+    let after = |names: &[&str]| {
+        let mut job = job(true, &[]);
+        job.deployment
+            .depends_on
+            .extend(names.iter().map(|name| ((*name).into(), dependency(Condition::Started))));
+        job
+    };
+    let jobs =
+        [("dump", after(&[])), ("pack", after(&["dump"])), ("upload", after(&["dump", "pack"]))];
+    for (phase, code, result) in
+        [(Phase::Completed, 0, "1 succeeded"), (Phase::Failed, 1, "1 failed")]
+    {
+        let mut cluster = Cluster::running(1, with_jobs(&jobs));
+        cluster.ask(1, &[request_run(1, "upload", None)]);
+        let placed =
+            |plan: &Plan| jobs.each_ref().map(|(name, _)| plan.of_service(&(*name).into()).len());
+        assert_eq!(placed(&cluster.settle()), [1, 0, 0]);
+        let plan =
+            cluster.settle_with(|status| (status.phase, status.exit_code) = (phase, Some(code)));
+        assert_eq!(placed(&plan), if code == 0 { [1, 1, 1] } else { [1, 0, 0] });
+        for (name, _) in &jobs {
+            assert_eq!(runs(&plan, name), [result], "{name}");
+        }
+    }
+}

@@ -195,7 +195,8 @@ fn order(
     number: u64,
 ) -> Order {
     let users = revision.all_deployments().filter(|(name, _)| group.services.contains(*name));
-    let images = users.map(|(_, deployment)| deployment.container.image.clone());
+    let platform = view.hosts.get(view.me).map_or("", |host| &host.facts.platform);
+    let images = users.map(|(_, deployment)| deployment.container.exact_image(platform));
     Order {
         app: group.app.clone(),
         name: group.name().to_owned(),

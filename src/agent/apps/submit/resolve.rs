@@ -1,0 +1,79 @@
+//! Adds to a revision what only the cluster knows: the images behind its tags, which of its external networks are on
+//! the LAN, and what its Docker sockets may show.
+
+use crate::access::projects::confine;
+use crate::cluster::Cluster;
+use crate::errors::refusal;
+use crate::handle::Agent;
+use muster_api::{Advice, ApiError, Principal, Refusal};
+use muster_logic::core::Core;
+use muster_logic::placement::{hardware, lans};
+use muster_logic::view::ClusterView;
+use muster_model::{DockerSocket, Intent, Liveness, Revision, SealedRevision};
+use muster_views::preview::unseal;
+
+impl Agent {
+    /// Returns the completed revision, and why it cannot run.
+    pub(super) async fn resolve(
+        &self,
+        cluster: &Cluster,
+        principal: &Principal,
+        sealed: SealedRevision,
+    ) -> Result<(SealedRevision, Vec<Refusal>), ApiError> {
+        if sealed.intent != Intent::Run {
+            return Ok((sealed, Vec::new()));
+        }
+        let (mut revision, is_member) = (unseal(&sealed)?, principal.member().is_some());
+        let complete = move |core: &Core| {
+            let view = core.view();
+            confine::limit_sockets(core.state(), &mut revision, is_member);
+            lans::resolve(&view, &mut revision);
+            let refusals =
+                lans::problems(&view, &revision).into_iter().map(|(service, network, problem)| {
+                    refusal(
+                        format!(
+                            "service `{service}` cannot join the LAN network `{network}`: {problem}"
+                        ),
+                        problem.hint(),
+                    )
+                });
+            let refusals = refusals.chain(unsupported_socket(&view, &revision)).collect();
+            (revision, refusals)
+        };
+        let (revision, refusals) = cluster.core.on_snapshot(complete).await?;
+        Ok((self.with_pins(cluster, revision).await?.into(), refusals))
+    }
+}
+
+/// An older host would start the container without a read-only socket.
+fn unsupported_socket(view: &ClusterView<'_>, revision: &Revision) -> Option<Refusal> {
+    let host = view
+        .hosts
+        .values()
+        .find(|host| host.liveness != Liveness::Dead && !host.facts.docker_api)?;
+    let (service, _) = revision.all_deployments().find(|(_, it)| {
+        it.container
+            .docker_socket(&revision.app)
+            .is_some_and(|socket| socket != DockerSocket::Cluster)
+    })?;
+    let message = format!(
+        "service `{service}` has `x-docker-api: read-only`, but host `{}` runs an older version",
+        host.facts.name
+    );
+    Some(refusal(message, "upgrade muster on all hosts and try again"))
+}
+
+/// Names the devices that no host has.
+pub(super) fn advice(view: &ClusterView<'_>, revision: &Revision) -> Vec<Advice> {
+    let notes = revision.all_deployments().filter_map(|(service, deployment)| {
+        let hint = format!(
+            "connect `{}`, or correct its path",
+            hardware::unavailable_device(view, deployment)?
+        );
+        Some(Advice {
+            message: format!("no host has all devices of `{service}`"),
+            hint: Some(hint),
+        })
+    });
+    notes.collect()
+}

@@ -1,0 +1,69 @@
+//! Services on an external `macvlan` network in a cluster with two sites.
+
+use std::collections::BTreeSet;
+
+use super::*;
+use crate::testing::{Cluster, deployment, host_number, n_outgoing, revision};
+use muster_model::LanPool;
+
+/// Hosts 2 and 3 are on the LAN, and host 2 has the network. Host 1 has an `eth0` elsewhere.
+fn cluster() -> Cluster {
+    let mut cluster = Cluster::new(3);
+    for (index, address) in [(1, [203, 0, 113, 1]), (2, [192, 168, 9, 2]), (3, [192, 168, 9, 3])] {
+        cluster.change(index, |facts| {
+            facts.inventory.interfaces.insert("eth0".into());
+            facts.own_addresses = Some([address.into()].into());
+            let pool = LanPool { subnet: "192.168.9.0/24".parse().unwrap(), ..LanPool::default() };
+            let options = [("parent".into(), "eth0".into())].into();
+            let network = LanNetwork { driver: "macvlan".into(), options, pools: vec![pool] };
+            facts.inventory.lans.extend((index == 2).then(|| ("lan".into(), network)));
+        });
+    }
+    cluster
+}
+
+fn resolved(cluster: &Cluster, sequence: u64, replicas: u32, address: Option<&str>) -> Revision {
+    let mut dns = deployment(&format!("dns:{sequence}"), replicas);
+    dns.update.start_first = Some(true);
+    dns.networks.values_mut().for_each(|it| it.fixed = address.map(|text| text.parse().unwrap()));
+    let mut revision = revision(sequence, &[("dns", dns)]);
+    revision.networks.entry("default".into()).or_default().shared = Some("lan".into());
+    cluster.look(|view| resolve(view, &mut revision));
+    revision
+}
+
+#[test]
+fn static_address_stays_on_its_lan_and_stops_first() {
+    let mut cluster = cluster();
+    let first = host_number(
+        &cluster.deploy(resolved(&cluster, 1, 1, Some("192.168.9.53"))).assignments[0].host,
+    );
+    cluster.kill(first);
+    let second = host_number(&cluster.settle().assignments[0].host);
+    assert_eq!(BTreeSet::from([first, second]), [2, 3].into());
+    cluster.submit(resolved(&cluster, 2, 1, Some("192.168.9.53")));
+    assert_eq!(n_outgoing(&cluster.plan().unwrap()), 0);
+}
+
+#[test]
+fn one_host_assigns_all_dynamic_addresses() {
+    let mut cluster = cluster();
+    let plan = cluster.deploy(resolved(&cluster, 1, 4, None));
+    let hosts: BTreeSet<_> = plan.assignments.iter().map(|it| host_number(&it.host)).collect();
+    assert!(plan.assignments.len() == 4 && hosts.len() == 1 && !hosts.contains(&1), "{hosts:?}");
+}
+
+#[test]
+fn conflicting_addresses_and_older_hosts_are_refused() {
+    let mut cluster = cluster();
+    let check = |cluster: &Cluster, replicas, address| {
+        let revision = resolved(cluster, 1, replicas, Some(address));
+        cluster.look(|view| problems(view, &revision)).pop().map(|(.., problem)| problem)
+    };
+    assert_eq!(check(&cluster, 1, "192.168.9.53"), None);
+    assert_eq!(check(&cluster, 2, "192.168.9.53"), Some(LanProblem::Replicated));
+    assert_eq!(check(&cluster, 1, "192.168.8.53"), Some(LanProblem::OutsideSubnet));
+    assert!(matches!(check(&cluster, 1, "192.168.9.3"), Some(LanProblem::Taken(_))));
+    cluster.change(3, |facts| facts.lan_networks = false);
+    assert!(matches!(check(&cluster, 1, "192.168.9.53"), Some(LanProblem::OlderHost(_))));
+}

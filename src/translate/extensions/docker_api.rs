@@ -1,0 +1,104 @@
+//! `x-docker-api`: what a mounted Docker socket is.
+
+use std::sync::LazyLock;
+
+use super::format::Format;
+use super::scalars::choice;
+use crate::scope::Scope;
+use crate::verdict::Verdict;
+use muster_model::{ContainerSpec, DockerSocket, Mount, MountSource, clean_path, split_reference};
+
+/// Name of the key.
+pub const KEY: &str = "x-docker-api";
+
+/// Images that discover or monitor containers, by the last part of their name.
+const READERS: [&str; 15] = [
+    "beszel-agent",
+    "caddy-docker-proxy",
+    "docker-gen",
+    "docker-socket-proxy",
+    "dockerproxy",
+    "dozzle",
+    "flame",
+    "glance",
+    "homarr",
+    "homepage",
+    "nginx-proxy",
+    "prometheus",
+    "socket-proxy",
+    "traefik",
+    "uptime-kuma",
+];
+/// Images that replace containers.
+const UPDATERS: [&str; 6] =
+    ["dockcheck", "ouroboros", "tugtainer", "watchtower", "whats-up-docker", "wud"];
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Mode {
+    Cluster,
+    ReadOnly,
+    Host,
+}
+
+pub(crate) static FORMAT: LazyLock<Format<Mode>> = LazyLock::new(|| {
+    choice(
+        "a kind of Docker socket",
+        &[("cluster", Mode::Cluster), ("read-only", Mode::ReadOnly), ("host", Mode::Host)],
+    )
+    .describe("what a mounted Docker socket shows and allows")
+});
+
+/// Returns the socket that the containers of a service get from muster, and notes which one applies.
+pub(crate) fn convert(scope: &mut Scope<'_>, container: &ContainerSpec) -> Option<DockerSocket> {
+    let chosen = FORMAT.of_service(KEY, scope);
+    let n_sockets = container.mounts.iter().filter(|mount| mount.is_docker_socket()).count();
+    let has_folder = container.mounts.iter().any(contains_socket);
+    let is_misplaced = match chosen {
+        Some(Mode::Cluster) => n_sockets == 0,
+        Some(Mode::ReadOnly) => n_sockets != 1 || has_folder,
+        Some(Mode::Host) | None => false,
+    };
+    if is_misplaced {
+        let reason = "the service has to mount the socket once, and no folder that contains it";
+        scope.refused(KEY, reason, "use `/var/run/docker.sock:/var/run/docker.sock` in `volumes`");
+    }
+    if is_misplaced || n_sockets == 0 && !has_folder {
+        return None;
+    }
+    let program = split_reference(&container.image).0.rsplit('/').next().unwrap_or_default();
+    let mode = chosen.unwrap_or(if n_sockets > 0 && READERS.contains(&program) {
+        Mode::Cluster
+    } else {
+        Mode::Host
+    });
+    if UPDATERS.contains(&program) && mode != Mode::ReadOnly {
+        let reason = format!(
+            "`{program}` replaces containers without muster: no rolling update, no rollback, and only on its own host"
+        );
+        scope.approximated("image", reason, "update with `muster pull` and `muster up` instead");
+    }
+    let (socket, reason) = match mode {
+        Mode::Cluster => (
+            Some(DockerSocket::Cluster),
+            "shows the containers of all hosts, and controls those of its own (`x-docker-api: cluster`)",
+        ),
+        Mode::ReadOnly => (
+            Some(DockerSocket::ReadOnly),
+            "shows the containers of all hosts, and allows no changes (`x-docker-api: read-only`)",
+        ),
+        Mode::Host => (None, "only shows the containers of its own host (`x-docker-api: host`)"),
+    };
+    let (verdict, remedy) = match (chosen, &socket) {
+        (None, None) if n_sockets > 0 => {
+            (Verdict::Approximated, "set `x-docker-api: cluster` to show all hosts")
+        }
+        _ => (Verdict::Done, ""),
+    };
+    scope.note("volumes", verdict, format!("the Docker socket {reason}"), remedy);
+    socket
+}
+
+fn contains_socket(mount: &Mount) -> bool {
+    let MountSource::Bind { path, .. } = &mount.source else { return false };
+    matches!(clean_path(path).as_str(), "/" | "/run" | "/var/run")
+}

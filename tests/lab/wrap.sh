@@ -1,0 +1,20 @@
+#!/usr/bin/env bash
+# Writes a root file system for `docker import` to standard output: one program of this machine in /usr/bin, and its
+# libraries. It stands in for the program's official image.
+set -euo pipefail
+
+PROGRAM=$(PATH=$PATH:/usr/sbin command -v "${1:?usage: wrap.sh PROGRAM}")
+ROOT=$(mktemp -d)
+readonly PROGRAM ROOT
+trap 'rm -rf "$ROOT"' EXIT
+
+chmod 755 "$ROOT"
+mkdir -p "$ROOT"/{etc,tmp,usr/bin,var/run}
+printf '%s\n' root:x:0:0::/: nobody:x:65534:65534::/: >"$ROOT/etc/passwd"
+ln -s "$PROGRAM" "$ROOT/usr/bin/"
+# A static program has none.
+for library in $(ldd "$PROGRAM" 2>/dev/null | grep -o '/[^ ]*' || true); do
+  mkdir -p "$ROOT${library%/*}"
+  ln -sf "$library" "$ROOT$library"
+done
+tar -chC "$ROOT" .
