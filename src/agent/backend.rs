@@ -135,6 +135,26 @@ impl Backend for Agent {
         self.metrics_text(cluster.as_deref()).await
     }
 
+    async fn floating_addresses(&self) -> Result<Vec<muster_api::FloatingAddressView>, ApiError> {
+        self.cluster()?.core.query(crate::floating::list).await
+    }
+
+    async fn add_floating_address(
+        &self,
+        principal: &Principal,
+        request: muster_model::FloatingAddress,
+    ) -> Result<muster_api::FloatingAddressView, ApiError> {
+        self.add_address(principal, request).await
+    }
+
+    async fn remove_floating_address(
+        &self,
+        principal: &Principal,
+        request: muster_api::RemoveFloatingAddress,
+    ) -> Result<muster_api::StoredChanged, ApiError> {
+        self.remove_address(principal, request.address).await
+    }
+
     async fn networks(&self) -> Result<Vec<NetworkView>, ApiError> {
         self.cluster()?.core.query(networks::networks).await
     }

@@ -1,8 +1,10 @@
 //! Networks of an app, and how its services are reached.
 
+mod floating;
 pub(crate) mod intent;
 pub(crate) mod ipv6;
 pub(crate) mod location;
+mod port_range;
 pub(crate) mod subnets;
 
 use std::collections::BTreeMap;
@@ -12,6 +14,8 @@ use ipnet::Ipv4Net;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+pub use self::floating::*;
+pub use self::port_range::PortRange;
 use super::{AppName, NetworkName};
 
 /// `deploy.endpoint_mode` in the Compose Specification.

@@ -21,6 +21,7 @@ use rtnetlink::packet_route::address::AddressAttribute;
 use rtnetlink::packet_route::rule::{RuleAction, RuleAttribute, RuleMessage};
 use rtnetlink::{Handle, IpVersion};
 
+use super::floating::interfaces::is_floating;
 use super::netlink::{failed, with_handle};
 use super::nft::{self, CLIENTS_TABLE};
 use super::table::{Ruleset, Table};
@@ -147,7 +148,10 @@ pub(super) async fn admit(
     sysctl::enable_src_valid_mark(TUN)?;
     let addresses = handle.address().get().execute();
     let addresses: Vec<_> = addresses.try_collect().await.map_err(failed("list the addresses"))?;
-    let addresses = addresses.iter().flat_map(|message| &message.attributes);
+    let addresses = addresses
+        .iter()
+        .filter(|message| !is_floating(message))
+        .flat_map(|message| &message.attributes);
     let addresses = addresses.filter_map(|attribute| match attribute {
         AddressAttribute::Local(std::net::IpAddr::V4(address)) => Some(*address),
         _ => None,

@@ -5,22 +5,18 @@
 //!
 //! If there is no other replica, the client is refused immediately.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
-use super::table::{Port, Table};
-use muster_model::{NetworkIntent, Published};
+use super::table::Table;
+use muster_model::NetworkIntent;
 
 /// How long a refusal is remembered. Clients repeat the first packet after one second, and again after two more.
 const REFUSAL_TTL: &str = "5s";
 
 /// Adds the sets and chains that [`rule`] needs.
-pub(super) fn prepare(
-    table: &mut Table,
-    intent: &NetworkIntent,
-    ports: &BTreeMap<Port, &Published>,
-) {
-    let replaceable = replaceable(intent, ports);
+pub(super) fn prepare(table: &mut Table, intent: &NetworkIntent) {
+    let replaceable = replaceable(intent);
     table.set(
         "set replaceable_endpoints",
         "type ipv4_addr",
@@ -45,8 +41,9 @@ pub(super) fn rule() -> String {
 }
 
 /// Returns the endpoints whose service or port has at least one more.
-fn replaceable(intent: &NetworkIntent, ports: &BTreeMap<Port, &Published>) -> BTreeSet<Ipv4Addr> {
-    let published = ports.values().map(|item| item.endpoints.iter().map(|(at, _)| *at).collect());
+fn replaceable(intent: &NetworkIntent) -> BTreeSet<Ipv4Addr> {
+    let published =
+        intent.first_ports().map(|item| item.endpoints.iter().map(|(at, _)| *at).collect());
     let all = intent.services.values().cloned().chain(published);
     all.filter(|endpoints: &BTreeSet<Ipv4Addr>| endpoints.len() > 1).flatten().collect()
 }

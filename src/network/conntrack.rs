@@ -2,10 +2,13 @@
 //! sending UDP would stay with the dead endpoint, because the kernel remembers its translation. It even does so for 10
 //! s after a connection was reset, so a new connection from the same port would follow the old one. Established
 //! connections are left alone.
+//!
+//! The kernel also remembers that a flow has no translation. So the entries of UDP clients that started sending before
+//! their port was published are deleted too.
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnet::Ipv4Net;
 use rtnetlink::sys::protocols::NETLINK_NETFILTER;
@@ -13,7 +16,7 @@ use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 use super::netlink::{ACKNOWLEDGE, BlockingSocket, DUMP, attributes, find_attribute};
 use super::{NetworkError, ruleset};
 use muster_model::addresses::service_range;
-use muster_model::{NetworkIntent, Protocol, ipv4_origin};
+use muster_model::{NetworkIntent, Protocol, Published, ipv4_origin};
 
 /// ctnetlink message types: subsystem, then get or delete.
 const GET: u16 = 0x101;
@@ -38,8 +41,10 @@ const PROTO_SOURCE: u16 = 2;
 const PROTO_DESTINATION: u16 = 3;
 const PROTOINFO_TCP: u16 = 1;
 const TCP_STATE: u16 = 1;
-/// TCP states (`enum tcp_conntrack`): SYN sent, and closed by a reset.
+/// TCP states (`enum tcp_conntrack`). A reset leads to the last one.
 const TCP_SYN_SENT: u8 = 1;
+const TCP_SYN_RECEIVED: u8 = 2;
+const TCP_TIME_WAIT: u8 = 7;
 const TCP_CLOSE: u8 = 8;
 /// Status bits (`enum ip_conntrack_status`).
 const SEEN_REPLY: u32 = 1 << 1;
@@ -76,6 +81,27 @@ pub(super) fn purge(intent: &NetworkIntent) -> Result<usize, NetworkError> {
     Ok(purge_family(intent, &to_ipv4, HEADER)? + n_ipv6)
 }
 
+/// Returns true if a TCP connection to this address is open.
+pub(super) fn has_connections(address: IpAddr) -> io::Result<bool> {
+    let (header, kind, bytes) = match address {
+        IpAddr::V4(address) => (HEADER, IP_DESTINATION, address.octets().to_vec()),
+        IpAddr::V6(address) => (HEADER_IPV6, IPV6_DESTINATION, address.octets().to_vec()),
+    };
+    let is_open = |body: &[u8]| {
+        let entry = body.get(HEADER.len()..)?;
+        let addresses = find_attribute(find_attribute(entry, ORIGINAL)?, TUPLE_IP)?;
+        let state = tcp_state(find_attribute(entry, PROTOCOL_STATE)?)?;
+        Some(
+            find_attribute(addresses, kind)? == bytes
+                && (TCP_SYN_RECEIVED..TCP_TIME_WAIT).contains(&state),
+        )
+    };
+    let mut found = false;
+    BlockingSocket::new(NETLINK_NETFILTER)?
+        .request(GET, DUMP, &header, |body| found |= is_open(body) == Some(true))?;
+    Ok(found)
+}
+
 fn purge_family(
     intent: &NetworkIntent,
     to_ipv4: &Ipv6ToIpv4,
@@ -84,9 +110,11 @@ fn purge_family(
     let failed =
         |cause| NetworkError::Kernel { action: "delete stale conntrack entries".to_owned(), cause };
     let socket = BlockingSocket::new(NETLINK_NETFILTER).map_err(failed)?;
+    let local = nix::ifaddrs::getifaddrs().map_err(|cause| failed(cause.into()))?;
+    let local = Vec::from_iter(local.filter_map(|one| Some(one.address?.as_sockaddr_in()?.ip())));
+    let is_outdated = |flow: &Flow| is_stale(intent, flow) || misses_port(intent, &local, flow);
     let mut stale = Vec::new();
-    let take =
-        |body: &[u8]| stale.extend(parse_flow(body, to_ipv4).filter(|flow| is_stale(intent, flow)));
+    let take = |body: &[u8]| stale.extend(parse_flow(body, to_ipv4).filter(is_outdated));
     socket.request(GET, DUMP, &header, take).map_err(failed)?;
     let mut n_deleted = 0;
     for old in &stale {
@@ -95,7 +123,7 @@ fn purge_family(
         // connection. The kernel has no conditional delete, so check again right before.
         let mut is_still_stale = false;
         let check = |body: &[u8]| {
-            is_still_stale = parse_flow(body, to_ipv4).is_some_and(|now| is_stale(intent, &now));
+            is_still_stale = parse_flow(body, to_ipv4).is_some_and(|now| is_outdated(&now));
         };
         let mut result = socket.request(GET, ACKNOWLEDGE, &body, check);
         if result.is_ok() && is_still_stale {
@@ -141,10 +169,30 @@ fn is_stale(intent: &NetworkIntent, flow: &Flow) -> bool {
         SCTP => Protocol::Sctp,
         _ => return false,
     };
-    let ports = ruleset::ports(intent);
-    let exact = ports.get(&(Some(destination.0), protocol, destination.1));
-    let item = exact.or_else(|| ports.get(&(None, protocol, destination.1)));
-    !item.is_some_and(|item| item.endpoints.contains(&endpoint))
+    !published(intent, protocol, destination).is_some_and(|item| item.endpoints.contains(&endpoint))
+}
+
+/// Returns true for a UDP flow to a published port on one of the `local` addresses that bypasses the rules.
+fn misses_port(intent: &NetworkIntent, local: &[Ipv4Addr], flow: &Flow) -> bool {
+    let Some((destination, endpoint)) = flow.destination.zip(flow.endpoint) else { return false };
+    flow.protocol == UDP
+        && local.contains(&destination.0)
+        && !intent.pool.contains(&endpoint.0)
+        && published(intent, Protocol::Udp, destination)
+            .is_some_and(|item| !item.endpoints.is_empty())
+}
+
+/// Returns the published port for a destination.
+fn published(
+    intent: &NetworkIntent,
+    protocol: Protocol,
+    (address, port): (Ipv4Addr, u16),
+) -> Option<Published> {
+    [Some(address), None].into_iter().find_map(|at| {
+        let singles = intent.published.iter().filter(|item| item.port == port).cloned();
+        let mut all = singles.chain(intent.ranges.iter().filter_map(|range| range.get(port)));
+        all.find(|item| item.protocol == protocol && ruleset::v4(item) == Some(at))
+    })
 }
 
 fn parse_flow(body: &[u8], to_ipv4: &Ipv6ToIpv4) -> Option<Flow> {
@@ -221,7 +269,7 @@ mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
     use super::*;
-    use muster_model::{Affinity, Published};
+    use muster_model::Affinity;
 
     /// One service and one published port, both with the endpoint 10.208.0.66.
     fn intent() -> NetworkIntent {
@@ -279,6 +327,21 @@ mod tests {
     fn udp_flow_is_stale_even_when_it_was_answered() {
         let status = DESTINATION_TRANSLATED | SEEN_REPLY;
         check("10.223.0.1:53", "10.208.0.67:53", UDP, status, true);
+    }
+
+    #[test]
+    fn untranslated_udp_flow_is_only_stale_for_a_published_port_of_this_host() {
+        let (own, other) = (Ipv4Addr::new(192, 0, 2, 1), Ipv4Addr::new(192, 0, 2, 2));
+        let results = [(own, 8053), (own, 8054), (other, 8053)].map(|to| {
+            let flow = Flow {
+                protocol: UDP,
+                destination: Some(to),
+                endpoint: Some(to),
+                ..Flow::default()
+            };
+            misses_port(&intent(), &[own], &flow)
+        });
+        assert_eq!(results, [true, false, false]);
     }
 
     #[test]

@@ -10,10 +10,10 @@
 //! the other IPv6 connections. [`conntrack`] deletes entries for removed endpoints, and [`connect_retry`] lets clients
 //! retry another endpoint. [`counters`] counts connections. [`mod@probe`] tests whether packets reach another host.
 //! [`netlink`] and [`subprocess`] are the interfaces to the kernel. [`local`] reads this host's addresses, and
-//! [`port_mapping`] talks to its router.
+//! [`port_mapping`] talks to its router. [`floating`] holds floating addresses, and [`ranges`] handles port ranges.
 //!
-//! Except for [`relay`], everything keeps working while the agent is stopped: rules and routes stay, so a restart does
-//! not interrupt connections. Only [`remove_all`] deletes them.
+//! Except for [`relay`] and [`floating`], everything keeps working while the agent is stopped: rules and routes stay,
+//! so a restart does not interrupt connections. Only [`remove_all`] deletes them.
 
 mod client_ip;
 mod connect_retry;
@@ -21,8 +21,11 @@ mod conntrack;
 mod counters;
 mod deprecated;
 mod device;
+mod error;
 mod firewall;
+pub mod floating;
 mod ipv6;
+pub mod lan;
 mod listeners;
 mod local;
 mod netlink;
@@ -31,6 +34,7 @@ pub mod overlay;
 mod port_mapping;
 mod probe;
 mod published;
+mod ranges;
 mod reconcile;
 mod relay;
 mod routes;
@@ -42,9 +46,8 @@ mod table;
 
 use self::firewall::{firewalld, iptables};
 use std::collections::BTreeSet;
-use std::error::Error;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 
 use ipnet::Ipv4Net;
 use tokio::sync::watch;
@@ -53,6 +56,7 @@ use muster_model::{NetworkIntent, Overlay, Protocol, PublishedPort};
 use muster_runtime::supervisor::Supervisor;
 
 pub use self::counters::{ConnectionCount, connection_counts};
+pub use self::error::NetworkError;
 pub use self::firewall::iptables::has_docker_chains;
 pub use self::ipv6::has_ipv6;
 pub use self::local::{default_router, local_addresses};
@@ -149,7 +153,8 @@ pub fn has_sctp() -> bool {
 
 /// Returns those of `ports` on which other programs listen. Ignores sockets of this agent and of the ingress.
 pub fn conflicting_ports(ports: &BTreeSet<PublishedPort>) -> BTreeSet<(u16, Protocol)> {
-    let taken = ports.iter().filter(|port| {
+    let listening = listeners::listening_ports();
+    let taken = ports.iter().filter(|port| listening.contains(&port.published)).filter(|port| {
         let places = sockets::bind_addresses(port.host_ip, port.protocol, port.published);
         places.into_iter().any(|(protocol, at)| listeners::has_foreign_listener(protocol, at))
     });
@@ -180,7 +185,12 @@ fn send_if_changed<T: PartialEq>(sender: &watch::Sender<T>, value: T) {
 
 /// Returns those of `addresses` that this host has.
 pub fn addresses_held(addresses: &BTreeSet<IpAddr>) -> BTreeSet<IpAddr> {
-    let is_held = |address: &IpAddr| UdpSocket::bind((*address, 0)).is_ok();
+    let is_held = |address: &IpAddr| {
+        // Binding also works for broadcast addresses, but connecting does not. Neither sends a packet.
+        let socket = UdpSocket::bind((*address, 0));
+        !address.is_multicast()
+            && socket.and_then(|socket| socket.connect(socket.local_addr()?)).is_ok()
+    };
     addresses.iter().copied().filter(is_held).collect()
 }
 
@@ -205,176 +215,15 @@ pub fn has_containers() -> io::Result<bool> {
 /// # Errors
 /// The first failure. The remaining steps are tried anyway.
 pub async fn remove_all() -> Result<(), NetworkError> {
+    let floating = floating::remove_all().await;
     let chains = iptables::remove(iptables::Family::Ipv4).await;
     let zone = firewalld::remove().await;
     let ipv6 = ipv6::remove().await;
     let table = nft::remove(nft::TABLE).await;
+    // The kernel may lack IPv6.
+    _ = nft::remove(nft::RELAY_TABLE).await;
     let counters = nft::remove(nft::COUNTERS_TABLE).await;
     let clients = client_ip::remove().await;
     let links = device::remove().await;
-    chains.and(zone).and(ipv6).and(table).and(counters).and(clients).and(links)
-}
-
-/// A problem with the network of this host.
-#[derive(Debug, thiserror::Error)]
-pub enum NetworkError {
-    /// Found by [`preflight`]; nothing was changed.
-    #[error("setting up the network of a host requires root")]
-    NotRoot,
-    /// A required program is missing; nothing was changed.
-    #[error("the program `{program}` is not installed")]
-    Missing {
-        /// Its name.
-        program: &'static str,
-    },
-    /// Found by [`preflight`]; nothing was changed.
-    #[error("the pool `{pool}` overlaps this machine's route to `{route}`{device}", device = device_suffix(device))]
-    Overlap {
-        /// The cluster's pool.
-        pool: Ipv4Net,
-        /// The conflicting network.
-        route: Ipv4Net,
-        /// Its device.
-        device: Option<String>,
-    },
-    /// Found by [`preflight`]; nothing was changed.
-    #[error("this machine has no TUN device for the `quic` overlay")]
-    NoTun {
-        /// The kernel's error.
-        #[source]
-        cause: io::Error,
-    },
-    /// Routes to other hosts are added once it exists. Until then, no packet is sent unencrypted.
-    #[error(
-        "the device `{}` does not exist yet: containers on other hosts are unreachable",
-        crate::overlay::DEVICE
-    )]
-    NoDevice,
-    /// IPv4 keeps working.
-    #[error("containers cannot use IPv6 between hosts: a tunnel's MTU is below 1280 bytes")]
-    TooNarrow,
-    /// A program failed. Its changes were not applied.
-    #[error("`{program}` failed: {detail}")]
-    Program {
-        /// Its name.
-        program: &'static str,
-        /// Its error message.
-        detail: String,
-    },
-    /// A kernel operation failed. Earlier steps of the same round remain applied.
-    #[error("failed to {action}")]
-    Kernel {
-        /// The operation.
-        action: String,
-        /// The kernel's error.
-        #[source]
-        cause: io::Error,
-    },
-    /// The other host's subnet is unreachable from here until this is fixed.
-    #[error("cannot reach containers on the host at `{host}`: {reason}")]
-    NextHop {
-        /// The host's address.
-        host: IpAddr,
-        /// Why it cannot be a next hop.
-        reason: String,
-    },
-    /// The setting was not changed.
-    #[error("failed to set `{setting}` to `{value}`")]
-    Setting {
-        /// The name as printed by `sysctl`.
-        setting: String,
-        /// The required value.
-        value: &'static str,
-        /// The kernel's error.
-        #[source]
-        cause: io::Error,
-    },
-    /// muster does not use the port here, so the other program keeps working.
-    #[error("cannot publish {protocol} port {address} on this host: it is in use by {holder}")]
-    Taken {
-        /// `tcp`, `udp` or `sctp`.
-        protocol: &'static str,
-        /// Address and port.
-        address: SocketAddr,
-        /// Describes the program that uses it.
-        holder: String,
-    },
-    /// The port is not published here.
-    #[error("cannot publish port {address} on this host: the kernel has no IPv6 support")]
-    NoIpv6 {
-        /// Address and port.
-        address: SocketAddr,
-    },
-    /// The port is not published here.
-    #[error("cannot publish port {address}/sctp on this host: the kernel has no SCTP support")]
-    NoSctp {
-        /// Address and port.
-        address: SocketAddr,
-    },
-    /// Nothing would keep containers closed if another program deleted muster's table.
-    #[error("`iptables` is missing; muster needs it even with Docker's nftables backend")]
-    DockerNftables,
-}
-
-impl NetworkError {
-    /// Returns a hint for users.
-    pub fn hint(&self) -> Option<&'static str> {
-        match self {
-            Self::NotRoot => Some("run the agent as root"),
-            Self::Missing { .. } => {
-                Some("install your distribution's `nftables` (and `iproute2`) package")
-            }
-            Self::Overlap { .. } => Some(
-                "choose another pool for the cluster with `muster init --pool`, or remove that \
-                 route",
-            ),
-            Self::NoTun { .. } => Some(
-                "load the kernel module `tun` (for a container: pass /dev/net/tun to it); if all \
-                 hosts are on one trusted layer-2 network, you can also create the cluster with \
-                 `muster init --overlay direct`",
-            ),
-            Self::NextHop { .. } => Some(
-                "connect all hosts to one layer-2 network with IPv4 addresses, as the `direct` \
-                 overlay requires",
-            ),
-            Self::Setting { .. } => {
-                Some("allow the agent to write to /proc/sys, or set the value in /etc/sysctl.d")
-            }
-            Self::Taken { .. } => Some("stop that program, or publish another port"),
-            Self::DockerNftables => Some("install it, for example with `apt-get install iptables`"),
-            Self::NoIpv6 { .. } => Some(
-                "remove `ipv6.disable` from the kernel command line, or publish the port on an \
-                 IPv4 address",
-            ),
-            Self::NoSctp { .. } => {
-                Some("load the kernel module `sctp` (`modprobe sctp`) and restart the agent")
-            }
-            Self::NoDevice => Some(
-                "the agent keeps trying to create it; if that fails, load the kernel module `tun` \
-                 (for a container: pass /dev/net/tun to it)",
-            ),
-            Self::TooNarrow => {
-                Some("find the path with `muster doctor --network`, and raise its MTU")
-            }
-            Self::Program { .. } | Self::Kernel { .. } => None,
-        }
-    }
-
-    /// Returns the error with its causes and the hint on one line.
-    fn describe(&self) -> String {
-        let mut message = self.to_string();
-        let mut cause = self.source();
-        while let Some(error) = cause {
-            message.push_str(&format!(": {error}"));
-            cause = error.source();
-        }
-        if let Some(hint) = self.hint() {
-            message.push_str(&format!(" (hint: {hint})"));
-        }
-        message
-    }
-}
-
-fn device_suffix(device: &Option<String>) -> String {
-    device.as_ref().map(|device| format!(" on `{device}`")).unwrap_or_default()
+    chains.and(zone).and(ipv6).and(table).and(counters).and(clients).and(links).and(floating)
 }

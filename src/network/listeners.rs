@@ -1,6 +1,6 @@
 //! Determines whether a port is available, and which program uses it. Changes nothing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -94,19 +94,32 @@ fn sockets_at(protocol: Protocol, address: SocketAddr) -> Vec<(IpAddr, String)> 
     };
     // An IPv6 socket can also occupy IPv4, but not the reverse.
     let families: &[&str] = if address.is_ipv4() { &["", "6"] } else { &["6"] };
-    let mut found = Vec::new();
-    for family in families {
-        // Use the thread's network namespace, which may differ from the process's. There is no such list for SCTP.
-        let list = format!("/proc/thread-self/net/{}{family}", protocol.as_str());
-        let Ok(list) = File::open(list) else { continue };
-        let lines = BufReader::new(list).lines().map_while(Result::ok).skip(1);
-        // Listening sockets come first, and a busy host has many thousand others.
-        let lines = lines.take_while(|line| {
-            protocol == Protocol::Udp || line.split_whitespace().nth(3) == Some(LISTENING)
-        });
-        found.extend(lines.filter_map(|line| parse_socket(&line, state, address)));
-    }
-    found
+    let lines = families.iter().flat_map(|family| socket_lines(protocol, family));
+    lines.filter_map(|line| parse_socket(&line, state, address)).collect()
+}
+
+/// Returns the ports of all UDP sockets and TCP listeners, so that callers need not look for each port of a range.
+pub(super) fn listening_ports() -> BTreeSet<u16> {
+    let lists = Protocol::ALL
+        .into_iter()
+        .flat_map(|protocol| ["", "6"].map(|family| socket_lines(protocol, family)));
+    lists
+        .flatten()
+        .filter_map(|line| Some(local_address(line.split_whitespace().nth(1)?)?.port()))
+        .collect()
+}
+
+fn socket_lines(protocol: Protocol, family: &str) -> impl Iterator<Item = String> + use<> {
+    // Use the thread's network namespace, which may differ from the process's. There is no such list for SCTP.
+    let list = File::open(format!("/proc/thread-self/net/{}{family}", protocol.as_str()));
+    let lines = list
+        .into_iter()
+        .flat_map(|list| BufReader::new(list).lines().map_while(Result::ok))
+        .skip(1);
+    // Listening sockets come first, and a busy host has many thousand others.
+    lines.take_while(move |line| {
+        protocol == Protocol::Udp || line.split_whitespace().nth(3) == Some(LISTENING)
+    })
 }
 
 /// Describes the program that listens on the address. Ignores sockets that do not conflict with a published port: our

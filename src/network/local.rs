@@ -6,10 +6,9 @@ use std::net::{IpAddr, Ipv4Addr};
 use futures_util::TryStreamExt;
 use ipnet::Ipv4Net;
 use rtnetlink::RouteMessageBuilder;
-use rtnetlink::packet_route::address::{
-    AddressAttribute, AddressHeaderFlags, AddressMessage, AddressScope,
-};
+use rtnetlink::packet_route::address::{AddressHeaderFlags, AddressMessage, AddressScope};
 
+use super::floating::interfaces::subnet;
 use super::netlink::{failed, with_handle};
 use super::{NetworkError, device, is_internal, routes};
 
@@ -33,17 +32,12 @@ pub async fn local_addresses(pool: Ipv4Net) -> Result<BTreeSet<IpAddr>, NetworkE
 }
 
 fn usable(message: &AddressMessage) -> Option<IpAddr> {
+    // Floating addresses are deprecated.
     let unusable = AddressHeaderFlags::Tentative | AddressHeaderFlags::Deprecated;
     if message.header.scope != AddressScope::Universe || message.header.flags.intersects(unusable) {
         return None;
     }
-    // On a point-to-point link, `Address` is the other end and `Local` ours.
-    let found = message.attributes.iter().filter_map(|attribute| match attribute {
-        AddressAttribute::Local(ip) => Some((0, *ip)),
-        AddressAttribute::Address(ip) => Some((1, *ip)),
-        _ => None,
-    });
-    found.min().map(|(_, ip)| ip)
+    subnet(message).map(|net| net.addr())
 }
 
 /// Returns the gateway of the default IPv4 route.

@@ -18,6 +18,8 @@ pub(super) const COUNTERS_TABLE: [&str; 2] = ["ip", "muster_counters"];
 pub(super) const CLIENTS_TABLE: [&str; 2] = ["ip", "muster_clients"];
 /// Family and name of the table for IPv6.
 pub(super) const IPV6_TABLE: [&str; 2] = ["ip6", "muster"];
+/// Family and name of the table that leads port ranges to the relay.
+pub(super) const RELAY_TABLE: [&str; 2] = ["ip6", "muster_relay"];
 /// Table of Docker's nftables backend.
 const DOCKER_TABLE: &str = "table ip docker-bridges";
 
@@ -25,6 +27,8 @@ const DOCKER_TABLE: &str = "table ip docker-bridges";
 #[derive(Debug, Default)]
 pub(super) struct Writer {
     n_transactions: u32,
+    /// How often another program has changed a table.
+    pub(super) n_repairs: u64,
 }
 
 impl Writer {

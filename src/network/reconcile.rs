@@ -1,7 +1,7 @@
 //! Main loop: applies each new intent, and checks every second whether the kernel's configuration is still
 //! correct. A failed step is retried with backoff and does not block the others.
 
-mod rules;
+pub(crate) mod rules;
 mod step;
 
 use std::collections::BTreeSet;
@@ -12,15 +12,17 @@ use rtnetlink::{Handle, IpVersion};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use self::rules::{AppliedTable, ensure_table};
+use self::rules::{AppliedTable, OptionalTable, ensure_table};
 use self::step::Step;
 use super::device::{self, Link};
 use super::netlink::with_handle;
 use super::nft::{self, Writer};
 use super::published::{PortReservations, is_taken};
+use super::ranges::Ranges;
 use super::relay::Relays;
 use super::routes::RoutingMode;
 use super::ruleset::{needs_loopback, ruleset};
+use super::sockets::BindAddress;
 use super::sysctl::{self, BridgeFiltering};
 use super::table::Ruleset;
 use super::{
@@ -56,6 +58,8 @@ pub(super) async fn run(
             let mut now =
                 if is_stopping { client_ip::masqueraded(wanted.clone()) } else { wanted.clone() };
             let lent = lent.borrow().clone();
+            let problems = network.ranges.ensure(&mut now, &lent);
+            network.problems.extend(problems.iter().map(NetworkError::describe));
             now.published.retain(|item| !lent.contains(&(item.port, item.protocol)));
             if network.reconcile(&now).await {
                 let own_addresses = network.own_addresses.clone().filter(|_| !is_stopping);
@@ -101,9 +105,13 @@ struct Reconciler {
     zone: Zone,
     dual_stack: DualStack,
     reservations: PortReservations,
+    /// Published ports that other programs use.
+    taken: BTreeSet<BindAddress>,
+    ranges: Ranges,
     relays: Relays,
+    relay_table: OptionalTable,
     modprobe_attempted: bool,
-    /// Whether conntrack may still have entries for removed endpoints.
+    /// Whether conntrack may still have entries that contradict the rules.
     flows_are_stale: bool,
     links: Step,
     rules: Step,
@@ -112,6 +120,7 @@ struct Reconciler {
     firewall: Step,
     ipv6: Step,
     flows: Step,
+    relay: Step,
     /// Problems of the current and of the previous round.
     problems: BTreeSet<String>,
     reported: BTreeSet<String>,
@@ -122,12 +131,12 @@ impl Reconciler {
     async fn reconcile(&mut self, intent: &NetworkIntent) -> bool {
         if self.last.as_ref() != Some(intent) {
             // A new intent is always applied immediately.
-            let Self { links, rules, counters, clients, firewall, ipv6, flows, .. } = self;
-            for step in [links, rules, counters, clients, firewall, ipv6, flows] {
+            let Self { links, rules, counters, clients, firewall, ipv6, flows, relay, .. } = self;
+            for step in [links, rules, counters, clients, firewall, ipv6, flows, relay] {
                 *step = Step::default();
             }
             self.flows_are_stale |=
-                self.last.as_ref().is_none_or(|last| removes_endpoint(last, intent));
+                self.last.as_ref().is_none_or(|last| outdates_flows(last, intent));
             self.last = Some(intent.clone());
         }
         let links = self.links.attempt(ensure_base(intent, self.tunnel_port.is_some())).await;
@@ -145,16 +154,22 @@ impl Reconciler {
 
         let (taken, problems) = self.reservations.ensure(&intent.published);
         self.problems.extend(problems.iter().map(NetworkError::describe));
+        self.relays.set_floating(intent.floating.keys());
         let problems = self.relays.ensure(&intent.published);
         self.problems.extend(problems.iter().map(NetworkError::describe));
+        self.flows_are_stale |= taken != self.taken;
         let mut intent = intent.clone();
         intent.published.retain(|item| !is_taken(&taken, item));
+        self.taken = taken;
 
         let bridged = self.bridged().await;
         let wanted = ruleset(&intent, self.tunnel_port, bridged);
+        let n_repairs = self.writer.n_repairs;
         let rules = ensure_table(&mut self.writer, &mut self.table, wanted);
         let rules = self.rules.attempt(rules).await;
         let rules_applied = rules.is_ok();
+        // Flows that started while the rules were missing have no translation.
+        self.flows_are_stale |= self.writer.n_repairs != n_repairs;
         self.problems.extend(rules.err());
 
         let wanted = counters::table(intent.pool);
@@ -182,6 +197,13 @@ impl Reconciler {
 
         let ipv6 = self.dual_stack.ensure(&mut self.writer, &intent, bridged, &self.docker_bridges);
         self.problems.extend(self.ipv6.attempt(ipv6).await.err());
+
+        let relay = async {
+            self.relay_table
+                .ensure(&mut self.writer, self.relays.ensure_ranges(&intent.ranges)?)
+                .await
+        };
+        self.problems.extend(self.relay.attempt(relay).await.err());
 
         // Only after the rules are applied: otherwise, a packet in between could choose the old endpoint again.
         if self.flows_are_stale && rules_applied {
@@ -248,13 +270,16 @@ impl DualStack {
     }
 }
 
-/// Returns true if an endpoint of `last` was removed.
-fn removes_endpoint(last: &NetworkIntent, now: &NetworkIntent) -> bool {
+/// Returns true if an endpoint of `last` was removed, or if UDP clients may have a new one.
+fn outdates_flows(last: &NetworkIntent, now: &NetworkIntent) -> bool {
     let services = last.services.iter().any(|(address, endpoints)| {
         !now.services.get(address).is_some_and(|now| now.is_superset(endpoints))
     });
     let kept = super::ruleset::ports(now);
+    let mut added = now.published.difference(&last.published);
     services
+        || added.any(|item| item.protocol == Protocol::Udp)
+        || (&last.ranges, &last.floating) != (&now.ranges, &now.floating)
         || super::ruleset::ports(last).iter().any(|(port, item)| {
             !kept.get(port).is_some_and(|now| now.endpoints.is_superset(&item.endpoints))
         })
@@ -327,7 +352,7 @@ async fn purge_conntrack(intent: &NetworkIntent) -> Result<(), NetworkError> {
     let purged = tokio::task::spawn_blocking(move || conntrack::purge(&intent)).await;
     // Joining only fails when the runtime shuts down.
     if let Ok(purged) = purged {
-        tracing::debug!(n_flows = purged?, "deleted conntrack entries for removed endpoints");
+        tracing::debug!(n_flows = purged?, "deleted stale conntrack entries");
     }
     Ok(())
 }

@@ -3,7 +3,10 @@
 //!
 //! The container therefore sees this host's address instead of the client's. Unlike IPv4 connections, relayed ones end
 //! when the agent stops. Their number is limited ([`CONNECTIONS_MAX`]). Connections continue when their port is no
-//! longer published or has new endpoints. Sets up no rules and does not inspect the data.
+//! longer published or has new endpoints. Does not inspect the data.
+//!
+//! A port range has one socket, which gets its packets from a `tproxy` rule. Unlike a redirect, that leaves the port
+//! unchanged, so the host's firewall still sees the published one.
 
 mod targets;
 mod tcp;
@@ -11,15 +14,20 @@ mod udp;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::{fs, io};
 
+use nix::sys::socket::{setsockopt, sockopt};
+use rustix::net::sockopt::set_ipv6_freebind;
 use tokio::sync::{Semaphore, watch};
 
 use self::targets::Targets;
-use super::sockets::{BindAddress, bind_addresses, is_unsupported};
-use super::{NetworkError, listeners};
-use muster_model::{Protocol, Published};
+use super::ranges::{self, RangeKey};
+use super::sockets::{BindAddress, ReuseMode, bind_addresses, bind_with, is_unsupported};
+use super::table::{Ruleset, Table};
+use super::{NetworkError, listeners, nft};
+use muster_model::{Protocol, Published, PublishedRange};
 use muster_runtime::supervisor::Supervisor;
 
 /// Maximum number of relayed connections and UDP clients on this host. Each uses two of the agent's 65536 file
@@ -34,6 +42,9 @@ pub(super) struct Relays {
     supervisor: Supervisor,
     permits: Arc<Semaphore>,
     by_address: BTreeMap<BindAddress, Relay>,
+    /// The relays of ranges, with the addresses of their sockets.
+    by_range: BTreeMap<RangeKey, (SocketAddr, Relay)>,
+    floating: Vec<Ipv6Addr>,
 }
 
 impl Default for Relays {
@@ -63,12 +74,15 @@ impl Relays {
             supervisor,
             permits: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
             by_address: BTreeMap::new(),
+            by_range: BTreeMap::new(),
+            floating: Vec::new(),
         }
     }
 
     /// Relays the IPv6 ports in `published` and stops all others. Returns the ports that could not be opened.
     pub(super) fn ensure(&mut self, published: &BTreeSet<Published>) -> Vec<NetworkError> {
-        let (wanted, explicit) = desired_ports(published, host_addresses);
+        let (wanted, explicit) =
+            desired_ports(published, || [host_addresses(), self.floating.clone()].concat());
         self.by_address.retain(|bind_address, _| wanted.contains_key(bind_address));
         let mut problems = Vec::new();
         for (bind_address, targets) in wanted {
@@ -92,21 +106,96 @@ impl Relays {
         problems
     }
 
+    /// Sets the floating addresses. Their ports are open before they move here.
+    pub(super) fn set_floating<'a>(&mut self, addresses: impl Iterator<Item = &'a IpAddr>) {
+        self.floating = addresses
+            .filter_map(|address| if let IpAddr::V6(ip) = address { Some(*ip) } else { None })
+            .collect();
+    }
+
+    /// Relays the ranges that have endpoints, and stops all others. Returns the rules that they need.
+    pub(super) fn ensure_ranges(
+        &mut self,
+        wanted: &BTreeSet<PublishedRange>,
+    ) -> Result<Ruleset, NetworkError> {
+        let failed = |cause| NetworkError::Kernel {
+            action: "relay a port range over IPv6".to_owned(),
+            cause,
+        };
+        let (mut known, mut rules) = (std::mem::take(&mut self.by_range), Vec::new());
+        for range in wanted.iter().filter(|range| !range.first.endpoints.is_empty()) {
+            let key = ranges::key(range);
+            let Some(matcher) =
+                ranges::rules::matcher(range, "ip6").filter(|_| !self.by_range.contains_key(&key))
+            else {
+                continue;
+            };
+            let (address, mut relay) = match known
+                .remove(&key)
+                .map_or_else(|| self.open_range(range.first.protocol), Ok)
+            {
+                // This host has no IPv6.
+                Err(cause)
+                    if is_unsupported(&cause)
+                        || cause.kind() == io::ErrorKind::AddrNotAvailable =>
+                {
+                    continue;
+                }
+                opened => opened.map_err(failed)?,
+            };
+            relay.set(Targets::of_range(range)).map_err(failed)?;
+            self.by_range.insert(key, (address, relay));
+            rules.push(format!(
+                "{matcher} ct direction original fib daddr type local tproxy to {address}"
+            ));
+        }
+        let mut table = Table::new(nft::RELAY_TABLE);
+        // After the translation for endpoints with IPv6.
+        table.chain("port_ranges", Some("type filter hook prerouting priority -90"), &rules);
+        Ok(table.finish())
+    }
+
+    fn open_range(&self, protocol: Protocol) -> io::Result<(SocketAddr, Relay)> {
+        let socket = bind_with(
+            (protocol, (Ipv6Addr::LOCALHOST, 0).into()),
+            ReuseMode::ReuseAddr,
+            |socket| {
+                setsockopt(socket, sockopt::IpTransparent, &true)?;
+                Ok(setsockopt(socket, sockopt::Ipv6OrigDstAddr, &(protocol == Protocol::Udp))?)
+            },
+        )?;
+        let address = rustix::net::getsockname(&socket)?.try_into()?;
+        Ok((address, self.start(protocol, socket, CONNECTIONS_MAX)?))
+    }
+
     fn open(&mut self, bind_address: BindAddress, targets: Targets) -> io::Result<()> {
-        let port_permits = Arc::new(Semaphore::new(CONNECTIONS_PER_PORT_MAX));
-        let context = PortContext {
-            supervisor: self.supervisor.clone(),
-            global_permits: Arc::clone(&self.permits),
-            port_permits,
-        };
-        let mut relay = match bind_address.0 {
-            Protocol::Udp => Relay::Udp(udp::Port::open(bind_address, context)?),
-            // SCTP is not relayed.
-            Protocol::Tcp | Protocol::Sctp => Relay::Tcp(tcp::Port::open(bind_address, context)?),
-        };
+        let is_floating = self.floating.iter().any(|address| *address == bind_address.1.ip());
+        // Otherwise, TCP connections in TIME_WAIT from an earlier use would prevent binding.
+        let reuse = ReuseMode::ReuseAddr;
+        let socket =
+            bind_with(bind_address, reuse, |socket| Ok(set_ipv6_freebind(socket, is_floating)?))?;
+        let mut relay = self.start(bind_address.0, socket, CONNECTIONS_PER_PORT_MAX)?;
         relay.set(targets)?;
         self.by_address.insert(bind_address, relay);
         Ok(())
+    }
+
+    fn start(
+        &self,
+        protocol: Protocol,
+        socket: OwnedFd,
+        connections_max: usize,
+    ) -> io::Result<Relay> {
+        let context = PortContext {
+            supervisor: self.supervisor.clone(),
+            global_permits: Arc::clone(&self.permits),
+            port_permits: Arc::new(Semaphore::new(connections_max)),
+        };
+        Ok(match protocol {
+            Protocol::Udp => Relay::Udp(udp::Port::new(socket, context)?),
+            // SCTP is not relayed.
+            Protocol::Tcp | Protocol::Sctp => Relay::Tcp(tcp::Port::new(socket, context)),
+        })
     }
 }
 

@@ -42,7 +42,7 @@ use super::listeners::{DNS_PORT, STUB_RESOLVERS};
 use super::nft::TABLE;
 use super::sysctl::BridgeFiltering;
 use super::table::{Port, Ruleset, Table};
-use super::{BRIDGE_PREFIX, DEVICE, client_ip, connect_retry};
+use super::{BRIDGE_PREFIX, DEVICE, client_ip, connect_retry, ranges};
 use crate::overlay::DEVICE as TUN;
 use muster_model::addresses::{resolver_address, service_range};
 use muster_model::{NetworkIntent, Published};
@@ -63,7 +63,7 @@ pub(super) fn ports(intent: &NetworkIntent) -> BTreeMap<Port, &Published> {
 }
 
 /// Returns the IPv4 address of a port: `Some(None)` means all addresses, `None` that it has no IPv4 address.
-fn v4(item: &Published) -> Option<Option<Ipv4Addr>> {
+pub(super) fn v4(item: &Published) -> Option<Option<Ipv4Addr>> {
     match item.host_ip.map(|address| address.to_canonical()) {
         None => Some(None),
         Some(IpAddr::V4(address)) => Some((!address.is_unspecified()).then_some(address)),
@@ -73,8 +73,9 @@ fn v4(item: &Published) -> Option<Option<Ipv4Addr>> {
 
 /// Returns true if packets to 127.0.0.1 may have to be forwarded to an endpoint on another host.
 pub(super) fn needs_loopback(intent: &NetworkIntent) -> bool {
-    ports(intent).iter().any(|((address, ..), item)| {
-        !item.endpoints.is_empty() && address.is_none_or(|address| address.is_loopback())
+    intent.first_ports().any(|item| {
+        !item.endpoints.is_empty()
+            && v4(item).is_some_and(|at| at.is_none_or(|at| at.is_loopback()))
     })
 }
 
@@ -91,7 +92,7 @@ pub(super) fn ruleset(
     network_sets(&mut table, intent);
     let joined = multihomed::joined_networks(intent);
     sender_sets(&mut table, intent, &joined);
-    connect_retry::prepare(&mut table, intent, &ports);
+    connect_retry::prepare(&mut table, intent);
     guards(&mut table, intent, tunnels.is_some());
     let local_subnet = tunnels.map(|_| intent.subnet);
     if tunnels.is_some() {
@@ -120,6 +121,7 @@ pub(super) fn ruleset(
         table.chain(&network.entry_chain(), None, &network.entry_rules());
         table.chain(&network.source_chain(), None, &network.source_rules());
     }
+    table.chain("port_ranges", None, &ranges::rules::translate(intent, local_subnet));
     nat_chains(&mut table, intent, bridged);
     filter_chains(&mut table, intent, tunnels);
     table.finish()
@@ -155,7 +157,7 @@ fn sets(table: &mut Table, intent: &NetworkIntent, ports: &BTreeMap<Port, &Publi
     }
 
     let endpoints = intent.services.values().flatten().copied();
-    let published = ports.values().flat_map(|item| item.endpoints.iter().map(|(at, _)| *at));
+    let published = intent.first_ports().flat_map(|item| item.endpoints.iter().map(|(at, _)| *at));
     let local: BTreeSet<Ipv4Addr> =
         endpoints.chain(published).filter(|at| intent.subnet.contains(at)).collect();
     let itself = local.iter().flat_map(|endpoint| {
@@ -217,6 +219,7 @@ fn nat_chains(table: &mut Table, intent: &NetworkIntent, bridged: BridgeFilterin
             "ip daddr . meta l4proto . th dport vmap @port_chains_at".to_owned(),
             format!("{} return", to_stub()),
             "meta l4proto . th dport vmap @port_chains_any".to_owned(),
+            "goto port_ranges".to_owned(),
         ],
     );
     // The resolver's address is only for DNS, so that a published port 53 does not take its packets.
@@ -385,7 +388,7 @@ fn filter_chains(table: &mut Table, intent: &NetworkIntent, tunnels: Option<u16>
     table.chain("filter_output", Some("type filter hook output priority -10"), &local);
     let at = "ct state new ip daddr . meta l4proto . th dport";
     let any = format!("ct state new ip daddr != {resolver} meta l4proto . th dport");
-    let input = [
+    let mut input = vec![
         connect_retry::rule(),
         format!("{} accept", to_stub()),
         format!("{at} @served_at drop"),
@@ -393,6 +396,7 @@ fn filter_chains(table: &mut Table, intent: &NetworkIntent, tunnels: Option<u16>
         format!("{at} @refused_at jump refuse_connection"),
         format!("{any} @refused_any jump refuse_connection"),
     ];
+    input.extend(ranges::rules::refuse(intent));
     table.chain("filter_input", Some("type filter hook input priority -10"), &input);
 }
 

@@ -38,7 +38,16 @@ pub(super) fn bind_addresses(
 }
 
 /// Returns a socket that is bound to the address but does not listen. An IPv6 socket leaves IPv4 to others.
-pub(super) fn bind((protocol, address): BindAddress, reuse: ReuseMode) -> io::Result<OwnedFd> {
+pub(super) fn bind(address: BindAddress, reuse: ReuseMode) -> io::Result<OwnedFd> {
+    bind_with(address, reuse, |_| Ok(()))
+}
+
+/// Like [`bind`], but lets `prepare` set options first.
+pub(super) fn bind_with(
+    (protocol, address): BindAddress,
+    reuse: ReuseMode,
+    prepare: impl FnOnce(&OwnedFd) -> io::Result<()>,
+) -> io::Result<OwnedFd> {
     let family = match address {
         SocketAddr::V4(_) => AddressFamily::INET,
         SocketAddr::V6(_) => AddressFamily::INET6,
@@ -57,6 +66,7 @@ pub(super) fn bind((protocol, address): BindAddress, reuse: ReuseMode) -> io::Re
     if protocol != Protocol::Udp {
         sockopt::set_socket_reuseaddr(&socket, reuse == ReuseMode::ReuseAddr)?;
     }
+    prepare(&socket)?;
     rustix::net::bind(&socket, &address)?;
     Ok(socket)
 }

@@ -1,9 +1,58 @@
 //! Converts the agent's state into the API's view of networks. Pure.
 
-use muster_api::{NetworkReplica, NetworkService, NetworkView};
+use std::collections::BTreeMap;
+
+use muster_api::{FloatingAddressView, NetworkReplica, NetworkService, NetworkView};
 use muster_logic::core::Core;
+use muster_logic::network::floating::is_allowed;
 use muster_logic::view::ClusterView;
-use muster_model::{AppName, Attachment, Intent, NetworkName, Plan, SealedRevision, ServiceName};
+use muster_model::{
+    AppName, Attachment, FloatingAddress, FloatingRole, Intent, Liveness, NetworkName, Plan,
+    SealedRevision, ServiceName,
+};
+
+/// Returns a floating address with the reports of its hosts.
+pub fn floating_address(view: &ClusterView<'_>, settings: FloatingAddress) -> FloatingAddressView {
+    let (mut holders, mut standbys, mut draining) = (Vec::new(), Vec::new(), Vec::new());
+    let mut unavailable = BTreeMap::new();
+    for (id, host) in &view.hosts {
+        let name = &host.facts.name;
+        let reason = match host.facts.floating.get(&settings.address) {
+            _ if host.liveness == Liveness::Dead => "the host is down",
+            None => "its agent does not know the address, and may need an upgrade",
+            Some(status) if status.role == FloatingRole::Holding => {
+                holders.push((status.term, id, name, &status.problem));
+                continue;
+            }
+            Some(status) => {
+                draining.extend((status.role == FloatingRole::Draining).then(|| name.clone()));
+                if status.priority.is_candidate() && status.problem.is_none() {
+                    standbys.push(name.clone());
+                    continue;
+                }
+                status.problem.as_deref().unwrap_or("its agent is starting or stopping")
+            }
+        };
+        if is_allowed(&settings, name) {
+            unavailable.insert(name.clone(), reason.to_owned());
+        }
+    }
+    standbys.sort();
+    draining.sort();
+    let (holder, problem) = match holders.into_iter().max() {
+        Some((_, _, name, problem)) => (Some(name.clone()), problem.clone()),
+        None => (None, Some(format!("no host holds it{}", host_reasons(&unavailable)))),
+    };
+    FloatingAddressView { settings, holder, standbys, draining, unavailable, problem }
+}
+
+/// Formats reasons by host name as the end of a message, with each reason once.
+pub fn host_reasons(reasons: &BTreeMap<String, String>) -> String {
+    let mut hosts: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    reasons.iter().for_each(|(host, reason)| hosts.entry(reason).or_default().push(host));
+    let parts = hosts.iter().map(|(reason, hosts)| format!("{reason} (`{}`)", hosts.join("`, `")));
+    if hosts.is_empty() { String::new() } else { format!(": {}", Vec::from_iter(parts).join("; ")) }
+}
 
 /// Returns every network of every running app, by app and name.
 pub fn networks(core: &Core) -> Vec<NetworkView> {

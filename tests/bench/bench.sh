@@ -17,6 +17,7 @@ source "$HERE/export.sh"
 source "$HERE/updates.sh"
 source "$HERE/transfers.sh"
 source "$HERE/adopt.sh"
+source "$HERE/floating.sh"
 source "$HERE/moves.sh"
 source "$HERE/web.sh"
 source "$HERE/visits.sh"
@@ -33,7 +34,7 @@ readonly REPLICAS=30 IMAGE=busybox:1 HOSTS=(h1 h2 h3) FIGURES_KEPT=$REPOSITORY/t
 usage() {
   cat >&2 <<'USAGE'
 usage: bench.sh [FIGURE…]       figures: start failover memory redeploy config large bombs dns
-                                overlay wan idle services leaving plans export images adopt moves
+                                overlay wan idle services leaving plans export images adopt moves floating
                                 examples web visits dashboard install deaths build updates (all of these; the
                                 last two take ten to fifteen minutes each), soak (half an hour),
                 previous (beside an earlier version)
@@ -476,9 +477,9 @@ run_group() { # NAME
 
 main() {
   local name wanted prepared=
-  if (($#)); then wanted=("$@"); else wanted=(start failover memory redeploy config large bombs dns overlay wan idle services leaving plans export images adopt moves examples web visits dashboard install deaths build updates); fi
+  if (($#)); then wanted=("$@"); else wanted=(start failover memory redeploy config large bombs dns overlay wan idle services leaving plans export images adopt moves floating examples web visits dashboard install deaths build updates); fi
   for name in "${wanted[@]}"; do
-    [[ $name =~ ^(start|failover|memory|redeploy|config|large|bombs|dns|overlay|wan|idle|services|leaving|plans|export|images|adopt|moves|examples|web|visits|dashboard|install|deaths|build|updates|soak|previous)$ ]] || usage
+    [[ $name =~ ^(start|failover|memory|redeploy|config|large|bombs|dns|overlay|wan|idle|services|leaving|plans|export|images|adopt|moves|floating|examples|web|visits|dashboard|install|deaths|build|updates|soak|previous)$ ]] || usage
   done
   if with_muster && [[ ! -x $MUSTER ]]; then fail "no $MUSTER; \`make bench\` builds it"; fi
   trap finish EXIT

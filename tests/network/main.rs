@@ -19,6 +19,7 @@ mod connect_retry;
 mod lab;
 mod measurements;
 mod multihomed;
+mod port_ranges;
 mod published_ports;
 mod repair;
 mod services;

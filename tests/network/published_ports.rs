@@ -264,3 +264,37 @@ fn sctp_rules_load_alongside_others() {
         assert!(table.contains(part), "`{part}` is not in {table}");
     }
 }
+
+#[test]
+fn steady_udp_client_gets_through_once_the_port_is_published() {
+    let lab = Lab::new();
+    let early_client = |port| {
+        let socket = lab.udp("client");
+        assert!(query_on(&socket, HOST_A, port).is_err());
+        move || query_on(&socket, HOST_A, port).is_ok()
+    };
+    let mut intent = intent_a();
+    publish(&mut intent, (None, 5140, Protocol::Udp), &[A1]);
+    // Like Docker, turn NAT on before the agent starts.
+    lab.exec("a", "iptables -t nat -A POSTROUTING -s 172.17.0.0/16 -j MASQUERADE");
+    let is_answered = early_client(5140);
+    let agents = lab.agents(&intent);
+    wait_until("it is answered after a boot", is_answered);
+
+    let is_answered = early_client(5141);
+    publish(&mut intent, (None, 5141, Protocol::Udp), &[B1]);
+    agents.0.apply(&intent);
+    wait_until("it is answered after `up`", is_answered);
+
+    let socket = lab.udp("client");
+    lab.exec("a", "nft delete table ip muster");
+    wait_until("it is answered after a repair", || query_on(&socket, HOST_A, 5140).is_ok());
+}
+
+#[test]
+fn broadcast_and_multicast_addresses_are_not_held() {
+    let all = [HOST_A, HOST_A_6, HOST_B, "10.99.0.255", "255.255.255.255", "224.0.0.1"]
+        .map(|text| text.parse().unwrap());
+    let held = Lab::new().in_namespace("a", || muster::network::addresses_held(&all.into()));
+    assert_eq!(held, [all[0], all[1]].into());
+}

@@ -233,6 +233,7 @@ fn is_managed(kind: StoredKind) -> bool {
         | StoredKind::Sink
         | StoredKind::Project
         | StoredKind::Git
+        | StoredKind::Address
         | StoredKind::Dashboard => true,
     }
 }

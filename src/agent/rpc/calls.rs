@@ -37,6 +37,8 @@ peer_calls! {
     DEBUG "check_proxy" CheckProxy => "has_proxy" bool;
     /// Returns which of these addresses the host has.
     DEBUG "check_addresses" CheckAddresses(BTreeSet<IpAddr>) => "addresses_held" BTreeSet<IpAddr>;
+    /// Returns how the host is connected to the subnet of a floating address. With `probe`, checks that it is free.
+    DEBUG "check_floating" CheckFloating { address: IpAddr, probe: bool } => "floating_link" muster_model::FloatingLink;
     /// Returns whether the host has this image. Checks the engine, as the image may be new.
     DEBUG "check_image" CheckImage(String) => "image_here" bool;
     /// Copies an image that only the requester has.

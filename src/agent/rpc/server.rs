@@ -55,6 +55,7 @@ impl Agent {
             Request::CheckAddresses(call, reply) => {
                 reply(Ok(muster_network::addresses_held(&call.0)))
             }
+            Request::CheckFloating(call, reply) => reply(crate::floating::check_here(&call).await),
             Request::CheckImage(call, reply) => {
                 // Passed to the core so that all other hosts receive it too.
                 cluster.observer.refresh().await;

@@ -1,17 +1,22 @@
 //! API for networks.
 
 use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
+use std::time::Duration;
 
 use axum::response::Response;
 use ipnet::Ipv4Net;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::client::LOCAL_TIMEOUT;
+use crate::StoredChanged;
+use crate::client::{CLUSTER_TIMEOUT, LOCAL_TIMEOUT};
 use crate::handler::RequestContext;
 use crate::handler::bodies::json;
-use muster_model::{AppName, NetworkName, ReplicaId, ServiceName};
+use muster_model::{AppName, FloatingAddress, NetworkName, ReplicaId, ServiceName};
+
+/// Adding a floating address waits for the user's program.
+const ADD_TIMEOUT: Duration = Duration::from_secs(90);
 
 endpoints! {
     impl Backend {
@@ -19,7 +24,47 @@ endpoints! {
         fn networks() -> Vec<NetworkView> {
             GET "/v1/networks", Any, timeout: LOCAL_TIMEOUT, handler: networks;
         }
+        /// Returns the floating addresses with their holders.
+        fn floating_addresses() -> Vec<FloatingAddressView>, unsupported: "hold floating addresses" {
+            GET "/v1/networks/addresses", Look, timeout: LOCAL_TIMEOUT;
+        }
+        /// Adds a floating address or replaces its settings, and waits until a host holds it. A command requires the
+        /// socket.
+        fn add_floating_address(principal: &Principal, request: muster_model::FloatingAddress) -> FloatingAddressView,
+            unsupported: "hold floating addresses" {
+            POST "/v1/networks/addresses/add", Change, timeout: ADD_TIMEOUT;
+        }
+        /// Removes a floating address, unless an app publishes a port on it.
+        fn remove_floating_address(principal: &Principal, request: RemoveFloatingAddress) -> StoredChanged,
+            unsupported: "hold floating addresses" {
+            POST "/v1/networks/addresses/remove", Change, timeout: CLUSTER_TIMEOUT;
+        }
     }
+}
+
+/// A floating address and its hosts.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct FloatingAddressView {
+    /// The address and its settings.
+    #[serde(flatten)]
+    pub settings: FloatingAddress,
+    /// Name of the host that holds it.
+    pub holder: Option<String>,
+    /// Other live hosts that can take it.
+    pub standbys: Vec<String>,
+    /// Previous holders that still serve connections.
+    pub draining: Vec<String>,
+    /// Why hosts cannot take it, by host name.
+    pub unavailable: BTreeMap<String, String>,
+    /// Why clients may not reach it.
+    pub problem: Option<String>,
+}
+
+/// `muster network address rm`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RemoveFloatingAddress {
+    /// The address.
+    pub address: IpAddr,
 }
 
 /// A network of an app on all hosts.

@@ -1,12 +1,14 @@
 //! `muster network`.
 
+mod address;
+
 use crate::Context;
 use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::show::Column;
 use crate::ui::{printer, show};
 use muster_api::{ApiError, ErrorKind, NetworkService, NetworkView, did_you_mean};
 
-/// Show networks with their addresses, services and replicas
+/// Show networks with their addresses, services and replicas, and manage floating addresses
 #[derive(Debug, clap::Args)]
 pub(crate) struct NetworkArgs {
     #[command(subcommand)]
@@ -24,13 +26,15 @@ enum NetworkCommand {
         /// Name of the network in Docker, such as `shop_default`, or of a shared network
         network: String,
     },
+    Address(address::AddressArgs),
 }
 
 pub(crate) async fn run(args: NetworkArgs, context: &Context) -> CliResult {
-    let all = context.client().networks().await?;
     match args.command {
-        NetworkCommand::Ls => list(&all, context)?,
+        NetworkCommand::Address(args) => return address::run(args, context).await,
+        NetworkCommand::Ls => list(&context.client().networks().await?, context)?,
         NetworkCommand::Inspect { network } => {
+            let all = context.client().networks().await?;
             let with = |name: fn(&NetworkView) -> Option<&str>| {
                 all.iter().filter(|one| name(one) == Some(&network)).collect::<Vec<_>>()
             };

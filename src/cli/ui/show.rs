@@ -261,7 +261,8 @@ pub(crate) fn time(seconds: u64) -> String {
 
 /// Formats ports such as `8080->80/tcp`. In host mode, only hosts with a replica listen.
 pub(crate) fn ports(ports: &[PublishedPort]) -> String {
-    let one = |port: &PublishedPort| {
+    let one = |range: &muster_model::PortRange| {
+        let (port, published, targets) = (&range.first, range.published(), range.targets());
         let ip = match port.host_ip {
             Some(std::net::IpAddr::V6(ip)) => format!("[{ip}]:"),
             Some(std::net::IpAddr::V4(ip)) => format!("{ip}:"),
@@ -271,9 +272,9 @@ pub(crate) fn ports(ports: &[PublishedPort]) -> String {
             PortMode::Ingress => "",
             PortMode::Host => " (its host)",
         };
-        format!("{ip}{}->{}/{}{mode}", port.published, port.target, port.protocol.as_str())
+        format!("{ip}{published}->{targets}/{}{mode}", port.protocol.as_str())
     };
-    list(ports.iter().map(one))
+    list(muster_model::PortRange::group(ports).iter().map(one))
 }
 
 /// Formats addresses without duplicates.

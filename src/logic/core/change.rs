@@ -55,6 +55,7 @@ impl Core {
             | Event::InPlace(_)
             | Event::OwnAddresses(_)
             | Event::Ingress(_)
+            | Event::Floating(_)
             | Event::Writable(_)
             | Event::Frozen(_)
             | Event::Paused(_)

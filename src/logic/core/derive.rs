@@ -100,6 +100,7 @@ impl Core {
             Event::Provides(program) => *program != self.provides,
             Event::Writable(writable) => *writable == self.steps_aside,
             Event::OwnAddresses(addresses) => *addresses != self.own_addresses,
+            Event::Floating(statuses) => *statuses != self.floating,
             Event::Ingress(problems) => *problems != self.ingress_problems,
             // Measurements are considered at the next decision, and trigger none themselves.
             Event::Measured(_) => false,
@@ -335,6 +336,7 @@ impl Core {
         let mut facts = HostFacts { blocks: blocks.collect(), ..self.facts.clone() };
         facts.inventory.provider.clone_from(&self.provides);
         facts.own_addresses.clone_from(&self.own_addresses);
+        facts.floating.clone_from(&self.floating);
         facts.ingress_problems.clone_from(&self.ingress_problems);
         facts.steps_aside = self.steps_aside;
         facts.stuck_networks = self.machine.stuck_networks();

@@ -69,6 +69,8 @@ pub enum Event {
     InPlace(Box<NetworkIntent>),
     /// This host's addresses outside the pool; see [`HostFacts::own_addresses`].
     OwnAddresses(Option<BTreeSet<Ipv4Addr>>),
+    /// See [`HostFacts::floating`].
+    Floating(muster_model::FloatingStatuses),
     /// See [`HostFacts::ingress_problems`].
     Ingress(Vec<String>),
     /// Whether the disk accepts the decisions of this host.

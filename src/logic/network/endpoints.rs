@@ -12,8 +12,9 @@ use crate::plan::targets::{deployment_of, deployments_of, spec_of};
 use crate::view::ClusterView;
 use crate::view::zones::prefer_nearby;
 use muster_model::{
-    Affinity, AppName, Assignment, Deployment, NetworkBlock, NetworkIntent, NetworkName, NextHop,
-    Plan, PortMode, Published, PublishedPort, Run, ServiceName, ipv6_address,
+    Affinity, AppName, Assignment, Deployment, FloatingRole, NetworkBlock, NetworkIntent,
+    NetworkName, NextHop, Plan, PortMode, PortRange, Published, PublishedPort, PublishedRange, Run,
+    ServiceName, ipv6_address,
 };
 
 /// Returns the desired network configuration of this host.
@@ -34,6 +35,8 @@ pub fn network_intent(view: &ClusterView<'_>, subnet: Ipv4Net) -> NetworkIntent 
     let networks = Networks::of(view);
     let containers = containers(view);
     let by_client = sticky_addresses(&apps);
+    let (published, ranges) = published(view, &apps);
+    let floating = view.hosts.get(view.me).into_iter().flat_map(|me| &me.facts.floating);
     NetworkIntent {
         pool: view.pool,
         subnet,
@@ -41,7 +44,9 @@ pub fn network_intent(view: &ClusterView<'_>, subnet: Ipv4Net) -> NetworkIntent 
         services: services(view, &by_client),
         fixed: static_addresses(&apps, &networks, subnet, &containers),
         by_client,
-        published: published(view, &apps),
+        published,
+        ranges,
+        floating: floating.map(|(at, own)| (*at, own.role == FloatingRole::Holding)).collect(),
         networks: networks.blocks.into_values().collect(),
         ways_out: egress_addresses(view, &containers),
         containers,
@@ -278,40 +283,50 @@ fn target(
     own.unwrap_or_default().iter().find(same).map_or(port.target, |own| own.target)
 }
 
-fn published(view: &ClusterView<'_>, apps: &[App<'_>]) -> BTreeSet<Published> {
+fn published(
+    view: &ClusterView<'_>,
+    apps: &[App<'_>],
+) -> (BTreeSet<Published>, BTreeSet<PublishedRange>) {
     let mut published = BTreeSet::new();
     for (app, plan, deployments) in apps {
         for (service, deployment) in deployments {
             // Any network works, because the container listens on all of them. Use the first one by name, which Docker
             // also uses for the default route.
             let Some(network) = deployment.networks.keys().next() else { continue };
-            for port in &deployment.ports {
+            for PortRange { first: port, last } in &PortRange::group(&deployment.ports) {
                 let endpoints =
                     endpoints(view, app, service, network, deployment.affinity).into_iter();
-                let endpoints: BTreeSet<(Ipv4Addr, u16)> = endpoints
+                let mut endpoints: BTreeSet<(Ipv4Addr, u16)> = endpoints
                     .filter(|(a, _)| port.mode == PortMode::Ingress || a.host == *view.me)
                     .map(|(a, address)| (address, target(view, plan, a, port)))
                     .collect();
+                if let Some(&(_, common)) = endpoints.first().filter(|_| *last > port.published) {
+                    // The rule for a range has one mapping of ports, even while an update changes it.
+                    endpoints.retain(|(_, target)| *target == common);
+                }
                 let listens = port.mode == PortMode::Ingress
                     || plan.copies_of(service).any(|a| a.host == *view.me);
                 if listens {
-                    published.insert(Published {
+                    let first = Published {
                         host_ip: port.host_ip,
                         port: port.published,
                         protocol: port.protocol,
                         endpoints,
                         affinity: deployment.affinity,
-                    });
+                    };
+                    published.insert(PublishedRange { first, last: *last });
                 }
             }
         }
         publish_runs(view, plan, &mut published);
     }
-    published
+    let (singles, ranges): (BTreeSet<_>, _) =
+        published.into_iter().partition(|range| range.last == range.first.port);
+    (singles.into_iter().map(|range| range.first).collect(), ranges)
 }
 
 /// Adds the ports of one-off containers, which replace those of a service without endpoints.
-fn publish_runs(view: &ClusterView<'_>, plan: &Plan, published: &mut BTreeSet<Published>) {
+fn publish_runs(view: &ClusterView<'_>, plan: &Plan, published: &mut BTreeSet<PublishedRange>) {
     let publishes = |run: &Run| {
         let extras = &run.variant.extras;
         extras.service_ports || !extras.ports.is_empty()
@@ -324,7 +339,9 @@ fn publish_runs(view: &ClusterView<'_>, plan: &Plan, published: &mut BTreeSet<Pu
         let address = status.and_then(|status| status.addresses.get(network));
         let is_here =
             |port: &&PublishedPort| port.mode == PortMode::Ingress || assignment.host == *view.me;
-        for port in deployment.ports.iter().filter(is_here) {
+        for PortRange { first: port, last } in
+            PortRange::group(deployment.ports.iter().filter(is_here))
+        {
             let item = Published {
                 host_ip: port.host_ip,
                 port: port.published,
@@ -332,11 +349,9 @@ fn publish_runs(view: &ClusterView<'_>, plan: &Plan, published: &mut BTreeSet<Pu
                 endpoints: address.map(|address| (*address, port.target)).into_iter().collect(),
                 affinity: deployment.affinity,
             };
-            let is_idle = |other: &Published| {
-                Published { endpoints: BTreeSet::new(), ..item.clone() } == *other
-            };
-            published.retain(|other| !is_idle(other));
-            published.insert(item);
+            let idle = Published { endpoints: BTreeSet::new(), ..item };
+            published.remove(&PublishedRange { first: idle, last });
+            published.insert(PublishedRange { first: item, last });
         }
     }
 }

@@ -1,4 +1,5 @@
 //! The desired network configuration and DNS names of a host.
 
 pub mod endpoints;
+pub mod floating;
 pub mod names;

@@ -60,6 +60,8 @@ pub enum StoredKind {
     Git,
     /// Settings of the dashboard. Only agents can read them.
     Dashboard,
+    /// A [`FloatingAddress`](crate::FloatingAddress), named after the address.
+    Address,
 }
 
 impl StoredKind {
@@ -79,6 +81,7 @@ impl StoredKind {
             Self::Project => "project",
             Self::Git => "git",
             Self::Dashboard => "dashboard",
+            Self::Address => "address",
         }
     }
 
@@ -96,6 +99,7 @@ impl StoredKind {
             Self::Project => "muster project",
             Self::Git => "muster deploy",
             Self::Dashboard => "muster dashboard",
+            Self::Address => "muster network address",
         }
     }
 
@@ -114,6 +118,7 @@ impl StoredKind {
             | Self::Sink
             | Self::Project
             | Self::Git
+            | Self::Address
             | Self::Dashboard => 64,
         }
     }
@@ -157,6 +162,7 @@ impl StoredName {
             | StoredKind::Project
             | StoredKind::Git
             | StoredKind::Dashboard => (&b"-_."[..], NAME_MAX),
+            StoredKind::Address => return self.name.parse::<std::net::IpAddr>().is_ok(),
             StoredKind::Login => (&b"-_.:"[..], REGISTRY_MAX),
             StoredKind::Certificate => {
                 bytes = bytes.strip_prefix(b"*.").unwrap_or(bytes);
@@ -181,6 +187,7 @@ impl fmt::Display for StoredName {
             | StoredKind::Project => {
                 write!(f, "{} `{}`", self.kind, self.name)
             }
+            StoredKind::Address => write!(f, "floating address `{}`", self.name),
             StoredKind::Sink => write!(f, "log sink `{}`", self.name),
             StoredKind::Git => write!(f, "Git source of `{}`", self.name),
             StoredKind::Dashboard => f.write_str("settings of the dashboard"),
@@ -234,6 +241,7 @@ impl TryFrom<String> for PieceKey {
             Some("alert") => StoredKind::Alert,
             Some("sink") => StoredKind::Sink,
             Some("project") => StoredKind::Project,
+            Some("address") => StoredKind::Address,
             Some("git") => StoredKind::Git,
             Some("dashboard") => StoredKind::Dashboard,
             Some(_) | None => return Err(InvalidPieceKey),

@@ -35,7 +35,7 @@ impl Alert {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum AlertKind {
-    /// A host is considered dead.
+    /// A host is considered dead, or a floating address has no working holder.
     HostDown,
     /// A disk of a host is nearly full, or rejects writes.
     DiskFull,

@@ -33,6 +33,10 @@ pub struct NetworkIntent {
     pub by_client: BTreeSet<Ipv4Addr>,
     /// Ports published on this host.
     pub published: BTreeSet<Published>,
+    /// Port ranges published on this host.
+    pub ranges: BTreeSet<PublishedRange>,
+    /// The floating addresses, and whether this host holds each.
+    pub floating: BTreeMap<IpAddr, bool>,
     /// The addresses of each container on this host, one per network. Docker sends all packets through a single default
     /// route, so the source address often belongs to a network that the receiver is not on.
     pub containers: BTreeSet<BTreeSet<Ipv4Addr>>,
@@ -62,6 +66,8 @@ impl NetworkIntent {
             fixed: BTreeMap::new(),
             by_client: BTreeSet::new(),
             published: BTreeSet::new(),
+            ranges: BTreeSet::new(),
+            floating: BTreeMap::new(),
             containers: BTreeSet::new(),
             ways_out: BTreeSet::new(),
             former_resolvers: BTreeSet::new(),
@@ -84,6 +90,11 @@ impl NetworkIntent {
             is_protected
         });
         sites.without_idle_guards()
+    }
+
+    /// Returns the single published ports, and the first port of each range.
+    pub fn first_ports(&self) -> impl Iterator<Item = &Published> {
+        self.published.iter().chain(self.ranges.iter().map(|range| &range.first))
     }
 
     /// Returns the affinity of a service address.
@@ -137,6 +148,31 @@ pub struct Published {
     pub endpoints: BTreeSet<(Ipv4Addr, u16)>,
     /// How connections are distributed among them.
     pub affinity: Affinity,
+}
+
+/// Consecutive ports that are published on this host, and lead to consecutive ports of the endpoints.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct PublishedRange {
+    /// The first port. All its endpoints have the same port.
+    pub first: Published,
+    /// The last port.
+    pub last: u16,
+}
+
+impl PublishedRange {
+    /// Returns the published ports.
+    pub fn ports(&self) -> std::ops::RangeInclusive<u16> {
+        self.first.port..=self.last
+    }
+
+    /// Returns one of its ports, or `None` if it is outside the range.
+    pub fn get(&self, port: u16) -> Option<Published> {
+        let offset = self.ports().contains(&port).then(|| port - self.first.port)?;
+        let endpoints = self.first.endpoints.iter();
+        let endpoints =
+            endpoints.filter_map(|(at, target)| Some((*at, target.checked_add(offset)?)));
+        Some(Published { port, endpoints: endpoints.collect(), ..self.first })
+    }
 }
 
 /// The names that this host's resolver serves, by client.

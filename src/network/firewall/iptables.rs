@@ -6,7 +6,8 @@
 //! The last rule drops other connections into our bridges, as Docker does for its own. So they stay closed if another
 //! program deletes our table.
 //!
-//! If a firewall such as `ufw` filters packets to the host itself, another chain lets containers reach the resolver.
+//! If a firewall such as `ufw` filters packets to the host itself, another chain lets containers reach the resolver,
+//! and the ingress of other hosts reach the sites of services with this host's network.
 
 use crate::overlay::DEVICE as TUN;
 use crate::{BRIDGE_PREFIX, NetworkError, nft, subprocess};
@@ -185,6 +186,12 @@ fn chains(intent: &NetworkIntent, family: Family) -> String {
         for protocol in ["udp", "tcp"] {
             let queries = format!("-s {subnet} -d {resolver} -i {bridge} -p {protocol} --dport 53");
             text.push_str(&format!("-A {MUSTER_INPUT} {queries} -j ACCEPT\n"));
+        }
+        for port in intent.sites.ports_at(resolver) {
+            for host in intent.routes.keys().copied().map(resolver_address) {
+                let requests = format!("-s {host} -d {resolver} ! -i {bridge} -p tcp");
+                text.push_str(&format!("-A {MUSTER_INPUT} {requests} --dport {port} -j ACCEPT\n"));
+            }
         }
     }
     text.push_str("COMMIT\n");

@@ -12,7 +12,7 @@ use crate::ruleset::load_balancing::spread;
 use crate::ruleset::{multihomed, source_filter};
 use crate::sysctl::BridgeFiltering;
 use crate::table::{Ruleset, Table};
-use crate::{BRIDGE_PREFIX, client_ip, nft};
+use crate::{BRIDGE_PREFIX, client_ip, nft, ranges};
 use muster_model::{NetworkIntent, Protocol, Published, ipv6_range, ipv6_subnet};
 
 const PAIRS: &str = "type ipv6_addr . ipv6_addr\n  flags interval";
@@ -132,6 +132,7 @@ fn nat_chains(table: &mut Table, intent: &NetworkIntent, bridged: BridgeFilterin
     let (pool, subnet) = (ipv6_range(intent.pool), ipv6_range(intent.subnet));
     // Ports with an address of their own are last in the set, and take precedence.
     let ports = intent.published.iter().rev().filter_map(|item| port_rule(intent, item));
+    let ports = ports.chain(ranges::rules::translate_ipv6(intent));
     table.chain("published_ports", None, &ports.collect::<Vec<_>>());
     let translate = [
         "ip6 daddr vmap @service_chains".to_owned(),

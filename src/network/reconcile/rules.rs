@@ -12,6 +12,35 @@ pub(super) struct AppliedTable {
     generation: Option<u32>,
 }
 
+/// A table that only exists while it has rules.
+#[derive(Default)]
+pub(crate) struct OptionalTable {
+    applied: Option<AppliedTable>,
+    is_removed: bool,
+}
+
+impl OptionalTable {
+    pub(crate) async fn ensure(
+        &mut self,
+        writer: &mut Writer,
+        wanted: Ruleset,
+    ) -> Result<(), NetworkError> {
+        if wanted.n_rules > 0 {
+            self.is_removed = false;
+            return ensure_table(writer, &mut self.applied, wanted).await;
+        }
+        if !self.is_removed {
+            // The previous agent may have left it. But the kernel may also lack its family.
+            let removed = nft::remove(wanted.table).await;
+            if self.applied.is_some() {
+                removed?;
+            }
+            *self = Self { applied: None, is_removed: true };
+        }
+        Ok(())
+    }
+}
+
 /// Applies `wanted` unless the kernel already has it, and records the result in `table`.
 pub(super) async fn ensure_table(
     writer: &mut Writer,
@@ -30,6 +59,7 @@ pub(super) async fn ensure_table(
             applied.generation = generation;
             return Ok(());
         }
+        writer.n_repairs += 1;
         tracing::info!("another program changed our rules; restoring them");
     }
     // Until the new rules are applied, the state is unknown.

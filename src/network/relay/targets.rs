@@ -1,21 +1,41 @@
 //! Chooses the endpoint for a client of a relayed port. Pure.
 
+use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::net::{IpAddr, SocketAddrV4};
 
-use muster_model::{Affinity, Published, stable_hash};
+use muster_model::{Affinity, Published, PublishedRange, stable_hash};
 
 /// The current endpoints of a port.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Targets {
     endpoints: Vec<SocketAddrV4>,
     affinity: Affinity,
+    /// The first and last port of a range. `endpoints` are those of the first.
+    range: Option<(u16, u16)>,
 }
 
 impl Targets {
     pub(super) fn new(item: &Published) -> Self {
         let endpoints = item.endpoints.iter().map(|(at, port)| SocketAddrV4::new(*at, *port));
-        Self { endpoints: endpoints.collect(), affinity: item.affinity }
+        Self { endpoints: endpoints.collect(), affinity: item.affinity, range: None }
+    }
+
+    pub(super) fn of_range(range: &PublishedRange) -> Self {
+        Self { range: Some((range.first.port, range.last)), ..Self::new(&range.first) }
+    }
+
+    /// Returns the endpoints for the published port that a client has used.
+    pub(super) fn at(&self, port: u16) -> Cow<'_, Self> {
+        let Some((first, last)) = self.range else { return Cow::Borrowed(self) };
+        let shift = |to: &SocketAddrV4| {
+            Some(SocketAddrV4::new(*to.ip(), to.port().checked_add(port.checked_sub(first)?)?))
+        };
+        Cow::Owned(Self {
+            endpoints: self.endpoints.iter().filter(|_| port <= last).filter_map(shift).collect(),
+            range: None,
+            ..*self
+        })
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -47,7 +67,7 @@ mod tests {
 
     fn targets(affinity: Affinity, n: u8) -> Targets {
         let endpoint = |n| SocketAddrV4::new([10, 208, 0, n].into(), 80);
-        Targets { endpoints: (1..=n).map(endpoint).collect(), affinity }
+        Targets { endpoints: (1..=n).map(endpoint).collect(), affinity, range: None }
     }
 
     fn client(n: u16) -> IpAddr {

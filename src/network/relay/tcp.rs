@@ -2,7 +2,7 @@
 
 use std::io;
 use std::net::{SocketAddr, TcpListener};
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::time::Duration;
 
 use rustix::net::{Shutdown, sockopt};
@@ -13,7 +13,6 @@ use tokio::sync::{OwnedSemaphorePermit, watch};
 use super::targets::Targets;
 use super::{PortContext, wait_closed};
 use crate::send_if_changed;
-use crate::sockets::{BindAddress, ReuseMode, bind};
 
 /// Maximum number of connections waiting to be accepted.
 const BACKLOG: i32 = 1024;
@@ -36,10 +35,8 @@ pub(super) struct Port {
 }
 
 impl Port {
-    pub(super) fn open(bind_address: BindAddress, context: PortContext) -> io::Result<Self> {
-        // Otherwise, connections in TIME_WAIT from an earlier use would prevent binding.
-        let socket = bind(bind_address, ReuseMode::ReuseAddr)?.into();
-        Ok(Self { socket, context, targets: None })
+    pub(super) fn new(socket: OwnedFd, context: PortContext) -> Self {
+        Self { socket: socket.into(), context, targets: None }
     }
 
     pub(super) fn set(&mut self, targets: Targets) -> io::Result<()> {
@@ -94,7 +91,8 @@ async fn accept_loop(
         match next {
             Ok((client, from, permits)) => {
                 rotation += 1;
-                let order = now.borrow().order(from.ip(), rotation);
+                let Ok(to) = client.local_addr() else { continue };
+                let order = now.borrow().at(to.port()).order(from.ip(), rotation);
                 context.supervisor.spawn_until_stop("relayed", async move {
                     let _permits = permits;
                     if let Err(error) = proxy(client, &order).await {

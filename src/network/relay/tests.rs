@@ -146,7 +146,8 @@ fn connection_waits_at_the_connection_limit() {
         port_permits,
     };
     let bind_address = (Protocol::Tcp, (Ipv6Addr::LOCALHOST, port).into());
-    let mut relay = tcp::Port::open(bind_address, context).unwrap();
+    let socket = crate::sockets::bind(bind_address, ReuseMode::ReuseAddr).unwrap();
+    let mut relay = tcp::Port::new(socket, context);
     relay.set(Targets::new(&published("::1", Protocol::Tcp, port, &[endpoint("a")]))).unwrap();
     let [first, second] = [connect(port).unwrap(), connect(port).unwrap()];
     wait_for(|| all.available_permits() == 4);

@@ -7,7 +7,7 @@ use crate::scope::Scope;
 use crate::service::local_network_mode;
 use crate::verdict::{Notes, Verdict};
 use muster_compose::project::Port;
-use muster_model::{Deployment, PortMode, Protocol, PublishedPort, ServiceName};
+use muster_model::{Deployment, PortMode, PortRange, Protocol, PublishedPort, ServiceName};
 
 /// Ports of a service.
 pub(crate) struct Ports {
@@ -130,6 +130,7 @@ pub(crate) fn refuse_conflicts(deployments: &BTreeMap<ServiceName, Deployment>, 
     // Only ports with the same number can conflict. There can be 100,000 ports.
     let mut of_number: BTreeMap<(u16, Protocol), Vec<(&ServiceName, &PublishedPort)>> =
         BTreeMap::new();
+    let mut conflicts: BTreeMap<_, Vec<&PublishedPort>> = BTreeMap::new();
     for (name, port) in all {
         let earlier = of_number.entry((port.published, port.protocol)).or_default();
         earlier.push((name, port));
@@ -140,15 +141,20 @@ pub(crate) fn refuse_conflicts(deployments: &BTreeMap<ServiceName, Deployment>, 
             port.collides(taken) && !are_apart
         });
         let Some((other, _)) = earlier else { continue };
-        notes.add(
-            format!("services.{name}.ports"),
-            Verdict::Refused,
-            format!(
-                "port {}/{} is already published by service `{other}`",
-                port.published,
-                port.protocol.as_str()
-            ),
-            "publish another port",
-        );
+        conflicts.entry((name, *other)).or_default().push(port);
+    }
+    for ((name, other), ports) in conflicts {
+        for range in PortRange::group(ports) {
+            notes.add(
+                format!("services.{name}.ports"),
+                Verdict::Refused,
+                format!(
+                    "port {}/{} is already published by service `{other}`",
+                    range.published(),
+                    range.first.protocol.as_str()
+                ),
+                "publish another port",
+            );
+        }
     }
 }

@@ -161,6 +161,11 @@ fn row_29_early_crash_fails_up_and_prints_the_last_logs() {
     assert_eq!(output.code, 1, "yours to mend: {output:?}");
     assert!(output.stderr.contains("short-1 | no settings"), "{output:?}");
     assert!(output.stderr.contains("exited with code 3"), "{output:?}");
+    // An open port does not hide the crash.
+    let early = text("httpd -p 80; sleep 2; exit 1")
+        + "    restart: unless-stopped\n    ports: ['8099:80']\n";
+    let output = cluster.muster_in("h1", &cluster.compose("early", &early), &["up"]);
+    output.assert_exit(1, "exited with code 1");
     // A version that stays up is monitored, and then counts as stable.
     std::fs::write(folder.join("compose.yaml"), text("sleep 3600")).expect("the folder is ours");
     let output = cluster.muster_in("h1", &folder, &["up"]);

@@ -38,7 +38,11 @@ impl LoadGenerator {
     /// Requests `http://HOST:PORT/` from these hosts in turn. Returns after the first response.
     pub(crate) fn start(lab: &Lab, hosts: &[&str], port: u16) -> Self {
         let address = |host: &&str| SocketAddr::new(lab.address(host).parse().expect("IP"), port);
-        let addresses: Vec<SocketAddr> = hosts.iter().map(address).collect();
+        Self::start_at(lab, hosts.iter().map(address).collect())
+    }
+
+    /// Like [`Self::start`], for any addresses.
+    pub(crate) fn start_at(lab: &Lab, addresses: Vec<SocketAddr>) -> Self {
         let outside = File::open(lab.network_namespace("outside", "1")).expect("the lab runs");
         let stats = Arc::<Mutex<RequestStats>>::default();
         let (results, (stop, stopped)) = (Arc::clone(&stats), mpsc::channel());

@@ -793,6 +793,7 @@ fn kind(event: &Event) -> &'static str {
         Event::Wanted(..) => "wanted",
         Event::Measured(_) => "measured",
         Event::InPlace(_) | Event::OwnAddresses(_) | Event::Ingress(_) => "in place",
+        Event::Floating(_) => "floating",
         Event::Writable(_) => "writable",
         Event::Provider(_) | Event::Provides(_) | Event::Provided(..) => "provider",
         Event::Stored(_) => "stored",

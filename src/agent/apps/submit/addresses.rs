@@ -6,6 +6,7 @@ use crate::cluster::Cluster;
 use crate::handle::Agent;
 use crate::rpc::calls;
 use crate::rpc::client::RPC_TIMEOUT;
+use muster_logic::network::floating;
 use muster_model::{HostId, PublishedPort};
 
 impl Agent {
@@ -18,7 +19,10 @@ impl Agent {
         ports: &[PublishedPort],
     ) -> Vec<PublishedPort> {
         let mut left = ports::addresses(ports);
-        let held = muster_network::addresses_held(&left);
+        let mut held = muster_network::addresses_held(&left);
+        held.extend(
+            cluster.core.query(|core| floating::addresses(core.state())).await.unwrap_or_default(),
+        );
         left.retain(|address| !held.contains(address));
         if left.is_empty() {
             return Vec::new();

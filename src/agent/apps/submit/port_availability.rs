@@ -10,7 +10,7 @@ use crate::handle::Agent;
 use crate::rpc::calls;
 use crate::rpc::client::{RPC_TIMEOUT, live_members};
 use muster_api::{ApiError, Refusal};
-use muster_model::{AppName, HostId, PortMode, PublishedPort, Revision};
+use muster_model::{AppName, HostId, PortMode, PortRange, PublishedPort, Revision};
 
 impl Agent {
     /// Returns why ports of a revision are unavailable: first by cluster state, then by the answers of all live hosts.
@@ -48,13 +48,18 @@ impl Agent {
                         use `tcp`";
             refusals.push(refusal(message, hint));
         }
-        for (port, owner) in conflicts {
-            let (port, protocol) = (port.published, port.protocol.as_str());
+        for (range, owner) in conflicts {
+            let (port, protocol) = (range.published(), range.first.protocol.as_str());
             let message = format!("port {port}/{protocol} is already published by app `{owner}`");
             refusals.push(refusal(message, "publish another port, or stop that app"));
         }
+        let numbers = BTreeSet::from_iter(ours.iter().map(|port| (port.published, port.protocol)));
         // Ports that this app already publishes are reserved by muster itself.
-        let is_ours = |port: &&PublishedPort| ours.iter().any(|ours| ours.collides(port));
+        let is_ours = |port: &&PublishedPort| {
+            ours.contains(port)
+                || numbers.contains(&(port.published, port.protocol))
+                    && ours.iter().any(|ours| ours.collides(port))
+        };
         let new: Vec<PublishedPort> = wanted.iter().filter(|p| !is_ours(p)).cloned().collect();
         if new.is_empty() || !refusals.is_empty() {
             return Ok(refusals);
@@ -62,7 +67,9 @@ impl Agent {
         let query_host = |host| self.ports_in_use_on(cluster, host, &new);
         let addresses = self.unknown_addresses(cluster, &peers, &new);
         let (unheld, taken) = tokio::join!(addresses, query_all(&peers, RPC_TIMEOUT, query_host));
-        refusals.extend(unheld.into_iter().map(unknown_address));
+        refusals.extend(
+            PortRange::group(&unheld).into_iter().map(|range| unknown_address(range.first)),
+        );
         let n_peers = peers.len();
         let names = cluster.core.query(move |core| {
             let view = core.view();

@@ -1,6 +1,6 @@
 //! Checks published ports against the cluster's state. Pure.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use crate::errors::refusal;
@@ -8,7 +8,7 @@ use muster_api::Refusal;
 use muster_logic::core::Core;
 use muster_logic::plan::targets::run_ports;
 use muster_logic::view::{ClusterView, HostView};
-use muster_model::{AppName, Liveness, Plan, Protocol, PublishedPort};
+use muster_model::{AppName, Liveness, Plan, PortRange, Protocol, PublishedPort};
 
 /// Returns the ports that need SCTP, with the live hosts that lack it. Older agents that do not report it count as
 /// supporting it.
@@ -20,7 +20,7 @@ pub(super) fn without_sctp(
     let hosts = view.hosts.values().filter(lacks_sctp);
     let names: Vec<String> = hosts.map(|host| format!("`{}`", host.facts.name)).collect();
     let needs = wanted.iter().filter(|port| port.protocol == Protocol::Sctp && !names.is_empty());
-    needs.map(|port| (port.clone(), names.join(", "))).collect()
+    PortRange::group(needs).into_iter().map(|range| (range.first, names.join(", "))).collect()
 }
 
 /// Returns the addresses of published ports, except for wildcard addresses and those of this host.
@@ -52,13 +52,17 @@ pub(super) fn port_conflicts(
     core: &Core,
     app: &AppName,
     wanted: &BTreeSet<PublishedPort>,
-) -> Vec<(PublishedPort, AppName)> {
+) -> Vec<(PortRange, AppName)> {
     let mut taken = Vec::new();
     for other in core.state().apps().filter(|other| *other != app) {
-        for port in ports_of(core, other) {
-            let clash = wanted.iter().find(|wanted| wanted.collides(&port));
-            taken.extend(clash.map(|clash| (clash.clone(), other.clone())));
-        }
+        let mut theirs: BTreeMap<u16, Vec<PublishedPort>> = BTreeMap::new();
+        ports_of(core, other)
+            .into_iter()
+            .for_each(|port| theirs.entry(port.published).or_default().push(port));
+        let clashes = wanted.iter().filter(|port| {
+            theirs.get(&port.published).is_some_and(|all| all.iter().any(|one| one.collides(port)))
+        });
+        taken.extend(PortRange::group(clashes).into_iter().map(|range| (range, other.clone())));
     }
     taken
 }

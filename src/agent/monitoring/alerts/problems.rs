@@ -38,6 +38,11 @@ pub(super) fn cluster_alerts(core: &Core, wall: WallSeconds) -> Vec<Alert> {
         all.extend(backups.hosts.iter().flat_map(backup_alerts));
     }
     // Older versions cannot read alerts of a new kind.
+    all.extend(crate::floating::list(core).into_iter().filter_map(|view| {
+        let address = view.settings.address.to_string();
+        let message = format!("floating address `{address}`: {}", view.problem?);
+        Some(alert(AlertKind::HostDown, &address, &message))
+    }));
     all.extend(overdue(&core.view(), wall).iter().map(|overdue| {
         alert(AlertKind::BackupFailing, &format!("{}.standby", overdue.volume), &describe(overdue))
     }));

@@ -140,15 +140,16 @@ pub(crate) fn status(replica: &ReplicaView, now: WallSeconds) -> String {
 
 /// Formats ports such as `0.0.0.0:8080->80/tcp`.
 pub(crate) fn ports(ports: &[PublishedPort]) -> String {
-    let one = |port: &PublishedPort| {
+    let one = |range: &muster_model::PortRange| {
+        let (port, published, targets) = (&range.first, range.published(), range.targets());
         let address = match port.host_ip {
             Some(IpAddr::V6(ip)) => format!("[{ip}]"),
             Some(IpAddr::V4(ip)) => ip.to_string(),
             None => "0.0.0.0".to_owned(),
         };
-        format!("{address}:{}->{}/{}", port.published, port.target, port.protocol.as_str())
+        format!("{address}:{published}->{targets}/{}", port.protocol.as_str())
     };
-    ports.iter().map(one).collect::<Vec<_>>().join(", ")
+    muster_model::PortRange::group(ports).iter().map(one).collect::<Vec<_>>().join(", ")
 }
 
 /// Formats a duration as Docker does: `5 minutes`, `About an hour`.

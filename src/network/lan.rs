@@ -1,0 +1,66 @@
+//! Containers on the LAN (`macvlan` and `ipvlan`). Docker gives a container one default route, but such a container
+//! needs two gateways: the router for clients on other subnets, and its bridge for the cluster.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io;
+use std::net::Ipv4Addr;
+use std::os::fd::AsFd;
+
+use ipnet::Ipv4Net;
+use rtnetlink::RouteMessageBuilder;
+use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
+
+use super::NetworkError;
+use super::netlink::{failed, with_handle};
+use muster_model::LanRoutes;
+
+/// Returns the interfaces that can be the parent of such a network. Omits those that come and go with containers.
+pub fn parent_interfaces() -> BTreeSet<String> {
+    let all = fs::read_dir("/sys/class/net").into_iter().flatten().flatten();
+    // A port of a bridge or bond cannot be a parent.
+    let all = all.filter(|entry| !entry.path().join("master").exists());
+    let names = all.filter_map(|entry| entry.file_name().into_string().ok());
+    names.filter(|name| name != "lo" && !name.starts_with("veth")).collect()
+}
+
+/// Routes the pool through a container's bridge, and everything else through the LAN. Blocks.
+///
+/// # Errors
+///
+/// If the container has exited, or the kernel rejects a route.
+pub fn set_routes(container: &LanRoutes, pool: Ipv4Net) -> Result<(), NetworkError> {
+    let gateway = |is_bridge| container.gateways.iter().find(|it| pool.contains(*it) == is_bridge);
+    let routes = [(pool, gateway(true)), (Ipv4Net::default(), gateway(false))];
+    let kernel = |cause| NetworkError::Kernel {
+        action: "enter the network of a container".to_owned(),
+        cause,
+    };
+    let enter = || -> io::Result<_> {
+        let namespace = File::open(format!("/proc/{}/ns/net", container.pid))?;
+        // The process id may have been reused by a program of the host.
+        if fs::read_link(format!("/proc/{}/ns/net", container.pid))?
+            == fs::read_link("/proc/self/ns/net")?
+        {
+            return Err(io::ErrorKind::NotFound.into());
+        }
+        move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))?;
+        tokio::runtime::Builder::new_current_thread().enable_all().build()
+    };
+    let work = || {
+        enter().map_err(kernel)?.block_on(with_handle(|handle| async move {
+            for (to, gateway) in routes {
+                let Some(gateway) = gateway else { continue };
+                let route = RouteMessageBuilder::<Ipv4Addr>::new()
+                    .destination_prefix(to.network(), to.prefix_len())
+                    .gateway(*gateway);
+                let added = handle.route().add(route.build()).replace().execute().await;
+                added.map_err(failed(format!("route {to} through {gateway}")))?;
+            }
+            Ok(())
+        }))
+    };
+    // The namespace belongs to the thread, which must not be reused.
+    std::thread::scope(|scope| scope.spawn(work).join())
+        .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+}
