@@ -2,6 +2,7 @@
 //! tells it what to serve; it outlives this agent.
 
 pub(crate) mod certificates;
+mod middlewares;
 mod process;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,10 +22,12 @@ use muster_api::SiteView;
 use muster_ingress::control::{ControlCommand, frame};
 use muster_ingress::report::{Report, SiteReport};
 use muster_logic::core::Event;
+use muster_logic::ingress::middlewares::older_hosts;
 use muster_logic::ingress::proxies::{explanation, is_from_labels};
 use muster_logic::view::ClusterView;
 use muster_model::{
-    AppName, Challenge, KeyPair, NetworkIntent, Protocol, Published, ServiceName, Sites, WEB_PORTS,
+    AppName, Challenge, KeyPair, NetworkIntent, Protocol, Published, ServiceName, SiteRoute, Sites,
+    WEB_PORTS,
 };
 use muster_runtime::supervisor::Supervisor;
 
@@ -199,7 +202,7 @@ impl Ingress {
     }
 }
 
-/// Adds to each site that belongs to another reverse proxy why the ingress does not serve it.
+/// Adds to each site why the ingress does not serve it as configured.
 pub(super) fn with_reasons(
     mut views: Vec<SiteView>,
     sites: &Sites,
@@ -209,6 +212,16 @@ pub(super) fn with_reasons(
     let labelled: BTreeSet<_> = labelled.map(|site| (&site.app, &site.service)).collect();
     for view in views.iter_mut().filter(|view| labelled.contains(&(&view.app, &view.service))) {
         view.withheld = explanation(cluster, &view.app);
+    }
+    let older = older_hosts(cluster.state);
+    for SiteRoute { app, service, route, .. } in &sites.routes {
+        let Some(reason) = muster_views::ingress::explanation(&older, route, &route.filters) else {
+            continue;
+        };
+        let own = views.iter_mut().filter(|view| (&view.app, &view.service) == (app, service));
+        for view in own.filter(|view| route.hosts.contains(&view.host)) {
+            view.withheld.get_or_insert_with(|| reason.clone());
+        }
     }
     views
 }

@@ -39,6 +39,7 @@ fn redacted(revision: &Revision) -> Revision {
     revision.parents.fill(alias(&revision.app, revision.sequence.saturating_sub(1)));
     for (_, deployment) in deployments(&mut revision) {
         deployment.routes = deployment.routes.iter().map(credentials::redacted_route).collect();
+        deployment.middlewares.clear();
         redact_container(&mut deployment.container);
     }
     revision
@@ -64,10 +65,12 @@ pub(super) fn without_guesses(
     for (name, deployment) in deployments(&mut revision) {
         let Some(known) = current.and_then(|current| current.deployment(name)) else { continue };
         for (route, known) in deployment.routes.iter_mut().zip(&known.routes) {
+            route.filters.has_default = known.filters.has_default;
             if *route == credentials::redacted_route(known) {
                 route.clone_from(known);
             }
         }
+        deployment.middlewares.clone_from(&known.middlewares);
         restore(&mut deployment.container, &known.container);
     }
     revision.into()

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use muster_model::{AppName, ServiceName};
 
+use crate::middleware::rate_limit::Limiters;
 use crate::report::{BOUNDS_MS, SiteReport};
 
 /// The counters of a service. They keep counting when its routes change.
@@ -73,6 +74,8 @@ pub(crate) struct CounterRegistry {
     by_service: Mutex<BTreeMap<(AppName, ServiceName), Arc<Counters>>>,
     /// Number of open connections of clients.
     pub(crate) connections: Arc<Counters>,
+    /// The state of rate limits.
+    pub(crate) limiters: Limiters,
 }
 
 impl CounterRegistry {

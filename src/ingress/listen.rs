@@ -18,6 +18,7 @@ use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
 use crate::local_tasks::LocalExecutor;
+use crate::middleware::filter::admit_address;
 use crate::middleware::headers::Client;
 use crate::routing::table::Site;
 use crate::serve::serve;
@@ -194,7 +195,10 @@ async fn serve_passthrough<T>(
 where
     T: AsyncRead + AsyncWrite + Unpin,
 {
-    if site.route.is_protected() {
+    let client = addresses.0.ip().to_canonical();
+    if site.layers.iter().any(|layer| layer.filters.reads_requests())
+        || admit_address(site, client, client).is_err()
+    {
         return Err(io::Error::other("the site is closed"));
     }
     let _open = site.counters.open();

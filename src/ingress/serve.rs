@@ -64,17 +64,18 @@ pub(crate) async fn serve(
     let protocol = strip_hop_by_hop(&mut parts.headers);
     client.set_forwarded(&mut parts.headers, is_trusted);
     parts.extensions.clear();
-    let (mut response, tunnel) = match filter::admit(&worker, &site, &mut parts, origin).await {
-        Err(refusal) => (*refusal, None),
-        Ok(user) => {
-            entry.user = user;
-            let upgrade_request = protocol.map(|protocol| (protocol, upgrade));
-            let (response, replica, tunnel) =
-                respond(&worker, &site, (parts, body), upgrade_request).await;
-            entry.replica = replica;
-            (response, tunnel)
-        }
-    };
+    let (mut response, tunnel) =
+        match filter::admit(&worker, &site, &mut parts, (&client, origin)).await {
+            Err(refusal) => (*refusal, None),
+            Ok(user) => {
+                entry.user = user;
+                let upgrade_request = protocol.map(|protocol| (protocol, upgrade));
+                let (response, replica, tunnel) =
+                    respond(&worker, &site, (parts, body), upgrade_request).await;
+                entry.replica = replica;
+                (response, tunnel)
+            }
+        };
     if let Some(accepted) = accepted.filter(|_| tunnel.is_none()) {
         response = accepted.compress(response).await;
     }
@@ -107,9 +108,11 @@ fn route(
         let text = "This site needs a TLS connection for its own name.";
         return Err(plain(StatusCode::MISDIRECTED_REQUEST, text).into());
     }
+    let needs_https =
+        |site: &Site| site.route.filters.guards.iter().any(|guard| guard.middleware.https_only);
     let site = match table.find(lookup, PathComparison::Exact) {
-        RouteMatch::Site(site) => site,
-        RouteMatch::HttpsRequired => {
+        RouteMatch::Site(site) if client.is_secure() || !needs_https(site) => site,
+        RouteMatch::Site(_) | RouteMatch::HttpsRequired => {
             let path = request.uri.path_and_query().map_or("/", |path| path.as_str());
             let to = format!("https://{host}{path}");
             return Err(redirect(StatusCode::PERMANENT_REDIRECT, &to).into());
@@ -122,7 +125,8 @@ fn route(
     if let Some((status, to)) = site.redirects.iter().find_map(|redirect| redirect.apply(lookup)) {
         return Err(redirect(status, &to).into());
     }
-    let needs_true_path = site.route.filters.forward_auth.is_some() || is_divided;
+    let needs_true_path =
+        is_divided || site.layers.iter().any(|layer| layer.filters.forward_auth.is_some());
     if needs_true_path && !site.trusts(client.address) {
         strip_path_overrides(&mut request.headers);
     }

@@ -6,6 +6,7 @@ mod completion;
 mod deprecated;
 pub mod history;
 pub mod hosts;
+pub mod ingress;
 mod inventory;
 pub mod networks;
 mod nodes;

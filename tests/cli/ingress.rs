@@ -247,3 +247,47 @@ fn name_outside_the_constraints_is_trusted_after_a_rotation() {
         assert!(!is_trusted(&host, "old.pem", "one"));
     });
 }
+
+#[test]
+fn middlewares_are_stored_whole_and_their_values_stay_hidden() {
+    isolated(|| {
+        let host = Host::initialized();
+        let token = "middlewares:\n  all: {allow: lan, headers: {request: {X-Key: s3cret}}}\n";
+        host.sandbox.write("m.yaml", &format!("{token}  bad: {{rate_limit: often}}\n"));
+        host.run("ingress middleware add m.yaml").assert_exit(1, "`middlewares.bad.rate_limit`");
+        host.run("ingress middleware default all").assert_exit(1, "has no middleware `all`");
+        host.sandbox.write("m.yaml", token);
+        host.succeeds("ingress middleware add m.yaml");
+        let file = "services:\n  web:\n    image: nginx:1.27\n    x-ingress: {host: a.test, middlewares: all}\n    \
+                    labels: {traefik.http.middlewares.m.headers.customrequestheaders.A: s3cret}\n";
+        host.sandbox.write("site.yaml", file);
+        host.succeeds("-p shop -f site.yaml up -d");
+        host.run("ingress middleware default all --except shop/db").assert_exit(1, "`shop/db`");
+        host.succeeds("ingress middleware default all@file");
+        assert!(!host.succeeds("-p shop diff 1 2").stdout.contains("routes"));
+        let table = "NAME   SETTINGS         DEFAULT\nall    allow, headers   yes\n";
+        check(&host.run("ingress middleware ls"), 0, table, "");
+        host.run("ingress middleware rm all").assert_exit(1, "is the default");
+
+        let anna = crate::access::projects::member(&host, "anna", "deployer");
+        anna.refuses("ingress middleware default --off", "concerns the whole cluster");
+        anna.write("site.yaml", file);
+        anna.succeeds("-p shop -f site.yaml up -d");
+        let client = Client::new(host.sandbox.socket());
+        let current = host.runtime.block_on(client.revision(&"shop".into())).unwrap();
+        assert_eq!(current.sequence, 2, "the same file changes nothing");
+        assert!(current.deployments.values().all(|web| web.routes[0].filters.has_default));
+
+        host.sandbox.write("site.yaml", &file.replace("s3cret", "s3cret2"));
+        host.succeeds("-p shop -f site.yaml up -d");
+        let viewer = crate::access::projects::member(&host, "bob", "viewer");
+        let reads = [
+            viewer.succeeds("-p shop diff 1 3"),
+            host.succeeds("ingress middleware ls --json"),
+            host.succeeds("audit"),
+        ];
+        assert!(!format!("{reads:?}").contains("s3cret"), "{reads:?}");
+        host.succeeds("ingress middleware default --off");
+        host.run("ingress middleware rm all").assert_exit(0, "`a.test` refuses requests");
+    });
+}

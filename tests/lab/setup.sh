@@ -14,6 +14,7 @@ readonly NEEDS=(
   debootstrap:debootstrap strace:strace docker-registry:docker-registry pebble:pebble
   bindfs:bindfs rsync:rsync sshd:openssh-server openssl:openssl
   miniupnpd:miniupnpd-nftables pip3:python3-pip caddy:caddy systemctl:systemd faketime:faketime
+  lego:lego knotd:knot dnsmasq:dnsmasq-base dig:bind9-dnsutils
 )
 readonly POLICY=/usr/sbin/policy-rc.d
 REPOSITORY=$(realpath "$(dirname "$(realpath "${BASH_SOURCE[0]}")")/../..")
@@ -53,6 +54,7 @@ keyring_package() {
 browser_packages() {
   if ! is_there chromium && grep -qx ID=debian /etc/os-release 2>/dev/null; then echo chromium; fi
   python3 -c 'import ensurepip' 2>/dev/null || echo python3-venv
+  /usr/bin/python3 -c 'import docker' 2>/dev/null || echo python3-docker
 }
 
 has_tools() { cmp -s "$REQUIREMENTS" "$TOOLS/requirements.txt"; }

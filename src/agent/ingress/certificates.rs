@@ -15,6 +15,7 @@ mod challenges;
 mod client;
 mod constraints;
 mod custom;
+mod lego;
 pub(crate) mod local;
 mod orders;
 mod stored;
@@ -30,14 +31,43 @@ use crate::access::audit::AuditChange;
 use crate::handle::Agent;
 use muster_api::{
     AcmeView, AddCertificate, ApiError, CertificateAdded, LocalAuthorityRotated,
-    LocalAuthorityView, Principal, RemoveCertificate, RotateLocalAuthority, SetAcme, StoredChanged,
-    WebAddresses, WebAddressesView,
+    LocalAuthorityView, MiddlewareChange, MiddlewaresChanged, MiddlewaresView, Principal,
+    RemoveCertificate, RotateLocalAuthority, SetAcme, StoredChanged, WebAddresses,
+    WebAddressesView,
 };
 
 #[async_trait]
 impl WebAddresses for Agent {
     async fn web_addresses(&self) -> Result<WebAddressesView, ApiError> {
         views::view(&*self.cluster()?).await
+    }
+
+    async fn middlewares(&self) -> Result<MiddlewaresView, ApiError> {
+        self.cluster()?
+            .core
+            .on_snapshot(|core| muster_views::ingress::middlewares(&core.view()))
+            .await
+    }
+
+    async fn change_middlewares(
+        &self,
+        principal: &Principal,
+        request: MiddlewareChange,
+    ) -> Result<MiddlewaresChanged, ApiError> {
+        let cluster = self.cluster()?;
+        let verb = match &request {
+            MiddlewareChange::Add(_) => "add".to_owned(),
+            MiddlewareChange::Remove(_) => "rm".to_owned(),
+            MiddlewareChange::Default(default) => default
+                .except
+                .iter()
+                .fold("default".to_owned(), |text, one| text + " --except " + one),
+        };
+        let result = self.store_middlewares(&cluster, principal, request).await;
+        let names = result.as_ref().map(|changed| changed.names.join(", ")).unwrap_or_default();
+        let changed = AuditChange::to(format!("ingress middleware {verb}"), names);
+        self.audit_change(&principal.by(), changed, &result).await;
+        result
     }
 
     async fn local_authority(&self) -> Result<LocalAuthorityView, ApiError> {

@@ -45,6 +45,9 @@ const PERMISSIONS: &[(&str, u8)] = &[
     ("/v1/paths", ALL),
     ("/v1/resolver", ALL),
     ("/v1/networks", ALL),
+    ("/v1/networks/addresses", ALL),
+    ("/v1/networks/addresses/add", WRITERS),
+    ("/v1/networks/addresses/remove", WRITERS),
     ("/v1/nodes/plan", ALL),
     ("/v1/nodes/change", WRITERS),
     ("/v1/provider", ALL),
@@ -101,6 +104,8 @@ const PERMISSIONS: &[(&str, u8)] = &[
     ("/v1/ingress/ca", ALL),
     ("/v1/ingress/ca/rotate", WRITERS),
     ("/v1/ingress/set", WRITERS),
+    ("/v1/ingress/middlewares", ALL),
+    ("/v1/ingress/middlewares/change", WRITERS),
     ("/v1/ingress/certificates/add", WRITERS),
     ("/v1/ingress/certificates/remove", WRITERS),
     ("/v1/alerts", ALL),
@@ -242,13 +247,35 @@ fn permission_table_covers_every_route() {
     assert_eq!(routes, listed);
 }
 
+/// Returns the methods to try. With `GET`, some paths mean a host or a project of that name.
+fn methods(path: &str) -> &'static [&'static str] {
+    match path.rsplit_once('/') {
+        Some(("/v1/nodes" | "/v1/compose", name)) if !name.starts_with('{') => &["POST"],
+        _ => &["GET", "POST"],
+    }
+}
+
+#[tokio::test]
+async fn no_route_hides_a_name() {
+    let running = TestServer::new().await;
+    let paths = || PERMISSIONS.iter().filter_map(|(path, _)| path.rsplit_once('/'));
+    for (parent, _) in paths().filter(|(_, name)| name.starts_with('{')) {
+        for (_, name) in paths().filter(|(other, name)| *other == parent && !name.starts_with('{'))
+        {
+            let (_, body) =
+                running.request_as(SOCKET, "GET", &format!("{parent}/{name}"), "").await;
+            assert!(!body.contains("does not support this request"), "{parent}/{name}: {body}");
+        }
+    }
+}
+
 #[tokio::test]
 async fn every_listener_enforces_the_permission_table() {
     let running = TestServer::new().await;
     for &(path, may) in PERMISSIONS {
         let real = fill_path(path);
         let mut n_methods = 0;
-        for method in ["GET", "POST"] {
+        for method in methods(path) {
             for caller in [VIEWERS, OPERATORS, SOCKET] {
                 running.backend.state().refused.clear();
                 let before = running.backend.state().askers.len();

@@ -10,8 +10,9 @@ use serde::{Deserialize, Serialize};
 use crate::client::{CLUSTER_TIMEOUT, LOCAL_TIMEOUT};
 use crate::handler::RequestContext;
 use crate::handler::bodies::json;
-use crate::{Principal, StoredChanged};
-use muster_model::{AppName, ServiceName};
+use crate::{ApiError, Principal, StoredChanged};
+use muster_model::{AppName, DefaultMiddleware, DnsProvider, ServiceName};
+use muster_translate::extensions::ingress::{MiddlewareFile, read_middlewares};
 
 endpoints! {
     /// Sites and their certificates.
@@ -44,7 +45,86 @@ endpoints! {
         fn remove_certificate(principal: &Principal, request: RemoveCertificate) -> StoredChanged {
             POST "/v1/ingress/certificates/remove", Change, timeout: CLUSTER_TIMEOUT;
         }
+        /// Returns the stored middlewares without their values, and the default.
+        fn middlewares() -> MiddlewaresView, unsupported: "store middlewares" {
+            GET "/v1/ingress/middlewares", Look, timeout: LOCAL_TIMEOUT;
+        }
+        /// Stores or removes middlewares, or sets the default for all sites.
+        fn change_middlewares(
+            principal: &Principal, request: MiddlewareChange
+        ) -> MiddlewaresChanged, unsupported: "store middlewares" {
+            POST "/v1/ingress/middlewares/change", Change, timeout: CLUSTER_TIMEOUT;
+        }
     }
+}
+
+/// Response to `muster ingress middleware ls`.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+pub struct MiddlewaresView {
+    /// The stored middlewares, sorted by name.
+    pub middlewares: Vec<MiddlewareView>,
+    /// The one that applies to all sites.
+    pub default: DefaultMiddleware,
+}
+
+/// A stored middleware.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct MiddlewareView {
+    /// Its name, without `@file`.
+    pub name: String,
+    /// The keys that it sets, and the middlewares that it refers to.
+    pub settings: Vec<String>,
+    /// Why it closes the sites that use it.
+    pub problem: Option<String>,
+}
+
+/// `muster ingress middleware add`, `rm` and `default`.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum MiddlewareChange {
+    /// Stores the middlewares in this YAML text, and replaces those with the same names.
+    Add(String),
+    /// Removes the middleware with this name.
+    Remove(String),
+    /// Replaces the default.
+    Default(DefaultMiddleware),
+}
+
+impl MiddlewareChange {
+    /// Parses the text of [`Self::Add`].
+    ///
+    /// # Errors
+    ///
+    /// The first mistake.
+    pub fn parse(text: &str) -> Result<MiddlewareFile, ApiError> {
+        let invalid =
+            |reason: &str| ApiError::user(format!("invalid file of middlewares: {reason}"));
+        let documents = muster_compose::print::yaml_documents(text).map_err(|why| invalid(&why))?;
+        let [document] = &documents[..] else {
+            return Err(invalid("it must have one YAML document"));
+        };
+        read_middlewares(document)
+            .map_err(|it| invalid(&format!("`{}`: {}", it.key, it.reason)).hint(it.remedy))
+    }
+}
+
+impl fmt::Debug for MiddlewareChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // Keep credentials out of logs.
+        f.debug_struct("MiddlewareChange").finish_non_exhaustive()
+    }
+}
+
+/// Response to [`MiddlewareChange`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct MiddlewaresChanged {
+    /// The middlewares concerned.
+    pub names: Vec<String>,
+    /// Settings without effect, and sites that are closed now.
+    pub warnings: Vec<String>,
+    /// Where the change is stored.
+    #[serde(flatten)]
+    pub stored: StoredChanged,
 }
 
 /// Response to `muster ingress ls`.
@@ -71,6 +151,12 @@ pub struct AcmeView {
     /// Program that changes DNS records.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dns_command: Option<String>,
+    /// Name of the DNS provider.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dns_provider: Option<String>,
+    /// Wildcards whose certificates sites share.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub wildcards: BTreeSet<String>,
 }
 
 /// A host name that leads to a service.
@@ -96,7 +182,8 @@ pub struct SiteView {
     /// Time of the next attempt to get a certificate, in seconds since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retry: Option<u64>,
-    /// Why muster does not serve it, if it belongs to another reverse proxy.
+    /// Why muster does not serve it as configured: it belongs to another reverse proxy, a middleware or login server
+    /// is missing, or a host is too old.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub withheld: Option<String>,
 }
@@ -148,6 +235,12 @@ pub struct SetAcme {
     /// Program that changes DNS records; an empty one removes it. Only accepted from the host itself.
     #[serde(default)]
     pub dns_command: Option<String>,
+    /// DNS provider, which replaces `dns_command`; one with an empty name removes it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dns_provider: Option<DnsProvider>,
+    /// Domains whose sites share a wildcard certificate.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub wildcards: Option<Vec<String>>,
     /// Removes the settings. Existing certificates are used until they expire.
     #[serde(default)]
     pub off: bool,

@@ -17,7 +17,7 @@ const STORED: StoredChanged = StoredChanged { changed: true, stored: 2, alive: H
 fn view(request: &SetAcme) -> AcmeView {
     let SetAcme { email, directory, dns_command, .. } = request.clone();
     let directory = directory.or_else(|| Some("https://ca.example/dir".to_owned()));
-    AcmeView { email, directory, dns_command }
+    AcmeView { email, directory, dns_command, ..AcmeView::default() }
 }
 
 fn site(host: &str, is_public: bool) -> SiteView {

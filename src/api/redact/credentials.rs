@@ -9,10 +9,10 @@ use super::REDACTED;
 use muster_model::{Filters, ForwardAuth, Matcher, ProxyRule, Route};
 
 /// Fields of a route that viewers see, besides `filters`.
-const PUBLIC_FIELDS: [&str; 7] =
-    ["hosts", "paths", "port", "upstream", "tls", "priority", "origin"];
+const PUBLIC_FIELDS: [&str; 8] =
+    ["hosts", "paths", "port", "upstream", "tls", "priority", "origin", "server"];
 /// Filters that viewers see.
-const PUBLIC_FILTERS: [&str; 10] = [
+const PUBLIC_FILTERS: [&str; 14] = [
     "redirect",
     "clients",
     "trusted",
@@ -23,6 +23,10 @@ const PUBLIC_FILTERS: [&str; 10] = [
     "sticky",
     "compress",
     "proxy_protocol",
+    "rate_limit",
+    "middlewares",
+    "foreign_auth",
+    "has_default",
 ];
 
 /// Returns a route without credentials. It still shows which users, headers and server it has.
@@ -30,6 +34,10 @@ pub(super) fn redacted_route(route: &Route) -> Route {
     let without_rule = Route { rule: None, ..route.clone() };
     let mut json =
         serde_json::to_value(without_rule).expect("a route contains only strings and numbers");
+    if let Some(nested) = json.get_mut("guarded") {
+        // The rest is the fallback for older hosts.
+        json = nested.take();
+    }
     if let Value::Object(fields) = &mut json {
         fields.retain(|key, _| key == "filters" || PUBLIC_FIELDS.contains(&key.as_str()));
         if let Some(Value::Object(filters)) = fields.get_mut("filters") {
@@ -92,6 +100,7 @@ fn is_in_label(key: &str, value: &str) -> bool {
 /// Returns true if the value of a [`Difference`](crate::Difference) may contain a credential.
 pub(crate) fn is_in_setting(key: &str, value: &str) -> bool {
     match key.split('.').collect::<Vec<_>>()[..] {
+        ["middlewares", ..] => true,
         ["routes", _, "filters", filter, ..] => !PUBLIC_FILTERS.contains(&filter),
         ["routes", _, field, ..] => !PUBLIC_FIELDS.contains(&field),
         _ => key.split_once("labels.").is_some_and(|(_, label)| is_in_label(label, value)),
@@ -102,7 +111,7 @@ pub(crate) fn is_in_setting(key: &str, value: &str) -> bool {
 /// that can have credentials.
 pub(crate) fn redacted_message(text: &str) -> String {
     let line = text.lines().next().unwrap_or_default();
-    let settings = ["routes.", "labels", "x-ingress", "traefik.", "caddy"];
+    let settings = ["routes.", "middlewares.", "labels", "x-ingress", "traefik.", "caddy"];
     let Some(start) = settings.iter().filter_map(|word| line.find(word)).min() else {
         return line.to_owned();
     };

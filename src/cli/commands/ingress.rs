@@ -2,6 +2,7 @@
 
 pub(crate) mod ca;
 mod ls;
+mod middleware;
 mod serve;
 mod set;
 
@@ -36,6 +37,9 @@ enum IngressCommand {
     Serve(serve::ServeArgs),
     Set(Box<set::SetArgs>),
     Ca(ca::CaArgs),
+    /// Store middlewares that sites share, and choose a default for all sites
+    #[command(subcommand)]
+    Middleware(middleware::MiddlewareCommand),
     /// Use certificates that you got elsewhere
     #[command(subcommand)]
     Certificate(CertificateCommand),
@@ -70,6 +74,7 @@ pub(crate) async fn run(args: IngressArgs, context: &Context) -> CliResult {
         }
         IngressCommand::Serve(args) => serve::run(args, context).await,
         IngressCommand::Set(args) => set::run(*args, context).await,
+        IngressCommand::Middleware(command) => middleware::run(command, context).await,
         IngressCommand::Ca(args) => ca::run(args, context).await,
         IngressCommand::Certificate(CertificateCommand::Add { cert, key }) => {
             add(&cert, &key, context).await

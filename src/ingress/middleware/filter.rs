@@ -1,5 +1,5 @@
-//! Applies a site's filters before a request is forwarded: allowed networks, redirects, passwords, forward
-//! authentication, and changes to paths and headers.
+//! Applies a site's filters before a request is forwarded: allowed networks, rate limits, redirects, passwords,
+//! forward authentication, and changes to paths and headers.
 
 use std::net::IpAddr;
 use std::rc::Rc;
@@ -9,7 +9,7 @@ use std::time::Duration;
 use data_encoding::BASE64;
 use hyper::header::{
     AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, HOST, HeaderMap, HeaderName, HeaderValue,
-    WWW_AUTHENTICATE,
+    RETRY_AFTER, WWW_AUTHENTICATE,
 };
 use hyper::http::request::Parts;
 use hyper::http::uri::PathAndQuery;
@@ -17,19 +17,21 @@ use hyper::{Method, Request, Response, StatusCode, Uri, Version};
 use muster_model::{Filters, ForwardAuth, HttpUrl, Redirect, Upstream};
 use tokio::time::timeout;
 
-use super::headers::strip_hop_by_hop;
+use super::headers::{Client, strip_hop_by_hop, strip_path_overrides};
 use super::rewrite::rewrite;
 use super::{headers, password};
 use crate::body::ResponseBody;
 use crate::pages::{plain, redirect};
 use crate::pool::{Purpose, Sender};
 use crate::request_body::RequestBody;
-use crate::routing::table::Site;
+use crate::routing::table::{Layer, Site};
 use crate::routing::target::{TargetError, with_path};
 use crate::worker::Worker;
 
 /// Maximum time for the response of an authentication server.
 const AUTH_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum number of times that a request is passed to a machine outside a cluster.
+const HOPS_MAX: usize = 3;
 
 /// The response to a request that is rejected.
 pub(crate) type Rejection = Box<Response<ResponseBody>>;
@@ -43,16 +45,74 @@ pub(crate) async fn admit(
     worker: &Rc<Worker>,
     site: &Arc<Site>,
     request: &mut Parts,
-    client: IpAddr,
+    (client, origin): (&Client, IpAddr),
 ) -> Result<Option<String>, Rejection> {
-    let filters = &site.route.filters;
     let mut user = None;
-    if *filters == Filters::default() {
+    if site.route.server.is_some() {
+        count_hop(&mut request.headers)?;
+    }
+    if site.route.filters == Filters::default() {
         return Ok(user);
     }
-    if !filters.clients.is_empty() && !filters.clients.iter().any(|net| net.contains(&client)) {
-        return Err(plain(StatusCode::FORBIDDEN, "Access denied.").into());
+    admit_address(site, client.address, origin)?;
+    for layer in &site.layers {
+        if site.trusts(client.address) && layer.distrusts(client.address) {
+            // Otherwise, a site could let clients tell the default login server any address or URL.
+            let mut direct = request.clone();
+            strip_path_overrides(&mut direct.headers);
+            client.set_forwarded(&mut direct.headers, false);
+            authenticate(worker, layer, &mut direct).await?;
+        }
+        user = authenticate(worker, layer, request).await?.or(user);
     }
+    if let Some(path) = rewrite(&site.route, request.uri.path()) {
+        let invalid = || plain(StatusCode::BAD_REQUEST, &TargetError::Path.to_string());
+        request.uri = with_path(&request.uri, &path).ok_or_else(invalid)?;
+    }
+    headers::apply_changes(&mut request.headers, &site.request_headers);
+    Ok(user)
+}
+
+/// Ends a loop through a `server` that leads back to the ingress (RFC 8586).
+fn count_hop(headers: &mut HeaderMap) -> Result<(), Rejection> {
+    let lines = headers.get_all("cdn-loop").iter().filter_map(|line| line.to_str().ok());
+    if lines.flat_map(|line| line.matches("muster")).count() >= HOPS_MAX {
+        return Err(
+            plain(StatusCode::LOOP_DETECTED, "The server of this site leads back to it.").into()
+        );
+    }
+    headers.append("cdn-loop", HeaderValue::from_static("muster"));
+    Ok(())
+}
+
+/// Applies allowed networks and rate limits. They come first, so that they also slow down guesses of passwords.
+/// `origin` differs from `peer` behind a trusted proxy.
+pub(crate) fn admit_address(site: &Site, peer: IpAddr, origin: IpAddr) -> Result<(), Rejection> {
+    let client = |layer: &Layer| if layer.distrusts(peer) { peer } else { origin };
+    for layer in site.layers.iter().filter(|layer| !layer.filters.clients.is_empty()) {
+        let allows = |address| layer.filters.clients.iter().any(|net| net.contains(&address));
+        if !allows(origin) || !allows(client(layer)) {
+            return Err(plain(StatusCode::FORBIDDEN, "Access denied.").into());
+        }
+    }
+    for layer in &site.layers {
+        if let Some(Err(wait)) = layer.limiter.as_ref().map(|limiter| limiter.admit(client(layer)))
+        {
+            let mut response = plain(StatusCode::TOO_MANY_REQUESTS, "Too many requests.");
+            response.headers_mut().insert(RETRY_AFTER, wait.as_secs().saturating_add(1).into());
+            return Err(response.into());
+        }
+    }
+    Ok(())
+}
+
+/// Applies the redirect, password and login server of a layer. Returns the user of the password.
+async fn authenticate(
+    worker: &Rc<Worker>,
+    layer: &Layer,
+    request: &mut Parts,
+) -> Result<Option<String>, Rejection> {
+    let (filters, mut user) = (&layer.filters, None);
     if let Some(to) = &filters.redirect {
         return Err(redirect_to(to, &request.uri).into());
     }
@@ -66,13 +126,8 @@ pub(crate) async fn admit(
         }
     }
     if let Some(auth) = &filters.forward_auth {
-        forward_auth(worker, site, auth, request).await?;
+        forward_auth(worker, layer, auth, request).await?;
     }
-    if let Some(path) = rewrite(&site.route, request.uri.path()) {
-        let invalid = || plain(StatusCode::BAD_REQUEST, &TargetError::Path.to_string());
-        request.uri = with_path(&request.uri, &path).ok_or_else(invalid)?;
-    }
-    headers::apply_changes(&mut request.headers, &site.request_headers);
     Ok(user)
 }
 
@@ -118,19 +173,24 @@ async fn basic_auth(worker: &Rc<Worker>, lines: &[String], headers: &HeaderMap) 
 /// redirect to a login page.
 async fn forward_auth(
     worker: &Rc<Worker>,
-    site: &Site,
+    layer: &Layer,
     auth: &ForwardAuth,
     request: &mut Parts,
 ) -> Result<(), Rejection> {
     let failed = |reason: &str| {
-        tracing::warn!(server = auth.address, reason, "forward authentication failed");
+        // The query may contain a token.
+        tracing::warn!(
+            server = auth.address.split('?').next(),
+            reason,
+            "forward authentication failed"
+        );
         let text = "The authentication server does not respond.";
         Rejection::from(plain(StatusCode::BAD_GATEWAY, text))
     };
     let url = HttpUrl::parse(&auth.address).map_err(failed)?;
     let subrequest = auth_request(&url, request);
     let authority = format!("{}:{}", url.host, url.port);
-    let address = match site.others.get(&authority) {
+    let address = match &layer.servers {
         Some(replicas) => *replicas.first().ok_or_else(|| failed("no replica is ready"))?,
         // The host's resolver knows other things by the name of a service, such as `localhost`.
         None if !url.host.contains(['.', ':']) => return Err(failed("there is no such service")),

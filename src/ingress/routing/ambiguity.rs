@@ -24,7 +24,12 @@ pub(crate) fn is_ambiguous(
         return false;
     }
     let differs = |path: &str, spelling| match table.find(Lookup { path, ..lookup }, spelling) {
-        RouteMatch::Site(other) => other.route.is_protected() && !other.route.protects_like(route),
+        RouteMatch::Site(other) => {
+            let mut limits = other.route.filters.layers().filter_map(|layer| layer.rate_limit);
+            other.route.is_protected() && !other.route.protects_like(route)
+                || limits
+                    .any(|limit| route.filters.layers().all(|own| own.rate_limit != Some(limit)))
+        }
         RouteMatch::HttpsRequired | RouteMatch::NotFound => true,
     };
     // Without the string prefix `/api`, the backend reads `/apiadmin` as it reads `/api/admin`.

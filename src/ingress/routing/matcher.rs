@@ -41,7 +41,9 @@ pub(crate) struct UrlRedirect {
 /// What is wrong with a regular expression or the name of a header.
 pub(crate) fn compile(route: &Route) -> Result<(Option<Condition>, Vec<UrlRedirect>), String> {
     let matcher = route.matcher().map(|matcher| Condition::new(matcher, route)).transpose()?;
-    let redirects = route.rule.iter().flat_map(|rule| &rule.redirects).map(UrlRedirect::new);
+    let redirects = route.rule.iter().flat_map(|rule| &rule.redirects);
+    let shared = route.filters.guards.iter().flat_map(|guard| &guard.middleware.redirects);
+    let redirects = shared.chain(redirects).map(UrlRedirect::new);
     Ok((matcher, redirects.collect::<Result<_, _>>()?))
 }
 

@@ -2,12 +2,13 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
-use std::net::{IpAddr, SocketAddr, SocketAddrV4};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use hyper::header::{HeaderName, HeaderValue};
 use muster_model::{
-    AppName, Filters, PathMatch, Route, RouteOrigin, RouteTls, ServiceName, SiteRoute, Sites,
+    AppName, Filters, HttpUrl, PathMatch, Route, RouteOrigin, RouteTls, ServiceName, SiteRoute,
+    Sites,
 };
 
 use super::lookup::{Lookup, PathComparison};
@@ -15,6 +16,7 @@ use super::matcher::{Condition, UrlRedirect, compile};
 use super::path::for_routing;
 use super::pattern::Pattern;
 use crate::counters::{CounterRegistry, Counters};
+use crate::middleware::rate_limit::Limiter;
 
 /// Everything that is served.
 #[derive(Debug, Default)]
@@ -47,8 +49,8 @@ pub(crate) struct Site {
     pub(crate) replicas: Vec<(u32, SocketAddr)>,
     /// See [`SiteRoute::sleeps`].
     pub(crate) sleeps: bool,
-    /// See [`SiteRoute::others`].
-    pub(crate) others: HashMap<String, Vec<SocketAddr>>,
+    /// The checks of its middlewares, and then its own.
+    pub(crate) layers: Vec<Layer>,
     /// Headers of the request to set, or to remove.
     pub(crate) request_headers: Vec<(HeaderName, Option<HeaderValue>)>,
     /// The same for the response.
@@ -59,6 +61,55 @@ pub(crate) struct Site {
     matcher: Option<Condition>,
     /// The counters of the service.
     pub(crate) counters: Arc<Counters>,
+}
+
+/// The checks of a middleware or a route.
+#[derive(Debug)]
+pub(crate) struct Layer {
+    pub(crate) filters: Filters,
+    /// The ready replicas of its login server; `None` if that is not a service.
+    pub(crate) servers: Option<Vec<SocketAddr>>,
+    pub(crate) limiter: Option<Arc<Limiter>>,
+    /// See [`Guard::is_default`](muster_model::Guard::is_default).
+    is_default: bool,
+}
+
+impl Layer {
+    /// Returns the layers of a site.
+    fn all(site: &SiteRoute, counters: &CounterRegistry) -> Vec<Self> {
+        let SiteRoute { app, service, route, others, .. } = site;
+        let guards = route.filters.guards.iter().map(|guard| {
+            (
+                guard.name.clone(),
+                &guard.middleware.filters,
+                guard.servers.as_ref(),
+                guard.is_default,
+            )
+        });
+        let url =
+            route.filters.forward_auth.as_ref().and_then(|auth| HttpUrl::parse(&auth.address).ok());
+        let servers = url.and_then(|url| others.get(&format!("{}:{}", url.host, url.port)));
+        let own = (
+            format!("{:?}", (&route.hosts, &route.paths, route.matcher())),
+            &route.filters,
+            servers,
+            false,
+        );
+        let layers = guards.chain([own]).map(|(name, filters, servers, is_default)| Self {
+            filters: filters.clone(),
+            servers: servers.map(|all| all.iter().copied().map(SocketAddr::V4).collect()),
+            limiter: filters
+                .rate_limit
+                .map(|limit| counters.limiters.get(format!("{app}/{service}/{name}"), limit)),
+            is_default,
+        });
+        layers.collect()
+    }
+
+    /// Returns true if it also checks a proxy itself, although the site may trust it.
+    pub(crate) fn distrusts(&self, peer: IpAddr) -> bool {
+        self.is_default && !self.filters.trusted.iter().any(|net| net.contains(&peer))
+    }
 }
 
 /// What happens to a request.
@@ -200,7 +251,9 @@ impl Table {
 
     /// Returns the present state of a site, which may have other replicas or settings now.
     pub(crate) fn refresh(&self, site: &Site) -> Option<Arc<Site>> {
-        let mut all = self.sites().filter(|other| other.is_same_service(site));
+        let mut all = self
+            .sites()
+            .filter(|other| other.is_same_service(site) && other.route.server == site.route.server);
         let exact = all.clone().find(|other| other.route == site.route);
         exact.or_else(|| all.next()).cloned()
     }
@@ -209,7 +262,8 @@ impl Table {
     pub(crate) fn addresses(&self) -> BTreeSet<SocketAddr> {
         let addresses_of = |site: &Arc<Site>| {
             let replicas = site.replicas.iter().map(|(_, address)| *address);
-            replicas.chain(site.others.values().flatten().copied()).collect::<Vec<_>>()
+            let servers = site.layers.iter().flat_map(|layer| &layer.servers).flatten();
+            replicas.chain(servers.copied()).collect::<Vec<_>>()
         };
         self.sites().flat_map(addresses_of).collect()
     }
@@ -262,13 +316,19 @@ impl Site {
         (&self.app, &self.service) == (&other.app, &other.service)
     }
 
-    fn new(from: SiteRoute, counters: &CounterRegistry, problems: &mut Vec<String>) -> Self {
-        let SiteRoute { app, service, mut route, replicas, sleeps, others } = from;
-        let (matcher, redirects) = compile(&route).unwrap_or_else(|reason| {
+    fn new(mut from: SiteRoute, counters: &CounterRegistry, problems: &mut Vec<String>) -> Self {
+        if !from.route.filters.middlewares.is_empty() {
+            // Nobody has resolved them.
+            from.route.filters = Filters::deny_all();
+        }
+        let (matcher, redirects) = compile(&from.route).unwrap_or_else(|reason| {
+            let SiteRoute { service, route, .. } = &mut from;
             problems.push(format!("`{service}` is closed, because its rule is invalid: {reason}"));
             route.filters = Filters::deny_all();
             (None, Vec::new())
         });
+        let layers = Layer::all(&from, counters);
+        let SiteRoute { app, service, route, replicas, sleeps, others: _ } = from;
         let mut headers = |all: &std::collections::BTreeMap<String, String>| {
             let parsed = all.iter().filter_map(|(name, value)| {
                 let parsed = header(name, value);
@@ -279,14 +339,12 @@ impl Site {
             });
             parsed.collect()
         };
-        let addresses =
-            |all: Vec<SocketAddrV4>| all.into_iter().map(SocketAddr::V4).collect::<Vec<_>>();
         Self {
             request_headers: headers(&route.filters.request_headers),
             response_headers: headers(&route.filters.response_headers),
             counters: counters.for_service(&app, &service),
             replicas: replicas.into_iter().map(|(n, at)| (n, SocketAddr::V4(at))).collect(),
-            others: others.into_iter().map(|(name, all)| (name, addresses(all))).collect(),
+            layers,
             redirects,
             matcher,
             app,

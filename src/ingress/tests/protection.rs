@@ -1,6 +1,6 @@
 //! A protected route stays protected, however a client spells the request.
 
-use muster_model::{ForwardAuth, Matcher, ProxyRule, RouteOrigin};
+use muster_model::{ForwardAuth, Guard, Matcher, Middleware, ProxyRule, RateLimit, RouteOrigin};
 
 use super::*;
 
@@ -198,4 +198,83 @@ fn headers_cannot_override_the_path_or_open_a_tunnel() {
     let response = proxy.send_http(&request.replace("close", "close, upgrade"));
     assert_eq!(outcome(&response), "/");
     assert!(!response.contains("/admin") && !response.contains("h2c"), "{response}");
+}
+
+fn guard(filters: Filters) -> Guard {
+    Guard { middleware: Middleware { filters, ..Middleware::default() }, ..Guard::default() }
+}
+
+fn guarded(guard: Guard, own: Filters) -> Route {
+    Route { filters: Filters { guards: vec![guard], ..own }, ..http() }
+}
+
+fn only(network: &str) -> Filters {
+    Filters { clients: [network.parse().unwrap()].into(), ..Filters::default() }
+}
+
+#[test]
+fn request_must_pass_the_middlewares_and_the_route() {
+    let mut secure = guard(password());
+    secure.middleware.https_only = true;
+    let unresolved = Filters { middlewares: vec!["a@file".to_owned()], ..Filters::default() };
+    for (route, expected) in [
+        (guarded(guard(only("127.0.0.0/8")), Filters::default()), "/"),
+        (guarded(guard(only("10.0.0.0/8")), only("127.0.0.0/8")), "403"),
+        (guarded(guard(only("127.0.0.0/8")), password()), "401"),
+        (guarded(guard(password()), Filters::default()), "401"),
+        (guarded(secure, Filters::default()), "308"),
+        (route_at("/", unresolved), "403"),
+    ] {
+        TestIngress::with_service(vec![route]).check(&[("/", expected)]);
+    }
+}
+
+#[test]
+fn trusted_proxies_of_a_site_never_widen_the_default() {
+    let trusting = Filters { trusted: only("127.0.0.0/8").clients, ..Filters::default() };
+    let request = with_header(&get("/"), "X-Forwarded-For: 10.0.0.1");
+    for (filters, is_default, expected) in [
+        (only("10.0.0.0/8"), false, "/"),
+        (only("10.0.0.0/8"), true, "403"),
+        (only("127.0.0.0/8"), true, "403"),
+        (Filters { clients: only("10.0.0.0/8").clients, ..trusting.clone() }, true, "/"),
+    ] {
+        let route = guarded(Guard { is_default, ..guard(filters) }, trusting.clone());
+        assert_eq!(outcome(&TestIngress::with_service(vec![route]).send_http(&request)), expected);
+    }
+}
+
+#[test]
+fn rate_limit_survives_new_replicas_and_other_spellings() {
+    let rate_limit = Some(RateLimit { requests: 1, period_ms: 86_400_000, burst: 2 });
+    let limited = route_at("/login", Filters { rate_limit, ..Filters::default() });
+    let proxy = TestIngress::new();
+    for expected in ["/login", "/login", "429"] {
+        let replicas = [replica().0];
+        proxy.serve(vec![(limited.clone(), &replicas), (http(), &replicas)]);
+        proxy.check(&[("/login", expected), ("/Login", "400"), ("/", "/")]);
+    }
+    assert!(proxy.send_http(&get("/login")).contains("retry-after: "));
+}
+
+#[test]
+fn server_that_leads_back_to_the_ingress_is_detected() {
+    let proxy = TestIngress::new();
+    let server = numbered(&[proxy.http]).into_values().next();
+    proxy.serve(vec![(Route { server, ..http() }, &[proxy.http])]);
+    proxy.check(&[("/", "508")]);
+}
+
+#[test]
+fn passthrough_only_admits_allowed_networks() {
+    let (proxy, backend) = (TestIngress::new(), TestIngress::with_service(vec![Route::default()]));
+    for (network, is_admitted) in [("127.0.0.0/8", true), ("10.0.0.0/8", false)] {
+        let route =
+            Route { tls: RouteTls::Passthrough, filters: only(network), ..Route::default() };
+        proxy.serve(vec![(route, &[backend.https])]);
+        let config = crate::insecure_tls::config().unwrap();
+        let mut client = rustls::ClientConnection::new(config, HOST.try_into().unwrap()).unwrap();
+        let handshake = client.complete_io(&mut TcpStream::connect(proxy.https).unwrap());
+        assert_eq!(handshake.is_ok(), is_admitted, "{network}");
+    }
 }

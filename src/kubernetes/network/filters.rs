@@ -17,6 +17,10 @@ pub(crate) fn blocking_setting(route: &Route, has_gateway: bool) -> Option<&'sta
         Some("passwords")
     } else if forward_auth.is_some() {
         Some("a server that decides on requests")
+    } else if !route.filters.middlewares.is_empty() {
+        Some("middlewares from outside the project")
+    } else if route.server.is_some() {
+        Some("a server outside the cluster")
     } else if route.tls == RouteTls::Passthrough {
         Some("TLS that the container terminates")
     } else if route
@@ -55,6 +59,13 @@ pub(crate) fn convert(
         compress,
         // Only for routes that `blocking_setting` leaves out.
         proxy_protocol: _,
+        middlewares: _,
+        foreign_auth: _,
+        rate_limit,
+        // Only agents set these.
+        has_default: _,
+        guards: _,
+        problem: _,
     } = &route.filters;
     let mut filters = Vec::new();
     let mut add = |name, is_set: bool, filter: Option<RouteFilter>| match filter {
@@ -62,6 +73,7 @@ pub(crate) fn convert(
         Some(filter) if has_gateway => filters.push(filter),
         Some(_) | None => _ = lost.insert(name),
     };
+    add("the rate limit", rate_limit.is_some(), None);
     if let Some(to) = redirect {
         add("redirect", true, redirect_filter(to));
         return filters;
@@ -150,4 +162,26 @@ fn redirect_filter(redirect: &Redirect) -> Option<RouteFilter> {
         request_redirect: Some(request_redirect),
         ..RouteFilter::default()
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn middlewares_servers_and_rate_limits_are_reported() {
+        let route = |key: &str, value| {
+            serde_json::from_value::<Route>(json!({"hosts": [], key: value})).unwrap()
+        };
+        let named = route("filters", json!({"middlewares": ["a@file"]}));
+        assert!(blocking_setting(&named, true).is_some() && named.is_protected());
+        assert!(blocking_setting(&route("server", json!("10.0.0.1:80")), true).is_some());
+        let limited =
+            route("filters", json!({"rate_limit": {"requests": 1, "period_ms": 1, "burst": 1}}));
+        let mut lost = BTreeSet::new();
+        convert(&limited, &PathMatch::Prefix("/".to_owned()), true, &mut lost);
+        assert_eq!(lost, ["the rate limit"].into());
+    }
 }

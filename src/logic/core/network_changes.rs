@@ -7,7 +7,8 @@ use super::Core;
 use crate::host::load::is_strained;
 use crate::view::has_started;
 use muster_model::{
-    Fact, Health, HostFacts, HostId, Liveness, Location, Phase, ReplicaStatus, ZONE_LABEL,
+    Fact, Health, HostFacts, HostId, Liveness, Location, Phase, RecordKey, ReplicaStatus,
+    StoredKind, ZONE_LABEL,
 };
 
 impl Core {
@@ -22,6 +23,10 @@ impl Core {
             match record.fact() {
                 // Labels may set zones.
                 Some(Fact::Plan(_) | Fact::Wanted(_)) => {
+                    (&record.owner, &record.key, record.version).hash(&mut all)
+                }
+                // Middlewares, and who may offer them to other projects.
+                Some(Fact::Stored(_) | Fact::Operator(_)) if !is_bookkeeping(&record.key) => {
                     (&record.owner, &record.key, record.version).hash(&mut all)
                 }
                 Some(Fact::Host(facts)) => {
@@ -68,12 +73,19 @@ fn hash_with(write: impl FnOnce(&mut DefaultHasher)) -> u64 {
     hasher.finish()
 }
 
+/// Returns true for stored objects that agents change often, and that configure nothing.
+fn is_bookkeeping(key: &RecordKey) -> bool {
+    let kinds = [StoredKind::Image, StoredKind::Alert, StoredKind::Certificate];
+    matches!(key, RecordKey::Stored(key) if kinds.contains(&key.name.kind))
+}
+
 fn hash_host(facts: &HostFacts, all: &mut DefaultHasher) {
     (facts.subnet, facts.address, &facts.own_addresses, facts.blocks.len()).hash(all);
     let Location { contact, anchor, unreachable: _ } = &facts.location;
     let is_strained = is_strained(facts.inventory.busy);
     (contact, anchor, &facts.name, facts.labels.get(ZONE_LABEL), is_strained, facts.ipv6).hash(all);
     facts.boot.shutting_down.hash(all);
+    facts.floating.iter().for_each(|(address, status)| (address, status.role).hash(all));
     for block in &facts.blocks {
         (&block.app, &block.network, block.subnet).hash(all);
     }

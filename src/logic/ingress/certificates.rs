@@ -1,6 +1,7 @@
 //! Decides about certificates for sites: which names need one, which of the stored ones is used, and what the
 //! host that orders certificates does next.
 
+pub mod lego;
 mod orders;
 mod scope;
 
@@ -75,6 +76,11 @@ pub fn needed_with(sites: &Sites, account: Option<&AcmeAccount>) -> BTreeMap<Str
             let known = all.entry(host.clone()).or_insert(visibility);
             *known = visibility.max(*known);
         }
+    }
+    for wildcard in
+        account.iter().flat_map(|account| &account.wildcards).filter(|name| is_known(name))
+    {
+        all.entry(wildcard.clone()).or_insert(Visibility::Public);
     }
     all
 }
@@ -153,7 +159,7 @@ pub enum Problem {
     /// A wildcard can only be ordered with a program.
     #[error(
         "a certificate for a wildcard needs a program that changes DNS records: run `muster ingress \
-         set --dns-command PROGRAM`"
+         set --dns-provider NAME`, or use `--dns-command PROGRAM`"
     )]
     NeedsProgram,
     /// The last order failed.

@@ -3,49 +3,92 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddrV4;
 
+use super::middlewares::Resolver;
+use super::projects::Service;
 use crate::network::endpoints::{App, endpoints};
+use crate::placement::shutdown;
+use crate::plan::targets::deployment_of;
 use crate::view::ClusterView;
+use muster_model::addresses::resolver_address;
 use muster_model::{
-    Affinity, AppName, Assignment, Deployment, HttpUrl, Plan, Route, ServiceName, SiteRoute, Sites,
+    Affinity, Assignment, Deployment, Filters, HttpUrl, Plan, Route, ServiceName, SiteRoute, Sites,
+    WEB_PORTS,
 };
 
 /// Returns the sites of all apps.
 pub(crate) fn sites(view: &ClusterView<'_>, apps: &[App<'_>]) -> Sites {
-    let mut routes = Vec::new();
+    let (mut routes, mut resolver) = (Vec::new(), None);
     for (app, plan, deployments) in apps {
         for (service, deployment) in deployments {
             for route in &deployment.routes {
-                routes.push(SiteRoute {
-                    app: (*app).clone(),
-                    service: (*service).clone(),
-                    replicas: replicas(view, (app, service, deployment), route.port),
-                    sleeps: scales_to_zero(plan, service, deployment),
-                    others: referenced_services(view, (app, deployments), route),
-                    route: route.clone(),
-                });
+                let resolver = resolver.get_or_insert_with(|| Resolver::new(view, None));
+                routes.push(site((view, resolver), plan, (app, service, deployment), route));
             }
         }
     }
     Sites { routes }.without_idle_guards()
 }
 
+fn site(
+    (view, resolver): (&ClusterView<'_>, &Resolver<'_>),
+    plan: &Plan,
+    of @ (app, service, deployment): Service<'_>,
+    route: &Route,
+) -> SiteRoute {
+    let filters = resolver.filters(app, service, route);
+    let filters = filters.unwrap_or_else(|reason| Filters::closed(reason.to_string()));
+    let url = filters.forward_auth.as_ref().and_then(|auth| HttpUrl::parse(&auth.address).ok());
+    let authority = url.map(|url| format!("{}:{}", url.host, url.port));
+    let servers = resolver.servers(Some(app), &filters).ok().flatten();
+    SiteRoute {
+        app: app.clone(),
+        service: service.clone(),
+        replicas: match route.server {
+            Some(server) => [(1, server)].into(),
+            None => replicas(view, of, route.port),
+        },
+        sleeps: route.server.is_none() && scales_to_zero(plan, service, deployment),
+        others: authority.zip(servers).into_iter().collect(),
+        route: Route { filters, ..route.clone() },
+    }
+}
+
 /// Returns the ready replicas, with the address on which each is expected to listen.
-fn replicas(
+pub(super) fn replicas(
     view: &ClusterView<'_>,
-    (app, service, deployment): (&AppName, &ServiceName, &Deployment),
+    (app, service, deployment): Service<'_>,
     port: Option<u16>,
 ) -> BTreeMap<u32, SocketAddrV4> {
+    let listens = |(of, address): (&Assignment, _)| {
+        let port = port.or_else(|| view.last_status(of)?.past.exposes)?;
+        Some((of.replica.index, SocketAddrV4::new(address, port)))
+    };
+    if let Some(plan) = view.plans.get(app).filter(|_| has_host_network(deployment)) {
+        let ready = plan.copies_of(service).filter(|copy| {
+            view.accepts_connections(copy)
+                && view.reaches(&copy.host)
+                && deployment_of(view.state, plan, copy).is_some_and(has_host_network)
+        });
+        // A host's address in the pool is reachable through the tunnels, also behind NAT.
+        let ready = ready.filter_map(|copy| {
+            Some((copy, resolver_address(view.hosts.get(&copy.host)?.facts.subnet)))
+        });
+        let ready = shutdown::filter_endpoints(view, ready.collect()).into_iter();
+        // On these ports, the ingress would reach itself.
+        return ready
+            .filter_map(listens)
+            .filter(|(_, at)| !WEB_PORTS.contains(&at.port()))
+            .collect();
+    }
     // As for published ports, any network works.
     let Some(network) = deployment.networks.keys().next() else { return BTreeMap::new() };
-    let listens =
-        |assignment: &Assignment| port.or_else(|| view.last_status(assignment)?.past.exposes);
     let is_sticky = deployment.routes.iter().any(|route| route.filters.sticky.is_some());
     let affinity = if is_sticky { Affinity::Client } else { deployment.affinity };
-    let all = endpoints(view, app, service, network, affinity).into_iter();
-    all.filter_map(|(of, address)| {
-        Some((of.replica.index, SocketAddrV4::new(address, listens(of)?)))
-    })
-    .collect()
+    endpoints(view, app, service, network, affinity).into_iter().filter_map(listens).collect()
+}
+
+fn has_host_network(deployment: &Deployment) -> bool {
+    deployment.container.network_mode.as_deref() == Some("host")
 }
 
 /// Returns true if autoscaling may stop all replicas of a service because nobody uses it.
@@ -54,34 +97,12 @@ fn scales_to_zero(plan: &Plan, service: &ServiceName, deployment: &Deployment) -
     may_stop && !plan.held.contains_key(service)
 }
 
-/// Returns the addresses of the services of the same app that the filters of a route name.
-fn referenced_services(
-    view: &ClusterView<'_>,
-    (app, deployments): (&AppName, &BTreeMap<&ServiceName, &Deployment>),
-    route: &Route,
-) -> BTreeMap<String, Vec<SocketAddrV4>> {
-    let auth = route.filters.forward_auth.as_ref();
-    let Some(url) = auth.and_then(|auth| HttpUrl::parse(&auth.address).ok()) else {
-        return BTreeMap::new();
-    };
-    let is_named = |(service, deployment): &(&&ServiceName, &&Deployment)| {
-        let mut aliases = deployment.networks.values().flat_map(|network| &network.aliases);
-        service.as_str() == url.host || aliases.any(|alias| *alias == url.host)
-    };
-    let found = deployments.iter().find(is_named);
-    let found = found.map(|(service, deployment)| {
-        let replicas = replicas(view, (app, service, deployment), Some(url.port));
-        (format!("{}:{}", url.host, url.port), replicas.into_values().collect())
-    });
-    found.into_iter().collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::network::endpoints::network_intent;
     use crate::testing::{Cluster, deployment, revision};
-    use muster_model::{Filters, ForwardAuth, RouteOrigin};
+    use muster_model::{ForwardAuth, RouteOrigin};
 
     fn served(cluster: &Cluster) -> Vec<SiteRoute> {
         cluster.look(|view| network_intent(view, view.hosts[view.me].facts.subnet).sites.routes)
@@ -91,6 +112,20 @@ mod tests {
         let mut web = deployment("a", 2);
         web.routes = vec![Route { hosts: ["a.example".to_owned()].into(), ..route }];
         Cluster::running(2, revision(1, &[("web", web), ("login", deployment("b", 1))]))
+    }
+
+    #[test]
+    fn service_with_the_host_network_is_reached_at_its_host() {
+        for (port, n_replicas) in [(8123, 1), (80, 0)] {
+            let mut web = deployment("a", 1);
+            web.networks.clear();
+            web.container.network_mode = Some("host".to_owned());
+            web.routes = vec![Route { port: Some(port), ..Route::default() }];
+            let cluster = Cluster::running(1, revision(1, &[("web", web)]));
+            let subnet = cluster.look(|view| view.hosts[view.me].facts.subnet);
+            let host = muster_model::addresses::resolver_address(subnet);
+            assert_eq!(Sites { routes: served(&cluster) }.ports_at(host).len(), n_replicas);
+        }
     }
 
     #[test]

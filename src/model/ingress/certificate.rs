@@ -1,7 +1,7 @@
 //! Certificates for sites, and the CAs that issue them. The cluster stores them, and only agents can read
 //! them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -21,12 +21,41 @@ pub struct AcmeAccount {
     /// Program that changes DNS records. Installed on every host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dns_command: Option<String>,
+    /// The provider whose DNS records lego changes. Replaces `dns_command`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dns_provider: Option<DnsProvider>,
+    /// Wildcards such as `*.example.org`, whose certificates all sites below them share.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub wildcards: BTreeSet<String>,
     /// URL of the account.
     pub url: String,
     /// Its private key: PKCS #8 in Base64.
     pub key: String,
     /// Time of the last change by a user. Orders that failed earlier are repeated at once.
     pub changed: WallSeconds,
+}
+
+impl AcmeAccount {
+    /// Returns true if the cluster can answer challenges with DNS records.
+    pub fn has_dns(&self) -> bool {
+        self.dns_command.is_some() || self.dns_provider.is_some()
+    }
+}
+
+/// A DNS provider of lego with its credentials.
+#[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize, schemars::JsonSchema)]
+pub struct DnsProvider {
+    /// Its code in lego, such as `cloudflare`.
+    pub name: String,
+    /// The variables that lego needs for it.
+    #[serde(default)]
+    pub environment: BTreeMap<String, String>,
+    /// DNS servers with which lego finds the zone and checks records, as `HOST[:PORT]`; empty means the host's.
+    #[serde(default)]
+    pub resolvers: Vec<String>,
+    /// Image of lego 4; `None` means the default.
+    #[serde(default)]
+    pub image: Option<String>,
 }
 
 impl fmt::Debug for AcmeAccount {

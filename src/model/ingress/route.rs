@@ -1,15 +1,17 @@
 //! Sites of services: which requests from outside the cluster a service gets (`x-ingress`, or labels of Traefik
 //! and Caddy), and what happens to them on the way.
 
+mod middleware;
 mod stored;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
+pub use self::middleware::*;
 use self::stored::StoredRoute;
 use crate::{Matcher, ProxyRule, host_matches};
 
@@ -35,6 +37,8 @@ pub struct Route {
     pub origin: RouteOrigin,
     /// How the proxy of its labels matches requests.
     pub rule: Option<ProxyRule>,
+    /// A machine outside the cluster that gets the requests instead of the container.
+    pub server: Option<SocketAddrV4>,
 }
 
 impl Route {
@@ -73,10 +77,23 @@ impl Route {
         self.hosts.iter().any(|own| other.hosts.iter().any(|other| overlap(own, other)))
     }
 
-    /// Returns true if some requests that it matches never reach the container.
+    /// Returns true if some requests that it matches never reach the container. The default middleware does not count:
+    /// it must not change which of two routes wins.
     pub fn is_protected(&self) -> bool {
-        let Filters { redirect, clients, users, forward_auth, .. } = &self.filters;
-        redirect.is_some() || !clients.is_empty() || !users.is_empty() || forward_auth.is_some()
+        let mut named = self.filters.guards.iter().filter(|guard| !guard.is_default);
+        self.filters.may_reject() || named.any(|guard| guard.middleware.filters.may_reject())
+    }
+
+    /// Returns true if hosts without [`HostFacts::middlewares`](crate::HostFacts::middlewares) cannot serve it safely.
+    pub fn needs_middlewares(&self) -> bool {
+        let Filters { rate_limit, middlewares, foreign_auth, has_default, clients, .. } =
+            &self.filters;
+        self.server.is_some()
+            || rate_limit.is_some()
+            || !middlewares.is_empty()
+            || *foreign_auth
+            || *has_default
+            || self.tls == RouteTls::Passthrough && !clients.is_empty() && !self.is_closed()
     }
 
     /// Returns true if it admits the same clients as another route.
@@ -84,6 +101,7 @@ impl Route {
         let (own, other) = (&self.filters, &other.filters);
         (&own.redirect, &own.clients, &own.trusted, &own.users, &own.forward_auth)
             == (&other.redirect, &other.clients, &other.trusted, &other.users, &other.forward_auth)
+            && (&own.middlewares, &own.guards) == (&other.middlewares, &other.guards)
     }
 
     /// Returns its priority for requests that match this path.
@@ -203,9 +221,47 @@ pub struct Filters {
     /// Whether to send the client's address with the PROXY protocol to a container that terminates TLS.
     #[serde(skip_serializing_if = "is_default")]
     pub proxy_protocol: bool,
+    /// Maximum rate of requests from each client.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rate_limit: Option<RateLimit>,
+    /// Middlewares that are defined elsewhere: `NAME@file` or `NAME@docker`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub middlewares: Vec<String>,
+    /// Whether `forward_auth` may name a service of another app.
+    #[serde(skip_serializing_if = "is_default")]
+    pub foreign_auth: bool,
+    /// Whether the default middleware applied when the revision was made. Keeps hosts that do not know the default from
+    /// serving the route.
+    #[serde(skip_serializing_if = "is_default")]
+    pub has_default: bool,
+    /// What `middlewares` and the default resolve to. Each host sets it, and ignores it in revisions.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub guards: Vec<Guard>,
+    /// Why these filters deny all requests, if a middleware or login server is unusable.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub problem: Option<String>,
 }
 
 impl Filters {
+    /// Returns filters that deny access to every client for a reason.
+    pub fn closed(problem: String) -> Self {
+        Self { problem: Some(problem), ..Self::deny_all() }
+    }
+
+    /// Returns the filters of the guards, and then these.
+    pub fn layers(&self) -> impl Iterator<Item = &Self> {
+        self.guards.iter().map(|guard| &guard.middleware.filters).chain([self])
+    }
+
+    /// Returns true if they have to read a request to decide on it.
+    pub fn reads_requests(&self) -> bool {
+        self.redirect.is_some() || !self.users.is_empty() || self.forward_auth.is_some()
+    }
+
+    fn may_reject(&self) -> bool {
+        self.reads_requests() || !self.clients.is_empty() || !self.middlewares.is_empty()
+    }
+
     /// Returns filters that deny access to every client.
     pub fn deny_all() -> Self {
         // No connection comes from the broadcast address.
@@ -232,7 +288,7 @@ pub struct Redirect {
 /// client gets its response.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ForwardAuth {
-    /// Its URL. The host may be a service of the same app.
+    /// Its URL. The host may be a service.
     pub address: String,
     /// Headers of its response that the container gets.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]

@@ -1,7 +1,7 @@
 //! What the ingress of a host serves: routes with the replicas that answer, and certificates.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddrV4;
+use std::net::{Ipv4Addr, SocketAddrV4};
 
 use serde::{Deserialize, Serialize};
 
@@ -45,12 +45,24 @@ pub struct Sites {
 }
 
 impl Sites {
+    /// Returns the ports of the replicas and login servers at an address.
+    pub fn ports_at(&self, address: Ipv4Addr) -> BTreeSet<u16> {
+        let all = self.routes.iter().flat_map(|site| {
+            let guards = site.route.filters.guards.iter().flat_map(|guard| &guard.servers);
+            site.replicas.values().chain(site.others.values().chain(guards).flatten())
+        });
+        all.filter(|at| *at.ip() == address).map(SocketAddrV4::port).collect()
+    }
+
     /// Removes the closed routes that share no host name with an open one. They need neither ports nor certificates.
+    /// Routes with a problem stay, since they open again once it is solved.
     pub fn without_idle_guards(mut self) -> Self {
         let routes = || self.routes.iter().map(|site| &site.route);
         let open: Vec<&Route> = routes().filter(|route| !route.is_closed()).collect();
         let is_needed = |route: &Route| {
-            !route.is_closed() || open.iter().any(|other| other.shares_host_with(route))
+            !route.is_closed()
+                || route.filters.problem.is_some()
+                || open.iter().any(|other| other.shares_host_with(route))
         };
         let mut needed = routes().map(is_needed).collect::<Vec<_>>().into_iter();
         self.routes.retain(|_| needed.next() == Some(true));

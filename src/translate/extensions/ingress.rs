@@ -17,21 +17,22 @@ mod labels;
 mod middlewares;
 mod rewrites;
 mod rule;
+mod stored;
 mod traefik;
 mod values;
-
-use std::collections::BTreeSet;
 
 use serde_json::Value;
 
 use self::budget::Budget;
 use self::traefik::Traefik;
+use self::values::Names;
 use crate::verdict::{Notes, Verdict};
 use muster_compose::project::{Project, Service};
 use muster_model::Route;
 use muster_model::limits::Limit;
 
 pub(crate) use cluster::add;
+pub use stored::{MiddlewareFile, read_middlewares};
 pub use values::is_host;
 
 /// Extension key of muster.
@@ -55,8 +56,7 @@ pub struct Address {
 pub struct Reader<'a> {
     traefik: Traefik<'a>,
     caddy: caddy::Guards,
-    /// Names by which services find each other.
-    names: BTreeSet<&'a str>,
+    names: Names<'a>,
     budget: Budget,
 }
 
@@ -68,7 +68,8 @@ impl<'a> Reader<'a> {
             let others = aliases.chain(&service.container_name).map(String::as_str);
             others.chain([key.as_str()])
         });
-        let names = names.collect();
+        let has_neighbors = project.networks.values().any(|network| network.external);
+        let names = Names { own: names.collect(), has_neighbors };
         let budget = Budget::default();
         let traefik = Traefik::of(project, &names, &budget);
         Self { traefik, caddy: caddy::Guards::of(project), names, budget }
@@ -77,6 +78,14 @@ impl<'a> Reader<'a> {
     /// Returns the addresses of the service at `path`, such as `services.web`. Notes mistakes as refused, and labels
     /// that cannot be translated as ignored.
     pub fn read(&self, path: &str, service: &Service, notes: &mut Notes) -> Vec<Address> {
+        let mut found = self.addresses(path, service, notes);
+        for address in &mut found {
+            self.names.mark_foreign(&mut address.route.filters);
+        }
+        found
+    }
+
+    fn addresses(&self, path: &str, service: &Service, notes: &mut Notes) -> Vec<Address> {
         if let Some(value) = extension_of(service) {
             return extension::read(&format!("{path}.{KEY}"), value, &self.names, notes);
         }

@@ -197,10 +197,10 @@ fn https_redirect_needs_no_route() {
 
 #[test]
 fn router_protection_is_never_dropped() {
-    let (found, notes) = lossy(traefik(json!({"routers.r.middlewares": "authelia@file"})));
+    let (found, notes) = lossy(traefik(json!({"routers.r.middlewares": "authelia@consul"})));
     assert_eq!(found, [Value::Null; 0]);
     let expected = "ignored services.web.labels: router `r` is left out: its middleware \
-                    `authelia@file` is not defined in this project, and could protect it; requests \
+                    `authelia@consul` is not defined in this project, and could protect it; requests \
                     that it might match are refused";
     assert_eq!(notes, [expected]);
     for (key, value) in [
@@ -229,7 +229,7 @@ fn untranslatable_protected_router_fails_closed() {
     let whole = json!({"hosts": ["a.de"]});
     let rule = "Host(`a.de`) && PathPrefix(`/admin`)";
     for (rule, (option, value), expected) in [
-        (rule, ("middlewares", "authelia@file"), Some(&admin)),
+        (rule, ("middlewares", "authelia@consul"), Some(&admin)),
         (rule, ("middleware", "pw"), Some(&admin)),
         (rule, ("service", "noop@internal"), Some(&admin)),
         (rule, ("tls.options", "mtls@file"), Some(&admin)),
@@ -450,7 +450,7 @@ fn invalid_address_is_not_announced() {
 #[test]
 fn unreachable_services_get_no_route() {
     for other in [
-        json!({"network_mode": "host"}),
+        json!({"network_mode": "host", "expose": ["80"]}),
         json!({"network_mode": "none"}),
         json!({"network_mode": "service:db"}),
         json!({"deploy": {"mode": "replicated-job"}}),
@@ -492,4 +492,30 @@ fn two_services_cannot_have_the_same_address() {
     let translation = translated(json!({"a": labelled, "b": labelled}));
     assert_eq!(translation.refusals, []);
     assert!(messages(&translation)[0].contains("`a` and `b` both have the address"));
+}
+
+#[test]
+fn names_from_outside_the_project_are_left_to_the_cluster() {
+    let labels = traefik(json!({
+        "routers.r.middlewares": "a@file,b,c@swarm,sso,slow",
+        "middlewares.sso.forwardauth.address": "http://login.auth/",
+        "middlewares.slow.ratelimit.average": "5",
+        "services.s.loadbalancer.server.url": "http://192.168.1.5:5000",
+    }));
+    let expected = json!({"hosts": ["a.de"], "server": "192.168.1.5:5000", "filters": {
+        "middlewares": ["a@file", "b@docker", "c@docker"],
+        "forward_auth": {"address": "http://login.auth/"}, "foreign_auth": true,
+        "rate_limit": {"requests": 5, "period_ms": 1000, "burst": 1},
+    }});
+    assert_eq!(label_routes(labels)[0]["guarded"], expected);
+}
+
+#[test]
+fn untranslatable_middleware_is_offered_closed() {
+    let labels = json!({"traefik.http.middlewares.pw.basicauth.users": ANNA,
+        "traefik.http.middlewares.odd.digestauth.users": "a:b:c"});
+    let translation = translate(&web(json!({"labels": labels})), &context());
+    let offered = &translation.revision.deployments[&ServiceName::new("web")].middlewares;
+    assert_eq!(offered["pw"].filters.users, [ANNA]);
+    assert!(offered["odd"].filters.problem.is_some());
 }

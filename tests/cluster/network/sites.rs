@@ -1,5 +1,8 @@
 //! HTTPS ingress on three hosts: requests, updates, WebSockets, failures, and certificates from a CA.
 
+mod middlewares;
+mod wildcards;
+
 use std::path::{Path, PathBuf};
 
 use crate::apps::updates::pages;
@@ -193,6 +196,27 @@ const ROOT_CERT_PORT: u16 = 15_000;
 
 /// Starts a CA outside the cluster, which resolves every name to `site`.
 fn start_ca(cluster: &Cluster, folder: &Path, site: &str) -> String {
+    let dns = [
+        "pebble-challtestsrv",
+        "-defaultIPv6",
+        "",
+        "-defaultIPv4",
+        site,
+        "-dns01",
+        ":8053",
+        "-http01",
+        "",
+        "-https01",
+        "",
+        "-tlsalpn01",
+        "",
+    ];
+    cluster.spawn_in("outside", "dns", folder, &dns);
+    start_pebble(cluster, folder, "127.0.0.1:8053")
+}
+
+/// Starts a CA outside the cluster with this DNS server. Returns its directory.
+fn start_pebble(cluster: &Cluster, folder: &Path, dns: &str) -> String {
     let address = cluster.address("outside");
     let certified =
         rcgen::generate_simple_self_signed([address.clone()]).expect("it is an address");
@@ -212,31 +236,8 @@ fn start_ca(cluster: &Cluster, folder: &Path, site: &str) -> String {
         "externalAccountBindingRequired": false,
     }});
     write("pebble.json", config.to_string());
-    let dns = [
-        "pebble-challtestsrv",
-        "-defaultIPv6",
-        "",
-        "-defaultIPv4",
-        site,
-        "-dns01",
-        ":8053",
-        "-http01",
-        "",
-        "-https01",
-        "",
-        "-tlsalpn01",
-        "",
-    ];
-    cluster.spawn_in("outside", "dns", folder, &dns);
-    let pebble = [
-        "env",
-        "PEBBLE_VA_NOSLEEP=1",
-        "pebble",
-        "-config",
-        "pebble.json",
-        "-dnsserver",
-        "127.0.0.1:8053",
-    ];
+    let pebble =
+        ["env", "PEBBLE_VA_NOSLEEP=1", "pebble", "-config", "pebble.json", "-dnsserver", dns];
     cluster.spawn_in("outside", "pebble", folder, &pebble);
     let root = format!("https://{address}:{ROOT_CERT_PORT}/roots/0");
     wait_for("the CA is ready", SHORT_TIMEOUT, || {

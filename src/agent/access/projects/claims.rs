@@ -106,6 +106,7 @@ impl<'s> Neighbors<'s> {
             let ports = deployment.ports.iter().filter_map(|port| self.port_claim(port));
             (self.name_claims(name, deployment).into_iter().chain(ports))
                 .chain(self.site_claims(deployment))
+                .chain(deployment.routes.iter().flat_map(route_claims))
                 .chain(request_claims(revision, deployment))
                 .chain(network_access_claims(revision, name, deployment))
                 .chain(deployment.containers().filter_map(|spec| registry_claim(&spec.image)))
@@ -265,6 +266,24 @@ fn volume_name_claims(revision: &Revision) -> Vec<Claim> {
     });
     let what = |spec: &VolumeSpec| format!("the volume `{}`, whose name is invalid", spec.name);
     invalid.map(|(_, spec)| claim(what(spec), "use letters, digits, `.`, `_` and `-`")).collect()
+}
+
+/// A server is reached from the host's network, and a middleware may pass credentials to the container.
+fn route_claims(route: &Route) -> Vec<Claim> {
+    let server = route.server.map(|server| {
+        // A member keeps the site exactly as the operator has protected it.
+        let mut site = route.clone();
+        site.filters.has_default = false;
+        Claim {
+            detail: format!("{site:?}"),
+            ..claim(format!("a site for the server `{server}`"), OPERATOR_HINT)
+        }
+    });
+    let named = route.filters.middlewares.iter();
+    named
+        .map(|name| claim(format!("the middleware `{name}`"), OPERATOR_HINT))
+        .chain(server)
+        .collect()
 }
 
 /// Identifies the requests that a route gets on each of its hosts.

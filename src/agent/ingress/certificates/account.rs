@@ -6,12 +6,15 @@ use rustls::pki_types::PrivatePkcs8KeyDer;
 
 use super::acme::error_message;
 use super::client::AcmeHttpClient;
+use super::lego::Lego;
 use super::stored::{self, StoredCertificates};
 use crate::cluster::Cluster;
 use crate::handle::Agent;
 use muster_api::{AcmeView, ApiError, ErrorKind, ExternalAccount, Principal, SetAcme};
+use muster_logic::ingress::certificates::lego;
 use muster_model::AcmeAccount;
 use muster_runtime::subprocess::check_executable;
+use muster_views::ingress::require_support;
 
 /// Type of the error of a CA whose customers need an account elsewhere.
 const EXTERNAL_ACCOUNT_REQUIRED: &str = "urn:ietf:params:acme:error:externalAccountRequired";
@@ -39,6 +42,8 @@ pub(super) fn view(settings: &AcmeAccount) -> AcmeView {
         email: Some(settings.email.clone()),
         directory: Some(settings.directory.clone()),
         dns_command: settings.dns_command.clone(),
+        dns_provider: settings.dns_provider.as_ref().map(|provider| provider.name.clone()),
+        wildcards: settings.wildcards.clone(),
     }
 }
 
@@ -57,7 +62,19 @@ impl Agent {
             return Ok(AcmeView::default());
         }
         let external = request.external.clone();
+        let (sets_provider, sets_wildcards) =
+            (request.dns_provider.is_some(), request.wildcards.is_some());
         let mut next = next_settings(before.clone(), request)?;
+        lego::check(&next).map_err(|error| ApiError::user(error.to_string()))?;
+        let provider = next.dns_provider.as_ref().filter(|_| sets_provider);
+        if provider.is_some() || sets_wildcards && !next.wildcards.is_empty() {
+            // Any host may become the one that orders.
+            let options = "`--dns-provider` and `--wildcard`";
+            cluster.core.query(|core| require_support(core.state(), options)).await??;
+        }
+        if let Some(provider) = provider {
+            Lego { agent: self, cluster, provider }.check().await?;
+        }
         next.changed = cluster.core.now().wall;
         let is_same = |old: &&AcmeAccount| old.directory == next.directory && external.is_none();
         match before.as_ref().filter(is_same) {
@@ -95,7 +112,16 @@ fn check(principal: &Principal, request: &SetAcme) -> Result<(), ApiError> {
 ///
 /// If they are incomplete.
 fn next_settings(before: Option<AcmeAccount>, request: SetAcme) -> Result<AcmeAccount, ApiError> {
-    let SetAcme { email, directory, directory_ca, external: _, dns_command, off: _ } = request;
+    let SetAcme {
+        email,
+        directory,
+        directory_ca,
+        external: _,
+        dns_command,
+        dns_provider,
+        wildcards,
+        off: _,
+    } = request;
     let directory = directory
         .or_else(|| before.as_ref().map(|before| before.directory.clone()))
         .unwrap_or_else(|| LetsEncrypt::Production.url().to_owned());
@@ -120,10 +146,29 @@ fn next_settings(before: Option<AcmeAccount>, request: SetAcme) -> Result<AcmeAc
     let same = before.as_ref().filter(|before| before.directory == directory);
     let directory_ca = directory_ca.or_else(|| same.and_then(|same| same.directory_ca.clone()));
     let (url, key) = same.map(|same| (same.url.clone(), same.key.clone())).unwrap_or_default();
+    let wildcard =
+        |domain: &String| format!("*.{}", domain.trim_start_matches("*.").to_ascii_lowercase());
+    let wildcards = wildcards.map(|domains| domains.iter().map(wildcard).collect());
+    let wildcards =
+        wildcards.or_else(|| Some(before.as_ref()?.wildcards.clone())).unwrap_or_default();
+    // A provider and a program replace each other.
+    let kept = before.as_ref().filter(|_| dns_command.as_deref().is_none_or(str::is_empty));
+    let dns_provider = dns_provider.or_else(|| kept?.dns_provider.clone());
+    let dns_provider = dns_provider.filter(|provider| !provider.name.is_empty());
     let dns_command = dns_command.or_else(|| before.and_then(|before| before.dns_command));
-    let dns_command = dns_command.filter(|program| !program.is_empty());
+    let dns_command = dns_command.filter(|program| !program.is_empty() && dns_provider.is_none());
     let changed = Default::default();
-    Ok(AcmeAccount { email, directory, directory_ca, dns_command, url, key, changed })
+    Ok(AcmeAccount {
+        email,
+        directory,
+        directory_ca,
+        dns_command,
+        dns_provider,
+        wildcards,
+        url,
+        key,
+        changed,
+    })
 }
 
 /// Creates an account. Returns its URL and key.

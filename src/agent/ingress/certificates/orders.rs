@@ -8,13 +8,14 @@ use instant_acme::CertificateIdentifier;
 use super::acme::{error_message, obtain};
 use super::challenges::ClusterSolver;
 use super::client::AcmeHttpClient;
+use super::lego::Lego;
 use super::{account, stored, x509};
 use crate::cluster::Cluster;
 use crate::handle::Agent;
 use muster_api::{ClusterEvent, ClusterEventKind};
 use muster_logic::ingress::certificates::{Order, Step, Window, failed};
 use muster_logic::state::State;
-use muster_model::{AcmeAccount, Certificate, CertificateEntry, Ordered, WallSeconds};
+use muster_model::{AcmeAccount, Certificate, CertificateEntry, Ordered, Proof, WallSeconds};
 
 /// Maximum time of an order, including the user's program for DNS.
 const ORDER_TIMEOUT: Duration = Duration::from_secs(900);
@@ -88,12 +89,17 @@ impl OrderWorker {
 
     async fn obtain(&self, order: &Order, http: &AcmeHttpClient) -> Result<Certificate, String> {
         let Self { agent, cluster, account: settings, entry } = self;
+        let ordered = |proof| Some(Ordered { directory: settings.directory.clone(), proof });
+        if let Some(provider) = &settings.dns_provider {
+            let pair = Lego { agent, cluster, provider }.obtain(settings, &order.host).await?;
+            return x509::parse(pair, ordered(Proof::Dns));
+        }
         let account = account::open(settings, http).await?;
         let known = entry.certificate.as_ref().filter(|_| order.renews);
         let replaces = known.and_then(identifier);
         let proofs = ClusterSolver { agent, cluster, program: settings.dns_command.as_deref() };
         let (pair, proof) = obtain(&account, order, replaces, &proofs).await?;
-        x509::parse(pair, Some(Ordered { directory: settings.directory.clone(), proof }))
+        x509::parse(pair, ordered(proof))
     }
 
     /// Stores the result. Repeats this until it works: without the result, the certificate would be ordered again.

@@ -10,7 +10,7 @@ use tokio::time::MissedTickBehavior;
 
 use super::orders::OrderWorker;
 use super::stored::{self, EncodedObjects, StoredCertificates, encoded_objects};
-use super::{ca, local};
+use super::{ca, lego, local};
 use crate::cluster::Cluster;
 use crate::handle::Agent;
 use muster_api::ApiError;
@@ -32,6 +32,13 @@ const SETTLE_DELAY: Duration = Duration::from_secs(10);
 
 /// Gives the ingress its certificates until the agent stops.
 pub(crate) async fn run(agent: Agent, cluster: Arc<Cluster>) {
+    let (owner, started) = (agent.clone(), cluster.core.now().wall);
+    // Certificates must not wait for the engine.
+    cluster.supervisor.spawn("lego cleanup", async move {
+        if let Err(error) = lego::remove_leftovers(&owner, started).await {
+            tracing::debug!(%error, "cannot remove old containers of lego");
+        }
+    });
     // All other hosts count as dead until then, and this one would order certificates as well.
     cluster.await_members().await;
     let mut rounds = Reconciler::new(agent, cluster);

@@ -144,6 +144,8 @@ fn settings(directory: String, ca: String) -> AcmeAccount {
         directory,
         directory_ca: Some(ca),
         dns_command: None,
+        dns_provider: None,
+        wildcards: Default::default(),
         url: "https://127.0.0.1/account".to_owned(),
         key: String::new(),
         changed: WallSeconds(0),

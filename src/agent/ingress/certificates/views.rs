@@ -15,6 +15,7 @@ use muster_logic::core::Core;
 use muster_logic::ingress::certificates::{
     Problem, Scope, Visibility, chosen, needed_with, problem, relies_on_local,
 };
+use muster_logic::ingress::middlewares::older_hosts;
 use muster_model::{
     Certificate, HostFacts, LocalAuthority, RouteTls, SiteRoute, Sites, WallSeconds,
 };
@@ -24,10 +25,19 @@ pub(crate) async fn view(cluster: &Cluster) -> Result<WebAddressesView, ApiError
     let stored = StoredCertificates::load(cluster).await?;
     let sites = cluster.certificates.sites(Sites::clone).unwrap_or_default();
     let (local, now) = (cluster.certificates.local(), cluster.core.now().wall);
-    let problems = |core: &Core| {
+    let has_provider =
+        stored.account.as_ref().is_some_and(|account| account.dns_provider.is_some());
+    let problems = move |core: &Core| {
         let hosts = core.state().hosts().map(|(_, facts)| facts);
         let problems_of = |facts: &HostFacts| (facts.name.clone(), facts.ingress_problems.clone());
-        hosts.filter(|facts| !facts.ingress_problems.is_empty()).map(problems_of).collect()
+        let mut all: BTreeMap<_, _> =
+            hosts.filter(|facts| !facts.ingress_problems.is_empty()).map(problems_of).collect();
+        for host in older_hosts(core.state()).into_iter().filter(|_| has_provider) {
+            let problem =
+                "it cannot renew certificates through the DNS provider; upgrade muster there";
+            all.entry(host).or_default().push(problem.to_owned());
+        }
+        all
     };
     let views = site_views(&sites, &stored, &local, now);
     Ok(WebAddressesView {

@@ -101,6 +101,12 @@ fn report_state(all: &WebAddressesView, context: &Context) {
         Some(acme) => {
             let directory = acme.directory.as_deref().unwrap_or_default();
             printer.say(&format!("certificates are ordered from `{directory}`"));
+            if let Some(provider) = &acme.dns_provider {
+                printer.say(&format!("DNS provider: `{provider}`"));
+            }
+            if !acme.wildcards.is_empty() {
+                printer.say(&format!("wildcards: {}", show::quoted_list(&acme.wildcards)));
+            }
         }
         None if all.sites.iter().any(|site| site.certificate == CertificateOrigin::Local) => {
             printer.say(

@@ -37,7 +37,9 @@ pub(super) async fn run(args: ServeArgs, context: &Context) -> CliResult {
     if let Some(reason) = sites.iter().find_map(|site| site.withheld.as_ref()) {
         let hint = "stop the program that listens on port 80 or 443 there first; all other hosts \
                     serve the addresses now";
-        return Err(CliError::user(reason).hint(hint));
+        // Other reasons, such as a missing middleware, include their remedy.
+        let error = CliError::user(reason);
+        return Err(if reason.contains(HANDOVER_COMMAND) { error.hint(hint) } else { error });
     }
     sites.dedup_by(|later, first| later.host == first.host);
     let hosts: Vec<String> = sites.iter().map(|site| format!("`{}`", site.host)).collect();

@@ -1,12 +1,14 @@
 //! `muster ingress set`.
 
-use std::path::PathBuf;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 
 use crate::Context;
 use crate::commands::cluster::passphrase::first_line;
-use crate::errors::{CliResult, Outcome};
+use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::text_file::read;
 use muster_api::{ExternalAccount, SetAcme};
+use muster_model::DnsProvider;
 
 /// Directory of Let's Encrypt for tests.
 const STAGING_DIRECTORY: &str = "https://acme-staging-v02.api.letsencrypt.org/directory";
@@ -42,6 +44,23 @@ pub(super) struct SetArgs {
     /// it. It has to be installed on every host. An empty text removes it.
     #[arg(long, value_name = "PROGRAM")]
     dns_command: Option<String>,
+    /// DNS provider of lego, such as `cloudflare` or `rfc2136`, instead of a program
+    ///
+    /// Replaces the previous provider with all its options. An empty text removes it.
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["dns_command", "off"])]
+    dns_provider: Option<String>,
+    /// File with the variables that lego needs for the provider, such as its token
+    #[arg(long, value_name = "FILE", requires = "dns_provider")]
+    dns_env_file: Option<PathBuf>,
+    /// DNS server that lego queries, if those of the hosts hide your public zone; can be repeated
+    #[arg(long, value_name = "HOST[:PORT]", requires = "dns_provider")]
+    dns_resolver: Vec<String>,
+    /// Image with lego 4 and a shell [default: goacme/lego:v4.29.0]
+    #[arg(long, value_name = "IMAGE", requires = "dns_provider")]
+    dns_image: Option<String>,
+    /// Use one certificate for all sites directly below a domain; can be repeated. An empty text removes all
+    #[arg(long, value_name = "DOMAIN", conflicts_with = "off")]
+    wildcard: Option<Vec<String>>,
     /// Order no more certificates; existing ones are used until they expire
     #[arg(long, conflicts_with_all = ["email", "directory", "staging", "directory_ca", "eab_key_id", "dns_command"])]
     off: bool,
@@ -53,14 +72,28 @@ pub(super) async fn run(args: SetArgs, context: &Context) -> CliResult {
         (Some(id), Some(file)) => Some(ExternalAccount { id, key: first_line("key", file)? }),
         (_, _) => None,
     };
+    let environment =
+        args.dns_env_file.as_deref().map(read_credentials).transpose()?.unwrap_or_default();
+    let (resolvers, image) = (args.dns_resolver, args.dns_image);
     let request = SetAcme {
         email: args.email,
         directory: args.directory.or_else(|| args.staging.then(|| STAGING_DIRECTORY.to_owned())),
         directory_ca: args.directory_ca.as_deref().map(read).transpose()?,
         external,
         dns_command: args.dns_command,
+        dns_provider: args.dns_provider.map(|name| DnsProvider {
+            name,
+            environment,
+            resolvers,
+            image,
+        }),
+        wildcards: args.wildcard.map(|all| all.into_iter().filter(|one| !one.is_empty()).collect()),
         off: args.off,
     };
+    if request.dns_provider.is_some() || request.wildcards.is_some() {
+        // An agent without this call would store the other settings, and ignore these.
+        context.client().middlewares().await?;
+    }
     context.set_interrupt_hint("the settings may be stored; check with `muster ingress ls`");
     let view = context.client().set_acme(&request).await?;
     if context.json {
@@ -74,4 +107,13 @@ pub(super) async fn run(args: SetArgs, context: &Context) -> CliResult {
             .to_owned(),
     });
     Ok(Outcome::Done)
+}
+
+fn read_credentials(path: &Path) -> Result<BTreeMap<String, String>, CliError> {
+    muster_compose::read_variables(&read(path)?, &|name| std::env::var(name).ok()).map_err(|why| {
+        // The rest of the message may quote the line.
+        let line = why.split(':').next().unwrap_or_default();
+        CliError::user(format!("invalid variable in {line} of `{}`", path.display()))
+            .hint("write it as `NAME='VALUE'`")
+    })
 }

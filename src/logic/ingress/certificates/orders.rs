@@ -70,12 +70,12 @@ pub(super) fn certificate_name<'h>(
     let public = needed.iter().filter(|(_, visibility)| **visibility == Visibility::Public);
     let mut wildcards = public.map(|(name, _)| name.as_str()).filter(|name| *name != host);
     let wildcard = wildcards.find(|name| covers(name, host));
-    wildcard.filter(|_| account.dns_command.is_some()).unwrap_or(host)
+    wildcard.filter(|_| account.has_dns()).unwrap_or(host)
 }
 
 /// Returns true if a certificate can only be ordered with a program for DNS.
 pub(super) fn needs_dns_hook(account: &AcmeAccount, host: &str) -> bool {
-    host.starts_with("*.") && account.dns_command.is_none()
+    host.starts_with("*.") && !account.has_dns()
 }
 
 /// Returns what has to be done now. Orders of names with few failures come first, so that others never block them.
@@ -139,7 +139,7 @@ fn step(
 /// Returns the proof for the next attempt. Only one of the two ports may be reachable, so a failure is followed by an
 /// attempt with the other.
 fn next_challenge(account: &AcmeAccount, entry: &CertificateEntry) -> Proof {
-    if account.dns_command.is_some() {
+    if account.has_dns() {
         return Proof::Dns;
     }
     let ordered = entry.certificate.as_ref().and_then(|cert| cert.ordered.as_ref());

@@ -30,6 +30,8 @@ fn account() -> AcmeAccount {
         directory: DIRECTORY.to_owned(),
         directory_ca: None,
         dns_command: None,
+        dns_provider: None,
+        wildcards: Default::default(),
         url: String::new(),
         key: String::new(),
         changed: WallSeconds(0),

@@ -3,8 +3,12 @@
 //! Such a host would ignore a matcher and serve every request for the host name. A route with a matcher is therefore
 //! nested in a fallback route: one that denies access if the route is protected, and one without host names otherwise.
 //! A closed passthrough route is hidden in the same way, because such a host applies no filters to it.
+//!
+//! A route that [needs middlewares](Route::needs_middlewares) is always denied. It is nested under another key, since
+//! some hosts know the first one but would ignore the new filters.
 
 use std::collections::BTreeSet;
+use std::net::SocketAddrV4;
 
 use serde::{Deserialize, Serialize};
 
@@ -32,20 +36,39 @@ pub(super) struct StoredRoute {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     rule: Option<ProxyRule>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    server: Option<SocketAddrV4>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     actual: Option<Box<StoredRoute>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    guarded: Option<Box<StoredRoute>>,
 }
 
 impl StoredRoute {
     fn plain(route: Route) -> Self {
-        let Route { hosts, paths, port, upstream, tls, priority, filters, origin, rule } = route;
-        Self { hosts, paths, port, upstream, tls, priority, filters, origin, rule, actual: None }
+        let Route { hosts, paths, port, upstream, tls, priority, filters, origin, rule, server } =
+            route;
+        Self {
+            hosts,
+            paths,
+            port,
+            upstream,
+            tls,
+            priority,
+            filters,
+            origin,
+            rule,
+            server,
+            actual: None,
+            guarded: None,
+        }
     }
 }
 
 impl From<Route> for StoredRoute {
     fn from(route: Route) -> Self {
         let is_passthrough = route.tls == RouteTls::Passthrough;
-        if route.matcher().is_none() && !(is_passthrough && route.is_closed()) {
+        let is_guarded = route.needs_middlewares();
+        if !is_guarded && route.matcher().is_none() && !(is_passthrough && route.is_closed()) {
             return Self::plain(route);
         }
         let denying = || Route {
@@ -57,9 +80,13 @@ impl From<Route> for StoredRoute {
             origin: route.origin,
             ..Route::default()
         };
-        let denies = route.is_protected() && !is_passthrough;
+        let denies = (is_guarded || route.is_protected()) && !is_passthrough;
         let fallback = if denies { denying() } else { Route::default() };
-        Self { actual: Some(Box::new(Self::plain(route))), ..Self::plain(fallback) }
+        let nested = Some(Box::new(Self::plain(route)));
+        match is_guarded {
+            true => Self { guarded: nested, ..Self::plain(fallback) },
+            false => Self { actual: nested, ..Self::plain(fallback) },
+        }
     }
 }
 
@@ -75,11 +102,15 @@ impl From<StoredRoute> for Route {
             filters,
             origin,
             rule,
+            server,
             actual,
+            guarded,
         } = stored;
-        match actual {
+        match guarded.or(actual) {
             Some(actual) => Self::from(*actual),
-            None => Self { hosts, paths, port, upstream, tls, priority, filters, origin, rule },
+            None => {
+                Self { hosts, paths, port, upstream, tls, priority, filters, origin, rule, server }
+            }
         }
     }
 }
@@ -101,6 +132,34 @@ mod tests {
         assert_eq!(serde_json::from_value::<Route>(stored.clone()).unwrap(), route);
         stored.as_object_mut().unwrap().remove("actual");
         stored
+    }
+
+    #[test]
+    fn older_hosts_deny_routes_that_need_middlewares() {
+        let denied = json!({
+            "hosts": ["a.example"], "priority": u32::MAX,
+            "filters": {"clients": ["255.255.255.255/32"]},
+        });
+        let hidden = json!({"hosts": []});
+        for (mut keys, expected) in [
+            (json!({"server": "192.168.1.5:80"}), &denied),
+            (json!({"filters": {"middlewares": ["login@file"]}}), &denied),
+            (json!({"filters": {"has_default": true}}), &denied),
+            (json!({"filters": {"foreign_auth": true}}), &denied),
+            (
+                json!({"filters": {"rate_limit": {"requests": 1, "period_ms": 1, "burst": 1}}}),
+                &denied,
+            ),
+            (json!({"tls": "passthrough", "filters": {"clients": ["10.0.0.0/8"]}}), &hidden),
+            (json!({"tls": "passthrough", "filters": {"has_default": true}}), &hidden),
+        ] {
+            keys["hosts"] = json!(["a.example"]);
+            let route: Route = serde_json::from_value(keys.clone()).unwrap();
+            let mut stored = json!(route);
+            assert_eq!(serde_json::from_value::<Route>(stored.clone()).unwrap(), route);
+            stored.as_object_mut().unwrap().remove("guarded");
+            assert_eq!(stored, *expected, "{keys}");
+        }
     }
 
     #[test]

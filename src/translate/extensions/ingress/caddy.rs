@@ -13,7 +13,7 @@ use self::flow::{Flow, Outcome};
 use self::syntax::{Directive, name, parse, sites};
 use super::budget::Budget;
 use super::conditions::{self, for_host, group_by_hosts, is_impossible};
-use super::values::is_host;
+use super::values::{Names, is_host};
 use super::{Address, KeyNotes, REMEDY};
 use crate::verdict::Verdict;
 use muster_compose::project::{Project, Service};
@@ -62,7 +62,7 @@ impl Guards {
 pub(super) fn read(
     (path, service): (&str, &Service),
     (guards, budget): (&Guards, &Budget),
-    names: &BTreeSet<&str>,
+    names: &Names<'_>,
     remarks: &mut KeyNotes<'_>,
 ) -> Option<Vec<Address>> {
     let mut found = Vec::new();

@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::budget::Budget;
 use super::{KEY, Reader, extension_of, labels};
 use crate::verdict::{Notes, Verdict};
 use muster_compose::project::{Project, Service};
 use muster_model::{
-    Deployment, Filters, Life, PathMatch, Protocol, Route, RouteOrigin, RouteTls, ServiceName,
-    Upstream,
+    Deployment, Filters, HttpUrl, Life, PathMatch, Protocol, Route, RouteOrigin, RouteTls,
+    ServiceName, Upstream,
 };
 
 /// Ports of the ingress.
@@ -32,10 +33,12 @@ pub(crate) fn add(
         return;
     }
     let reader = Reader::of(project);
+    let offers = Budget::default();
     let proxy = Proxy::find(project, deployments);
     for (key, service) in project.services.iter().filter(|(_, service)| wants_ingress(service)) {
         let Some(deployment) = deployments.get_mut(&ServiceName::new(key)) else { continue };
         let path = format!("services.{key}");
+        deployment.middlewares = reader.traefik.offered(service, &reader.names, &offers);
         let mut own_notes = Notes::default();
         let found = reader.read(&path, service, &mut own_notes);
         if found.is_empty() && own_notes.all().is_empty() {
@@ -52,20 +55,18 @@ pub(crate) fn add(
             proxy.add_note(key, key_path, is_extension, notes);
             continue;
         }
-        if let Some((reason, remedy)) = unreachable_reason(deployment) {
+        let mut routes: Vec<Route> = found.into_iter().map(|address| address.route).collect();
+        if let Some((reason, remedy)) = unreachable_reason(deployment, &routes) {
             let reason = format!("{reason}, so it has no site");
             notes.add(key_path, Verdict::Ignored, reason, &remedy);
             // Routers of other services must not serve what these protect.
-            let protected = found
-                .into_iter()
-                .map(|address| address.route)
-                .filter(|route| !is_extension && route.is_protected());
+            let protected =
+                routes.into_iter().filter(|route| !is_extension && route.is_protected());
             deployment.routes =
                 protected.map(|route| Route { filters: Filters::deny_all(), ..route }).collect();
             continue;
         }
-        let mut routes: Vec<Route> = found.into_iter().map(|address| address.route).collect();
-        for route in &mut routes {
+        for route in routes.iter_mut().filter(|route| route.server.is_none()) {
             route.port = route.port.or_else(|| port(deployment, route.upstream));
         }
         if own_notes.all().iter().all(|note| note.verdict != Verdict::Refused) {
@@ -135,7 +136,11 @@ impl Proxy {
 }
 
 /// Returns why the ingress cannot reach a service, and what to do.
-fn unreachable_reason(deployment: &Deployment) -> Option<(String, String)> {
+fn unreachable_reason(deployment: &Deployment, routes: &[Route]) -> Option<(String, String)> {
+    let own = || routes.iter().filter(|route| route.server.is_none());
+    if !routes.is_empty() && own().next().is_none() {
+        return None;
+    }
     if let Some(leader) = &deployment.joins {
         let remedy = format!("set `{KEY}` on `{leader}`, with the `port` of this service");
         return Some((format!("it shares the network of `{leader}`"), remedy));
@@ -144,6 +149,13 @@ fn unreachable_reason(deployment: &Deployment) -> Option<(String, String)> {
         return Some(("it runs to completion".to_owned(), "use a service".to_owned()));
     }
     let mode = deployment.container.network_mode.as_deref().unwrap_or("none");
+    if mode == "host" {
+        let mut ports =
+            own().filter_map(|route| route.port.or_else(|| port(deployment, route.upstream)));
+        let port = ports.find(|port| PORTS.contains(port))?;
+        let reason = format!("it listens on port {port} of its host, which the ingress needs");
+        return Some((reason, "let it listen on another port".to_owned()));
+    }
     let remedy = "remove `network_mode`".to_owned();
     deployment.networks.is_empty().then(|| (format!("it has `network_mode: {mode}`"), remedy))
 }
@@ -199,6 +211,18 @@ fn announce(path: String, routes: &[Route], notes: &mut Notes) {
     let list = |all: BTreeSet<String>| all.into_iter().collect::<Vec<_>>().join(", ");
     let remedy = format!("point the DNS records of {} to hosts of the cluster", list(hosts));
     notes.add(path.clone(), Verdict::Done, format!("muster serves {}", list(urls)), &remedy);
+    let needed = open().flat_map(|route| {
+        let auth = route.filters.forward_auth.iter().filter(|_| route.filters.foreign_auth);
+        let servers = auth.filter_map(|auth| HttpUrl::parse(&auth.address).ok());
+        let middlewares =
+            route.filters.middlewares.iter().map(|name| format!("the middleware `{name}`"));
+        middlewares.chain(servers.map(|url| format!("the login server `{}`", url.host)))
+    });
+    let needed: BTreeSet<String> = needed.collect();
+    if !needed.is_empty() {
+        let reason = format!("requests are refused unless the cluster has {}", list(needed));
+        notes.add(path.clone(), Verdict::Done, reason, "run `muster plan` to see what is missing");
+    }
     let looks_at_paths = |route: &Route| {
         !route.paths.is_empty()
             || route.matcher().is_some_and(|matcher| !matcher.is_host_only())

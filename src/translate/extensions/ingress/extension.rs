@@ -1,6 +1,6 @@
 //! Parses `x-ingress`: a host name, a mapping, or a list of them.
 
-use std::collections::BTreeSet;
+use std::net::SocketAddrV4;
 use std::sync::LazyLock;
 
 use ipnet::IpNet;
@@ -8,18 +8,23 @@ use serde_json::{Value, json};
 
 use super::Address;
 use super::filters::{self, AUTH_HINT, HeaderChanges, PATH_HINT, each, guard, networks, paths};
-use super::values::{auth_server_problem, is_host, is_path, strings};
+use super::values::{Names, auth_server_problem, is_host, is_path, server, strings};
 use crate::extensions::format::{Cursor, Format, fields};
 use crate::extensions::scalars::{
     as_bool, boolean, choice, display, duration, integer, port, scalar, schema, text,
 };
 use crate::verdict::{Notes, Verdict};
-use muster_model::{Filters, ForwardAuth, PathMatch, Redirect, Route, RouteTls, Upstream};
+use muster_model::{
+    Filters, ForwardAuth, PathMatch, RateLimit, Redirect, Route, RouteTls, Upstream,
+};
 
 const EXAMPLE: &str = "use for example `x-ingress: photos.example.org`, or `x-ingress: {host: \
                        example.org, path: /photos, port: 8080}`";
 /// Keys that also have a meaning if the container terminates TLS.
-const PASSTHROUGH_KEYS: [&str; 5] = ["host", "hosts", "port", "tls", "proxy_protocol"];
+const PASSTHROUGH_KEYS: [&str; 8] =
+    ["host", "hosts", "port", "tls", "proxy_protocol", "allow", "rate_limit", "middlewares"];
+const SERVER_HINT: &str =
+    "use the IPv4 address of another machine, without a path, as in `http://192.168.1.5:5000`";
 /// Yields each address with its path in the file.
 pub(crate) static FORMAT: LazyLock<Format<Vec<(String, Address)>>> = LazyLock::new(|| {
     let off = Format::new(json!({"const": false}), |_, _| None);
@@ -48,6 +53,9 @@ fields! {
         protocol: Upstream =
             choice("a protocol", &[("http", Upstream::Http), ("h2c", Upstream::H2c), ("https", Upstream::Https)])
                 .nullable().or("http"),
+        /// machine outside the cluster that gets the requests instead of the container: `http://192.168.1.5:5000`
+        server: Option<(SocketAddrV4, Upstream)> =
+            scalar(schema("string", ".+://.+"), ("a server", SERVER_HINT), |value| server(value.as_str()?)).optional(),
         /// `false`: HTTP only. `local`: a certificate from the cluster's own CA. `passthrough`: the container
         /// terminates TLS
         tls: RouteTls = tls().nullable().or(true),
@@ -56,7 +64,7 @@ fields! {
             .nullable().optional().by_default("length of the path"),
         /// URL that clients are sent to, or a mapping
         redirect: Option<Redirect> = filters::redirect().nullable().optional(),
-        /// networks and addresses of clients
+        /// networks and addresses of clients. `lan` stands for all private networks
         allow: Vec<IpNet> = guard(networks()).or_empty().by_default("everybody"),
         /// networks of other proxies in front of your hosts, such as a load balancer. They may say who the client is,
         /// in `X-Forwarded-For`
@@ -65,6 +73,10 @@ fields! {
         users: Vec<String> = guard(filters::users()).or_empty().by_default("everybody"),
         /// URL of a server that decides on each request, such as Authelia, or a mapping
         forward_auth: Option<ForwardAuth> = guard(filters::forward_auth()).optional(),
+        /// maximum rate of requests from each client, such as `100/m`, or a mapping
+        rate_limit: Option<RateLimit> = filters::rate_limit().optional().by_default("no limit"),
+        /// middlewares that the cluster stores, or `NAME@docker` for those in labels
+        middlewares: Vec<String> = guard(filters::middlewares().strict()).or_empty(),
         /// prefixes that are removed from the path; `true` for those in `path`
         strip_prefix: Option<Vec<String>> = filters::strip_prefix().nullable().or(false),
         /// prefix that is added to the path after `strip_prefix`
@@ -89,7 +101,7 @@ fields! {
 pub(super) fn read(
     path: &str,
     value: &Value,
-    names: &BTreeSet<&str>,
+    names: &Names<'_>,
     notes: &mut Notes,
 ) -> Vec<Address> {
     let mut found = FORMAT.read(path, value, notes).unwrap_or_default();
@@ -132,6 +144,11 @@ impl Settings {
         if self.exact && self.path.is_empty() && self.paths.is_empty() {
             at.refuse("exact", "it needs a `path`", "add the `path`, or remove `exact`");
         }
+        for key in ["port", "protocol"] {
+            if self.server.is_some() && !value[key].is_null() {
+                at.refuse(key, "the URL in `server` already sets it", "remove it");
+            }
+        }
         if self.tls == RouteTls::Passthrough {
             for key in
                 value.as_object()?.keys().filter(|key| !PASSTHROUGH_KEYS.contains(&key.as_str()))
@@ -160,6 +177,8 @@ impl Settings {
         // Protection that is asked for but unusable must not leave the route open.
         let is_closed = has("allow") && self.allow.is_empty()
             || has("users") && self.users.is_empty()
+            || has("middlewares") && self.middlewares.is_empty()
+            || has("server") && self.server.is_none()
             || has("forward_auth") && self.forward_auth.is_none();
         let allowed = self.allow.into_iter().collect();
         let [request_headers, response_headers] = self.headers;
@@ -178,13 +197,17 @@ impl Settings {
             sticky: self.sticky,
             compress: self.compress,
             proxy_protocol: self.proxy_protocol,
+            rate_limit: self.rate_limit,
+            middlewares: self.middlewares,
+            ..Filters::default()
         };
         let kind = if self.exact { PathMatch::Exact } else { PathMatch::Prefix };
         let route = Route {
             hosts: self.host.into_iter().chain(self.hosts).collect(),
             paths: paths.into_iter().map(kind).collect(),
             port: self.port,
-            upstream: self.protocol,
+            upstream: self.server.map_or(self.protocol, |(_, upstream)| upstream),
+            server: self.server.map(|(address, _)| address),
             tls: self.tls,
             priority: self.priority,
             filters,
@@ -224,7 +247,12 @@ mod tests {
 
     fn read(value: Value) -> (Vec<Address>, Vec<String>) {
         let mut notes = Notes::default();
-        let found = super::read(KEY, &value, &BTreeSet::from(["login"]), &mut notes);
+        let found = super::read(
+            KEY,
+            &value,
+            &Names { own: ["login"].into(), has_neighbors: false },
+            &mut notes,
+        );
         let notes = notes.all().iter().map(|note| {
             assert!(note.remedy.is_some(), "{note}");
             format!("{}: {}", note.path, note.reason)
@@ -292,6 +320,20 @@ mod tests {
     }
 
     #[test]
+    fn servers_limits_and_middlewares_reach_the_route() {
+        let found = route(json!({
+            "host": "a.de", "server": "https://192.168.1.5", "middlewares": ["Sso", "b@docker"],
+            "rate_limit": {"rate": "100/m", "burst": 5},
+        }));
+        let expected = json!({
+            "hosts": ["a.de"], "server": "192.168.1.5:443", "upstream": "https",
+            "filters": {"middlewares": ["sso@file", "b@docker"],
+                "rate_limit": {"requests": 100, "period_ms": 60000, "burst": 5}},
+        });
+        assert_eq!(found["guarded"], expected);
+    }
+
+    #[test]
     fn exports_use_tls_only_if_set_explicitly() {
         for (value, wants_ingress) in
             [(json!("a.de"), false), (json!({"host": "a.de", "tls": true}), true)]
@@ -335,6 +377,21 @@ mod tests {
                 ".headers.request: `a b` is not a valid header",
             ),
             (host("timeout", json!("0s")), ".timeout: `0s` is not a duration"),
+            (host("rate_limit", json!("0/s")), ".rate_limit: `0/s` is not a rate"),
+            (host("rate_limit", json!(10)), ".rate_limit: `10` is not a rate"),
+            (host("middlewares", json!([])), ".middlewares: it is empty"),
+            (
+                host("middlewares", json!("a@consul")),
+                ".middlewares: `a@consul` is not a middleware",
+            ),
+            (
+                host("server", json!("http://127.0.0.1")),
+                ".server: `http://127.0.0.1` is not a server",
+            ),
+            (
+                host("server", json!("http://10.0.0.1/a")),
+                ".server: `http://10.0.0.1/a` is not a server",
+            ),
             (host("max_body", json!("big")), ".max_body: `big` is not a size"),
             (host("sticky", json!("a b")), ".sticky: `a b` is not a cookie"),
         ];

@@ -6,19 +6,27 @@ use ipnet::IpNet;
 use serde_json::{Value, json};
 
 use super::DEFAULT_COOKIE;
-use super::values::{is_header_value, is_path, is_token, is_user, network, strings};
+use super::values::{
+    is_header_value, is_path, is_token, is_user, middleware_reference, network, strings,
+};
 use crate::extensions::format::{Format, Shared, fields};
 use crate::extensions::scalars::{
-    Expected, SIZE, as_bool, as_u64, boolean, display, scalar, schema, strings_schema, text,
+    Expected, SIZE, as_bool, as_u64, boolean, display, integer, scalar, schema, strings_schema,
+    text,
 };
-use muster_compose::project::parse_bytes;
-use muster_model::{ForwardAuth, Redirect};
+use muster_compose::project::{parse_bytes, parse_duration};
+use muster_model::{ForwardAuth, RateLimit, Redirect, STORED_SUFFIX};
 
 const REDIRECT_HINT: &str =
     "use for example `https://example.org`, or `{to: https://example.org/new, permanent: true}`";
 pub(super) const PATH_HINT: Expected<'_> = ("a path", "use a path such as `/api`");
 pub(super) const AUTH_HINT: &str = "use for example `http://authelia:9091/api/authz/forward-auth`, \
-                                    or `{address: …, headers: [Remote-User]}`";
+                                    or `{address: …, headers: [Remote-User]}`; name a service of \
+                                    another project as `SERVICE.PROJECT`";
+const RATE_HINT: &str = "use for example `100/m`, `5/10s`, or `{rate: 10/s, burst: 50}`";
+/// What `lan` stands for: private, link-local and loopback addresses.
+const LAN: &str =
+    "10.0.0.0/8 172.16.0.0/12 192.168.0.0/16 169.254.0.0/16 127.0.0.0/8 fc00::/7 fe80::/10 ::1";
 const HEADERS_HINT: &str = "use for example `headers: {response: {X-Frame-Options: DENY}}`; an empty \
                        value removes a header";
 const USERS_HINT: &str =
@@ -43,6 +51,14 @@ fields! {
         /// headers of its response that the container gets, such as `Remote-User`
         headers: Vec<String> =
             each(("a header name", AUTH_HINT), |name| is_token(name).then(|| name.to_owned())).nullable().or_empty(),
+    }
+
+    struct RateSettings {
+        /// average number of requests per `s`, `m`, `h` or another duration
+        rate: RateLimit = rate(),
+        /// number of requests that may arrive at once
+        burst: Option<u32> = integer(1..=u32::MAX.into(), ("a number of requests", RATE_HINT))
+            .optional().by_default("the number in `rate`"),
     }
 
     struct Headers {
@@ -78,8 +94,52 @@ pub(super) fn paths() -> Format<Vec<String>> {
 }
 
 pub(super) fn networks() -> Format<Vec<IpNet>> {
-    let remedy = "use networks and addresses such as `10.0.0.0/8` and `192.168.1.7`";
-    each(("a network", remedy), network)
+    let remedy = "use networks and addresses such as `10.0.0.0/8` and `192.168.1.7`, or `lan`";
+    let parse = |text: &str| match text {
+        "lan" => LAN.split(' ').map(network).collect(),
+        _ => Some(vec![network(text)?]),
+    };
+    each(("a network", remedy), parse).map(|all| all.concat())
+}
+
+pub(super) fn middlewares() -> Format<Vec<String>> {
+    let remedy = "use a name from `muster ingress middleware ls`, or `NAME@docker`";
+    each(("a middleware", remedy), |name| middleware_reference(name, STORED_SUFFIX))
+}
+
+pub(super) fn rate_limit() -> Format<RateLimit> {
+    let long = RateSettings::format(RATE_HINT).strict();
+    let long = long.map(|RateSettings { rate, burst }| RateLimit {
+        burst: burst.unwrap_or(rate.burst),
+        ..rate
+    });
+    rate().or_if(Value::is_object, long)
+}
+
+fn rate() -> Format<RateLimit> {
+    scalar(schema("string", ".+/.+"), ("a rate", RATE_HINT), |value| {
+        let (requests, period) = value.as_str()?.trim().split_once('/')?;
+        let one = if period.starts_with(char::is_alphabetic) { "1" } else { "" };
+        parse_rate(requests, &format!("{one}{period}"), requests)
+    })
+}
+
+/// Reads the options of Traefik's `ratelimit`, with their defaults.
+pub(super) fn traefik_rate_limit(average: &str, period: &str, burst: &str) -> Option<RateLimit> {
+    let period = if period.is_empty() { "1" } else { period };
+    let unit = if period.ends_with(char::is_numeric) { "s" } else { "" };
+    parse_rate(
+        average,
+        &format!("{period}{unit}"),
+        if matches!(burst, "" | "0") { "1" } else { burst },
+    )
+}
+
+fn parse_rate(requests: &str, period: &str, burst: &str) -> Option<RateLimit> {
+    let period_ms = u64::try_from(parse_duration(period)?.as_millis()).ok()?;
+    let limit =
+        RateLimit { requests: requests.parse().ok()?, period_ms, burst: burst.parse().ok()? };
+    (limit.requests > 0 && period_ms > 0).then_some(limit)
 }
 
 /// Messages do not contain the values, which can be passwords.

@@ -3,39 +3,48 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::budget::{Budget, REGEX_COST};
-use super::headers;
 use super::labels::{Options, is_true, list, objects};
 use super::rewrites::{Target, changes_any_path, redirect};
-use super::values::{auth_server_problem, is_path, is_token, is_user, network};
+use super::values::{
+    Names, auth_server_problem, is_path, is_token, is_user, middleware_reference, network,
+};
+use super::{filters, headers};
 use muster_compose::project::Project;
 use muster_model::limits::Limit;
-use muster_model::{Filters, ForwardAuth, RegexRedirect};
+use muster_model::{Filters, ForwardAuth, LABELS_SUFFIX, RegexRedirect, STORED_SUFFIX};
 
+/// Prefix of the labels that define middlewares.
+pub(super) const MIDDLEWARES: &str = "traefik.http.middlewares.";
 /// Maximum number of middlewares of a router. More means that a chain contains itself.
 const CHAIN_MAX: usize = 100;
 /// Middlewares without which a site works and is as safe.
-const OPTIONAL: [&str; 8] = [
+const OPTIONAL: [&str; 7] = [
     "circuitbreaker",
     "contenttype",
     "errors",
     "grpcweb",
     "inflightreq",
     "passtlsclientcert",
-    "ratelimit",
     "retry",
 ];
 
-/// The middlewares of a project by name. `None` if services define one differently.
+/// The middlewares of a project or file.
 #[derive(Debug)]
-pub(super) struct Middlewares<'a>(BTreeMap<String, Option<Options<'a>>>);
+pub(super) struct Middlewares<'a> {
+    /// By name. `None` if services define one differently.
+    all: BTreeMap<String, Option<Options<'a>>>,
+    /// The suffix of their full names.
+    suffix: &'static str,
+}
 
 /// A host with the way in which clients connect.
 #[derive(Debug)]
 pub(super) struct RequestTarget<'a> {
+    /// Empty for a middleware that any site can use.
     pub(super) host: String,
     pub(super) is_secure: bool,
     /// Names of services, for forward authentication.
-    pub(super) names: &'a BTreeSet<&'a str>,
+    pub(super) names: &'a Names<'a>,
     pub(super) budget: &'a Budget,
 }
 
@@ -64,14 +73,33 @@ impl<'a> Middlewares<'a> {
     pub(super) fn of(project: &'a Project) -> Self {
         let mut all = BTreeMap::new();
         let services = project.services.values();
-        for (name, options) in
-            services.flat_map(|service| objects(service, "traefik.http.middlewares."))
-        {
+        for (name, options) in services.flat_map(|service| objects(service, MIDDLEWARES)) {
             let is_consistent =
                 all.get(&name).is_none_or(|known: &Option<_>| known.as_ref() == Some(&options));
             all.insert(name, is_consistent.then_some(options));
         }
-        Self(all)
+        Self { all, suffix: LABELS_SUFFIX }
+    }
+
+    /// Holds one middleware of a file. Its chain refers to the others by name.
+    pub(super) fn single(name: &str, options: Options<'a>) -> Self {
+        Self { all: [(name.to_owned(), Some(options))].into(), suffix: STORED_SUFFIX }
+    }
+
+    /// Translates a middleware for any site. Also returns what it works without.
+    pub(super) fn standalone(
+        &self,
+        name: &str,
+        names: &Names<'_>,
+        budget: &Budget,
+    ) -> Result<(muster_model::Middleware, BTreeSet<String>), String> {
+        let effect = |is_secure| {
+            self.effect(name, &RequestTarget { host: String::new(), is_secure, names, budget })
+        };
+        let Effect { mut filters, redirects, lost, .. } = effect(true)?;
+        names.mark_foreign(&mut filters);
+        let https_only = effect(false)?.only_https;
+        Ok((muster_model::Middleware { filters, https_only, redirects }, lost))
     }
 
     /// Returns what a list of middlewares does.
@@ -100,9 +128,16 @@ impl<'a> Middlewares<'a> {
                 return Err(format!("its middleware `{name}` contains itself"));
             }
             let key = name.to_ascii_lowercase();
-            let key = key.strip_suffix("@docker").or(key.strip_suffix("@swarm")).unwrap_or(&key);
-            let Some(Some(options)) = self.0.get(key) else {
-                let reason = match self.0.contains_key(key) {
+            let key = key.replace("@swarm", LABELS_SUFFIX);
+            let key = key.strip_suffix(self.suffix).unwrap_or(&key);
+            if let (None, Some(other)) =
+                (self.all.get(key), middleware_reference(name, self.suffix))
+            {
+                effect.filters.middlewares.push(other);
+                continue;
+            }
+            let Some(Some(options)) = self.all.get(key) else {
+                let reason = match self.all.contains_key(key) {
                     true => "has different definitions in this project",
                     false => "is not defined in this project",
                 };
@@ -188,6 +223,10 @@ impl<'a> Middleware<'_, 'a> {
                 effect.only_https |= only_https;
                 Ok(())
             }
+            "ratelimit" => {
+                self.rate_limit(effect);
+                Ok(())
+            }
             "compress" => {
                 effect.filters.compress = true;
                 self.note_unsupported(
@@ -222,6 +261,19 @@ impl<'a> Middleware<'_, 'a> {
         }
     }
 
+    fn rate_limit(&self, effect: &mut Effect) {
+        let (average, period, burst) = (self.get("average"), self.get("period"), self.get("burst"));
+        let limit = filters::traefik_rate_limit(average, period, burst);
+        // Counting by address instead would throttle all clients of a proxy together.
+        let by_address = !self.options.keys().any(|key| key.contains(".sourcecriterion."));
+        match limit.filter(|_| by_address && effect.filters.rate_limit.is_none()) {
+            Some(limit) => effect.filters.rate_limit = Some(limit),
+            None if matches!(average, "" | "0") => {}
+            None => _ = effect.lost.insert(self.kind.to_owned()),
+        }
+        self.note_unsupported(&["average", "period", "burst"], effect);
+    }
+
     fn redirect_scheme(
         &self,
         visit: &RequestTarget<'_>,
@@ -242,7 +294,8 @@ impl<'a> Middleware<'_, 'a> {
     ) -> Result<(), String> {
         let (regex, replacement) = (self.get("regex"), self.get("replacement"));
         let permanent = is_true(self.get("permanent"));
-        match redirect((regex, replacement), (&visit.host, visit.is_secure), permanent) {
+        let target = redirect((regex, replacement), (&visit.host, visit.is_secure), permanent);
+        match target.map(|target| if visit.host.is_empty() { Target::Partial } else { target }) {
             Some(Target::Https) => effect.only_https = true,
             Some(Target::To(redirect)) => effect.filters.redirect = Some(redirect),
             Some(Target::Partial) => {

@@ -6,18 +6,19 @@ mod entry_points;
 mod router;
 mod services;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use self::entry_points::EntryPoints;
 use self::router::{Context, RouterOutcome, passthrough};
 use self::services::Services;
 use super::budget::Budget;
 use super::labels::{self, Options, is_false, is_true, objects};
-use super::middlewares::Middlewares;
+use super::middlewares::{MIDDLEWARES, Middlewares};
+use super::values::Names;
 use super::{Address, KeyNotes, REMEDY};
 use crate::verdict::Verdict;
 use muster_compose::project::{Project, Service};
-use muster_model::RouteTls;
+use muster_model::{Filters, Middleware, RouteTls};
 
 const HTTP_ROUTERS: &str = "traefik.http.routers.";
 /// What to do about connections without HTTP.
@@ -31,7 +32,7 @@ pub(super) struct Traefik<'a> {
 
 impl<'a> Traefik<'a> {
     /// Prepares for the services of a project, which find each other by `names`.
-    pub(super) fn of(project: &'a Project, names: &BTreeSet<&str>, budget: &Budget) -> Self {
+    pub(super) fn of(project: &'a Project, names: &Names<'_>, budget: &Budget) -> Self {
         let enabled = || project.services.values().filter(|service| !is_disabled(service));
         let routers = enabled().flat_map(|service| objects(service, HTTP_ROUTERS).into_values());
         let routers: Vec<Options<'_>> = routers.collect();
@@ -54,11 +55,30 @@ impl<'a> Traefik<'a> {
         Self { context }
     }
 
+    /// Returns the middlewares that a service offers to other projects. An untranslatable one closes their sites.
+    pub(super) fn offered(
+        &self,
+        service: &Service,
+        names: &Names<'_>,
+        budget: &Budget,
+    ) -> BTreeMap<String, Middleware> {
+        let defined = objects(service, MIDDLEWARES).into_keys().filter(|_| !is_disabled(service));
+        let closed =
+            |reason| Middleware { filters: Filters::closed(reason), ..Middleware::default() };
+        let translate = |name: String| {
+            let found = self.context.middlewares.standalone(&name, names, budget);
+            // The reason may quote credentials, and other projects would see it.
+            let reason = || "muster cannot translate its labels".to_owned();
+            (name, found.map_or_else(|_| closed(reason()), |(middleware, _)| middleware))
+        };
+        defined.map(translate).collect()
+    }
+
     /// Returns the addresses of a service.
     pub(super) fn read(
         &self,
         service: &Service,
-        names: &BTreeSet<&str>,
+        names: &Names<'_>,
         budget: &Budget,
         remarks: &mut KeyNotes<'_>,
     ) -> Vec<Address> {
@@ -91,7 +111,7 @@ impl Context<'_> {
     fn routers(
         &self,
         service: &Service,
-        names: &BTreeSet<&str>,
+        names: &Names<'_>,
         budget: &Budget,
     ) -> Vec<(String, RouterOutcome)> {
         let services = Services::of(service, "http");

@@ -1,17 +1,66 @@
 //! Values that appear in several settings of sites.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 
 use ipnet::IpNet;
 use serde_json::Value;
 
-use muster_model::HttpUrl;
+use muster_model::{Filters, HttpUrl, LABELS_SUFFIX, STORED_SUFFIX, Upstream, service_reference};
 
 /// Maximum length of a host name.
 const HOST_MAX: usize = 253;
 /// Maximum length of each part between its dots.
 const LABEL_MAX: usize = 63;
+
+/// The services that a project can name.
+#[derive(Debug)]
+pub(super) struct Names<'a> {
+    /// Names by which its services find each other.
+    pub(super) own: BTreeSet<&'a str>,
+    /// Whether it has an external network, on which any other name may exist.
+    pub(super) has_neighbors: bool,
+}
+
+impl Names<'_> {
+    /// Sets [`Filters::foreign_auth`].
+    pub(super) fn mark_foreign(&self, filters: &mut Filters) {
+        let url = filters.forward_auth.as_ref().and_then(|auth| HttpUrl::parse(&auth.address).ok());
+        filters.foreign_auth = url.is_some_and(|url| {
+            !self.own.contains(url.host.as_str()) && service_reference(&url.host).is_some()
+        });
+    }
+}
+
+/// Returns `NAME@file` or `NAME@docker` in lower case. `suffix` is for names without one.
+pub(super) fn middleware_reference(text: &str, suffix: &str) -> Option<String> {
+    let text = text.to_ascii_lowercase();
+    let (name, suffix) = text.find('@').map_or((text.as_str(), suffix), |at| text.split_at(at));
+    let suffix = if suffix == "@swarm" { LABELS_SUFFIX } else { suffix };
+    let is_name =
+        !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
+    (is_name && [STORED_SUFFIX, LABELS_SUFFIX].contains(&suffix)).then(|| format!("{name}{suffix}"))
+}
+
+/// Parses the URL of a machine, such as `https://192.168.1.5:5001`. Its address must mean the same on every host.
+pub(super) fn server(text: &str) -> Option<(SocketAddrV4, Upstream)> {
+    let (rest, upstream, port) = match text.strip_suffix('/').unwrap_or(text).split_once("://")? {
+        ("http", rest) => (rest, Upstream::Http, 80),
+        ("h2c", rest) => (rest, Upstream::H2c, 80),
+        ("https", rest) => (rest, Upstream::Https, 443),
+        _ => return None,
+    };
+    let at: SocketAddrV4 =
+        rest.parse().or_else(|_| rest.parse().map(|ip| SocketAddrV4::new(ip, port))).ok()?;
+    let special = [
+        Ipv4Addr::is_loopback,
+        Ipv4Addr::is_link_local,
+        Ipv4Addr::is_unspecified,
+        Ipv4Addr::is_multicast,
+        Ipv4Addr::is_broadcast,
+    ];
+    (at.port() > 0 && !special.iter().any(|is| is(at.ip()))).then_some((at, upstream))
+}
 
 /// Returns true for a host name in lower case, one with `*.` before it, and `*` for all names.
 pub fn is_host(text: &str) -> bool {
@@ -72,12 +121,14 @@ pub(super) fn is_header_value(text: &str) -> bool {
 }
 
 /// Returns why a server cannot be used for forward authentication. `names` are those of the services.
-pub(super) fn auth_server_problem(address: &str, names: &BTreeSet<&str>) -> Option<String> {
+pub(super) fn auth_server_problem(address: &str, names: &Names<'_>) -> Option<String> {
     let url = match HttpUrl::parse(address) {
         Ok(url) => url,
         Err(reason) => return Some(format!("`{address}` is not a valid address: {reason}")),
     };
-    let is_known = url.host.contains(['.', ':']) || names.contains(url.host.as_str());
+    let is_known = url.host.contains(['.', ':'])
+        || names.has_neighbors
+        || names.own.contains(url.host.as_str());
     (!is_known).then(|| format!("`{}` is not a service of this project", url.host))
 }
 

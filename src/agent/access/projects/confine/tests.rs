@@ -63,6 +63,21 @@ fn ordinary_file_is_accepted() {
 }
 
 #[test]
+fn members_only_get_a_docker_socket_for_their_project() {
+    let cluster = shared();
+    let mount = "volumes: ['/var/run/docker.sock:/s']";
+    for (mode, message) in [("read-only", ""), ("cluster", "host path"), ("host", "host path")] {
+        let mut requested = file("shop", &format!("{mount}, x-docker-api: {mode}"), "");
+        limit_sockets(&cluster.state, &mut requested, true);
+        check_any(&cluster, &requested, message);
+    }
+    for label in ["cluster:/s", "read-only:/s"] {
+        let keys = format!("labels: {{muster.docker-api: '{label}'}}");
+        check(&cluster, &keys, "", "shows other projects");
+    }
+}
+
+#[test]
 fn access_to_the_host_is_refused() {
     let cluster = shared();
     for (keys, message) in [
@@ -309,4 +324,23 @@ volumes: {{data: }}"
     check(&cluster, "ports: ['8099:80']", &rest, "may not change service `web`");
     check(&cluster, "", &rest.replace("0 3", "* *"), "may not change service `clean`");
     check(&cluster, "", &rest.replace("public", "."), "write access to the volume `shop_data`");
+}
+
+#[test]
+fn sites_only_lead_out_of_the_project_as_an_operator_has_set() {
+    let mut cluster = shared();
+    let site = |keys: &str| format!("x-ingress: {{host: a.test, {keys}}}");
+    for (keys, message) in [
+        ("server: 'http://192.168.1.5'", "a site for the server `192.168.1.5:80`"),
+        ("middlewares: sso", "the middleware `sso@file`"),
+        ("middlewares: sso@docker", "the middleware `sso@docker`"),
+        ("forward_auth: 'http://web.blog/'", "the URL `http://web.blog`"),
+        ("allow: lan, rate_limit: 5/s", ""),
+    ] {
+        check(&cluster, &site(keys), "", message);
+    }
+    let granted = site("server: 'http://192.168.1.5', middlewares: sso");
+    cluster.submit(file("shop", &granted, ""));
+    check(&cluster, &granted, "", "");
+    check(&cluster, &site("server: 'http://192.168.1.5'"), "", "a site for the server");
 }

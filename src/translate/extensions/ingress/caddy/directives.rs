@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use data_encoding::BASE64;
 
 use super::super::DEFAULT_COOKIE;
-use super::super::values::{auth_server_problem, is_header_value, is_token, is_user};
+use super::super::values::{Names, auth_server_problem, is_header_value, is_token, is_user};
 use super::syntax::{Directive, name};
 use muster_model::{ForwardAuth, Redirect, Route, Upstream};
 
@@ -57,7 +57,7 @@ pub(super) fn proxy(
 /// Reads `forward_auth` after its matcher. `names` are those of the project's services.
 pub(super) fn forward_auth(
     (directive, arguments): (&Directive<'_>, &str),
-    names: &BTreeSet<&str>,
+    names: &Names<'_>,
 ) -> Result<ForwardAuth, String> {
     let option_value = |option: &str| {
         let all = directive.block.iter().filter(|(key, _)| name(key) == option);

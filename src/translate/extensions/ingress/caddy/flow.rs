@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use super::super::budget::Budget;
 use super::super::conditions::{self, all, is_impossible};
+use super::super::values::Names;
 use super::directives::{forward_auth, headers, proxy, redirect, users};
 use super::matchers::{NamedMatchers, Selection};
 use super::order;
@@ -57,7 +58,7 @@ pub(super) struct Outcome {
 
 /// A site that is being read.
 pub(super) struct Flow<'n> {
-    names: &'n BTreeSet<&'n str>,
+    names: &'n Names<'n>,
     problems: BTreeSet<String>,
     lost: BTreeSet<String>,
     budget: &'n Budget,
@@ -132,11 +133,7 @@ impl Branch {
 
 impl<'n> Flow<'n> {
     /// Reads a site. `names` are those of the project's services.
-    pub(super) fn run(
-        site: &Directive<'_>,
-        names: &'n BTreeSet<&'n str>,
-        budget: &'n Budget,
-    ) -> Outcome {
+    pub(super) fn run(site: &Directive<'_>, names: &'n Names<'n>, budget: &'n Budget) -> Outcome {
         let mut flow = Self { names, problems: BTreeSet::new(), lost: BTreeSet::new(), budget };
         let (condition, route) = (Matcher::constant(true), Route::default());
         let mut whole = Branch { condition, route, rank: 0, is_done: false };

@@ -8,6 +8,7 @@ use super::super::conditions::{self, any, for_host, group_by_hosts, is_impossibl
 use super::super::labels::{Options, is_true};
 use super::super::middlewares::{Effect, Middlewares, RequestTarget};
 use super::super::rule::{self, Rule};
+use super::super::values::Names;
 use super::entry_points::EntryPoints;
 use super::services::{Backend, Services};
 use muster_model::{
@@ -60,7 +61,7 @@ impl Context<'_> {
         &self,
         options: &Options<'_>,
         services: &Services<'_>,
-        (names, budget): (&BTreeSet<&str>, &Budget),
+        (names, budget): (&Names<'_>, &Budget),
     ) -> Option<RouterOutcome> {
         budget.spend_on(options)?;
         if get(options, "rule").is_empty() {
@@ -126,7 +127,7 @@ impl Context<'_> {
         &self,
         options: &Options<'_>,
         matcher: &Matcher,
-        (names, budget): (&'v BTreeSet<&'v str>, &'v Budget),
+        (names, budget): (&'v Names<'v>, &'v Budget),
     ) -> Option<Vec<(Route, RequestTarget<'v>)>> {
         let rank = rank(options);
         let priority = u32::try_from(rank.max(0)).unwrap_or(u32::MAX);
@@ -196,6 +197,7 @@ impl Context<'_> {
         match backend {
             Some(backend) => {
                 (route.port, route.upstream) = (backend.port, backend.upstream);
+                route.server = backend.server;
                 route.filters.sticky.clone_from(&backend.sticky);
             }
             None if route.filters.redirect.is_some() => {}
@@ -280,6 +282,10 @@ pub(super) fn passthrough(options: &Options<'_>, services: &Services<'_>) -> Rou
         true => Err("its middlewares could protect it".to_owned()),
         false => services.backend(options.get("service").copied(), &mut routed.lost),
     };
+    let backend = backend.and_then(|backend| match backend.server {
+        Some(_) => Err("its service is another server".to_owned()),
+        None => Ok(backend),
+    });
     match backend {
         Ok(backend) => {
             (route.port, route.filters.proxy_protocol) = (backend.port, backend.proxy_protocol);

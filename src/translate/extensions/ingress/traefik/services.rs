@@ -1,9 +1,11 @@
 //! Services of Traefik: where the container of a router listens.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddrV4;
 
 use super::super::DEFAULT_COOKIE;
 use super::super::labels::{Options, is_false, is_true, objects};
+use super::super::values::server;
 use muster_compose::project::Service;
 use muster_model::Upstream;
 
@@ -17,6 +19,7 @@ pub(super) struct Services<'a> {
 pub(super) struct Backend {
     pub(super) port: Option<u16>,
     pub(super) upstream: Upstream,
+    pub(super) server: Option<SocketAddrV4>,
     pub(super) sticky: Option<String>,
     pub(super) proxy_protocol: bool,
 }
@@ -61,7 +64,10 @@ impl<'a> Services<'a> {
                     }
                 }
                 "loadbalancer.server.url" => {
-                    return Err("its service is another server".to_owned());
+                    let reason =
+                        "the URL of its service is not the IPv4 address of another machine";
+                    let (address, upstream) = server(value).ok_or(reason)?;
+                    (backend.server, backend.upstream) = (Some(address), upstream);
                 }
                 "loadbalancer.sticky.cookie.name" => backend.sticky = Some((*value).to_owned()),
                 option if option.starts_with("loadbalancer.sticky") => {
