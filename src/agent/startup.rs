@@ -186,9 +186,10 @@ pub(super) fn start(agent: &Agent, member: Member) -> Result<Arc<Cluster>, ApiEr
     let reporting = ingress.clone().report_problems(core.clone());
     supervisor.spawn_essential("ingress problems", reporting);
     let floating = muster_network::floating::Lifecycle::new(firewall.subscribe());
-    let reporting = report_applied(applied, firewall, ingress.clone(), core.clone());
+    let reporting = report_applied(applied.clone(), firewall, ingress.clone(), core.clone());
     supervisor.spawn_essential("in place", reporting);
-    let resolver = dns::start(settings.pool, settings.subnet, tables, supervisor);
+    let resolver =
+        dns::start(settings.pool, settings.subnet, tables, intents.clone(), applied, supervisor);
     let trends = SharedTrends::load(&agent.config.data_dir, identity.host());
     let cluster = Arc::new(Cluster {
         host: identity.host().clone(),
@@ -282,7 +283,7 @@ async fn report_applied(
 ) {
     while applied.changed().await.is_ok() {
         let now = applied.borrow_and_update().clone();
-        if let Some(Applied { intent, own_addresses }) = now {
+        if let Some(Applied { intent, own_addresses, yields_dns_port: _ }) = now {
             firewall.send_replace(true);
             // A container that stops must have disappeared from here, too.
             if let Err(reason) = ingress.set_routes(&intent).await {

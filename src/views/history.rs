@@ -212,6 +212,11 @@ fn flatten_deployment(deployment: &muster_model::Deployment) -> KeyValues {
         // Nor are `stop`, `restart` and similar requests, so `rollback` skips revisions that only differ in them.
         all.remove("held");
         all.remove("request");
+        // The labels already show them.
+        all.remove("middlewares");
+        if let Some(routes) = all.get_mut("routes") {
+            *routes = deployment.routes.iter().map(crate::ingress::configured).collect();
+        }
         if let Some(Value::Object(placement)) = all.get_mut("placement") {
             placement.remove("data_host");
             placement.remove("data_from");

@@ -11,9 +11,9 @@ trap 'rm -rf "$ROOT"' EXIT
 chmod 755 "$ROOT"
 mkdir -p "$ROOT"/{etc,tmp,usr/bin,var/run}
 printf '%s\n' root:x:0:0::/: nobody:x:65534:65534::/: >"$ROOT/etc/passwd"
-ln -s "$PROGRAM" "$ROOT/usr/bin/"
-# A static program has none.
-for library in $(ldd "$PROGRAM" 2>/dev/null | grep -o '/[^ ]*' || true); do
+ln -s "$(realpath -s "$PROGRAM")" "$ROOT/usr/bin/"
+# `ldd` omits the loader of a program without libraries, so it comes from the shell.
+for library in $({ ldd "$PROGRAM" 2>/dev/null || true; ldd /bin/sh; } | grep -o '/[^ ]*'); do
   mkdir -p "$ROOT${library%/*}"
   ln -sf "$library" "$ROOT$library"
 done

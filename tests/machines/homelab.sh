@@ -43,6 +43,19 @@ is_spread() {
   done
 }
 
+# Prints how long both replicas of Traefik take to drop a container that has stopped. One is on another machine.
+time_discovery() {
+  on "$(machine_of start)" 'id=$(docker ps -qf label=muster.service=start)
+    docker stop "$id" >/dev/null
+    for _ in {1..500}; do
+      codes=$(curl -so /dev/null -m 0.1 -w "%{http_code}" -H "Host: start.home.arpa" -H "Connection: close" "'"$FLOATING"'/[1-8]")
+      [[ -z ${codes//404/} ]] && break
+    done
+    now=$(date +%s%3N)
+    echo "$((now - $(date +%s%3N -d "$(docker inspect -f "{{.State.FinishedAt}}" "$id")"))) ms"
+    docker start "$id" >/dev/null && [[ -z ${codes//404/} ]]'
+}
+
 try_homelab() {
   local n project began
   step "Docker Compose starts the homelab on m1" start_with_compose
@@ -51,6 +64,8 @@ try_homelab() {
   for project in "${PROJECTS[@]}"; do step "adopt $project" on 1 muster adopt -y "$project"; done
   step "network address add" on 1 muster network address add "$FLOATING"
   step "scale" on 1 'muster scale -p proxy traefik=2 && muster scale -p login login=2 && muster scale -p dns dnsmasq=2'
+  step "Traefik notices a stopped container" time_discovery
+  echo "    after $(<"$WORK/log")"
   for n in "${MACHINES[@]}"; do
     check "the replicas are on different machines" is_spread
     check "the notes are there" prints milk browse notes

@@ -11,8 +11,8 @@ use crate::cluster::Cluster;
 use crate::handle::Agent;
 use crate::rpc::calls;
 use muster_api::ApiError;
-use muster_logic::placement::spare_images::{Schedule, Single, unreplicated};
-use muster_model::{ImageVersion, PullPolicy};
+use muster_logic::placement::spare_images::{Schedule, Single, registry_reference, unreplicated};
+use muster_model::PullPolicy;
 
 /// How often this host looks for such images.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -37,11 +37,14 @@ pub(crate) async fn run(agent: Agent, cluster: Arc<Cluster>) {
 impl Agent {
     async fn make_spare(&self, cluster: &Cluster, single: Single) {
         let Single { image, may_be_pulled, hosts } = single;
-        if may_be_pulled {
-            let tag = ImageVersion::split(&image).map_or(image.as_str(), |(tag, _)| tag);
-            let login = login(&cluster.core, tag).await;
+        let reference = image.clone();
+        let remote =
+            cluster.core.query(move |core| registry_reference(core.facts(), &reference)).await;
+        if may_be_pulled && let Ok(Some(remote)) = &remote {
+            let login = login(&cluster.core, remote).await;
             // Treat an unreachable registry as not having the image: a failover could not pull from it.
-            if self.registry_cache.get_or_fetch(&*self.engine, tag, login.as_ref()).await.is_ok() {
+            if self.registry_cache.get_or_fetch(&*self.engine, remote, login.as_ref()).await.is_ok()
+            {
                 return;
             }
         }

@@ -9,8 +9,8 @@ use crate::membership::coordinator::weight;
 use crate::placement::schedule::unfit;
 use crate::view::ClusterView;
 use muster_model::{
-    Availability, ContainerSpec, Deployment, HostId, Intent, Liveness, Moment, PullPolicy,
-    normal_reference, split_tag,
+    Availability, ContainerSpec, Deployment, HostFacts, HostId, ImageVersion, Intent, Liveness,
+    Moment, PullPolicy, normal_reference, split_tag,
 };
 
 /// Start of the tags that `muster up` gives to the images that it builds.
@@ -67,6 +67,13 @@ pub(super) fn is_built(container: &ContainerSpec) -> bool {
     split_tag(&normal_reference(&container.image)).1.starts_with(BUILT_TAG_PREFIX)
 }
 
+/// Returns the reference under which a registry may have an image. For a pinned version, its tag proves nothing.
+pub fn registry_reference(host: &HostFacts, image: &str) -> Option<String> {
+    let Some((tag, version)) = ImageVersion::split(image) else { return Some(image.to_owned()) };
+    let prefix = format!("{}@", split_tag(tag).0);
+    host.image_versions.get(&version)?.iter().find(|name| name.starts_with(&prefix)).cloned()
+}
+
 /// Returns the images of running apps that only this host has, and that another one can keep.
 pub fn unreplicated(view: &ClusterView<'_>) -> Vec<Single> {
     let Some(local_host) = view.hosts.get(view.me) else { return Vec::new() };
@@ -87,9 +94,7 @@ pub fn unreplicated(view: &ClusterView<'_>) -> Vec<Single> {
             }
             found.entry(image).or_insert_with_key(|image| Single {
                 image: exact,
-                // Without a digest, a pinned image is not the one in the registry.
-                may_be_pulled: !is_local(container)
-                    && container.image_pin().is_none_or(|pin| pin.digest.is_some()),
+                may_be_pulled: !is_local(container),
                 hosts: candidate_hosts(view, image, deployment, &local_host.facts.platform),
             });
         }

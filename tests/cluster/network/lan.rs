@@ -47,7 +47,9 @@ fn services_get_their_lan_address_device_and_host_gateway() {
         let request = format!("curl -fsm2 --interface 192.0.2.9 {lan}.53:8123");
         wait_for("the LAN reaches it", SHORT_TIMEOUT, || shell("outside", &request).code == 0);
         wait_for("it reaches the cluster", SHORT_TIMEOUT, || {
-            muster("exec -T dns wget -T2 -qO- flows:8123").code == 0
+            // This `wget` cannot use DNS.
+            muster("exec -T dns sh -c 'wget -O- $(nslookup flows | grep -o 10[.].*):8123'").code
+                == 0
         });
     };
     expect_reachable();

@@ -63,7 +63,7 @@ fn unsupported_socket(view: &ClusterView<'_>, revision: &Revision) -> Option<Ref
     Some(refusal(message, "upgrade muster on all hosts and try again"))
 }
 
-/// Names the devices that no host has.
+/// Names the devices that no host has, and the external networks that turned out to be on the LAN.
 pub(super) fn advice(view: &ClusterView<'_>, revision: &Revision) -> Vec<Advice> {
     let notes = revision.all_deployments().filter_map(|(service, deployment)| {
         let hint = format!(
@@ -75,5 +75,14 @@ pub(super) fn advice(view: &ClusterView<'_>, revision: &Revision) -> Vec<Advice>
             hint: Some(hint),
         })
     });
-    notes.collect()
+    let lans = revision.all_deployments().flat_map(|(service, deployment)| {
+        deployment.container.lans.values().filter_map(move |lan| {
+            let (name, driver) = (lan.external.as_ref()?, &lan.network.driver);
+            let message = format!(
+                "`{name}` is a {driver} network, so `{service}` has its own address on the LAN"
+            );
+            Some(Advice { message, hint: None })
+        })
+    });
+    notes.chain(lans).collect()
 }
