@@ -2,7 +2,7 @@
 //! host's pool address.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use ipnet::Ipv4Net;
@@ -13,7 +13,8 @@ use tokio::sync::watch;
 
 use muster_logic::network::names::SEARCH_DOMAIN;
 use muster_model::addresses::resolver_address;
-use muster_model::{NameTable, Scope, ipv6_range};
+use muster_model::{NameTable, NetworkIntent, Scope, ipv6_range};
+use muster_network::{Applied, DNS_FALLBACK_PORT};
 use muster_runtime::supervisor::Supervisor;
 use muster_runtime::telemetry::chain;
 
@@ -41,12 +42,12 @@ const HOST_VIEW: &str = "/";
 
 /// The resolver of this host. Clones refer to the same one.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Resolver(Arc<OnceLock<Handle>>);
+pub(super) struct Resolver(watch::Sender<Option<Handle>>);
 
 impl Resolver {
     /// Returns its statistics, or `None` while it is not listening.
     pub(super) fn counts(&self) -> Option<Counts> {
-        self.0.get().map(Handle::counts)
+        self.0.borrow().as_ref().map(Handle::counts)
     }
 }
 
@@ -54,29 +55,66 @@ pub(super) fn start(
     pool: Ipv4Net,
     subnet: Ipv4Net,
     names: watch::Receiver<Arc<NameTable>>,
+    intents: watch::Receiver<Option<NetworkIntent>>,
+    applied: watch::Receiver<Option<Applied>>,
     supervisor: &Supervisor,
 ) -> Resolver {
     let resolver = Resolver::default();
-    supervisor.spawn_essential("resolver", run(pool, subnet, names, resolver.clone()));
+    let (own, mut port) = (resolver.clone(), ListenPort { intents, applied });
+    supervisor.spawn_essential("resolver", async move {
+        loop {
+            let current = port.get();
+            tokio::select! {
+            () = run(pool, subnet, current, names.clone(), own.clone()) => return,
+            () = port.changed(current) => {}
+            }
+        }
+    });
     resolver
+}
+
+/// Follows the port on which the resolver has to listen.
+struct ListenPort {
+    /// Ahead of `applied`, so that port 53 is free before a container needs it.
+    intents: watch::Receiver<Option<NetworkIntent>>,
+    applied: watch::Receiver<Option<Applied>>,
+}
+
+impl ListenPort {
+    fn get(&self) -> u16 {
+        let yields = self.intents.borrow().as_ref().is_some_and(|it| it.yields_dns_port)
+            || self.applied.borrow().as_ref().is_some_and(|it| it.yields_dns_port);
+        if yields { DNS_FALLBACK_PORT } else { PORT }
+    }
+
+    async fn changed(&mut self, from: u16) {
+        while self.get() == from {
+            tokio::select! {
+            Ok(()) = self.intents.changed() => {}
+            Ok(()) = self.applied.changed() => {}
+            else => std::future::pending().await,
+            }
+        }
+    }
 }
 
 async fn run(
     pool: Ipv4Net,
     subnet: Ipv4Net,
+    port: u16,
     mut names: watch::Receiver<Arc<NameTable>>,
     resolver: Resolver,
 ) {
     let own = resolver_address(subnet);
     let zone = |table: &NameTable| zone(table, pool, own);
-    let listen = SocketAddr::from((own, PORT));
+    let listen = SocketAddr::from((own, port));
     let mut config = Config::new(vec![listen], vec![allowed(pool)]);
     config.limits.newcomer = UNKNOWN_CLIENT_DELAY;
     let conf = ResolvConf::of_host().unwrap_or_else(|error| {
         tracing::warn!(%error, "cannot resolve names outside the cluster");
         ResolvConf::default()
     });
-    config.upstreams.clone_from(&conf.servers);
+    config.upstreams = upstreams(&conf, own);
     let mut tries = 0;
     let server = loop {
         let table = names.borrow_and_update().clone();
@@ -94,8 +132,8 @@ async fn run(
     };
     tracing::info!(%listen, "resolver listens");
     let handle = server.handle();
-    resolver.0.get_or_init(|| handle.clone());
-    let follow = sync_upstreams(conf, handle.clone());
+    resolver.0.send_replace(Some(handle.clone()));
+    let follow = sync_upstreams(conf, own, handle.clone());
     let swap = async move {
         // Stops with the core, that is, with the agent.
         while names.changed().await.is_ok() {
@@ -114,7 +152,7 @@ async fn run(
 }
 
 /// Keeps the resolver's upstreams in sync with this host's configuration. Never returns.
-async fn sync_upstreams(mut known: ResolvConf, handle: Handle) {
+async fn sync_upstreams(mut known: ResolvConf, own: Ipv4Addr, handle: Handle) {
     loop {
         tokio::time::sleep(CONF_INTERVAL).await;
         let Ok(found) = ResolvConf::of_host() else { continue };
@@ -126,7 +164,7 @@ async fn sync_upstreams(mut known: ResolvConf, handle: Handle) {
         if !ResolvConf::of_host().is_ok_and(|again| again == found) {
             continue;
         }
-        match handle.set_upstreams(&found.servers) {
+        match handle.set_upstreams(&upstreams(&found, own)) {
             Ok(()) => tracing::info!(
                 servers = ?found.servers,
                 "the upstream DNS servers of this host changed"
@@ -135,6 +173,11 @@ async fn sync_upstreams(mut known: ResolvConf, handle: Handle) {
         }
         known = found;
     }
+}
+
+/// Omits the resolver itself, which does not recognize its address while it is on another port.
+fn upstreams(conf: &ResolvConf, own: Ipv4Addr) -> Vec<SocketAddr> {
+    conf.servers.iter().copied().filter(|server| server.ip() != own).collect()
 }
 
 fn allowed(pool: Ipv4Net) -> Network {

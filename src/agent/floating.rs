@@ -29,6 +29,8 @@ use muster_views::networks::{floating_address, host_reasons};
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum time for all hosts to follow a change, without the user's program.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(8);
+/// Time for all hosts to report on a new address, so that the response does not list them as unavailable.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Moves the addresses of a stopping agent to other hosts, and gives their connections time to end.
@@ -167,7 +169,7 @@ async fn await_holder(
         let read =
             |core: &Core| (is_held(&core.view(), &copy), floating_address(&core.view(), copy));
         let (is_held, view) = cluster.core.query(read).await?;
-        if is_held {
+        if is_held && (view.unavailable.is_empty() || start.elapsed() > REPORT_TIMEOUT) {
             return Ok(view);
         }
         let has_failed =

@@ -13,9 +13,10 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use ipnet::Ipv4Net;
 use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 
+use super::listeners::DNS_PORT;
 use super::netlink::{ACKNOWLEDGE, BlockingSocket, DUMP, attributes, find_attribute};
-use super::{NetworkError, ruleset};
-use muster_model::addresses::service_range;
+use super::{DNS_FALLBACK_PORT, NetworkError, ruleset};
+use muster_model::addresses::{resolver_address, service_range};
 use muster_model::{NetworkIntent, Protocol, Published, ipv4_origin};
 
 /// ctnetlink message types: subsystem, then get or delete.
@@ -112,7 +113,9 @@ fn purge_family(
     let socket = BlockingSocket::new(NETLINK_NETFILTER).map_err(failed)?;
     let local = nix::ifaddrs::getifaddrs().map_err(|cause| failed(cause.into()))?;
     let local = Vec::from_iter(local.filter_map(|one| Some(one.address?.as_sockaddr_in()?.ip())));
-    let is_outdated = |flow: &Flow| is_stale(intent, flow) || misses_port(intent, &local, flow);
+    let is_outdated = |flow: &Flow| {
+        is_stale(intent, flow) || misses_port(intent, &local, flow) || misses_resolver(intent, flow)
+    };
     let mut stale = Vec::new();
     let take = |body: &[u8]| stale.extend(parse_flow(body, to_ipv4).filter(is_outdated));
     socket.request(GET, DUMP, &header, take).map_err(failed)?;
@@ -180,6 +183,15 @@ fn misses_port(intent: &NetworkIntent, local: &[Ipv4Addr], flow: &Flow) -> bool 
         && !intent.pool.contains(&endpoint.0)
         && published(intent, Protocol::Udp, destination)
             .is_some_and(|item| !item.endpoints.is_empty())
+}
+
+/// Returns true for DNS queries that go where the resolver does not listen.
+fn misses_resolver(intent: &NetworkIntent, flow: &Flow) -> bool {
+    let resolver = resolver_address(intent.subnet);
+    let port = if intent.yields_dns_port { DNS_FALLBACK_PORT } else { DNS_PORT };
+    flow.protocol == UDP
+        && flow.destination == Some((resolver, DNS_PORT))
+        && flow.endpoint != Some((resolver, port))
 }
 
 /// Returns the published port for a destination.

@@ -62,6 +62,7 @@ pub use self::ipv6::has_ipv6;
 pub use self::local::{default_router, local_addresses};
 pub use self::port_mapping::PortMapping;
 pub use self::probe::{PathMeasurement, probe};
+pub use self::ruleset::dns_redirect::DNS_FALLBACK_PORT;
 pub use crate::deprecated::*;
 
 /// The device that carries this host's pool address.
@@ -91,6 +92,8 @@ pub struct Applied {
     pub intent: NetworkIntent,
     /// See [`HostFacts::own_addresses`](muster_model::HostFacts::own_addresses).
     pub own_addresses: Option<BTreeSet<Ipv4Addr>>,
+    /// Whether DNS queries are redirected to [`DNS_FALLBACK_PORT`].
+    pub yields_dns_port: bool,
 }
 
 /// Keeps the kernel configured according to the latest intent, and repairs changes by other programs within two

@@ -7,7 +7,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::os::fd::OwnedFd;
 
 use super::sockets::{BindAddress, ReuseMode, bind, bind_addresses, is_unsupported};
-use super::{NetworkError, listeners};
+use super::{DNS_FALLBACK_PORT, NetworkError, listeners};
 use muster_model::{Protocol, Published};
 
 /// A socket that reserves an address.
@@ -46,12 +46,14 @@ impl PortReservations {
             }
             let (protocol, address) = bind_address;
             // Binding 0.0.0.0:53 would prevent our resolver and systemd-resolved from listening.
-            if listeners::is_wildcard_dns(address)
-                && !listeners::has_foreign_listener(protocol, address)
-            {
+            let is_dns = listeners::is_wildcard_dns(address)
+                || address == (Ipv4Addr::UNSPECIFIED, DNS_FALLBACK_PORT).into();
+            if is_dns && !listeners::has_foreign_listener(protocol, address) {
                 continue;
             }
             match reserve(bind_address) {
+                // The other program has just exited.
+                Ok(_) if is_dns => {}
                 Ok(held) => {
                     self.held.insert(bind_address, held);
                 }

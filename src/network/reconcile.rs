@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use self::rules::{AppliedTable, OptionalTable, ensure_table};
 use self::step::Step;
 use super::device::{self, Link};
+use super::listeners::{DNS_PORT, has_foreign_listener};
 use super::netlink::with_handle;
 use super::nft::{self, Writer};
 use super::published::{PortReservations, is_taken};
@@ -61,9 +62,14 @@ pub(super) async fn run(
             let problems = network.ranges.ensure(&mut now, &lent);
             network.problems.extend(problems.iter().map(NetworkError::describe));
             now.published.retain(|item| !lent.contains(&(item.port, item.protocol)));
+            let yields_dns_port = network.yields_dns_port(&now);
+            now.yields_dns_port = yields_dns_port;
             if network.reconcile(&now).await {
                 let own_addresses = network.own_addresses.clone().filter(|_| !is_stopping);
-                send_if_changed(&applied, Some(Applied { intent: wanted, own_addresses }));
+                send_if_changed(
+                    &applied,
+                    Some(Applied { intent: wanted, own_addresses, yields_dns_port }),
+                );
             }
         }
         let next = Instant::now() + RECONCILE_INTERVAL;
@@ -215,6 +221,19 @@ impl Reconciler {
         rules_applied
     }
 
+    /// Once the resolver has left port 53, it stays away, so that the other program can restart.
+    fn yields_dns_port(&self, intent: &NetworkIntent) -> bool {
+        let address = (resolver_address(intent.subnet), DNS_PORT).into();
+        let is_taken = |protocol| has_foreign_listener(protocol, address);
+        // Listing the TCP sockets is too slow for every round.
+        intent.yields_dns_port
+            || self
+                .last
+                .as_ref()
+                .map_or_else(|| is_taken(Protocol::Tcp), |last| last.yields_dns_port)
+            || is_taken(Protocol::Udp)
+    }
+
     /// Returns whether frames on bridges pass the rules. Loads the required kernel module once.
     async fn bridged(&mut self) -> BridgeFiltering {
         if !self.modprobe_attempted && sysctl::has_bridge_filter() == BridgeFiltering::Unfiltered {
@@ -278,6 +297,7 @@ fn outdates_flows(last: &NetworkIntent, now: &NetworkIntent) -> bool {
     let kept = super::ruleset::ports(now);
     let mut added = now.published.difference(&last.published);
     services
+        || last.yields_dns_port != now.yields_dns_port
         || added.any(|item| item.protocol == Protocol::Udp)
         || (&last.ranges, &last.floating) != (&now.ranges, &now.floating)
         || super::ruleset::ports(last).iter().any(|(port, item)| {

@@ -29,6 +29,8 @@
 //!
 //! All names contain an underscore to avoid keywords of nft, which gains new ones with each version.
 
+pub(crate) mod dns_redirect;
+mod filters;
 pub(crate) mod load_balancing;
 pub(crate) mod multihomed;
 pub(crate) mod source_filter;
@@ -36,15 +38,14 @@ pub(crate) mod source_filter;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
+use self::filters::{filter_chains, to_stub};
 use self::load_balancing::{port_rules, service_rules};
 use self::multihomed::JoinedNetwork;
-use super::listeners::{DNS_PORT, STUB_RESOLVERS};
 use super::nft::TABLE;
 use super::sysctl::BridgeFiltering;
 use super::table::{Port, Ruleset, Table};
 use super::{BRIDGE_PREFIX, DEVICE, client_ip, connect_retry, ranges};
-use crate::overlay::DEVICE as TUN;
-use muster_model::addresses::{resolver_address, service_range};
+use muster_model::addresses::resolver_address;
 use muster_model::{NetworkIntent, Published};
 
 /// Time without packets from the agent after which its tunnels are considered down. It probes another host every half
@@ -123,6 +124,7 @@ pub(super) fn ruleset(
     }
     table.chain("port_ranges", None, &ranges::rules::translate(intent, local_subnet));
     nat_chains(&mut table, intent, bridged);
+    dns_redirect::add(&mut table, intent);
     filter_chains(&mut table, intent, tunnels);
     table.finish()
 }
@@ -289,123 +291,6 @@ fn guards(table: &mut Table, intent: &NetworkIntent, has_tunnels: bool) {
     source_filter::from_containers(table, pool.into(), &destinations, multihomed);
 }
 
-/// Adds the chains that decide who may reach a container.
-fn access_chains(table: &mut Table, intent: &NetworkIntent) {
-    let pool = intent.pool;
-    let into_pool = [
-        "ct state related return".to_owned(),
-        "ip saddr . ip daddr @same_network return".to_owned(),
-        "ip saddr @host_addresses return".to_owned(),
-        // Published ports.
-        format!("ct status dnat ct original ip daddr != {pool} return"),
-        format!("ct state new ip saddr {pool} goto between_containers"),
-        // A client of a port that another host publishes.
-        format!("ip saddr != {pool} iifname \"{TUN}\" return"),
-        // `container_guard` has checked that it stays on its bridge.
-        format!("ip saddr != {pool} iifname \"{BRIDGE_PREFIX}*\" return"),
-        "drop".to_owned(),
-    ];
-    table.chain("into_pool", None, &into_pool);
-    let between = [
-        "ip daddr vmap @entry_chains",
-        // The map contains it, unless the table is being replaced.
-        "ip daddr @joined_blocks drop",
-        "goto refuse_sender",
-    ];
-    table.chain("between_containers", None, &between.map(str::to_owned));
-}
-
-fn filter_chains(table: &mut Table, intent: &NetworkIntent, tunnels: Option<u16>) {
-    let (pool, subnet) = (intent.pool, intent.subnet);
-    let resolver = resolver_address(subnet);
-    let services = service_range(pool);
-    table.chain(
-        "refuse_connection",
-        None,
-        &[
-            "meta l4proto tcp reject with tcp reset".to_owned(),
-            // nft on Debian 11 requires the keyword `type`.
-            "reject with icmp type port-unreachable".to_owned(),
-        ],
-    );
-    table.chain(
-        "refuse_sender",
-        None,
-        &[
-            // The container has just started, and its networks are not known yet. TCP repeats its first packet after a
-            // second, while many programs do not retry after a refusal.
-            format!("ip saddr {subnet} ip saddr != @local_containers drop"),
-            "goto refuse_connection".to_owned(),
-        ],
-    );
-    table.chain(
-        "refuse_way_out",
-        None,
-        &[
-            // As above: it may also be on a network with external access.
-            "ip saddr != @local_containers drop".to_owned(),
-            "reject with icmp type net-unreachable".to_owned(),
-        ],
-    );
-    access_chains(table, intent);
-    let refuse = [
-        "ip daddr @services_served drop".to_owned(),
-        format!("ip daddr {services} jump refuse_connection"),
-    ];
-    let mut forward = Vec::new();
-    if tunnels.is_some() {
-        // Containers do not know that the path MTU is lower than their network's, and not every TCP implementation
-        // discovers it. The response to a first packet already belongs to an established connection.
-        let first = "tcp flags & (syn | rst) == syn";
-        forward.push(format!("oifname \"{TUN}\" {first} tcp option maxseg size set rt mtu"));
-    }
-    forward.push(connect_retry::rule());
-    // Nearly all packets match here. The following rules are for new connections.
-    forward.push("ct state established accept".to_owned());
-    // After replacing the table, the kernel needs some time to fill sets with concatenated ranges. Until then,
-    // containers of the same network appear unrelated. TCP repeats its first packet.
-    forward.push(format!("ct state new ip saddr {pool} ip saddr . ip daddr != @sets_filled drop"));
-    forward.extend_from_slice(&refuse);
-    forward.push("ip saddr . ip daddr @fixed_served drop".to_owned());
-    forward.push("ip saddr . ip daddr @fixed_all jump refuse_connection".to_owned());
-    forward.push(format!("ip daddr {pool} jump into_pool"));
-    // The container has just started and may be on that network. Otherwise the packet would leave the pool, and
-    // conntrack would keep sending the connection there.
-    forward.push(format!(
-        "ct state new ip saddr {subnet} ip saddr != @local_containers ip daddr @fixed_addresses drop"
-    ));
-    forward.push(format!(
-        "ct state != related ip saddr {subnet} ip saddr != @ways_out ip daddr != {pool} \
-         goto refuse_way_out"
-    ));
-    table.chain("filter_forward", Some("type filter hook forward priority -10"), &forward);
-    let mut local = refuse.to_vec();
-    if let Some(port) = tunnels {
-        // This table does not see IPv6, so an agent with such paths also sends datagrams to itself.
-        let sent = [format!("udp sport {port}"), format!("ip daddr 127.0.0.1 udp dport {port}")];
-        local.extend(sent.map(|sent| format!("{sent} update @agent_alive {{ ip version }}")));
-    }
-    table.chain("filter_output", Some("type filter hook output priority -10"), &local);
-    let at = "ct state new ip daddr . meta l4proto . th dport";
-    let any = format!("ct state new ip daddr != {resolver} meta l4proto . th dport");
-    let mut input = vec![
-        connect_retry::rule(),
-        format!("{} accept", to_stub()),
-        format!("{at} @served_at drop"),
-        format!("{any} @served_any drop"),
-        format!("{at} @refused_at jump refuse_connection"),
-        format!("{any} @refused_any jump refuse_connection"),
-    ];
-    input.extend(ranges::rules::refuse(intent));
-    table.chain("filter_input", Some("type filter hook input priority -10"), &input);
-}
-
-/// Matches queries to systemd-resolved.
-fn to_stub() -> String {
-    let [first, second] = STUB_RESOLVERS;
-    format!("ip daddr {{ {first}, {second} }} meta l4proto {{ tcp, udp }} th dport {DNS_PORT}")
-}
-
 fn service_chain(address: Ipv4Addr) -> String {
     format!("service_{}", chain_suffix(address))
 }
@@ -542,7 +427,7 @@ mod tests {
         intent.published.insert(published(Some("192.0.2.1"), 81, &[]));
         assert_contains(&intent, "elements = { tcp . 8080 }");
         assert_contains(&intent, "elements = { 192.0.2.1 . tcp . 81 }");
-        assert_lacks(&intent, "chain port_");
+        assert_lacks(&intent, "chain port_tcp");
     }
 
     #[test]

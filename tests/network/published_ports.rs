@@ -1,6 +1,6 @@
 //! Published ports: from outside, from the host itself, and to the containers of another host.
 
-use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, TcpListener, TcpStream, UdpSocket};
 
 use muster::model::{NetworkIntent, PortMode, Protocol, PublishedPort};
 use muster::network::ports_taken;
@@ -297,4 +297,29 @@ fn broadcast_and_multicast_addresses_are_not_held() {
         .map(|text| text.parse().unwrap());
     let held = Lab::new().in_namespace("a", || muster::network::addresses_held(&all.into()));
     assert_eq!(held, [all[0], all[1]].into());
+}
+
+#[test]
+fn queries_reach_the_resolver_through_a_firewall_while_another_program_has_port_53() {
+    let lab = Lab::new();
+    let listen = |at: (&str, u16)| {
+        lab.in_namespace("a", || (UdpSocket::bind(at).unwrap(), TcpListener::bind(at).unwrap()))
+    };
+    lab.ip("a", &format!("address add {RESOLVER_A}/32 dev lo label lo:muster"));
+    let _other = listen(("0.0.0.0", 53));
+    let (udp, tcp) = listen((RESOLVER_A, muster::network::DNS_FALLBACK_PORT));
+    udp.set_nonblocking(true).unwrap();
+    lab.exec("a", "iptables -A INPUT ! -i lo -j DROP");
+    let _agents = agents(&lab, |intent| intent.yields_dns_port = true);
+    for from in ["a1", "a"] {
+        let client = lab.udp(from);
+        client.connect((RESOLVER_A, 53)).unwrap();
+        wait_until("the resolver answers from port 53", || {
+            udp.recv_from(&mut [0; 64]).and_then(|(_, to)| udp.send_to(b"resolver", to)).ok();
+            query_on(&client, RESOLVER_A, 53).is_ok()
+        });
+        let _stream = lab.connect_from(from, 0, RESOLVER_A, 53).unwrap();
+        tcp.set_nonblocking(true).unwrap();
+        wait_until("it gets the connection", || tcp.accept().is_ok());
+    }
 }

@@ -51,10 +51,21 @@ pub fn network_intent(view: &ClusterView<'_>, subnet: Ipv4Net) -> NetworkIntent 
         ways_out: egress_addresses(view, &containers),
         containers,
         former_resolvers: BTreeSet::new(),
+        yields_dns_port: shares_host_network(view, &apps),
         ipv6: ipv6_addresses(view),
         sites: sites(view, &apps),
         withheld: withheld(view),
     }
+}
+
+/// Returns true if a replica with the host's network is assigned to this host. It may be a DNS server.
+fn shares_host_network(view: &ClusterView<'_>, apps: &[App<'_>]) -> bool {
+    apps.iter().any(|(_, plan, deployments)| {
+        deployments.iter().any(|(service, deployment)| {
+            deployment.container.uses_host_network()
+                && plan.copies_of(service).any(|a| a.host == *view.me)
+        })
+    })
 }
 
 /// See [`NetworkIntent::ipv6`].

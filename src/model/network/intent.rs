@@ -45,6 +45,8 @@ pub struct NetworkIntent {
     pub ways_out: BTreeSet<Ipv4Net>,
     /// Former resolver addresses of this host, which older containers still use.
     pub former_resolvers: BTreeSet<Ipv4Addr>,
+    /// Whether the resolver leaves port 53 to other programs, such as a container with the host's network.
+    pub yields_dns_port: bool,
     /// The IPv6 addresses of containers, services and this host's blocks, by their IPv4 address. Empty if this host
     /// needs no IPv6 setup.
     pub ipv6: BTreeMap<Ipv4Addr, Ipv6Addr>,
@@ -71,6 +73,7 @@ impl NetworkIntent {
             containers: BTreeSet::new(),
             ways_out: BTreeSet::new(),
             former_resolvers: BTreeSet::new(),
+            yields_dns_port: false,
             ipv6: BTreeMap::new(),
             sites: Sites::default(),
             withheld: BTreeSet::new(),

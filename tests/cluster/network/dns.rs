@@ -22,6 +22,15 @@ const FILE: &str = r#"services:
   dotted: { <<: *client, dns_opt: ["ndots:1"] }
 "#;
 
+const HOST_DNS: &str = r#"services:
+  dns:
+    image: python:3.11-slim
+    network_mode: host
+    command: python3 -m http.server 53
+    stop_signal: SIGKILL
+    deploy: { placement: { constraints: ["node.hostname==h1"] } }
+"#;
+
 /// A name server that gives every name one address.
 const SERVER: &str = r"import socket, sys
 server = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
@@ -62,6 +71,17 @@ fn compose_and_external_names_resolve() {
             assert_eq!(output.code, 0, "`{client}` does not reach `{name}`: {}", output.stderr);
         }
     }
+
+    // A DNS server with the host's network gets port 53, beside the resolver.
+    cluster.up("h1", "filter", HOST_DNS, &[]);
+    assert_eq!(in_client("plain", fetch, "postgres").code, 0);
+    cluster.muster("h1", &["down", "-p", "filter"]).success();
+    // So does a program that was there before the agent.
+    cluster.control(&["stop", "h1", "agent", "TERM"]);
+    cluster.spawn_in("h1", "other", Path::new("/"), &["python3", "-c", SERVER, "", "192.0.2.9"]);
+    wait_for("it listens", SHORT_TIMEOUT, || cluster.output_of("h1", "other").contains("listens"));
+    cluster.start_agent("h1");
+    wait_for("names resolve", SHORT_TIMEOUT, || in_client("plain", fetch, "postgres").code == 0);
 
     let one = name_server(&cluster, "outside", "192.0.2.1");
     let two = name_server(&cluster, "h2", "192.0.2.2");

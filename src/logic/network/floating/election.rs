@@ -102,6 +102,7 @@ impl Election {
                 self.routed_by.clone_from(&program);
                 self.status.command = program;
             } else {
+                self.routed_by = None;
                 if self.status.role == Taking {
                     self.enter(now, Standby);
                 }

@@ -200,3 +200,16 @@ fn special_pool_and_host_addresses_are_refused() {
         assert_eq!([check("192.168.1.50"), check("fd00::")], [None, None]);
     });
 }
+
+#[test]
+fn problem_ends_when_a_failing_program_is_replaced_by_the_previous_one() {
+    let mut lan = Lan::default();
+    for (command, problem) in
+        [("/bin/move", None), ("/bin/false", Some("no token")), ("/bin/move", None)]
+    {
+        lan.command = Some(command.to_owned());
+        lan.hosts.iter_mut().for_each(|host| host.command_fails = problem.is_some());
+        let holder = lan.holder(7);
+        assert_eq!(lan.problem(holder), problem);
+    }
+}
