@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub use self::build_revision::{SubmitOptions, next_revision, unseal};
 use self::causes::Causes;
 pub use crate::deprecated::preview::*;
+use crate::ingress::configured;
 use muster_api::{Action, ApiError, Change, PlanPreview};
 use muster_logic::core::Core;
 use muster_logic::plan::plan;
@@ -45,6 +46,7 @@ fn changes_of(view: &ClusterView<'_>, revision: &SealedRevision) -> Vec<Change> 
         changes.extend(started);
     }
     changes.extend(jobs(running, revision));
+    changes.extend(running.into_iter().flat_map(|old| sites(old, revision)));
     changes.extend(ports(running.map(|old| &**old), revision));
     changes
 }
@@ -295,6 +297,19 @@ fn jobs(old: Option<&SealedRevision>, new: &SealedRevision) -> Vec<Change> {
     let gone = gone.filter(|name| !new.jobs.contains_key(*name));
     changes.extend(gone.map(|name| change(Action::Remove, name, "no longer needed")));
     changes
+}
+
+/// Returns the services whose sites change. That replaces no container, but may remove a login.
+fn sites(old: &Revision, new: &Revision) -> Vec<Change> {
+    let changed = new.deployments.iter().filter(|(name, now)| {
+        old.deployments.get(*name).is_some_and(|before| {
+            before.routes.iter().map(configured).ne(now.routes.iter().map(configured))
+        })
+    });
+    let reason = "its routes or their settings changed";
+    changed
+        .map(|(name, _)| change_without_host(Action::Replace, format!("sites of {name}"), reason))
+        .collect()
 }
 
 /// Returns added and removed published ports.

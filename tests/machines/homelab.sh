@@ -48,7 +48,8 @@ time_discovery() {
   on "$(machine_of start)" 'id=$(docker ps -qf label=muster.service=start)
     docker stop "$id" >/dev/null
     for _ in {1..500}; do
-      codes=$(curl -so /dev/null -m 0.1 -w "%{http_code}" -H "Host: start.home.arpa" -H "Connection: close" "'"$FLOATING"'/[1-8]")
+      codes=$(curl -sZ --parallel-immediate -o /dev/null -m 0.1 -w "%{http_code}" -H "Host: start.home.arpa" \
+        "'"$FLOATING"'/[1-8]")
       [[ -z ${codes//404/} ]] && break
     done
     now=$(date +%s%3N)

@@ -17,7 +17,7 @@ use muster_api::{
     StartRun, one_of,
 };
 use muster_logic::core::{Core, Event};
-use muster_logic::plan::runs::{OPEN_MAX, run_name};
+use muster_logic::plan::runs::OPEN_MAX;
 use muster_logic::state::State;
 use muster_logic::view::ClusterView;
 use muster_model::{
@@ -244,7 +244,7 @@ fn check_runnable(
                 format!("job `{service}` cannot be started manually: it has `manual: false`");
             return Err(ApiError::user(message));
         }
-        None if revision.deployments.contains_key(service) => run_name(service),
+        None if revision.deployments.contains_key(service) => revision.run_name(service),
         None => {
             let known = revision.all_deployments().map(|(name, _)| name.as_str());
             let message = format!("app `{app}` has no job or service `{service}`");
@@ -256,13 +256,6 @@ fn check_runnable(
         let message =
             format!("`{service}` shares the network of `{leader}` and cannot run on its own");
         return Err(ApiError::user(message).hint(format!("use `muster run {leader}` instead")));
-    }
-    if name != *service && revision.deployment(&name).is_some() {
-        let message = format!(
-            "cannot run a one-off container of `{service}`: its name `{name}` is already used by \
-             another service"
-        );
-        return Err(ApiError::user(message).hint("rename one of the services"));
     }
     let open = runs_of(core.state(), app, &name).map_or(0, |runs| runs.open().count());
     if open >= OPEN_MAX {

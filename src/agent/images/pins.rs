@@ -1,52 +1,13 @@
-//! Pins the tags of a revision ([`image_pins`] decides), and fetches pinned images. A tag that a host already has is
-//! never moved: it may belong to the user.
+//! Fetches pinned images. A tag that a host already has is never moved: it may belong to the user.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use futures_util::future::join_all;
-
 use super::cleanup::ManagedImages;
-use super::logins::login;
 use super::{ImageFetcher, ImageRequest};
-use crate::cluster::Cluster;
 use crate::event_loop::progress::Progress;
-use crate::handle::Agent;
-use muster_api::ApiError;
 use muster_docker::dynamic::Engine;
 use muster_logic::core::Core;
-use muster_logic::placement::image_pins;
-use muster_model::{Failure, ImagePin, ImageVersion, Revision, normal_reference};
-
-impl Agent {
-    /// Pins each tag to an image on a host, or else to its digest in the registry.
-    pub(crate) async fn with_pins(
-        &self,
-        cluster: &Cluster,
-        revision: Revision,
-    ) -> Result<Revision, ApiError> {
-        let pin = |mut revision: Revision, digests| {
-            cluster.core.on_snapshot(move |core: &Core| {
-                let view = core.view();
-                let mut tags = image_pins::pin(&view, &mut revision, &digests);
-                // An engine without versions may have it.
-                tags.retain(|tag| {
-                    !core.facts().has_image(&normal_reference(tag))
-                        && view.image_sources(tag).is_empty()
-                });
-                (revision, tags)
-            })
-        };
-        let (revision, tags) = pin(revision, BTreeMap::new()).await?;
-        let lookups = tags.into_iter().map(|tag| async {
-            let login = login(&cluster.core, &tag).await;
-            let found = self.registry_cache.get_or_fetch(&*self.engine, &tag, login.as_ref()).await;
-            Some((tag, found.ok()?.digest)).filter(|(_, digest)| !digest.is_empty())
-        });
-        let digests: BTreeMap<_, _> = join_all(lookups).await.into_iter().flatten().collect();
-        Ok(if digests.is_empty() { revision } else { pin(revision, digests).await?.0 })
-    }
-}
+use muster_model::{Failure, ImagePin, ImageVersion, normal_reference};
 
 impl ImageFetcher {
     /// Fetches the image that the tag in `by_tag` is pinned to. Returns its reference on this host.

@@ -61,10 +61,7 @@ pub(super) async fn find(
     if found.as_ref().is_some_and(|(_, image)| versions::of(image) == version) {
         return Ok(found);
     }
-    match versions::id(daemon, &version).await? {
-        Some(id) => find_by_name(daemon, &id).await,
-        None => Ok(None),
-    }
+    versions::find(daemon, &version).await
 }
 
 async fn find_by_name(

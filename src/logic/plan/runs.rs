@@ -7,11 +7,13 @@
 //! the data does.
 
 mod dependencies;
+mod merge;
 mod outcome;
 
 use std::borrow::Cow;
 use std::time::Duration;
 
+use self::merge::merge_runs;
 use self::outcome::mark_completed;
 use super::Planner;
 use super::targets::{Target, Targets, run_of};
@@ -54,49 +56,6 @@ fn begin(
     };
     runs.runs.insert(runs.latest, run);
     runs.latest
-}
-
-/// Merges runs from another side of a partition.
-fn merge_runs(runs: &mut Runs, theirs: &Runs) {
-    runs.latest = theirs.latest.max(runs.latest);
-    for (schedule, fired) in &theirs.clock {
-        let ours = runs.clock.entry(schedule.clone()).or_insert(*fired);
-        if fired.until > ours.until {
-            *ours = *fired;
-        }
-    }
-    for (number, run) in &theirs.runs {
-        match runs.runs.get(number) {
-            None => {
-                runs.runs.insert(*number, run.clone());
-            }
-            Some(ours) if ours.cause == run.cause => {
-                if run.state > ours.state {
-                    runs.runs.insert(*number, run.clone());
-                }
-            }
-            Some(_) => renumber(runs, run),
-        }
-    }
-    let at = |left_out: &Option<SkippedRun>| left_out.as_ref().map(|run| run.at);
-    if at(&theirs.left_out) > at(&runs.left_out) {
-        runs.left_out.clone_from(&theirs.left_out);
-    }
-}
-
-/// Keeps a run under another number if its own was assigned twice.
-fn renumber(runs: &mut Runs, run: &Run) {
-    if runs.runs.values().any(|known| known.cause == run.cause) {
-        return;
-    }
-    runs.latest += 1;
-    let mut run = run.clone();
-    if !run.state.is_over() {
-        run.state = RunState::Failed;
-        let message = "ended because a run on the other side of a partition had the same number";
-        run.reason = Some(message.to_owned());
-    }
-    runs.runs.insert(runs.latest, run);
 }
 
 /// Removes the oldest completed runs.
@@ -189,8 +148,8 @@ impl<'a> Planner<'a> {
         // Numbers are never reused, even if all runs were removed.
         self.runs.retain(|name, _| {
             let mut services = revision.deployments.keys();
-            let is_known =
-                revision.jobs.contains_key(name) || services.any(|one| run_name(one) == *name);
+            let is_known = revision.jobs.contains_key(name)
+                || services.any(|one| revision.run_name(one) == *name);
             !revision.deployments.contains_key(name) && is_known
         });
     }
@@ -228,14 +187,15 @@ impl<'a> Planner<'a> {
                 RunAction::Run { of, variant } => {
                     let name = match self.revision.jobs.get(of) {
                         Some(job) if job.manual => of.clone(),
-                        None if self.revision.deployments.contains_key(of) => run_name(of),
+                        None if self.revision.deployments.contains_key(of) => {
+                            self.revision.run_name(of)
+                        }
                         Some(_) | None => continue,
                     };
                     let joins = |deployment: &Deployment| deployment.joins.is_some();
-                    let is_taken = self.revision.deployments.contains_key(&name)
-                        || self.revision.deployments.get(of).is_some_and(joins);
+                    let is_companion = self.revision.deployments.get(of).is_some_and(joins);
                     let runs = self.runs.entry(name).or_default();
-                    if is_taken || runs.open().count() >= OPEN_MAX {
+                    if is_companion || runs.open().count() >= OPEN_MAX {
                         continue;
                     }
                     let (host, number) = (host.clone(), request.number);
@@ -246,8 +206,9 @@ impl<'a> Planner<'a> {
                     }
                 }
                 RunAction::Forget { name, run } => {
-                    if let Some(runs) = self.runs.get_mut(name) {
-                        runs.runs.remove(run);
+                    let removed = self.runs.get_mut(name).and_then(|runs| runs.runs.remove(run));
+                    if let Some(removed) = removed {
+                        self.cancel_dependents(name, &removed.cause);
                     }
                 }
             }

@@ -10,7 +10,6 @@ use std::sync::Arc;
 
 use super::Planner;
 use super::gang::gang_of;
-use super::runs::run_name;
 use super::targets::Target;
 use crate::placement::groups::groups;
 use crate::placement::schedule::{self, Part, Refusal, Rejections, Request, place_together};
@@ -195,7 +194,7 @@ impl Planner<'_> {
                             let mut data = members[service].data.iter();
                             let updates = data.any(|data| open.contains(&data.name));
                             let refusal = Refusal { updates, rejections: rejections.clone() };
-                            for name in [service.clone(), run_name(service)] {
+                            for name in [service.clone(), self.revision.run_name(service)] {
                                 self.load.refuse(&self.replica(&name, 1), refusal.clone());
                             }
                         }

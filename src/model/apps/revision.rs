@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     AppName, Deployment, FileSpec, Hold, HostId, Job, NetworkName, NetworkSpec, RevisionId,
-    ServiceName, VolumeSpec, WallSeconds,
+    ServiceName, VolumeSpec, WallSeconds, run_name,
 };
 
 /// An immutable desired state of an app. Stored and sent as a [`SealedRevision`](crate::SealedRevision), which contains
@@ -44,6 +44,15 @@ impl Revision {
     /// Returns the deployment or job with this name.
     pub fn deployment(&self, name: &ServiceName) -> Option<&Deployment> {
         self.deployments.get(name).or_else(|| self.jobs.get(name).map(|job| &job.deployment))
+    }
+
+    /// Returns the name for the one-off containers of a service: [`run_name`], unless a service or job has that.
+    pub fn run_name(&self, service: &ServiceName) -> ServiceName {
+        let mut name = run_name(service);
+        while self.deployment(&name).is_some() {
+            name = run_name(&name);
+        }
+        name
     }
 
     /// Returns the hold of a service, if a user has stopped or paused it.

@@ -2,8 +2,8 @@
 
 pub(crate) mod backup;
 pub(crate) mod body;
-pub(crate) mod boot;
 pub(crate) mod fleet;
+pub(crate) mod host;
 pub(crate) mod operator;
 pub(crate) mod project;
 pub(crate) mod record;

@@ -77,22 +77,27 @@ pub(crate) fn convert(scope: &mut Scope<'_>, container: &ContainerSpec) -> Optio
         );
         scope.approximated("image", reason, "update with `muster pull` and `muster up` instead");
     }
-    let (socket, reason) = match mode {
+    let (socket, reason, remedy) = match mode {
         Mode::Cluster => (
             Some(DockerSocket::Cluster),
             "shows the containers of all hosts, and controls those of its own (`x-docker-api: cluster`)",
+            "use `read-only` if the program only reads",
         ),
         Mode::ReadOnly => (
             Some(DockerSocket::ReadOnly),
             "shows the containers of all hosts, and allows no changes (`x-docker-api: read-only`)",
+            "use `cluster` if the program needs environment values, or controls containers",
         ),
-        Mode::Host => (None, "only shows the containers of its own host (`x-docker-api: host`)"),
+        Mode::Host => (
+            None,
+            "only shows the containers of its own host (`x-docker-api: host`)",
+            "use `cluster` to show all hosts",
+        ),
     };
-    let (verdict, remedy) = match (chosen, &socket) {
-        (None, None) if n_sockets > 0 => {
-            (Verdict::Approximated, "set `x-docker-api: cluster` to show all hosts")
-        }
-        _ => (Verdict::Done, ""),
+    let verdict = if chosen.is_none() && socket.is_none() && n_sockets > 0 {
+        Verdict::Approximated
+    } else {
+        Verdict::Done
     };
     scope.note("volumes", verdict, format!("the Docker socket {reason}"), remedy);
     socket

@@ -355,3 +355,13 @@ fn replacement_lists_the_changed_settings() {
     });
     assert_eq!(several, ["`hostname`, `image`, `user` and 1 more changed"]);
 }
+
+#[test]
+fn changed_route_is_listed_but_an_unchanged_companion_is_not() {
+    let sidecar = Deployment { joins: Some("web".into()), ..deployment("b", 1) };
+    let mut app = revision(2, &[("web", deployment("a", 1)), ("sidecar", sidecar)]);
+    let cluster = settled(app.clone());
+    app.deployments.get_mut(&"web".into()).unwrap().routes.push(Default::default());
+    let changes = cluster.look(|view| changes_of(view, &app.into()));
+    assert_eq!(Vec::from_iter(changes.iter().map(|it| &it.subject)), ["sites of web"]);
+}

@@ -1,15 +1,20 @@
 //! Adds to a revision what only the cluster knows: the images behind its tags, which of its external networks are on
 //! the LAN, and what its Docker sockets may show.
 
+use std::collections::BTreeMap;
+
+use futures_util::future::join_all;
+
 use crate::access::projects::confine;
 use crate::cluster::Cluster;
 use crate::errors::refusal;
 use crate::handle::Agent;
+use crate::images::logins::login;
 use muster_api::{Advice, ApiError, Principal, Refusal};
 use muster_logic::core::Core;
-use muster_logic::placement::{hardware, lans};
+use muster_logic::placement::{hardware, image_pins, lans};
 use muster_logic::view::ClusterView;
-use muster_model::{DockerSocket, Intent, Liveness, Revision, SealedRevision};
+use muster_model::{DockerSocket, Intent, Liveness, Revision, SealedRevision, normal_reference};
 use muster_views::preview::unseal;
 
 impl Agent {
@@ -42,6 +47,30 @@ impl Agent {
         };
         let (revision, refusals) = cluster.core.on_snapshot(complete).await?;
         Ok((self.with_pins(cluster, revision).await?.into(), refusals))
+    }
+
+    /// Pins each tag to an image on a host, or else to its digest in the registry.
+    async fn with_pins(&self, cluster: &Cluster, revision: Revision) -> Result<Revision, ApiError> {
+        let pin = |mut revision: Revision, digests| {
+            cluster.core.on_snapshot(move |core: &Core| {
+                let view = core.view();
+                let mut tags = image_pins::pin(&view, &mut revision, &digests);
+                // An engine without versions may have it.
+                tags.retain(|tag| {
+                    !core.facts().has_image(&normal_reference(tag))
+                        && view.image_sources(tag).is_empty()
+                });
+                (revision, tags)
+            })
+        };
+        let (revision, tags) = pin(revision, BTreeMap::new()).await?;
+        let lookups = tags.into_iter().map(|tag| async {
+            let login = login(&cluster.core, &tag).await;
+            let found = self.registry_cache.get_or_fetch(&*self.engine, &tag, login.as_ref()).await;
+            Some((tag, found.ok()?.digest)).filter(|(_, digest)| !digest.is_empty())
+        });
+        let digests: BTreeMap<_, _> = join_all(lookups).await.into_iter().flatten().collect();
+        Ok(if digests.is_empty() { revision } else { pin(revision, digests).await?.0 })
     }
 }
 

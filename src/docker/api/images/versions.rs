@@ -59,10 +59,16 @@ pub(in crate::api) async fn list(daemon: &Daemon) -> Result<ImageVersions, Engin
     Ok(versions)
 }
 
-/// Returns the id of the image with a version.
-pub(super) async fn id(
+/// Returns the id and details of a complete image with a version.
+pub(super) async fn find(
     daemon: &Daemon,
     version: &ImageVersion,
-) -> Result<Option<String>, EngineError> {
-    Ok(all(daemon).await?.into_iter().find(|(_, found, _)| found == version).map(|(id, ..)| id))
+) -> Result<Option<(String, ImageInspect)>, EngineError> {
+    for (id, ..) in all(daemon).await?.into_iter().filter(|(_, found, _)| found == version) {
+        // It may have lost layers since it was cached.
+        if let Some(found) = find_by_name(daemon, &id).await? {
+            return Ok(Some(found));
+        }
+    }
+    Ok(None)
 }

@@ -10,13 +10,7 @@ impl Planner<'_> {
     /// Starts the dependencies of runs that have no host yet, and fails those whose dependency has failed. Returns the
     /// runs that have to wait.
     pub(super) fn start_dependencies(&mut self) -> BTreeMap<ReplicaId, Waiting> {
-        let mut pending = Vec::new();
-        for (name, runs) in &self.runs {
-            let unplaced = runs.open().filter(|(_, run)| run.host.is_none());
-            pending.extend(
-                unplaced.map(|(number, run)| (self.replica(name, number), run.cause.clone())),
-            );
-        }
+        let mut pending = self.unplaced_runs();
         let (jobs, mut blocked) = (&self.revision.jobs, BTreeMap::new());
         while let Some((replica, cause)) = pending.pop() {
             let Some(job) = jobs.get(&replica.service) else { continue };
@@ -42,6 +36,27 @@ impl Planner<'_> {
         blocked
     }
 
+    /// Fails the runs that wait for one that a user has removed. They would start it again.
+    pub(super) fn cancel_dependents(&mut self, job: &ServiceName, cause: &Cause) {
+        for (replica, _) in self.unplaced_runs().into_iter().filter(|(_, own)| own == cause) {
+            let dependent = self.revision.jobs.get(&replica.service);
+            if dependent.is_some_and(|it| it.deployment.depends_on.contains_key(job)) {
+                self.fail_dependent(&replica, job);
+            }
+        }
+    }
+
+    fn unplaced_runs(&self) -> Vec<(ReplicaId, Cause)> {
+        let mut pending = Vec::new();
+        for (name, runs) in &self.runs {
+            let unplaced = runs.open().filter(|(_, run)| run.host.is_none());
+            pending.extend(
+                unplaced.map(|(number, run)| (self.replica(name, number), run.cause.clone())),
+            );
+        }
+        pending
+    }
+
     fn start_dependency(&mut self, job: &ServiceName, cause: &Cause) -> ReplicaId {
         let runs = self.runs.entry(job.clone()).or_default();
         let state =
@@ -54,7 +69,8 @@ impl Planner<'_> {
         let runs = self.runs.get_mut(&replica.service);
         if let Some(run) = runs.and_then(|runs| runs.runs.get_mut(&replica.index)) {
             (run.state, run.ended) = (RunState::Failed, self.view.wall());
-            run.reason = Some(format!("did not start because job `{dependency}` failed"));
+            run.reason =
+                Some(format!("did not start because job `{dependency}` failed or was removed"));
         }
     }
 }

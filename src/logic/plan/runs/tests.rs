@@ -380,3 +380,26 @@ fn dependencies_run_first_and_once_and_pass_on_their_failure() {
         }
     }
 }
+
+#[test]
+fn removing_a_dependency_fails_the_run_that_waits_for_it() {
+    let mut upload = job(true, &[]);
+    upload.deployment.depends_on.insert("dump".into(), dependency(Condition::Started));
+    let mut cluster =
+        Cluster::running(1, with_jobs(&[("dump", job(false, &[])), ("upload", upload)]));
+    cluster.ask(1, &[request_run(1, "upload", None)]);
+    assert_eq!(runs(&cluster.settle(), "dump").len(), 1);
+    let wish = RunAction::Forget { name: "dump".into(), run: 1 };
+    cluster.ask(1, &[RunRequest { number: 2, wish, by: None }]);
+    let plan = cluster.settle();
+    assert_eq!([runs(&plan, "dump"), runs(&plan, "upload")].concat(), ["1 failed"]);
+}
+
+#[test]
+fn one_off_container_avoids_the_name_of_another_service() {
+    let services = ["web", "web-run"].map(|name| (name, deployment("web:1", 1)));
+    let mut cluster = Cluster::running(1, revision(1, &services));
+    cluster.ask(1, &[request_run(1, "web", None), request_run(2, "web-run", None)]);
+    let plan = cluster.settle();
+    assert_eq!(["web-run", "web-run-run"].map(|name| plan.of_service(&name.into()).len()), [1, 2]);
+}

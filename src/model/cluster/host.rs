@@ -1,0 +1,278 @@
+//! What a host reports about itself, and what users want of it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{Ipv4Addr, SocketAddr};
+
+use ipnet::Ipv4Net;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    AppName, FloatingStatuses, ImageVersion, ImageVersions, Inventory, Location, NetworkBlock,
+};
+
+/// Desired state of a host, as set by users. A register that any member may write in a record of its own, so that it
+/// can be changed while the host is offline. The highest number applies, then the highest writer.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct HostWanted {
+    /// One more than the number of the previous value.
+    pub number: u64,
+    /// Whether it accepts replicas.
+    #[serde(default)]
+    pub availability: Availability,
+    /// All of its labels; `None` means those from `init` or `join`.
+    #[serde(default)]
+    pub labels: Option<BTreeMap<String, String>>,
+}
+
+/// Properties of a host.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct HostFacts {
+    /// Name of the host. Normally unique.
+    pub name: String,
+    /// Current UDP address of its agent.
+    pub address: SocketAddr,
+    /// Its subnet of the pool, which contains the addresses of its containers and resolver.
+    #[serde(rename = "slice")]
+    pub subnet: Ipv4Net,
+    /// Labels for `node.labels.X`, unless [`HostWanted`] overrides them.
+    #[serde(default)]
+    pub labels: BTreeMap<String, String>,
+    /// Whether it accepts new replicas, unless [`HostWanted`] overrides it.
+    #[serde(default)]
+    pub availability: Availability,
+    /// Its CPU and memory.
+    pub capacity: Capacity,
+    /// Platform such as `linux/amd64`.
+    pub platform: String,
+    /// Docker's version; empty if Docker does not respond.
+    #[serde(default)]
+    pub engine_version: String,
+    /// Version of its agent.
+    #[serde(default)]
+    pub agent_version: String,
+    /// Git commit that its agent was built from. Empty if the agent is older, or was built without Git.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub agent_commit: String,
+    /// Whether Docker's disk has no space for another image.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub disk_full: bool,
+    /// Whether its agent cannot write to its disk.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub store_failing: bool,
+    /// Whether it coordinates no apps as long as another host can, because its disk rejects its decisions. Older agents
+    /// never set this, and coordinate apps anyway.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub steps_aside: bool,
+    /// Parts of the state that its agent cannot read or process. Each completes a sentence that starts with the agent.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub state_problems: Vec<String>,
+    /// Whether it moves to another subnet if a host with a higher id has the same one. Older agents never do.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(rename = "yields_slice")]
+    pub yields_subnet: bool,
+    /// Whether it can update the files of running containers (`x-reload`). Older agents replace the containers.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub reloads: bool,
+    /// Whether it can stop, pause and restart containers for users. Older agents ignore such requests.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub holds: bool,
+    /// Whether it supports all settings of [`Extras`](crate::Extras). Older agents ignore some of them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub runs_extras: bool,
+    /// Whether it fills in templates such as `{{.Task.Slot}}`. Older agents use the text as it is.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub templates: bool,
+    /// Whether it can keep standby copies of volumes (`x-standby`), and continue from them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub standbys: bool,
+    /// Whether it completes the move of a volume that no container mounts.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub completes_moves: bool,
+    /// Whether it sets aside the data that a restore replaces. Older agents delete it, and do not back up images.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub sets_aside: bool,
+    /// Whether it serves Docker sockets that show the cluster (`x-docker-api`).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub docker_api: bool,
+    /// Whether it connects containers to `macvlan` and `ipvlan` networks.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lan_networks: bool,
+    /// Whether it runs the image that a tag is [pinned](crate::ImagePin) to. Older agents run whichever has the tag.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub pins_images: bool,
+    /// Whether it serves sites (`x-ingress`).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ingress: bool,
+    /// Whether its ingress applies named middlewares and rate limits.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub middlewares: bool,
+    /// Why its ingress does not serve sites completely.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ingress_problems: Vec<String>,
+    /// Whether it can send alerts.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub alerts: bool,
+    /// Whether its kernel supports SCTP.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub sctp: bool,
+    /// Its IPv4 addresses outside the pool, if it accepts packets from clients outside the cluster with their own
+    /// source address. `None` if other hosts have to translate the source.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub own_addresses: Option<BTreeSet<Ipv4Addr>>,
+    /// Its status for each floating address. Older agents report none.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub floating: FloatingStatuses,
+    /// Its place in the network.
+    #[serde(default, skip_serializing_if = "Location::is_empty")]
+    pub location: Location,
+    /// Whether its containers get IPv6 addresses on networks with `enable_ipv6`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ipv6: bool,
+    /// Its devices and generic resources.
+    #[serde(default, skip_serializing_if = "Inventory::is_empty")]
+    pub inventory: Inventory,
+    /// The CA that it uses; `None` for older agents that only know the first one.
+    #[serde(default)]
+    pub authority: Option<AuthorityId>,
+    /// muster's volumes on this host, by Docker name.
+    #[serde(default)]
+    pub volumes: BTreeSet<String>,
+    /// All references of the images on this host. Other hosts can fetch them from here.
+    #[serde(default)]
+    pub images: BTreeSet<String>,
+    /// The same by version, including images whose tag has moved on.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub image_versions: ImageVersions,
+    /// The address block of each network, by app and network.
+    #[serde(default)]
+    pub blocks: Vec<NetworkBlock>,
+    /// Networks of removed apps that Docker refuses to delete, by Docker name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub stuck_networks: BTreeMap<String, AppName>,
+    /// Its boot state.
+    #[serde(default, skip_serializing_if = "BootState::is_unknown")]
+    pub boot: BootState,
+}
+
+impl HostFacts {
+    /// Returns true if it has the image with a normalized reference.
+    pub fn has_image(&self, reference: &str) -> bool {
+        match ImageVersion::split(reference) {
+            Some((_, version)) => self.image_versions.contains_key(&version),
+            None => self.images.contains(reference),
+        }
+    }
+
+    /// Creates the facts of a host with this version of muster, before its engine was inspected.
+    pub fn new(name: String, address: SocketAddr, subnet: Ipv4Net) -> Self {
+        Self {
+            name,
+            address,
+            subnet,
+            labels: BTreeMap::new(),
+            availability: Availability::Active,
+            capacity: Capacity::default(),
+            platform: String::new(),
+            engine_version: String::new(),
+            agent_version: String::new(),
+            agent_commit: String::new(),
+            disk_full: false,
+            store_failing: false,
+            steps_aside: false,
+            state_problems: Vec::new(),
+            yields_subnet: true,
+            reloads: true,
+            holds: true,
+            runs_extras: true,
+            templates: true,
+            standbys: true,
+            completes_moves: true,
+            sets_aside: true,
+            docker_api: true,
+            lan_networks: true,
+            pins_images: true,
+            ingress: true,
+            middlewares: true,
+            ingress_problems: Vec::new(),
+            alerts: true,
+            sctp: false,
+            own_addresses: None,
+            floating: BTreeMap::new(),
+            location: Location::default(),
+            ipv6: false,
+            inventory: Inventory::default(),
+            authority: None,
+            volumes: BTreeSet::new(),
+            images: BTreeSet::new(),
+            image_versions: BTreeMap::new(),
+            blocks: Vec::new(),
+            stuck_networks: BTreeMap::new(),
+            boot: BootState::default(),
+        }
+    }
+}
+
+/// Identifies a CA of the cluster. The higher number takes precedence, then the higher fingerprint.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct AuthorityId {
+    /// Its number: 1 for the first one.
+    pub number: u64,
+    /// SHA-256 of its certificate, in hexadecimal.
+    pub fingerprint: String,
+}
+
+/// Whether a host accepts new replicas.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Availability {
+    /// It accepts replicas.
+    #[default]
+    Active,
+    /// It does not, and its replicas move to other hosts.
+    Drain,
+}
+
+/// Liveness of a host as seen by another one.
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum Liveness {
+    /// It responds.
+    Alive,
+    /// It has not responded recently, and its replicas receive no new traffic.
+    Suspect,
+    /// It is considered dead, and its replicas move to other hosts.
+    Dead,
+}
+
+/// Resources of a host.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Capacity {
+    /// Thousandths of a CPU.
+    pub cpu_millis: u64,
+    /// Bytes of memory.
+    pub memory: u64,
+}
+
+/// A machine's boot state.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+pub struct BootState {
+    /// The kernel's boot id. `None` if the agent cannot reboot its machine: it is older, or systemd does not run it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub id: Option<String>,
+    /// Whether installed updates need a reboot.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub reboot_required: bool,
+    /// Whether the machine is shutting down.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub shutting_down: bool,
+}
+
+impl BootState {
+    /// Returns true if the agent has reported nothing.
+    pub fn is_unknown(&self) -> bool {
+        *self == Self::default()
+    }
+}
