@@ -92,7 +92,7 @@ impl Agent {
     pub(super) fn cluster(&self) -> Result<Arc<Cluster>, ApiError> {
         let cluster = self.cluster.borrow().clone().ok_or_else(|| ApiError {
             kind: ErrorKind::NotInCluster,
-            message: "this host belongs to no cluster".to_owned(),
+            message: "this host does not belong to a cluster".to_owned(),
             hint: Some(
                 "create a cluster with `muster init`, or join one with `muster join TOKEN`"
                     .to_owned(),

@@ -150,7 +150,7 @@ impl Ingress {
             timeout(APPLY_TIMEOUT, applied.wait_for(|applied| applied.version >= number)).await;
         match done {
             Ok(Ok(_)) => Ok(()),
-            Ok(Err(_)) | Err(_) => Err("the ingress does not respond".to_owned()),
+            Ok(Err(_)) | Err(_) => Err("the ingress is not responding".to_owned()),
         }
     }
 
@@ -262,7 +262,7 @@ async fn reconcile(
         };
         process = returned;
         let problems =
-            result.unwrap_or_else(|error| vec![format!("the process does not respond: {error}")]);
+            result.unwrap_or_else(|error| vec![format!("the process is not responding: {error}")]);
         if !problems.is_empty() && problems != done.borrow().problems {
             tracing::warn!(?problems, "sites are not being fully served");
         }

@@ -121,7 +121,7 @@ impl Access {
     ) -> Result<(), ApiError> {
         let in_project = |role| match app {
             Some(app) => me.require(app, role),
-            None => Err(ApiError::user("the path has no valid name of an app")),
+            None => Err(ApiError::user("the path contains no valid app name")),
         };
         match (self, me.role) {
             (Self::Own, _) if *principal == Principal::Local => {

@@ -156,7 +156,7 @@ fn continue_from(rules: &mut Autoscale, service: &str, count: u32) -> Result<(),
     if rules.clamp(count) != count {
         let message = format!("service `{service}` can have {min} to {max} replicas");
         return Err(ApiError::user(message)
-            .hint("change `min` or `max` of its `x-autoscale`, then `muster up`"));
+            .hint("change `min` or `max` in its `x-autoscale`, then run `muster up`"));
     }
     // The agent sets the number of the request.
     rules.asked = Some(ManualReplicas { replicas: count, number: 0 });

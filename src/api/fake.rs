@@ -86,7 +86,7 @@ impl FakeBackend {
             return Err(error);
         }
         if !state.in_cluster {
-            let error = ApiError::user("this host belongs to no cluster")
+            let error = ApiError::user("this host does not belong to a cluster")
                 .hint("create a cluster with `muster init`, or join one with `muster join TOKEN`");
             return Err(ApiError { kind: ErrorKind::NotInCluster, ..error });
         }

@@ -16,7 +16,7 @@ const LINE_MAX: usize = 2 * 1024 * 1024;
 /// Last error in a stream when the agent stops.
 pub const STOPPING: &str = "the agent is stopping";
 /// Start of the error for a broken connection.
-const CONNECTION_LOST: &str = "the stream from the agent broke";
+const CONNECTION_LOST: &str = "the stream from the agent was interrupted";
 
 /// A line of a streamed response.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -154,7 +154,7 @@ mod tests {
         let items = read(vec![Ok(sent), Ok(after.clone())]).await;
         assert_eq!(items, [Err("no such stage".to_owned())]);
         let items = read(vec![Err("reset".to_owned()), Ok(after)]).await;
-        assert_eq!(items, [Err("the stream from the agent broke: reset".to_owned())]);
+        assert_eq!(items, [Err("the stream from the agent was interrupted: reset".to_owned())]);
     }
 
     #[tokio::test]

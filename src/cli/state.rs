@@ -94,7 +94,7 @@ impl Context {
 
     /// Sets the hint for an interruption from now on.
     pub(super) fn set_interrupt_hint(&self, message: impl Into<String>) {
-        *self.if_interrupted.lock().expect("nothing panics while it holds the words") =
+        *self.if_interrupted.lock().expect("nothing panics while holding the lock") =
             message.into();
     }
 
@@ -110,7 +110,7 @@ impl Context {
     }
 
     pub(super) fn interrupted(&self) -> CliError {
-        let message = self.if_interrupted.lock().expect("nothing panics while it holds the words");
+        let message = self.if_interrupted.lock().expect("nothing panics while holding the lock");
         let error = CliError::new(Kind::Interrupted, "interrupted");
         if message.is_empty() { error } else { error.hint(message.as_str()) }
     }

@@ -78,7 +78,7 @@ pub(crate) fn take_ports(document: &Node, report: &mut Report) -> bool {
     for item in lists.flatten() {
         let n_ports = item.as_text().map_or(1, ports::count);
         if !report.budgets.ports.take(n_ports) {
-            let message = format!("the services have more than {PORTS_MAX} ports together");
+            let message = format!("the services have more than {PORTS_MAX} ports in total");
             drop(report.error(item.span, message).hint("list only the ports that are needed"));
             return false;
         }

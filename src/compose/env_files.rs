@@ -117,7 +117,7 @@ impl Reader<'_> {
         let n_lines = lines.filter(|line| !line.is_empty() && !line.starts_with('#')).count();
         if !self.report.budgets.variables.take(text.len() + known + n_lines * VARIABLE_OVERHEAD) {
             let most = VARIABLE_BYTES_MAX / 1024 / 1024;
-            let message = format!("the services read more than {most} MiB from files of variables");
+            let message = format!("the services read more than {most} MiB from env files");
             let hint = "give each service only the variables that it needs";
             drop(self.report.error(at, message).hint(hint));
             return;

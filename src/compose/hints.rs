@@ -2,7 +2,7 @@
 
 use super::schema::{Object, PROJECT, SERVICE, Shape};
 use crate::suggest::nearest;
-use crate::syntax::paste_artifacts::is_odd_space;
+use crate::syntax::paste_artifacts::is_lookalike_space;
 use crate::syntax::tree::{Kind, Node, Value};
 
 /// Maximum depth to search for the right place of a key.
@@ -77,7 +77,7 @@ pub(super) fn wrong_kind(node: &Node, wanted: &str) -> Option<String> {
     let wants = |kind: &str| wanted.starts_with(kind);
     match &node.value {
         Value::Scalar(scalar)
-            if scalar.text.split(':').skip(1).any(|rest| rest.starts_with(is_odd_space)) =>
+            if scalar.text.split(':').skip(1).any(|rest| rest.starts_with(is_lookalike_space)) =>
         {
             Some("replace the character after `:`, which only looks like a space".to_owned())
         }

@@ -73,7 +73,7 @@ impl Report {
             let most = READ_BYTES_MAX / 1024 / 1024;
             let message = format!(
                 "cannot read `{name}`: the files of this project are larger than {most} MiB \
-                 together"
+                 in total"
             );
             let error = Diagnostic::error(message);
             self.push(error.with_hint("split the project; a file counts each time it is included"));

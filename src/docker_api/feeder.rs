@@ -85,7 +85,7 @@ async fn open(paths: &Paths) -> io::Result<BufReader<UnixStream>> {
     let mut control = BufReader::new(UnixStream::connect(paths.folder.join(CONTROL_SOCKET)).await?);
     match read_line(&mut control).await? == binary_id()? {
         true => Ok(control),
-        false => Err(io::Error::other("the process runs another binary")),
+        false => Err(io::Error::other("the process is running a different binary")),
     }
 }
 

@@ -262,10 +262,7 @@ impl Reader {
     async fn local_events(&self, query: &Query) -> Result<BoxStream<'static, Value>, Error> {
         let response = http::get(&self.store.paths.engine, &query.target("/events")).await?;
         if !response.status().is_success() {
-            return Err(Error::new(
-                response.status(),
-                "the engine rejects this request for events",
-            ));
+            return Err(Error::new(response.status(), "the engine rejected this events request"));
         }
         let lines = StreamReader::new(TryStreamExt::map_err(
             response.into_body().into_data_stream(),

@@ -132,7 +132,7 @@ async fn filters_select_containers_in_both_of_dockers_formats() {
 }
 
 #[test]
-fn every_change_of_readiness_makes_proxies_reload() {
+fn every_readiness_change_reloads_proxies() {
     let ready = entry("shop", EntryState::Running);
     let (starting, draining) =
         (Entry { health: Health::Starting, ..ready.clone() }, entry("shop", EntryState::Removing));

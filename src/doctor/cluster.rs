@@ -15,7 +15,7 @@ pub fn judge_versions(nodes: &[Node]) -> Finding {
         return Finding::ok("versions", format!("all hosts run muster {build}"));
     }
     let all = builds.iter().map(|(build, hosts)| format!("{build} on {}", hosts.join(", ")));
-    let found = format!("the versions of muster differ: {}", all.collect::<Vec<_>>().join("; "));
+    let found = format!("the muster versions differ: {}", all.collect::<Vec<_>>().join("; "));
     Finding::warning("versions", found, "run `muster upgrade`")
 }
 

@@ -95,7 +95,7 @@ fn check_peer(report: &PeerReport) -> Vec<Finding> {
         true => Finding::warning(
             "mtu",
             format!("`{name}` was only reachable with packets of up to {mtu} bytes"),
-            "run the check again once the host has been up for a minute; if the result stays, a \
+            "run the check again once the host has been up for a minute; if the result is the same, a \
              tunnel or VLAN on the path has a smaller MTU: set `\"mtu\"` in \
              /etc/docker/daemon.json to that value on every host",
         ),

@@ -61,7 +61,9 @@ fn remedy(a: &HostPaths, b: &HostPaths) -> String {
     }
     let symmetric = routers.iter().find(|(_, report)| report.varying_ports);
     let cause = symmetric.map_or_else(String::new, |(host, _)| {
-        format!("; the router of `{host}` uses another port for each destination (symmetric NAT)")
+        format!(
+            "; the router of `{host}` uses a different port for each destination (symmetric NAT)"
+        )
     });
     format!(
         "forward UDP port {} on the router of `{host}` to that host, or enable UPnP, NAT-PMP or \
@@ -101,7 +103,7 @@ mod tests {
             (None, None, "allow UDP to port 7400 on `a` and 7400 on `b`"),
             (None, plain, "forward UDP port 7400 on the router of `b`"),
             (mapped, plain, "forward UDP port 7400 on the router of `b`"),
-            (plain, Some((2, true, None)), "the router of `b` uses another port for each"),
+            (plain, Some((2, true, None)), "the router of `b` uses a different port for each"),
             (plain, plain, "both hosts are behind the router at 192.0.2.1"),
             (mapped, None, "another router or a firewall is in front of it"),
         ] {

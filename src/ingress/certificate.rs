@@ -28,7 +28,7 @@ pub fn with_key(
     let certified = CertifiedKey::from_der(chain, key, &ring::default_provider());
     certified.map(Arc::new).map_err(|error| match error {
         Error::InconsistentKeys(InconsistentKeys::KeyMismatch) => {
-            "the private key does not belong to the first certificate of the file".to_owned()
+            "the private key does not match the first certificate in the file".to_owned()
         }
         other => format!("the private key cannot be used: {other}"),
     })

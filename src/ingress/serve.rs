@@ -177,7 +177,7 @@ async fn respond(
 /// Returns the response of the ingress with this status.
 fn error_response(status: StatusCode) -> Response<ResponseBody> {
     let text = match status {
-        StatusCode::GATEWAY_TIMEOUT => "The service does not respond in time.",
+        StatusCode::GATEWAY_TIMEOUT => "The service did not respond in time.",
         StatusCode::PAYLOAD_TOO_LARGE => "The request is too large.",
         StatusCode::BAD_REQUEST => "The request is invalid.",
         StatusCode::NOT_FOUND => "There is no site at this address.",

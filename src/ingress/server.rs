@@ -111,7 +111,7 @@ impl Ingress {
             };
             let files: Vec<_> = files.iter().map(AsFd::as_fd).collect();
             if let Err(error) = send(agent, &response, &files) {
-                tracing::debug!(%error, "an agent left before it got an answer");
+                tracing::debug!(%error, "an agent disconnected before receiving a response");
                 return;
             }
         }

@@ -254,10 +254,10 @@ fn check_kind(manifest: &Manifest, findings: &mut Findings) {
         "ConfigMap" | "Secret" => check_content(manifest, findings),
         "PersistentVolumeClaim" => {
             if manifest.at("/spec/resources/requests/storage").is_none() {
-                findings.add("a claim has to say how much storage it wants");
+                findings.add("a claim must specify a storage size");
             }
             if items(manifest.at("/spec/accessModes")).next().is_none() {
-                findings.add("a claim has to name an access mode");
+                findings.add("a claim must specify an access mode");
             }
         }
         "HorizontalPodAutoscaler" => {
@@ -310,7 +310,7 @@ fn check_service(manifest: &Manifest, findings: &mut Findings) {
     let is_external = manifest.text("/spec/type") == Some("ExternalName");
     let ports: Vec<&Value> = items(manifest.at("/spec/ports")).collect();
     if ports.is_empty() && !is_headless && !is_external {
-        findings.add("a Service with an address has to have a port");
+        findings.add("a Service with an address must have a port");
     }
     let text = |port: &Value, key: &str| port.get(key).and_then(Value::as_str).map(str::to_owned);
     let (mut seen, mut named) = (Vec::new(), Vec::new());
@@ -324,7 +324,9 @@ fn check_service(manifest: &Manifest, findings: &mut Findings) {
         }
         seen.push(key);
         match text(port, "name") {
-            None if ports.len() > 1 => findings.add("of several ports each needs a name"),
+            None if ports.len() > 1 => {
+                findings.add("each port needs a name when there are several")
+            }
             None => {}
             Some(name) => {
                 if !names::is_domain_label(&name) {

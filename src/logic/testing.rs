@@ -1,6 +1,6 @@
 //! Small clusters for tests: hosts, an app, and the reported status of its replicas.
 
-#![allow(clippy::unwrap_used, reason = "these are fixtures of tests")]
+#![allow(clippy::unwrap_used, reason = "these are test fixtures")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -45,7 +45,7 @@ pub enum CronProblem {
 impl fmt::Display for CronProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Unreadable { why } => write!(f, "it is no cron expression: {why}"),
+            Self::Unreadable { why } => write!(f, "it is not a valid cron expression: {why}"),
             Self::UnknownZone { zone } => write!(f, "there is no time zone `{zone}`"),
             Self::Never => f.write_str("it is never due: there is no such day"),
         }

@@ -19,7 +19,7 @@ pub fn unresolvable(name: &str) -> Option<&'static str> {
             return Some("a part of it is longer than 63 bytes");
         }
         if !label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte)) {
-            return Some("only letters, digits, `-` and `_` can be in it");
+            return Some("it may only contain letters, digits, `-` and `_`");
         }
     }
     None

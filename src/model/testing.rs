@@ -1,6 +1,6 @@
 //! Hosts, deployments and revisions for tests.
 
-#![allow(clippy::unwrap_used, reason = "these are fixtures of tests")]
+#![allow(clippy::unwrap_used, reason = "these are test fixtures")]
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -228,7 +228,7 @@ pub fn parse_line(line: &str) -> Option<Item> {
         Ok(Some(event)) => Some(Item::Event(event)),
         Ok(None) => Some(Item::CaughtUp),
         Err(error) => {
-            tracing::debug!(%error, "cannot parse an event of another host");
+            tracing::debug!(%error, "cannot parse an event from another host");
             None
         }
     }

@@ -145,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reservation_keeps_the_entries_of_users_and_enough_ephemeral_ports() {
+    fn reservation_keeps_user_entries_and_enough_ephemeral_ports() {
         let list = |before, range| reserved_list(before, "32768\t60999\n", std::iter::once(range));
         assert_eq!(list("8080,9000-9005\n", 49152..=65535), "8080-8080,9000-9005,49152-65535\n");
         assert_eq!(list("\n", 10000..=60000), "\n");

@@ -77,7 +77,7 @@ pub(super) fn exit_reason(state: &ContainerState, limit: Option<u64>) -> Option<
         }
         ContainerState::Paused => Some("paused".to_owned()),
         ContainerState::Lost => {
-            Some("exited together with Docker, which does not respond".to_owned())
+            Some("exited together with Docker, which is not responding".to_owned())
         }
         ContainerState::Created
         | ContainerState::Running

@@ -338,7 +338,7 @@ fn reason(
     let is_latest = |reason: &String| failed.is_none_or(|failed| reason.ends_with(failed));
     let crash_loop = instance.crash_loop().filter(is_latest);
     match phase {
-        Phase::Running if unhealthy => Some("its health check fails".to_owned()),
+        Phase::Running if unhealthy => Some("its health check is failing".to_owned()),
         // It is running now, but users should know about the crash loop.
         Phase::Running => exit_reason.or(crash_loop),
         Phase::Completed => None,

@@ -768,7 +768,7 @@ fn row_03_containers_restart_when_the_engine_recovers() {
     assert_eq!((status.phase, status.ready), (Phase::Backoff, false));
     assert_eq!(
         status.reason.as_deref(),
-        Some("exited together with Docker, which does not respond")
+        Some("exited together with Docker, which is not responding")
     );
     bench.observe(&[container(1, 1, EXITED)]);
     bench.wait(200);

@@ -226,7 +226,7 @@ fn policy(
         Some("start-first") => Some(true),
         Some("stop-first") => Some(false),
         Some(other) => {
-            let reason = format!("`{other}` is not an order");
+            let reason = format!("`{other}` is not a valid order");
             scope.refused(&key("order"), reason, "use `start-first` or `stop-first`");
             None
         }

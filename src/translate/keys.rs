@@ -34,7 +34,8 @@ pub(super) fn add_step_notes(path: &str, step: &Value, notes: &mut Notes) {
 
 /// Calls `found` with the path and the row of every key that has an effect.
 fn visit(project: &Project, found: &mut impl FnMut(&str, &'static Row)) {
-    let value = serde_json::to_value(project).expect("a project holds only texts, numbers, maps");
+    let value =
+        serde_json::to_value(project).expect("a project holds only strings, numbers and maps");
     let Value::Object(mut top) = value else { return };
     // Objects that are not in use have no effect.
     let in_use = UsedObjects::of(project);
@@ -63,7 +64,7 @@ static UNKNOWN: Row = Row {
     cluster: Cell {
         verdict: Verdict::Ignored,
         by: AppliedBy::Informative,
-        reason: "muster does not know this key",
+        reason: "muster does not recognize this key",
         remedy: "",
     },
 };

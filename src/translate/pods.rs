@@ -77,7 +77,7 @@ pub(super) fn check(scope: &mut Scope<'_>) -> bool {
     }
     let Some(led) = scope.project.services.get(leader.as_str()) else { return true };
     if replica_count(service) != replica_count(led) || is_global(service) != is_global(led) {
-        let reason = format!("{theirs}, and so has as many replicas");
+        let reason = format!("{theirs}, and so has the same number of replicas");
         scope.approximated("deploy.replicas", reason, &remedy);
     }
     let deploy = service.deploy.as_ref();

@@ -1,7 +1,7 @@
 //! Test data: a value for every key whose verdict can be observed, and the other keys of its
 //! object. Tests set each key alone and compare the result.
 
-#![allow(clippy::unwrap_used, reason = "these are fixtures of tests")]
+#![allow(clippy::unwrap_used, reason = "these are test fixtures")]
 
 use serde_json::{Map, Value, json};
 

@@ -96,7 +96,7 @@ pub(super) fn varies_by_replica(scope: &Scope<'_>, text: &str) -> bool {
 fn refuse_volume(scope: &mut Scope<'_>, key: &str, spec: &VolumeSpec) {
     if let Some(Err(reason)) = values(scope, 1).read(&spec.name) {
         let reason = format!("{} cannot be filled in: {reason}", quoted(&spec.name));
-        let remedy = "use for example `{{.Task.Slot}}`, the number of the replica";
+        let remedy = "use something like `{{.Task.Slot}}`, the number of the replica";
         scope.notes.add(format!("volumes.{key}.name"), Verdict::Refused, reason, remedy);
     }
     let has_own = spec.driver_opts.values().any(|text| varies_by_replica(scope, text));
@@ -123,7 +123,7 @@ fn note_literal(scope: &mut Scope<'_>) {
         let found: Vec<String> =
             texts.into_iter().map(|text| quoted(text)).filter(|found| !found.is_empty()).collect();
         if !found.is_empty() {
-            let reason = format!("{} stays as it is, also in Docker Swarm", found.join(", "));
+            let reason = format!("{} is left unchanged, as in Docker Swarm", found.join(", "));
             scope.approximated(key, reason, remedy);
         }
     }
@@ -189,7 +189,7 @@ mod tests {
             "labels": {"id": slot},
         });
         assert_eq!(templates(&literal, &plain), None);
-        let reason = "`{{.Task.Slot}}` stays as it is, also in Docker Swarm";
+        let reason = "`{{.Task.Slot}}` is left unchanged, as in Docker Swarm";
         let translation = translated(&literal, &plain);
         let expected = [("services.db.command", reason), ("services.db.labels", reason)];
         assert_eq!(messages(&translation.notes), expected);

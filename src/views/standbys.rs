@@ -35,7 +35,7 @@ pub(super) fn annotate_standbys(
                 let age = format_age(wall.0.saturating_sub(copy.at.0));
                 let host = view.host_name(host);
                 replica.reason.get_or_insert_default().push_str(&format!(
-                    "; `muster volume promote {name}` continues with the copy on `{host}`, which is \
+                    "; `muster volume promote {name}` fails over to the copy on `{host}`, which is \
                      {age} old"
                 ));
             } else if let Some(takeover) = takeover {
@@ -43,7 +43,7 @@ pub(super) fn annotate_standbys(
                 let from = view.host_name(&takeover.from);
                 // The reason why it is not running is more important.
                 replica.reason.get_or_insert_with(|| {
-                    format!("continued after a failure of `{from}`, without the last {age}")
+                    format!("failed over from `{from}`, losing the last {age}")
                 });
             }
         }

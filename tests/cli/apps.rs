@@ -126,7 +126,7 @@ error: no host `gamma` in this cluster
     check(&cluster.run("node rm gamma"), 1, "", unknown);
     let removed = format!(
         "{plan}removed host `beta`; stored on 2 of 2 live hosts\n\
-         if someone may have copied its keys, run `muster ca rotate` to make them useless\n"
+         if someone may have copied its keys, run `muster ca rotate` to invalidate them\n"
     );
     check(&cluster.run("node rm beta --force"), 0, "", &removed);
 }
@@ -211,7 +211,7 @@ fn plan_notes_are_not_fatal() {
 }
 
 #[test]
-fn ps_and_ls_show_what_runs() {
+fn ps_and_ls_show_what_is_running() {
     let cluster = Cluster::running(SHOP);
     let table = "\
 REPLICA   HOST    STATUS       IMAGE           ADDRESS      PORTS
@@ -310,7 +310,7 @@ fn detach_does_not_wait() {
     let output = cluster.run("up -d db");
     let end = "\
 revision 1 ([ID]) is stored on 2 of 3 hosts
-the cluster continues; check with `muster ps -p shop`
+the operation continues in the background; check with `muster ps -p shop`
 ";
     assert_eq!(output.code, 0);
     assert!(output.stderr.ends_with(end), "{}", output.stderr);
@@ -405,7 +405,7 @@ fn broken_log_stream_reports_the_reason() {
     cluster.agent.state().logs = vec![log_line("web", 1, "alpha", "hello"), Err(error)];
     let message = "\
 error: host `beta` went away
-  hint: repeat the command, because the output is incomplete
+  hint: the output is incomplete; run the command again
 ";
     check(&cluster.run("logs -f web"), 3, "web-1 | hello\n", message);
 }
@@ -426,7 +426,7 @@ fn interrupt_after_submit_says_the_rollout_continues() {
     assert_eq!(output.code, 130, "{}", output.stderr);
     let end = "\
 error: interrupted
-  hint: the cluster continues; check with `muster ps -p shop`
+  hint: the operation continues in the background; check with `muster ps -p shop`
 ";
     assert!(output.stderr.ends_with(end), "{}", output.stderr);
 }
@@ -438,7 +438,7 @@ fn conflict_is_a_user_error_and_cluster_failure_exits_with_3() {
     check(&cluster.run("ls"), 3, "", "error: disk full\n  hint: make room\n");
     cluster.agent.state().in_cluster = false;
     let message = "\
-error: this host belongs to no cluster
+error: this host does not belong to a cluster
   hint: create a cluster with `muster init`, or join one with `muster join TOKEN`
 ";
     check(&cluster.run("up"), 1, "", message);
@@ -488,7 +488,7 @@ fn following_logs_reports_agent_shutdown() {
     let message = "\
 warning: the agent is stopping; waiting up to 10 s for the agent
 error: the agent is stopping
-  hint: repeat the command, because the output is incomplete
+  hint: the output is incomplete; run the command again
 ";
     check(&output, 3, "", message);
 }

@@ -266,7 +266,7 @@ fn lost_cluster_is_restored_and_operators_keep_access() {
         assert_eq!(laptop.run("--context lab ls -q").stdout, "shop\n");
         wait_until("the web service", || n_ready(&new, "web") == 2);
         // Its data may come back with the old host, so it must not start with an empty volume.
-        let reason = "`shop_data` is on `one`, which does not respond";
+        let reason = "`shop_data` is on `one`, which is not responding";
         wait_until(reason, || db_wait_reason(&new).contains(reason));
         assert_eq!(n_ready(&new, "db"), 0);
         let nodes = nodes(&new);
@@ -296,7 +296,7 @@ fn live_cluster_is_not_restored_twice_and_old_host_rejoins() {
         copy_backup(&old, &new);
         let restore = "cluster restore save.age --yes --name new";
         new.refuses(restore, "is still running: host `old` responds at 127.0.0.1:7400");
-        new.refuses("nodes", "belongs to no cluster");
+        new.refuses("nodes", "does not belong to a cluster");
         lose(&old, 7400);
         new.refuses(&format!("{restore} --without nas"), "the backup has no host `nas`");
         new.succeeds(restore);
@@ -342,7 +342,7 @@ fn crash_leftovers_do_not_leak_into_the_next_cluster() {
         let data = host.sandbox.project().join("../data");
         std::fs::remove_file(data.join("identity.json")).unwrap();
         host.start();
-        host.refuses("ls", "belongs to no cluster");
+        host.refuses("ls", "does not belong to a cluster");
         host.succeeds("init --name one");
         assert_eq!(host.run("ls -q").stdout, "");
         assert!(data.join("state.old").is_dir(), "it may be the only copy");

@@ -104,7 +104,7 @@ fn app_follows_its_branch_and_shows_drift() {
         host.run(&format!("{add} --dry-run")).assert_exit(0, "web/1");
         assert_eq!(host.run("deploy ls -q").stdout + &host.run("ls -q").stdout, "");
         let added = host.run(&add);
-        let summary = format!("app `shop` runs commit {} of `main`\n", &first[..7]);
+        let summary = format!("app `shop` is running commit {} of `main`\n", &first[..7]);
         assert!(added.code == 0 && added.stderr.ends_with(&summary), "{added:?}");
 
         let second = repository.commit("compose.yaml", &version(2));
@@ -127,7 +127,7 @@ fn app_follows_its_branch_and_shows_drift() {
         assert_eq!(view.running_commit, Some(first));
         assert_eq!(view.drift, ["web: environment.VERSION 2 -> 1"]);
 
-        host.refuses("deploy rm shops", "follows no Git branch");
+        host.refuses("deploy rm shops", "does not follow a Git branch");
         host.succeeds("deploy rm shop");
         assert_eq!(host.run("deploy ls -q").stdout + &host.run("ls -q").stdout, "shop\n");
         host.refuses(&add, "cannot ask for confirmation");
@@ -191,7 +191,7 @@ fn bad_commit_is_reported_and_the_last_good_one_keeps_running() {
             (view.state, &view.running_commit, view.sequence),
             (GitState::Failed, &good, Some(1))
         );
-        wait_until("the alert", || chat.count("does not follow its branch") > 0);
+        wait_until("the alert", || chat.count("is not following its branch") > 0);
 
         repository.commit("compose.yaml", &web("nginx:bad", ""));
         assert_eq!(host.run("deploy sync shop").code, 1);
@@ -283,7 +283,7 @@ fn project_gets_repository_files_and_only_its_own_variables() {
 }
 
 #[test]
-fn token_opens_a_private_repository_and_is_never_shown() {
+fn token_grants_repository_access_and_is_never_shown() {
     isolated(|| {
         let (host, repository) = (Host::initialized(), Repository::new());
         let commit = repository.commit("compose.yaml", &version(1));
@@ -333,7 +333,7 @@ fn invalid_source_is_rejected() {
 }
 
 #[test]
-fn another_host_continues_when_the_polling_host_is_down() {
+fn another_host_takes_over_when_the_polling_host_is_down() {
     isolated(|| {
         let (host, two, repository) = (Host::at(7400), Host::at(7401), Repository::new());
         host.succeeds("init --name one --advertise 127.0.0.1:7400");

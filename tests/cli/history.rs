@@ -118,7 +118,7 @@ fn rollback_shows_its_plan_and_makes_an_older_revision_the_newest() {
 #[test]
 fn up_and_ps_report_a_rollback_with_its_reason() {
     let cluster = Cluster::running_quietly(SHOP);
-    let reason = "replica `web/2` is not healthy: its health check fails";
+    let reason = "replica `web/2` is not healthy: its health check is failing";
     let view = rolling(Stage::RolledBack, Some(reason));
     cluster.agent.state().rollouts.insert("web".into(), view);
     cluster.sandbox.write("compose.yaml", &SHOP.replace("1.27", "1.28"));

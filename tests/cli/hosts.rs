@@ -80,7 +80,7 @@ fn drain_timeout_says_how_to_check_progress() {
     let ended = cluster.exits("node drain beta --timeout 0", 3);
     let end = "\
 error: 2 replicas on `beta` did not move within [TIME] s
-  hint: the cluster continues; check with `muster nodes` how many replicas `beta` has
+  hint: the drain continues in the background; check with `muster nodes` how many replicas remain on `beta`
 ";
     assert!(ended.stderr.ends_with(end), "{}", ended.stderr);
     cluster.run("node drain beta --detach").assert_exit(0, "check with `muster nodes`");
@@ -241,7 +241,7 @@ fn install_replaces_an_agent_started_by_up() {
     let (asked, rest) = second.split_once('\n').unwrap();
     assert_eq!(asked, "show", "nothing was changed");
     assert!(rest.contains("stopped the agent that `muster up` had started"), "{rest}");
-    assert!(rest.contains("the agent is running, and starts with this machine"), "{rest}");
+    assert!(rest.contains("the agent is running and will start at boot"), "{rest}");
     assert!(last.starts_with("show\nshow\ndaemon-reload\nenable\nrestart\n"), "{last}");
     assert!(last.contains("error: no agent is running on"), "{last}");
 }
@@ -271,7 +271,7 @@ CA 1 is in use, from 2027-01-15T08:00:00Z to 2065-01-24T05:20:00Z: [ID]
 #[test]
 fn provider_is_set_changed_shown_and_removed() {
     let cluster = Cluster::running(SHOP);
-    let none = "no program adds hosts; set one with `muster node provider set PROGRAM`\n";
+    let none = "no host provider is configured; set one with `muster node provider set PROGRAM`\n";
     check(&cluster.run("node provider"), 0, "", none);
     let message = "`/etc/muster/provider` adds hosts, 1 to 8 of them\n";
     check(&cluster.run("node provider set /etc/muster/provider --min 1 --max 8"), 0, "", message);
@@ -296,7 +296,7 @@ fn provider_is_set_changed_shown_and_removed() {
     assert!(ended.stdout.contains("waiting for machine 3: `shop/web/4` has no room"), "{ended:?}");
     assert_eq!(ended.stderr, format!("warning: {problem}\n"));
     cluster.agent.state().provider.problem = None;
-    let message = "hosts are no longer added or removed; existing ones stay\n";
+    let message = "hosts are no longer added or removed; existing ones are kept\n";
     check(&cluster.run("node provider off"), 0, "", message);
     assert_eq!(cluster.agent.state().provider.command, None);
     assert_eq!(cluster.run("node provider set --max many").code, 2);

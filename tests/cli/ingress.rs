@@ -43,7 +43,7 @@ old.example.org   shop   web       of the cluster   2027-01-15T08:00:00Z
     let lines = "example.org:null\nold.example.org:the connection was refused\n";
     check(&format, 0, lines, "");
     assert_eq!(cluster.json("ingress ls --json")["sites"][0]["certificate"], "acme");
-    let off = "no certificates are ordered any more; existing ones are used until they expire\n";
+    let off = "certificates are no longer ordered; existing ones are used until they expire\n";
     check(&cluster.run("ingress set --off"), 0, "", off);
 }
 

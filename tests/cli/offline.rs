@@ -136,7 +136,7 @@ approximated: work with a difference
 ";
     check(&sandbox.run("check"), 0, text, "");
     let strict = "\
-error: 3 keys not handled as the Compose Specification says
+error: 3 keys not handled as the Compose Specification requires
   hint: remove `--strict` to accept this
 ";
     check(&sandbox.run("check --strict"), 1, text, strict);

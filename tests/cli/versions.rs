@@ -105,7 +105,7 @@ fn nodes_shows_commits_and_cli_version_mismatch() {
 #[test]
 fn doctor_detects_mixed_versions() {
     let (a, b, old) = (("7.0.0", Some("a")), ("7.0.0", Some("b")), ("0.1.0", None));
-    let differ = "warning: the versions of muster differ:";
+    let differ = "warning: the muster versions differ:";
     for (builds, expected) in [
         ([a, a, a], "ok: all hosts run muster 7.0.0 (a)".to_owned()),
         ([a, a, b], format!("{differ} 7.0.0 (a) on alpha, beta; 7.0.0 (b) on gamma")),
@@ -126,7 +126,7 @@ fn doctor_compares_cli_and_agent_versions() {
 }
 
 #[test]
-fn doctor_ignores_that_old_agents_miss_their_own_socket() {
+fn doctor_tolerates_old_agents_not_recognizing_their_socket() {
     let cluster = mixed();
     let finding = |host: &str, verdict: &str, found: &str| {
         let json = json!({"host": host, "check": "port", "verdict": verdict, "found": found});

@@ -28,7 +28,7 @@ fn settings_reach_the_agent_and_credentials_come_from_files() {
     let why = "error: a new repository needs a password\n  hint: use `--password-file FILE`\n";
     check(&other, 2, "", why);
     cluster.run("backup rm").assert_exit(0, "the repository is kept");
-    let why = "error: no repository for backups is set\n";
+    let why = "error: no backup repository is configured\n";
     check(&cluster.run("backup run"), 1, "", why);
 }
 
@@ -41,7 +41,8 @@ fn server_keys_come_from_files_and_hosts_without_access_are_listed() {
     let files = "--ssh-key key --known-hosts known --cacert ca --tls-client-cert own";
     let set =
         cluster.run(&format!("backup set rest:https://me:word@nas/ --password-file pass {files}"));
-    let message = "warning: host `beta` cannot use the repository: cannot reach the server";
+    let message =
+        "warning: host `beta` cannot use the repository: cannot reach the repository server";
     set.assert_exit(0, message);
     let settings = cluster.agent.state().backups.clone().unwrap();
     let texts = [

@@ -148,7 +148,7 @@ fn every_relative_link_resolves() {
 }
 
 #[test]
-fn every_page_of_the_manual_is_in_the_table_of_contents() {
+fn table_of_contents_lists_every_page() {
     let pages = pages();
     let contents = Path::new("docs/README.md");
     let contents = pages.iter().find(|page| page.path == contents).unwrap();

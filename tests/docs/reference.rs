@@ -48,6 +48,6 @@ fn metrics_page_lists_every_metric() {
 
 /// These are not declared with `endpoints!`, so src/api/reference.rs lists them by hand.
 #[test]
-fn api_page_lists_every_route_of_the_dashboard() {
+fn api_page_lists_every_dashboard_route() {
     lists_all("api.md", &["src/dashboard/routes.rs"], "/v1/");
 }

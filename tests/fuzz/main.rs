@@ -72,16 +72,16 @@ fn expansion_bomb_is_rejected() {
 fn port_count_is_limited() {
     let ranges = numbered(60, |i| format!("\"10.0.0.{i}:1-65000:1-65000\","));
     let one = format!("services: {{web: {{image: a, ports: [{ranges}]}}}}\n");
-    assert_file_refused(one, "more than 100000 ports together");
+    assert_file_refused(one, "more than 100000 ports in total");
     let each = numbered(60, |i| format!("  s{i}: {{image: a, ports: [1-65000]}}\n"));
-    assert_file_refused(format!("services:\n{each}"), "more than 100000 ports together");
+    assert_file_refused(format!("services:\n{each}"), "more than 100000 ports in total");
     let last =
         "services: {a: {image: a, ports: [1-50000/udp]}, b: {image: a, ports: [1-50000, 1]}}\n";
-    assert_file_refused(last.to_owned(), "more than 100000 ports together");
+    assert_file_refused(last.to_owned(), "more than 100000 ports in total");
 }
 
 #[test]
-fn variables_have_limits() {
+fn variable_expansion_is_bounded() {
     let nested = format!("{}x{}", "${A:-".repeat(5000), "}".repeat(5000));
     assert_file_refused(
         format!("services: {{web: {{image: \"{nested}\"}}}}\n"),
@@ -103,7 +103,7 @@ fn variables_have_limits() {
 }
 
 #[test]
-fn includes_and_extensions_have_limits() {
+fn include_and_extends_are_bounded() {
     let chain: Vec<(String, String)> = (0..20)
         .map(|i| (format!("f{i}.yaml"), format!("include: [f{}.yaml]\n{WEB}", i + 1)))
         .collect();

@@ -228,7 +228,7 @@ fn source_addresses_are_preserved_between_hosts() {
 }
 
 #[test]
-fn containers_that_share_no_network_do_not_reach_each_other() {
+fn containers_without_a_shared_network_are_isolated() {
     let lab = Lab::new();
     let agents = agents(&lab, &[B1]);
     wait_until("the other host is reached", || lab.query("a1", B1, PORT).is_ok());

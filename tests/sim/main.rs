@@ -108,7 +108,7 @@ fn has_enough_seeds() -> bool {
 }
 
 #[test]
-fn calm_cluster_runs_scales_updates_and_removes() {
+fn healthy_cluster_deploys_scales_updates_and_removes() {
     let faults = run_seeds("calm", scenario::calm, &[1, 2, 3, 5]);
     faults.require(&[("submits", faults.submits), ("pulls", faults.pulls)]);
 }
@@ -124,7 +124,7 @@ fn stopped_services_stay_stopped_until_started() {
 }
 
 #[test]
-fn containers_restart_once_and_one_after_another() {
+fn containers_restart_once_in_sequence() {
     run_seeds("requests_restarted", requests::restarted, &[1, 2, 3]);
 }
 
@@ -140,7 +140,7 @@ fn conflicting_secret_updates_converge_after_a_partition() {
 }
 
 #[test]
-fn removed_secret_does_not_come_back_with_a_host() {
+fn returning_host_does_not_resurrect_a_removed_secret() {
     let faults = run_seeds("stored_removed_meanwhile", stored::removed_while_offline, &[2, 3, 5]);
     faults.require(&[("hosts back", faults.returns)]);
 }

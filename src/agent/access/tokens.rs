@@ -140,7 +140,7 @@ impl Agent {
         }
         let host = &cluster.settings.name;
         Err(ApiError::cluster(format!(
-            "host `{host}` has restarted and reaches no other host, so it cannot check that this \
+            "host `{host}` has restarted and cannot reach any other host, so it cannot check that this \
              token is still valid"
         ))
         .hint(format!("try again when another host is back, or create a new token on `{host}`")))
@@ -176,7 +176,7 @@ fn revoked_token(revoked: ClusterTokens, id: &str) -> Result<TokenView, ApiError
         return Err(ApiError {
             kind: ErrorKind::NotFound,
             message: format!("no token `{id}` in this cluster"),
-            hint: Some("run `muster token ls` to see those that can still be used".to_owned()),
+            hint: Some("run `muster token ls` to list the valid tokens".to_owned()),
         });
     }
     let hosts: Vec<_> =

@@ -133,7 +133,7 @@ fn next_change(
     let size = bytes.map_err(|_| ApiError::user("the content is not valid base64"))?.len();
     if size == 0 {
         return Err(ApiError::user(format!("the content of {name} is empty"))
-            .hint("name a file that is not empty, or write the content to standard input"));
+            .hint("specify a non-empty file, or write the content to standard input"));
     }
     if size > name.kind.kib_max() * 1024 {
         let (kind, max) = (name.kind, name.kind.kib_max());

@@ -105,7 +105,7 @@ impl Adoptions {
         let written = tokio::task::spawn_blocking(write).await;
         self.changed.notify_one();
         written.unwrap_or_else(|error| Err(io::Error::other(error))).map_err(|error| {
-            format!("cannot store which containers of Docker Compose are replaced: {error}").into()
+            format!("cannot record which Docker Compose containers are replaced: {error}").into()
         })
     }
 
@@ -135,7 +135,7 @@ impl Adoptions {
             .filter(|adoption| !is_over(adoption))
             .flat_map(|adoption| &adoption.containers);
         match old.any(|predecessor| predecessor.volumes.contains_key(volume)) {
-            true => Err("it has data of a container of Docker Compose".to_owned().into()),
+            true => Err("it holds data from a Docker Compose container".to_owned().into()),
             false => Ok(()),
         }
     }
@@ -153,7 +153,7 @@ impl Adoptions {
             AdoptionStage::Returned(reason) => (reason, !self.running(&adoption).await?.is_empty()),
         };
         match may_run {
-            true => Err(format!("Docker Compose runs it again, because {reason}").into()),
+            true => Err(format!("Docker Compose is running it again because {reason}").into()),
             false => Ok(true),
         }
     }
@@ -216,7 +216,7 @@ impl Adoptions {
         if old.any(|predecessor| predecessor.replica == replica && !predecessor.taken) {
             // The agent was stopped between creating and starting it.
             self.engine.remove(container).await?;
-            return Err("it was not created completely".to_owned().into());
+            return Err("it was only partially created".to_owned().into());
         }
         self.take_over(&replica, BTreeMap::new()).await
     }
@@ -317,7 +317,7 @@ impl Adoptions {
                 self.engine.start(&container.id).await?;
             }
         }
-        tracing::warn!(%app, reason, "the containers of Docker Compose run again");
+        tracing::warn!(%app, reason, "the Docker Compose containers are running again");
         let name = app.clone();
         self.update(move |all| {
             if let Some(adoption) = all.get_mut(&name) {
@@ -367,7 +367,7 @@ impl Adoptions {
                     Next::Forget => self.forget(&app).await,
                 };
                 if let Err(failure) = result {
-                    tracing::warn!(%app, reason = failure.reason, "cannot go on; trying again");
+                    tracing::warn!(%app, reason = failure.reason, "cannot continue; retrying");
                 }
                 observer.observe().await;
             }

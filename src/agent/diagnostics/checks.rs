@@ -39,8 +39,8 @@ impl Checks for Agent {
             let found =
                 format!("volume `{volume}` has `failover: auto`, but no host can take over");
             let remedy = format!(
-                "use {MEMBERS_MIN} to {MEMBERS_MAX} hosts, with another one that suits its services \
-                 and is not drained"
+                "use {MEMBERS_MIN} to {MEMBERS_MAX} hosts, including a second undrained host that can \
+                 run its services"
             );
             all.push(Finding::warning("standby", found, remedy));
         }
@@ -74,7 +74,7 @@ impl Agent {
             findings.into_iter().map(move |finding| finding.on(&host))
         });
         let unchecked = silent.into_iter().map(|SilentHost { host, reason }| {
-            let remedy = "start its agent, or run `muster upgrade` if it has an older version";
+            let remedy = "start its agent, or run `muster upgrade` if it runs an older version";
             Finding::warning("agent", format!("not checked: {reason}"), remedy).on(&host)
         });
         Ok(found.chain(unchecked).collect())
@@ -127,7 +127,7 @@ fn check_tasks(tasks: &BTreeMap<&str, TaskState>) -> Vec<Finding> {
     let failed = tasks.iter().filter(|(_, state)| state.failures > 0);
     let finding = |(name, TaskState { failures, is_running }): (&&str, &TaskState)| {
         let found = |state| format!("the background task `{name}` {state}; failures: {failures}");
-        let remedy = "report a bug with the agent's log, from `journalctl -u muster`";
+        let remedy = "report a bug and attach the agent log from `journalctl -u muster`";
         match is_running {
             true => Finding::warning("tasks", found("was restarted"), remedy),
             false => Finding::problem("tasks", found("is waiting to restart"), remedy),
@@ -143,7 +143,7 @@ fn check_tasks(tasks: &BTreeMap<&str, TaskState>) -> Vec<Finding> {
 fn unprotected(overdue: &Overdue) -> Finding {
     let remedy = match overdue.hosts.first() {
         Some(host) => format!("check the free disk space and the agent's log on `{host}`"),
-        None => "add a host on which its services can run, or remove `x-standby`".to_owned(),
+        None => "add a host that can run its services, or remove `x-standby`".to_owned(),
     };
     Finding::problem("standby", describe(overdue), remedy)
 }

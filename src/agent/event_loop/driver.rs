@@ -278,6 +278,6 @@ async fn await_firewall(
     if applied.is_ok_and(|applied| applied.is_ok()) {
         return Ok(());
     }
-    let reason = "the firewall rules of this host could not be applied; see the log of its agent";
+    let reason = "the firewall rules of this host could not be applied; see its agent log";
     Err(Failure::from(reason.to_owned()))
 }

@@ -91,7 +91,9 @@ impl ServiceManager {
         loop {
             match tokio::time::timeout(interval, health_check()).await {
                 Ok(()) => self.notify(Notification::Alive),
-                Err(_) => tracing::error!("the core does not respond; skipping a watchdog message"),
+                Err(_) => {
+                    tracing::error!("the core is not responding; skipping a watchdog message")
+                }
             }
             tokio::time::sleep(interval).await;
         }

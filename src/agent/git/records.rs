@@ -224,6 +224,6 @@ pub(super) fn find(state: &State, app: &AppName) -> Result<TrackedApp, ApiError>
     let found = (!app.as_str().contains('.')).then(|| read(state, app.clone())).flatten();
     found.ok_or_else(|| {
         let hint = "run `muster deploy ls` to see the apps that do";
-        not_found(format!("app `{app}` follows no Git branch"), hint)
+        not_found(format!("app `{app}` does not follow a Git branch"), hint)
     })
 }

@@ -190,7 +190,7 @@ impl<'s> Repository<'s> {
         match self.remote {
             Remote::Http(_) => "check the URL; a private repository needs a valid `--token-stdin`",
             Remote::Ssh if reason.contains("Host key verification failed") => {
-                "if the key of the server has changed, pass the new one with `--known-hosts FILE`"
+                "if the server's host key has changed, pass the new one with `--known-hosts FILE`"
             }
             Remote::Ssh => "check the URL, and that the key has access and no passphrase",
             Remote::Path if reason.contains("dubious ownership") => {

@@ -46,7 +46,7 @@ impl Server {
         let addresses: Vec<IpAddr> = found.map(|address| address.ip()).collect();
         if addresses.iter().copied().any(is_host_only) {
             let message =
-                format!("members may not use the server `{host}`, which only hosts reach");
+                format!("members may not use the server `{host}`, which only hosts can reach");
             return Err(forbidden(message).hint("ask an operator to set up the source"));
         }
         Ok(Self { host, port, addresses })

@@ -55,7 +55,9 @@ pub(super) fn validate(
     if !(POLL_INTERVAL_MIN..=POLL_INTERVAL_MAX).contains(&poll_interval(&request)) {
         let message =
             format!("invalid polling interval of {} s", poll_interval(&request).as_secs());
-        return Err(ApiError::user(message).hint("use `--every` with a time from `5s` to `30d`"));
+        return Err(
+            ApiError::user(message).hint("use `--every` with a duration from `5s` to `30d`")
+        );
     }
     request.project = validate_project(request.project)?;
     Ok(request)
@@ -105,7 +107,7 @@ fn check_credential(remote: &Remote, credential: Option<&GitCredential>) -> Resu
             if is_line(username) && is_line(token) {
                 return Ok(());
             }
-            ("the user name or token is empty or has several lines", "pass only the token")
+            ("the user name or token is empty or spans multiple lines", "pass only the token")
         }
         (Remote::Ssh, Some(GitCredential::SshKey(key))) => {
             if key.contains("PRIVATE KEY-----") {

@@ -87,7 +87,7 @@ fn plan(view: &ClusterView<'_>, host: &str) -> Result<RebootPlan, ApiError> {
             Outcome::Stops => (Action::Stay, "stops with the host"),
             Outcome::MayFailOver => (
                 Action::Stay,
-                "stops with the host; after 60 s, its standby copy takes over without the last changes",
+                "stops with the host; after 60 s, its standby copy takes over without the latest changes",
             ),
             Outcome::LeavesData => (
                 Action::Move,

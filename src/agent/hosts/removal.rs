@@ -183,9 +183,9 @@ fn check_removable(removal: &Removal, volumes: &[LostVolume]) -> Result<(), ApiE
         volumes.iter().find_map(|volume| Some((&volume.name, volume.standby_on.as_ref()?)));
     if let Some((volume, host)) = standby {
         let message =
-            format!("host `{name}` has the data of `{volume}`, and `{host}` a standby copy");
+            format!("host `{name}` holds the data for `{volume}`, and `{host}` has a standby copy");
         return Err(ApiError::user(message)
-            .hint(format!("continue with the copy first: `muster volume promote {volume}`")));
+            .hint(format!("promote the copy first: `muster volume promote {volume}`")));
     }
     // Without any copy, a service would start with an empty volume, so name that one first.
     let volume = volumes.iter().min_by_key(|volume| volume.copy_on.is_some());
@@ -200,7 +200,7 @@ fn check_removable(removal: &Removal, volumes: &[LostVolume]) -> Result<(), ApiE
         Some(LostVolume { name: volume, copy_on: Some(host), .. }) => {
             let message = format!(
                 "host `{name}` has the data of `{volume}`; the volume of that name on `{host}` is \
-                 another one and may be out of date"
+                 a different one and may be out of date"
             );
             Err(ApiError::user(message).hint(format!(
                 "bring the host back to save the data, or use `--force` to continue with the \

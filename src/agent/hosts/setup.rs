@@ -254,7 +254,7 @@ pub(crate) async fn resume(agent: &Agent) -> Result<Option<Arc<Cluster>>, ApiErr
 fn convert(identity: &Identity, directory: &Path, encryption: &Encryption) {
     if let Err(error) = identity.convert(directory, encryption) {
         let error = chain(&error);
-        tracing::warn!(error, "cannot convert the keys of this host; the next start tries again");
+        tracing::warn!(error, "cannot convert the keys of this host; retrying at the next start");
     }
 }
 
@@ -297,7 +297,7 @@ fn set_aside(directory: &Path, encryption: &Encryption) -> Result<(), DiskError>
 }
 
 fn write_error(error: &dyn std::error::Error) -> ApiError {
-    ApiError::user(format!("cannot keep the state of this host: {}", chain(error)))
+    ApiError::user(format!("cannot save the state of this host: {}", chain(error)))
         .hint("check that the data directory is writable, or choose another one with `--data-dir`")
 }
 
@@ -326,7 +326,7 @@ fn validate_pool(pool: Ipv4Net) -> Result<Ipv4Net, ApiError> {
     };
     if is_bad(first) || is_bad(last) {
         return Err(ApiError::user(format!("containers cannot use addresses of `{pool}`")).hint(
-            "choose a private network that is free where the hosts are, such as 10.64.0.0/12",
+            "choose a private network that is unused on the hosts' networks, such as 10.64.0.0/12",
         ));
     }
     Ok(pool.trunc())
@@ -338,7 +338,7 @@ pub(crate) fn validate_name(name: Option<String>) -> Result<String, ApiError> {
     let good = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
     if name.is_empty() || name.len() > 63 || !name.chars().all(good) {
         return Err(ApiError::user(format!("invalid host name `{name}`")).hint(
-            "choose a name with at most 63 letters, digits, `-`, `_` and `.` with `--name`",
+            "use `--name` to choose a name of at most 63 letters, digits, `-`, `_` and `.`",
         ));
     }
     Ok(name)

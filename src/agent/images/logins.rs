@@ -43,7 +43,7 @@ impl Agent {
                     .hint("check the user name and the password")
             }
             other => ApiError::user(other.sentence())
-                .hint("check the address of the registry, and whether this host can reach it"),
+                .hint("check the registry address, and whether this host can reach it"),
         })
     }
 }

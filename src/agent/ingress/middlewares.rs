@@ -46,7 +46,7 @@ impl Agent {
         if is_default {
             self.mark_routes(cluster, principal).await.map_err(|error| {
                 let message = format!(
-                    "the default is changed, but not all apps are marked for older hosts: {}",
+                    "the default was changed, but not all apps are marked for older hosts: {}",
                     error.message
                 );
                 ApiError::cluster(message).hint("run the command again")

@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn calls_use_the_wire_format_of_the_releases() {
+    fn calls_use_the_released_wire_format() {
         check(&Clock, r#""clock""#, r#"{"clock":7}"#);
         check(&Reboot("b".into()), r#"{"reboot":"b"}"#, r#""rebooting""#);
         let recover = RecoverVolume { name: "v".into(), from: "h1".into() };

@@ -33,7 +33,7 @@ impl Agent {
             Err(error) => {
                 tracing::warn!(%from, %error, "cannot decode a request");
                 encode_refusal(&ApiError::cluster(
-                    "the request is unknown; this host has an older version",
+                    "unknown request; this host runs an older version",
                 ))
             }
         }

@@ -211,7 +211,7 @@ impl Agent {
         match tokio::time::timeout(RPC_TIMEOUT, inspection).await {
             Ok(Ok(copies)) => Ok(copies),
             Ok(Err(error)) => Err(ApiError::cluster(format!("bug: a task failed: {error}"))),
-            Err(_) => Err(ApiError::cluster("the disk of this host does not respond")),
+            Err(_) => Err(ApiError::cluster("this host's disk is not responding")),
         }
     }
 }

@@ -87,7 +87,7 @@ fn prepare(
         }
         [..] => {
             return Err(ApiError::user(format!("several hosts have a volume `{name}`"))
-                .hint(format!("name one of them: `muster volume promote {name} HOST`")));
+                .hint(format!("specify one of them: `muster volume promote {name} HOST`")));
         }
     };
     let mut targets = named(original);
@@ -100,7 +100,7 @@ fn prepare(
         .first()
         .and_then(|(host, view)| Some((*host, view.apps.first().or(view.volume.app.as_ref())?)));
     let (host, app) = target.ok_or_else(|| {
-        ApiError::user(format!("no app uses volume `{original}` on a host that responds"))
+        ApiError::user(format!("no app uses volume `{original}` on a reachable host"))
             .hint("start its app with `muster up` first")
     })?;
     Ok(Some(VolumePromoted {

@@ -33,7 +33,7 @@ pub(crate) async fn serve(
         }
         Err(reason) => {
             let mut message = Vec::new();
-            muster_sync::refuse(&mut message, reason).expect("a vector accepts everything");
+            muster_sync::refuse(&mut message, reason).expect("writing to a vector cannot fail");
             match to.write_all(&message).await {
                 Ok(()) => to.shutdown().await,
                 Err(error) => Err(error),

@@ -256,7 +256,7 @@ fn methods(path: &str) -> &'static [&'static str] {
 }
 
 #[tokio::test]
-async fn no_route_hides_a_name() {
+async fn no_route_shadows_a_name() {
     let running = TestServer::new().await;
     let paths = || PERMISSIONS.iter().filter_map(|(path, _)| path.rsplit_once('/'));
     for (parent, _) in paths().filter(|(_, name)| name.starts_with('{')) {

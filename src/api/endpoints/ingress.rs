@@ -101,7 +101,7 @@ impl MiddlewareChange {
             |reason: &str| ApiError::user(format!("invalid file of middlewares: {reason}"));
         let documents = muster_compose::print::yaml_documents(text).map_err(|why| invalid(&why))?;
         let [document] = &documents[..] else {
-            return Err(invalid("it must have one YAML document"));
+            return Err(invalid("it must contain exactly one YAML document"));
         };
         read_middlewares(document)
             .map_err(|it| invalid(&format!("`{}`: {}", it.key, it.reason)).hint(it.remedy))

@@ -257,7 +257,7 @@ async fn check_removal(
     let all = backend.volumes().await?;
     if let Some(silent) = all.silent.first() {
         let message =
-            format!("host `{}` does not respond, so its volumes are unknown", silent.host);
+            format!("host `{}` is not responding, so its volumes are unknown", silent.host);
         return Err(ApiError::cluster(message).hint("try again when it is back"));
     }
     for name in &request.names {

@@ -113,7 +113,7 @@ impl WebAddresses for FakeBackend {
         let before = state.certificates.len();
         state.certificates.retain(|certificate| certificate.name != request.name);
         if state.certificates.len() == before {
-            let message = format!("nobody has added a certificate `{}`", request.name);
+            let message = format!("there is no custom certificate `{}`", request.name);
             return Err(ApiError::not_found(message));
         }
         Ok(STORED)

@@ -30,7 +30,7 @@ fn snapshot(id: &str, at: u64) -> Snapshot {
 fn view(settings: &SetBackups) -> BackupSettingsView {
     let unreachable = SilentHost {
         host: HOSTS[1].to_owned(),
-        reason: "cannot reach the server of the repository: connection refused".to_owned(),
+        reason: "cannot reach the repository server: connection refused".to_owned(),
     };
     BackupSettingsView {
         repository: settings.repository.clone(),
@@ -47,7 +47,7 @@ impl FakeBackend {
     fn require_settings(&self) -> Result<(), ApiError> {
         match &self.require_cluster()?.backups {
             Some(_) => Ok(()),
-            None => Err(ApiError::user("no repository for backups is set")),
+            None => Err(ApiError::user("no backup repository is configured")),
         }
     }
 }

@@ -153,7 +153,7 @@ fn cursor_state_and_resume_request_are_bounded() {
 }
 
 #[test]
-fn queries_and_lines_of_other_versions_can_be_read() {
+fn queries_and_lines_from_other_versions_are_parsed() {
     // In the original order.
     let old =
         r#"{"app":"shop","services":[],"follow":true,"tail":null,"timestamps":false,"since":null}"#;

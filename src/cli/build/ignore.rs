@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn classes_and_escapes() {
+    fn character_classes_and_escapes_match() {
         check("[a-c]x", &["ax", "cx"], &["dx", "-x"]);
         check("[^a-c]x", &["dx"], &["ax"]);
         check("[!a]x", &["!x", "ax"], &["bx"]);

@@ -168,7 +168,10 @@ impl Takeover<'_> {
         terminal::confirm(yes, &context.printer).await?;
         // The time starts now.
         client.adopt(&request).await?;
-        context.set_interrupt_hint(format!("muster continues; check with `muster ps -p {app}`"));
+        context.set_interrupt_hint(format!(
+            "adoption continues in the background; check with `muster ps \
+            -p {app}`"
+        ));
         client.submit(&submit).await?;
         if let Some(error) = self.follow().await? {
             self.remove().await?;
@@ -221,7 +224,7 @@ impl Takeover<'_> {
         let Some(AdoptionStage::Returned(reason)) = stage else { return Ok(None) };
         let message = format!("cannot take over project `{app}`: {reason}");
         let error = CliError::user(message)
-            .hint("its old containers run again; correct the Compose file, then try again");
+            .hint("its old containers are running again; correct the Compose file, then try again");
         Ok(Some(CliError { excerpt, ..error }))
     }
 

@@ -150,7 +150,7 @@ async fn apply_once(args: &ApplyArgs, folder: &Path, context: &Context) -> CliRe
     };
     show_plan(&stacks, &gone, context);
     if args.prune && !errors.is_empty() {
-        context.printer.warn("no app is removed, because a Compose file has an error");
+        context.printer.warn("no apps were removed because a Compose file has an error");
     }
     let mut outcomes: Vec<ApplyOutput> = Vec::new();
     let (changed, unchanged): (Vec<_>, Vec<_>) = stacks.into_iter().partition(Stack::changes);
@@ -273,7 +273,9 @@ fn show_plan(stacks: &[Stack], gone: &[AppName], context: &Context) {
         context.printer.say("");
     }
     for app in gone {
-        context.printer.say(&format!("{app}: removed, because its folder is gone; volumes stay"));
+        context
+            .printer
+            .say(&format!("{app}: removed, because its folder is gone; volumes are kept"));
     }
 }
 

@@ -65,7 +65,7 @@ pub(crate) async fn run(args: BackupArgs, context: &Context) -> CliResult {
         BackupCommand::Check => check(context).await,
         BackupCommand::Rm => {
             let changed = context.client().unset_backups().await?;
-            let message = "the settings for backups are removed; the repository is kept";
+            let message = "the backup settings were removed; the repository is kept";
             stored::finish(changed, message, context)
         }
     }

@@ -60,7 +60,7 @@ pub(crate) async fn run(args: BuildArgs, global: ProjectArgs, context: &Context)
     build::build_images(context, &client, &mut wanted.translation, Mode::Always).await?;
     context.printer.say(&format!("built {}", show::count(count, "image")));
     if !build_args.is_empty() && !args.push {
-        let message = "`muster up` does not use these images, as it does not know `--build-arg`; set \
+        let message = "`muster up` does not use these images, because it does not support `--build-arg`; set \
                      the arguments in the Compose file, for example as `${VERSION}`";
         context.printer.warn(message);
     }

@@ -83,7 +83,7 @@ fn verdict(summary: Summary, strict: bool) -> CliResult {
     }
     if strict && approximated + ignored > 0 {
         let keys = show::count(approximated + ignored, "key");
-        let message = format!("{keys} not handled as the Compose Specification says");
+        let message = format!("{keys} not handled as the Compose Specification requires");
         return Err(CliError::user(message).hint("remove `--strict` to accept this"));
     }
     Ok(Outcome::Done)

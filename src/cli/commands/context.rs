@@ -112,7 +112,7 @@ pub(crate) async fn run(args: ContextArgs, context: &Context) -> CliResult {
             contexts.set_current(name.as_deref())?;
             let message = match name {
                 Some(name) => format!("now using context `{name}`"),
-                None => "now using the agent of this machine".to_owned(),
+                None => "now using the agent on this machine".to_owned(),
             };
             context.printer.say(&message);
             Ok(Outcome::Done)

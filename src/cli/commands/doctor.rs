@@ -89,7 +89,7 @@ pub(crate) async fn run(args: DoctorArgs, context: &Context) -> CliResult {
         (_, Some(_)) => {}
         (Some(_), None) => context
             .printer
-            .say("the agent belongs to no cluster, so there are no other hosts to check"),
+            .say("the agent is not in a cluster, so there are no other hosts to check"),
         (None, None) => context.printer.say("no agent is running, so other hosts are not checked"),
     }
     let mut findings = check(local, status.as_ref(), context).await?;

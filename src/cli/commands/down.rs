@@ -161,7 +161,7 @@ async fn await_deletion(
     for silent in &all.silent {
         let host = &silent.host;
         context.printer.warn(&format!(
-            "host `{host}` does not respond; it removes its volumes later, unless you run `muster up` \
+            "host `{host}` is not responding; it will remove its volumes later, unless you run `muster up` \
              before it returns"
         ));
     }

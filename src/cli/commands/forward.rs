@@ -118,10 +118,10 @@ async fn listen(
         let other = format!("use another one: `muster forward {service} :{remote}`");
         match error.kind() {
             io::ErrorKind::AddrInUse => {
-                CliError::user(format!("port {local} of this machine is in use")).hint(other)
+                CliError::user(format!("port {local} on this machine is in use")).hint(other)
             }
             io::ErrorKind::PermissionDenied => {
-                CliError::user(format!("permission denied for port {local} of this machine"))
+                CliError::user(format!("permission denied for port {local} on this machine"))
                     .hint(other)
             }
             // `ErrorKind` is non-exhaustive.

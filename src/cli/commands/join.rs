@@ -54,7 +54,7 @@ fn read_token(argument: String) -> Result<String, CliError> {
         .map_err(|error| CliError::user(format!("cannot read the token: {error}")))?;
     match line.trim() {
         "" => Err(CliError::user("there is no token on standard input")
-            .hint("use for example `muster token create --quiet | ssh HOST muster join -`")),
+            .hint("use something like `muster token create --quiet | ssh HOST muster join -`")),
         token => Ok(token.to_owned()),
     }
 }

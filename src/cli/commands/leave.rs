@@ -20,7 +20,9 @@ pub(crate) async fn run(args: LeaveArgs, context: &Context) -> CliResult {
     let left = context.client().leave(&LeaveRequest { force: args.force }).await?;
     context.print_if_json(&left)?;
     for app in &left.apps {
-        context.printer.say(&format!("removed the containers of app `{app}`; its volumes stay"));
+        context
+            .printer
+            .say(&format!("removed the containers of app `{app}`; its volumes were kept"));
     }
     let message = format!("deleted cluster `{}`; this host can join another one", left.cluster);
     context.printer.say(&message);

@@ -194,7 +194,7 @@ fn print(project: &ProjectView, context: &Context) -> Result<(), CliError> {
     for resource in ProjectResource::ALL {
         let both = project.usage.get(resource).zip(project.limits.get(resource));
         if both.is_some_and(|(used, limit)| used > limit) {
-            context.printer.warn(&format!("`{}` is above its limit for {resource}", project.app));
+            context.printer.warn(&format!("`{}` exceeds its limit for {resource}", project.app));
         }
     }
     Ok(())

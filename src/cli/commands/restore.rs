@@ -72,7 +72,7 @@ pub(crate) async fn run(args: RestoreArgs, global: ProjectArgs, context: &Contex
     for volume in &plan.without {
         context
             .printer
-            .say(&format!("volume `{volume}` has no matching backup and stays as it is"));
+            .say(&format!("volume `{volume}` has no matching backup and is left unchanged"));
     }
     if args.dry_run {
         return Ok(Outcome::Done);

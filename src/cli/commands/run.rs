@@ -252,7 +252,7 @@ pub(crate) fn read_variables(path: &Path) -> Result<BTreeMap<String, String>, Cl
 fn parse_mount(text: &str) -> Result<Mount, CliError> {
     let wrong = |why: String| {
         CliError::user(format!("invalid mount `{text}`: {why}"))
-            .hint("use for example `data:/data` or `./src:/src:ro`")
+            .hint("use something like `data:/data` or `./src:/src:ro`")
     };
     let (folder, home) = (std::env::current_dir()?, std::env::var("HOME").ok());
     let ShortMount { source, is_path, target, read_only } =

@@ -38,7 +38,7 @@ pub(crate) struct TopArgs {
 
 pub(crate) async fn run(args: TopArgs, global: ProjectArgs, context: &Context) -> CliResult {
     if context.json || context.quiet() {
-        return Err(CliError::user("`muster top` cannot print data for programs")
+        return Err(CliError::user("`muster top` has no machine-readable output")
             .hint("use `muster stats --json`"));
     }
     if printer::stdout_width().is_none() || !io::stdin().is_terminal() {

@@ -149,10 +149,10 @@ impl Host {
     fn of(machine: Machine, survey: &MachineFacts, new: Option<&Binary>) -> Result<Self, CliError> {
         let refuse = |message: &str| CliError::user(format!("`{}` {message}", machine.target));
         let Some(node) = survey.local_node() else {
-            return Err(refuse("is not a host of a cluster").hint("add it with `muster host add`"));
+            return Err(refuse("is not part of a cluster").hint("add it with `muster host add`"));
         };
         let Some((path, options)) = &survey.service else {
-            return Err(refuse("does not run the agent as a service of systemd")
+            return Err(refuse("does not run the agent as a systemd service")
                 .hint("run `muster agent install` there, or replace the binary by hand"));
         };
         if let Some(new) = new.filter(|new| new.arch != survey.arch) {
@@ -223,7 +223,7 @@ async fn upgrade(
         if !args.back {
             line.set_message("restoring the previous binary");
             let message = match host.run(ROLLBACK_SCRIPT).await {
-                Ok(()) => format!("`{target}` runs its previous binary again"),
+                Ok(()) => format!("`{target}` is running its previous binary again"),
                 Err(error) => format!("the previous binary could not be restored: {error}"),
             };
             let hint = Some(format!("see `journalctl -u muster` on `{target}`"));
@@ -267,7 +267,7 @@ async fn regressions(
 ) -> Result<Option<String>, ClientError> {
     let nodes = client.nodes().await?;
     if !nodes.iter().any(|node| node.id == *host && node.liveness == Liveness::Alive) {
-        return Ok(Some("the other hosts do not see it".to_owned()));
+        return Ok(Some("the other hosts cannot see it".to_owned()));
     }
     let apps = client.apps().await?;
     let worse = apps.iter().find(|app| {

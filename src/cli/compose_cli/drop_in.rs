@@ -76,7 +76,7 @@ pub(crate) fn read(arguments: Vec<OsString>) -> Result<(Dialect, Vec<OsString>),
     }
     if let Some(option) = remote_option {
         let message = format!(
-            "`docker {option}` does not choose a cluster of muster: use `docker {plugin} --context \
+            "`docker {option}` does not select a muster cluster: use `docker {plugin} --context \
              NAME`, see `muster context --help`"
         );
         return Err(Command::new("docker").error(ErrorKind::ArgumentConflict, message));
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_with_another_meaning_are_replaced() {
+    fn commands_with_different_semantics_are_replaced() {
         let parser = crate::compose_cli::unsupported::parser();
         for (input, expected) in [
             ("docker-compose top", "docker-compose compose-top"),

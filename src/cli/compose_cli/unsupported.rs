@@ -75,7 +75,7 @@ const QUIET: Handling = Always("`--quiet` hides all progress");
 /// All options without an equivalent.
 pub const OPTIONS: &[UnsupportedOption] = &[
     flag(&[""], "all-resources", Ignored("unused networks and volumes are never created")),
-    flag(&[""], "compatibility", Ignored("the names of containers always contain hyphens")),
+    flag(&[""], "compatibility", Ignored("container names always contain hyphens")),
     value(&[""], "parallel", Ignored("each host limits its own operations")),
     value(&[""], "progress", Ignored("progress depends on the terminal; hide it with `--quiet`")),
     value(

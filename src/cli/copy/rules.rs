@@ -119,7 +119,7 @@ impl CopyPath {
             return Err(CliError::user("a path is empty").hint("use `.` for this folder"));
         }
         if text.len() > PATH_MAX || text.contains('\0') {
-            let message = format!("a path can have at most {PATH_MAX} bytes, and no zero bytes");
+            let message = format!("a path can have at most {PATH_MAX} bytes, and no NUL bytes");
             return Err(CliError::user(message));
         }
         let path = if text.starts_with('/') {
@@ -160,7 +160,7 @@ pub(crate) fn destination(
     let (from, to) = (&source.path, &spot.path);
     if source.must_be_folder && !is_folder {
         return Err(CliError::user(format!("`{from}` is not a folder"))
-            .hint("remove the `/` at the end to copy it"));
+            .hint("remove the trailing `/` to copy it"));
     }
     match (target, is_folder) {
         (Target::Folder, true) if source.is_content => Ok(Destination::Content),
@@ -171,7 +171,7 @@ pub(crate) fn destination(
         }
         (Target::Other, false) if spot.must_be_folder => {
             Err(CliError::user(format!("`{to}` is not a folder"))
-                .hint("remove the `/` at the end to overwrite it"))
+                .hint("remove the trailing `/` to overwrite it"))
         }
         (Target::Missing, false) if spot.must_be_folder => {
             Err(CliError::user(format!("folder `{to}` does not exist"))

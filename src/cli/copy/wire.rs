@@ -58,7 +58,7 @@ impl Replicas {
             json.extend_from_slice(&piece);
         }
         serde_json::from_slice(&json).map_err(|error| {
-            CliError::cluster(format!("cannot read the response of the agent: {error}"))
+            CliError::cluster(format!("cannot read the agent's response: {error}"))
                 .hint("check that it has the same version with `muster version`")
         })
     }

@@ -18,7 +18,7 @@ use muster_model::{AppName, Availability, Phase, ReplicaId};
 pub(crate) fn warn_of_lost_data(plan: &HostPlan, context: &Context) {
     for replica in &plan.loses_data {
         context.printer.warn(&format!(
-            "`{replica}` loses the data in its volumes without a name when it leaves `{}`; only \
+            "`{replica}` loses the data in its anonymous volumes when it leaves `{}`; only \
              named volumes are kept",
             plan.host
         ));
@@ -46,7 +46,10 @@ struct DrainState {
 
 /// Returns how to check a host later.
 pub(crate) fn status_hint(host: &str) -> String {
-    format!("the cluster continues; check with `muster nodes` how many replicas `{host}` has")
+    format!(
+        "the drain continues in the background; check with `muster nodes` how many replicas remain \
+        on `{host}`"
+    )
 }
 
 /// Returns when all movable replicas have left the host and are running elsewhere.

@@ -60,7 +60,7 @@ impl FolderVolume<'_> {
                 let message = format!(
                     "volume `{volume}` has the data of `{path}`, which is not copied again"
                 );
-                (message, Some("copy single files with `muster cp`".to_owned()))
+                (message, Some("copy individual files with `muster cp`".to_owned()))
             }
             false => {
                 let summary = format!("{}, {}", show::count(*files, "file"), show::bytes(*bytes));
@@ -186,7 +186,7 @@ async fn find<'w>(
         let one = FolderVolume { folder, volume, exists, stats };
         if let Some(silent) = all.silent.first().filter(|_| one.is_copied()) {
             let message = format!(
-                "host `{}` does not respond, and may already have the data of `{}`",
+                "host `{}` is not responding and may already have the data of `{}`",
                 silent.host, folder.path
             );
             return Err(CliError::cluster(message)

@@ -184,7 +184,7 @@ pub(crate) async fn follow(
 
 /// Returns how to check an app later.
 pub(crate) fn status_hint(app: &AppName) -> String {
-    format!("the cluster continues; check with `muster ps -p {app}`")
+    format!("the operation continues in the background; check with `muster ps -p {app}`")
 }
 
 /// Returns true if the agent has the submitted revision, or a later one.

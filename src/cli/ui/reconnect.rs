@@ -38,7 +38,7 @@ pub(crate) async fn resume<T>(
     open: impl AsyncFnMut() -> Result<T, ClientError>,
 ) -> Result<T, CliError> {
     let is_passing = follow && is_disconnect(&error);
-    let error = CliError::from(error).hint("repeat the command, because the output is incomplete");
+    let error = CliError::from(error).hint("the output is incomplete; run the command again");
     if is_passing { reopen(printer, error, open).await } else { Err(error) }
 }
 

@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn reset_and_override() {
+    fn reset_and_override_tags_apply() {
         check("ports: ['80']\nimage: a", "ports: !reset []", r#"{"image":"a"}"#);
         check("cap_add: [A]", "cap_add: !override [B]", r#"{"cap_add":["B"]}"#);
         check(

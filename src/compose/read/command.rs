@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn words_quotes_and_escapes() {
+    fn splitting_handles_quotes_and_escapes() {
         check("", &[]);
         check("  a  b\tc\n", &["a", "b", "c"]);
         check(r#"sh -c "echo $X && exit""#, &["sh", "-c", "echo $X && exit"]);

@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn plain_lines() {
+    fn plain_lines_are_parsed() {
         check(
             "A=1\nB = two words \n\n# no\n  C=3\n",
             &[("A", "1"), ("B", "two words"), ("C", "3")],
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn quotes_and_escapes() {
+    fn quotes_and_escapes_are_parsed() {
         check(r#"A="x # y" # z"#, &[("A", "x # y")]);
         check("A='x $B \\n'\n", &[("A", "x $B \\n")]);
         check("A='it\\'s'\n", &[("A", "it's")]);

@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn plain_and_braced_names() {
+    fn plain_and_braced_names_are_expanded() {
         check("$FOO ${FOO}x $FOO-x", "first firstx first-x");
         check("$BAR$missing", "");
         check("a$$FOO $${FOO}", "a$FOO ${FOO}");
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn defaults_alternatives_and_requirements() {
+    fn default_alternative_and_required_modifiers_apply() {
         check("${FOO:-d} ${BAR:-d} ${NO:-d} ${NO:-}", "first d d ");
         check("${FOO-d} ${BAR-d} ${NO-d}", "first  d");
         check("${FOO:+a} ${BAR:+a} ${NO:+a}", "a  ");

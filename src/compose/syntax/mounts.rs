@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn all_short_forms() {
+    fn all_short_forms_are_parsed() {
         check("/data", "volume  -> /data");
         check("data:/data", "volume data -> /data");
         check("data:/data:ro", "volume data -> /data ro");

@@ -226,10 +226,10 @@ impl<'r> Builder<'r> {
         parent.n_nodes += n_nodes;
         parent.height = parent.height.max(height + 1);
         if let Items::Map { key: None, .. } = &parent.items
-            && let Some(space) = node.as_text().and_then(paste_artifacts::leading_odd_space)
+            && let Some(space) = node.as_text().and_then(paste_artifacts::leading_lookalike_space)
         {
             // Everything after it is misplaced as well.
-            paste_artifacts::refuse_odd_space(node.span, space, self.report);
+            paste_artifacts::reject_lookalike_space(node.span, space, self.report);
             return Flow::Break(());
         }
         match &mut parent.items {
@@ -428,7 +428,7 @@ mod tests {
     }
 
     #[test]
-    fn multiple_and_empty_documents() {
+    fn multiple_and_empty_documents_are_parsed() {
         check("a: 1\n---\n---\nb: 2\n", r#"{"a":1} {"b":2}"#);
         check("", "");
         check("# nothing\n", "");

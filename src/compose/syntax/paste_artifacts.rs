@@ -23,12 +23,12 @@ struct Line<'t> {
 }
 
 /// Returns the first character of a text if it only looks like a space.
-pub(crate) fn leading_odd_space(text: &str) -> Option<char> {
-    text.chars().next().filter(|first| is_odd_space(*first))
+pub(crate) fn leading_lookalike_space(text: &str) -> Option<char> {
+    text.chars().next().filter(|first| is_lookalike_space(*first))
 }
 
 /// Returns true for a character that looks like a space or is invisible, but is no space in YAML.
-pub(crate) fn is_odd_space(character: char) -> bool {
+pub(crate) fn is_lookalike_space(character: char) -> bool {
     let is_plain = character.is_ascii() || character == '\u{85}';
     let is_break = matches!(character, '\u{2028}' | '\u{2029}');
     matches!(character, '\u{200b}' | '\u{feff}')
@@ -36,7 +36,7 @@ pub(crate) fn is_odd_space(character: char) -> bool {
 }
 
 /// Reports a character that only looks like a space.
-pub(crate) fn refuse_odd_space(at: Span, character: char, report: &mut Report) {
+pub(crate) fn reject_lookalike_space(at: Span, character: char, report: &mut Report) {
     let code = u32::from(character);
     let message = format!("the character U+{code:04X} looks like a space, but is not one");
     let hint = "replace it with a space, here and on other lines; pasted text often contains it";
@@ -50,7 +50,7 @@ pub(crate) fn explains_error(text: &str, file: u32, line: usize, report: &mut Re
         return true;
     }
     let Some((line, column, space)) = odd_space(text, line) else { return false };
-    refuse_odd_space(Span { file, line, column, length: 1 }, space, report);
+    reject_lookalike_space(Span { file, line, column, length: 1 }, space, report);
     true
 }
 
@@ -61,7 +61,7 @@ fn odd_space(text: &str, line_max: usize) -> Option<(u32, u32, char)> {
     let found = lines.filter_map(|(line, number)| {
         let characters: Vec<char> = line.chars().collect();
         let n_indent =
-            characters.iter().take_while(|c| c.is_whitespace() || is_odd_space(**c)).count();
+            characters.iter().take_while(|c| c.is_whitespace() || is_lookalike_space(**c)).count();
         let separates = |at: &usize| {
             let follows = match at.checked_sub(1).and_then(|before| characters.get(before)) {
                 Some('-') => *at == n_indent + 1,
@@ -70,8 +70,9 @@ fn odd_space(text: &str, line_max: usize) -> Option<(u32, u32, char)> {
             };
             *at < n_indent || follows
         };
-        let at =
-            (0..characters.len()).filter(|at| is_odd_space(characters[*at])).find(separates)?;
+        let at = (0..characters.len())
+            .filter(|at| is_lookalike_space(characters[*at]))
+            .find(separates)?;
         Some((number, u32::try_from(at + 1).ok()?, characters[at]))
     });
     found.last()

@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn all_short_forms() {
+    fn all_short_forms_are_parsed() {
         check("80", &["||80/tcp"]);
         check("8080:80", &["|8080|80/tcp"]);
         check(":80", &["||80/tcp"]);

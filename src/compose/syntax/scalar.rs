@@ -152,7 +152,7 @@ fn number(text: &str, least: u32, most: u32) -> Option<u32> {
 
 /// Formats a date like compose-go: first for keys that need text, then for keys with any value.
 /// Other texts are unchanged.
-pub(crate) fn date_texts(text: &str) -> [String; 2] {
+pub(crate) fn date_strings(text: &str) -> [String; 2] {
     let unchanged = || [text.to_owned(), text.to_owned()];
     if !is_date(text) {
         return unchanged();
@@ -269,7 +269,7 @@ mod tests {
             ("2001-12-15 2:59:43", ["2001-12-15 02:59:43 +0000 UTC", "2001-12-15T02:59:43Z"]),
             ("x", ["x", "x"]),
         ] {
-            assert_eq!(date_texts(text), expected, "{text}");
+            assert_eq!(date_strings(text), expected, "{text}");
         }
     }
 

@@ -193,7 +193,7 @@ impl Scalar {
             Kind::Bool(value) => value.to_string(),
             Kind::Int(value) => value.to_string(),
             Kind::Float(value) => scalar::format_float(value),
-            Kind::Date => scalar::date_texts(&self.text)[0].clone(),
+            Kind::Date => scalar::date_strings(&self.text)[0].clone(),
             Kind::Text => self.text.clone(),
         }
     }
@@ -210,7 +210,7 @@ impl Scalar {
             Kind::Float(value) => {
                 serde_json::Number::from_f64(value).map_or(Json::Null, Json::Number)
             }
-            Kind::Date => Json::from(scalar::date_texts(&self.text)[1].as_str()),
+            Kind::Date => Json::from(scalar::date_strings(&self.text)[1].as_str()),
             Kind::Text => Json::from(self.text.as_str()),
         }
     }

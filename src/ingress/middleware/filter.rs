@@ -77,9 +77,11 @@ pub(crate) async fn admit(
 fn count_hop(headers: &mut HeaderMap) -> Result<(), Rejection> {
     let lines = headers.get_all("cdn-loop").iter().filter_map(|line| line.to_str().ok());
     if lines.flat_map(|line| line.matches("muster")).count() >= HOPS_MAX {
-        return Err(
-            plain(StatusCode::LOOP_DETECTED, "The server of this site leads back to it.").into()
-        );
+        return Err(plain(
+            StatusCode::LOOP_DETECTED,
+            "This site's upstream server loops back to the site.",
+        )
+        .into());
     }
     headers.append("cdn-loop", HeaderValue::from_static("muster"));
     Ok(())
@@ -184,7 +186,7 @@ async fn forward_auth(
             reason,
             "forward authentication failed"
         );
-        let text = "The authentication server does not respond.";
+        let text = "The authentication server is not responding.";
         Rejection::from(plain(StatusCode::BAD_GATEWAY, text))
     };
     let url = HttpUrl::parse(&auth.address).map_err(failed)?;

@@ -258,7 +258,7 @@ fn rate_limit_survives_new_replicas_and_other_spellings() {
 }
 
 #[test]
-fn server_that_leads_back_to_the_ingress_is_detected() {
+fn upstream_loop_is_detected() {
     let proxy = TestIngress::new();
     let server = numbered(&[proxy.http]).into_values().next();
     proxy.serve(vec![(Route { server, ..http() }, &[proxy.http])]);

@@ -16,7 +16,7 @@ pub(crate) fn blocking_setting(route: &Route, has_gateway: bool) -> Option<&'sta
     } else if !users.is_empty() {
         Some("passwords")
     } else if forward_auth.is_some() {
-        Some("a server that decides on requests")
+        Some("a forward authentication server")
     } else if !route.filters.middlewares.is_empty() {
         Some("middlewares from outside the project")
     } else if route.server.is_some() {
@@ -80,7 +80,7 @@ pub(crate) fn convert(
     }
     add("trusted proxies", !trusted.is_empty(), None);
     let is_moved = !strip_prefixes.is_empty() || !add_prefix.is_empty();
-    add("changes of the path", is_moved, rewrite(strip_prefixes, add_prefix, path));
+    add("path rewrites", is_moved, rewrite(strip_prefixes, add_prefix, path));
     let request = RouteFilter {
         kind: "RequestHeaderModifier".to_owned(),
         request_header_modifier: Some(headers(request_headers)),

@@ -6,17 +6,17 @@ use muster_compose::print;
 
 /// An object, or a part of one, as a value.
 pub(crate) fn value(part: &impl serde::Serialize) -> Value {
-    serde_json::to_value(part).expect("an object holds only texts, numbers, lists and maps")
+    serde_json::to_value(part).expect("an object holds only strings, numbers, lists and maps")
 }
 
 /// A value as YAML.
 pub(crate) fn yaml(value: &Value) -> String {
-    print::value_to_yaml(value).expect("YAML can say what JSON can")
+    print::value_to_yaml(value).expect("YAML can represent any JSON value")
 }
 
 /// A text as YAML within a line.
 pub(crate) fn text(text: &str) -> String {
-    print::text_to_yaml(text).expect("YAML can say every text")
+    print::text_to_yaml(text).expect("YAML can represent any string")
 }
 
 /// Whether a character stands in YAML as it is.

@@ -48,12 +48,12 @@ fn objects_and_cross_references_are_validated() {
     let head = |kind: &str, rest: &str| {
         format!("apiVersion: v1\nkind: {kind}\nmetadata: {{name: a}}\n{rest}")
     };
-    check(&head("Service", "spec: {selector: {a: b}, ports: [{port: 80}]}"), "finds no pods");
-    check(&head("Service", "spec: {ports: []}"), "has to have a port");
-    check(&head("Service", "spec: {ports: [{port: 1}, {port: 2}]}"), "each needs a name");
+    check(&head("Service", "spec: {selector: {a: b}, ports: [{port: 80}]}"), "matches no pods");
+    check(&head("Service", "spec: {ports: []}"), "must have a port");
+    check(&head("Service", "spec: {ports: [{port: 1}, {port: 2}]}"), "each port needs a name");
     check(&head("Secret", "data: {a: '###'}"), "not in base64");
     check(&head("ConfigMap", "data: {a/b: x}"), "not a valid key of a ConfigMap");
-    check(&head("PersistentVolumeClaim", "spec: {}"), "how much storage");
+    check(&head("PersistentVolumeClaim", "spec: {}"), "storage size");
     check(
         "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: A_b}",
         "not a valid name for this kind",

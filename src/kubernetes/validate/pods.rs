@@ -120,7 +120,7 @@ fn check_ports(container: &Value, findings: &mut Findings) {
             findings.add("a port is not between 1 and 65535");
         }
         if !seen.insert(key) {
-            findings.add("a container names a port twice");
+            findings.add("a container lists a port twice");
         }
         let Some(name) = text(port, "name") else { continue };
         let is_name = names::port(name).as_deref() == Some(name);

@@ -187,7 +187,7 @@ fn has_key(manifest: &Manifest, key: &str) -> bool {
 
 fn check_selector(labels: Option<&Value>, known: &ManifestIndex<'_>, findings: &mut Findings) {
     if labels.is_some_and(|labels| known.selected_by(labels).is_none()) {
-        findings.add("it finds no pods");
+        findings.add("it matches no pods");
     }
 }
 
@@ -199,7 +199,7 @@ fn check_disruption_budget(
 ) {
     let Some(labels) = manifest.at("/spec/selector/matchLabels") else { return };
     let Some(workload) = known.selected_by(labels) else {
-        findings.add("it finds no pods");
+        findings.add("it matches no pods");
         return;
     };
     let counts = manifest.number("/spec/minAvailable").zip(workload.number("/spec/replicas"));

@@ -98,7 +98,7 @@ fn schedule(
         return None;
     };
     if had_seconds {
-        let reason = "CronJobs have no seconds: it runs at the full minute";
+        let reason = "CronJobs have no seconds: it runs on the minute";
         draft.approximated(unit, KEY, reason, "");
     }
     // Without a time zone, Kubernetes uses that of its controller.

@@ -92,7 +92,7 @@ pub(crate) fn value(draft: &mut Draft<'_>, unit: &Unit, name: &str, text: &str) 
         real.fill(text) == expected
     });
     if !is_plain || filled.contains("<host>") {
-        let reason = "Kubernetes cannot calculate with the number or host of a pod";
+        let reason = "Kubernetes cannot evaluate expressions on a pod's ordinal or host";
         draft.ignored(unit, &format!("environment.{name}"), reason, "let the program do this");
         return None;
     }

@@ -335,7 +335,7 @@ impl DecisionContext<'_, '_> {
         if snapshot.dead_or_suspect * 2 >= snapshot.known && snapshot.dead_or_suspect > 0 {
             let (dead, known) = (snapshot.dead_or_suspect, snapshot.known);
             let message = format!(
-                "{dead} of {known} hosts do not respond, possibly because of a network failure"
+                "{dead} of {known} hosts are not responding, possibly because of a network failure"
             );
             return Some(Err(format!("{reason}; but {message}")));
         }
@@ -366,7 +366,7 @@ impl DecisionContext<'_, '_> {
             return self.wake_at(due);
         }
         self.autoscaler.list_at = self.now + LIST_INTERVAL;
-        let reason = "a host of the provider is dead".to_owned();
+        let reason = "a provider-managed host is dead".to_owned();
         self.start(FleetStage::List, None, None, reason);
     }
 

@@ -118,12 +118,12 @@ impl Fence {
             } else if guard.is_shared && self.quorum_since.is_some() {
                 "checking that no other host has taken over"
             } else if guard.is_shared {
-                "waiting for contact to more than half of the hosts, as another one may write to its \
+                "waiting for contact with more than half of the hosts, as another one may write to its \
                  files; bring them back, or remove lost ones with `muster node rm --force`"
             } else if self.quorum_since.is_some() {
                 "checking that no other host has taken over its volume"
             } else {
-                "waiting for contact to more than half of the hosts: one may have taken over its \
+                "waiting for contact with more than half of the hosts: one may have taken over its \
                  volume"
             };
             item.keep_stopped(Some(STOP_TIMEOUT_SECS));

@@ -158,7 +158,7 @@ pub fn orderer<'v>(view: &ClusterView<'v>) -> Option<&'v HostId> {
 pub enum Problem {
     /// A wildcard can only be ordered with a program.
     #[error(
-        "a certificate for a wildcard needs a program that changes DNS records: run `muster ingress \
+        "a wildcard certificate needs a way to update DNS records: run `muster ingress \
          set --dns-provider NAME`, or use `--dns-command PROGRAM`"
     )]
     NeedsProgram,

@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn closed_route_is_only_served_beside_an_open_one() {
+    fn closed_route_is_only_served_alongside_an_open_one() {
         let site = |host: &str, filters| SiteRoute {
             route: Route { hosts: [host.to_owned()].into(), filters, ..Route::default() },
             ..served(&cluster(Route::default())).remove(0)

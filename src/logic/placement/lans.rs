@@ -38,7 +38,7 @@ impl LanProblem {
                 "run one replica, or publish ports on a floating address: `muster network address add`"
             }
             Self::NoParent(_) => "set `driver_opts.parent` to an interface that `ip link` lists",
-            Self::OutsideSubnet | Self::Taken(_) => "choose a free address of the LAN",
+            Self::OutsideSubnet | Self::Taken(_) => "choose a free address on the LAN",
             Self::OlderHost(_) => "upgrade muster on all hosts and try again",
         }
     }

@@ -66,7 +66,7 @@ impl<'a> Planner<'a> {
         let excused = has_failed || is_unhealthy || none && self.is_unschedulable(service);
         let until = match dependency.condition {
             _ if has_failed => format!("{until}; it failed"),
-            Condition::Healthy if is_unhealthy => format!("{until}; its health check fails"),
+            Condition::Healthy if is_unhealthy => format!("{until}; its health check is failing"),
             Condition::Healthy | Condition::Started | Condition::CompletedSuccessfully => {
                 until.to_owned()
             }

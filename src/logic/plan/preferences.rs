@@ -119,7 +119,7 @@ mod tests {
         plan.assignments.iter().map(|assignment| host_number(&assignment.host)).collect()
     }
 
-    fn deploy_with_stick(on: &[usize], privileged: bool) -> Vec<usize> {
+    fn deploy_with_usb_device(on: &[usize], privileged: bool) -> Vec<usize> {
         let (mut cluster, path) = (Cluster::new(4), "/dev/ttyUSB0".to_owned());
         for index in 1..=4 {
             let paths = on.contains(&index).then(|| path.clone()).into_iter().collect();
@@ -136,10 +136,10 @@ mod tests {
     fn service_runs_on_the_host_with_its_device() {
         for privileged in [false, true] {
             for index in 1..=4 {
-                assert_eq!(deploy_with_stick(&[index], privileged), [index]);
+                assert_eq!(deploy_with_usb_device(&[index], privileged), [index]);
             }
-            assert_eq!(deploy_with_stick(&[1, 2, 3, 4], privileged), [1]);
-            assert_eq!(deploy_with_stick(&[], privileged).len(), usize::from(privileged));
+            assert_eq!(deploy_with_usb_device(&[1, 2, 3, 4], privileged), [1]);
+            assert_eq!(deploy_with_usb_device(&[], privileged).len(), usize::from(privileged));
         }
     }
 
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn new_volumes_of_both_are_created_on_one_host() {
+    fn new_volumes_of_both_services_are_colocated() {
         let mut services = home_and_flows();
         for (name, service) in &mut services {
             service.container.mounts.push(volume(name));

@@ -359,7 +359,7 @@ pub(super) fn failure(status: &ReplicaStatus) -> Option<String> {
         None => message.to_owned(),
     };
     if status.health == Health::Unhealthy && status.phase != Phase::Stopping {
-        let why = status.reason.as_deref().unwrap_or("its health check fails");
+        let why = status.reason.as_deref().unwrap_or("its health check is failing");
         return Some(format!("is not healthy: {why}"));
     }
     if status.phase == Phase::Failed && status.container.is_some() {

@@ -166,7 +166,7 @@ impl Finder {
         let is_active =
             !exits && !assignment.is_over() && !plan.held.contains_key(&replica.service);
         if status.is_some_and(|status| status.own_data) {
-            let data = format!("volumes without a name of service `{}`", replica.service);
+            let data = format!("anonymous volumes of service `{}`", replica.service);
             self.exclude(&replica.app, data, "give them a name in the Compose file");
         }
         let rules = &deployment.backup;

@@ -242,7 +242,7 @@ pub enum Conflict {
     },
     /// It moves a volume to a host that would never complete the move.
     #[error(
-        "host `{host}` has an older version, which cannot move `{volume}` while no service runs"
+        "host `{host}` has an older version, which cannot move `{volume}` while no service is running"
     )]
     Unsupported {
         /// Docker name of the volume.

@@ -179,7 +179,7 @@ pub fn explain(view: &ClusterView<'_>, assignment: &Assignment) -> Option<String
     if view.is_gone(host) && view.lost_for(host).is_some_and(|silent| silent < KERNEL_ALIVE_WINDOW)
     {
         return Some(format!(
-            "`{name}` is up and may still write to `{data}`, but its agent does not respond; restart \
+            "`{name}` is up and may still write to `{data}`, but its agent is not responding; restart \
              the agent"
         ));
     }
@@ -187,7 +187,7 @@ pub fn explain(view: &ClusterView<'_>, assignment: &Assignment) -> Option<String
         Some(_) => format!("failing over after {} s of silence", TAKEOVER_DELAY.as_secs()),
         None => format!("bring it back, or power it off and run `muster node rm --force {name}`"),
     };
-    Some(format!("`{name}` does not respond and may still write to `{data}`; {next}"))
+    Some(format!("`{name}` is not responding and may still write to `{data}`; {next}"))
 }
 
 #[cfg(test)]

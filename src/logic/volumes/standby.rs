@@ -137,7 +137,7 @@ fn group(revision: &SealedRevision, key: &str, spec: &VolumeSpec) -> Result<Grou
         return Err(no(reason.to_owned(), remove()));
     }
     let Some(Sharing { services, data }) = sharing(revision, &spec.name) else {
-        return Err(no("each replica has a volume of its own".to_owned(), remove()));
+        return Err(no("each replica has its own volume".to_owned(), remove()));
     };
     let is_global = |service: &&ServiceName| {
         revision

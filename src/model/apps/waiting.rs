@@ -129,7 +129,7 @@ impl fmt::Display for Waiting {
                 write!(f, "{reason}; all members were stopped, run `muster up` to try again")
             }
             Self::DataOnDeadHost { data, host } => {
-                write!(f, "`{data}` is on `{host}`, which does not respond")
+                write!(f, "`{data}` is on `{host}`, which is not responding")
             }
             Self::Dependency { service, until, over_limit: _ } => {
                 write!(f, "waiting until `{service}` {until}")

@@ -147,7 +147,7 @@ proptest! {
     /// Whatever the clock does, no time is due twice unless the clock is set back by more than [`SKEW`], and each check
     /// returns at most one.
     #[test]
-    fn no_time_is_due_twice(steps in prop::collection::vec(-3_000_i64..20_000, 1..60), n in 1_u32..59) {
+    fn scheduled_time_never_fires_twice(steps in prop::collection::vec(-3_000_i64..20_000, 1..60), n in 1_u32..59) {
         let schedule = schedule(&format!("*/{n} * * * *"), None);
         let (mut now, mut latest) = (1_800_000_000_i64, 0_u64);
         let mut highest = now;

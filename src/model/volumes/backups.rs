@@ -93,7 +93,7 @@ impl BackupSettings {
             return Err((message, "use a folder in it, such as `/mnt/nas/backups`"));
         }
         if self.password.is_empty() {
-            return Err(("the password of the repository is empty".to_owned(), "choose another"));
+            return Err(("the repository password is empty".to_owned(), "choose another"));
         }
         self.check_keys()?;
         let is_name = |name: &&String| {
@@ -101,7 +101,7 @@ impl BackupSettings {
             !name.starts_with(|c: char| c.is_ascii_digit()) && name.chars().all(plain)
         };
         if let Some(name) = self.environment.keys().find(|name| name.is_empty() || !is_name(name)) {
-            let message = format!("`{name}` is not a valid name of a variable");
+            let message = format!("`{name}` is not a valid variable name");
             return Err((message, "use letters, digits and `_`"));
         }
         if self.keep == Retention::NONE {
@@ -154,7 +154,7 @@ impl BackupSettings {
         if !self.client_certificate.as_ref().is_none_or(is_pair) {
             let message =
                 "the file for `--tls-client-cert` needs a certificate and its private key";
-            return no(message, "write both into one file, one after the other");
+            return no(message, "concatenate both into one file");
         }
         Ok(())
     }

@@ -108,7 +108,7 @@ impl Clients {
             return sent.map(|(_, origin)| *origin);
         }
         if header.is_icmp() {
-            return self.origin_of_error(&header, reply);
+            return self.error_origin(&header, reply);
         }
         let (source, destination) = header.ports(reply)?;
         let origin = self.find(&Flow {
@@ -124,7 +124,7 @@ impl Clients {
     }
 
     /// An ICMP error contains the start of the client's packet that caused it.
-    fn origin_of_error(&mut self, header: &Header, reply: &[u8]) -> Option<Origin> {
+    fn error_origin(&mut self, header: &Header, reply: &[u8]) -> Option<Origin> {
         /// Length of the ICMP header (RFC 792).
         const ICMP_HEADER_LEN: usize = 8;
         let cause = reply.get(header.length + ICMP_HEADER_LEN..)?;

@@ -66,7 +66,8 @@ pub(crate) fn resources(scope: &mut Scope<'_>) -> BTreeMap<String, u64> {
             }
             _ => {
                 let reason = format!("`{value}` has no valid `kind` and `value`");
-                let remedy = "use for example `discrete_resource_spec: {kind: zigbee, value: 1}`";
+                let remedy =
+                    "use something like `discrete_resource_spec: {kind: zigbee, value: 1}`";
                 scope.refused(GENERIC_RESOURCES_KEY, reason, remedy);
             }
         }

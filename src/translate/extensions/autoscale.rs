@@ -26,10 +26,10 @@ use muster_model::{
 /// Extension key of muster.
 pub const KEY: &str = "x-autoscale";
 /// Example for error messages.
-pub const EXAMPLE: &str = "use for example `x-autoscale: {min: 1, max: 5, cpu: 80}`";
+pub const EXAMPLE: &str = "use something like `x-autoscale: {min: 1, max: 5, cpu: 80}`";
 const BEHAVIOR_EXAMPLE: &str =
-    "use for example `behavior: {down: {window: 10m, steps: [1 per 1m]}}`";
-const STEPS_EXAMPLE: &str = "use for example `steps: [4 per 15s, 100% per 15s]`, up to `1h`";
+    "use something like `behavior: {down: {window: 10m, steps: [1 per 1m]}}`";
+const STEPS_EXAMPLE: &str = "use something like `steps: [4 per 15s, 100% per 15s]`, up to `1h`";
 /// The rule for files without any.
 const DEFAULT_RULE: ScaleRule =
     ScaleRule { metric: ScaleMetric::Cpu, target: ScaleTarget::Utilization(80.0) };
@@ -127,7 +127,7 @@ impl Settings {
         }
         let count = self.rules().count();
         if count > SCALE_RULES_MAX {
-            let reason = format!("{count} metrics are more than the maximum of {SCALE_RULES_MAX}");
+            let reason = format!("{count} metrics exceed the maximum of {SCALE_RULES_MAX}");
             at.refuse("metrics", reason, "use fewer metrics");
         }
         Some(self)
@@ -206,7 +206,8 @@ pub(crate) fn convert(
 /// Refuses rules that contradict other keys.
 fn check(scope: &mut Scope<'_>, rules: &Autoscale, resources: &Resources) {
     if let Some(leader) = pods::leader(scope.project, scope.key) {
-        let reason = format!("it shares the network of `{leader}`, and so has as many replicas");
+        let reason =
+            format!("it shares the network of `{leader}`, and so has the same number of replicas");
         scope.refused(KEY, reason, &format!("set it on `{leader}`"));
     }
     let deploy = scope.service.deploy.as_ref();

@@ -15,8 +15,8 @@ use muster_model::{Hook, ServiceRules, VolumeRules};
 
 /// Name of the key.
 pub const KEY: &str = "x-backup";
-const REMEDY: &str = "use for example `x-backup: {before: \"pg_dumpall -U postgres -f /data/dump.sql\", exclude: \
-     [cache]}`, or `x-backup: false`";
+const REMEDY: &str = "use something like `x-backup: {before: \"pg_dumpall -U postgres -f \
+    /data/dump.sql\", exclude: [cache]}`, or `x-backup: false`";
 /// Prefix of the labels that we understand.
 const LABEL_PREFIX: &str = "docker-volume-backup.";
 pub(crate) static FORMAT: LazyLock<Format<ServiceRules>> = LazyLock::new(|| {
@@ -55,9 +55,8 @@ pub(crate) fn service_rules(scope: &mut Scope<'_>, is_one_shot: bool) -> Service
         ServiceRules::default()
     });
     if is_one_shot && !(rules.before.is_empty() && rules.after.is_empty()) {
-        let reason =
-            "the service runs to its end, so its container cannot run commands for backups";
-        scope.ignored(key, reason, "set `before` and `after` at a service that keeps running");
+        let reason = "the service runs to completion, so its container cannot run backup commands";
+        scope.ignored(key, reason, "set `before` and `after` on a service that keeps running");
         (rules.before, rules.after) = Default::default();
     }
     rules

@@ -9,7 +9,7 @@ use crate::scope::Scope;
 use muster_model::Gang;
 
 pub(crate) const KEY: &str = "x-gang";
-const REMEDY: &str = "use for example `x-gang: {timeout: 10m, port: 29500}`, or `x-gang: true`";
+const REMEDY: &str = "use something like `x-gang: {timeout: 10m, port: 29500}`, or `x-gang: true`";
 pub(crate) static FORMAT: LazyLock<Format<Settings>> = LazyLock::new(|| {
     Settings::format(REMEDY).strict().switchable().describe("start all replicas of a job, or none")
 });

@@ -17,7 +17,7 @@ use muster_model::{Check, Checks, ProbeAction};
 
 pub(crate) const KEY: &str = "x-health";
 const REMEDY: &str =
-    "use for example `x-health: {http: {path: /healthz, port: 8080}, interval: 5s}`";
+    "use something like `x-health: {http: {path: /healthz, port: 8080}, interval: 5s}`";
 pub(crate) static FORMAT: LazyLock<Format<Checks>> = LazyLock::new(|| {
     let both = Probes::format(REMEDY).keyword("minProperties", 1).after(refuse_mixed_forms);
     let both = both.map(|Probes { ready, live }| Checks { ready, live });
@@ -148,7 +148,7 @@ fn exec() -> Format<ProbeAction> {
 }
 
 fn status() -> Format<(u16, u16)> {
-    let expected = ("an HTTP status", "use for example `200`, or `200-299`");
+    let expected = ("an HTTP status", "use something like `200`, or `200-299`");
     scalar(schema("integer", "[0-9 +-]+"), expected, |value| {
         let text = display(value);
         let (first, last) = text.split_once('-').unwrap_or((&text, &text));

@@ -24,7 +24,7 @@ pub(crate) static FORMAT: LazyLock<Format<String>> = LazyLock::new(|| {
 pub(crate) fn convert(scope: &mut Scope<'_>, is_one_shot: bool) -> Option<String> {
     let signal = FORMAT.of_service(KEY, scope)?;
     if is_one_shot {
-        let reason = "the service runs to its end, and its next run gets the new files anyway";
+        let reason = "the service runs to completion, and its next run gets the new files anyway";
         scope.refused(KEY, reason, "remove `x-reload`");
         return None;
     }

@@ -9,7 +9,7 @@ use muster_model::{Canary, UpdatePolicy};
 
 pub(crate) const KEY: &str = "x-rollout";
 const REMEDY: &str =
-    "use for example `x-rollout: {canary: 10%, drain: 20s}`; `canary` can also be a number";
+    "use something like `x-rollout: {canary: 10%, drain: 20s}`; `canary` can also be a number";
 pub(crate) static FORMAT: LazyLock<Format<Rollout>> = LazyLock::new(|| {
     let format = Rollout::format(REMEDY).non_empty("it is empty", REMEDY);
     format.describe("canaries, and time to finish requests")

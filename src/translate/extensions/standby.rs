@@ -13,7 +13,7 @@ use muster_model::limits::STANDBY_COPIES;
 
 /// Name of the key.
 pub const KEY: &str = "x-standby";
-const REMEDY: &str = "use for example `x-standby: {copies: 1, every: 5m, failover: auto}`";
+const REMEDY: &str = "use something like `x-standby: {copies: 1, every: 5m, failover: auto}`";
 /// Valid times between updates.
 const INTERVAL_RANGE: RangeInclusive<Duration> =
     Duration::from_secs(10)..=Duration::from_secs(24 * 3600);

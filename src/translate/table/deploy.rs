@@ -3,7 +3,7 @@
 use super::{done, ignored, nested};
 use crate::verdict::Row;
 
-const BUILTIN_BACKOFF: &str = "the pause doubles with each restart, up to a minute";
+const BUILTIN_BACKOFF: &str = "the backoff doubles with each restart, up to a minute";
 
 pub(super) const ROWS: &[Row] = &[
     nested("services.*.deploy"),

@@ -11,7 +11,7 @@ const FLAT_NETWORK: &str = "all pods are on the cluster's network, with addresse
 const USE_SERVICE_NAME: &str = "reach services by their names";
 const NO_ROLLBACK: &str = "a failed update stops, but is not rolled back";
 const UNDO_REMEDY: &str = "go back with `kubectl rollout undo`";
-const RESTART_BACKOFF: &str = "the pause grows with each restart, up to 5 minutes";
+const RESTART_BACKOFF: &str = "the backoff grows with each restart, up to 5 minutes";
 const BUILD: &str = "build the image first: MIGRATION.md has the command";
 const DEVICE: &str = "pods get devices from a device plugin, by its resource name";
 const SWARM_ONLY: &str = "only Swarm uses it";
@@ -76,7 +76,7 @@ pub(super) const CELLS: &[(&str, Cell)] = &[
     ),
     ("models", ignored("models are not served", "run the model server as a service")),
     ("jobs", DONE),
-    ("jobs.*.triggers.manual", informational("everybody who can create Jobs can run it")),
+    ("jobs.*.triggers.manual", informational("anyone who can create Jobs can run it")),
     // A service.
     ("services.*", DONE),
     ("services.*.attach", informational("see `kubectl logs`")),
@@ -135,7 +135,7 @@ pub(super) const CELLS: &[(&str, Cell)] = &[
     ("services.*.networks.*.aliases", DONE),
     ("services.*.oom_kill_disable", ignored(NO_FIELD, "")),
     ("services.*.oom_score_adj", ignored("it depends on requests and limits", "")),
-    ("services.*.pids_limit", ignored("it is a setting of the kubelet", "set its `podPidsLimit`")),
+    ("services.*.pids_limit", ignored("it is a kubelet setting", "set its `podPidsLimit`")),
     ("services.*.ports.host_ip", ignored("a Service does not listen on a node's address", "")),
     (
         "services.*.ports.published",
@@ -177,7 +177,7 @@ pub(super) const CELLS: &[(&str, Cell)] = &[
     ("services.*.volumes.volume.labels", ignored("labels come from the top level", "")),
     // `deploy`.
     ("services.*.deploy.rollback_config", ignored("rollbacks use `update_config`", "")),
-    ("services.*.deploy.resources.limits.pids", ignored("it is a setting of the kubelet", "")),
+    ("services.*.deploy.resources.limits.pids", ignored("it is a kubelet setting", "")),
     (
         "services.*.deploy.resources.reservations.generic_resources",
         ignored("nodes do not declare such resources", "label the nodes"),

@@ -119,7 +119,7 @@ pub(super) const ROWS: &[Row] = &[
     ),
     done("services.*.ports.host_ip"),
     done("services.*.ports.mode"),
-    informational("services.*.ports.name", "a name for people"),
+    informational("services.*.ports.name", "a human-readable name"),
     done("services.*.ports.protocol"),
     done("services.*.ports.published"),
     done("services.*.ports.target"),

@@ -141,7 +141,7 @@ fn scaling_rate_limits_are_parsed() {
 
 #[test]
 fn errors_include_location_and_remedy() {
-    let hint = "use for example `x-autoscale: {min: 1, max: 5, cpu: 80}`";
+    let hint = "use something like `x-autoscale: {min: 1, max: 5, cpu: 80}`";
     let behavior = |value: Value| json!({"max": 5, "behavior": value});
     let metrics = |value: Value| json!({"max": 5, "metrics": [value]});
     let up = |value: Value| behavior(json!({"up": value}));
@@ -190,7 +190,7 @@ fn errors_include_location_and_remedy() {
         check_refused(rules, json!({}), &format!("x-autoscale{path}"), reason, remedy);
     }
     let many = json!({"max": 5, "metrics": vec![fetch("http://a/"); 17]});
-    let message = "17 metrics are more than the maximum of 16";
+    let message = "17 metrics exceed the maximum of 16";
     check_refused(many, json!({}), "x-autoscale.metrics", message, "fewer");
 }
 

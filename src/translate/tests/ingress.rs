@@ -295,7 +295,7 @@ fn excessive_label_expansion_is_refused() {
 }
 
 #[test]
-fn removeheader_keeps_the_password_from_the_container() {
+fn removeheader_hides_the_password_from_the_container() {
     let labels =
         traefik(json!({"routers.r.middlewares": "pw", "middlewares.pw.basicauth.users": ANNA,
         "middlewares.pw.basicauth.removeheader": "true"}));
@@ -431,8 +431,8 @@ fn project_proxy_replaces_the_ingress() {
     let with_ingress = json!({"image": "x", "x-ingress": "a.de"});
     let translation =
         translated(json!({"web": with_ingress, "proxy": {"image": "nginx", "ports": port}}));
-    let expected = "ignored services.web.x-ingress: service `proxy` publishes port 443, which the \
-                    ingress of muster needs";
+    let expected = "ignored services.web.x-ingress: service `proxy` publishes port 443, which muster's \
+                    ingress needs";
     assert_eq!(messages(&translation), [expected]);
     let other = json!([{"target": 80, "published": "8080"}]);
     let translation =
@@ -511,7 +511,7 @@ fn names_from_outside_the_project_are_left_to_the_cluster() {
 }
 
 #[test]
-fn untranslatable_middleware_is_offered_closed() {
+fn untranslatable_middleware_fails_closed() {
     let labels = json!({"traefik.http.middlewares.pw.basicauth.users": ANNA,
         "traefik.http.middlewares.odd.digestauth.users": "a:b:c"});
     let translation = translate(&web(json!({"labels": labels})), &context());

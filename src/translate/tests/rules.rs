@@ -390,8 +390,8 @@ fn invalid_dns_names_are_reported() {
                 "z".repeat(64),
                 muster_model::hostnames::host_form(&"z".repeat(64)).unwrap()
             ),
-            "ignored services.web.hostname: `a b` does not resolve: only letters, digits, `-` \
-             and `_` can be in it; `a-b` would"
+            "ignored services.web.hostname: `a b` does not resolve: it may only contain letters, digits, `-` \
+             and `_`; `a-b` would"
                 .to_owned(),
             format!(
                 "approximated services.{long}: the name is invalid in DNS: a part of it is longer \
@@ -732,7 +732,7 @@ fn static_lan_address_allows_one_replica() {
 }
 
 #[test]
-fn cycle_of_jobs_is_refused() {
+fn job_dependency_cycle_is_refused() {
     let after = |job: &str| json!({"image": "x", "depends_on": {job: {"condition": "service_started", "required": true}}});
     let translation = translate_app(json!({"services": {},
         "jobs": {"a": after("b"), "b": after("a"), "c": after("d"), "d": {"image": "x"}}}));
@@ -1042,7 +1042,7 @@ fn job_is_manual_by_default_and_optionally_scheduled() {
 fn impossible_schedule_is_refused_with_its_location() {
     let cases = [
         (json!("0 0 30 2 *"), "jobs.tidy.triggers.schedule.cron", "no such day"),
-        (json!("every day"), "jobs.tidy.triggers.schedule.cron", "no cron expression"),
+        (json!("every day"), "jobs.tidy.triggers.schedule.cron", "not a valid cron expression"),
         (
             json!({"cron": "0 0 * * *", "timezone": "Mars/Olympus"}),
             "jobs.tidy.triggers.schedule.timezone",

@@ -84,7 +84,7 @@ fn admin_manages_only_confined_sources_of_its_own_project() {
         anna.refuses("deploy rm blog", "no role in project `blog`");
         for (url, message) in [
             (repository.path(), "can only be chosen on a host"),
-            (repository.serve("127.0.0.1", "t0ken"), "which only hosts reach"),
+            (repository.serve("127.0.0.1", "t0ken"), "which only hosts can reach"),
             (format!("git://{SERVER}/shop"), "this kind of repository URL"),
         ] {
             anna.refuses(&format!("deploy git {url} --confined"), message);

@@ -171,10 +171,10 @@ replicas          2        1
 published ports   0        -
 sites             0        1
 ";
-        let warning = "warning: `shop` is above its limit for replicas\n";
+        let warning = "warning: `shop` exceeds its limit for replicas\n";
         check(&host.run("project show shop"), 0, table, warning);
         host.succeeds("run -d web");
         let jobs = host.run("job ls web-run").stdout;
-        assert!(jobs.contains("fits into the project's limit of 1 replica"), "{jobs}");
+        assert!(jobs.contains("fits within the project's limit of 1 replica"), "{jobs}");
     });
 }

@@ -119,7 +119,7 @@ fn host_rejects_tokens_revoked_while_it_was_offline() {
         host.succeeds("operator rm bob");
         host.stop();
         two.start();
-        assert_refused(&accept(&invitation), 1, "reaches no other host");
+        assert_refused(&accept(&invitation), 1, "cannot reach any other host");
         assert_ok(&accept(&two.token("operator create dora")));
 
         two.stop();

@@ -56,7 +56,7 @@ fn scripts_may_restart_and_pause_before_the_first_up() {
 }
 
 #[test]
-fn scripts_may_ask_for_containers_before_the_first_up() {
+fn scripts_can_list_containers_before_the_first_up() {
     let cluster = Cluster::new(SHOP);
     check(&compose(&cluster, "ps -q"), 0, "", "");
     compose_ok(&cluster, "up -d --pull if_not_present");
@@ -140,7 +140,7 @@ fn run_container_can_be_found_and_reached() {
     let unnamed = compose(&cluster, "run -d web");
     assert!(unnamed.stdout.starts_with("shop-web-run-"), "{}", unnamed.stdout);
     for (message, expected) in [
-        ("run --publish 80 web", "it has to name one port to publish"),
+        ("run --publish 80 web", "it must specify one port to publish"),
         ("run --name=-a web", "invalid container name `-a`"),
     ] {
         compose(&cluster, message).assert_exit(1, expected);

@@ -199,7 +199,7 @@ fn initial_sync_copies_all_files() {
 fn invalid_watch_is_an_error() {
     let cluster = shop();
     let message = "\
-error: none of the services has rules for changed files
+error: no service has watch rules
   hint: add `develop.watch` to a service
 ";
     check(&cluster.run("watch plain"), 1, "", message);
@@ -253,7 +253,7 @@ fn forward_fails_if_a_port_cannot_be_opened() {
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = taken.local_addr().unwrap().port();
     let message = format!(
-        "error: port {port} of this machine is in use\n  \
+        "error: port {port} on this machine is in use\n  \
          hint: use another one: `muster forward db :80`\n"
     );
     check(&cluster.run(&format!("forward db {port}:80")), 1, "", &message);

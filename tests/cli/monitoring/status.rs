@@ -189,7 +189,7 @@ fn manual_scale_stays_within_autoscale_bounds() {
     let cluster = Cluster::running(SCALED);
     let message = "\
 error: service `web` can have 1 to 5 replicas
-  hint: change `min` or `max` of its `x-autoscale`, then `muster up`
+  hint: change `min` or `max` in its `x-autoscale`, then run `muster up`
 ";
     check(&cluster.run("scale web=6"), 1, "", message);
     let ended = cluster.succeeds("scale web=4");

@@ -114,7 +114,7 @@ fn project_is_adopted_with_its_data_or_left_running() {
     assert!(shop.cluster.ps("h1", "shop").is_none());
     let broken = FILE.replace("httpd, -f", "'false', -f");
     std::fs::write(shop.folder.join("compose.yaml"), broken).expect("the folder is ours");
-    shop.muster("adopt -y").assert_exit(1, "its old containers run again");
+    shop.muster("adopt -y").assert_exit(1, "its old containers are running again");
     assert_eq!(shop.docker("ps -q --no-trunc").success(), before, "the same containers run");
     wait_for("all rows are there", SHORT_TIMEOUT, || shop.rows("shop-db-1") == Some(1000));
     let policies = "inspect -f '{{.HostConfig.RestartPolicy.Name}}' shop-web-1 shop-cache-1";
@@ -140,7 +140,7 @@ fn project_is_adopted_with_its_data_or_left_running() {
     shop.expect_adopted();
     shop.muster("down").success();
     shop.compose("up -d").success();
-    wait_for("Docker Compose runs it again", SHORT_TIMEOUT, || shop.serves());
+    wait_for("Docker Compose is running it again", SHORT_TIMEOUT, || shop.serves());
     assert_eq!(shop.docker("exec shop-cache-1 redis-cli get visits").success(), "17");
 }
 

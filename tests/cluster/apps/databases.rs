@@ -108,7 +108,7 @@ fn database_members_discover_each_other_and_survive_host_loss() {
     let left: Vec<_> = first.iter().filter(|(index, _)| *index != lost).collect();
     write(&cluster, left[0].1, "colour", "green");
     left.iter().for_each(|(_, member)| await_value(&cluster, member, "colour", "green"));
-    let expected = format!("`etcd-data-{lost}` is on `h3`, which does not respond");
+    let expected = format!("`etcd-data-{lost}` is on `h3`, which is not responding");
     wait_for("it is said what the replica waits for", LONG_TIMEOUT, || {
         let replicas = cluster.ps("h1", APP).map(|app| app.replicas).unwrap_or_default();
         replicas.iter().any(|replica| replica.reason.as_ref() == Some(&expected))

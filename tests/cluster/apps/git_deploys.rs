@@ -55,7 +55,7 @@ fn commits_are_built_and_deployed_even_after_a_power_cut() {
     assert!(wrong_key.contains("Permission denied"), "{wrong_key}");
     let added = shell("h1", &format!("{add} client")).stderr;
     let fingerprint = shell("outside", "ssh-keygen -l -f server.pub | cut -d' ' -f2").success();
-    assert!(added.contains(&fingerprint) && added.contains("runs commit"), "{added}");
+    assert!(added.contains(&fingerprint) && added.contains("is running commit"), "{added}");
     assert_eq!(content().trim(), "1\none");
     let line = format!("sed 's/^/* /' other.pub >hosts; {add} client --known-hosts hosts");
     let wrong_server = shell("h1", &line).stderr;

@@ -105,7 +105,7 @@ fn replicas_scale_with_queue_length_and_hold_without_metrics() {
     let shown = cluster.muster("h3", &["autoscale", "-p", "scaling"]).success();
     assert!(shown.contains("`mail.length` is 42, the target is 10 per replica"), "{shown}");
     let events = cluster.muster("h2", &["events"]).success();
-    let message = "service `by-json` of app `scaling` scales from 1 to 5 replicas";
+    let message = "service `by-json` of app `scaling` is scaling from 1 to 5 replicas";
     assert!(events.contains(message), "{events}");
 
     check_missing_metrics(&cluster);

@@ -186,7 +186,7 @@ fn new_binary_reaches_all_hosts_and_a_bad_one_is_rolled_back() {
     systemd::run(cluster, "h2", &["sh", "-c", &condition]).success();
     let failed = machines.run(upgrade);
     assert!(
-        failed.code != 0 && failed.stderr.contains("runs its previous binary again"),
+        failed.code != 0 && failed.stderr.contains("is running its previous binary again"),
         "{}",
         failed.stderr
     );

@@ -134,7 +134,7 @@ fn unescaped(text: &str, is_label: bool) -> Result<String, String> {
 }
 
 #[test]
-fn the_reader_is_strict() {
+fn parser_is_strict() {
     let good = "# HELP a_total What.\n# TYPE a_total counter\n\
                 a_total{x=\"1\\\"\\\\\\n,}\",y=\"\"} 5\na_total 1e3\n";
     let samples = read(good).expect("it is as it must be");

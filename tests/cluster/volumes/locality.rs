@@ -285,7 +285,7 @@ fn check_data_on_dead_host(cluster: &Cluster) {
     cluster.control(&["kill", "h3"]);
     cluster.up("h1", "notes", &notes("red"), &["--detach"]);
     cluster.await_alive("h1", 2);
-    let expected = format!("`{FOLDER}` is on `h3`, which does not respond");
+    let expected = format!("`{FOLDER}` is on `h3`, which is not responding");
     wait_for("it is said where the data is", LONG_TIMEOUT, || {
         let replicas = cluster.ps("h1", "notes").map(|app| app.replicas).unwrap_or_default();
         replicas.into_iter().any(|replica| replica.reason.as_ref() == Some(&expected))
@@ -338,7 +338,7 @@ fn anonymous_volumes_outlive_their_container() {
     pages("one two two");
     let drain = ["node", "drain", "--dry-run", &cluster.host_of("diary")];
     let warning = cluster.muster("h1", &drain).stderr;
-    assert!(warning.contains("loses the data in its volumes without a name"), "{warning}");
+    assert!(warning.contains("loses the data in its anonymous volumes"), "{warning}");
     muster(&["rm", "-fs"]);
     muster(&["up"]);
     pages("two");

@@ -92,11 +92,8 @@ fn backups_work_over_sftp() {
     let address = cluster.address("outside");
     let set = format!("MUSTER backup set sftp://root@{address}:2222/$PWD/disk/repository");
     let fails = |line: &str, message: &str| assert_fails(&cluster, &folder, line, message);
-    fails(&format!("{set} {INIT_OPTIONS}"), "the server of the repository denied access");
-    fails(
-        &format!("{set} {INIT_OPTIONS} --ssh-key other"),
-        "the server of the repository denied access",
-    );
+    fails(&format!("{set} {INIT_OPTIONS}"), "the repository server denied access");
+    fails(&format!("{set} {INIT_OPTIONS} --ssh-key other"), "the repository server denied access");
     run(&cluster, &folder, &format!("{set} {INIT_OPTIONS} --ssh-key key"));
     weaken_key(&cluster, &folder, "$(cat server.root)$PWD/disk/repository");
     check_backup_and_restore(&cluster, &folder);
@@ -109,11 +106,11 @@ fn backups_work_over_sftp() {
 
     let write = "MUSTER exec -T store sh -c 'head -c 30000000 /dev/urandom >/data/much'";
     run(&cluster, &folder, write);
-    fails("MUSTER backup run", "the disk of the repository is full");
+    fails("MUSTER backup run", "the repository's disk is full");
     run(&cluster, &folder, "MUSTER exec -T store rm /data/much && MUSTER backup run");
     cluster.control(&["stop", "outside", "sshd"]);
-    fails("MUSTER backup run", "cannot reach the server of the repository");
-    fails("MUSTER restore -y", "cannot reach the server of the repository");
+    fails("MUSTER backup run", "cannot reach the repository server");
+    fails("MUSTER restore -y", "cannot reach the repository server");
     wait_for("the service still runs", LONG_TIMEOUT, || {
         !cluster.containers(&cluster.host_of("store"), "store").is_empty()
     });
@@ -144,7 +141,7 @@ fn backups_work_over_s3_and_rest() {
         await_port(&cluster, port);
     };
     let fails = |line: &str, message: &str| assert_fails(&cluster, &folder, line, message);
-    let denied = "the server of the repository denied access";
+    let denied = "the repository server denied access";
 
     let keys_of_server = "--auth-key the-access-key,the-secret-key-of-it --dir-cache-time 0";
     serve("s3", 9000, keys_of_server);
@@ -165,17 +162,17 @@ fn backups_work_over_s3_and_rest() {
     cluster.control(&["stop", "outside", "s3"]);
     run(&cluster, &folder, "rm -r s3/bucket");
     serve("s3", 9000, keys_of_server);
-    fails("MUSTER backup run", "there is no repository at this place");
+    fails("MUSTER backup run", "there is no repository at this location");
     cluster.control(&["stop", "outside", "s3"]);
-    fails("MUSTER backup ls", "cannot reach the server of the repository");
+    fails("MUSTER backup ls", "cannot reach the repository server");
 
     serve("restic", 8000, "--user me --pass word --client-ca client.pem --cache-objects=false");
     let set =
         format!("MUSTER backup set rest:https://{address}:8000/ {INIT_OPTIONS} --env-file user");
     run(&cluster, &folder, "printf 'RESTIC_REST_USERNAME=me\nRESTIC_REST_PASSWORD=no\n' >user");
-    fails(&set, "the certificate of the repository's server is not trusted");
+    fails(&set, "the repository server's certificate is not trusted");
     let set = format!("{set} --cacert server.pem");
-    fails(&set, "the server of the repository requires a certificate");
+    fails(&set, "the repository server requires a certificate");
     let set = format!("{set} --tls-client-cert client.both");
     fails(&set, denied);
     run(&cluster, &folder, "sed -i s/=no/=word/ user");

@@ -59,7 +59,7 @@ fn single_writer_never_runs_on_two_hosts() {
     let [first, second] = cluster.host_and_other("writer");
 
     cluster.control(&["stop", &first, "agent", "STOP"]);
-    await_reason(&cluster, &second, "notes", "but its agent does not respond");
+    await_reason(&cluster, &second, "notes", "but its agent is not responding");
     cluster.muster(&second, &["node", "rm", &first]).assert_exit(1, "may still be writing");
     assert_eq!(cluster.ps(&second, "notes").expect("it exists").replicas[0].host, first);
     cluster.control(&["stop", &first, "agent", "CONT"]);

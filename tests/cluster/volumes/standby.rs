@@ -132,7 +132,7 @@ fn standby_stays_usable_after_an_interrupted_sync() {
     let sum = run(&lost, "md5sum /data/all");
     let promote = ["volume", "promote", "-y", "shop_data"];
     let refused = cluster.muster(&here, &promote);
-    assert!(refused.stderr.contains("and responds"), "{refused:?}");
+    assert!(refused.stderr.contains("and is still responding"), "{refused:?}");
 
     await_round(&cluster, &[&here]);
     let before = rounds(&cluster, &[&here]).len();

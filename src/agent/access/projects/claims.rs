@@ -334,7 +334,7 @@ fn network_access_claims(
 ) -> Vec<Claim> {
     let servers = deployment.name_servers.iter().filter(|server| is_host_only(**server));
     let servers =
-        servers.map(|server| format!("the DNS server `{server}`, which only hosts reach"));
+        servers.map(|server| format!("the DNS server `{server}`, which only hosts can reach"));
     let leader = match &deployment.joins {
         Some(leader) => {
             revision.deployments.get(leader).filter(|deployment| deployment.joins.is_none())
@@ -362,7 +362,7 @@ pub(super) fn registry_claim(image: &str) -> Option<Claim> {
     let registry = registry_of_image(image);
     let host = registry.rsplit_once(':').filter(|(_, port)| !port.ends_with(']'));
     let address = fixed_address(host.map_or(registry, |(host, _)| host))?;
-    let what = format!("the registry `{registry}`, which only hosts reach");
+    let what = format!("the registry `{registry}`, which only hosts can reach");
     is_host_only(address).then(|| claim(what, OPERATOR_HINT))
 }
 

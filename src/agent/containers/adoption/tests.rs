@@ -100,7 +100,7 @@ async fn rollback_restarts_old_container_and_blocks_new_ones() {
     assert_eq!(shop.old_container().await.restart, always());
     for _ in 0..2 {
         let refused = shop.adoptions.replace(web(), &[]).await.unwrap_err();
-        assert_eq!(refused.reason, "Docker Compose runs it again, because it is broken");
+        assert_eq!(refused.reason, "Docker Compose is running it again because it is broken");
         shop.check((true, false));
         shop.restart();
     }

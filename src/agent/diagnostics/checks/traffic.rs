@@ -58,7 +58,7 @@ fn unchecked(reason: &str) -> Finding {
 }
 
 fn no_ready_replica((replica, error): (String, String)) -> Finding {
-    let found = format!("not checked: no replica is ready, and `{replica}` fails: {error}");
+    let found = format!("not checked: no replica is ready, and `{replica}` is failing: {error}");
     let remedy =
         "fix the error that `muster ps` shows, and check that `docker run` works on this host";
     Finding::warning("containers", found, remedy)

@@ -99,7 +99,7 @@ fn check(principal: &Principal, request: &SetAcme) -> Result<(), ApiError> {
     }
     if !program.starts_with('/') {
         let text = format!("`{program}` is not an absolute path");
-        return Err(ApiError::user(text).hint("name the program as in `/etc/muster/dns`"));
+        return Err(ApiError::user(text).hint("use an absolute path, such as `/etc/muster/dns`"));
     }
     check_executable(program).map_err(|reason| {
         ApiError::user(reason).hint("install it on this host and the others, writable by root only")
@@ -179,7 +179,7 @@ pub(super) async fn register(
     let external = external.map(|account| {
         let key = BASE64URL_NOPAD.decode(account.key.trim().trim_end_matches('=').as_bytes());
         key.map(|key| ExternalAccountKey::new(account.id, &key)).map_err(|_| {
-            ApiError::user("the key of the external account is not in Base64")
+            ApiError::user("the external account key is not valid base64")
                 .hint("store it in the file as the CA shows it")
         })
     });

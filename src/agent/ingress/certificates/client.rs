@@ -58,7 +58,7 @@ fn parse_roots(pem: &str) -> Result<RootCertStore, String> {
         roots.add(certificate).map_err(|error| format!("invalid certificate: {error}"))?;
     }
     if roots.is_empty() {
-        return Err("the file has no certificate in PEM".to_owned());
+        return Err("the file contains no PEM certificate".to_owned());
     }
     Ok(roots)
 }
@@ -114,7 +114,7 @@ mod tests {
     #[test]
     fn only_certificates_are_trusted() {
         let none = AcmeHttpClient::new(Some("PEM")).err().unwrap();
-        assert_eq!(none, "the file has no certificate in PEM");
+        assert_eq!(none, "the file contains no PEM certificate");
         let pem = "-----BEGIN CERTIFICATE-----\naGVsbG8=\n-----END CERTIFICATE-----\n";
         assert!(AcmeHttpClient::new(Some(pem)).err().unwrap().contains("invalid certificate"));
     }

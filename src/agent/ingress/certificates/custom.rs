@@ -37,7 +37,7 @@ impl Agent {
         if !all.iter().any(|certificate| certificate.name == name) {
             let known = all.iter().map(|certificate| certificate.name.as_str());
             let hint = did_you_mean(&name, known, "run `muster ingress ls` to see all");
-            return Err(not_found(format!("nobody has added a certificate `{name}`"), hint));
+            return Err(not_found(format!("there is no custom certificate `{name}`"), hint));
         }
         self.write_stored(cluster, stored::certificate(&name), None::<&()>, |_| true).await
     }
@@ -81,12 +81,13 @@ fn validate(pair: KeyPair, now: WallSeconds) -> Result<Certificate, ApiError> {
     let (size, max) = (pair.chain.len() + pair.key.len(), StoredKind::Certificate.kib_max());
     if size > max * 1024 {
         let message = format!("the certificate and its key are larger than {max} KiB");
-        return Err(ApiError::user(message)
-            .hint("store only the certificate of the server and those of its CAs"));
+        return Err(
+            ApiError::user(message).hint("include only the server certificate and its CA chain")
+        );
     }
     let certificate = x509::parse(pair, None).map_err(|message| {
         ApiError::user(message)
-            .hint("use files in PEM: the certificate followed by those of its CAs, and the key")
+            .hint("use PEM files: the certificate followed by its CA chain, and the key")
     })?;
     let time = |seconds: WallSeconds| {
         let time = jiff::Timestamp::from_second(i64::try_from(seconds.0).unwrap_or(i64::MAX));
@@ -142,7 +143,7 @@ mod tests {
             (generate(&["a.example.org"], [2020, 2021]), "expired at 2021-01-01T00:00:00Z"),
             (generate(&["a.example.org"], [2029, 2030]), "is only valid from 2029-01-01T00:00:00Z"),
             (generate(&[], [2026, 2030]), "has no host names"),
-            (with(&good.chain, &other.key), "does not belong to the first certificate"),
+            (with(&good.chain, &other.key), "does not match the first certificate"),
             (with(&good.key, &good.key), "there is no certificate"),
             (with(&good.chain, &good.chain), "there is no private key"),
             (with("", ""), "there is no certificate"),

@@ -82,7 +82,7 @@ impl Lego<'_> {
         let id = self.agent.engine.run(&container).await.map_err(|error| error.sentence())?;
         let output = timeout_at(deadline, self.output(&id)).await;
         if let Err(error) = self.agent.engine.remove(&id).await {
-            tracing::warn!(%error, "cannot remove the container of lego");
+            tracing::warn!(%error, "cannot remove the lego container");
         }
         output.map_err(late)?
     }

@@ -36,7 +36,7 @@ pub(crate) async fn run(agent: Agent, cluster: Arc<Cluster>) {
     // Certificates must not wait for the engine.
     cluster.supervisor.spawn("lego cleanup", async move {
         if let Err(error) = lego::remove_leftovers(&owner, started).await {
-            tracing::debug!(%error, "cannot remove old containers of lego");
+            tracing::debug!(%error, "cannot remove old lego containers");
         }
     });
     // All other hosts count as dead until then, and this one would order certificates as well.

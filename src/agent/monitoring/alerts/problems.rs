@@ -30,7 +30,7 @@ pub(super) fn cluster_alerts(core: &Core, wall: WallSeconds) -> Vec<Alert> {
     }
     all.extend(blocked(core).into_iter().map(|(app, reason)| {
         let reason = reason.lines().next().unwrap_or_default();
-        let message = format!("app `{app}` does not follow its branch: {reason}");
+        let message = format!("app `{app}` is not following its branch: {reason}");
         alert(AlertKind::UpdateFailed, app.as_str(), &message)
     }));
     let backups = backups::overview(core);

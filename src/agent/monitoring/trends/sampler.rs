@@ -48,7 +48,7 @@ async fn save(cluster: &Arc<Cluster>, folder: &Path) {
     let (cluster, folder) = (Arc::clone(cluster), folder.to_owned());
     let write = move || cluster.trends.save(&folder, &cluster.host);
     if let Ok(Err(error)) = tokio::task::spawn_blocking(write).await {
-        tracing::warn!(%error, "cannot store the history of resource usage");
+        tracing::warn!(%error, "cannot store the resource usage history");
     }
 }
 

@@ -236,7 +236,7 @@ fn volumes_of(core: &Core, order: &HostRestore) -> Result<Vec<(CreateVolume, Sna
     let one = |(name, (key, snapshot)): (&String, &(String, Snapshot))| {
         let spec = plan.and_then(|plan| spec_here(&view, (revision, plan), (key, name)));
         let spec = spec.ok_or_else(|| {
-            ApiError::user(format!("app `{}` has no volume `{name}` any more", order.app))
+            ApiError::user(format!("app `{}` no longer has a volume `{name}`", order.app))
         })?;
         if plan.is_some_and(|plan| is_moving(&view, (revision, plan), (key, name))) {
             return Err(ApiError::user(format!("volume `{name}` is moving between hosts")).hint(

@@ -297,7 +297,9 @@ impl Cluster {
             }
             if Instant::now() > deadline {
                 let service = &replica.service;
-                return Err(format!("service `{service}` does not run, so its commands cannot"));
+                return Err(format!(
+                    "service `{service}` is not running, so its commands cannot run"
+                ));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }

@@ -33,7 +33,7 @@ pub(super) fn read(state: &State) -> Option<BackupSettings> {
 
 /// Returns the error for requests that need settings.
 pub(super) fn not_configured() -> ApiError {
-    ApiError::user("no repository for backups is set")
+    ApiError::user("no backup repository is configured")
         .hint("set one with `muster backup set REPOSITORY`")
 }
 

@@ -168,7 +168,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn holes_and_links_take_no_space() {
+    fn holes_and_links_use_no_disk_space() {
         let root = tempfile::tempdir().unwrap();
         let path = |name: &str| root.path().join(name);
         std::fs::create_dir(path("inner")).unwrap();

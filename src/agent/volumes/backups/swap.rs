@@ -87,7 +87,9 @@ impl Agent {
         restored: &[(&String, TempVolume)],
     ) -> Result<(), String> {
         if self.current_swap().await?.is_some() {
-            return Err("the data that the last restore replaced is not set aside yet".to_owned());
+            return Err(
+                "the data replaced by the last restore has not been set aside yet".to_owned()
+            );
         }
         let mut swap = Swap { at: cluster.core.now().wall, volumes: Vec::new() };
         for (volume, TempVolume { name, folder }) in restored {
@@ -222,7 +224,7 @@ fn exchange_all(pairs: &[Pair]) -> io::Result<Outcome> {
         Ok(()) => Outcome::Done,
         Err(error) => {
             exchange_where(|pair| &pair.volume)?;
-            Outcome::RolledBack(format!("cannot exchange the folders of the volumes: {error}"))
+            Outcome::RolledBack(format!("cannot swap the volume folders: {error}"))
         }
     };
     // The names must be on disk before a container writes to a volume.

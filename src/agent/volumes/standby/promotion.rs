@@ -104,7 +104,7 @@ fn prepare(
     })?;
     let previous_host = view.host_name(from);
     if view.liveness(from) != Liveness::Dead {
-        let message = format!("host `{previous_host}` has volume `{name}`, and responds");
+        let message = format!("host `{previous_host}` has volume `{name}` and is still responding");
         return Err(ApiError::user(message)
             .hint(format!("move the volume with `muster volume mv {name} HOST`")));
     }
@@ -174,7 +174,7 @@ pub(crate) fn advice(
         };
         if keeping == 0 {
             let message = format!("no other host can keep a copy of volume `{name}`");
-            let hint = Some("add a host on which its services can run".to_owned());
+            let hint = Some("add a host that can run its services".to_owned());
             all.push(Advice { message, hint });
         } else if group.rules.auto && members < MEMBERS_MIN {
             let message = format!(

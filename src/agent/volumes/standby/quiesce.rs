@@ -76,7 +76,7 @@ impl Cluster {
         }
         // A container may have started after the writers were listed.
         match self.writers(volumes).await?.first() {
-            Some(name) => Err(format!("container `{name}` was started meanwhile")),
+            Some(name) => Err(format!("container `{name}` was started in the meantime")),
             None => Ok(start),
         }
     }
@@ -93,7 +93,7 @@ impl Cluster {
         loop {
             let resume = names.iter().map(|name| self.engine.pause(name, false));
             let Err(error) = try_join_all(resume).await else { break };
-            tracing::error!(%error, "cannot let a paused service continue");
+            tracing::error!(%error, "cannot resume a paused service");
             if self.supervisor.stop_token().is_cancelled() {
                 // The next agent tries again.
                 return Instant::now();

@@ -59,7 +59,7 @@ async fn execute(
         let volume = CreateVolume { app: app.to_owned(), key: key.clone(), spec: spec.clone() };
         engine.ensure_volume(&volume).await?;
         rename(copy, find(engine, &spec.name).await?.folder).await?;
-        tracing::info!(volume = spec.name, "the volume continues from its copy on this host");
+        tracing::info!(volume = spec.name, "the volume failed over to its copy on this host");
     }
     Ok(())
 }

@@ -70,10 +70,9 @@ pub(crate) async fn install(args: &InstallArgs, context: &Context) -> CliResult 
             .say("stopped the agent that `muster up` had started; systemd will start a new one");
     }
     systemctl(&["restart", UNIT_NAME])?;
-    context.printer.say(&format!(
-        "wrote `{}`; the agent is running, and starts with this machine",
-        path.display()
-    ));
+    context
+        .printer
+        .say(&format!("wrote `{}`; the agent is running and will start at boot", path.display()));
     context.printer.say("show its log with `journalctl -u muster`");
     Ok(Outcome::Done)
 }
@@ -83,7 +82,7 @@ pub(crate) async fn uninstall(
     entry: AgentEntry,
     context: &Context,
 ) -> CliResult {
-    require_systemd("stop the agent in the same way as it was started")?;
+    require_systemd("stop the agent the same way it was started")?;
     let path = Path::new(UNIT_DIR).join(UNIT_NAME);
     if !path.exists() {
         context.printer.say(&format!("`{}` does not exist; nothing to remove", path.display()));
@@ -102,7 +101,7 @@ pub(crate) async fn uninstall(
     context.printer.say("stopped the agent and removed it from systemd");
     context.printer.say(match is_in_use {
         true => {
-            "containers keep running, and the state remains; to remove apps, run `muster down` before"
+            "containers keep running, and the state remains; to remove apps, run `muster down` first"
         }
         false => "removed its network settings; the state remains",
     });
@@ -115,9 +114,7 @@ fn require_systemd(hint: &str) -> Result<(), CliError> {
             .hint(format!("run `muster agent` as root with your service manager; {hint}")));
     }
     if !rustix::process::geteuid().is_root() {
-        return Err(
-            CliError::user("only root can change the services of this machine").hint("use `sudo`")
-        );
+        return Err(CliError::user("only root can manage system services").hint("use `sudo`"));
     }
     Ok(())
 }
@@ -152,7 +149,7 @@ async fn other_agent(agent: &RunArgs, socket: &Path) -> Result<Option<Pid>, CliE
             "another agent is already running as process {number}, and was not started by systemd"
         );
         return Err(
-            CliError::user(message).hint("stop it in the same way as it was started, then repeat")
+            CliError::user(message).hint("stop it the same way it was started, then try again")
         );
     }
     match data_dir_of(&args) {

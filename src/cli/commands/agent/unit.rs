@@ -173,7 +173,7 @@ fn quote(text: &OsStr, position: Position) -> String {
 
 fn add_bytes(word: &mut String, bytes: &[u8]) {
     for byte in bytes {
-        write!(word, "\\x{byte:02x}").expect("a string takes all");
+        write!(word, "\\x{byte:02x}").expect("writing to a string cannot fail");
     }
 }
 

@@ -103,8 +103,7 @@ pub(super) async fn run(args: GitArgs, global: ProjectArgs, context: &Context) -
     let app = plan.app;
     if !args.confined && client.git_source(&app).await.is_ok_and(|source| source.confined) {
         context.printer.say(&format!(
-            "the source of app `{app}` is confined; without `--confined`, it gets the rights of an \
-             operator"
+            "the source of app `{app}` is confined; without `--confined`, it gets operator privileges"
         ));
         terminal::confirm(args.yes, &context.printer).await?;
     }

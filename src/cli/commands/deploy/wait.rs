@@ -26,7 +26,7 @@ pub(super) struct WaitArgs {
 
 /// Returns how to check a source later.
 pub(super) fn status_hint(app: &AppName) -> String {
-    format!("the cluster continues; check with `muster deploy status {app}`")
+    format!("the deployment continues in the background; check with `muster deploy status {app}`")
 }
 
 impl WaitArgs {
@@ -71,7 +71,9 @@ impl WaitArgs {
             return Err(failure(error));
         }
         if let Some(commit) = view.running_commit.as_deref().map(short_commit) {
-            context.printer.say(&format!("app `{app}` runs commit {commit} of `{}`", view.branch));
+            context
+                .printer
+                .say(&format!("app `{app}` is running commit {commit} of `{}`", view.branch));
         }
         status::print_next_steps(&view, context);
         Ok(Outcome::Done)
@@ -95,7 +97,8 @@ impl WaitArgs {
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
-        let message = format!("app `{app}` is not deployed after {}", show::elapsed(self.timeout));
+        let message =
+            format!("app `{app}` is still not deployed after {}", show::elapsed(self.timeout));
         Err(CliError::cluster(message).hint(status_hint(app)))
     }
 }

@@ -98,7 +98,7 @@ impl Cluster {
         }
         match client.status().await {
             Ok(status) if status.cluster.is_some() => Ok(Self::Existing(client)),
-            Ok(_) => Err(CliError::user("this machine has an agent without a cluster")
+            Ok(_) => Err(CliError::user("the agent on this machine is not in a cluster")
                 .hint("create one with `muster init`, or name a new context: `--context NAME`")),
             Err(ClientError::NoAgent { .. }) => Ok(Self::New(DEFAULT_CONTEXT.to_owned())),
             Err(error) => Err(error.into()),

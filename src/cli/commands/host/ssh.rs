@@ -90,7 +90,7 @@ impl Address {
         };
         if is_bad(host) || user.is_some_and(is_bad) || port.is_some_and(|port| !is_port(port)) {
             return Err(CliError::user(format!("invalid machine `{target}`"))
-                .hint("use for example `root@203.0.113.7`, or `admin@server:2222`"));
+                .hint("use something like `root@203.0.113.7`, or `admin@server:2222`"));
         }
         let destination = user.map_or_else(|| host.to_owned(), |user| format!("{user}@{host}"));
         Ok(Self { port: port.map(str::to_owned), destination })

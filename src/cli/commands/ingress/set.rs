@@ -103,7 +103,7 @@ pub(super) async fn run(args: SetArgs, context: &Context) -> CliResult {
         (Some(directory), Some(email)) => {
             format!("certificates are ordered from `{directory}` for {email}")
         }
-        (_, _) => "no certificates are ordered any more; existing ones are used until they expire"
+        (_, _) => "certificates are no longer ordered; existing ones are used until they expire"
             .to_owned(),
     });
     Ok(Outcome::Done)

@@ -79,7 +79,7 @@ pub(crate) async fn run(args: ProviderArgs, context: &Context) -> CliResult {
             "`{command}` adds hosts, {} to {} of them",
             view.hosts_min, view.hosts_max
         )),
-        None => context.printer.say("hosts are no longer added or removed; existing ones stay"),
+        None => context.printer.say("hosts are no longer added or removed; existing ones are kept"),
     }
     context.print_if_json(&view)?;
     warn(&view, context);
@@ -111,7 +111,7 @@ fn render(view: &ProviderView, context: &Context) -> CliResult {
     let Some(command) = &view.command else {
         context
             .printer
-            .say("no program adds hosts; set one with `muster node provider set PROGRAM`");
+            .say("no host provider is configured; set one with `muster node provider set PROGRAM`");
         return Ok(Outcome::Done);
     };
     if context.quiet() {

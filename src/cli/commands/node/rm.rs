@@ -50,7 +50,7 @@ pub(crate) async fn run(args: NodeRmArgs, context: &Context) -> CliResult {
     context.printer.say(&format!("removed host `{name}`; stored on {stored} of {hosts}"));
     context
         .printer
-        .say("if someone may have copied its keys, run `muster ca rotate` to make them useless");
+        .say("if someone may have copied its keys, run `muster ca rotate` to invalidate them");
     if stored < 2.min(done.alive) {
         context.printer.warn(
             "only this host has stored the removal; the others will be notified as soon as \

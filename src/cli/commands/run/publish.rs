@@ -14,12 +14,12 @@ pub(crate) fn parse_ports(all: &[String]) -> Result<Vec<PublishedPort>, CliError
     for text in all {
         let wrong = |why: &str| {
             CliError::user(format!("invalid port `{text}`: {why}"))
-                .hint("use for example `8080:80` or `127.0.0.1:8080:80`")
+                .hint("use something like `8080:80` or `127.0.0.1:8080:80`")
         };
         for port in parse_port(text).map_err(|why| wrong(&why))? {
             let LongPort { host_ip, published, target, protocol } = port;
             let published = match published.parse() {
-                Ok(0) | Err(_) => return Err(wrong("it has to name one port to publish")),
+                Ok(0) | Err(_) => return Err(wrong("it must specify one port to publish")),
                 Ok(published) => published,
             };
             let known = Protocol::ALL.into_iter().find(|one| one.as_str() == protocol);

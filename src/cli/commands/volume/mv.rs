@@ -74,7 +74,7 @@ pub(crate) async fn move_volume(
     let is_anonymous =
         |service: &&ServiceName| has_own_data(&all, &revision, service, moved.replica);
     if let Some(service) = moved.services.iter().find(is_anonymous) {
-        let message = format!("service `{service}` also has data in a volume without a name");
+        let message = format!("service `{service}` also has data in an anonymous volume");
         return Err(CliError::user(message).hint("add a named volume for its path to the file"));
     }
     if from.id == to.id {
@@ -109,13 +109,13 @@ pub(crate) async fn move_volume(
     if !has_arrived(&all) {
         let volume = &args.volume;
         return Err(match owner(&all, volume).ok().filter(|_| !is_moving(&all, &names)) {
-            Some((_, host)) => CliError::user(format!(
-                "another command has put `{volume}` on host `{host}`"
-            ))
-            .hint(format!(
-                "move it from there with `muster volume mv --replace {volume} {}`",
-                to.name
-            )),
+            Some((_, host)) => {
+                CliError::user(format!("another command has moved `{volume}` to host `{host}`"))
+                    .hint(format!(
+                        "move it from there with `muster volume mv --replace {volume} {}`",
+                        to.name
+                    ))
+            }
             None => CliError::user(format!("`{volume}` is not complete on host `{}` yet", to.name))
                 .hint("the move is still running; check it with `muster volume ls`"),
         });

@@ -66,7 +66,7 @@ pub(super) async fn run(args: PromoteArgs, context: &Context) -> CliResult {
     let promoted = client.promote_volume(&request).await?;
     context.print_if_json(&promoted)?;
     let (app, host) = (&promoted.app, &promoted.host);
-    context.printer.say(&format!("the volume continues on host `{host}`"));
+    context.printer.say(&format!("the volume is now active on host `{host}`"));
     let volumes = promoted.volumes.iter().map(|volume| (volume, host));
     let from = is_standby.then_some(promoted.from.as_str());
     args.wait.until_running(app, volumes, from, context).await?;

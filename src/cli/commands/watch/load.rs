@@ -40,7 +40,7 @@ pub(super) fn rules(
         }
     }
     if rules.is_empty() {
-        let message = "none of the services has rules for changed files";
+        let message = "no service has watch rules";
         return Err(CliError::user(message).hint("add `develop.watch` to a service"));
     }
     Ok(rules)

@@ -87,7 +87,7 @@ pub fn block(text: &str) -> String {
     let mut rest = text;
     while let Some(letter) = rest.chars().next() {
         if let Some((code, after)) = colour(rest) {
-            write!(block, "{ANSI_PREFIX}{code}m").expect("a string takes all");
+            write!(block, "{ANSI_PREFIX}{code}m").expect("writing to a string cannot fail");
             rest = after;
             continue;
         }
@@ -105,7 +105,7 @@ pub(super) fn json(text: &str) -> String {
     let mut json = String::with_capacity(text.len());
     for letter in text.chars() {
         if letter != '\n' && is_hidden(letter) {
-            write!(json, "\\u{:04x}", u32::from(letter)).expect("a string takes all");
+            write!(json, "\\u{:04x}", u32::from(letter)).expect("writing to a string cannot fail");
         } else {
             json.push(letter);
         }
@@ -119,7 +119,7 @@ fn push_escaped(letter: char, text: &mut String) {
         '\r' => text.push_str("\\r"),
         '\t' => text.push_str("\\t"),
         _ if letter.is_control() => {
-            write!(text, "\\x{:02x}", u32::from(letter)).expect("a string takes all");
+            write!(text, "\\x{:02x}", u32::from(letter)).expect("writing to a string cannot fail");
         }
         _ if is_hidden(letter) => text.extend(letter.escape_unicode()),
         _ => text.push(letter),

@@ -76,7 +76,7 @@ pub(in crate::api) async fn remove_compose_networks(
         }
         if let Err(error) = super::remove(daemon, &name).await {
             // A service that is no longer in the Compose file may still use it.
-            tracing::info!(network = name, %error, "keeping a network of Docker Compose");
+            tracing::info!(network = name, %error, "keeping a Docker Compose network");
         }
     }
     Ok(())

@@ -28,7 +28,7 @@ pub(super) fn generate(values: &Map<String, Value>) -> String {
         additional_properties: false,
     };
     let text = serde_json::to_string_pretty(&schema);
-    format!("{}\n", text.expect("values hold only texts, numbers, lists and maps"))
+    format!("{}\n", text.expect("values hold only strings, numbers, lists and maps"))
 }
 
 /// The schema of an object with known keys. Written without a copy in memory, as it is the largest file of a chart.

@@ -352,7 +352,7 @@ fn no_scale_up_when_half_the_hosts_are_dead() {
     let mut harness = Harness::with(2, large_replicas(5));
     harness.cluster.kill(2);
     assert_eq!(requests(harness.wait(3600)), []);
-    let message = "1 of 2 hosts do not respond, possibly because of a network failure";
+    let message = "1 of 2 hosts are not responding, possibly because of a network failure";
     assert!(harness.problem().contains(message), "{}", harness.problem());
 }
 

@@ -36,7 +36,7 @@ cat "$data/certificates/site.key" "$data/certificates/site.crt"
 pub enum InvalidDns {
     /// The provider is misspelled, or needs a terminal or a program.
     #[error(
-        "`{0}` is not a DNS provider that muster can use; name one of lego, such as `cloudflare`"
+        "`{0}` is not a DNS provider that muster can use; specify a lego provider, such as `cloudflare`"
     )]
     Provider(String),
     /// A name is not that of a variable. It may be a pasted credential, so it is not shown.
@@ -44,7 +44,7 @@ pub enum InvalidDns {
     Variable,
     /// The CA would refuse this wildcard.
     #[error(
-        "the CA cannot issue a certificate for `{0}`; name a public domain, such as `example.org`"
+        "the CA cannot issue a certificate for `{0}`; specify a public domain, such as `example.org`"
     )]
     Wildcard(String),
     /// Nothing can change DNS records.

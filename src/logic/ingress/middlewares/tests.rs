@@ -85,7 +85,7 @@ fn labels_of_several_projects_must_agree() {
 }
 
 #[test]
-fn project_of_a_member_neither_replaces_nor_blocks_a_name() {
+fn member_project_cannot_override_or_block_a_name() {
     let (mut cluster, sso) = (cluster(), json!({"middlewares": ["sso@docker"]}));
     add(&mut cluster, "anna", "proxy", json!({}));
     let role =
@@ -99,7 +99,7 @@ fn project_of_a_member_neither_replaces_nor_blocks_a_name() {
 }
 
 #[test]
-fn middleware_never_asks_a_service_of_the_site_that_uses_it() {
+fn middleware_never_calls_the_protected_sites_services() {
     let mut cluster = cluster();
     let role = ProjectEntry::Role { app: app(), name: "anna".into(), role: ProjectRole::Deployer };
     store(&mut cluster, StoredName::new(StoredKind::Project, "role"), json!(role));
@@ -147,7 +147,7 @@ fn default_applies_to_all_but_exempt_services() {
 }
 
 #[test]
-fn revision_of_a_member_is_marked_and_offers_nothing_new() {
+fn member_revision_is_marked_and_exports_nothing_new() {
     let mut cluster = cluster();
     store(&mut cluster, DefaultMiddleware::stored_name(), json!({"name": "all"}));
     let mut web = deployment("a", 1);

@@ -69,7 +69,7 @@ fn invented_pin_is_replaced() {
 }
 
 #[test]
-fn tag_that_no_host_has_is_pinned_to_its_digest() {
+fn tag_missing_on_all_hosts_is_pinned_to_its_digest() {
     let (cluster, mut next) = (Cluster::new(1), revision(1, &[("app", deployment(TAG, 1))]));
     assert_eq!(
         cluster.look(|view| pin(view, &mut next, &BTreeMap::new())),

@@ -74,7 +74,7 @@ impl fmt::Display for Note {
                 let verb = if services.len() == 1 { "waits" } else { "wait" };
                 write!(
                     f,
-                    "{} {verb} for `{host}`, which has `{name}` but does not respond",
+                    "{} {verb} for `{host}`, which has `{name}` but is not responding",
                     format_services(services)
                 )
             }

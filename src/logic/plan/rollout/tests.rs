@@ -52,7 +52,7 @@ fn row_31_never_healthy_spec_stays_rolled_back() {
     assert_eq!(stage(&plan), Some(Stage::RolledBack));
     assert_eq!(count(&plan, &old), (4, 0), "{:?}", short(&plan));
     assert_eq!(plan.revision, *cluster.state.winner(&plan.app).unwrap().id());
-    let message = "replica `web/1` is not healthy: its health check fails";
+    let message = "replica `web/1` is not healthy: its health check is failing";
     assert_eq!(plan.rollouts[&"web".into()].reason.as_deref(), Some(message));
     assert_eq!(plan.undone[&plan.revision], format!("`web`: {message}"));
     // Additional replicas get the spec that is running.

@@ -194,7 +194,7 @@ fn overlapping_run_is_skipped_or_queued() {
 }
 
 #[test]
-fn missed_fires_trigger_one_run_or_none() {
+fn missed_schedules_trigger_at_most_one_run() {
     for (missed_fires, expected) in [(MissedFires::One, 1), (MissedFires::Skip, 0)] {
         let mut cluster = cluster(|job| job.schedule[0].missed_fires = missed_fires);
         // A day and two minutes have 144 scheduled times. A clock that jumps looks the same.

@@ -143,7 +143,7 @@ fn optional_dependency_may_be_failed_unhealthy_or_unschedulable() {
     let starts: Change = |status| (status.health, status.ready) = (Health::Starting, false);
     let cases = [
         (failed, "is healthy; it failed", true),
-        (ill, "is healthy; its health check fails", true),
+        (ill, "is healthy; its health check is failing", true),
         (starts, "is healthy", false),
     ];
     for (change, message, is_excused) in cases {

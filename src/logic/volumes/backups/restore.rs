@@ -68,19 +68,19 @@ pub enum RestoreError {
         known: Vec<String>,
     },
     /// The repository has no matching snapshot.
-    #[error("there is no matching backup of the volumes of app `{app}`")]
+    #[error("there is no matching volume backup for app `{app}`")]
     NoSnapshot {
         /// The app.
         app: AppName,
     },
     /// The volume has no host.
-    #[error("volume `{volume}` has no host yet")]
+    #[error("volume `{volume}` is not assigned to a host yet")]
     NoHost {
         /// The volume.
         volume: String,
     },
     /// The host does not respond.
-    #[error("volume `{volume}` is on host `{host}`, which does not respond")]
+    #[error("volume `{volume}` is on host `{host}`, which is not responding")]
     DeadHost {
         /// The volume.
         volume: String,
@@ -94,7 +94,7 @@ impl RestoreError {
     pub fn hint(&self) -> String {
         match self {
             Self::NoVolume { known, .. } if known.is_empty() => {
-                "run `muster volumes` to see the volumes of an app".to_owned()
+                "run `muster volumes` to list the app's volumes".to_owned()
             }
             Self::NoVolume { known, .. } => format!("known volumes: `{}`", known.join("`, `")),
             Self::NoSnapshot { .. } => "run `muster backup ls` to see all backups".to_owned(),

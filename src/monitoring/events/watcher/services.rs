@@ -30,7 +30,7 @@ pub(super) fn scale_event(
     if let Some(last) = now.decisions.last().filter(|last| Some(*last) != decided.as_ref()) {
         let ScaleDecision { at: _, from, to, reason } = last;
         let message = format!(
-            "service `{service}` of app `{app}` scales from {from} to {to} replicas: {reason}"
+            "service `{service}` of app `{app}` is scaling from {from} to {to} replicas: {reason}"
         );
         events.push(service_event(ClusterEventKind::Scaled, app, service, message));
     }

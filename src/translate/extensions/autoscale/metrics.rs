@@ -20,15 +20,15 @@ const CPU: &str =
 const MEMORY: &str = "use a value such as `memory: 80`, a percentage of the reservation, or \
                       `memory: {per_replica: 200M}`";
 const CONNECTIONS: &str =
-    "use a value such as `connections: 50`, which are new connections per second and replica";
-const REQUESTS: &str = "use a value such as `requests: 50`, which are requests per second and \
+    "use a value such as `connections: 50`, in new connections per second per replica";
+const REQUESTS: &str = "use a value such as `requests: 50`, in requests per second per \
                         replica to the service's `x-ingress`";
-const PROMETHEUS: &str = "use for example `{prometheus: \"http://queue:9090/metrics\", name: \
+const PROMETHEUS: &str = "use something like `{prometheus: \"http://queue:9090/metrics\", name: \
                           jobs_waiting, per_replica: 10}`";
 const JSON: &str =
-    "use for example `{json: \"http://api:8080/stats\", path: queue.length, per_replica: 10}`";
+    "use something like `{json: \"http://api:8080/stats\", path: queue.length, per_replica: 10}`";
 const EXEC: &str =
-    "use for example `{exec: [redis-cli, llen, jobs], service: redis, per_replica: 10}`";
+    "use something like `{exec: [redis-cli, llen, jobs], service: redis, per_replica: 10}`";
 
 fields! {
     struct Builtin {

@@ -14,7 +14,7 @@ use muster_model::{Autoscale, Bounds, ScaleMetric, Vertical};
 /// Key below the service.
 pub const PATH: &str = "x-autoscale.vertical";
 /// Example for error messages.
-const EXAMPLE: &str = "use for example `vertical: {apply: true, max: {cpus: 1, memory: 512M}}`";
+const EXAMPLE: &str = "use something like `vertical: {apply: true, max: {cpus: 1, memory: 512M}}`";
 /// Valid limits in thousandths of a CPU and in bytes. Docker refuses less, and more is probably a typo.
 const CPU_RANGE: RangeInclusive<u64> = 10..=4_096_000;
 const MEMORY_RANGE: RangeInclusive<u64> = (6 << 20)..=(1 << 50);

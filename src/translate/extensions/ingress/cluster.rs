@@ -124,7 +124,7 @@ impl Proxy {
             };
             return notes.add(path, Verdict::Done, reason, &remedy);
         }
-        let reason = format!("{cause}, which the ingress of muster needs");
+        let reason = format!("{cause}, which muster's ingress needs");
         let remedy = match service.as_str() == key {
             true => {
                 "remove the published port: the ingress connects to the container itself".into()

@@ -18,7 +18,7 @@ use muster_model::{
     Filters, ForwardAuth, PathMatch, RateLimit, Redirect, Route, RouteTls, Upstream,
 };
 
-const EXAMPLE: &str = "use for example `x-ingress: photos.example.org`, or `x-ingress: {host: \
+const EXAMPLE: &str = "use something like `x-ingress: photos.example.org`, or `x-ingress: {host: \
                        example.org, path: /photos, port: 8080}`";
 /// Keys that also have a meaning if the container terminates TLS.
 const PASSTHROUGH_KEYS: [&str; 8] =
@@ -162,7 +162,7 @@ impl Settings {
         }
         if self.tls != RouteTls::Http && self.host.iter().chain(&self.hosts).any(|host| host == "*")
         {
-            let reason = "there are no certificates for all names";
+            let reason = "a certificate cannot cover every host name";
             at.refuse("host", reason, "set `tls: false`, or name the hosts");
         }
         Some(())
@@ -227,8 +227,8 @@ fn hosts() -> Format<Vec<String>> {
 }
 
 fn tls() -> Format<RouteTls> {
-    let remedy = "use `true`, `false` for HTTP only, `local` for a certificate of the cluster's own \
-                  authority, or `passthrough` if the container terminates TLS";
+    let remedy = "use `true`, `false` for HTTP only, `local` for a certificate from the cluster's own \
+                  CA, or `passthrough` if the container terminates TLS";
     let schema = schema("boolean", "true|false|local|passthrough");
     scalar(schema, ("a setting for TLS", remedy), |value| match display(value).as_str() {
         "local" => Some(RouteTls::Local),
@@ -354,7 +354,7 @@ mod tests {
             (json!({"port": 80}), ": it has no `host`"),
             (json!("https://a.de"), ".host: `https://a.de` is not a host name"),
             (json!(["a.de", "a.de:80"]), "[1].host: `a.de:80` is not a host name"),
-            (json!("*"), ".host: there are no certificates for all names"),
+            (json!("*"), ".host: a certificate cannot cover every host name"),
             (host("pfad", json!("/")), ".pfad: unknown key `pfad`"),
             (host("path", json!("/api/*")), ".path: `/api/*` is not a path"),
             (host("exact", json!(true)), ".exact: it needs a `path`"),
@@ -364,7 +364,7 @@ mod tests {
             (host("allow", json!("office")), ".allow: `office` is not a network"),
             (
                 host("users", json!(["anna:$2y$05"])),
-                ".users: the line of `anna` has no valid password hash",
+                ".users: the line for `anna` has no valid password hash",
             ),
             (
                 host("forward_auth", json!("http://authelia/")),

@@ -18,16 +18,16 @@ use muster_compose::project::{parse_bytes, parse_duration};
 use muster_model::{ForwardAuth, RateLimit, Redirect, STORED_SUFFIX};
 
 const REDIRECT_HINT: &str =
-    "use for example `https://example.org`, or `{to: https://example.org/new, permanent: true}`";
+    "use something like `https://example.org`, or `{to: https://example.org/new, permanent: true}`";
 pub(super) const PATH_HINT: Expected<'_> = ("a path", "use a path such as `/api`");
-pub(super) const AUTH_HINT: &str = "use for example `http://authelia:9091/api/authz/forward-auth`, \
+pub(super) const AUTH_HINT: &str = "use something like `http://authelia:9091/api/authz/forward-auth`, \
                                     or `{address: …, headers: [Remote-User]}`; name a service of \
                                     another project as `SERVICE.PROJECT`";
-const RATE_HINT: &str = "use for example `100/m`, `5/10s`, or `{rate: 10/s, burst: 50}`";
+const RATE_HINT: &str = "use something like `100/m`, `5/10s`, or `{rate: 10/s, burst: 50}`";
 /// What `lan` stands for: private, link-local and loopback addresses.
 const LAN: &str =
     "10.0.0.0/8 172.16.0.0/12 192.168.0.0/16 169.254.0.0/16 127.0.0.0/8 fc00::/7 fe80::/10 ::1";
-const HEADERS_HINT: &str = "use for example `headers: {response: {X-Frame-Options: DENY}}`; an empty \
+const HEADERS_HINT: &str = "use something like `headers: {response: {X-Frame-Options: DENY}}`; an empty \
                        value removes a header";
 const USERS_HINT: &str =
     "create the line with `htpasswd -nB NAME`, and write each `$` in it as `$$`";
@@ -146,11 +146,11 @@ fn parse_rate(requests: &str, period: &str, burst: &str) -> Option<RateLimit> {
 pub(super) fn users() -> Format<Vec<String>> {
     Format::new(strings_schema(), |value, at| {
         let all =
-            strings(value).or_else(|| at.fail("", "it is not a list of texts", USERS_HINT))?;
+            strings(value).or_else(|| at.fail("", "it is not a list of strings", USERS_HINT))?;
         let (valid, invalid): (Vec<_>, _) = all.into_iter().partition(|line| is_user(line));
         for line in invalid {
             let name = line.split_once(':').map_or("", |(name, _)| name);
-            at.refuse("", format!("the line of `{name}` has no valid password hash"), USERS_HINT);
+            at.refuse("", format!("the line for `{name}` has no valid password hash"), USERS_HINT);
         }
         Some(valid)
     })

@@ -11,7 +11,7 @@ const LENGTH_MAX: usize = 16 << 10;
 const DEPTH_MAX: usize = 16;
 /// Maximum number of conditions. Rules that people write have a few.
 const CONDITIONS_MAX: usize = 200;
-const SYNTAX_ERROR: &str = "its rule cannot be read";
+const SYNTAX_ERROR: &str = "its rule cannot be parsed";
 
 /// A parsed rule.
 #[derive(Debug, PartialEq)]

@@ -15,7 +15,7 @@ use crate::verdict::Notes;
 use muster_model::{Middleware, STORED_SUFFIX};
 
 const EXAMPLE: &str =
-    "use for example `middlewares: {private: {allow: lan}}`, or Traefik's `http.middlewares`";
+    "use something like `middlewares: {private: {allow: lan}}`, or Traefik's `http.middlewares`";
 /// The keys of `x-ingress` that do not depend on a site.
 const KEYS: [&str; 9] = [
     "allow",
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn both_formats_mean_the_same() {
+    fn both_formats_are_equivalent() {
         for (theirs, ours) in [
             (json!({"compress": {}}), json!({"compress": true})),
             (
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_refused_with_their_place() {
+    fn errors_are_reported_with_their_location() {
         for (document, expected) in [
             (json!([]), "middlewares: it must be a mapping"),
             (json!({"middlewares": {"a/b": {}}}), "middlewares.a/b: the name is invalid"),

@@ -68,7 +68,7 @@ fn check(cluster: &Cluster, sites: &[&str], options: &[&str], expected: &str) {
 }
 
 #[test]
-fn sites_share_protection_and_close_without_it() {
+fn sites_share_protection_and_fail_closed() {
     let cluster = Cluster::with_images(2, &["busybox:1"]);
     let outside = cluster.address("outside");
     let folder = cluster.compose("apps", &APPS.replace("NAS", &outside));

@@ -327,7 +327,7 @@ volumes: {{data: }}"
 }
 
 #[test]
-fn sites_only_lead_out_of_the_project_as_an_operator_has_set() {
+fn external_site_targets_require_an_operator() {
     let mut cluster = shared();
     let site = |keys: &str| format!("x-ingress: {{host: a.test, {keys}}}");
     for (keys, message) in [

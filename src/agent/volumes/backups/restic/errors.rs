@@ -18,7 +18,7 @@ pub(in crate::volumes::backups) enum ResticError {
     #[error("cannot run restic: {0}")]
     NotRun(String),
     /// There is no repository at this place.
-    #[error("there is no repository at this place")]
+    #[error("there is no repository at this location")]
     NoRepository,
     /// It could not read all files of a volume.
     #[error("{0}")]
@@ -107,14 +107,14 @@ impl Cause {
         let message = match self {
             Self::Password => return "wrong password for the repository".to_owned(),
             Self::HostKey => {
-                return "the server of the repository has an unexpected SSH host key".to_owned();
+                return "the repository server has an unexpected SSH host key".to_owned();
             }
-            Self::Access => "the server of the repository denied access",
-            Self::Certificate => "the certificate of the repository's server is not trusted",
-            Self::ClientCertificate => "the server of the repository requires a certificate",
-            Self::PlainHttp => "the server of the repository does not use HTTPS",
-            Self::Full => "the disk of the repository is full",
-            Self::Away => "cannot reach the server of the repository",
+            Self::Access => "the repository server denied access",
+            Self::Certificate => "the repository server's certificate is not trusted",
+            Self::ClientCertificate => "the repository server requires a certificate",
+            Self::PlainHttp => "the repository server does not use HTTPS",
+            Self::Full => "the repository's disk is full",
+            Self::Away => "cannot reach the repository server",
             Self::Other => "restic",
         };
         format!("{message}: {reason}")
@@ -249,7 +249,7 @@ mod tests {
     fn errors_include_their_cause() {
         let session = "Fatal: unable to open repository at sftp:me@nas:/x: unable to start the \
                        sftp session, error: unexpected EOF";
-        let no_repository = "there is no repository at this place";
+        let no_repository = "there is no repository at this location";
         let json = r#"{"message_type":"exit_error","code":12,"message":"Fatal: wrong password or no key found"}"#;
         for (code, errors, expected) in [
             (
@@ -269,7 +269,7 @@ mod tests {
             (
                 1,
                 "Fatal: unable to open config file: unexpected HTTP response (401): 401 Unauthorized\n",
-                "the server of the repository denied access: unable to open config file: \
+                "the repository server denied access: unable to open config file: \
                  unexpected HTTP response (401): 401 Unauthorized",
             ),
             (
@@ -277,24 +277,24 @@ mod tests {
                 &format!(
                     "No ED25519 host key is known\nHost key verification failed.\n{session}\n"
                 ),
-                "the server of the repository has an unexpected SSH host key",
+                "the repository server has an unexpected SSH host key",
             ),
             (
                 1,
                 &format!("ssh: connect to host nas port 22: Connection refused\r\n{session}\n"),
-                "cannot reach the server of the repository: ssh: connect to host nas port 22: \
+                "cannot reach the repository server: ssh: connect to host nas port 22: \
                  Connection refused",
             ),
             (
                 1,
                 &format!("subprocess ssh: me@nas: Permission denied (publickey).\n{session}\n"),
-                "the server of the repository denied access: me@nas: Permission denied (publickey).",
+                "the repository server denied access: me@nas: Permission denied (publickey).",
             ),
             (
                 1,
                 "Save(<data/1e8b>) failed: sftp: no space left on device\nFatal: unable to save \
                  snapshot: sftp: no space left on device\n",
-                "the disk of the repository is full: unable to save snapshot: sftp: no space left \
+                "the repository's disk is full: unable to save snapshot: sftp: no space left \
                  on device",
             ),
             (
@@ -326,7 +326,7 @@ mod tests {
         ] {
             assert_eq!(found(&retry(reason)), Some((1, true)), "{reason}");
         }
-        let reason = "cannot reach the server of the repository: dial tcp 10.0.0.5:443: connect: \
+        let reason = "cannot reach the repository server: dial tcp 10.0.0.5:443: connect: \
                       connection refused";
         assert_eq!(explain(-1, &refused).to_string(), reason);
         assert_eq!(

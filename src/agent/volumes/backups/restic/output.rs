@@ -140,7 +140,7 @@ impl Output {
             self.end_line();
         }
         if self.lines.len() + self.partial.len() > OUTPUT_MAX {
-            return Err(ResticError::NotRun("it prints too much".to_owned()));
+            return Err(ResticError::NotRun("its output is too large".to_owned()));
         }
         Ok(())
     }
