@@ -134,7 +134,8 @@ pub(super) fn note_host_gateways(
     let clients = deployments.iter().filter(|(_, it)| !it.container.uses_host_network());
     for (name, _) in clients.filter(|(_, it)| it.container.uses_host_gateway()) {
         let reason = format!(
-            "`host-gateway` is the container's own host, so it runs beside `{server}` unless data or constraints prevent that"
+            "`host-gateway` is the container's own host, so it runs beside `{server}` unless \
+             data or constraints prevent that"
         );
         notes.add(format!("services.{name}.extra_hosts"), Verdict::Approximated, reason, "");
     }

@@ -35,6 +35,14 @@ impl Checks for Agent {
         let now = cluster.core.now().wall;
         let late = cluster.core.query(move |core| overdue(&core.view(), now)).await?;
         all.extend(late.iter().map(unprotected));
+        for floating in cluster.core.query(crate::floating::list).await? {
+            let found = floating
+                .problem
+                .map(|it| format!("floating address {}: {it}", floating.settings.address));
+            all.extend(found.map(|found| {
+                Finding::problem("address", found, "check `muster network address ls`")
+            }));
+        }
         for volume in cluster.core.query(|core| without_failover(&core.view())).await? {
             let found =
                 format!("volume `{volume}` has `failover: auto`, but no host can take over");

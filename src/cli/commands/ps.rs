@@ -62,8 +62,10 @@ pub(crate) async fn run(args: PsArgs, global: ProjectArgs, context: &Context) ->
     if states.is_empty() && is_compose && !args.all {
         states = vec![State::Running, State::Paused, State::Restarting];
         let AppDetail { services, replicas, .. } = &mut detail;
-        let is_one_off =
-            |name: &ServiceName| services.iter().any(|service| run_name(&service.service) == *name);
+        let is_one_off = |name: &ServiceName| {
+            services.iter().any(|service| run_name(&service.service) == *name)
+                && services.iter().all(|service| service.service != *name)
+        };
         replicas.retain(|replica| !is_one_off(&replica.replica.service));
     }
     if !states.is_empty() {

@@ -1,13 +1,17 @@
 //! Completes and checks the `macvlan` and `ipvlan` networks of a submitted revision. A Compose file does not say what
 //! kind of network an external one is, but hosts do.
 
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr};
+
 use super::hardware::{has_address_in, has_parent, is_on_lan};
 use super::schedule::meets_constraints;
+use crate::network::floating;
 use crate::plan::volume_affinity::data_of;
 use crate::view::ClusterView;
 use muster_model::{
-    Deployment, HostId, Intent, LanAttachment, LanNetwork, LanPlacement, Liveness, NetworkName,
-    Replicas, Revision, ServiceName,
+    Deployment, HostId, Intent, LanAttachment, LanNetwork, LanPlacement, LanPool, Liveness,
+    NetworkName, Replicas, Revision, ServiceName,
 };
 
 /// Why a service cannot join the LAN.
@@ -25,6 +29,17 @@ pub enum LanProblem {
     /// This host or service has its static address.
     #[error("its static address belongs to `{0}`")]
     Taken(String),
+    /// Its static address is a floating address.
+    #[error("its static address is a floating address of the cluster")]
+    Floating,
+    /// This host assigns the addresses, but cannot run the service.
+    #[error(
+        "all services without a static address on this LAN run on host `{0}`, but it has to run elsewhere"
+    )]
+    OtherHost(String),
+    /// Docker has one network per subnet, and this network or app has set another range.
+    #[error("`{0}` already uses the subnet with another `ip_range`")]
+    OtherRange(String),
     /// This host would start the container without the network.
     #[error("host `{0}` runs an older version")]
     OlderHost(String),
@@ -38,7 +53,11 @@ impl LanProblem {
                 "run one replica, or publish ports on a floating address: `muster network address add`"
             }
             Self::NoParent(_) => "set `driver_opts.parent` to an interface that `ip link` lists",
-            Self::OutsideSubnet | Self::Taken(_) => "choose a free address on the LAN",
+            Self::OtherHost(_) => "set `ipv4_address`",
+            Self::OtherRange(_) => "use the same `ip_range`, or set `ipv4_address`",
+            Self::Floating | Self::OutsideSubnet | Self::Taken(_) => {
+                "choose a free address on the LAN"
+            }
             Self::OlderHost(_) => "upgrade muster on all hosts and try again",
         }
     }
@@ -133,11 +152,7 @@ fn assigning_host(view: &ClusterView<'_>, revision: &Revision) -> Option<HostId>
     others.into_iter().find_map(assigned).or_else(|| {
         let current = current.into_iter().find_map(assigned);
         let deployments = || own.iter().map(|(_, deployment, ..)| *deployment);
-        let pins = view.plans.get(&revision.app).map(|plan| plan.pins.clone()).unwrap_or_default();
-        let data = deployments().find_map(|deployment| {
-            let pinned = || Some(data_of(revision, &pins, deployment).pop()?.1);
-            deployment.placement.data_host.clone().or_else(pinned)
-        });
+        let data = deployments().find_map(|deployment| data_host(view, revision, deployment));
         let best = view.hosts.iter().max_by_key(|(id, host)| {
             let fits = deployments()
                 .all(|it| is_on_lan(it, id, host.facts) && meets_constraints(it, id, host));
@@ -186,7 +201,10 @@ fn problem(
     if !hosts().any(|host| has_parent(lan, host.facts)) {
         return Some(LanProblem::NoParent(lan.network.parent().to_owned()));
     }
-    let address = lan.ipv4?;
+    let Some(address) = lan.ipv4 else { return dynamic_problem(view, revision, deployment, lan) };
+    if floating::addresses(view.state).contains(&address.into()) {
+        return Some(LanProblem::Floating);
+    }
     if !lan.network.subnets().any(|subnet| subnet.contains(&address)) {
         return Some(LanProblem::OutsideSubnet);
     }
@@ -196,6 +214,70 @@ fn problem(
         Some(format!("{}/{service}", other.app))
     });
     host.map(|host| host.facts.name.clone()).or(service).map(LanProblem::Taken)
+}
+
+fn data_host(
+    view: &ClusterView<'_>,
+    revision: &Revision,
+    deployment: &Deployment,
+) -> Option<HostId> {
+    let pins = view.plans.get(&revision.app).map(|plan| plan.pins.clone()).unwrap_or_default();
+    let host = deployment
+        .placement
+        .data_host
+        .clone()
+        .or_else(|| Some(data_of(revision, &pins, deployment).pop()?.1));
+    host.filter(|host| view.hosts.contains_key(host))
+}
+
+fn dynamic_problem(
+    view: &ClusterView<'_>,
+    revision: &Revision,
+    deployment: &Deployment,
+    lan: &LanAttachment,
+) -> Option<LanProblem> {
+    let id = deployment.placement.lan.as_ref()?.host.as_ref()?;
+    let host = view.hosts.get(id)?;
+    // Paths are only located later.
+    let data = data_host(view, revision, deployment).filter(|_| !deployment.has_binds());
+    if !meets_constraints(deployment, id, host) || data.is_some_and(|data| data != *id) {
+        return Some(LanProblem::OtherHost(host.facts.name.clone()));
+    }
+    let of_host = host.facts.inventory.lans.iter().map(|(name, network)| (name.as_str(), network));
+    let others = running(view).filter(|other| other.app != revision.app);
+    let of_apps = others
+        .flat_map(|other| attachments(other).map(|(.., lan)| (other.app.as_str(), &lan.network)));
+    let differs = |theirs: &LanPool| {
+        lan.network.pools.iter().any(|own| {
+            own.subnet == theirs.subnet && own.ip_range.is_some() && own.ip_range != theirs.ip_range
+        })
+    };
+    let (name, _) = of_host
+        .chain(of_apps)
+        .find(|(_, network)| lan.external.is_none() && network.pools.iter().any(differs))?;
+    Some(LanProblem::OtherRange(name.to_owned()))
+}
+
+/// Returns the static addresses that Docker may also assign on another host, if the revision has either service.
+pub fn contested(view: &ClusterView<'_>, revision: &Revision) -> BTreeSet<Ipv4Addr> {
+    let others = running(view).filter(|other| other.app != revision.app).flat_map(attachments);
+    let own: Vec<_> = attachments(revision).map(|(.., lan)| lan).collect();
+    let all: Vec<_> = others.map(|(.., lan)| lan).chain(own.iter().copied()).collect();
+    let pairs =
+        own.iter().flat_map(|one| all.iter().flat_map(move |other| [(one, other), (other, one)]));
+    let contested = pairs.filter_map(|(fixed, dynamic)| {
+        let address = fixed.ipv4.filter(|_| dynamic.ipv4.is_none() && view.hosts.len() > 1)?;
+        let range = |pool: &LanPool| {
+            pool.ip_range.as_ref().and_then(|it| it.parse().ok()).unwrap_or(pool.subnet)
+        };
+        dynamic
+            .network
+            .pools
+            .iter()
+            .any(|pool| range(pool).contains(&IpAddr::V4(address)))
+            .then_some(address)
+    });
+    contested.collect()
 }
 
 #[cfg(test)]

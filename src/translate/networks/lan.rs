@@ -78,7 +78,8 @@ fn add_notes(scope: &mut Scope<'_>, place: &str, lan: &LanAttachment, deployment
         );
     }
     if lan.ipv4.is_none() {
-        let reason = "all services without a static address on this LAN run on one host, whose Docker assigns the addresses";
+        let reason = "all services without a static address on this LAN run on one host, whose \
+                      Docker assigns the addresses";
         scope.approximated(place, reason, "set `ipv4_address`, so that it can move to other hosts");
     }
     if lan.mac.is_some() {

@@ -54,7 +54,8 @@ networks: {proxy: {external: true}}
 
 const SDK: &str = "import docker, sys
 web = docker.DockerClient(sys.argv[1], version='1.24').containers.list(filters={'name': 'apps-web'})[0]
-print(web.logs().decode().strip(), 'cpu_stats' in web.stats(stream=False), *sorted(web.attrs['NetworkSettings']['Networks']))";
+print(web.logs().decode().strip(), 'cpu_stats' in web.stats(stream=False),
+      *sorted(web.attrs['NetworkSettings']['Networks']))";
 
 #[test]
 fn tools_see_the_replicas_of_other_hosts() {

@@ -14,6 +14,7 @@ use muster_api::{Advice, ApiError, Principal, Refusal};
 use muster_logic::core::Core;
 use muster_logic::placement::{hardware, image_pins, lans};
 use muster_logic::view::ClusterView;
+use muster_logic::volumes::standby;
 use muster_model::{DockerSocket, Intent, Liveness, Revision, SealedRevision, normal_reference};
 use muster_views::preview::unseal;
 
@@ -42,7 +43,10 @@ impl Agent {
                         problem.hint(),
                     )
                 });
-            let refusals = refusals.chain(unsupported_socket(&view, &revision)).collect();
+            let refusals = refusals
+                .chain(unsupported_socket(&view, &revision))
+                .chain(taken_standby_name(&revision))
+                .collect();
             (revision, refusals)
         };
         let (revision, refusals) = cluster.core.on_snapshot(complete).await?;
@@ -92,7 +96,7 @@ fn unsupported_socket(view: &ClusterView<'_>, revision: &Revision) -> Option<Ref
     Some(refusal(message, "upgrade muster on all hosts and try again"))
 }
 
-/// Names the devices that no host has, and the external networks that turned out to be on the LAN.
+/// Names the devices that no host has, and says how services join the LAN.
 pub(super) fn advice(view: &ClusterView<'_>, revision: &Revision) -> Vec<Advice> {
     let notes = revision.all_deployments().filter_map(|(service, deployment)| {
         let hint = format!(
@@ -104,14 +108,42 @@ pub(super) fn advice(view: &ClusterView<'_>, revision: &Revision) -> Vec<Advice>
             hint: Some(hint),
         })
     });
-    let lans = revision.all_deployments().flat_map(|(service, deployment)| {
-        deployment.container.lans.values().filter_map(move |lan| {
-            let (name, driver) = (lan.external.as_ref()?, &lan.network.driver);
-            let message = format!(
-                "`{name}` is a {driver} network, so `{service}` has its own address on the LAN"
+    let mut notes: Vec<Advice> = notes.collect();
+    for (service, deployment) in revision.all_deployments() {
+        let host = deployment.placement.lan.as_ref().and_then(|lan| lan.host.as_ref());
+        let host = host.map(|host| view.host_name(host)).unwrap_or_default();
+        for (key, lan) in &deployment.container.lans {
+            let address = lan.ipv4.map_or_else(
+                || format!("and only runs on `{host}`, which assigns the addresses"),
+                |address| format!("with the address {address}"),
             );
-            Some(Advice { message, hint: None })
-        })
-    });
-    notes.chain(lans).collect()
+            let message = format!(
+                "`{service}` joins the LAN through the {} network `{key}` {address}",
+                lan.network.driver
+            );
+            notes.push(Advice { message, hint: None });
+        }
+    }
+    notes.extend(lans::contested(view, revision).iter().map(|address| {
+        Advice {
+            message: format!("Docker on another host may also assign the static address {address}"),
+            hint: Some(
+                "set an `ip_range` without it, or give all services on this LAN static addresses"
+                    .to_owned(),
+            ),
+        }
+    }));
+    notes
+}
+
+/// A standby copy is a volume too, and needs its name.
+fn taken_standby_name(revision: &Revision) -> Option<Refusal> {
+    let protected = revision.volumes.values().filter(|spec| spec.standby.is_some());
+    let name = protected
+        .map(|spec| format!("{}{}", spec.name, standby::SUFFIX))
+        .find(|name| revision.volumes.values().any(|spec| spec.name == *name))?;
+    Some(refusal(
+        format!("volume `{name}` has the name that a standby copy needs"),
+        "give it another `name`, or remove `x-standby`",
+    ))
 }

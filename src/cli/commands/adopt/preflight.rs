@@ -129,7 +129,10 @@ impl Survey {
             survey.rows.extend(containers.into_iter().map(row));
         }
         for name in revision.networks.values().filter_map(|network| network.shared.as_ref()) {
-            survey.notes.push(format!("if other projects use the bridge network `{name}`, adopt them next: until then, they cannot reach this one"));
+            survey.notes.push(format!(
+                "if `{name}` is a bridge network, adopt the other projects on it next: until \
+                 then, they cannot reach this one"
+            ));
         }
         survey
     }

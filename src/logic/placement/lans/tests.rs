@@ -1,10 +1,7 @@
 //! Services on an external `macvlan` network in a cluster with two sites.
 
-use std::collections::BTreeSet;
-
 use super::*;
-use crate::testing::{Cluster, deployment, host_number, n_outgoing, revision};
-use muster_model::LanPool;
+use crate::testing::{Cluster, constraint, deployment, host_number, n_outgoing, revision};
 
 /// Hosts 2 and 3 are on the LAN, and host 2 has the network. Host 1 has an `eth0` elsewhere.
 fn cluster() -> Cluster {
@@ -66,4 +63,26 @@ fn conflicting_addresses_and_older_hosts_are_refused() {
     assert!(matches!(check(&cluster, 1, "192.168.9.3"), Some(LanProblem::Taken(_))));
     cluster.change(3, |facts| facts.lan_networks = false);
     assert!(matches!(check(&cluster, 1, "192.168.9.53"), Some(LanProblem::OlderHost(_))));
+}
+
+#[test]
+fn dynamic_service_has_to_agree_with_other_apps() {
+    let mut cluster = cluster();
+    cluster.submit(Revision { app: "other".into(), ..resolved(&cluster, 1, 1, None) });
+    let fixed = resolved(&cluster, 1, 1, Some("192.168.9.53"));
+    assert_eq!(cluster.look(|view| contested(view, &fixed)), [[192, 168, 9, 53].into()].into());
+    let check = |change: fn(&mut Deployment)| {
+        let mut revision = resolved(&cluster, 1, 1, None);
+        revision.deployments.values_mut().for_each(change);
+        cluster.look(|view| problems(view, &revision)).pop().map(|(.., problem)| problem)
+    };
+    assert_eq!(check(|_| {}), None);
+    let elsewhere = check(|it| it.placement.constraints.push(constraint("node.id", "elsewhere")));
+    assert!(matches!(elsewhere, Some(LanProblem::OtherHost(_))));
+    let own_range = check(|it| {
+        for lan in it.container.lans.values_mut() {
+            (lan.external, lan.network.pools[0].ip_range) = (None, Some("192.168.9.64/28".into()));
+        }
+    });
+    assert!(matches!(own_range, Some(LanProblem::OtherRange(_))));
 }
