@@ -25,7 +25,7 @@ pub(crate) fn actions(
     let differs =
         |test: fn(&Entry, &Entry) -> bool| old.zip(new).is_some_and(|(old, new)| test(old, new));
     let is_paused = |entry: Option<&Entry>| entry.is_some_and(|it| it.state == EntryState::Paused);
-    let restarted = differs(|old, new| old.started != new.started);
+    let restarted = differs(|old, new| old.started.zip(new.started).is_some_and(|(a, b)| a != b));
     // Proxies only reload after `start`, `die` and `health_status`.
     let needs_reload = has_new_details
         || differs(|old, new| old.health != new.health || old.networks != new.networks);

@@ -72,7 +72,7 @@ fn entry(view: &ClusterView<'_>, plan: &Plan, assignment: &Assignment) -> Option
         ports,
         restarts: status.restarts,
         created: status.past.created,
-        started: status.began,
+        started: status.began.or((status.phase == Phase::Running).then_some(status.since)),
         ended: status.past.ended,
     };
     Some((id, entry))

@@ -129,7 +129,7 @@ fn replica_with_exclusive_resources_stops_first() {
 }
 
 #[test]
-fn restarted_new_replica_stalls_the_update() {
+fn crash_looping_replacement_stalls_the_update() {
     let mut cluster = Cluster::running(1, web(2, "a"));
     cluster.submit(at(2, web(2, "b")));
     cluster.plan().unwrap();
@@ -544,7 +544,7 @@ fn partition_survivor_stays_and_its_replacement_is_removed() {
 }
 
 #[test]
-fn newer_copy_wins_after_a_partition_if_the_older_is_gone() {
+fn newer_replica_wins_after_a_partition_if_the_older_one_crashed() {
     let mut cluster = Cluster::new(3);
     let before = cluster.deploy(web(1, "a"));
     let theirs = moved(&before);

@@ -123,6 +123,11 @@ fn check_clients(cluster: &Cluster) {
     let names = docker("cluster", "ps --format '{{.Names}}' | sort | xargs").success();
     assert_eq!(names, "apps-web-1 apps-web-2 other proxy-prometheus-1 proxy-traefik-1");
     assert_eq!(docker("cluster", "exec -i other cat").success(), "input");
+    assert!(
+        docker("cluster", "inspect -f '{{.State.StartedAt}}' apps-web-1")
+            .success()
+            .starts_with("20")
+    );
     docker("read-only", "kill other").assert_exit(1, "x-docker-api: read-only");
     let secrets = |socket| {
         docker(socket, "inspect apps-web-1 other | grep -o 'SECRET=[a-z]*' | xargs").success()

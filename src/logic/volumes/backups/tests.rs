@@ -86,7 +86,7 @@ fn stopped_service_needs_no_stop_and_one_shot_is_awaited() {
 }
 
 #[test]
-fn excluded_data_has_a_reason() {
+fn nfs_volumes_and_bind_mounts_are_reported_as_excluded() {
     let db = mounting(&[volume("nas"), bind("/srv/photos"), bind("/etc/localtime")]);
     let cluster = cluster(&[("db", db)], |revision| {
         let options = [("type", "nfs"), ("o", "addr=10.0.0.5")];
