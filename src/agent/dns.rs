@@ -73,7 +73,7 @@ pub(super) fn start(
     resolver
 }
 
-/// Follows the port on which the resolver has to listen.
+/// Tracks which port the resolver should listen on.
 struct ListenPort {
     /// Ahead of `applied`, so that port 53 is free before a container needs it.
     intents: watch::Receiver<Option<NetworkIntent>>,

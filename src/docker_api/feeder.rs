@@ -34,7 +34,7 @@ impl Feeder {
 
     /// Returns true if the process runs.
     pub fn is_connected(&self) -> bool {
-        // It never writes unasked, so anything else means that it has ended.
+        // The process only writes replies, so a readable socket means that it has exited.
         let read = self.control.as_ref().map(|control| control.get_ref().try_read(&mut [0]));
         matches!(read, Some(Err(error)) if error.kind() == io::ErrorKind::WouldBlock)
     }

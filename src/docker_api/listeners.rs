@@ -88,7 +88,7 @@ impl Listeners {
         let orphans = self.users(path).await.map_err(|error| io::Error::other(error.message))?;
         let (listener, real) = (paths.bind(path)?, fs::metadata(&paths.engine)?);
         if *socket == DockerSocket::Cluster {
-            // It gives the same power as the real one, so it admits the same users.
+            // This socket grants full access to Docker, so copy the real one's owner and mode.
             chown(path, Some(real.uid()), Some(real.gid()))?;
             fs::set_permissions(path, real.permissions())?;
         } else {

@@ -73,7 +73,7 @@ impl Store {
         let fetches = fetches.for_each_concurrent(INSPECTIONS_MAX, move |(id, entry)| {
             Arc::clone(&store).fetch(id, entry)
         });
-        // They continue after the timeout.
+        // Slow fetches continue in the background.
         _ = tokio::time::timeout(DETAILS_TIMEOUT, tokio::spawn(fetches)).await;
         self.apply(catalog);
     }

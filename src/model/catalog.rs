@@ -70,7 +70,7 @@ pub enum EntryState {
     Running,
     /// A user has paused it.
     Paused,
-    /// It only finishes open requests.
+    /// Draining in-flight requests.
     Removing,
     /// It has exited with this code.
     Exited(i64),

@@ -622,7 +622,7 @@ impl HostMachine {
                 let instance = self.instances.entry(instance_key).or_default();
                 instance.failures += u32::from(!failure.waits);
                 instance.reason = Some(failure.reason);
-                // What it waits for is in the cluster's state, which is cheap to check.
+                // Rechecking the cluster state is cheap, so a waiting start retries without backoff.
                 let pause = if failure.waits {
                     ACK_RETRY_INTERVAL
                 } else {

@@ -17,7 +17,7 @@ use muster_model::{Failure, NetworkIntent};
 
 /// Minimum interval between catalogs, as changes come in bursts.
 const DEBOUNCE_WINDOW: Duration = Duration::from_millis(100);
-/// Interval between checks of whether this host needs a socket, while it has none.
+/// Polling interval while this host serves no sockets.
 const IDLE_INTERVAL: Duration = Duration::from_secs(5);
 /// Number of starts that can wait for a socket.
 const QUEUE_SIZE: usize = 16;

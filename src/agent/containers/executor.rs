@@ -65,7 +65,7 @@ impl Executor {
         match operation {
             Operation::Run(run) => self.run(*run, progress).await,
             Operation::Start { container, secrets } => {
-                // Most containers need none. Those that do are restarted once it is served.
+                // Ignore errors: a container that needs a socket is restarted once that is available.
                 _ = self.docker_sockets.ready().await;
                 check_restart(&progress.core, &container).await?;
                 let _starting = self.mover.starts.begin().await;

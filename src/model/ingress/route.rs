@@ -234,7 +234,7 @@ pub struct Filters {
     /// serving the route.
     #[serde(skip_serializing_if = "is_default")]
     pub has_default: bool,
-    /// What `middlewares` and the default resolve to. Each host sets it, and ignores it in revisions.
+    /// The resolved middleware chain, including the default. Computed on each host; ignored in revisions.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub guards: Vec<Guard>,
     /// Why these filters deny all requests, if a middleware or login server is unusable.

@@ -43,15 +43,15 @@ pub struct FloatingStatus {
     pub problem: Option<String>,
 }
 
-/// What a host does with a floating address.
+/// A host's role for a floating address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum FloatingRole {
-    /// It prepares to hold the address.
+    /// Preparing to take over the address.
     Taking,
-    /// It gets the packets for the address.
+    /// Receiving traffic for the address.
     Holding,
-    /// It was the holder, and still serves the connections from that time.
+    /// A former holder that is draining its connections.
     Draining,
     /// It does not have the address.
     #[default]
@@ -104,7 +104,7 @@ pub struct HandoverRules {
     pub is_hidden: bool,
 }
 
-/// What the driver sees of a floating address.
+/// The observed state of a floating address.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct FloatingObservation {
     /// The connection to its subnet.

@@ -268,7 +268,7 @@ fn volume_name_claims(revision: &Revision) -> Vec<Claim> {
     invalid.map(|(_, spec)| claim(what(spec), "use letters, digits, `.`, `_` and `-`")).collect()
 }
 
-/// A server is reached from the host's network, and a middleware may pass credentials to the container.
+/// Returns claims for `server`, which the host connects to, and for middlewares, which may inject credentials.
 fn route_claims(route: &Route) -> Vec<Claim> {
     let server = route.server.map(|server| {
         // A member keeps the site exactly as the operator has protected it.

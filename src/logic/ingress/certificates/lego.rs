@@ -140,7 +140,7 @@ fn container(provider: &DnsProvider, script: &str, arguments: Vec<String>) -> Co
         command: Some(arguments),
         stdin_open: true,
         stdin_once: true,
-        // It reaches the CA and the provider like the host itself.
+        // Use the host's network to reach the CA and the DNS provider.
         network_mode: Some("host".to_owned()),
         userns: Some("host".to_owned()),
         cap_drop: vec!["ALL".to_owned()],
