@@ -2,7 +2,7 @@
 .DEFAULT_GOAL := help
 .PHONY: help setup nextest images releases build test test-docker28 test-engines test-upgrade test-machines chaos lint
 .PHONY: check docs parity behave export-check demo lab bench examples proxies api-fuzz package conform sim scale fuzz
-.PHONY: clean
+.PHONY: test-long clean
 
 export PATH := $(PATH):$(CURDIR)/target/tools/bin
 
@@ -28,6 +28,10 @@ SKIPPED = $(or $(CARGO_TARGET_DIR),target)/tmp/skipped
 nextest = rm -f $(SKIPPED); $(2) $(CARGO) nextest run --workspace --locked --profile $(1) $(TESTS); \
 	code=$$?; [ ! -e $(SKIPPED) ] || cat $(SKIPPED); exit $$code
 
+# Cluster tests that inject faults, boot whole machines, drive a browser or wait for long timers.
+LONG = binary(cluster) & (test(/^(faults|hosts|monitoring|access::dashboard|apps::large|apps::scaling)::/) \
+	| test(/^(network::overlay|network::wan|volumes::(command_sequences|expiry|repositories))::/))
+
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
@@ -51,7 +55,10 @@ package: ## Build static binaries and Debian packages for amd64 and arm64, in ta
 
 test: images ## Run the tests, with those on real Docker hosts (Linux, root): TESTS=NAME selects some
 	@$(if $(TESTS),,$(CARGO) test --workspace --locked --doc --quiet)
-	@$(call nextest,default)
+	@$(call nextest,default $(if $(TESTS),,--filterset 'not ($(LONG))'))
+
+test-long: images ## Run the long cluster tests, which `make test` only runs by name
+	@$(call nextest,long --filterset '$(LONG)')
 
 test-upgrade: images releases ## Test rolling upgrades from both releases and back; the first run builds them
 	@$(call nextest,upgrade)
