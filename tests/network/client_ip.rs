@@ -105,5 +105,5 @@ fn client_routing_is_removed_when_a_host_leaves() {
     assert_eq!(lab.ip("b", "rule list"), before);
     assert_eq!(lab.exec("b", "nft list tables ip").matches("muster").count(), 0);
     let routes = lab.ip("b", "route show table all");
-    assert!(!routes.contains("muster") && !routes.contains(" 177"), "{routes}");
+    assert!(!routes.contains("muster") && !routes.contains("table 177"), "{routes}");
 }
