@@ -1,55 +1,83 @@
-//! Commands to build and push images, as Kubernetes does not build any.
+//! Names of images that are built, and the commands that push them. Kubernetes builds none.
 
 use super::draft::{Draft, ManualStep};
-use super::secret_detection;
+use super::migration::BuiltImage;
 use super::unit::Unit;
+use crate::Objects;
+use muster_compose::project::Project;
 
-/// Adds the command that builds and pushes the image of a unit.
-pub(super) fn add_step(draft: &mut Draft<'_>, unit: &Unit, image: &str) {
-    let Some(build) = &unit.service.build else { return };
-    let context = draft.display_path(build.context.as_deref().unwrap_or("."));
-    let mut args: Vec<String> = ["docker", "build", "-t", image].map(str::to_owned).into();
-    let mut option = |name: &str, value: &str| {
-        args.push(name.to_owned());
-        args.push(value.to_owned());
-    };
-    if let Some(target) = &build.target {
-        option("--target", target);
+const TITLE: &str = "Images to build";
+
+/// Returns the name under which pods pull the image that Docker Compose builds as `local`.
+pub(super) fn image(draft: &mut Draft<'_>, unit: &Unit, local: &str) -> String {
+    let mut remote = local.to_owned();
+    let last = local.rsplit('/').next().unwrap_or(local);
+    if let Some(prefix) = &draft.options.image_prefix {
+        remote = format!("{}/{last}", prefix.trim_end_matches('/'));
     }
-    for platform in &build.platforms {
-        option("--platform", platform);
-    }
-    let mut description = format!("`{image}` of `{}`", unit.key);
-    for (name, value) in &build.args {
-        match value {
-            // The export is meant for a repository. Without a value, Docker reads the environment.
-            Some(value) if secret_detection::is_variable(name, value) => {
-                option("--build-arg", name);
-                description += &format!("; export the secret `{name}` first");
+    if let Some(digest) = draft.inputs.build_digests.get(&unit.key).filter(|_| !local.contains('@'))
+    {
+        remote = match last.split_once(':') {
+            None | Some((_, "latest")) => {
+                format!("{}:{digest}", remote.trim_end_matches(":latest"))
             }
-            Some(value) => option("--build-arg", &format!("{name}={value}")),
-            None => option("--build-arg", name),
-        }
-    }
-    if let Some(file) = &build.dockerfile {
-        let path = match file.starts_with('/') {
-            true => draft.display_path(file),
-            false => format!("{}/{file}", context.trim_end_matches('/')),
+            // A pipeline may push this tag itself, so it stays until it would hide a change.
+            Some(_) => {
+                let first = draft
+                    .choices
+                    .tags
+                    .entry(format!("{} {remote}", unit.key))
+                    .or_insert_with(|| digest.clone());
+                if draft.inputs.always_content_tags {
+                    first.clear();
+                }
+                if first == digest { remote } else { format!("{remote}-{digest}") }
+            }
         };
-        // This is the default.
-        if file != "Dockerfile" {
-            option("-f", &path);
+    }
+    let reason = format!("Kubernetes does not build images: it pulls `{remote}`");
+    let remedy = "build and push it as in MIGRATION.md; set your registry with `--image-prefix`";
+    draft.approximated(unit, "build", reason, remedy);
+    // Docker Compose knows all build options, and reads their secrets itself.
+    let mut commands =
+        vec![format!("{} build {}", draft.docker_compose(), shell_words::quote(&unit.key))];
+    commands
+        .extend((local != remote).then(|| shell_words::join(["docker", "tag", local, &remote])));
+    commands.push(shell_words::join(["docker", "push", &remote]));
+    let description = format!("`{}`, in the project's folder:", unit.key);
+    if draft.steps.insert(ManualStep {
+        title: TITLE,
+        description,
+        command: Some(commands.join(" &&\n  ")),
+    }) {
+        let image = BuiltImage {
+            service: unit.key.clone(),
+            local: local.to_owned(),
+            remote: remote.clone(),
+        };
+        draft.migration.images.push(image);
+    }
+    remote
+}
+
+/// Adds the commands for the images that only an overlay has, and warns about those that it builds differently.
+pub(super) fn add_overlay_steps(
+    base: &mut Objects,
+    overlay: &Objects,
+    base_project: &Project,
+    (name, project): (&str, &Project),
+) {
+    base.steps.extend(overlay.steps.iter().filter(|step| step.title == TITLE).cloned());
+    for (key, service) in &project.services {
+        if base_project
+            .services
+            .get(key)
+            .is_some_and(|other| other.build.is_some() && other.build != service.build)
+        {
+            let description = format!(
+                "The overlay `{name}` changes `build` of `{key}`, and the command above builds its image. For that of the base, export with `-f` and the first file alone."
+            );
+            base.steps.insert(ManualStep { title: TITLE, description, command: None });
         }
     }
-    args.push(context.clone());
-    let command = match &build.dockerfile_inline {
-        Some(_) => format!("docker compose build {}", unit.key),
-        None => shell_words::join(&args),
-    };
-    let step = ManualStep {
-        title: "Images to build",
-        description,
-        command: Some(format!("{command} && docker push {image}")),
-    };
-    draft.steps.insert(step);
 }

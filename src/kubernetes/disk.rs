@@ -3,6 +3,7 @@
 
 use std::fs;
 use std::io::Read;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 /// Maximum bytes in a ConfigMap or Secret: the API accepts 1 MiB, keys included.
@@ -29,10 +30,24 @@ pub enum Found {
     Missing,
 }
 
+/// The mode and owner of a file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Permissions {
+    /// The permission bits.
+    pub mode: u32,
+    /// The id of the owner.
+    pub uid: u32,
+}
+
 /// Where files are read from.
 pub trait Disk {
     /// Looks at a path.
     fn look(&self, path: &Path) -> Found;
+
+    /// The mode and owner of a file, if they are known.
+    fn permissions(&self, _path: &Path) -> Option<Permissions> {
+        None
+    }
 }
 
 /// The disk of this machine.
@@ -40,6 +55,11 @@ pub trait Disk {
 pub struct RealDisk;
 
 impl Disk for RealDisk {
+    fn permissions(&self, path: &Path) -> Option<Permissions> {
+        let metadata = fs::metadata(path).ok()?;
+        Some(Permissions { mode: metadata.mode() & 0o777, uid: metadata.uid() })
+    }
+
     fn look(&self, path: &Path) -> Found {
         let Ok(metadata) = fs::metadata(path) else { return Found::Missing };
         if metadata.is_file() {

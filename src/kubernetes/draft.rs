@@ -10,10 +10,14 @@ use super::object::{Body, ConfigMap, Map, Metadata, Object, Secret};
 use super::storage::Storage;
 use super::unit::Unit;
 use super::{Objects, Options, Secrets};
+use crate::choices::Choices;
+use crate::image::ImageFacts;
+use crate::inputs::Inputs;
+use crate::migration::Migration;
 use crate::network::references::ServiceRefs;
 use crate::output::yaml::is_printable;
 use crate::secret_detection::SecretValues;
-use muster_compose::project::Project;
+use muster_compose::project::{Healthcheck, Project};
 use muster_translate::{LocationIndex, Notes, Verdict};
 
 /// An object and its origin.
@@ -52,6 +56,14 @@ pub(super) struct Draft<'a> {
     pub(super) locations: &'a LocationIndex<'a>,
     pub(super) disk: &'a dyn Disk,
     pub(super) options: &'a Options,
+    pub(super) inputs: &'a Inputs,
+    /// Those of earlier exports, and of this one so far.
+    pub(super) choices: Choices,
+    pub(super) migration: Migration,
+    /// Units with `build`, by the name of their image.
+    pub(super) builders: BTreeMap<String, &'a Unit>,
+    /// Names of the Services that Ingresses lead to, by the name of the workload, unless they are the same.
+    pub(super) backends: BTreeMap<String, String>,
     pub(super) names: Names,
     pub(super) notes: Notes,
     pub(super) entries: Vec<Entry>,
@@ -66,8 +78,8 @@ pub(super) struct Draft<'a> {
     pub(super) levels: BTreeMap<String, SecurityLevel>,
     pub(super) storage: Storage,
     pub(super) references: ServiceRefs,
-    /// Volumes with claim templates, by the key of the unit. All units here become StatefulSets.
-    pub(super) templates: BTreeMap<String, Vec<String>>,
+    /// Keys of the units that become StatefulSets.
+    pub(super) stateful: BTreeSet<String>,
     /// Units whose replicas have an identity.
     pub(super) numbered: BTreeSet<String>,
     /// Services that only resolve while a unit is ready, and the units that wait for it, by its key.
@@ -100,6 +112,47 @@ impl Draft<'_> {
     /// The name of the project as a label value.
     pub(super) fn instance(&self) -> String {
         names::label(&self.project.name)
+    }
+
+    /// The unit that builds the image of another, which may be itself.
+    pub(super) fn builder(&self, unit: &Unit) -> Option<Unit> {
+        let other = || {
+            self.builders.get(unit.image(&self.project.name).trim_end_matches(":latest")).copied()
+        };
+        unit.service.build.as_ref().map(|_| unit).or_else(other).cloned()
+    }
+
+    pub(super) fn image(&self, unit: &Unit) -> ImageFacts {
+        let builder = self.builder(unit);
+        ImageFacts::of(
+            &unit.service,
+            builder.as_ref().and_then(|unit| unit.service.build.as_ref()),
+            self.disk,
+        )
+    }
+
+    /// The health check that Docker would run for a unit.
+    pub(super) fn health_check(&self, unit: &Unit) -> Option<Healthcheck> {
+        let of_image =
+            self.image(unit).check.or_else(|| self.inputs.image_checks.get(&unit.key).cloned());
+        crate::image::merge_checks(
+            unit.service.healthcheck.clone().unwrap_or_default(),
+            of_image.unwrap_or_default(),
+        )
+    }
+
+    /// The start of a `kubectl` command for the namespace.
+    pub(super) fn kubectl(&self) -> String {
+        self.options
+            .namespace
+            .as_ref()
+            .map_or_else(|| "kubectl".to_owned(), |name| format!("kubectl -n {name}"))
+    }
+
+    /// The start of a `docker compose` command for the project.
+    pub(super) fn docker_compose(&self) -> String {
+        let args = self.inputs.compose_args.iter().map(String::as_str);
+        shell_words::join(["docker", "compose", "-p", &self.project.name].into_iter().chain(args))
     }
 
     /// Adds an object of one unit.
@@ -253,8 +306,14 @@ impl Draft<'_> {
         let order =
             |entry: &Entry| (entry.object.metadata.name.clone(), entry.object.body.kind().1);
         self.entries.sort_by_key(order);
-        let Self { entries, notes, steps, expected, levels, .. } = self;
-        Objects { entries, notes, steps, expected, levels }
+        let Self {
+            entries, notes, steps, expected, levels, choices, backends, mut migration, ..
+        } = self;
+        migration.expected = expected.iter().cloned().collect();
+        let is_needed = |name: &&str| levels.values().any(|level| level.name == *name);
+        migration.security_level =
+            ["privileged", "baseline"].into_iter().find(is_needed).unwrap_or("restricted");
+        Objects { entries, notes, steps, expected, levels, choices, backends, migration }
     }
 
     /// Notes that a key is approximated.

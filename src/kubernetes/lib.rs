@@ -4,6 +4,7 @@
 //! `Objects` calls the modules in the order of the work:
 //!
 //! - `unit` lists what is exported and what shares a pod; `task` tells what ends; `references` finds who calls whom.
+//! - `choices` has the decisions of earlier exports, which `claims`, `workload` and `services` follow and extend.
 //! - `workload` makes each pod and what runs it, with `container`, `env`, `mounts`, `files`, `settings`, `security`,
 //!   `init_containers` and `placement`; `claims` makes the volumes; `replicas` gives pods numbers and names.
 //! - `services`, `routes` with `filters`, and `policies` make what leads to the pods.
@@ -13,9 +14,13 @@
 //! `validate` checks manifests as the API would.
 
 mod build;
+mod choices;
 mod deprecated;
 mod disk;
 mod draft;
+mod image;
+mod inputs;
+mod migration;
 mod names;
 mod network;
 mod object;
@@ -29,16 +34,23 @@ mod unit;
 mod validate;
 mod workloads;
 
-use self::network::{policies, references, routes, services};
-use self::output::{helm, kustomize, manifests};
+use self::network::{policies, references, rename, routes, services};
+use self::output::{apply, helm, kustomize, manifests, revisions};
 use self::storage::{claims, copy};
 use self::workloads::{replicas, workload};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use self::network::gateway::Gateway;
 pub use self::network::routes::RouteArg;
-pub use disk::{Disk, Found, RealDisk};
+pub use choices::Choices;
+pub use disk::{Disk, Found, Permissions, RealDisk};
+pub use image::dockerfile_instructions;
+pub use inputs::{Format, Inputs};
+pub use migration::{BuiltImage, COPIED_ANNOTATION, DataCopy, DataSource, HELPER_IMAGE, Migration};
+pub use names::label;
+pub use quantity::parse as parse_quantity;
 pub use report::Report;
+pub use secret_detection::is_variable as is_secret_variable;
 pub use validate::{Finding, validate};
 
 use self::secret_detection::SecretValues;
@@ -175,13 +187,63 @@ pub fn size(text: &str) -> Result<String, String> {
         .ok_or_else(|| format!("invalid size `{text}`: use a number with a unit, such as `10Gi`"))
 }
 
-/// Exports a project as manifests, one file per object.
-pub fn export(loaded: &Loaded, disk: &dyn Disk, options: &Options) -> Export {
-    let locations = LocationIndex::of(loaded);
-    let objects = Objects::from_project(&loaded.project, &locations, disk, options);
+/// Exports a project, and lists the work that is left.
+pub fn convert(
+    loaded: &Loaded,
+    format: Format<'_>,
+    disk: &dyn Disk,
+    options: &Options,
+    inputs: &Inputs,
+) -> (Export, Migration) {
+    let (project, locations) = (&loaded.project, LocationIndex::of(loaded));
+    let is_chart = matches!(format, Format::Helm { .. });
+    let profiles = if is_chart { Profiles::Switchable } else { Profiles::Fixed };
+    let mut objects = Objects::new(project, &locations, disk, (options, inputs, profiles));
     let report = report::from_objects(loaded, &objects, options);
-    let files = manifests::files(&objects, &locations, options, &report);
-    Export { files, report }
+    let mut files = match format {
+        Format::Manifests | Format::Stream => {
+            revisions::stamp(&mut objects, matches!(format, Format::Manifests).then_some(""));
+            manifests::files(&objects, &locations, options, &report)
+        }
+        Format::Kustomize(overlays) => {
+            revisions::stamp(&mut objects, Some(""));
+            let mut variants = Vec::new();
+            for (name, loaded) in overlays {
+                let (name, locations) = (names::label(name), LocationIndex::of(loaded));
+                let inputs = Inputs { earlier: objects.choices.clone(), ..inputs.clone() };
+                let mut own =
+                    Objects::new(&loaded.project, &locations, disk, (options, &inputs, profiles));
+                revisions::stamp(&mut own, Some(&format!("{name}/")));
+                objects.choices = own.choices.clone();
+                build::add_overlay_steps(&mut objects, &own, project, (&name, &loaded.project));
+                variants.push(kustomize::Variant { name, objects: own, locations });
+            }
+            kustomize::files(&objects, &locations, &variants, (options, &report))
+        }
+        Format::Helm { raw, active } => {
+            let source = helm::ChartSource {
+                project,
+                objects: &objects,
+                locations: &locations,
+                raw,
+                active,
+            };
+            helm::files(&source, options, &report)
+        }
+    };
+    let is_tree = matches!(format, Format::Kustomize(_));
+    if !files.iter().any(|file| file.path == ".gitignore") {
+        objects.choices.secret_digests.clear();
+    }
+    files.extend(objects.choices.files(if is_tree { "base/" } else { "" }));
+    files.extend((!is_chart).then(|| apply::script(&project.name, &objects, options, is_tree)));
+    files.sort_by(|a, b| a.path.cmp(&b.path));
+    (Export { files, report }, objects.migration)
+}
+
+/// Exports a project for the first time, as manifests.
+pub fn export(loaded: &Loaded, disk: &dyn Disk, options: &Options) -> Export {
+    convert(loaded, Format::Manifests, disk, options, &Inputs::default()).0
 }
 
 /// Only returns the report of an export.
@@ -191,52 +253,24 @@ pub fn report(loaded: &Loaded, disk: &dyn Disk, options: &Options) -> Report {
     report::from_objects(loaded, &objects, options)
 }
 
-/// Exports a project as a Kustomize tree: a base, and an overlay for each of `variants`, which are the project with
-/// other files or profiles.
+/// Exports a project for the first time, as [`Format::Kustomize`].
 pub fn kustomize(
     loaded: &Loaded,
     variants: &[(String, Loaded)],
     disk: &dyn Disk,
     options: &Options,
 ) -> Export {
-    let locations = LocationIndex::of(loaded);
-    let objects = Objects::from_project(&loaded.project, &locations, disk, options);
-    let report = report::from_objects(loaded, &objects, options);
-    let variants: Vec<kustomize::Variant<'_>> = variants
-        .iter()
-        .map(|(name, loaded)| {
-            let locations = LocationIndex::of(loaded);
-            let objects = Objects::from_project(&loaded.project, &locations, disk, options);
-            kustomize::Variant { name: names::label(name), objects, locations }
-        })
-        .collect();
-    let files = kustomize::files(&objects, &locations, &variants, (options, &report));
-    Export { files, report }
+    convert(loaded, Format::Kustomize(variants), disk, options, &Inputs::default()).0
 }
 
-/// Exports a project as a Helm chart. `loaded` has all profiles and `active` names those that are enabled. `raw` is
-/// the file before interpolation.
+/// Exports a project for the first time, as [`Format::Helm`].
 pub fn helm(
     loaded: &Loaded,
     (raw, active): (Option<&serde_json::Value>, &[String]),
     disk: &dyn Disk,
     options: &Options,
 ) -> Export {
-    let locations = LocationIndex::of(loaded);
-    // Helm sets the namespace.
-    let options = Options { namespace: None, ..options.clone() };
-    let choices = (&options, Profiles::Switchable);
-    let objects = Objects::with(&loaded.project, &locations, disk, choices);
-    let report = report::from_objects(loaded, &objects, &options);
-    let source = helm::ChartSource {
-        project: &loaded.project,
-        objects: &objects,
-        locations: &locations,
-        raw,
-        active,
-    };
-    let files = helm::files(&source, &report);
-    Export { files, report }
+    convert(loaded, Format::Helm { raw, active }, disk, options, &Inputs::default()).0
 }
 
 /// All objects, and the notes and steps for the report.
@@ -246,6 +280,9 @@ pub(crate) struct Objects {
     steps: IndexSet<draft::ManualStep>,
     expected: IndexSet<String>,
     levels: BTreeMap<String, draft::SecurityLevel>,
+    choices: Choices,
+    backends: BTreeMap<String, String>,
+    migration: Migration,
 }
 
 impl Objects {
@@ -265,24 +302,32 @@ impl Objects {
         disk: &dyn Disk,
         options: &Options,
     ) -> Self {
-        Self::with(project, locations, disk, (options, Profiles::Fixed))
+        Self::new(project, locations, disk, (options, &Inputs::default(), Profiles::Fixed))
     }
 
-    fn with(
+    fn new(
         project: &Project,
         locations: &LocationIndex<'_>,
         disk: &dyn Disk,
-        (options, profiles): (&Options, Profiles),
+        (options, inputs, profiles): (&Options, &Inputs, Profiles),
     ) -> Self {
         let mut names = names::Names::default();
         let units = Units::from_project(project, &mut names, profiles);
-        let renamed = units.iter().filter(|unit| unit.name != unit.key.to_ascii_lowercase());
-        let renamed = renamed.map(|unit| (unit.key.clone(), unit.name.clone())).collect();
+        let mut choices = inputs.earlier.clone();
+        choices.pull_secret = inputs.pull_secret.clone().or(choices.pull_secret);
+        let builders = units.iter().filter(|unit| unit.service.build.is_some());
+        let builders = builders
+            .map(|unit| (unit.image(&project.name).trim_end_matches(":latest").to_owned(), unit));
         let mut draft = Draft {
             project,
             locations,
             disk,
             options,
+            inputs,
+            choices,
+            migration: Migration::default(),
+            builders: builders.collect(),
+            backends: BTreeMap::new(),
             names,
             notes: Notes::default(),
             entries: Vec::new(),
@@ -291,35 +336,33 @@ impl Objects {
             expected: IndexSet::new(),
             omitted: BTreeSet::new(),
             levels: BTreeMap::new(),
-            storage: Storage::collect(&units),
+            storage: Storage::default(),
             references: references::find(project, &units, disk),
-            templates: BTreeMap::new(),
+            stateful: BTreeSet::new(),
             numbered: BTreeSet::new(),
             awaited: BTreeMap::new(),
             secret_values: SecretValues::collect(project),
-            renamed,
+            renamed: rename::replacements(&units),
         };
         let pods = units.pods();
+        let numbered = pods.iter().filter(|own| replicas::need_ordinals(&draft, own));
+        draft.numbered = numbered.map(|own| own[0].key.clone()).collect();
+        claims::assign(&mut draft, &units);
         for own in &pods {
-            let templates = claims::templates(&mut draft, own);
-            let is_numbered = replicas::need_ordinals(&draft, own);
-            if let (Some(leader), true) = (own.first(), is_numbered || !templates.is_empty()) {
-                draft.templates.insert(leader.key.clone(), templates);
-                draft.numbered.extend(is_numbered.then(|| leader.key.clone()));
-            }
-        }
-        for own in &pods {
+            workload::choose_kind(&mut draft, own[0]);
             workload::add(&mut draft, &units, own);
         }
         let reader = Reader::of(project);
-        for leader in pods.iter().filter_map(|own| own.first()) {
-            services::add(&mut draft, &units, leader);
-            routes::add(&mut draft, leader, &reader);
+        for own in &pods {
+            services::choose_addressing(&mut draft, &units, own[0]);
+            routes::add(&mut draft, own[0], &reader);
+            services::add(&mut draft, &units, own);
         }
+        rename::report_files(&mut draft, &units);
         policies::add(&mut draft, &units);
         policies::report_unisolated(&mut draft, &units);
-        claims::add_claims(&mut draft, &units);
-        copy::add_volume_steps(&mut draft, &units);
+        claims::add(&mut draft);
+        copy::add(&mut draft, &units);
         draft.finish()
     }
 }

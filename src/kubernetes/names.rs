@@ -20,17 +20,27 @@ pub(super) struct Names {
 impl Names {
     /// Returns a name for `text` that is unique for the kind, and always the same.
     pub(super) fn unique(&mut self, kind: &'static str, text: &str) -> String {
-        let key = (kind, text.to_owned());
+        self.unique_for(kind, text, "")
+    }
+
+    /// The same, for one of several things that want the same name.
+    pub(super) fn unique_for(&mut self, kind: &'static str, text: &str, id: &str) -> String {
+        let key = (kind, format!("{text}{id}"));
         if let Some(name) = self.assigned.get(&key) {
             return name.clone();
         }
         let mut name = label(text);
         if !self.taken.insert((kind, name.clone())) {
-            name = with_hash(&name, text);
+            name = with_hash(&name, &key.1);
             self.taken.insert((kind, name.clone()));
         }
         self.assigned.insert(key, name.clone());
         name
+    }
+
+    /// Marks names as taken, so that no text gets them.
+    pub(super) fn exclude(&mut self, kind: &'static str, names: impl Iterator<Item = String>) {
+        self.taken.extend(names.map(|name| (kind, name)));
     }
 
     /// Reserves valid names, so that other texts cannot get them.
@@ -49,7 +59,7 @@ pub(super) fn is_label(text: &str) -> bool {
 }
 
 /// Makes a valid name. If it is too long, a hash replaces the end.
-pub(super) fn label(text: &str) -> String {
+pub fn label(text: &str) -> String {
     let mut name = String::new();
     for c in text.chars() {
         let c = c.to_ascii_lowercase();

@@ -22,7 +22,7 @@ pub(super) fn cpus(cpus: f64) -> String {
 }
 
 /// The number that a text stands for; none when it is no quantity.
-pub(super) fn parse(text: &str) -> Option<f64> {
+pub fn parse(text: &str) -> Option<f64> {
     const UNITS: [(&str, f64); 13] = [
         ("Ki", 1024.0),
         ("Mi", 1_048_576.0),

@@ -74,7 +74,7 @@ fn steps(objects: &Objects, titles: &[&str], page: &mut String) {
         {
             let _ = writeln!(page, "- {description}");
             if let Some(command) = command {
-                let _ = write!(page, "\n  ```\n  {}\n  ```\n", command.replace('\n', "\n  "));
+                let _ = write!(page, "\n```\n{command}\n```\n");
             }
         }
     }

@@ -98,7 +98,7 @@ const NON_SECRET_SUFFIXES: &[&str] = &[
 const FILE_SUFFIXES: &[&str] = &[".pem", ".key", ".p12", ".pfx", ".jks", ".htpasswd", ".keystore"];
 
 /// Whether a variable is a secret.
-pub(super) fn is_variable(name: &str, value: &str) -> bool {
+pub fn is_variable(name: &str, value: &str) -> bool {
     if value.trim().is_empty() {
         return false;
     }

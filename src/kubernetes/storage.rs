@@ -1,80 +1,134 @@
-//! Who uses the volumes and folders of a project. Pure; `claims` makes objects of them.
+//! Who uses the volumes and bind mounts that hold data. `claims` gives each a claim.
 
 pub(crate) mod binds;
 pub(crate) mod claims;
+pub(crate) mod content;
 pub(crate) mod copy;
 pub(crate) mod files;
 pub(crate) mod mounts;
+pub(crate) mod nfs;
+pub(crate) mod prepare;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use self::binds::{BindKind, bind_kind};
+use super::choices::{AccessMode, Claim};
+use super::disk::Disk;
 use super::service::has_multiple_pods;
 use super::unit::Units;
-use muster_compose::project::MountType;
+use muster_compose::project::{MountType, VolumeMount};
 
-/// Who uses the volumes and folders of a project: the pods, by the keys of their leaders.
+/// The data of a project.
 #[derive(Debug, Default)]
 pub(super) struct Storage {
-    pub(super) users: BTreeMap<String, BTreeSet<String>>,
-    /// Who uses them while a profile disables the others.
-    fallback_users: BTreeMap<String, BTreeSet<String>>,
-    /// Volumes of services with several replicas.
-    multi_replica: BTreeSet<String>,
-    /// Claims of folders by their path.
-    pub(super) binds: BTreeMap<String, String>,
-    /// Volumes with claim templates.
-    pub(super) templates: BTreeSet<String>,
-    /// What claims are for: the volume's key, or the folder.
-    pub(super) claims: BTreeMap<String, String>,
+    /// By the key of the volume, or the path of the bind mount.
+    pub(super) data: BTreeMap<String, Data>,
+    /// A name for each set of pods that must share a node, by the keys of their leaders.
+    pub(super) node_groups: BTreeMap<String, String>,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum DataKind {
+    #[default]
+    Volume,
+    Folder,
+    File,
+}
+
+/// A volume, or a bind mount with data.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Data {
+    pub(super) kind: DataKind,
+    pub(super) claim: Claim,
+    /// The key in the Compose file that notes refer to.
+    pub(super) path: String,
+    /// Its mounts, with the keys of their units.
+    pub(super) mounts: Vec<(String, VolumeMount)>,
+    /// Keys of the leaders of the pods that mount it.
+    pub(super) pods: BTreeSet<String>,
+    /// Whether several pods can mount it at once.
+    pub(super) is_shared: bool,
+    /// Whether its content exists already: it is external, or on a file server.
+    pub(super) is_preexisting: bool,
+}
+
+impl Data {
+    pub(super) fn is_writable(&self) -> bool {
+        self.mounts.iter().any(|(_, mount)| !mount.read_only)
+    }
+
+    /// Returns true if several pods mount a claim that only one node can attach.
+    pub(super) fn needs_one_node(&self) -> bool {
+        let is_shared =
+            if self.claim.template.is_some() { self.pods.len() > 1 } else { self.is_shared };
+        is_shared && !self.is_preexisting && self.claim.access_mode == AccessMode::ReadWriteOnce
+    }
+}
+
+/// Finds the data of all units, without claims. `has_claim` tells whether an earlier export gave a path one.
+pub(super) fn collect(
+    units: &Units,
+    disk: &dyn Disk,
+    has_claim: impl Fn(&str) -> bool,
+) -> BTreeMap<String, Data> {
+    let mut all: BTreeMap<String, Data> = BTreeMap::new();
+    for unit in units.iter() {
+        let steps = unit.pre_start_steps();
+        for mount in std::iter::once(unit).chain(&steps).flat_map(|unit| &unit.service.volumes) {
+            let Some(source) = mount.source.as_ref().filter(|source| !source.is_empty()) else {
+                continue;
+            };
+            let (kind, path) = match mount.kind {
+                MountType::Volume => (DataKind::Volume, format!("volumes.{source}")),
+                MountType::Bind => (DataKind::Folder, format!("{}.volumes", unit.path)),
+                _ => continue,
+            };
+            let data =
+                all.entry(source.clone()).or_insert_with(|| Data { kind, path, ..Data::default() });
+            data.mounts.push((unit.key.clone(), mount.clone()));
+            for leader in units.pods_of(&unit.key) {
+                data.pods.insert(leader.key.clone());
+                data.is_shared |= data.pods.len() > 1
+                    || has_multiple_pods(&leader.service)
+                    || leader.is_autoscaled();
+            }
+        }
+    }
+    // If one mount of a path needs a claim, the others must see what it writes.
+    all.retain(|source, data| {
+        if data.kind == DataKind::Volume {
+            return true;
+        }
+        let kinds: Vec<BindKind> =
+            data.mounts.iter().map(|(_, mount)| bind_kind(disk, mount)).collect();
+        if kinds.iter().any(|kind| matches!(kind, BindKind::File | BindKind::DataFile)) {
+            data.kind = DataKind::File;
+        }
+        kinds.iter().any(|kind| matches!(kind, BindKind::Data | BindKind::DataFile))
+            || (data.is_writable() && has_claim(source))
+    });
+    all
 }
 
 impl Storage {
-    /// Reads all mounts.
-    pub(super) fn collect(units: &Units) -> Self {
-        let mut storage = Self::default();
-        for unit in units.iter() {
-            let pods: Vec<&str> = if units.is_init_container(&unit.key) {
-                units
-                    .completion_dependents(&unit.key)
-                    .iter()
-                    .map(|unit| units.leader(&unit.key))
-                    .collect()
-            } else {
-                vec![units.leader(&unit.key)]
-            };
-            for mount in &unit.service.volumes {
-                let Some(source) = mount.source.as_ref() else { continue };
-                if !matches!(mount.kind, MountType::Volume | MountType::Bind) {
-                    continue;
-                }
-                let users = storage.users.entry(source.clone()).or_default();
-                users.extend(pods.iter().map(|pod| (*pod).to_owned()));
-                if units.also_has_workload(&unit.key) {
-                    let colocated = storage.fallback_users.entry(source.clone()).or_default();
-                    colocated.insert(unit.key.clone());
-                }
-                let leader = units.get(units.leader(&unit.key)).unwrap_or(unit);
-                if has_multiple_pods(&leader.service) {
-                    storage.multi_replica.insert(source.clone());
-                }
-            }
+    pub(super) fn new(data: BTreeMap<String, Data>) -> Self {
+        // The scheduler only counts pods that match all terms of an affinity, so overlapping sets are merged.
+        let mut node_groups: BTreeMap<String, String> = BTreeMap::new();
+        for data in data.values().filter(|data| data.needs_one_node()) {
+            let merged: BTreeSet<String> =
+                data.pods.iter().filter_map(|pod| node_groups.get(pod).cloned()).collect();
+            let name = merged.first().unwrap_or(&data.claim.name);
+            node_groups
+                .values_mut()
+                .filter(|group| merged.contains(*group))
+                .for_each(|group| group.clone_from(name));
+            node_groups.extend(data.pods.iter().map(|pod| (pod.clone(), name.clone())));
         }
-        storage
+        Self { data, node_groups }
     }
 
-    /// Whether a claim may be written by one node at a time only.
-    pub(super) fn is_single_writer(&self, claim: &str) -> bool {
-        self.claims.get(claim).is_some_and(|source| !self.is_shared(source))
-    }
-
-    /// The owners of a claim.
-    pub(super) fn owners(&self, source: &str) -> Vec<String> {
-        let lookup = |map: &BTreeMap<String, BTreeSet<String>>| map.get(source).cloned();
-        lookup(&self.users).into_iter().chain(lookup(&self.fallback_users)).flatten().collect()
-    }
-
-    pub(super) fn is_shared(&self, source: &str) -> bool {
-        let is_used_twice = self.users.get(source).is_some_and(|users| users.len() > 1);
-        is_used_twice || self.multi_replica.contains(source)
+    /// The data that a pod mounts.
+    pub(super) fn of_pod<'a>(&'a self, leader: &'a str) -> impl Iterator<Item = &'a Data> {
+        self.data.values().filter(move |data| data.pods.contains(leader))
     }
 }

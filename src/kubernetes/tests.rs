@@ -3,6 +3,7 @@
 mod escaping;
 mod examples;
 mod options;
+mod reexport;
 mod rules;
 mod table_conformance;
 mod validation;

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use indexmap::IndexMap;
+use serde_json::Value;
 
-use super::names::Names;
+use super::names::{self, Names};
 use super::service::namespace_owner;
 use crate::workloads::task::{Dependencies, Task};
 use muster_compose::project::{DependsOnCondition, Project, Service};
@@ -27,6 +28,27 @@ pub(super) struct Unit {
 }
 
 impl Unit {
+    /// The name of its image in Docker Compose.
+    pub(super) fn image(&self, project: &str) -> String {
+        let own = self.service.image.as_deref().map(str::trim).filter(|image| !image.is_empty());
+        own.map_or_else(|| format!("{project}-{}", self.key).to_lowercase(), str::to_owned)
+    }
+
+    /// The steps of `pre_start`.
+    pub(super) fn pre_start_steps(&self) -> Vec<Self> {
+        let steps = self.service.other.get("pre_start").and_then(Value::as_array);
+        let step = |(index, value): (usize, &Value)| {
+            Some(Self {
+                key: self.key.clone(),
+                path: format!("{}.pre_start[{index}]", self.path),
+                name: names::label(&format!("{}-pre-start-{}", self.name, index + 1)),
+                service: serde_json::from_value(value.clone()).ok()?,
+                task: Task::Once,
+            })
+        };
+        steps.into_iter().flatten().enumerate().filter_map(step).collect()
+    }
+
     /// Returns true if an autoscaler sets its number of pods, by CPU or memory.
     pub(super) fn is_autoscaled(&self) -> bool {
         let AutoscaleConfig { rules, vertical: _, problems } = read(&self.key, &self.service);
@@ -152,6 +174,20 @@ impl Units {
     /// The leader of the pod that a unit is in. It shares its network.
     pub(super) fn leader<'a>(&'a self, key: &'a str) -> &'a str {
         self.leaders.get(key).map_or(key, String::as_str)
+    }
+
+    /// The leaders of all pods that run a unit.
+    pub(super) fn pods_of<'a>(&'a self, key: &'a str) -> Vec<&'a Unit> {
+        let (mut open, mut seen, mut leaders) = (vec![key], BTreeSet::new(), BTreeSet::new());
+        while let Some(key) = open.pop() {
+            if !self.is_init_container(key) || self.also_has_workload(key) {
+                leaders.insert(self.leader(key));
+            }
+            if self.is_init_container(key) && seen.insert(key) {
+                open.extend(self.waiting.get(key).into_iter().flatten().map(String::as_str));
+            }
+        }
+        leaders.into_iter().filter_map(|key| self.all.get(key)).collect()
     }
 
     /// Returns true if it runs as an init container of the units that wait for it.

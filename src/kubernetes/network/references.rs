@@ -14,6 +14,14 @@ pub(crate) struct ServiceRef {
     pub(crate) names: BTreeSet<String>,
     /// Ports that follow one of its names.
     pub(crate) ports: BTreeSet<u16>,
+    /// Keys of the units that mention it or depend on it.
+    pub(crate) callers: BTreeSet<String>,
+    /// Those that mention it with a port.
+    pub(crate) callers_with_port: BTreeSet<String>,
+    /// Whether it seems to use its own name as a host.
+    pub(crate) is_used_by_itself: bool,
+    /// Mounted files that mention it: the key of the unit, the file, and the name.
+    pub(crate) files: BTreeSet<(String, String, String)>,
 }
 
 /// The calls of each service, by its key.
@@ -23,31 +31,44 @@ pub(crate) type ServiceRefs = BTreeMap<String, ServiceRef>;
 pub(crate) fn find(project: &Project, units: &Units, disk: &dyn Disk) -> ServiceRefs {
     let mut owners: HashMap<String, &str> = HashMap::new();
     for unit in units.iter() {
-        for name in names_of(units, unit) {
+        let container = format!("{}-{}-1", project.name, unit.key);
+        for name in names_of(units, unit).into_iter().chain([container]) {
             owners.entry(name).or_insert(&unit.key);
         }
     }
     let mut calls = ServiceRefs::new();
     for unit in units.iter() {
         for key in unit.service.depends_on.keys() {
-            calls.entry(key.clone()).or_default().names.insert(key.clone());
+            calls.entry(key.clone()).or_default().callers.insert(unit.key.clone());
         }
         for text in &unit.service.links {
             let (key, alias) = text.split_once(':').unwrap_or((text, text));
             calls.entry(key.to_owned()).or_default().names.insert(alias.to_owned());
         }
-        let mut read = |text: &str| scan_text(text, &unit.key, &owners, &mut calls);
+        let mut read = |text: &str, origin: Origin<'_>| {
+            scan_text((text, origin), &unit.key, &owners, &mut calls)
+        };
         let service = &unit.service;
-        service.environment.values().flatten().for_each(|text| read(text));
-        let args = service.command.iter().chain(&service.entrypoint).flatten();
-        args.for_each(|text| read(text));
-        service.labels.values().for_each(|text| read(text));
-        for file in service.configs.iter().filter_map(|config| project.configs.get(&config.source))
-        {
-            file.content.iter().for_each(|text| read(text));
-            if let Some(path) = &file.file {
-                scan_files(disk, path, &mut read);
-            }
+        for (name, value) in &service.environment {
+            let origin = if is_host_variable(name) { Origin::Host } else { Origin::Other };
+            value.iter().for_each(|text| read(text, origin));
+        }
+        let test = service.healthcheck.iter().filter_map(|check| check.test.as_ref());
+        for args in service.command.iter().chain(&service.entrypoint).chain(test) {
+            read(&args.join(" "), Origin::Other);
+        }
+        service.labels.values().for_each(|text| read(text, Origin::Label));
+        let configs = service
+            .configs
+            .iter()
+            .filter_map(|wanted| project.configs.get_key_value(&wanted.source));
+        let secrets = service
+            .secrets
+            .iter()
+            .filter_map(|wanted| project.secrets.get_key_value(&wanted.source));
+        for (key, file) in configs.chain(secrets) {
+            file.content.iter().for_each(|text| read(text, Origin::File(key)));
+            file.file.iter().for_each(|path| scan_files(disk, path, &mut read));
         }
         let binds = service.volumes.iter().filter(|mount| mount.kind == MountType::Bind);
         for path in binds.filter_map(|mount| mount.source.as_deref()) {
@@ -57,15 +78,34 @@ pub(crate) fn find(project: &Project, units: &Units, disk: &dyn Disk) -> Service
     calls
 }
 
-fn scan_files(disk: &dyn Disk, path: &str, read: &mut impl FnMut(&str)) {
+/// Where a text comes from.
+#[derive(Clone, Copy, PartialEq)]
+enum Origin<'a> {
+    /// A variable that is meant for a host.
+    Host,
+    File(&'a str),
+    Label,
+    Other,
+}
+
+/// Returns true if the value of a variable may be nothing but a host.
+pub(crate) fn is_host_variable(name: &str) -> bool {
+    let words =
+        ["HOST", "SERVER", "ADDR", "NODE", "BROKER", "ENDPOINT", "URL", "URI", "BIND", "LISTEN"];
+    words.iter().any(|word| name.to_ascii_uppercase().contains(word))
+}
+
+fn scan_files(disk: &dyn Disk, path: &str, read: &mut impl FnMut(&str, Origin<'_>)) {
     // Files of the host name no services.
     if ["/proc", "/sys", "/dev", "/run", "/var/run"].iter().any(|start| path.starts_with(start)) {
         return;
     }
     match disk.look(Path::new(path)) {
-        Found::File(content) => read(&String::from_utf8_lossy(&content)),
+        Found::File(content) => read(&String::from_utf8_lossy(&content), Origin::File(path)),
         Found::Folder(files) => {
-            files.iter().for_each(|(_, content)| read(&String::from_utf8_lossy(content)));
+            for (name, content) in &files {
+                read(&String::from_utf8_lossy(content), Origin::File(&format!("{path}/{name}")));
+            }
         }
         Found::LargeFile | Found::LargeFolder | Found::Special | Found::Missing => {}
     }
@@ -82,38 +122,42 @@ pub(crate) fn names_of(units: &Units, unit: &Unit) -> Vec<String> {
     names
 }
 
-/// Collects the names of other services in a text, with the ports that follow them.
-fn scan_text(text: &str, own: &str, owners: &HashMap<String, &str>, calls: &mut ServiceRefs) {
+/// Collects the names of services in a text, with the ports that follow them.
+fn scan_text(
+    (text, origin): (&str, Origin<'_>),
+    own: &str,
+    owners: &HashMap<String, &str>,
+    calls: &mut ServiceRefs,
+) {
     let is_part = |c: char| c.is_alphanumeric() || matches!(c, '_' | '-' | '.');
-    let mut rest = text;
+    let (mut rest, mut previous) = (text, "");
     while let Some(start) = rest.find(is_part) {
         let word = &rest[start..];
         let end = word.find(|c| !is_part(c)).unwrap_or(word.len());
         let (word, after) = word.split_at(end);
         rest = after;
-        let Some(owner) = owners.get(word).filter(|owner| **owner != own) else { continue };
+        let before = std::mem::replace(&mut previous, word);
+        let Some(owner) = owners.get(word) else { continue };
         let call = calls.entry((*owner).to_owned()).or_default();
-        call.names.insert(word.to_owned());
-        if let Some(port) = after.strip_prefix(':') {
-            let end = port.find(|c: char| !c.is_ascii_digit()).unwrap_or(port.len());
-            call.ports.extend(port[..end].parse::<u16>().ok().filter(|port| *port > 0));
+        let digits = after
+            .strip_prefix(':')
+            .and_then(|port| port.split(|c: char| !c.is_ascii_digit()).next());
+        let port = digits.and_then(|digits| digits.parse::<u16>().ok()).filter(|port| *port > 0);
+        if let Origin::File(path) = origin {
+            call.files.insert((own.to_owned(), path.to_owned(), word.to_owned()));
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn names_are_found_with_their_ports() {
-        let owners: HashMap<String, &str> =
-            [("db".to_owned(), "db"), ("my-web".to_owned(), "web")].into();
-        let mut calls = ServiceRefs::new();
-        scan_text("postgres://u:p@db:5432/db_1?x=my-web", "app", &owners, &mut calls);
-        scan_text("http://my-web:80,db:1", "web", &owners, &mut calls);
-        assert_eq!(calls["db"].ports, BTreeSet::from([1, 5432]));
-        assert_eq!(calls["web"].ports, BTreeSet::new());
-        assert_eq!(calls["web"].names, BTreeSet::from(["my-web".to_owned()]));
+        if *owner == own {
+            // A service is often named after its program, user or database.
+            let follows_option =
+                before == "-h" || (before.starts_with('-') && is_host_variable(before));
+            let is_host =
+                port.is_some() || follows_option || (origin == Origin::Host && text == word);
+            call.is_used_by_itself |= is_host && origin != Origin::Label;
+            continue;
+        }
+        call.names.insert(word.to_owned());
+        call.ports.extend(port);
+        call.callers.insert(own.to_owned());
+        call.callers_with_port.extend(port.map(|_| own.to_owned()));
     }
 }

@@ -1,27 +1,71 @@
-//! Service names that are no names on Kubernetes, as `my_db`: where a value calls such a service,
-//! the name it has there is put in. Pure.
+//! Names that no Service can have, such as `my_db`. Replaces them where they are clearly hosts, and reports every other
+//! use. Pure.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use super::references::{is_host_variable, names_of};
 use crate::draft::Draft;
-use crate::unit::Unit;
+use crate::names;
+use crate::unit::{Unit, Units};
 
-/// Words in the name of a variable whose value may be nothing but a host.
-const HOST_KEYWORDS: [&str; 8] =
-    ["HOST", "SERVER", "ADDR", "NODE", "BROKER", "ENDPOINT", "URL", "URI"];
+/// The replacement of each such name. Aliases with dots are left alone, as they may be public names.
+pub(crate) fn replacements(units: &Units) -> BTreeMap<String, String> {
+    let mut renamed = BTreeMap::new();
+    for unit in units.iter() {
+        for name in names_of(units, unit) {
+            let lower = name.to_ascii_lowercase();
+            let is_invalid =
+                !name.contains('.') && !names::is_label(&lower) && !units.has_name(&name);
+            if lower != unit.name && (name == unit.key || is_invalid) {
+                renamed.insert(name, unit.name.clone());
+            }
+        }
+    }
+    renamed
+}
+
+/// Reports mounted files that contain such a name.
+pub(crate) fn report_files(draft: &mut Draft<'_>, units: &Units) {
+    let uses: Vec<_> = draft.references.values().flat_map(|found| found.files.clone()).collect();
+    for (key, path, old) in uses {
+        if let (Some(unit), Some(new)) = (units.get(&key), draft.renamed.get(&old).cloned()) {
+            report_use(draft, unit, ("volumes", &draft.display_path(&path)), (&old, &new));
+        }
+    }
+}
+
+fn report_use(
+    draft: &mut Draft<'_>,
+    unit: &Unit,
+    (key, place): (&str, &str),
+    (old, new): (&str, &str),
+) {
+    let reason = format!("`{place}` contains `{old}`, which does not resolve on Kubernetes");
+    draft.approximated(
+        unit,
+        key,
+        reason,
+        &format!("if it is a host name there, change it to `{new}`"),
+    );
+}
 
 /// The value of a variable with the names that hold on Kubernetes.
 pub(crate) fn in_value(draft: &mut Draft<'_>, unit: &Unit, variable: &str, text: &str) -> String {
-    let is_host = HOST_KEYWORDS.iter().any(|word| variable.to_ascii_uppercase().contains(word));
-    rewrite(draft, unit, "environment", text, is_host)
+    rewrite(draft, unit, ("environment", variable), text, is_host_variable(variable))
 }
 
 /// A word of a command with the names that hold on Kubernetes.
 pub(crate) fn in_arg(draft: &mut Draft<'_>, unit: &Unit, key: &str, text: &str) -> String {
-    rewrite(draft, unit, key, text, false)
+    rewrite(draft, unit, (key, key), text, false)
 }
 
-fn rewrite(draft: &mut Draft<'_>, unit: &Unit, key: &str, text: &str, is_host: bool) -> String {
+fn rewrite(
+    draft: &mut Draft<'_>,
+    unit: &Unit,
+    (key, place): (&str, &str),
+    text: &str,
+    is_host: bool,
+) -> String {
     let mut text = text.to_owned();
     // Put back below: a note needs the draft while the names are looked at.
     let renamed = std::mem::take(&mut draft.renamed);
@@ -38,6 +82,9 @@ fn rewrite(draft: &mut Draft<'_>, unit: &Unit, key: &str, text: &str, is_host: b
                 format!("`{old}` is called `{new}` on Kubernetes, so the value was changed");
             draft.approximated(unit, key, reason, "rename the service, with a-z, 0-9 and `-` only");
             text = found;
+        }
+        if text.split(|c| !is_name_char(c)).any(|word| word == old) {
+            report_use(draft, unit, (key, place), (old, new));
         }
     }
     draft.renamed = renamed;
@@ -58,7 +105,10 @@ fn replace_host(text: &str, old: &str, new: &str) -> String {
         let whole = !before.ends_with(is_name_char) && !after.starts_with(is_name_char);
         let is_behind = before.ends_with("//") || before.ends_with('@');
         let port = after.strip_prefix(':').unwrap_or_default();
-        let is_host = is_behind || port.starts_with(|c: char| c.is_ascii_digit());
+        // In `//my_db:password@my_db`, the first is a user.
+        let is_user =
+            after.split(['/', ' ', ',']).next().is_some_and(|authority| authority.contains('@'));
+        let is_host = !is_user && (is_behind || port.starts_with(|c: char| c.is_ascii_digit()));
         out.push_str(before);
         out.push_str(if whole && is_host { new } else { old });
         rest = after;

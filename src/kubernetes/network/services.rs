@@ -1,18 +1,20 @@
-//! A Service for every name that others call.
+//! A Service for every name of a service.
 //!
-//! It has the ports of the container, as other services use these in Compose. Published ports get another Service,
-//! with `--publish`. Without a known port the Service is headless: its name resolves to the pods.
+//! As in Docker Compose, a name resolves to the containers themselves, ready or not, so all their ports are open. The
+//! Services `NAME-ready`, `NAME-lb` and `NAME-published` only lead to pods that are ready.
 
 use std::collections::BTreeSet;
 
 use super::references;
+use crate::choices::{Addressing, Choices};
 use crate::draft::{self, Draft};
 use crate::object::{Body, ServicePort, ServiceSpec};
-use crate::service::{exposed, protocol};
+use crate::service::{exposed, has_multiple_pods, protocol};
 use crate::unit::{Unit, Units};
 use crate::workloads::replicas;
 use crate::workloads::task::Task;
 use crate::{Publish, names};
+use muster_translate::Verdict;
 
 /// Default ports of common images.
 const DEFAULT_PORTS: &[(&str, u16)] = &[
@@ -46,89 +48,192 @@ pub(crate) fn ready_name(
 ) -> String {
     let leader = units.leader(&unit.key).to_owned();
     let leader = units.get(&leader).cloned().unwrap_or_else(|| unit.clone());
-    if is_headless(draft, &leader) {
-        return leader.name;
-    }
-    let name = draft.names.unique("pod", &format!("{}-ready", leader.name));
+    let name = draft.names.unique_for("pod", &format!("{}-ready", leader.name), "/service");
     let awaited = draft.awaited.entry(leader.key).or_insert_with(|| (name.clone(), Vec::new()));
     awaited.1.extend(waiting);
     name
 }
 
-/// Returns true if its name resolves to the pods.
-fn is_headless(draft: &Draft<'_>, unit: &Unit) -> bool {
-    let deploy = unit.service.deploy.as_ref();
-    draft.templates.contains_key(&unit.key)
-        || deploy.and_then(|deploy| deploy.endpoint_mode.as_deref()) == Some("dnsrr")
-        || ports(draft, unit).is_empty()
+/// Returns true if a unit seems to listen on, or connect to, its own name.
+pub(crate) fn needs_own_name(draft: &Draft<'_>, unit: &Unit) -> bool {
+    unit.task == Task::LongRunning
+        && draft.references.get(&unit.key).is_some_and(|found| found.is_used_by_itself)
 }
 
-/// Adds the Services of a unit.
-pub(crate) fn add(draft: &mut Draft<'_>, units: &Units, unit: &Unit) {
+/// Returns true if the pod of a unit can have the unit's name as its host name.
+pub(crate) fn is_own_hostname(draft: &Draft<'_>, unit: &Unit) -> bool {
+    let service = &unit.service;
+    let is_single = !has_multiple_pods(service) && !unit.is_autoscaled();
+    !draft.stateful.contains(&unit.key)
+        && service.network_mode.as_deref() != Some("host")
+        && service.hostname.as_ref().map_or(is_single, |hostname| *hostname == unit.name)
+}
+
+/// Decides whether the name of a unit gets a cluster address, records that, and reports the consequences.
+pub(crate) fn choose_addressing(draft: &mut Draft<'_>, units: &Units, unit: &Unit) {
+    if matches!(unit.task, Task::Job(_)) {
+        return;
+    }
+    let found = draft.references.get(&unit.key).cloned().unwrap_or_default();
+    let callers = found.callers.iter().filter_map(|key| units.get(key));
+    let proxies: Vec<&Unit> =
+        callers.filter(|caller| draft.image(caller).caches_addresses).collect();
+    let mode = endpoint_mode(unit);
+    let is_safe = !found.is_used_by_itself && !draft.stateful.contains(&unit.key);
+    let has_known_callers =
+        proxies.iter().any(|proxy| found.callers_with_port.contains(&proxy.key));
+    let wants_address = mode == Some("vip") || (mode.is_none() && is_safe && has_known_callers);
+    let numbers: Vec<String> =
+        ports(draft, unit).iter().map(|port| port.port.to_string()).collect();
+    let wanted = if wants_address { Addressing::ClusterIp } else { Addressing::Headless };
+    let chosen = record_addressing(draft, &unit.name, wanted, !numbers.is_empty());
+    let change = format!("to change that, delete the Service and its entry in `{}`", Choices::FILE);
+    if chosen == Addressing::ClusterIp {
+        let cause = match proxies.first() {
+            _ if !wants_address => "from an earlier export".to_owned(),
+            Some(proxy) if mode.is_none() => {
+                format!("because `{}` resolves it only once", proxy.key)
+            }
+            _ => "for `endpoint_mode: vip`".to_owned(),
+        };
+        let reason = format!(
+            "its name has a cluster address, {cause}: only ready pods answer, and only on the ports {}",
+            numbers.join(", ")
+        );
+        let remedy = if wants_address { "list other ports under `expose`" } else { &change };
+        return draft.notes.add(unit.path.clone(), Verdict::Approximated, reason, remedy);
+    }
+    if mode == Some("vip") {
+        let remedy = if numbers.is_empty() { "list its ports under `expose`" } else { &change };
+        draft.ignored(unit, "deploy.endpoint_mode", "its Service is headless", remedy);
+    }
+    for proxy in proxies {
+        let reason = format!(
+            "`{}` may resolve its name only once, but every new pod has a new address",
+            proxy.key
+        );
+        let remedy = "set `deploy.endpoint_mode: vip`, or restart the proxy after an update";
+        draft.notes.add(unit.path.clone(), Verdict::Approximated, reason, remedy);
+    }
+}
+
+fn endpoint_mode(unit: &Unit) -> Option<&str> {
+    unit.service.deploy.as_ref()?.endpoint_mode.as_deref()
+}
+
+/// An earlier choice wins, because `clusterIP` is immutable.
+fn record_addressing(
+    draft: &mut Draft<'_>,
+    name: &str,
+    wanted: Addressing,
+    has_ports: bool,
+) -> Addressing {
+    let chosen = draft.choices.services.entry(name.to_owned()).or_insert(wanted);
+    if !has_ports {
+        *chosen = Addressing::Headless;
+    }
+    *chosen
+}
+
+/// The Service that balances connections between the ready pods of a unit.
+pub(crate) fn backend_name(draft: &mut Draft<'_>, unit: &Unit) -> String {
+    if draft.choices.services.get(&unit.name) == Some(&Addressing::ClusterIp) {
+        return unit.name.clone();
+    }
+    let name = draft.names.unique_for("pod", &format!("{}-lb", unit.name), "/service");
+    draft.backends.insert(unit.name.clone(), name.clone());
+    name
+}
+
+/// Adds the Services of a pod.
+pub(crate) fn add(draft: &mut Draft<'_>, units: &Units, members: &[&Unit]) {
+    let Some(unit) = members.first().filter(|unit| !matches!(unit.task, Task::Job(_))) else {
+        return;
+    };
+    let selector = draft::selector(&draft.instance(), &unit.name);
+    let balanced = ServiceSpec { selector, ports: ports(draft, unit), ..ServiceSpec::default() };
+    let ready = ServiceSpec { cluster_ip: Some("None".to_owned()), ..balanced.clone() };
+    let wanted = draft.choices.services.get(&unit.name).copied().unwrap_or(Addressing::Headless);
+    // As in Docker Swarm.
+    let is_ready_only = endpoint_mode(unit) == Some("dnsrr") && !needs_own_name(draft, unit);
+    // A service that joins the network of another has no name in Docker.
+    for member in members
+        .iter()
+        .filter(|member| member.key == unit.key || member.service.network_mode.is_none())
+    {
+        for name in service_names(draft, units, member) {
+            let spec = match record_addressing(draft, &name, wanted, !balanced.ports.is_empty()) {
+                Addressing::ClusterIp => balanced.clone(),
+                Addressing::Headless if is_ready_only => ready.clone(),
+                Addressing::Headless => {
+                    ServiceSpec { publish_not_ready_addresses: Some(true), ..ready.clone() }
+                }
+            };
+            draft.add(unit, &name, Body::Service { spec });
+            if name != unit.name {
+                draft.comment(format!("Another name of {}.", unit.name));
+            }
+        }
+    }
     if unit.task != Task::LongRunning {
         return;
     }
-    let ports = ports(draft, unit);
-    let call = draft.references.get(&unit.key).cloned().unwrap_or_default();
-    let is_called = !call.names.is_empty();
-    let is_stateful = draft.templates.contains_key(&unit.key);
-    let is_named = unit.service.networks.values().any(|network| !network.aliases.is_empty())
-        || unit.service.deploy.as_ref().is_some_and(|deploy| deploy.endpoint_mode.is_some());
-    let has_own = is_named
-        || is_called
-        || is_stateful
-        || !ports.is_empty()
-        || draft.awaited.contains_key(&unit.key);
-    if !has_own {
-        return;
-    }
-    let none = || Some("None".to_owned());
-    let cluster_ip = none().filter(|_| is_headless(draft, unit));
-    let selector = draft::selector(&draft.instance(), &unit.name);
-    let spec = ServiceSpec { cluster_ip, selector, ports: ports.clone(), ..ServiceSpec::default() };
-    draft.add(unit, &unit.name, Body::Service { spec: spec.clone() });
-    aliases(draft, units, unit, &spec);
     if draft.numbered.contains(&unit.key) {
         replicas::add_pod_services(draft, unit);
     }
     if let Some((name, waiting)) = draft.awaited.get(&unit.key).cloned() {
-        let spec = ServiceSpec { cluster_ip: none(), ports: Vec::new(), ..spec.clone() };
-        let (body, path) = (Body::Service { spec }, unit.path.clone());
+        let body = Body::Service { spec: ServiceSpec { ports: Vec::new(), ..ready } };
         // It belongs to those that wait, which a profile may disable.
-        draft.add_at(waiting, &unit.name, &name, body, path);
+        draft.add_at(waiting, &unit.name, &name, body, unit.path.clone());
         draft.comment(format!(
-            "Resolves only while {} is ready: what init containers wait for.",
+            "Resolves only while {} is ready. Init containers wait for it.",
             unit.name
         ));
     }
-    published(draft, unit, &spec);
+    let has_clients =
+        !unit.service.ports.is_empty() || has_multiple_pods(&unit.service) || unit.is_autoscaled();
+    if has_clients && !balanced.ports.is_empty() {
+        backend_name(draft, unit);
+    }
+    if let Some(name) = draft.backends.get(&unit.name).cloned() {
+        draft.add(unit, &name, Body::Service { spec: balanced.clone() });
+        draft.comment(format!("A stable address for the ready pods of {}.", unit.name));
+    }
+    published(draft, unit, &balanced);
 }
 
-/// Adds Services for aliases and links, and for other names that are called.
-fn aliases(draft: &mut Draft<'_>, units: &Units, unit: &Unit, spec: &ServiceSpec) {
-    let called = draft.references.get(&unit.key).map(|call| call.names.clone()).unwrap_or_default();
-    let optional = [&unit.service.container_name, &unit.service.hostname];
-    let mut seen = BTreeSet::from([unit.name.clone(), unit.key.clone()]);
-    for name in references::names_of(units, unit) {
-        if !seen.insert(name.clone()) {
-            continue;
-        }
-        let is_optional = optional.iter().any(|other| other.as_deref() == Some(name.as_str()));
-        if is_optional && !called.contains(&name) {
-            continue;
-        }
+/// The names of a unit that become Services. Reports the others.
+fn service_names(draft: &mut Draft<'_>, units: &Units, unit: &Unit) -> BTreeSet<String> {
+    let called =
+        draft.references.get(&unit.key).map(|found| found.names.clone()).unwrap_or_default();
+    let mut valid = BTreeSet::from([unit.name.clone()]);
+    for name in references::names_of(units, unit).into_iter().chain(called) {
         let lower = name.to_ascii_lowercase();
-        if !names::is_label(&lower) {
-            let reason = format!("`{name}` is not a valid Service name, so it does not resolve");
-            draft.ignored(unit, "networks", reason, "refer to the service by its own name");
+        if valid.contains(&lower) || name.contains("{{") {
             continue;
         }
-        if units.has_name(&lower) || units.has_name(&name) || draft.contains("Service", &lower) {
+        let reason = if !names::is_label(&lower) {
+            format!("`{name}` is not a valid Service name, so it does not resolve")
+        } else if units.has_name(&lower) || draft.contains("Service", &lower) {
+            format!("`{name}` only resolves to another service with that name")
+        } else {
+            valid.insert(lower);
             continue;
-        }
-        draft.add(unit, &lower, Body::Service { spec: spec.clone() });
-        draft.comment(format!("Another name of {}.", unit.name));
+        };
+        let remedy = format!("call it `{}`, also in images and stored settings", unit.name);
+        let is = |other: &Option<String>| other.as_ref() == Some(&name);
+        let key = if name == unit.key {
+            ""
+        } else if is(&unit.service.container_name) {
+            ".container_name"
+        } else if is(&unit.service.hostname) {
+            ".hostname"
+        } else {
+            ".networks"
+        };
+        draft.notes.add(format!("{}{key}", unit.path), Verdict::Approximated, reason, &remedy);
     }
+    valid
 }
 
 /// The ports of a unit: published, exposed or called by others. The default is that of its image.
@@ -212,8 +317,16 @@ fn published(draft: &mut Draft<'_>, unit: &Unit, spec: &ServiceSpec) {
     if ports.is_empty() {
         return;
     }
-    let name = draft.names.unique("pod", &format!("{}-published", unit.name));
+    let name = draft.names.unique_for("pod", &format!("{}-published", unit.name), "/service");
+    // This keeps the client's address. A node port would only answer on nodes with a pod.
+    let external_traffic_policy =
+        (draft.options.publish == Publish::LoadBalancer).then(|| "Local".to_owned());
+    if external_traffic_policy.is_none() {
+        let reason = "the cluster chooses the node port, and the service sees a node's address instead of the client's";
+        draft.approximated(unit, "ports.published", reason, "use `--publish load-balancer`");
+    }
     let kind = Some(kind.to_owned());
-    let spec = ServiceSpec { kind, cluster_ip: None, ports, ..spec.clone() };
+    let spec =
+        ServiceSpec { kind, cluster_ip: None, ports, external_traffic_policy, ..spec.clone() };
     draft.add(unit, &name, Body::Service { spec });
 }

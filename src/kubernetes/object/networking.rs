@@ -10,6 +10,7 @@ object! {
         #[serde(rename = "clusterIP")]
         cluster_ip: Option<String>,
         publish_not_ready_addresses: Option<bool>,
+        external_traffic_policy: Option<String>,
         selector: Map,
         ports: Vec<ServicePort>,
     }

@@ -14,6 +14,7 @@ object! {
     /// What runs in a pod, and how.
     PodSpec {
         os: Option<Os>,
+        image_pull_secrets: Vec<LocalName>,
         restart_policy: Option<String>,
         automount_service_account_token: Option<bool>,
         enable_service_links: Option<bool>,
@@ -126,6 +127,9 @@ object! {
         lifecycle: Option<Lifecycle>,
         security_context: Option<SecurityContext>,
         volume_mounts: Vec<VolumeMount>,
+        /// For an init container that the export adds, the container whose resources it gets.
+        #[serde(skip_serializing)]
+        helper_of: Option<String>,
     }
 
     /// A port a container listens on.
@@ -264,6 +268,7 @@ object! {
     KeyToPath {
         key: String,
         path: String,
+        mode: Option<u32>,
     }
 
     /// A volume that is deleted with the pod.
@@ -287,7 +292,8 @@ object! {
     /// Where pods go.
     Affinity {
         node_affinity: Option<NodeAffinity>,
-        pod_anti_affinity: Option<PodAntiAffinity>,
+        pod_affinity: Option<PodAffinity>,
+        pod_anti_affinity: Option<PodAffinity>,
     }
 
     /// Which nodes.
@@ -313,8 +319,8 @@ object! {
         values: Vec<String>,
     }
 
-    /// Not beside these pods.
-    PodAntiAffinity {
+    /// Pods to run beside, or to avoid.
+    PodAffinity {
         #[serde(rename = "requiredDuringSchedulingIgnoredDuringExecution")]
         required: Vec<PodTerm>,
     }

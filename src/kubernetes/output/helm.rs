@@ -19,7 +19,7 @@ use super::manifests;
 use crate::draft::Entry;
 use crate::object::{Body, Container};
 use crate::report::{self, Report};
-use crate::{File, Objects, names};
+use crate::{File, Objects, Options, names};
 use muster_compose::project::Project;
 use muster_translate::LocationIndex;
 use values::Values;
@@ -38,8 +38,25 @@ pub(crate) struct ChartSource<'a> {
     pub(crate) active: &'a [String],
 }
 
+impl ChartSource<'_> {
+    /// The Service that routes to a workload lead to.
+    fn backend<'a>(&'a self, workload: &'a str) -> &'a str {
+        self.objects.backends.get(workload).map_or(workload, String::as_str)
+    }
+
+    /// The name under which an object has its values. A backend Service has them under its workload.
+    fn values_name<'a>(&self, entry: &'a Entry) -> &'a str {
+        let metadata = &entry.object.metadata;
+        let workload = metadata.labels.get("app.kubernetes.io/name");
+        let is_service = matches!(entry.object.body, Body::Service { .. });
+        workload
+            .filter(|workload| is_service && self.backend(workload) == metadata.name)
+            .unwrap_or(&metadata.name)
+    }
+}
+
 /// The whole chart.
-pub(crate) fn files(source: &ChartSource<'_>, report: &Report) -> Vec<File> {
+pub(crate) fn files(source: &ChartSource<'_>, options: &Options, report: &Report) -> Vec<File> {
     let chart = names::label(&source.project.name);
     let mut values = Values::new(source, &chart);
     let mut files = Vec::new();
@@ -57,7 +74,7 @@ pub(crate) fn files(source: &ChartSource<'_>, report: &Report) -> Vec<File> {
         files.push(File { path: path.to_owned(), text });
     };
     add("Chart.yaml", boilerplate::chart(&chart, &source.project.name));
-    add("templates/_helpers.tpl", boilerplate::helpers(&chart));
+    add("templates/_helpers.tpl", boilerplate::helpers(&chart, &source.objects.choices));
     add("templates/NOTES.txt", boilerplate::notes(source));
     add("templates/tests/connection.yaml", boilerplate::test(source, &chart, &values));
     add(".helmignore", boilerplate::HELMIGNORE.to_owned());
@@ -66,12 +83,14 @@ pub(crate) fn files(source: &ChartSource<'_>, report: &Report) -> Vec<File> {
     let secrets = values.secret_text();
     add("values.yaml", values.text());
     let mut apply = format!("helm upgrade --install {chart} .");
+    if let Some(namespace) = &options.namespace {
+        apply.push_str(&format!(" --namespace {namespace} --create-namespace"));
+    }
     if let Some(text) = secrets {
         add(SECRET_VALUES, text);
         apply.push_str(&format!(" -f {SECRET_VALUES}"));
     }
     add("MIGRATION.md", report::page(source.objects, report, &apply));
-    files.sort_by(|a, b| a.path.cmp(&b.path));
     files
 }
 
@@ -101,7 +120,11 @@ fn optional_templates(source: &ChartSource<'_>, values: &Values) -> Vec<File> {
     for (name, _) in reachable(source) {
         let Some(entry) = source.objects.find("Service", name) else { continue };
         let labels = boilerplate::labels(&values.chart, name);
-        add(entry, "ingress", boilerplate::ingress(name, &values::key(name), &labels));
+        add(
+            entry,
+            "ingress",
+            boilerplate::ingress((name, source.backend(name)), &values::key(name), &labels),
+        );
     }
     files
 }

@@ -42,25 +42,25 @@ pub(crate) fn files(
     }
     let mut files = folder.finish();
     for variant in variants {
-        files.extend(overlay(objects, variant));
+        files.extend(overlay(objects, variant, options));
     }
     if files.iter().any(|file| file.path.contains("/secrets/")) {
         let text = GITIGNORE.to_owned();
         files.push(File { path: ".gitignore".to_owned(), text });
     }
-    let mut apply = "kubectl apply -k base".to_owned();
+    let mut apply = "sh apply.sh base".to_owned();
     for variant in variants {
-        apply.push_str(&format!("\nkubectl apply -k overlays/{}", variant.name));
+        apply.push_str(&format!("\n# or: sh apply.sh overlays/{}", variant.name));
     }
     let text = report::page(objects, report, &apply);
     files.push(File { path: "MIGRATION.md".to_owned(), text });
-    files.sort_by(|a, b| a.path.cmp(&b.path));
     files
 }
 
 /// The changes of an overlay.
-fn overlay(base: &Objects, variant: &Variant<'_>) -> Vec<File> {
+fn overlay(base: &Objects, variant: &Variant<'_>, options: &Options) -> Vec<File> {
     let mut folder = Folder::new(&format!("overlays/{}/", variant.name));
+    folder.namespace.clone_from(&options.namespace);
     folder.resources.push("../../base".to_owned());
     let key = |entry: &Entry| (entry.object.body.kind().1, entry.object.metadata.name.clone());
     let old: BTreeMap<_, &Entry> = base.entries.iter().map(|entry| (key(entry), entry)).collect();

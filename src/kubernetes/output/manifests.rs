@@ -6,7 +6,7 @@ use super::yaml::{self, is_printable};
 use crate::draft::Entry;
 use crate::object::{Body, Metadata, Object};
 use crate::report::{self, Report};
-use crate::{File, Objects, Options, names};
+use crate::{File, Objects, Options, Secrets, names};
 use muster_translate::LocationIndex;
 
 /// Digits of a content's hash in the name of its ConfigMap.
@@ -19,7 +19,10 @@ pub(crate) fn files(
     options: &Options,
     report: &Report,
 ) -> Vec<File> {
-    let entries = add_hash_suffixes(&objects.entries);
+    let mut entries = add_hash_suffixes(&objects.entries);
+    if options.secrets == Secrets::Plain {
+        encode_env_files(&mut entries);
+    }
     let mut files: Vec<File> = entries.iter().map(|entry| file(entry, locations)).collect();
     files.extend(options.namespace.as_ref().map(|name| File {
         // Applied before everything that is in it.
@@ -29,10 +32,9 @@ pub(crate) fn files(
     if files.iter().any(|file| file.path.starts_with("secrets/")) {
         files.push(File { path: ".gitignore".to_owned(), text: GITIGNORE.to_owned() });
     }
-    let apply = "kubectl apply -R -f .";
+    let apply = "sh apply.sh";
     let page = report::page(objects, report, apply);
     files.push(File { path: "MIGRATION.md".to_owned(), text: page });
-    files.sort_by(|a, b| a.path.cmp(&b.path));
     files
 }
 
@@ -77,6 +79,19 @@ fn add_hash_suffixes(entries: &[Entry]) -> Vec<Entry> {
         }
     }
     entries
+}
+
+/// Moves the variables of `env_file` from `stringData` to `data`. Otherwise a removed one would stay in its Secret, and
+/// pods would still get it.
+fn encode_env_files(entries: &mut [Entry]) {
+    for entry in entries.iter_mut().filter(|entry| entry.path.ends_with(".env_file")) {
+        if let Body::Secret(secret) = &mut entry.object.body {
+            let texts = std::mem::take(&mut secret.string_data).into_iter();
+            secret.data.extend(
+                texts.map(|(key, text)| (key, data_encoding::BASE64.encode(text.as_bytes()))),
+            );
+        }
+    }
 }
 
 /// One object as a file.

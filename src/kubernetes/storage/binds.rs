@@ -34,6 +34,8 @@ pub(crate) enum BindKind {
     File,
     /// A folder of settings.
     Config,
+    /// A file that is too large for a ConfigMap, or that a program keeps its state in.
+    DataFile,
     /// Everything else.
     Data,
 }
@@ -52,11 +54,15 @@ pub(crate) fn bind_kind(disk: &dyn Disk, mount: &VolumeMount) -> BindKind {
     }
     let target = mount.target.as_str();
     match disk.look(Path::new(source)) {
+        Found::LargeFile => BindKind::DataFile,
+        Found::File(content) if !mount.read_only && is_state(source, &content) => {
+            BindKind::DataFile
+        }
         Found::File(_) => BindKind::File,
         Found::Folder(files) if !files.is_empty() && is_config(mount, &files) => BindKind::Config,
         Found::Missing if has_extension(source) && has_extension(target) => BindKind::File,
         Found::Special => BindKind::Host(None),
-        Found::Folder(_) | Found::LargeFile | Found::LargeFolder | Found::Missing => BindKind::Data,
+        Found::Folder(_) | Found::LargeFolder | Found::Missing => BindKind::Data,
     }
 }
 
@@ -66,6 +72,12 @@ fn is_config(mount: &VolumeMount, files: &[(String, Vec<u8>)]) -> bool {
     let target = mount.target.as_str();
     let is_known = target.starts_with("/docker-entrypoint-initdb.d") || target.starts_with("/etc/");
     is_text && (mount.read_only || is_known)
+}
+
+/// Returns true for a database, a log or a certificate store.
+fn is_state(path: &str, content: &[u8]) -> bool {
+    let suffixes = [".db", ".sqlite", ".sqlite3", ".log", "/acme.json"];
+    content.starts_with(b"SQLite format 3") || suffixes.iter().any(|suffix| path.ends_with(suffix))
 }
 
 fn has_extension(path: &str) -> bool {

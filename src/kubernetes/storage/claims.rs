@@ -1,136 +1,319 @@
-//! Volumes and folders that outlive a pod, as claims: in a StatefulSet, or objects of their own.
+//! Claims for volumes and bind mounts. A claim is named after its source alone, and one from an earlier export is kept:
+//! any other claim would be empty.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use crate::draft::Draft;
-use crate::names;
-use crate::object::{
-    Body, ClaimSource, ClaimSpec, Map, Metadata, Nfs, PersistentClaim, Resources, Volume,
-    VolumeSpec,
-};
-use crate::service::{is_database, is_global};
+use super::{Data, DataKind, Storage, nfs};
+use crate::choices::{AccessMode, Choices, Claim, ClaimTemplate, TEMPLATE_SUB_PATH};
+use crate::draft::{self, Draft};
+use crate::object::{Body, ClaimSpec, Map, Metadata, PersistentClaim, Resources};
+use crate::service::{has_multiple_pods, is_database, is_global};
 use crate::unit::{Unit, Units};
 use crate::workloads::replicas;
 use crate::workloads::task::Task;
-use muster_compose::project::{MountType, Volume as Declared};
+use crate::{Options, names};
+use muster_compose::project::{Volume as Declared, parse_bytes};
+use muster_translate::Verdict;
 use muster_translate::extensions::standby;
 
-/// Volumes that become claim templates. If there are any, the workload is a StatefulSet.
-pub(crate) fn templates(draft: &mut Draft<'_>, units: &[&Unit]) -> Vec<String> {
-    let Some(leader) = units.first() else { return Vec::new() };
-    let is_one = leader.task == Task::LongRunning && !is_global(&leader.service);
-    if !is_one {
-        return Vec::new();
-    }
-    let is_database = is_database(&leader.service);
-    let mut keys = Vec::new();
-    for mount in units.iter().flat_map(|unit| &unit.service.volumes) {
-        let Some(key) = mount.source.as_ref().filter(|_| mount.kind == MountType::Volume) else {
-            continue;
+/// The name of a single file within its claim.
+const FILE_SUB_PATH: &str = "file";
+
+/// Chooses and records the claims of all data.
+pub(crate) fn assign(draft: &mut Draft<'_>, units: &Units) {
+    let has_claim = |source: &str| draft.choices.claims.contains_key(&draft.display_path(source));
+    let mut all = super::collect(units, draft.disk, has_claim);
+    let in_use: BTreeSet<String> = all.keys().map(|source| draft.display_path(source)).collect();
+    let external = draft.project.volumes.values().filter(|volume| volume.external);
+    let recorded =
+        draft.choices.claims.values().flat_map(|claim| [claim.name.clone(), claim.object_name(0)]);
+    draft.names.exclude("Claim", recorded.chain(external.map(|volume| names::label(&volume.name))));
+    draft.names.reserve(
+        "Claim",
+        in_use.iter().map(String::as_str).filter(|key| !draft.choices.claims.contains_key(*key)),
+    );
+    let mut new = Vec::new();
+    for (source, data) in &mut all {
+        let key = draft.display_path(source);
+        let declared = draft.project.volumes.get(source);
+        let is_remote = declared.and_then(nfs::parse).is_some();
+        let external = declared.filter(|volume| volume.external);
+        data.is_preexisting = is_remote || external.is_some();
+        let pods: Vec<&Unit> = data.pods.iter().filter_map(|key| units.get(key)).collect();
+        let earlier = external
+            .is_none()
+            .then(|| take_earlier(&mut draft.choices, &key, data, &in_use))
+            .flatten();
+        data.claim = match (external, earlier) {
+            (Some(volume), _) => Claim { name: names::label(&volume.name), ..Claim::default() },
+            (None, Some(claim)) => claim,
+            (None, None) => {
+                new.push(source.clone());
+                new_claim(draft, &key, data, &pods)
+            }
         };
-        let plain = draft
-            .project
+        apply_settings(draft, declared, &mut data.claim);
+        if data.kind != DataKind::Volume {
+            // The path may not exist on this machine, but the claim's layout is fixed.
+            let is_file = data.claim.sub_path.is_some()
+                || (data.kind == DataKind::File && !data.is_writable());
+            data.kind = if is_file { DataKind::File } else { DataKind::Folder };
+            data.claim.sub_path = is_file.then(|| FILE_SUB_PATH.to_owned());
+            let mount = mount_ids(data).next().filter(|_| key.starts_with('/'));
+            data.claim.mount = mount;
+        }
+        if external.is_none() {
+            draft.choices.claims.insert(key, data.claim.clone());
+        }
+        report_sharing(draft, source, data, &pods);
+    }
+    report_replaced(draft, new.iter().map(|source| &all[source]), &in_use);
+    report_nested(draft, &all);
+    draft.storage = Storage::new(all);
+}
+
+fn mount_ids(data: &Data) -> impl Iterator<Item = String> {
+    data.mounts.iter().map(|(unit, mount)| format!("{unit}:{}", mount.target))
+}
+
+/// Removes the recorded claim of a source from the choices. Recovered templates and moved paths have another key.
+fn take_earlier(
+    choices: &mut Choices,
+    key: &str,
+    data: &Data,
+    in_use: &BTreeSet<String>,
+) -> Option<Claim> {
+    if let Some(claim) = choices.claims.remove(key) {
+        return Some(claim);
+    }
+    let is_same = |other: &str, claim: &Claim| match data.kind {
+        DataKind::Volume => claim.template.is_some() && other == names::label(key),
+        DataKind::Folder | DataKind::File => {
+            claim.mount.as_ref().is_some_and(|id| mount_ids(data).any(|own| own == *id))
+        }
+    };
+    let (other, _) = choices
+        .claims
+        .iter()
+        .find(|(other, claim)| !in_use.contains(*other) && is_same(other, claim))?;
+    choices.claims.remove(&other.clone())
+}
+
+fn new_claim(draft: &mut Draft<'_>, key: &str, data: &Data, pods: &[&Unit]) -> Claim {
+    let name = match data.kind {
+        DataKind::Volume => key.to_owned(),
+        DataKind::Folder | DataKind::File => {
+            let last = key.rsplit('/').find(|part| !matches!(*part, "" | ".")).unwrap_or("project");
+            format!("{last}-{}", names::hash(key.as_bytes(), 6))
+        }
+    };
+    let mut claim = Claim { name: draft.names.unique("Claim", &name), ..Claim::default() };
+    let owner = pods.iter().find(|leader| needs_own_claims(draft, key, leader));
+    if let Some(leader) = owner.filter(|_| data.kind == DataKind::Volume && !data.is_preexisting) {
+        let first_ordinal = u32::from(draft.numbered.contains(&leader.key));
+        let position = leader
+            .service
             .volumes
-            .get(key)
-            .is_some_and(|volume| !volume.external && nfs(volume).is_none());
-        let users = draft.storage.users.get(key).map_or(0, BTreeSet::len);
-        let is_own = is_database || replicas::is_per_replica(draft, key);
-        if plain && users == 1 && is_own && !keys.contains(key) {
-            keys.push(key.clone());
-            draft.storage.templates.insert(key.clone());
+            .iter()
+            .take_while(|mount| mount.source.as_deref() != Some(key))
+            .count();
+        claim.template =
+            Some(ClaimTemplate { stateful_set: leader.name.clone(), first_ordinal, position });
+        let mut options = data.mounts.iter().map(|(_, mount)| mount.volume.as_ref());
+        let mounts_root =
+            options.any(|options| options.is_none_or(|options| options.subpath.is_none()));
+        claim.sub_path = mounts_root.then(|| TEMPLATE_SUB_PATH.to_owned());
+        return claim;
+    }
+    if data.is_preexisting || pods.iter().any(|leader| spans_nodes(leader)) {
+        claim.access_mode = AccessMode::ReadWriteMany;
+    }
+    claim.sub_path = (data.kind == DataKind::File).then(|| FILE_SUB_PATH.to_owned());
+    claim
+}
+
+/// Returns true if the replicas of a pod must not share a volume.
+fn needs_own_claims(draft: &Draft<'_>, key: &str, leader: &Unit) -> bool {
+    let service = &leader.service;
+    leader.task == Task::LongRunning
+        && !is_global(service)
+        && (replicas::is_per_replica(draft, key)
+            || (is_database(service) && has_multiple_pods(service)))
+}
+
+/// Returns true if the replicas of a pod cannot all run on one node.
+fn spans_nodes(leader: &Unit) -> bool {
+    let per_node =
+        leader.service.deploy.as_ref().and_then(|deploy| deploy.placement.max_replicas_per_node);
+    let has_host_port =
+        leader.service.ports.iter().any(|port| port.mode.as_deref() == Some("host"));
+    is_global(&leader.service)
+        || (has_multiple_pods(&leader.service) && (per_node == Some(1) || has_host_port))
+}
+
+/// Explicit settings override recorded ones, and defaults do not.
+fn apply_settings(draft: &Draft<'_>, declared: Option<&Declared>, claim: &mut Claim) {
+    let options = draft.options;
+    match declared.and_then(|volume| parse_bytes(volume.driver_opts.get("size")?)) {
+        Some(bytes) => claim.size = crate::quantity::bytes(bytes),
+        None if claim.size.is_empty() || options.volume_size != Options::default().volume_size => {
+            claim.size.clone_from(&options.volume_size);
+        }
+        None => {}
+    }
+    claim.storage_class = options.storage_class.clone().or(claim.storage_class.take());
+    if draft.inputs.shared_storage && claim.template.is_none() {
+        claim.access_mode = AccessMode::ReadWriteMany;
+    }
+}
+
+fn report_sharing(draft: &mut Draft<'_>, source: &str, data: &Data, pods: &[&Unit]) {
+    let users = draft::list(&data.pods.iter().cloned().collect::<Vec<_>>());
+    let name = data.claim.object_name(0);
+    let mut notes = Vec::new();
+    if data.is_preexisting {
+        notes.push((
+            format!(
+                "the claim `{name}` is mounted as it is, without the files and owner from the image"
+            ),
+            "",
+        ));
+    }
+    if data.needs_one_node() {
+        let reason =
+            format!("all pods of {users} run on one node, because they share the claim `{name}`");
+        notes.push((
+            reason,
+            "use `--shared-storage` if your storage class supports `ReadWriteMany`",
+        ));
+    } else if data.is_shared && data.claim.template.is_none() && !draft.inputs.shared_storage {
+        let reason =
+            format!("several pods mount it ({users}), so its storage must support `ReadWriteMany`");
+        notes.push((reason, "choose it with `--storage-class`"));
+    }
+    for leader in pods.iter().filter(|leader| has_multiple_pods(&leader.service)) {
+        let has_template = data.claim.is_template_of(&leader.name);
+        if has_template && !replicas::is_per_replica(draft, source) {
+            notes.push((format!("each replica of `{}` has its own claim", leader.key), ""));
+        } else if !has_template && data.is_writable() && needs_own_claims(draft, source, leader) {
+            let reason = format!("all replicas of `{}` write to the claim `{name}`", leader.key);
+            notes.push((reason, "give it a new volume with `{{.Task.Slot}}` in its name"));
         }
     }
-    keys
+    for (reason, remedy) in notes {
+        draft.notes.add(data.path.clone(), Verdict::Approximated, reason, remedy);
+    }
 }
 
-/// The claim templates of a StatefulSet.
-pub(crate) fn claim_templates(
-    draft: &Draft<'_>,
-    keys: &[String],
-    unit: &str,
-) -> Vec<PersistentClaim> {
-    let claim = |key: &String| PersistentClaim {
+/// Warns if claims are new while others are no longer mounted, as after a volume or folder was renamed.
+fn report_replaced<'a>(
+    draft: &mut Draft<'_>,
+    new: impl Iterator<Item = &'a Data>,
+    in_use: &BTreeSet<String>,
+) {
+    let unused: Vec<String> =
+        draft.choices.claims.keys().filter(|key| !in_use.contains(*key)).cloned().collect();
+    for data in new.filter(|_| !unused.is_empty()) {
+        let reason = format!(
+            "the claim `{}` is new and empty, and the data of {} is no longer mounted",
+            data.claim.name,
+            draft::list(&unused)
+        );
+        let remedy = format!(
+            "if you renamed it, move its old entry in `{}` to the new key, and export again",
+            Choices::FILE
+        );
+        draft.notes.add(data.path.clone(), Verdict::Approximated, reason, &remedy);
+    }
+}
+
+fn report_nested(draft: &mut Draft<'_>, all: &BTreeMap<String, Data>) {
+    for (source, data) in all.iter().filter(|(_, data)| data.kind != DataKind::Volume) {
+        let mut parents = source.rmatch_indices('/').map(|(at, _)| &source[..at]);
+        if let Some(parent) = parents.find(|parent| all.contains_key(*parent)) {
+            let reason = format!(
+                "`{}` and `{}` have separate claims: changes in one do not show in the other",
+                draft.display_path(source),
+                draft.display_path(parent)
+            );
+            draft.notes.add(
+                data.path.clone(),
+                Verdict::Approximated,
+                reason,
+                "use one named volume with `subpath`",
+            );
+        }
+    }
+}
+
+/// The claim templates of a StatefulSet. They are immutable, so those that are no longer mounted stay.
+pub(crate) fn templates(draft: &Draft<'_>, workload: &str) -> Vec<PersistentClaim> {
+    let mut own: Vec<&Claim> =
+        draft.choices.claims.values().filter(|claim| claim.is_template_of(workload)).collect();
+    own.sort_by_key(|claim| claim.template.as_ref().map(|template| template.position));
+    let template = |claim: &Claim| PersistentClaim {
         metadata: Metadata {
-            name: names::label(key),
-            labels: crate::draft::selector(&draft.instance(), unit),
+            name: claim.name.clone(),
+            labels: draft::selector(&draft.instance(), workload),
             ..Metadata::default()
         },
-        spec: claim_spec(draft, key, &["ReadWriteOnce"]),
+        spec: spec(claim),
     };
-    keys.iter().map(claim).collect()
+    own.into_iter().map(template).collect()
 }
 
-fn claim_spec(draft: &Draft<'_>, key: &str, modes: &[&str]) -> ClaimSpec {
-    let size = draft.project.volumes.get(key).and_then(|volume| {
-        let given = volume.driver_opts.get("size")?;
-        muster_compose::project::parse_bytes(given).map(crate::quantity::bytes)
-    });
-    let size = size.unwrap_or_else(|| draft.options.volume_size.clone());
+pub(crate) fn spec(claim: &Claim) -> ClaimSpec {
     ClaimSpec {
-        access_modes: modes.iter().map(|mode| (*mode).to_owned()).collect(),
-        storage_class_name: draft.options.storage_class.clone(),
+        access_modes: vec![format!("{:?}", claim.access_mode)],
+        storage_class_name: claim.storage_class.clone(),
         volume_name: None,
         resources: Resources {
-            requests: [("storage".to_owned(), size)].into(),
+            requests: [("storage".to_owned(), claim.size.clone())].into(),
             limits: Map::new(),
         },
     }
 }
 
-/// A named volume in a pod.
-pub(crate) fn volume(draft: &mut Draft<'_>, key: &str) -> Volume {
-    let claim_name = claim_name(draft, key);
-    Volume { persistent_volume_claim: Some(ClaimSource { claim_name }), ..Volume::default() }
-}
-
-fn claim_name(draft: &mut Draft<'_>, key: &str) -> String {
-    let external = draft.project.volumes.get(key).filter(|volume| volume.external);
-    let Some(external) = external else {
-        let name = draft.names.unique("Claim", key);
-        draft.storage.claims.insert(name.clone(), key.to_owned());
-        return name;
-    };
-    let name = names::label(&external.name);
-    draft.storage.claims.insert(name.clone(), key.to_owned());
-    draft.expected.insert(format!("PersistentVolumeClaim/{name}"));
-    name
-}
-
-/// Adds the claims of volumes that have no claim template.
-pub(crate) fn add_claims(draft: &mut Draft<'_>, units: &Units) {
-    let users: Vec<(String, BTreeSet<String>)> =
-        draft.storage.users.iter().map(|(key, users)| (key.clone(), users.clone())).collect();
-    let mounts = units.iter().flat_map(|unit| &unit.service.volumes);
-    let named = mounts.filter(|mount| mount.kind == MountType::Volume);
-    let named: BTreeSet<&String> = named.filter_map(|mount| mount.source.as_ref()).collect();
-    for (key, users) in users {
-        let Some(declared) = draft.project.volumes.get(&key).cloned() else { continue };
-        if declared.other.contains_key(standby::KEY) {
-            let path = format!("volumes.{key}.{}", standby::KEY);
+/// Adds the claims that are neither external nor from a template.
+pub(crate) fn add(draft: &mut Draft<'_>) {
+    for (source, data) in draft.storage.data.clone() {
+        let declared = draft.project.volumes.get(&source);
+        if declared.is_some_and(|volume| volume.other.contains_key(standby::KEY)) {
             let reason = "Kubernetes has no standby copies of volumes";
             let remedy = "choose replicated storage with `--storage-class`";
-            draft.notes.add(path, muster_translate::Verdict::Ignored, reason, remedy);
+            draft.notes.add(
+                format!("{}.{}", data.path, standby::KEY),
+                Verdict::Ignored,
+                reason,
+                remedy,
+            );
         }
-        if declared.external || draft.storage.templates.contains(&key) || !named.contains(&key) {
+        if declared.is_some_and(|volume| volume.external) || data.claim.template.is_some() {
             continue;
         }
-        let mode = access_mode(draft, &key, &format!("volumes.{key}"), &users);
-        let name = draft.names.unique("Claim", &key);
-        let mut spec = claim_spec(draft, &key, &[mode]);
-        let owners = draft.storage.owners(&key);
-        let path = format!("volumes.{key}");
-        if let Some((nfs, options)) = nfs(&declared) {
-            add_nfs(draft, &owners, (&name, &path), (nfs, options), &mut spec);
+        let (name, mut spec) = (&data.claim.name, spec(&data.claim));
+        let owners: Vec<String> = data.pods.into_iter().collect();
+        if let Some(server) = declared.and_then(nfs::parse) {
+            nfs::add_volume(draft, &owners, (name, &data.path), server, &mut spec);
         }
-        report_options(draft, &key, &declared);
-        draft.add_at(owners, &name.clone(), &name, Body::PersistentVolumeClaim { spec }, path);
-        set_labels(draft, &declared);
+        draft.add_at(owners, name, name, Body::PersistentVolumeClaim { spec }, data.path);
+        if let Some(declared) = declared {
+            report_options(draft, &source, declared);
+            set_labels(draft, declared);
+        } else if data.kind != DataKind::Volume {
+            // `choices::recover` reads this line.
+            let kind = if data.kind == DataKind::File { "file" } else { "folder" };
+            draft.comment(format!(
+                "Was the {kind} {}. It is empty at first: see MIGRATION.md.",
+                draft.display_path(&source)
+            ));
+        }
     }
 }
 
 /// Notes driver options that claims lack.
 fn report_options(draft: &mut Draft<'_>, key: &str, declared: &Declared) {
-    let is_nfs = nfs(declared).is_some();
+    let is_nfs = nfs::parse(declared).is_some();
     let others = declared.driver_opts.keys().filter(|name| {
         *name != "size" && !(is_nfs && matches!(name.as_str(), "type" | "device" | "o"))
     });
@@ -141,11 +324,10 @@ fn report_options(draft: &mut Draft<'_>, key: &str, declared: &Declared) {
                 format!("the claim is empty instead of `{device}` on the host")
             }
             Some(_) | None => {
-                format!("claims do not support these options: {}", crate::draft::list(&others))
+                format!("claims do not support these options: {}", draft::list(&others))
             }
         };
-        let (path, verdict) =
-            (format!("volumes.{key}.driver_opts"), muster_translate::Verdict::Ignored);
+        let (path, verdict) = (format!("volumes.{key}.driver_opts"), Verdict::Ignored);
         draft.notes.add(path, verdict, reason, "use a storage class that supports them");
     }
 }
@@ -158,100 +340,4 @@ fn set_labels(draft: &mut Draft<'_>, declared: &Declared) {
             entry.object.metadata.annotations.insert(key.clone(), value.clone());
         }
     }
-}
-
-fn access_mode(
-    draft: &mut Draft<'_>,
-    source: &str,
-    path: &str,
-    users: &BTreeSet<String>,
-) -> &'static str {
-    if !draft.storage.is_shared(source) {
-        return "ReadWriteOnce";
-    }
-    let users: Vec<String> = users.iter().cloned().collect();
-    let reason = format!(
-        "several pods mount it ({}), so it needs a storage class that supports `ReadWriteMany`",
-        crate::draft::list(&users)
-    );
-    let verdict = muster_translate::Verdict::Approximated;
-    draft.notes.add(path.to_owned(), verdict, reason, "choose one with `--storage-class`");
-    "ReadWriteMany"
-}
-
-/// Returns true if the files are on a file server, which pods can mount too.
-pub(crate) fn is_remote(volume: &Declared) -> bool {
-    nfs(volume).is_some()
-}
-
-/// The server and folder of a volume on NFS, and the other options.
-fn nfs(volume: &Declared) -> Option<(Nfs, Vec<String>)> {
-    let kind = volume.driver_opts.get("type")?;
-    if !kind.starts_with("nfs") {
-        return None;
-    }
-    let path = volume.driver_opts.get("device")?.trim_start_matches(':').to_owned();
-    let options = volume.driver_opts.get("o").map_or("", String::as_str);
-    let (mut server, mut others) = (None, Vec::new());
-    for option in options.split(',').filter(|option| !option.is_empty()) {
-        match option.split_once('=') {
-            Some(("addr", address)) => server = Some(address.to_owned()),
-            _ if matches!(option, "rw" | "ro") => {}
-            _ => others.push(option.to_owned()),
-        }
-    }
-    if kind == "nfs4" && !others.iter().any(|option| option.contains("vers=")) {
-        others.push("nfsvers=4".to_owned());
-    }
-    Some((Nfs { server: server?, path }, others))
-}
-
-fn add_nfs(
-    draft: &mut Draft<'_>,
-    owners: &[String],
-    (name, path): (&str, &str),
-    (nfs, mount_options): (Nfs, Vec<String>),
-    claim: &mut ClaimSpec,
-) {
-    // PersistentVolumes have no namespace.
-    let volume = names::label(&format!("{}-{name}", draft.project.name));
-    let spec = VolumeSpec {
-        capacity: claim.resources.requests.clone(),
-        access_modes: claim.access_modes.clone(),
-        persistent_volume_reclaim_policy: Some("Retain".to_owned()),
-        mount_options,
-        nfs: Some(nfs),
-    };
-    // With the default class, the cluster would create another volume.
-    claim.storage_class_name = Some(String::new());
-    claim.volume_name = Some(volume.clone());
-    let body = Body::PersistentVolume { spec };
-    draft.add_at(owners.to_vec(), name, &volume, body, path.to_owned());
-    if let Some(entry) = draft.entries.last_mut() {
-        entry.object.metadata.namespace = None;
-    }
-}
-
-/// The claim for a folder with data. All services that mount the folder share it.
-pub(crate) fn bind_claim(draft: &mut Draft<'_>, unit: &Unit, source: &str) -> String {
-    if let Some(name) = draft.storage.binds.get(source) {
-        return name.clone();
-    }
-    let last = source.trim_end_matches('/').rsplit('/').next().unwrap_or(source);
-    let last = if last.is_empty() { "data" } else { last };
-    let name = draft.names.unique("Claim", &format!("{}-{last}", unit.name));
-    draft.storage.binds.insert(source.to_owned(), name.clone());
-    draft.storage.claims.insert(name.clone(), source.to_owned());
-    let users = draft.storage.users.get(source).cloned().unwrap_or_default();
-    let path = format!("{}.volumes", unit.path);
-    let mode = access_mode(draft, source, &path, &users);
-    let spec = claim_spec(draft, "", &[mode]);
-    let owners = draft.storage.owners(source);
-    draft.add_at(owners, &unit.name, &name, Body::PersistentVolumeClaim { spec }, path);
-    let source = draft.display_path(source);
-    draft.comment(format!(
-        "Was the folder {source}. It is empty at first: MIGRATION.md says how to"
-    ));
-    draft.comment("fill it.");
-    name
 }

@@ -1,140 +1,124 @@
-//! Commands that copy the data of volumes and folders into new claims.
+//! The data that belongs in claims, and a script that copies it.
 //!
-//! They first stop what writes there, on both sides, as a database breaks if its files change. Then a pod unpacks an
-//! archive. It deletes what a database created at its first start.
+//! The script stops every user on both sides before it copies anything, so that related volumes stay consistent.
 
 use std::collections::BTreeSet;
 
-use super::claims;
-use crate::draft::{Draft, ManualStep};
-use crate::names;
+use serde_json::json;
+
+use super::{DataKind, claims};
+use crate::draft::{self, Draft, ManualStep};
+use crate::migration::{COPIED_ANNOTATION, DataCopy, DataSource, HELPER_IMAGE};
+use crate::object::{Body, Metadata, Object};
 use crate::output::yaml;
-use crate::service::{is_global, namespace_owner, replicas};
-use crate::unit::{Unit, Units};
+use crate::service::replicas;
+use crate::unit::Units;
 use crate::workloads::replicas::volume_names;
-use crate::workloads::task::Task;
-use muster_compose::project::MountType;
 
-/// Image of the pod that receives the files.
-const IMAGE: &str = "busybox:1.37";
-
-/// Where that pod has the files of a StatefulSet's claim.
-const CLAIM_MOUNT_PATH: &str = "/to/data";
-
-/// Adds the commands for a folder.
-pub(crate) fn add_folder_steps(
-    draft: &mut Draft<'_>,
-    unit: &Unit,
-    (source, claim): (&str, &str),
-    target: &str,
-) {
-    let source = draft.display_path(source);
-    let from = format!("tar -C {} -c .", shell_words::quote(&source));
-    let message = format!("`{source}` into the claim `{claim}`, `{target}` of `{}`", unit.name);
-    let leader = leader(draft, unit);
-    add(draft, (message, &from), (unit, &leader), (claim, "/to"));
-}
-
-/// Adds the commands for named volumes.
-pub(crate) fn add_volume_steps(draft: &mut Draft<'_>, units: &Units) {
-    let mut seen = BTreeSet::new();
-    for unit in units.iter().filter(|unit| unit.task == Task::LongRunning) {
-        for mount in &unit.service.volumes {
-            let Some(key) = mount.source.as_ref().filter(|_| mount.kind == MountType::Volume)
-            else {
-                continue;
-            };
-            let Some(declared) = draft.project.volumes.get(key) else { continue };
-            if declared.external || claims::is_remote(declared) || !seen.insert(key.clone()) {
-                continue;
-            }
-            let leader = units.get(units.leader(&unit.key)).unwrap_or(unit);
-            let is_own = draft.templates.get(&leader.key).is_some_and(|keys| keys.contains(key));
-            // StatefulSets mount this folder of a claim, unless the file has a `subpath`.
-            let has_path = mount.volume.as_ref().is_some_and(|options| options.subpath.is_some());
-            let to = if is_own && !has_path { CLAIM_MOUNT_PATH } else { "/to" };
-            let target = &mount.target;
-            let n_claims = if is_own { replicas(&leader.service).max(1) } else { 1 };
-            let first = u32::from(draft.numbered.contains(&leader.key));
-            for (ordinal, volume) in
-                (first..).zip(volume_names(draft, unit, &declared.name, n_claims))
-            {
-                let claim = if is_own {
-                    format!("{}-{}-{ordinal}", names::label(key), leader.name)
-                } else {
-                    draft.names.unique("Claim", key)
-                };
-                let message = format!(
-                    "the volume `{volume}` into the claim `{claim}`, `{target}` of `{}`",
-                    unit.name
-                );
-                let from =
-                    format!("docker run --rm -v {volume}:/from:ro busybox tar -C /from -c .");
-                add(draft, (message, &from), (leader, &leader.name), (&claim, to));
-            }
+/// Lists the data to copy, and adds the script to MIGRATION.md.
+pub(crate) fn add(draft: &mut Draft<'_>, units: &Units) {
+    let (mut copies, mut workloads) = (Vec::new(), BTreeSet::new());
+    for (source, data) in &draft.storage.data {
+        let declared = draft.project.volumes.get(source);
+        let is_external = declared.is_some_and(|volume| volume.external);
+        let is_tmpfs = declared.is_some_and(|volume| {
+            volume.driver_opts.get("type").is_some_and(|kind| kind == "tmpfs")
+        });
+        if is_tmpfs || (data.is_preexisting && !is_external) {
+            continue;
         }
+        let pods: Vec<_> = data.pods.iter().filter_map(|key| units.get(key)).collect();
+        let owner = pods.iter().find(|leader| data.claim.is_template_of(&leader.name));
+        let sources = match (data.kind, declared.zip(owner.or(pods.first()))) {
+            (DataKind::Folder, _) => vec![DataSource::Folder(source.into())],
+            (DataKind::File, _) => vec![DataSource::File(source.into())],
+            (DataKind::Volume, Some((declared, unit))) => {
+                let n_claims = owner.map_or(1, |leader| replicas(&leader.service).max(1));
+                volume_names(draft, unit, &declared.name, n_claims)
+                    .into_iter()
+                    .map(DataSource::Volume)
+                    .collect()
+            }
+            (DataKind::Volume, None) => continue,
+        };
+        let services: BTreeSet<&String> = data.mounts.iter().map(|(unit, _)| unit).collect();
+        for (replica, source) in (0..).zip(sources) {
+            let claim = data.claim.object_name(replica);
+            let metadata = Metadata {
+                name: claim.clone(),
+                namespace: draft.options.namespace.clone(),
+                ..Metadata::default()
+            };
+            let implied = Object {
+                metadata,
+                body: Body::PersistentVolumeClaim { spec: claims::spec(&data.claim) },
+            };
+            let object = draft
+                .entry("PersistentVolumeClaim", &claim)
+                .map_or(&implied, |entry| &entry.object);
+            copies.push(DataCopy {
+                source,
+                claim,
+                sub_path: data.claim.sub_path.clone().unwrap_or_default(),
+                manifest: yaml::value(object),
+                services: services.iter().map(|key| (*key).clone()).collect(),
+                is_writable: data.is_writable(),
+                is_external,
+            });
+        }
+        workloads.extend(pods.iter().filter(|_| !is_external).map(|leader| leader.name.as_str()));
     }
+    let own: Vec<&DataCopy> = copies.iter().filter(|copy| !copy.is_external).collect();
+    if !own.is_empty() {
+        let claims: Vec<String> = own.iter().map(|copy| copy.claim.clone()).collect();
+        let description = format!(
+            "Run this in the project's folder after the first apply. It stops the services with data on both sides, and **replaces** the content of {}. Writable claims are saved on this machine first, and only filled once. `muster migrate` does the same with less downtime, and verifies the copy.",
+            draft::list(&claims)
+        );
+        let command = Some(script(draft, &own, &workloads.into_iter().collect::<Vec<_>>()));
+        draft.steps.insert(ManualStep { title: "Data to copy", description, command });
+    }
+    draft.migration.data = copies;
 }
 
-/// The name of the workload that runs a unit.
-fn leader(draft: &mut Draft<'_>, unit: &Unit) -> String {
-    let (mut key, mut service) = (unit.key.as_str(), &unit.service);
-    // The loader has refused circles; the bound is for values that were not loaded.
-    for _ in 0..draft.project.services.len() {
-        let next =
-            namespace_owner(service).and_then(|key| draft.project.services.get_key_value(key));
-        let Some((next, of_next)) = next else { break };
-        (key, service) = (next, of_next);
-    }
-    draft.names.unique("pod", key)
-}
-
-fn add(
-    draft: &mut Draft<'_>,
-    (description, from): (String, &str),
-    (unit, leader): (&Unit, &str),
-    (claim, to): (&str, &str),
-) {
-    let kubectl = match &draft.options.namespace {
-        Some(namespace) => format!("kubectl -n {namespace}"),
-        None => "kubectl".to_owned(),
+fn script(draft: &Draft<'_>, copies: &[&DataCopy], workloads: &[&str]) -> String {
+    let services = copies.iter().flat_map(|copy| &copy.services);
+    let services: BTreeSet<&String> =
+        services.filter(|key| draft.project.services.contains_key(*key)).collect();
+    let line = |copy: &&DataCopy| {
+        let (kind, source) = match &copy.source {
+            DataSource::Volume(name) => ("volume", name.clone()),
+            DataSource::Folder(path) => ("folder", draft.display_path(&path.to_string_lossy())),
+            DataSource::File(path) => ("file", draft.display_path(&path.to_string_lossy())),
+        };
+        let sub_path = if copy.sub_path.is_empty() { "." } else { &copy.sub_path };
+        let repeat = if copy.is_writable { "once" } else { "always" };
+        shell_words::join(["copy", kind, &source, &copy.claim, sub_path, repeat])
     };
-    let (name, claim) = (names::label(&format!("copy-{claim}")), yaml::text(claim));
-    // A DaemonSet cannot be scaled, and a job ends by itself.
-    let can_stop = unit.task == Task::LongRunning && !is_global(&unit.service);
-    let scale = |replicas: u32| {
-        let which = format!("deployment,statefulset -l app.kubernetes.io/name={leader}");
-        can_stop.then(|| format!("{kubectl} scale {which} --replicas={replicas}"))
-    };
-    let pod = format!(
-        "{kubectl} apply -f - <<'EOF'\n\
-         apiVersion: v1\n\
-         kind: Pod\n\
-         metadata: {{name: {name}}}\n\
-         spec:\n  \
-           restartPolicy: Never\n  \
-           containers:\n  \
-           - {{name: copy, image: {IMAGE}, command: [sleep, \"86400\"], volumeMounts: [{{name: to, \
-         mountPath: /to}}]}}\n  \
-           volumes: [{{name: to, persistentVolumeClaim: {{claimName: {claim}}}}}]\n\
-         EOF"
+    let pod = json!({"spec": {
+        "terminationGracePeriodSeconds": 1,
+        "containers": [{
+            "name": "copy", "image": HELPER_IMAGE, "command": ["sleep", "2147483647"],
+            "resources": {"limits": {"cpu": "1", "memory": "128Mi"}, "requests": {"cpu": "10m"}},
+            "volumeMounts": [{"name": "to", "mountPath": "/to"}],
+        }],
+        "volumes": [{"name": "to", "persistentVolumeClaim": {"claimName": "CLAIM"}}],
+    }});
+    let selector = format!(
+        "app.kubernetes.io/part-of={},app.kubernetes.io/name in ({})",
+        draft.instance(),
+        workloads.join(",")
     );
-    let clean = if to == CLAIM_MOUNT_PATH {
-        format!("find {to} -mindepth 1 -delete && ")
-    } else {
-        String::new()
-    };
-    let take = format!("mkdir -p {to} && {clean}tar -C {to} -x");
     let lines = [
-        Some(format!("docker compose stop {}", shell_words::quote(&unit.key))),
-        scale(0),
-        Some(pod),
-        Some(format!("{kubectl} wait --for=condition=Ready pod/{name} --timeout=5m")),
-        Some(format!("{from} | {kubectl} exec -i {name} -- sh -c '{take}'")),
-        Some(format!("{kubectl} delete pod {name}")),
-        scale(replicas(&unit.service)),
+        "(\nset -eu".to_owned(),
+        format!("kube() {{ {} \"$@\"; }}", draft.kubectl()),
+        format!("users='{selector}'"),
+        format!("image={HELPER_IMAGE} copied={COPIED_ANNOTATION} pod='{pod}'"),
+        // Without the two lines for shellcheck.
+        include_str!("copy.sh").lines().skip(2).collect::<Vec<_>>().join("\n"),
+        format!("{} stop {}\nstop_pods", draft.docker_compose(), shell_words::join(services)),
+        copies.iter().map(line).collect::<Vec<_>>().join("\n"),
+        "start_pods\nexit $status\n)".to_owned(),
     ];
-    let command = Some(lines.into_iter().flatten().collect::<Vec<_>>().join("\n"));
-    let step = ManualStep { title: "Data to copy", description, command };
-    draft.steps.insert(step);
+    lines.join("\n")
 }

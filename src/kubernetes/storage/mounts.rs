@@ -1,22 +1,16 @@
 //! Volume mounts of a container. Named volumes become claims. A bind mount becomes a ConfigMap or Secret if it has
 //! settings, and a claim if it has data. Configs and secrets are in `files`.
 
-use std::path::Path;
-
 use super::binds::{self, BindKind};
-use super::{claims, copy, files};
-use crate::disk::Found;
+
+use super::{Data, DataKind, content, files};
 use crate::draft::Draft;
 use crate::names::path;
-use crate::object::{ClaimSource, EmptyDir, HostPath, ImageSource, KeyToPath, Volume, VolumeMount};
-use crate::service::is_database;
+use crate::object::{ClaimSource, EmptyDir, HostPath, ImageSource, Volume, VolumeMount};
+use crate::quantity;
 use crate::unit::Unit;
-use crate::workloads::pod::{Pod, content_volume};
-use crate::{names, quantity, secret_detection};
+use crate::workloads::pod::{Initial, Pod};
 use muster_compose::project::{MountType, VolumeMount as Mount, parse_bytes};
-
-/// Permissions of a script.
-const SCRIPT_MODE: u32 = 0o755;
 
 /// The mounts of a unit; the volumes behind them go into the pod.
 pub(crate) fn convert(draft: &mut Draft<'_>, unit: &Unit, pod: &mut Pod) -> Vec<VolumeMount> {
@@ -39,7 +33,7 @@ pub(crate) fn convert(draft: &mut Draft<'_>, unit: &Unit, pod: &mut Pod) -> Vec<
     for mount in files::convert(draft, unit, pod) {
         push(&mut mounts, mount);
     }
-    mounts
+    content::split_nested(pod, &mounts)
 }
 
 /// Replaces a mount at the same path, as Docker does. The API would refuse two.
@@ -65,13 +59,16 @@ fn convert_mount(
         ..VolumeMount::default()
     };
     match (mount.kind, mount.source.as_deref().filter(|source| !source.is_empty())) {
-        (MountType::Volume, Some(key)) => Some(named_volume(draft, unit, pod, (mount, key), base)),
+        (MountType::Volume, Some(key)) => claim(draft, pod, (mount, key), base),
         (MountType::Volume, None) => {
             let volume = Volume { empty_dir: Some(EmptyDir::default()), ..Volume::default() };
             let reason =
-                format!("the volume at `{target}` has no name: it is empty in every new pod");
+                format!("the volume at `{target}` has no name: its data is lost with the pod");
             draft.approximated(unit, "volumes", reason, "name the volume");
-            Some(VolumeMount { name: pod.volume(&format!("at{target}"), volume), ..base })
+            let converted =
+                VolumeMount { name: pod.volume(&format!("at{target}"), volume), ..base };
+            pod.unprepared.push((converted.clone(), Initial::of_volume(mount)));
+            Some(converted)
         }
         (MountType::Bind, Some(source)) => bind(draft, unit, pod, (mount, source), base),
         (MountType::Bind, None) => {
@@ -132,29 +129,44 @@ fn tmpfs(draft: &mut Draft<'_>, unit: &Unit, pod: &mut Pod, text: &str) -> Optio
     Some(VolumeMount { name, mount_path: target, read_only, ..VolumeMount::default() })
 }
 
-fn named_volume(
+/// Mounts the claim of a volume or path.
+fn claim(
     draft: &mut Draft<'_>,
-    unit: &Unit,
     pod: &mut Pod,
-    (mount, key): (&Mount, &str),
+    (mount, source): (&Mount, &str),
     base: VolumeMount,
-) -> VolumeMount {
-    let options = mount.volume.as_ref();
-    let sub_path = options.and_then(|options| options.subpath.clone());
-    if !options.is_some_and(|options| options.nocopy) && !is_database(&unit.service) {
-        let reason = format!(
-            "`{key}` starts empty: Docker would copy the files of the image at `{}` into it",
-            base.mount_path
-        );
-        let remedy = "if they are needed, copy them in the entry point";
-        draft.approximated(unit, "volumes", reason, remedy);
-    }
-    let (name, sub_path) = match pod.template(key) {
-        // A new file system may contain `lost+found`, but databases need an empty folder.
-        Some(name) => (name, sub_path.or_else(|| Some("data".to_owned()))),
-        None => (pod.volume(key, claims::volume(draft, key)), sub_path),
+) -> Option<VolumeMount> {
+    let Data { kind, claim, is_preexisting, .. } = draft.storage.data.get(source)?;
+    let wanted = mount.volume.as_ref().and_then(|options| options.subpath.clone());
+    let (name, sub_path) = if claim.template.is_some() && pod.templates.contains(&claim.name) {
+        (claim.name.clone(), wanted.or_else(|| claim.sub_path.clone()))
+    } else {
+        let claim_name = claim.object_name(0);
+        let is_external = draft.project.volumes.get(source).is_some_and(|volume| volume.external);
+        if is_external || claim.template.is_some() {
+            draft.expected.insert(format!("PersistentVolumeClaim/{claim_name}"));
+        }
+        let volume = Volume {
+            persistent_volume_claim: Some(ClaimSource { claim_name }),
+            ..Volume::default()
+        };
+        let sub_path = claim
+            .sub_path
+            .clone()
+            .into_iter()
+            .chain(wanted)
+            .reduce(|root, inner| format!("{root}/{inner}"));
+        (pod.volume(&claim.name, volume), sub_path)
     };
-    VolumeMount { name, sub_path, ..base }
+    let converted = VolumeMount { name, sub_path, ..base };
+    let initial = match kind {
+        DataKind::Volume => Initial::of_volume(mount),
+        DataKind::Folder => Initial::Empty,
+        DataKind::File => Initial::of_file(draft.disk, source),
+    };
+    pod.unprepared.extend((!is_preexisting).then(|| (converted.clone(), initial)));
+    pod.writes_claim |= !mount.read_only;
+    Some(converted)
 }
 
 fn bind(
@@ -168,6 +180,20 @@ fn bind(
     if propagation(mount).is_some() && !matches!(kind, BindKind::Host(_)) {
         let reason = "only mounts of the node itself can be propagated";
         draft.ignored(unit, "volumes.bind.propagation", reason, "");
+    }
+    if let Some(data) = draft.storage.data.get(source) {
+        let reason = format!(
+            "`{}` becomes the claim `{}`, which starts empty",
+            draft.display_path(source),
+            data.claim.name
+        );
+        draft.approximated(
+            unit,
+            "volumes",
+            reason,
+            "copy the data as in MIGRATION.md, or with `muster migrate`",
+        );
+        return claim(draft, pod, (mount, source), base);
     }
     match kind {
         BindKind::Timezone => {
@@ -192,20 +218,11 @@ fn bind(
             let mount_propagation = propagation(mount);
             Some(VolumeMount { name, mount_propagation, ..base })
         }
-        BindKind::File => Some(file(draft, unit, pod, (mount, source), base)),
-        BindKind::Config => config_folder(draft, unit, pod, (mount, source), base),
-        BindKind::Data => {
-            let name = claims::bind_claim(draft, unit, source);
-            let reason = format!(
-                "`{}` becomes the claim `{name}`, which starts empty",
-                draft.display_path(source)
-            );
-            let remedy = "copy the files into it as in MIGRATION.md";
-            draft.approximated(unit, "volumes", reason, remedy);
-            copy::add_folder_steps(draft, unit, (source, &name), &base.mount_path);
-            let claim = Some(ClaimSource { claim_name: name.clone() });
-            let volume = Volume { persistent_volume_claim: claim, ..Volume::default() };
-            Some(VolumeMount { name: pod.volume(&name, volume), ..base })
+        BindKind::File | BindKind::DataFile => {
+            Some(content::file(draft, unit, pod, (mount, source), base))
+        }
+        BindKind::Config | BindKind::Data => {
+            content::folder(draft, unit, pod, (mount, source), base)
         }
     }
 }
@@ -216,80 +233,4 @@ fn propagation(mount: &Mount) -> Option<String> {
         "slave" | "rslave" => Some("HostToContainer".to_owned()),
         _ => None,
     }
-}
-
-/// Mounts a single file from a ConfigMap or Secret. It is empty if the source is missing.
-fn file(
-    draft: &mut Draft<'_>,
-    unit: &Unit,
-    pod: &mut Pod,
-    (mount, source): (&Mount, &str),
-    base: VolumeMount,
-) -> VolumeMount {
-    let content = match draft.disk.look(Path::new(source)) {
-        Found::File(content) => content,
-        Found::Folder(_)
-        | Found::LargeFile
-        | Found::LargeFolder
-        | Found::Special
-        | Found::Missing => {
-            let reason = format!(
-                "`{}` does not exist: the mounted file is empty",
-                draft.display_path(source)
-            );
-            draft.ignored(unit, "volumes", reason, "create the file and export again");
-            Vec::new()
-        }
-    };
-    report_read_only(draft, unit, mount, &base);
-    let is_secret = secret_detection::is_file(source, &content);
-    let mode = content.starts_with(b"#!").then_some(SCRIPT_MODE);
-    let key = names::key(source.rsplit('/').next().unwrap_or(source));
-    let name = pod.content(draft, unit, (is_secret, mode), (&key, content));
-    VolumeMount { name, sub_path: Some(key), read_only: true, ..base }
-}
-
-/// Mounts a folder with settings from a ConfigMap or Secret.
-fn config_folder(
-    draft: &mut Draft<'_>,
-    unit: &Unit,
-    pod: &mut Pod,
-    (mount, source): (&Mount, &str),
-    base: VolumeMount,
-) -> Option<VolumeMount> {
-    let Found::Folder(found) = draft.disk.look(Path::new(source)) else { return None };
-    report_read_only(draft, unit, mount, &base);
-    let is_secret = found.iter().any(|(path, content)| secret_detection::is_file(path, content));
-    let mode = found.iter().any(|(_, content)| content.starts_with(b"#!")).then_some(SCRIPT_MODE);
-    let mut items = Vec::new();
-    let mut content = Vec::new();
-    for (path, bytes) in found {
-        let key = names::key(&path.replace('/', "-"));
-        let key = if items.iter().any(|item: &KeyToPath| item.key == key) {
-            format!("{}-{key}", names::hash(path.as_bytes(), 6))
-        } else {
-            key
-        };
-        items.push(KeyToPath { key: key.clone(), path });
-        content.push((key, bytes));
-    }
-    let is_flat = items.iter().all(|item| item.key == item.path);
-    let items = if is_flat { Vec::new() } else { items };
-    let last = source.trim_end_matches('/').rsplit('/').next().unwrap_or(source);
-    let kind = if is_secret { "Secret" } else { "ConfigMap" };
-    let name = draft.names.unique(kind, &format!("{}-{last}", unit.name));
-    let (owners, path) = (vec![unit.key.clone()], format!("{}.volumes", unit.path));
-    draft.add_content(owners, &unit.name, &name, content, (is_secret, path));
-    let volume = content_volume(&name, is_secret, mode, items);
-    Some(VolumeMount { name: pod.volume(&name, volume), read_only: true, ..base })
-}
-
-/// Notes that a writable mount becomes read-only.
-fn report_read_only(draft: &mut Draft<'_>, unit: &Unit, mount: &Mount, base: &VolumeMount) {
-    if mount.read_only {
-        return;
-    }
-    let reason = format!("`{}` is read-only, as it comes from a ConfigMap", base.mount_path);
-    let remedy = "mount it `:ro`, or use a named volume for writable data";
-    draft.approximated(unit, "volumes", reason, remedy);
 }

@@ -50,7 +50,7 @@ fn gateway_replaces_ingresses() {
     assert_eq!(route["spec"]["hostnames"], json!(["a.example.org", "b.example.org"]));
     let rule = |path: &str, port: u16| {
         json!([{"matches": [{"path": {"type": "PathPrefix", "value": path}}],
-            "backendRefs": [{"name": "web", "port": port}]}])
+            "backendRefs": [{"name": "web-lb", "port": port}]}])
     };
     assert_eq!(route["spec"]["rules"], rule("/", 80));
     let other = object(&objects, "HTTPRoute/web-2");
@@ -60,7 +60,7 @@ fn gateway_replaces_ingresses() {
     assert_valid(&project, &FakeDisk::default(), &options);
     let chart = chart(&project, &options);
     let template = &chart["templates/web-2-httproute.yaml"];
-    assert!(template.contains(".Values.web_2.httpRoute") && template.contains("- name: web\n"));
+    assert!(template.contains(".Values.web_2.httpRoute") && template.contains("- name: web-lb\n"));
     assert!(chart["values.yaml"].contains("c.example.org"), "{}", chart["values.yaml"]);
     assert!(chart["MIGRATION.md"].contains("- Gateway `infra/public`"));
 }

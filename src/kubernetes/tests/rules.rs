@@ -91,7 +91,7 @@ fn stateful_replicas_keep_ordinals_names_and_volumes() {
     assert!(notes.iter().any(|note| note.path == "services.kv.environment.FIRST"), "{notes:?}");
     let page = migration_page(&project);
     for n in 1..=3 {
-        assert!(page.contains(&format!("`data-{n}` into the claim `data-kv-{n}`")), "{page}");
+        assert!(page.contains(&format!("copy volume data-{n} data-kv-{n} data")), "{page}");
     }
     let one = object(&objects, "Service/kv-3");
     assert_eq!(one.pointer("/spec/publishNotReadyAddresses"), Some(&json!(true)));
@@ -117,10 +117,10 @@ fn depends_on_conditions_need_no_extra_images() {
     let inits = inits.and_then(Value::as_array).unwrap();
     let names: Vec<&str> =
         inits.iter().filter_map(|container| container["name"].as_str()).collect();
-    assert_eq!(names, ["wait-for-api", "wait-for-db", "migrate"]);
+    assert_eq!(names, ["migrate-wait", "migrate", "web-wait"]);
     let images: Vec<&str> =
         inits.iter().filter_map(|container| container["image"].as_str()).collect();
-    assert_eq!(images, ["api:1", "postgres:16", "api:1"]);
+    assert_eq!(images, ["postgres:16", "api:1", "postgres:16"]);
     assert_eq!(text(&objects, "Service/api-ready", "/spec/clusterIP"), "None");
     assert!(!objects.contains_key("Job/migrate") && !objects.contains_key("Role/web"));
     assert!(notes.iter().any(|note| note.path == "services.migrate"));
@@ -133,10 +133,11 @@ fn init_containers_never_assume_a_shell() {
         "web": {"image": "web:1", "depends_on": {"api": {"condition": "service_healthy"}}},
         "api": {"image": "api:1", "healthcheck": {"test": ["CMD", "/api", "health"]}},
     }}));
-    let (objects, notes) = objects(&project);
-    let inits = object(&objects, "Deployment/web").pointer(&format!("{POD}/initContainers"));
-    assert_eq!(inits, None);
-    assert!(notes.iter().any(|note| note.path == "services.web.depends_on.api.condition"));
+    let (objects, _) = objects(&project);
+    assert_eq!(
+        text(&objects, "Deployment/web", &format!("{POD}/initContainers/0/image")),
+        HELPER_IMAGE
+    );
 }
 
 #[test]
@@ -184,8 +185,8 @@ fn bind_mounts_are_classified_by_content() {
     assert_eq!(config["binaryData"]["bin"], json!("AJ+Slg=="));
     assert!(object(&objects, "Secret/web-files")["stringData"]["tls.key"].is_string());
     assert_eq!(object(&objects, "ConfigMap/web-init")["data"]["a-b.sql"], json!("select 1;"));
-    object(&objects, "PersistentVolumeClaim/web-data");
-    object(&objects, "PersistentVolumeClaim/web-big");
+    object(&objects, "PersistentVolumeClaim/data-c2bbd0");
+    object(&objects, "PersistentVolumeClaim/big-b183f5");
     // Somebody calls it in a file.
     assert_eq!(object(&objects, "Service/api").pointer("/spec/ports/0/port"), Some(&json!(9000)));
     assert!(notes.iter().any(|note| note.reason.contains("/etc/localtime")));
@@ -195,24 +196,31 @@ fn bind_mounts_are_classified_by_content() {
 }
 
 #[test]
-fn claim_is_shared_only_if_several_pods_mount_it() {
+fn pods_that_share_a_claim_share_a_node() {
     let volume = |source: &str| json!([{"type": "volume", "source": source, "target": "/v"}]);
     let project = project(json!({"services": {
         "a": {"image": "x", "volumes": volume("one")},
         "b": {"image": "x", "volumes": volume("two")},
         "c": {"image": "x", "volumes": volume("two")},
         "d": {"image": "x", "volumes": volume("three"), "deploy": {"replicas": 2}},
-    }, "volumes": {"one": {}, "two": {}, "three": {}}}));
+        "e": {"image": "x", "volumes": volume("four"), "deploy": {"mode": "global"}},
+    }, "volumes": {"one": {}, "two": {}, "three": {}, "four": {}}}));
     let (objects, _) = objects(&project);
     let mode = |name: &str| {
         text(&objects, &format!("PersistentVolumeClaim/{name}"), "/spec/accessModes/0")
     };
+    assert_eq!(["one", "two", "three"].map(mode), ["ReadWriteOnce"; 3]);
+    assert_eq!(mode("four"), "ReadWriteMany");
+    let each = |pointer: &str| {
+        ["a", "b", "c", "d"].map(|name| text(&objects, &format!("Deployment/{name}"), pointer))
+    };
+    let term =
+        format!("{POD}/affinity/podAffinity/requiredDuringSchedulingIgnoredDuringExecution/0");
     assert_eq!(
-        (mode("one"), mode("two"), mode("three")),
-        ("ReadWriteOnce", "ReadWriteMany", "ReadWriteMany")
+        each(&format!("{term}/labelSelector/matchLabels/muster.dev~1node-group")),
+        ["", "two", "two", "three"]
     );
-    assert_eq!(text(&objects, "Deployment/a", "/spec/strategy/type"), "Recreate");
-    assert_eq!(text(&objects, "Deployment/b", "/spec/strategy/type"), "");
+    assert_eq!(each("/spec/strategy/type"), ["Recreate", "Recreate", "Recreate", "RollingUpdate"]);
     object(&objects, "PodDisruptionBudget/d");
 }
 
@@ -297,7 +305,7 @@ fn routes_that_an_ingress_cannot_protect_are_omitted() {
         ]}}}));
     let (objects, notes) = objects(&project);
     let rules = object(&objects, "Ingress/web").pointer("/spec/rules").unwrap();
-    let backend = json!({"service": {"name": "web", "port": {"number": 80}}});
+    let backend = json!({"service": {"name": "web-lb", "port": {"number": 80}}});
     let path = json!({"path": "/b", "pathType": "Exact", "backend": backend});
     assert_eq!(*rules, json!([{"host": "b.example.org", "http": {"paths": [path]}}]));
     let has_note = |message: &str| notes.iter().any(|note| note.reason.contains(message));
@@ -406,7 +414,7 @@ fn init_step_of_a_disabled_service_becomes_a_job() {
     off.disabled_services.insert("web".to_owned(), web);
     let (objects, _) = objects(&off);
     object(&objects, "Job/migrate");
-    assert!(!objects.contains_key("Service/migrate"));
+    assert!(!objects.contains_key("Deployment/migrate"));
     // A chart has both: one with the profile, the other without it.
     let chart = chart(&all, &Options::default());
     let file = |name: &str| chart.get(&format!("templates/{name}.yaml"));
@@ -482,7 +490,7 @@ fn gang_is_reported_as_unsupported() {
 fn secret_build_arguments_stay_out_of_the_migration_page() {
     let build = json!({"context": "/app", "args": {"NPM_TOKEN": "s3cr3t-value", "VERSION": "2"}});
     let page = migration_page(&project(json!({"services": {"web": {"build": build}}})));
-    assert!(page.contains("--build-arg NPM_TOKEN ") && page.contains("VERSION=2"), "{page}");
+    assert!(page.contains("docker compose -p app build web"), "{page}");
     assert!(!page.contains("s3cr3t"), "{page}");
 }
 

@@ -13,8 +13,9 @@ use crate::draft::Draft;
 use crate::names;
 use crate::network::rename;
 use crate::object::{Container, ContainerPort, Exec, Hook, Lifecycle};
+use crate::secret_detection::has_password;
 use crate::service::{exposed, protocol};
-use crate::storage::mounts;
+use crate::storage::{mounts, prepare};
 use crate::unit::Unit;
 use muster_compose::project::Healthcheck;
 use muster_model::{Checks, ProbeAction};
@@ -47,25 +48,24 @@ pub(crate) fn convert(draft: &mut Draft<'_>, unit: &Unit, pod: &mut Pod) -> Cont
     if let Some(folder) = service.working_dir.as_ref().filter(|folder| !folder.starts_with('/')) {
         draft.ignored(unit, "working_dir", format!("`{folder}` is not an absolute path"), "");
     }
+    let effective = draft.health_check(unit);
     if let Some(check) = &service.healthcheck
         && !check.disable
         && check.test.as_ref().is_none_or(Vec::is_empty)
+        && effective.is_none()
         && *check != Healthcheck::default()
     {
-        let reason = "it has no `test`, and Kubernetes ignores the health check of an image";
+        let reason = "it has no `test`, and the health check of the image is unknown";
         draft.ignored(unit, "healthcheck", reason, "set `test`");
     }
-    if let (Some(check), Task::LongRunning) = (&service.healthcheck, &unit.task) {
-        let probes = probes::convert(check);
-        if probes.is_network_probe {
-            let reason = "the kubelet asks in place of the program, at the pod's own address: what \
-                          listens on 127.0.0.1 alone does not answer it";
-            draft.approximated(unit, "healthcheck.test", reason, "");
+    if let (Some(mut check), Task::LongRunning) = (effective, &unit.task) {
+        for word in check.test.iter_mut().flatten() {
+            *word = rename::in_arg(draft, unit, "healthcheck.test", word);
         }
-        container.startup_probe = probes.startup;
-        container.readiness_probe = probes.readiness;
-        container.liveness_probe = probes.liveness;
-    } else if service.healthcheck.as_ref().is_some_and(|check| !check.disable) {
+        (container.startup_probe, container.readiness_probe) = probes::convert(&check);
+    } else if unit.task != Task::LongRunning
+        && service.healthcheck.as_ref().is_some_and(|check| !check.disable)
+    {
         let reason = "Kubernetes does not probe containers that run to completion";
         draft.ignored(unit, "healthcheck", reason, "");
     }
@@ -92,6 +92,7 @@ pub(crate) fn convert(draft: &mut Draft<'_>, unit: &Unit, pod: &mut Pod) -> Cont
         let reason = "Kubernetes has no backups of volumes";
         draft.ignored(unit, backup::KEY, reason, "use a tool such as Velero");
     }
+    prepare::add(draft, unit, &container, pod);
     container
 }
 
@@ -104,6 +105,8 @@ fn set_custom_probes(draft: &mut Draft<'_>, unit: &Unit, container: &mut Contain
         Err((_, reason, remedy)) => return draft.ignored(unit, KEY, reason, &remedy),
     };
     let Checks { ready, live } = checks;
+    // The startup probe of `healthcheck` would hold these back.
+    container.startup_probe = None;
     for check in ready.iter().chain(&live) {
         if let ProbeAction::Http { status, .. } = &check.ask
             && *status != probes::SUCCESS_STATUSES
@@ -126,36 +129,25 @@ fn set_custom_probes(draft: &mut Draft<'_>, unit: &Unit, container: &mut Contain
     }
 }
 
-/// The image. One that is built has the name that Compose gives it.
+/// The image that pods pull.
 pub(crate) fn image(draft: &mut Draft<'_>, unit: &Unit) -> String {
-    let project = &draft.project.name;
-    let own = unit.service.image.as_deref().map(str::trim).filter(|image| !image.is_empty());
-    let image = own.map_or_else(|| format!("{project}-{}", unit.key).to_lowercase(), str::to_owned);
-    if unit.service.build.is_none() {
-        if image.ends_with([':', '@']) {
-            let reason = format!("`{image}` has no tag: a variable in it is not set");
-            draft.ignored(unit, "image", reason, "set it and export again");
-        }
-        return image;
+    let image = unit.image(&draft.project.name);
+    if image.ends_with([':', '@']) {
+        let reason = format!("`{image}` has no tag: a variable in it is not set");
+        draft.ignored(unit, "image", reason, "set it and export again");
     }
-    let image = match (&draft.options.image_prefix, own) {
-        (Some(prefix), _) => {
-            let name = image.rsplit('/').next().unwrap_or(&image);
-            format!("{}/{name}", prefix.trim_end_matches('/'))
-        }
-        (None, _) => image,
-    };
-    let reason = format!("Kubernetes does not build images: it pulls `{image}`");
-    let remedy = "build and push the image; set your registry with `--image-prefix`";
-    draft.approximated(unit, "build", reason, remedy);
-    crate::build::add_step(draft, unit, &image);
-    image
+    match draft.builder(unit) {
+        Some(builder) => crate::build::image(draft, &builder, &image),
+        None => image,
+    }
 }
 
 pub(crate) fn pull_policy(draft: &mut Draft<'_>, unit: &Unit) -> Option<String> {
     let policy = unit.service.pull_policy.as_deref()?;
     let word = match policy {
         "always" => "Always",
+        // With `build`, this only keeps Docker Compose from looking for the image in a registry.
+        "never" if draft.builder(unit).is_some() => "IfNotPresent",
         "never" => "Never",
         "missing" | "if_not_present" => "IfNotPresent",
         "build" => {
@@ -180,6 +172,16 @@ pub(crate) fn command(
     let changed = |draft: &mut Draft<'_>, key: &str, words: &[String]| {
         let args: Vec<String> =
             words.iter().map(|word| rename::in_arg(draft, unit, key, word)).collect();
+        if args.iter().any(|arg| draft.secret_values.occur_in(arg) || has_password(arg)) {
+            let reason =
+                "it contains a secret, which is written to the workload and not to `secrets/`";
+            draft.approximated(
+                unit,
+                key,
+                reason,
+                "pass it as a variable before you commit the export",
+            );
+        }
         literals(&args)
     };
     let service = &unit.service;

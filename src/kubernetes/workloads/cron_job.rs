@@ -24,7 +24,11 @@ pub(crate) fn convert(draft: &mut Draft<'_>, unit: &Unit, job: &JobSpec) -> Vec<
         draft.steps.insert(crate::draft::ManualStep {
             title: "Jobs to start manually",
             description: format!("`{}`", unit.key),
-            command: Some(format!("kubectl create job --from=cronjob/{0} {0}-1", unit.name)),
+            command: Some(format!(
+                "{1} create job --from=cronjob/{0} {0}-1",
+                unit.name,
+                draft.kubectl()
+            )),
         });
         return vec![(unit.name.clone(), cron_job(draft, unit, &Value::Null, job))];
     }

@@ -1,34 +1,31 @@
 //! `depends_on` and `pre_start` as init containers.
 //!
-//! The name of a headless Service only resolves while one of its pods is ready. So an init container can wait for
-//! `service_healthy` with a DNS lookup, without access to the API. It uses the image of the other service, which
-//! nodes pull anyway, if that seems to have a shell. Otherwise nothing waits, and the report says so.
-//!
 //! A service that others wait for to complete (`service_completed_successfully`) runs as an init container in their
 //! pods.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
-
-use super::container;
 use super::pod::Pod;
-use super::task::Task;
+use super::{container, waits};
 use crate::draft::Draft;
-use crate::names;
-use crate::network::services;
-use crate::object::{Capabilities, Container, SecurityContext};
-use crate::service::is_database;
+use crate::object::{Container, PodSpec};
 use crate::unit::{Unit, Units};
-use muster_compose::project::{DependsOnCondition, Deploy, Service};
+use muster_compose::project::{DependsOnCondition, Deploy};
 
-/// The id of the user `nobody`.
-const NOBODY_UID: u64 = 65_534;
-/// Databases whose images have no shell.
-const WITHOUT_SHELL: [&str; 4] = ["etcd", "nats", "loki", "surrealdb"];
-/// Programs that come with a shell, in every image that has them.
-const WITH_SHELL: [&str; 9] =
-    ["sh", "bash", "ash", "pg_isready", "mysqladmin", "redis-cli", "valkey-cli", "curl", "wget"];
+/// Adds the containers that prepare volumes, first, as Docker does that before anything starts. Gives each helper the
+/// resources of the container that it works for: a ResourceQuota requires some, and these do not raise the pod's total.
+pub(crate) fn finish(pod: &mut Pod, spec: &mut PodSpec) {
+    spec.init_containers.splice(..0, std::mem::take(&mut pod.preparers));
+    let all = spec.init_containers.iter().chain(&spec.containers);
+    let resources: BTreeMap<_, _> =
+        all.map(|container| (container.name.clone(), container.resources.clone())).collect();
+    for helper in &mut spec.init_containers {
+        let Some(name) = &helper.helper_of else { continue };
+        helper.resources = resources.get(name).cloned().unwrap_or_default();
+        let owners = pod.container_owners.get(name).cloned().unwrap_or_default();
+        pod.container_owners.insert(helper.name.clone(), owners);
+    }
+}
 
 /// The init containers of a pod, in order.
 pub(crate) fn convert(
@@ -52,6 +49,7 @@ pub(crate) fn convert(
     }
     for unit in members {
         let first = builder.containers.len();
+        builder.containers.extend(waits::convert(draft, units, members, unit));
         steps(draft, unit, pod, &mut builder.containers);
         for container in &builder.containers[first..] {
             pod.container_owners.entry(container.name.clone()).or_default().push(unit.key.clone());
@@ -81,19 +79,12 @@ impl InitBuilder<'_> {
                 draft.ignored(unit, &path, reason, "");
                 continue;
             };
-            let is_own = self.members.iter().any(|own| own.key == *key);
-            match wanted.condition {
-                // Containers of a pod start together.
-                DependsOnCondition::Started if is_own => {}
-                DependsOnCondition::Started => report_started(draft, unit, key),
-                DependsOnCondition::Healthy if is_own => {
-                    let reason = format!("`{key}` is in the same pod: both start together");
-                    draft.ignored(unit, &path, reason, "");
+            if wanted.condition == DependsOnCondition::CompletedSuccessfully {
+                if !wanted.required {
+                    let reason = format!("the pod does not start unless `{key}` succeeds");
+                    draft.approximated(unit, &format!("depends_on.{key}.required"), reason, "");
                 }
-                DependsOnCondition::Healthy => self.wait_for_healthy(draft, unit, &other, pod),
-                DependsOnCondition::CompletedSuccessfully => {
-                    self.wait_for_completed(draft, unit, &other, pod)
-                }
+                self.wait_for_completed(draft, unit, &other, pod);
             }
         }
     }
@@ -116,51 +107,6 @@ impl InitBuilder<'_> {
         self.is_new(other, pod);
     }
 
-    fn wait_for_healthy(
-        &mut self,
-        draft: &mut Draft<'_>,
-        unit: &Unit,
-        other: &Unit,
-        pod: &mut Pod,
-    ) {
-        if !self.visited.insert(other.key.clone()) || !self.is_new(other, pod) {
-            return;
-        }
-        let image = if has_shell(other) {
-            container::image(draft, other)
-        } else if runs_shell(&unit.service) {
-            container::image(draft, unit)
-        } else {
-            let path = format!("depends_on.{}.condition", other.key);
-            let reason = format!(
-                "the image of `{}` may have no shell to wait with: the container starts at \
-                 once, and is restarted until it works",
-                other.key
-            );
-            let remedy = "add a `healthcheck` with `CMD-SHELL` if it has one";
-            draft.ignored(unit, &path, reason, remedy);
-            return;
-        };
-        let waiting = self.members.iter().map(|unit| unit.key.clone());
-        let name = services::ready_name(draft, self.units, other, waiting);
-        let script = format!(
-            "if command -v getent >/dev/null; then look='getent hosts'\n\
-             elif command -v nslookup >/dev/null; then look=nslookup\n\
-             else echo 'nothing here resolves names: not waiting'; exit 0\n\
-             fi\n\
-             until $look {name} >/dev/null 2>&1; do echo 'waiting for {name}'; sleep 2; done\n"
-        );
-        self.containers.push(Container {
-            name: names::label(&format!("wait-for-{}", other.name)),
-            image,
-            image_pull_policy: container::pull_policy(draft, other),
-            command: Some(["/bin/sh", "-c", &script].map(str::to_owned).into()),
-            security_context: Some(unprivileged_context()),
-            ..Container::default()
-        });
-        self.record_containers(other, self.containers.len() - 1, pod);
-    }
-
     fn wait_for_completed(
         &mut self,
         draft: &mut Draft<'_>,
@@ -181,6 +127,7 @@ impl InitBuilder<'_> {
             return;
         }
         let first = self.containers.len();
+        self.containers.extend(waits::convert(draft, self.units, self.members, other));
         steps(draft, other, pod, &mut self.containers);
         let mut container = container::convert(draft, other, pod);
         container.ports.clear();
@@ -217,62 +164,10 @@ impl InitBuilder<'_> {
     }
 }
 
-/// The context of a container that only looks up names, whatever its image.
-fn unprivileged_context() -> SecurityContext {
-    SecurityContext {
-        run_as_user: Some(NOBODY_UID),
-        run_as_non_root: Some(true),
-        read_only_root_filesystem: Some(true),
-        allow_privilege_escalation: Some(false),
-        capabilities: Some(Capabilities { add: Vec::new(), drop: vec!["ALL".to_owned()] }),
-        ..SecurityContext::default()
-    }
-}
-
-fn report_started(draft: &mut Draft<'_>, unit: &Unit, key: &str) {
-    let reason =
-        format!("all pods start at once, and `{}` is restarted until it finds `{key}`", unit.key);
-    let remedy = "use `condition: service_healthy` if the order matters";
-    draft.approximated(unit, &format!("depends_on.{key}.condition"), reason, remedy);
-}
-
-fn runs_shell(service: &Service) -> bool {
-    let commands = service.entrypoint.iter().chain(&service.command);
-    let mut programs = commands.filter_map(|args| args.first()?.rsplit('/').next());
-    programs.any(|program| matches!(program, "sh" | "bash" | "ash"))
-}
-
-/// Returns true if health check, image or command suggest a shell.
-fn has_shell(unit: &Unit) -> bool {
-    let service = &unit.service;
-    let test = service.healthcheck.as_ref().and_then(|check| check.test.as_deref());
-    let by_test = match test {
-        Some([kind, ..]) if kind == "CMD-SHELL" => true,
-        Some([_, program, ..]) => {
-            let name = program.rsplit('/').next().unwrap_or(program);
-            WITH_SHELL.contains(&name)
-        }
-        Some(_) | None => false,
-    };
-    let image = service.image.as_deref().unwrap_or_default();
-    let by_image =
-        is_database(&unit.service) && !WITHOUT_SHELL.iter().any(|name| image.contains(name));
-    by_test || by_image || runs_shell(service)
-}
-
 /// The steps of `pre_start`.
 fn steps(draft: &mut Draft<'_>, unit: &Unit, pod: &mut Pod, containers: &mut Vec<Container>) {
-    let steps = unit.service.other.get("pre_start").and_then(Value::as_array).cloned();
-    for (index, value) in steps.into_iter().flatten().enumerate() {
-        let Ok(service) = serde_json::from_value::<Service>(value.clone()) else { continue };
-        let step = Unit {
-            key: unit.key.clone(),
-            path: format!("{}.pre_start[{index}]", unit.path),
-            name: names::label(&format!("{}-pre-start-{}", unit.name, index + 1)),
-            service,
-            task: Task::Once,
-        };
-        if value.get("per_replica").and_then(Value::as_bool) != Some(true) {
+    for step in unit.pre_start_steps() {
+        if step.service.other.get("per_replica").is_none_or(|value| value != true) {
             let reason = "the step runs in every pod instead of once";
             let remedy = "set `per_replica: true`, or make it a job";
             draft.approximated(unit, "pre_start", reason, remedy);

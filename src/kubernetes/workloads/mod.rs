@@ -15,5 +15,7 @@ pub(crate) mod resources;
 pub(crate) mod security;
 pub(crate) mod settings;
 pub(crate) mod task;
+pub(crate) mod update;
 pub(crate) mod vertical;
+pub(crate) mod waits;
 pub(crate) mod workload;

@@ -1,15 +1,18 @@
 //! Where pods go: constraints as node affinity, preferences as topology spread.
 
+use super::pod::Pod;
+use super::task::Task;
 use crate::draft::Draft;
 use crate::object::{
-    Affinity, LabelSelector, Map, NodeAffinity, NodeRule, NodeSelector, NodeTerm, PodAntiAffinity,
+    Affinity, LabelSelector, Map, NodeAffinity, NodeRule, NodeSelector, NodeTerm, PodAffinity,
     PodSpec, PodTerm, TopologySpread,
 };
-use crate::service::{is_global, replicas};
+use crate::service::{is_database, is_global, replicas};
 use crate::unit::Unit;
 use muster_model::Architecture;
 
 const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
+const NODE_GROUP_LABEL: &str = "muster.dev/node-group";
 const ARCH_LABEL: &str = "kubernetes.io/arch";
 
 /// Sets node selector, affinity and spread. `selector` matches the pods of the same workload.
@@ -38,7 +41,7 @@ pub(crate) fn set(draft: &mut Draft<'_>, unit: &Unit, selector: &Map, spec: &mut
     if per_node == Some(1) {
         let term =
             PodTerm { label_selector: same.clone(), topology_key: HOSTNAME_LABEL.to_owned() };
-        affinity.pod_anti_affinity = Some(PodAntiAffinity { required: vec![term] });
+        affinity.pod_anti_affinity = Some(PodAffinity { required: vec![term] });
     } else if let Some(count) = per_node {
         let key = "deploy.placement.max_replicas_per_node";
         let reason =
@@ -67,6 +70,34 @@ pub(crate) fn set(draft: &mut Draft<'_>, unit: &Unit, selector: &Map, spec: &mut
         draft.ignored(unit, "deploy.placement.preferences", reason, "");
     }
     spec.affinity = (affinity != Affinity::default()).then_some(affinity);
+}
+
+/// Keeps pods that share claims on one node, and keeps a database from starting beside its terminating predecessor.
+pub(crate) fn follow_claims(
+    draft: &Draft<'_>,
+    unit: &Unit,
+    is_only_writer: bool,
+    (spec, pod): (&mut PodSpec, &mut Pod),
+) {
+    let same_node = |key: &str, value: &str| {
+        let label_selector =
+            LabelSelector { match_labels: [(key.to_owned(), value.to_owned())].into() };
+        Some(PodAffinity {
+            required: vec![PodTerm { label_selector, topology_key: HOSTNAME_LABEL.to_owned() }],
+        })
+    };
+    if let Some(group) = draft.storage.node_groups.get(&unit.key) {
+        pod.metadata.labels.insert(NODE_GROUP_LABEL.to_owned(), group.clone());
+        spec.affinity.get_or_insert_default().pod_affinity = same_node(NODE_GROUP_LABEL, group);
+    }
+    if is_only_writer
+        && pod.templates.is_empty()
+        && unit.task == Task::LongRunning
+        && is_database(&unit.service)
+    {
+        spec.affinity.get_or_insert_default().pod_anti_affinity =
+            same_node("app.kubernetes.io/name", &unit.name);
+    }
 }
 
 /// The node label for an attribute of Swarm.

@@ -2,24 +2,64 @@
 
 use std::collections::BTreeMap;
 
-use crate::disk::CONTENT_MAX;
+use crate::disk::{CONTENT_MAX, Disk, Found, Permissions};
 use crate::draft::Draft;
 use crate::names;
-use crate::object::{ConfigMapSource, KeyToPath, Metadata, SecretSource, Volume};
+use crate::object::{
+    ConfigMapSource, Container, KeyToPath, Metadata, SecretSource, Volume, VolumeMount,
+};
 use crate::unit::Unit;
+use muster_compose::project::VolumeMount as Mount;
 
 /// The pod so far.
 #[derive(Debug, Default)]
 pub(crate) struct Pod {
     pub(crate) metadata: Metadata,
     volumes: Vec<Volume>,
-    /// Keys of volumes with claim templates, and the names of these.
-    templates: Vec<(String, String)>,
+    /// Names of the claim templates of its workload.
+    pub(crate) templates: Vec<String>,
+    /// The files of each folder from a ConfigMap or Secret, by the name of its volume.
+    pub(crate) folders: BTreeMap<String, Vec<String>>,
+    /// Mounts of the current container that an init container has to prepare.
+    pub(crate) unprepared: Vec<(VolumeMount, Initial)>,
+    /// Those init containers.
+    pub(crate) preparers: Vec<Container>,
+    pub(crate) writes_claim: bool,
     contents: Vec<Contents>,
     /// Files that should not belong to root.
     pub(crate) owned: Vec<OwnedFile>,
     /// Keys of the units that need a container, by its name.
     pub(crate) container_owners: BTreeMap<String, Vec<String>>,
+}
+
+/// The content that a new volume must have before its container starts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Initial {
+    Empty,
+    /// The files that the image has at the mount point.
+    FromImage,
+    EmptyFile(Permissions),
+    /// A file that the user copies into it.
+    CopiedFile,
+}
+
+impl Initial {
+    pub(crate) fn of_volume(mount: &Mount) -> Self {
+        if mount.volume.as_ref().is_some_and(|options| options.nocopy) {
+            Self::Empty
+        } else {
+            Self::FromImage
+        }
+    }
+
+    pub(crate) fn of_file(disk: &dyn Disk, path: &str) -> Self {
+        match (disk.look(path.as_ref()), disk.permissions(path.as_ref())) {
+            (Found::File(content), Some(permissions)) if content.is_empty() => {
+                Self::EmptyFile(permissions)
+            }
+            _ => Self::CopiedFile,
+        }
+    }
 }
 
 /// A file with an owner or group other than root.
@@ -59,16 +99,9 @@ struct Contents {
 }
 
 impl Pod {
-    /// A pod whose workload has claim templates for these volumes.
-    pub(crate) fn new(templates: &[String]) -> Self {
-        let named = |key: &String| (key.clone(), names::label(key));
-        Self { templates: templates.iter().map(named).collect(), ..Self::default() }
-    }
-
-    /// The claim template of a volume.
-    pub(crate) fn template(&self, key: &str) -> Option<String> {
-        let found = self.templates.iter().find(|(template, _)| template == key);
-        found.map(|(_, name)| name.clone())
+    /// A pod whose workload has claim templates with these names.
+    pub(crate) fn new(templates: Vec<String>) -> Self {
+        Self { templates, ..Self::default() }
     }
 
     /// Adds a volume, unless there is an equal one, and returns its name.
@@ -83,7 +116,7 @@ impl Pod {
         let base = names::label(wanted);
         let is_taken = |name: &str| {
             self.volumes.iter().any(|other| other.name == name)
-                || self.templates.iter().any(|(_, template)| template == name)
+                || self.templates.iter().any(|template| template == name)
         };
         let mut name = base.clone();
         let mut n = 2;
@@ -121,7 +154,7 @@ impl Pod {
         let kind = if secret { "Secret" } else { "ConfigMap" };
         let n_same =
             self.contents.iter().filter(|entry| entry.owner == unit.key && entry.secret == secret);
-        let word = if mode.is_some() { "scripts" } else { "files" };
+        let word = if mode.is_some_and(|mode| mode & 0o111 != 0) { "scripts" } else { "files" };
         let number = match n_same.count() {
             0 => String::new(),
             n => format!("-{}", n + 1),

@@ -182,19 +182,33 @@ pub(crate) fn pod(
         }
         sysctls(draft, unit, spec, &mut context);
     }
-    let has_claim = spec.volumes.iter().any(|volume| volume.persistent_volume_claim.is_some());
+    // Docker sets these in every network namespace; containerd before 2.0 does not.
+    for (name, value) in [
+        ("net.ipv4.ip_unprivileged_port_start", "0"),
+        ("net.ipv4.ping_group_range", "0 2147483647"),
+    ] {
+        if !spec.host_network && context.sysctls.iter().all(|other| other.name != name) {
+            context
+                .sysctls
+                .push(NameValue { name: name.to_owned(), value: Some(value.to_owned()) });
+        }
+    }
     let of_user = spec.containers.iter().find_map(|container| {
         let context = container.security_context.as_ref()?;
         context.run_as_group.or(context.run_as_user).filter(|id| *id > 0)
     });
-    let mounts_claim = has_claim
+    let data: Vec<_> =
+        units.iter().take(1).flat_map(|leader| draft.storage.of_pod(&leader.key)).collect();
+    let mounts_claim = !data.is_empty();
+    // `fsGroup` changes the mode of every file, so it is only for pods whose init container cannot set the owner.
+    let needs_group = !owned.is_empty()
+        || data.iter().any(|data| data.is_preexisting)
         || spec
             .containers
             .iter()
-            .flat_map(|container| &container.volume_mounts)
-            .any(|mount| spec.volumes.iter().all(|volume| volume.name != mount.name));
-    if let Some(id) = of_user.filter(|_| mounts_claim) {
-        // A new claim belongs to root; Docker gives a volume the owner the image has there.
+            .filter_map(|container| container.security_context.as_ref())
+            .any(is_restricted);
+    if let Some(id) = of_user.filter(|_| mounts_claim && needs_group) {
         context.fs_group = Some(id);
         context.fs_group_change_policy = Some("OnRootMismatch".to_owned());
     } else if !mounts_claim {
@@ -254,6 +268,14 @@ fn sysctls(draft: &mut Draft<'_>, unit: &Unit, spec: &PodSpec, context: &mut Pod
     }
 }
 
+/// Returns true if a container gives up the privileges that the level `restricted` forbids.
+pub(crate) fn is_restricted(context: &SecurityContext) -> bool {
+    let mut dropped = context.capabilities.iter().flat_map(|capabilities| &capabilities.drop);
+    context.run_as_non_root == Some(true)
+        && context.allow_privilege_escalation == Some(false)
+        && dropped.any(|name| name == "ALL")
+}
+
 /// The Pod Security level of a pod, with the reasons why it is not at a stricter one.
 pub(crate) fn level(spec: &PodSpec) -> SecurityLevel {
     let (mut above_baseline, mut above_restricted) = (BTreeSet::new(), BTreeSet::new());
@@ -276,7 +298,10 @@ pub(crate) fn level(spec: &PodSpec) -> SecurityLevel {
             privileged(format!("sysctl `{}`", sysctl.name));
         }
     }
-    for container in spec.init_containers.iter().chain(&spec.containers) {
+    // A helper never needs a higher level than the container that it works for.
+    let init_containers =
+        spec.init_containers.iter().filter(|container| container.helper_of.is_none());
+    for container in init_containers.chain(&spec.containers) {
         let own = container.security_context.clone().unwrap_or_default();
         let (name, added) = (&container.name, own.capabilities.clone().unwrap_or_default());
         if own.privileged == Some(true) {

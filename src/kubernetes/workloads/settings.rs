@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use super::pod::Pod;
+use crate::choices::Choices;
 use crate::draft::Draft;
 use crate::names;
+use crate::network::services;
 use crate::object::{HostAlias, NameValue, Os, PodSpec};
 use crate::service::namespace_owner;
 use crate::unit::Unit;
@@ -56,11 +58,20 @@ fn namespaces(draft: &mut Draft<'_>, unit: &Unit, spec: &mut PodSpec) {
         draft.ignored(unit, key, reason, "");
     };
     match service.network_mode.as_deref() {
-        Some("host") => spec.host_network = true,
+        Some("host") => {
+            spec.host_network = true;
+            let reason =
+                "it uses the network of its node, but has a Service and resolves the others";
+            draft.approximated(unit, "network_mode", reason, "");
+        }
+        Some("none") => {
+            let reason = "the pod has an address and a name, and is only isolated where NetworkPolicies are enforced";
+            draft.approximated(unit, "network_mode", reason, "");
+        }
         Some(mode) if mode.starts_with("container:") => {
             report_external(draft, "network_mode", mode)
         }
-        Some("none" | "bridge" | "default") | None => {}
+        Some("bridge" | "default") | None => {}
         Some(_) if namespace_owner(service).is_some() => {}
         Some(mode) => {
             draft.ignored(unit, "network_mode", format!("there is no network `{mode}`"), "");
@@ -76,6 +87,14 @@ fn namespaces(draft: &mut Draft<'_>, unit: &Unit, spec: &mut PodSpec) {
         Some("host") => spec.host_ipc = true,
         Some(mode) if mode.starts_with("container:") => report_external(draft, "ipc", mode),
         Some(_) | None => {}
+    }
+    for (key, mode) in [("pid", &service.pid), ("ipc", &service.ipc)] {
+        if let Some(other) = mode.as_deref().and_then(|mode| mode.strip_prefix("service:")) {
+            let reason = format!(
+                "it runs in the pod of `{other}`, so both also share their ports, host name and DNS settings"
+            );
+            draft.approximated(unit, key, reason, "");
+        }
     }
     // The pause container is then process 1 and reaps zombies.
     spec.share_process_namespace |= service.init == Some(true);
@@ -162,7 +181,13 @@ fn runtime(draft: &mut Draft<'_>, unit: &Unit, spec: &mut PodSpec) {
 }
 
 fn hostname(draft: &mut Draft<'_>, unit: &Unit, spec: &mut PodSpec) {
-    let Some(hostname) = unit.service.hostname.as_deref() else { return };
+    let Some(hostname) = unit.service.hostname.as_deref() else {
+        // /etc/hosts has the host name from the start, while DNS lags and also returns the pod's predecessor.
+        if services::needs_own_name(draft, unit) && services::is_own_hostname(draft, unit) {
+            spec.hostname = Some(unit.name.clone());
+        }
+        return;
+    };
     if spec.host_network {
         draft.ignored(unit, "hostname", "a pod on the host network has the name of its node", "");
         return;
@@ -173,6 +198,12 @@ fn hostname(draft: &mut Draft<'_>, unit: &Unit, spec: &mut PodSpec) {
             draft.ignored(unit, "hostname", reason, "");
         }
         return;
+    }
+    if draft.stateful.contains(&unit.key) {
+        let reason = "it is a StatefulSet, whose pods have their own names as host names";
+        let remedy =
+            format!("unless it has claim templates, make it a Deployment in `{}`", Choices::FILE);
+        return draft.ignored(unit, "hostname", reason, &remedy);
     }
     let first = hostname.split('.').next().unwrap_or(hostname).to_ascii_lowercase();
     let name = names::label(&first);

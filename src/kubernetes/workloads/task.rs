@@ -74,14 +74,12 @@ impl<'a> Dependencies<'a> {
         if let Some(is_job) = workload::is_job(service) {
             return if is_job { Task::Once } else { Task::LongRunning };
         }
-        let serves = !service.ports.is_empty()
-            || !service.expose.is_empty()
-            || service.healthcheck.as_ref().is_some_and(|check| !check.disable)
+        let serves = is_server(service)
             || self.serving.contains(key)
             || namespace_owner(service).is_some()
             || mode == Some("global");
         let exits = match RestartMode::from_service(service) {
-            RestartMode::Always => false,
+            RestartMode::Always => !has_restart_policy(service) && has_job_keyword(key),
             RestartMode::OnFailure => has_job_keyword(key) || is_one_shot(service),
             RestartMode::Never => true,
         };
@@ -108,6 +106,23 @@ impl RestartMode {
             Some(_) | None => Self::Always,
         }
     }
+}
+
+/// Returns true if a service may be meant to run once, because Docker Compose does not restart it.
+pub(crate) fn may_exit(key: &str, service: &Service) -> bool {
+    let has_command = service.command.is_some() || service.entrypoint.is_some();
+    !has_restart_policy(service) && !is_server(service) && (has_command || has_job_keyword(key))
+}
+
+fn has_restart_policy(service: &Service) -> bool {
+    service.restart.is_some()
+        || service.deploy.as_ref().is_some_and(|deploy| deploy.restart_policy.is_some())
+}
+
+fn is_server(service: &Service) -> bool {
+    !service.ports.is_empty()
+        || !service.expose.is_empty()
+        || service.healthcheck.as_ref().is_some_and(|check| !check.disable)
 }
 
 fn has_job_keyword(text: &str) -> bool {
@@ -184,7 +199,9 @@ mod tests {
         check("minio-init", json!({"restart": "on-failure:3"}), Task::Once);
         check("a", json!({"restart": "no"}), Task::Once);
         check("a", json!({"restart": "no", "expose": ["80"]}), Task::LongRunning);
-        check("migrate", json!({}), Task::LongRunning);
+        check("migrate", json!({}), Task::Once);
+        check("migrate", json!({"restart": "always"}), Task::LongRunning);
+        check("worker", json!({}), Task::LongRunning);
         let policy = json!({"restart_policy": {"condition": "on-failure"}});
         check("prometheus", json!({"deploy": policy}), Task::LongRunning);
     }

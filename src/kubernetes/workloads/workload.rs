@@ -1,36 +1,68 @@
 //! The workload of a pod, with its disruption budget and autoscalers.
 
 use super::pod::Pod;
-use super::task::{RestartMode, Task};
+use super::task::{RestartMode, Task, may_exit};
+use super::update::{DEADLINE_SECONDS, UpdatePolicy};
 use super::{
     autoscale, container, cron_job, init_containers, placement, security, settings, vertical,
 };
+use crate::choices::WorkloadKind;
 use crate::draft::{self, Draft};
 use crate::object::{
-    Amount, Body, DaemonSetSpec, DeploymentSpec, DisruptionSpec, JobSpec, LabelSelector, Map,
-    Ordinals, PodSpec, PodTemplate, RollingUpdate, StatefulSetSpec, Strategy,
+    Body, DaemonSetSpec, DeploymentSpec, DisruptionSpec, JobSpec, LabelSelector, LocalName, Map,
+    Ordinals, PodSpec, PodTemplate, StatefulSetSpec,
 };
 use crate::output::omit_secrets;
-use crate::service::replicas;
-use crate::storage::claims;
+use crate::service::{has_multiple_pods, is_database, is_global, replicas};
+use crate::storage::{DataKind, claims};
 use crate::unit::{Unit, Units};
-use muster_compose::project::{Service, UpdateConfig};
+use muster_compose::project::Service;
+use muster_translate::Verdict;
 use muster_translate::extensions::workload::KEY;
 
-/// Maximum seconds of an update, beyond the time that a pod must be ready. The default of the API.
-const DEADLINE_SECONDS: u64 = 600;
-
 const GANG: &str = "x-gang";
+
+/// Decides whether a pod that keeps running belongs to a StatefulSet, and records that.
+pub(crate) fn choose_kind(draft: &mut Draft<'_>, leader: &Unit) {
+    if leader.task != Task::LongRunning || is_global(&leader.service) {
+        return;
+    }
+    let has_own_volume = || {
+        draft.storage.of_pod(&leader.key).any(|data| {
+            data.kind == DataKind::Volume && data.pods.len() == 1 && !data.is_preexisting
+        })
+    };
+    let kind = if draft.numbered.contains(&leader.key)
+        || !claims::templates(draft, &leader.name).is_empty()
+    {
+        WorkloadKind::StatefulSet
+    } else if let Some(kind) = draft.choices.workloads.get(&leader.name) {
+        *kind
+    } else if is_database(&leader.service) && leader.service.hostname.is_none() && has_own_volume()
+    {
+        // A StatefulSet would override the host name, which some databases store.
+        WorkloadKind::StatefulSet
+    } else {
+        WorkloadKind::Deployment
+    };
+    draft.choices.workloads.insert(leader.name.clone(), kind);
+    draft.stateful.extend((kind == WorkloadKind::StatefulSet).then(|| leader.key.clone()));
+}
 
 /// Adds the workload of a pod, and the objects that depend on it.
 pub(crate) fn add(draft: &mut Draft<'_>, units: &Units, own: &[&Unit]) {
     let Some(leader) = own.first().copied() else { return };
-    let templates = draft.templates.get(&leader.key).cloned();
-    let is_stateful = templates.is_some();
-    let templates = templates.unwrap_or_default();
-    let mut pod = Pod::new(&templates);
+    let is_stateful = draft.stateful.contains(&leader.key);
+    let templates = if is_stateful { claims::templates(draft, &leader.name) } else { Vec::new() };
+    let mut pod = Pod::new(templates.into_iter().map(|claim| claim.metadata.name).collect());
     let selector = draft::selector(&draft.instance(), &leader.name);
     let mut spec = PodSpec {
+        image_pull_secrets: draft
+            .choices
+            .pull_secret
+            .iter()
+            .map(|name| LocalName { name: name.clone() })
+            .collect(),
         automount_service_account_token: Some(false),
         enable_service_links: Some(false),
         ..PodSpec::default()
@@ -41,8 +73,12 @@ pub(crate) fn add(draft: &mut Draft<'_>, units: &Units, own: &[&Unit]) {
         pod.container_owners.entry(container.name.clone()).or_default().push(unit.key.clone());
         spec.containers.push(container);
     }
+    init_containers::finish(&mut pod, &mut spec);
     settings::set(draft, own, &mut spec, &mut pod);
     placement::set(draft, leader, &selector, &mut spec);
+    let is_only_writer =
+        pod.writes_claim && !has_multiple_pods(&leader.service) && !leader.is_autoscaled();
+    placement::follow_claims(draft, leader, is_only_writer, (&mut spec, &mut pod));
     pod.metadata.labels.extend(draft::labels(&draft.instance(), &leader.name));
     for unit in own {
         container::labels(unit, &mut pod);
@@ -60,7 +96,7 @@ pub(crate) fn add(draft: &mut Draft<'_>, units: &Units, own: &[&Unit]) {
     let bodies = match kind {
         Kind::CronJob => cron_job::convert(draft, leader, &job(&leader.service, template)),
         _ => {
-            let body = body(draft, leader, (kind, &templates), (selector.clone(), template));
+            let body = body(draft, leader, (kind, is_only_writer), (selector.clone(), template));
             vec![(leader.name.clone(), body)]
         }
     };
@@ -130,7 +166,7 @@ impl Kind {
 fn body(
     draft: &mut Draft<'_>,
     unit: &Unit,
-    (kind, templates): (Kind, &[String]),
+    (kind, is_only_writer): (Kind, bool),
     (labels, template): (Map, PodTemplate),
 ) -> Body {
     let selector = LabelSelector { match_labels: labels };
@@ -138,10 +174,16 @@ fn body(
     let replicas = Some(replicas(&unit.service)).filter(|_| !unit.is_autoscaled());
     match kind {
         Kind::Deployment => {
-            let shared = has_single_writer(draft, &template.spec);
-            let strategy = update.strategy(shared);
-            if shared && strategy.as_ref().is_some_and(|strategy| strategy.rolling_update.is_none())
-            {
+            let mut ports = template.spec.containers.iter().flat_map(|container| &container.ports);
+            let has_host_port =
+                template.spec.host_network || ports.any(|port| port.host_port.is_some());
+            // A new pod on another node could not attach the claim while the old one runs.
+            let has_own_claim = draft.storage.of_pod(&unit.key).any(|data| !data.is_shared);
+            let strategy = update.strategy(
+                is_only_writer || has_own_claim || has_host_port,
+                is_only_writer && is_database(&unit.service),
+            );
+            if strategy.rolling_update.is_none() {
                 update.report_ignored(draft, unit);
             }
             let min_ready_seconds = update.min_ready_seconds();
@@ -151,7 +193,7 @@ fn body(
                 replicas,
                 min_ready_seconds,
                 progress_deadline_seconds,
-                strategy,
+                strategy: Some(strategy),
                 selector,
                 template,
             };
@@ -160,16 +202,19 @@ fn body(
         Kind::StatefulSet => {
             update.report_ignored(draft, unit);
             let is_numbered = draft.numbered.contains(&unit.key);
+            let volume_claim_templates = claims::templates(draft, &unit.name);
             let spec = StatefulSetSpec {
                 service_name: unit.name.clone(),
                 replicas,
                 ordinals: is_numbered.then_some(Ordinals { start: 1 }),
-                // A member of a cluster may only become ready once there are others.
-                pod_management_policy: is_numbered.then(|| "Parallel".to_owned()),
+                // A member of a cluster may only become ready once there are others, and the default policy never
+                // replaces a broken pod. The field is immutable, so other sets with templates keep the default.
+                pod_management_policy: (is_numbered || volume_claim_templates.is_empty())
+                    .then(|| "Parallel".to_owned()),
                 min_ready_seconds: update.min_ready_seconds(),
                 selector,
                 template,
-                volume_claim_templates: claims::claim_templates(draft, templates, &unit.name),
+                volume_claim_templates,
             };
             Body::StatefulSet { spec: Box::new(spec) }
         }
@@ -216,73 +261,6 @@ fn job(service: &Service, mut template: PodTemplate) -> JobSpec {
     }
 }
 
-/// Whether a claim of the pod may be written by one node at a time only.
-fn has_single_writer(draft: &Draft<'_>, spec: &PodSpec) -> bool {
-    let claims = spec.volumes.iter().filter_map(|volume| volume.persistent_volume_claim.as_ref());
-    let mut names = claims.map(|claim| claim.claim_name.as_str());
-    let mut ports = spec.containers.iter().flat_map(|container| &container.ports);
-    names.any(|name| draft.storage.is_single_writer(name))
-        || ports.any(|port| port.host_port.is_some())
-}
-
-/// How pods are replaced.
-struct UpdatePolicy<'a>(Option<&'a UpdateConfig>);
-
-impl<'a> UpdatePolicy<'a> {
-    fn from_service(service: &'a Service) -> Self {
-        Self(service.deploy.as_ref().and_then(|deploy| deploy.update_config.as_ref()))
-    }
-
-    /// `is_alone`: two pods cannot share the volume or port.
-    fn strategy(&self, is_alone: bool) -> Option<Strategy> {
-        let starts_first = self.0.and_then(|config| config.order.as_deref()) == Some("start-first");
-        if is_alone && !starts_first {
-            return Some(Strategy { kind: "Recreate".to_owned(), rolling_update: None });
-        }
-        let config =
-            self.0.filter(|config| config.parallelism.is_some() || config.order.is_some())?;
-        let amount = amount(config);
-        let none = Some(Amount::Count(0));
-        let (max_surge, max_unavailable) =
-            if starts_first { (Some(amount), none) } else { (none, Some(amount)) };
-        let rolling_update = Some(RollingUpdate { max_surge, max_unavailable });
-        Some(Strategy { kind: "RollingUpdate".to_owned(), rolling_update })
-    }
-
-    /// Notes that `update_config` has no effect if only one pod can use the volume.
-    fn report_ignored(&self, draft: &mut Draft<'_>, unit: &Unit) {
-        if self.0.is_some_and(|config| config.parallelism.is_some() || config.order.is_some()) {
-            let reason = "only one pod can use its volume or port: the old pod stops before \
-                          the new one starts";
-            draft.approximated(unit, "deploy.update_config", reason, "");
-        }
-    }
-
-    fn daemon_set_strategy(&self) -> Option<Strategy> {
-        let config = self.0.filter(|config| config.parallelism.is_some())?;
-        let max_unavailable = Some(amount(config));
-        let rolling_update = Some(RollingUpdate { max_surge: None, max_unavailable });
-        Some(Strategy { kind: "RollingUpdate".to_owned(), rolling_update })
-    }
-
-    /// How long a pod has to be ready before the next is replaced.
-    fn min_ready_seconds(&self) -> Option<u64> {
-        let config = self.0?;
-        let longest = config.delay.max(config.monitor)?;
-        // The API's number has 31 bits.
-        let seconds = longest.as_secs().min(i32::MAX as u64 - DEADLINE_SECONDS);
-        (seconds > 0).then_some(seconds)
-    }
-}
-
-fn amount(config: &UpdateConfig) -> Amount {
-    match config.parallelism {
-        Some(0) => Amount::Percent("100%"),
-        Some(count) => Amount::Count(count.min(i32::MAX as u32)),
-        None => Amount::Count(1),
-    }
-}
-
 /// Adds a disruption budget: draining nodes stops one pod at a time.
 fn add_disruption_budget(draft: &mut Draft<'_>, unit: &Unit, labels: Map) {
     if replicas(&unit.service) < 2 && !unit.is_autoscaled() {
@@ -311,6 +289,15 @@ fn report_restart(draft: &mut Draft<'_>, unit: &Unit, kind: Kind) {
             _ => "it may not be meant to exit, so it is always restarted",
         };
         draft.approximated(unit, key, reason, "add `x-workload: job` if it runs to completion");
+    }
+    if value.is_none() && may_exit(&unit.key, &unit.service) && unit.task == Task::LongRunning {
+        let reason = "it has no restart policy, but Kubernetes starts it again whenever it exits";
+        draft.notes.add(
+            unit.path.clone(),
+            Verdict::Approximated,
+            reason,
+            "set `restart`, or `x-workload: job` if it runs once",
+        );
     }
     if !is_long_running
         && matches!(unit.service.restart.as_deref(), Some("always" | "unless-stopped"))

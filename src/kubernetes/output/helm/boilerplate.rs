@@ -6,13 +6,14 @@ use std::fmt::Write as _;
 use super::ChartSource;
 use super::template::text;
 use super::values::Values;
+use crate::choices::{Choices, UNKNOWN_CLAIM};
 use crate::object::{Body, Exec};
 use crate::output::yaml;
 use serde_json::json;
 
 /// What is no part of a chart.
 pub(super) const HELMIGNORE: &str = "# Not part of the chart.\n/.git/\n/.gitignore\n/secrets/\n\
-    /MIGRATION.md\n/.muster-export\n/*.tgz\n";
+    /MIGRATION.md\n/.muster-*\n/*.tgz\n";
 
 /// `Chart.yaml`.
 pub(super) fn chart(chart: &str, project: &str) -> String {
@@ -27,7 +28,7 @@ pub(super) fn chart(chart: &str, project: &str) -> String {
 }
 
 /// Labels and images, as every template has them.
-pub(super) fn helpers(chart: &str) -> String {
+pub(super) fn helpers(chart: &str, choices: &Choices) -> String {
     r#"{{/* Labels of everything; takes (dict "root" $ "name" "web"). */}}
 {{- define "@CHART@.labels" -}}
 helm.sh/chart: {{ printf "%s-%s" .root.Chart.Name .root.Chart.Version | replace "+" "_" | trunc 63 | trimSuffix "-" | quote }}
@@ -47,8 +48,18 @@ app.kubernetes.io/instance: {{ .root.Release.Name | quote }}
 {{- $tag := tpl (toString .image.tag) .root -}}
 {{ .image.repository }}{{ if $tag }}:{{ $tag }}{{ end }}{{ with .image.digest }}@{{ . }}{{ end }}
 {{- end }}
+
+{{/* Refuses a new claim if the data may be in one from another export; takes (dict "root" $ "name" "data"). */}}
+{{- define "@CHART@.checkNewClaim" -}}
+{{- if not (lookup "v1" "PersistentVolumeClaim" .root.Release.Namespace .name) }}
+{{- range (lookup "v1" "PersistentVolumeClaim" .root.Release.Namespace "").items }}
+{{- if eq (dig "labels" "app.kubernetes.io/instance" "" .metadata) $.root.Release.Name }}
+{{- if not (regexMatch "@KNOWN@" .metadata.name) }}
+{{- fail (printf "@MESSAGE@" .metadata.name) }}
+{{- end }}{{ end }}{{ end }}{{ end }}
+{{- end }}
 "#
-    .replace("@CHART@", chart)
+    .replace("@CHART@", chart).replace("@KNOWN@", &choices.claim_pattern()).replace("@MESSAGE@", UNKNOWN_CLAIM)
 }
 
 /// A key that is left out while its value is empty.
@@ -66,7 +77,7 @@ pub(super) fn labels(chart: &str, name: &str) -> String {
 }
 
 /// Requests from outside.
-pub(super) fn ingress(name: &str, key: &str, labels: &str) -> String {
+pub(super) fn ingress((name, service): (&str, &str), key: &str, labels: &str) -> String {
     r#"{{- with .Values.@KEY@.ingress }}
 {{- if .enabled }}
 apiVersion: networking.k8s.io/v1
@@ -97,7 +108,7 @@ spec:
             pathType: {{ .pathType | default "Prefix" }}
             backend:
               service:
-                name: @NAME@
+                name: @SERVICE@
                 port:
                   number: {{ .port }}
           {{- end }}
@@ -107,6 +118,7 @@ spec:
 "#
     .replace("@KEY@", key)
     .replace("@NAME@", &text(name))
+    .replace("@SERVICE@", &text(service))
     .replace("@LABELS@", labels)
 }
 
@@ -244,7 +256,7 @@ pub(super) fn notes(source: &ChartSource<'_>) -> String {
         let Body::Service { spec } = &entry.object.body else { continue };
         let Some(port) = spec.ports.first() else { continue };
         let name = &entry.object.metadata.name;
-        if published.contains(&port.port) {
+        if spec.cluster_ip.is_none() && published.contains(&port.port) {
             let local =
                 if port.port < 1024 { u32::from(port.port) + 8000 } else { u32::from(port.port) };
             let _ = writeln!(

@@ -9,7 +9,9 @@ use super::values::{Values, key};
 use super::{ChartSource, boilerplate, profiles};
 use crate::File;
 use crate::draft::Entry;
+use crate::migration::HELPER_IMAGE;
 use crate::object::{Body, ConfigMap, Secret};
+use crate::output::revisions::{JOB_HASH_LEN, job_hash};
 use crate::output::yaml;
 
 /// The template, and the files that it reads.
@@ -29,13 +31,19 @@ pub(super) fn convert(
     match &entry.object.body {
         Body::Ingress { .. } => {
             let labels = boilerplate::labels(&builder.values.chart, &label(entry));
-            return (boilerplate::ingress(name, &key(name), &labels), Vec::new());
+            return (
+                boilerplate::ingress((name, source.backend(name)), &key(name), &labels),
+                Vec::new(),
+            );
         }
         Body::HttpRoute { .. } => {
             let labels = boilerplate::labels(&builder.values.chart, &label(entry));
             let service = entry.object.metadata.labels.get("app.kubernetes.io/name");
             let service = service.map_or(name.as_str(), String::as_str);
-            return (boilerplate::route((name, service), &key(name), &labels), Vec::new());
+            return (
+                boilerplate::route((name, source.backend(service)), &key(name), &labels),
+                Vec::new(),
+            );
         }
         Body::VerticalPodAutoscaler { .. } => {
             let at = format!(".Values.{}.verticalAutoscaling", key(name));
@@ -57,15 +65,25 @@ pub(super) fn convert(
             let class = object.pointer("/spec/storageClassName").cloned();
             builder.claim(&mut object["spec"], &at, class);
             object["metadata"]["annotations"]["helm.sh/resource-policy"] = json!("keep");
-            let template = builder.placeholders.render(&object);
+            let check = format!(
+                "include \"{}.checkNewClaim\" (dict \"root\" $ \"name\" \"{name}\")",
+                builder.values.chart
+            );
+            let template = format!("{{{{- {check} }}}}\n{}", builder.placeholders.render(&object));
             return (
                 format!("{{{{- if not {at}.existingClaim }}}}\n{template}{{{{- end }}}}\n"),
                 Vec::new(),
             );
         }
         Body::Service { spec } if spec.cluster_ip.is_none() => {
-            let at = format!(".Values.{}.service", key(name));
+            let at = format!(".Values.{}.service", key(source.values_name(entry)));
             object["spec"]["type"] = builder.placeholders.inline(format!("{{{{ {at}.type }}}}"));
+            if let Some(policy) = &spec.external_traffic_policy {
+                let piece = format!(
+                    "{{{{- if eq {at}.type \"LoadBalancer\" }}}}\n@KEY@: {policy}\n{{{{- end }}}}"
+                );
+                object["spec"]["externalTrafficPolicy"] = builder.placeholders.line(piece);
+            }
             object["metadata"]["annotations"] = builder.optional_key(&format!("{at}.annotations"));
             builder.selector(&mut object, "/spec/selector");
         }
@@ -81,7 +99,13 @@ pub(super) fn convert(
             builder.selector(&mut object, "/spec/selector/matchLabels");
             builder.workload(name, &mut object, "/spec/template");
         }
-        Body::Job { .. } => builder.workload(name, &mut object, "/spec/template"),
+        Body::Job { spec } => {
+            let inputs =
+                format!("list \"{}\" .Values .Chart.Version", job_hash(source.objects, spec));
+            let hash = format!("{{{{ {inputs} | toJson | sha256sum | trunc {JOB_HASH_LEN} }}}}");
+            object["metadata"]["name"] = builder.placeholders.inline(format!("{name}-{hash}"));
+            builder.workload(name, &mut object, "/spec/template");
+        }
         Body::CronJob { .. } => {
             let at = format!(".Values.{}", key(name));
             object["spec"]["schedule"] =
@@ -106,10 +130,10 @@ fn line(key: &str, value: &Value) -> String {
     format!("\n  {}: {}", text(key), text(value.as_str().unwrap_or_default()))
 }
 
-/// A key with the entries of the map `at`, as quoted strings.
-fn quoted_entries(at: &str) -> String {
+/// The entries of the map `at` as quoted strings, after a filter.
+fn quoted_entries(at: &str, filter: &str) -> String {
     format!(
-        "@KEY@:\n  {{{{- range $name, $value := {at} }}}}\n  {{{{ $name | quote }}}}: {{{{ toString $value | quote }}}}\n  {{{{- end }}}}"
+        "\n  {{{{- range $name, $value := {at} }}}}\n  {{{{ $name | quote }}}}: {{{{ toString $value{filter} | quote }}}}\n  {{{{- end }}}}"
     )
 }
 
@@ -246,7 +270,7 @@ impl TemplateBuilder<'_> {
     fn pod(&mut self, spec: &mut Value, at: &str) {
         let mut first = json!({"imagePullSecrets": self.optional_key(".Values.imagePullSecrets")});
         for (key, value) in take_keys(spec) {
-            if !matches!(key.as_str(), "nodeSelector" | "affinity") {
+            if !matches!(key.as_str(), "imagePullSecrets" | "nodeSelector" | "affinity") {
                 first[key] = value;
             }
         }
@@ -282,7 +306,13 @@ impl TemplateBuilder<'_> {
         let image = container["image"].as_str().unwrap_or_default().to_owned();
         let chart = self.values.chart.clone();
         let own = self.values.container_key(&name).map(str::to_owned);
-        let of_image = own.clone().or_else(|| self.values.image_key(&image).map(str::to_owned));
+        let all = super::containers(&self.entry.object.body);
+        let find = |name: &String| all.iter().find(|other| other.name == *name);
+        let helped = find(&name).and_then(|helper| find(helper.helper_of.as_ref()?));
+        let of_helped = helped.filter(|other| other.image == image).map(|other| key(&other.name));
+        let of_image = own.clone().or(of_helped).or_else(|| {
+            self.values.image_key(&image).filter(|_| image != HELPER_IMAGE).map(str::to_owned)
+        });
         let mut first = json!({"name": name});
         if let Some(key) = of_image {
             let at = format!(".Values.{key}.image");
@@ -292,6 +322,12 @@ impl TemplateBuilder<'_> {
             first["imagePullPolicy"] = self.placeholders.line(format!(
                 "{{{{- with {at}.pullPolicy }}}}\n@KEY@: {{{{ . }}}}\n{{{{- end }}}}"
             ));
+        } else if image == HELPER_IMAGE {
+            first["image"] = self.placeholders.inline("{{ .Values.helperImage | quote }}");
+        }
+        if let Some(helped) = helped {
+            first["resources"] =
+                self.optional_key(&format!(".Values.{}.resources", key(&helped.name)));
         }
         if let Some(own) = &own {
             first["securityContext"] = self.optional_key(&format!(".Values.{own}.securityContext"));
@@ -329,8 +365,8 @@ impl TemplateBuilder<'_> {
                 .line(format!("{{{{- with {at} }}}}\n@KEY@:\n{range}\n{{{{- end }}}}"));
         }
         let range = range.replace("@FROM@", at).replace("\n  ", "\n");
-        let first = self.placeholders.item(range.trim_start());
-        std::iter::once(first).chain(fixed.into_iter().cloned()).collect()
+        // A value can only refer to variables that come before it.
+        fixed.into_iter().cloned().chain([self.placeholders.item(range.trim_start())]).collect()
     }
 
     fn claim(&mut self, spec: &mut Value, at: &str, class: Option<Value>) {
@@ -355,7 +391,7 @@ impl TemplateBuilder<'_> {
     ) -> (String, Vec<File>) {
         if self.values.env_config_maps.contains(name) {
             let at = format!(".Values.config.{}", key(name));
-            object["data"] = self.placeholders.line(quoted_entries(&at));
+            object["data"] = self.placeholders.line(format!("@KEY@:{}", quoted_entries(&at, "")));
             return (self.placeholders.render(&object), Vec::new());
         }
         for key in config.data.keys() {
@@ -371,12 +407,13 @@ impl TemplateBuilder<'_> {
 
     fn secret(&mut self, name: &str, secret: &Secret, mut object: Value) -> String {
         let at = format!(".Values.secrets.{}", key(name));
-        if !secret.string_data.is_empty() {
-            object["stringData"] = self.placeholders.line(quoted_entries(&format!("{at}.values")));
-        }
+        // A key that is removed from `stringData` stays in the Secret.
+        let mut data = format!("@KEY@:{}", quoted_entries(&format!("{at}.values"), " | b64enc"));
         if !secret.data.is_empty() {
-            object["data"] = self.placeholders.line(quoted_entries(&format!("{at}.bytes")));
+            data.push_str(&quoted_entries(&format!("{at}.bytes"), ""));
         }
+        object = take_keys(&mut object).filter(|(key, _)| key != "stringData").collect();
+        object["data"] = self.placeholders.line(data);
         let template = self.placeholders.render(&object);
         format!("{{{{- if {at}.create }}}}\n{template}{{{{- end }}}}\n")
     }

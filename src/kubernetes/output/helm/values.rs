@@ -6,6 +6,7 @@ use std::fmt::Write as _;
 use serde_json::{Map as JsonMap, Value, json};
 
 use super::{ChartSource, containers, section, split_image, variables};
+use crate::migration::HELPER_IMAGE;
 use crate::object::{Body, ClaimSpec, Container};
 use crate::output::yaml;
 use crate::{names, report};
@@ -31,7 +32,8 @@ pub(super) fn key(name: &str) -> String {
 }
 
 /// Sections with their comments.
-const SECTIONS: [(&str, &str); 7] = [
+const SECTIONS: [(&str, &str); 8] = [
+    ("helperImage", "For init containers of services whose own image may have no shell"),
     ("tests", "What `helm test` runs in: an image with `nc`"),
     ("imagePullSecrets", "Secrets for private registries: [{name: my-secret}]"),
     ("variables", "Variables of the Compose file: values below use them"),
@@ -66,13 +68,15 @@ impl Values {
             profiles: profiles(source),
             ..Self::default()
         };
-        values.plain.insert("imagePullSecrets".to_owned(), json!([]));
+        let pull_secrets =
+            source.objects.choices.pull_secret.iter().map(|name| json!({"name": name}));
+        values.plain.insert("imagePullSecrets".to_owned(), pull_secrets.collect());
         let mut variables = variables::Variables::new(source);
         for entry in &source.objects.entries {
             values.workload(&entry.object.metadata.name, &entry.object.body, &mut variables);
         }
         for entry in &source.objects.entries {
-            values.add_object(&entry.object.metadata.name, &entry.object.body);
+            values.add_object(source.values_name(entry), &entry.object.body);
         }
         for (name, port) in super::reachable(source) {
             section(&mut values.plain, &key(name))["ingress"] = json!({
@@ -94,7 +98,8 @@ impl Values {
         if !switches.is_empty() {
             values.plain.insert("profiles".to_owned(), switches.into());
         }
-        values.plain.insert("tests".to_owned(), json!({"image": "busybox:1.37"}));
+        values.plain.insert("tests".to_owned(), json!({"image": HELPER_IMAGE}));
+        values.plain.insert("helperImage".to_owned(), json!(HELPER_IMAGE));
         values
     }
 
@@ -104,7 +109,7 @@ impl Values {
         if all.is_empty() {
             return;
         }
-        for container in all.iter().filter(|container| !container.name.starts_with("wait-for-")) {
+        for container in all.iter().filter(|container| container.helper_of.is_none()) {
             self.container(container, variables);
         }
         let value = yaml::value(body);
@@ -368,9 +373,15 @@ fn source_locations(source: &ChartSource<'_>) -> BTreeMap<String, String> {
 
 /// Profiles by the services and jobs that have some.
 fn profiles(source: &ChartSource<'_>) -> BTreeMap<String, Vec<String>> {
-    let services = source.project.services.iter();
-    let with = services.filter(|(_, service)| !service.profiles.is_empty());
-    with.map(|(key, service)| (key.clone(), service.profiles.clone())).collect()
+    let services = source
+        .project
+        .services
+        .iter()
+        .map(|(key, service)| (key.clone(), service.profiles.clone()));
+    let jobs = source.project.jobs.iter().map(|(key, job)| {
+        (key.clone(), serde_json::from_value(job["profiles"].clone()).unwrap_or_default())
+    });
+    services.chain(jobs).filter(|(_, profiles)| !profiles.is_empty()).collect()
 }
 
 #[cfg(test)]
