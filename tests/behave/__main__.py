@@ -1,6 +1,6 @@
-"""Compares what services see and reach under Docker Compose with what they do under muster.
+"""Compares what services see and reach under Docker Compose with what they do under muster, or on Kubernetes.
 
-usage: python3 tests/behave [--results FILE] [--again] [--corpus FOLDER] [FILE…]    (`make behave`)
+usage: python3 tests/behave [OPTION…] [FILE…]    (`make behave`)
 """
 
 from __future__ import annotations
@@ -12,7 +12,6 @@ import os
 import pathlib
 import shutil
 import signal
-import subprocess
 import sys
 import tempfile
 from collections.abc import Iterator
@@ -22,6 +21,7 @@ from functools import partial
 import adapt
 import compare
 import files
+import kubernetes.run
 import lab
 import project
 import report
@@ -37,7 +37,10 @@ def main() -> int:
     # So that the lab is removed then, too.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     options = arguments()
-    wanted = files.named(options.files) + (files.corpus(options.corpus) if options.corpus else [])
+    wanted = files.named(options.files) + (files.corpus(options.corpus, options.seed) if options.corpus else [])
+    wanted = wanted[: options.first]
+    if options.target == "kubernetes":
+        return kubernetes.run.main(options, wanted or files.cases())
     table = compare.intended()
     known = report.load(options.results) if options.results else {}
     results = {file.name: known[file.name] for file in wanted if file.name in known}
@@ -45,12 +48,7 @@ def main() -> int:
         results = {name: result for name, result in results.items() if result.muster and not result.split(table)[0]}
     missing = [file for file in wanted if file.name not in results]
     if missing:
-        compose = subprocess.run(
-            [lab.SCRIPTS / "peer.sh"], stdout=subprocess.PIPE, text=True, check=False
-        ).stdout.strip()
-        if not compose:
-            print("behave: Docker Compose is missing; install micromamba, which fetches it")
-            return 77
+        compose = lab.compose_program()
         with lab.Lab(options.muster) as hosts:
             for number, result in enumerate(run(hosts, compose, missing), 1):
                 results[result.file] = result
@@ -64,6 +62,9 @@ def arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="behave", description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("files", nargs="*", metavar="FILE", help="Compose files")
     parser.add_argument("--corpus", type=pathlib.Path, help="folder with files.tsv: repository, path")
+    parser.add_argument("--seed", type=int, default=1, help="of the random order of the corpus")
+    parser.add_argument("--first", type=int, metavar="N", help="only the first N files")
+    parser.add_argument("--target", choices=["muster", "kubernetes"], default="muster", help="what to compare")
     parser.add_argument("--results", type=pathlib.Path, help="JSON lines; files that are in it are not run again")
     parser.add_argument("--again", action="store_true", help="run those again that were not the same")
     default = lab.REPOSITORY / "target/debug/muster"

@@ -65,9 +65,14 @@ class Intended:
 
 def intended() -> list[Intended]:
     """Returns the rows of the table."""
-    section = TABLE.read_text().partition(HEADING)[2].partition("\n## ")[0]
+    return [Intended(*cells) for cells in table_rows(HEADING)]
+
+
+def table_rows(heading: str) -> list[list[str]]:
+    """Returns the cells of the table under a heading of README.md."""
+    section = TABLE.read_text().partition(heading)[2].partition("\n#")[0]
     rows = [line for line in section.splitlines() if line.startswith("| `")]
-    return [Intended(*(cell.strip().strip("`") for cell in row.strip("|").split("|"))) for row in rows]
+    return [[cell.strip().strip("`") for cell in row.strip("|").split("|")] for row in rows]
 
 
 def differences(compose: Observation, muster: Observation) -> Iterator[Difference]:

@@ -70,14 +70,7 @@ class Lab:
     def __enter__(self) -> Lab:
         self.script("lab.sh", "down").success("removing an earlier lab")
         try:
-            self.script("lab.sh", "up", "4").success("starting the lab")
-            self.build_image()
-            self.form_cluster()
-            for host in [*MUSTER_HOSTS, DOCKER_HOST, OUTSIDE]:
-                self.start_listener(host)
-            self.start(
-                OUTSIDE, "resolver", "python3", "-ISB", PROBE / "resolver.py", OUTSIDE_NAME, self.address(OUTSIDE)
-            )
+            self.set_up()
         except BaseException:
             self.__exit__()
             raise
@@ -86,6 +79,19 @@ class Lab:
     def __exit__(self, *_: object) -> None:
         self.script("lab.sh", "down").success("removing the lab")
         self.logs.cleanup()
+
+    def set_up(self) -> None:
+        self.script("lab.sh", "up", "4").success("starting the lab")
+        self.build_image(DOCKER_HOST)
+        self.copy_image()
+        self.form_cluster()
+        self.start_surroundings([*MUSTER_HOSTS, DOCKER_HOST])
+
+    def start_surroundings(self, hosts: list[str]) -> None:
+        """Starts what containers can reach beyond their project."""
+        for host in [*hosts, OUTSIDE]:
+            self.start_listener(host)
+        self.start(OUTSIDE, "resolver", "python3", "-ISB", PROBE / "resolver.py", OUTSIDE_NAME, self.address(OUTSIDE))
 
     def start(self, host: str, name: str, *words: object) -> None:
         """Starts a program in the background of a host."""
@@ -116,11 +122,12 @@ class Lab:
     def address(self, host: str) -> str:
         return self.script("lab.sh", "addr", host).success("the address of a host")
 
-    def build_image(self) -> None:
-        """Builds the probe's image on one host and copies it to the others."""
-        self.script("images.sh", "load", DOCKER_HOST, BASE_IMAGE, within=1200).success(f"loading {BASE_IMAGE}")
+    def build_image(self, host: str) -> None:
+        self.script("images.sh", "load", host, BASE_IMAGE, within=1200).success(f"loading {BASE_IMAGE}")
         build = ["docker", "build", "--quiet", "--build-arg", f"USERS={' '.join(USERS)}", "--tag", IMAGE, PROBE]
-        self.run(DOCKER_HOST, "env", "DOCKER_BUILDKIT=0", *build).success("building the probe's image")
+        self.run(host, "env", "DOCKER_BUILDKIT=0", *build).success("building the probe's image")
+
+    def copy_image(self) -> None:
         with tempfile.TemporaryDirectory(prefix="behave-image-") as folder:
             archive = f"{folder}/image.tar"
             self.run(DOCKER_HOST, "docker", "save", "--output", archive, IMAGE).success("saving the probe's image")
@@ -176,6 +183,15 @@ class Means:
         status = pathlib.Path("/proc/self/status").read_text()
         bounding = int(status.split("CapBnd:")[1].split()[0], 16)
         return Means(os.cpu_count() or 1, limits, bool(bounding >> CAP_SYS_RESOURCE & 1), lab.address(OUTSIDE))
+
+
+def compose_program() -> str:
+    """Returns the path of Docker Compose, or exits if it cannot be fetched."""
+    path = subprocess.run([SCRIPTS / "peer.sh"], stdout=subprocess.PIPE, text=True, check=False).stdout.strip()
+    if not path:
+        print("behave: Docker Compose is missing; install micromamba, which fetches it")
+        raise SystemExit(77)
+    return path
 
 
 def wait_for(what: str, within: float, condition: Callable[[], bool]) -> None:

@@ -1,16 +1,20 @@
 """Runs on a host of the lab: collects what the probes in its containers see, or connects to ports.
 
 usage: look.py containers PROJECT_LABEL=PROJECT SERVICE_LABEL    a JSON list of containers (`Container`)
+       look.py ask QUESTION CONTAINER_ID=SERVICE…                a JSON list of answers, with any runtime
        look.py reach TARGET…                                     a JSON object: target, and who answers
 """
 
 from __future__ import annotations
 
 import concurrent.futures
+import contextlib
 import ctypes
 import http.client
 import json
 import os
+import pathlib
+import re
 import socket
 import sys
 import urllib.parse
@@ -29,6 +33,7 @@ OWN_LABELS = ("com.docker.", "muster.", "org.opencontainers.")
 class Container(TypedDict):
     """A container of the project, and what the probe in it says."""
 
+    id: str
     service: str
     state: str
     exit_code: int
@@ -59,7 +64,7 @@ def containers(project: str, service_label: str) -> list[Container]:
 def look_into(container: str, service_label: str) -> Container:
     details = json.loads(get(f"/containers/{container}/json"))
     if "State" not in details:
-        return Container(service="", state="removed", exit_code=0, seen=None)
+        return Container(id=container, service="", state="removed", exit_code=0, seen=None)
     state, config = details["State"], details["Config"]
     service = config["Labels"].get(service_label, "")
     seen = ask(state["Pid"], service) if state["Running"] else last_words(container)
@@ -67,10 +72,22 @@ def look_into(container: str, service_label: str) -> Container:
         seen["labels"] = {name: text for name, text in config["Labels"].items() if not name.startswith(OWN_LABELS)}
         seen["logging"] = details["HostConfig"]["LogConfig"]
         seen["stop signal"] = config.get("StopSignal") or "SIGTERM"
-    return Container(service=service, state=state["Status"], exit_code=state["ExitCode"], seen=seen)
+    return Container(id=container, service=service, state=state["Status"], exit_code=state["ExitCode"], seen=seen)
 
 
-def ask(pid: int, service: str) -> dict[str, Any] | None:
+def ask_all(question: str, *wanted: str) -> list[dict[str, Any] | None]:
+    """Asks containers, whose processes are found by the id in the path of their control group."""
+    pids: dict[str, int] = {}
+    for pid in sorted(int(name) for name in os.listdir("/proc") if name.isdigit()):
+        with contextlib.suppress(OSError):
+            for container in re.findall("([0-9a-f]{64})$", pathlib.Path(f"/proc/{pid}/cgroup").read_text(), re.M):
+                pids.setdefault(container, pid)
+    pairs = [one.split("=") for one in wanted]
+    with concurrent.futures.ThreadPoolExecutor(max(len(pairs), 1)) as pool:
+        return list(pool.map(lambda pair: ask(pids.get(pair[0], 0), pair[1], question), pairs))
+
+
+def ask(pid: int, service: str, question: str = "look") -> dict[str, Any] | None:
     """Asks a probe from within its network namespace, which only this thread enters."""
     try:
         namespace = os.open(f"/proc/{pid}/ns/net", os.O_RDONLY)
@@ -82,7 +99,7 @@ def ask(pid: int, service: str) -> dict[str, Any] | None:
         with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection:
             connection.settimeout(ANSWER_S)
             connection.connect(reach.question_address(service))
-            connection.sendall(b"look")
+            connection.sendall(question.encode())
             with connection.makefile("rb") as answer:
                 return dict(json.load(answer))
     except (OSError, ValueError):
@@ -101,5 +118,9 @@ def last_words(container: str) -> dict[str, Any] | None:
 
 if __name__ == "__main__":
     command, *arguments = sys.argv[1:]
-    result = containers(*arguments) if command == "containers" else reach.all_of(arguments)
-    print(json.dumps(result))
+    commands: dict[str, Any] = {
+        "containers": containers,
+        "ask": ask_all,
+        "reach": lambda *targets: reach.all_of(list(targets)),
+    }
+    print(json.dumps(commands[command](*arguments)))

@@ -33,6 +33,8 @@ COMMON_MOUNTS = ("/", "/proc", "/dev", "/sys", "/etc/resolv.conf", "/etc/hostnam
 ENTRIES_MAX = 200
 # Larger files are compared by size.
 READ_MAX = 1 << 20
+# Prefix of the files that probes write, to see whether data is shared and kept.
+MARKER = ".written-by-"
 
 
 def everything(files: list[str], given: list[str], hosts: list[str], sysctls: list[str]) -> dict[str, object]:
@@ -117,16 +119,28 @@ def describe(path: str) -> object:
         if not stat.S_ISDIR(status.st_mode):
             return one_file(path, status)
         entries: dict[str, str] = {".": owner(status)}
-        for folder, folders, files in os.walk(path):
-            folders.sort()
-            for name in sorted(folders + files):
+        # The kubelet links to the files of a ConfigMap or Secret. That is one difference, and the files are compared.
+        is_linked = os.path.islink(f"{path}/..data")
+        if is_linked:
+            entries["..data"] = "links"
+        for folder, folders, files in os.walk(path, followlinks=is_linked):
+            folders[:] = sorted(name for name in folders if not (is_linked and name.startswith("..")))
+            for name in sorted(folders + [name for name in files if not name.startswith(MARKER)]):
                 if len(entries) > ENTRIES_MAX:
                     return entries
                 entry = os.path.join(folder, name)
-                entries[os.path.relpath(entry, path)] = one_file(entry, os.lstat(entry))
+                entries[os.path.relpath(entry, path)] = one_file(entry, os.stat(entry, follow_symlinks=is_linked))
         return entries
     except OSError as error:
         return error.strerror
+
+
+def markers(folder: str) -> list[str]:
+    """Returns the services that have written to a folder."""
+    try:
+        return sorted(name.removeprefix(MARKER) for name in os.listdir(folder) if name.startswith(MARKER))
+    except OSError:
+        return []
 
 
 def given_file(path: str) -> dict[str, str]:

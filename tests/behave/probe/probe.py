@@ -4,7 +4,7 @@ It listens on the ports of the service, answers with the service's name and the 
 tells what it sees and reaches to whoever asks at its Unix socket (see `look.py`). A service that has to
 run to completion prints the same on its standard output and exits.
 
-The variable `PROBE` configures it: see `Settings`.
+The variable `PROBE` configures it: see `Settings`. The value is JSON, or its bytes in hex with dots between them.
 """
 
 from __future__ import annotations
@@ -48,10 +48,13 @@ class Settings(TypedDict):
     first: list[str]
     # Whether the service runs to completion.
     ends: bool
+    # Folders in which it leaves a file when asked to. Optional.
+    data: list[str]
 
 
 def main() -> None:
-    settings: Settings = json.loads(os.environ["PROBE"])
+    text = os.environ["PROBE"]
+    settings: Settings = json.loads(text if text.startswith("{") else bytes.fromhex(text.replace(".", "")))
     if sys.argv[1:] == ["--healthy"]:
         sys.exit(0 if ask(settings["service"], b"healthy") else 1)
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT, signal.SIGHUP, signal.SIGWINCH, signal.SIGUSR1):
@@ -71,6 +74,7 @@ def describe(settings: Settings, first: dict[str, str]) -> dict[str, object]:
     seen = observe.everything(settings["files"], settings["given"], settings["hosts"], settings["sysctls"])
     return {
         **seen,
+        "data": {folder: observe.markers(folder) for folder in settings.get("data", [])},
         "reaches at its start": first,
         "reaches": reach.all_of(settings["targets"]),
         "reaches outside": reach.one(settings["outside"]),
@@ -132,10 +136,23 @@ def greet(server: socket.socket, name: str) -> None:
 
 def answer(connection: socket.socket, settings: Settings, first: dict[str, str]) -> None:
     with connection:
-        if connection.recv(64) == b"healthy":
+        question = connection.recv(64)
+        if question == b"healthy":
             connection.sendall(b"yes")
+        elif question == b"write":
+            written = {folder: write(folder, settings["service"]) for folder in settings["data"]}
+            connection.sendall(json.dumps({"writes": written}).encode())
         else:
             connection.sendall(json.dumps(describe(settings, first)).encode())
+
+
+def write(folder: str, service: str) -> str:
+    """Leaves a marker in a folder; returns whether that was possible."""
+    try:
+        os.close(os.open(f"{folder}/{observe.MARKER}{service}", os.O_CREAT | os.O_WRONLY | os.O_NOFOLLOW, 0o644))
+    except OSError:
+        return "no"
+    return "yes"
 
 
 def ask(service: str, question: bytes) -> bytes:

@@ -1,0 +1,112 @@
+"""The two labs: a host with Docker, and the node of `tests/lab/kubernetes.sh`. Knows nothing of Compose files."""
+
+from __future__ import annotations
+
+import contextlib
+import http.client
+import json
+import os
+import pathlib
+import socket
+from typing import Any
+
+import lab
+from lab import Done, Lab
+
+HOST = "h1"
+CONTAINERD = ["ctr", "--address", "/run/cri/containerd.sock", "--namespace", "k8s.io"]
+# Includes the download of Kubernetes.
+START_S = 1200
+
+
+class DockerHost(Lab):
+    """One host, for Docker Compose."""
+
+    def set_up(self) -> None:
+        self.script("lab.sh", "up", "1").success("starting the lab")
+        self.build_image(HOST)
+        self.start_surroundings([HOST])
+
+
+class Node(Lab):
+    """Kubernetes with one node. `MUSTER_KUBERNETES` names a running one, which is left running."""
+
+    def __init__(self, muster: pathlib.Path) -> None:
+        super().__init__(muster)
+        self.borrowed = os.environ.get("MUSTER_KUBERNETES")
+        name = self.borrowed or f"{self.environment['MUSTER_LAB_NAME']}-node"
+        # Downloads may need the user's proxy.
+        self.environment = {**os.environ, **self.environment, "MUSTER_LAB_NAME": name}
+        self.socket = ""
+        self.started: list[tuple[str, str]] = []
+        self.namespaces: set[str] = set()
+        self.images: set[str] = set()
+
+    def __enter__(self) -> Node:
+        try:
+            self.set_up()
+        except BaseException:
+            self.__exit__()
+            raise
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        for name in list(self.namespaces):
+            with contextlib.suppress(OSError):
+                self.delete_namespace(name)
+        # Ends the projects that still run, at their next request.
+        self.socket = ""
+        for host, name in self.started:
+            self.script("lab.sh", "stop", host, name)
+        if not self.borrowed:
+            self.script("kubernetes.sh", "down").success("removing Kubernetes")
+        self.logs.cleanup()
+
+    def set_up(self) -> None:
+        if not self.borrowed:
+            self.script("kubernetes.sh", "down").success("removing an earlier Kubernetes")
+            self.script("kubernetes.sh", "up", within=START_S).success("starting Kubernetes")
+        self.build_image(HOST)
+        self.script("kubernetes.sh", "import", lab.IMAGE, within=START_S).success("importing the probe's image")
+        self.start_surroundings([HOST])
+        self.socket = self.script("kubernetes.sh", "socket").success("finding the API")
+
+    def start(self, host: str, name: str, *words: object) -> None:
+        super().start(host, f"behave-{name}", *words)
+        self.started.append((host, f"behave-{name}"))
+
+    def exec(self, *words: object) -> Done:
+        return self.script("kubernetes.sh", "exec", *map(str, words))
+
+    def tag(self, images: set[str]) -> None:
+        """Gives the probe's image further names."""
+        if new := images - self.images:
+            self.exec(*CONTAINERD, "images", "tag", "--force", f"docker.io/library/{lab.IMAGE}", *new).success(
+                "tagging"
+            )
+            self.images |= new
+
+    def create_namespace(self, name: str) -> None:
+        self.namespaces.add(name)
+        self.api("POST", "/api/v1/namespaces", {"metadata": {"name": name}})
+
+    def delete_namespace(self, name: str) -> None:
+        self.request("DELETE", f"/api/v1/namespaces/{name}")
+        self.namespaces.discard(name)
+
+    def request(self, method: str, path: str, body: object = None) -> tuple[int, bytes]:
+        connection = http.client.HTTPConnection("localhost")
+        connection.sock = socket.socket(socket.AF_UNIX)
+        with contextlib.closing(connection):
+            connection.sock.settimeout(lab.COMMAND_MAX_S)
+            connection.sock.connect(self.socket)
+            connection.request(method, path, json.dumps(body) if body else None, {"Content-Type": "application/json"})
+            response = connection.getresponse()
+            return response.status, response.read()
+
+    def api(self, method: str, path: str, body: object = None) -> Any:
+        """Returns the answer to a request that must succeed."""
+        status, answer = self.request(method, path, body)
+        if status >= 300:
+            raise RuntimeError(f"{method} {path}: status {status}: {answer[:300]!r}")
+        return json.loads(answer)
