@@ -17,10 +17,10 @@ if has ruff "style of Python" "pipx install ruff"; then
 fi
 if has mypy "types of Python" "pipx install mypy"; then
   for tool in tests/behave tests/chaos tests/bench/ingress_rate.py tests/lab/times.py \
-    tests/cluster/support/restic_key.py; do
+    tests/cluster/support/restic_key.py tests/kubernetes/migrate.py; do
     mypy --strict --no-error-summary "$tool"
   done
-  mypy --strict --no-error-summary --package tests.examples
+  mypy --strict --no-error-summary --package tests.examples --package tests.kubernetes.live
   mypy --strict --no-error-summary --ignore-missing-imports --allow-untyped-decorators --package tests.schemathesis
   # Playwright's types are only known after `make setup`.
   if [[ -x target/dashboard-tools/bin/python ]]; then

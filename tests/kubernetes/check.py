@@ -2,7 +2,7 @@
 published schemas, helm, kubectl, an API server, and muster's own validator. The three forms have to be the same
 objects, and no value of a file may be missing in both the objects and the report.
 
-usage: check.py MUSTER TOOLS FILES...     (from `make export-check`; JOBS=files at a time)
+usage: check.py MUSTER FILES...     (run.sh runs it in the lab; JOBS=files at a time)
 """
 
 import collections
@@ -23,16 +23,16 @@ import judges
 import lost
 import marks
 import same
-import server
 
 FORMS = ["kubernetes", "kustomize", "helm"]
 TIMEOUT_S = 120
 INSTANCE = "app.kubernetes.io/instance"
-# What few ask for, asked of all files.
+NAMESPACE = "export-check"
+# Rare options, tried on all files.
 OPTIONS = [
     [
         "--namespace",
-        "shop",
+        NAMESPACE,
         "--publish",
         "load-balancer",
         "--secrets",
@@ -63,7 +63,12 @@ def run(*words):
     """Runs a program; its code, output and errors."""
     if STOPPED.is_set():
         sys.exit(1)
-    environment = {"PATH": os.environ["PATH"], "HOME": str(WORK), "NO_COLOR": "1"}
+    environment = {
+        "PATH": os.environ["PATH"],
+        "KUBECONFIG": os.environ["KUBECONFIG"],
+        "HOME": str(WORK),
+        "NO_COLOR": "1",
+    }
     done = subprocess.run(words, env=environment, capture_output=True, timeout=TIMEOUT_S)
     text = lambda raw: raw.decode("utf-8", "replace")
     return done.returncode, text(done.stdout), text(done.stderr)
@@ -100,12 +105,10 @@ def validated(folder, failures):
 
 def served(folder, failures):
     """Has the API server judge plain manifests, but for those of APIs that are added to a cluster."""
-    if not SERVER or not judges.yaml:
-        return
     objects = [it for it in judges.read(folder) if not it["apiVersion"].startswith(judges.ADDED)]
     file = WORK / "work/served.json"
     file.write_text(json.dumps({"apiVersion": "v1", "kind": "List", "items": objects}))
-    code, _, error = run(KUBECTL, "--kubeconfig", SERVER, "apply", "--dry-run=server", "-f", str(file))
+    code, _, error = run("kubectl", "apply", "--server-side", "--dry-run=server", "-f", str(file))
     if code != 0:
         lines = [line for line in error.strip().splitlines() if not line.startswith("Warning")]
         failures += [f"API server: {line[:400]}" for line in lines[:20]]
@@ -120,13 +123,12 @@ def varied(file, options, out):
             return [f"with {options[0]}: {form}: {error.strip()[:400]}"]
     validated(out / "kubernetes", failures)
     served(out / "kubernetes", failures)
-    if judges.yaml:
-        objects = judges.read(out / "kubernetes")
-        failures += judges.schemas(objects, "kubernetes")
-        chart = of_helm(out, objects, failures) if HELM else None
-        if chart is not None:
-            found = same.differences(same.normal(objects), same.normal(chart))
-            failures += [f"helm is not the same: {it}" for it in list(found)[:6]]
+    objects = judges.read(out / "kubernetes")
+    failures += judges.schemas(objects, "kubernetes")
+    chart = of_helm(out, objects, failures)
+    if chart is not None:
+        found = same.differences(same.normal(objects), same.normal(chart))
+        failures += [f"helm is not the same: {it}" for it in list(found)[:6]]
     return [f"with {options[0]}: {failure}" for failure in failures]
 
 
@@ -135,7 +137,7 @@ def of_kustomize(out, failures):
     base = None
     folders = [out / "kustomize/base", *sorted((out / "kustomize/overlays").glob("*/"))]
     for folder in folders:
-        code, text, error = run(KUBECTL, "kustomize", str(folder))
+        code, text, error = run("kubectl", "kustomize", str(folder))
         if code != 0:
             failures.append(f"kustomize: {folder.name}: {error.strip()[:300]}")
         elif folder.name == "base":
@@ -151,12 +153,12 @@ def of_helm(out, objects, failures):
     release = next((it[INSTANCE] for it in labels if INSTANCE in it), "x")
     secrets = out / "helm/secrets/values.yaml"
     more = ["-f", str(secrets)] if secrets.exists() else []
-    code, text, error = run(HELM, "lint", "--strict", str(out / "helm"), *more)
+    code, text, error = run("helm", "lint", "--strict", str(out / "helm"), *more)
     if code != 0:
         failures.append(f"helm lint: {(text + error).strip()[:400]}")
     found = None
     for values in ([], more) if more else ([],):
-        code, text, error = run(HELM, "template", release, str(out / "helm"), "--skip-tests", *values)
+        code, text, error = run("helm", "template", release, str(out / "helm"), "--skip-tests", *values)
         if code != 0:
             failures.append(f"helm template: {error.strip()[:300]}")
             return None
@@ -185,23 +187,18 @@ def check(file):
     if failures:
         return Outcome("accepted", failures)
     repeated(file, out, again, failures)
-    if KUBECTL:
-        # It reads the folder as `apply -R -f` does, and asks no cluster.
-        words = ("label", "--local", "-R", "-f", str(out / "kubernetes"), "a=b", "-o", "name")
-        code, _, error = run(KUBECTL, *words)
-        if code != 0:
-            failures.append(f"kubectl: {error.strip()[:300]}")
+    # It reads the folder as `apply -R -f` does, and asks no cluster.
+    words = ("label", "--local", "-R", "-f", str(out / "kubernetes"), "a=b", "-o", "name")
+    code, _, error = run("kubectl", *words)
+    if code != 0:
+        failures.append(f"kubectl: {error.strip()[:300]}")
     validated(out / "kubernetes", failures)
     served(out / "kubernetes", failures)
     for number, options in enumerate(OPTIONS):
         failures += varied(file, options, WORK / f"work/options-{number}")
-    if judges.yaml is None:
-        return Outcome("accepted", failures, exported=True)
     rendered = {"kubernetes": judges.read(out / "kubernetes")}
-    if KUBECTL:
-        rendered["kustomize"] = of_kustomize(out, failures)
-    if HELM:
-        rendered["helm"] = of_helm(out, rendered["kubernetes"], failures)
+    rendered["kustomize"] = of_kustomize(out, failures)
+    rendered["helm"] = of_helm(out, rendered["kubernetes"], failures)
     rendered = {form: objects for form, objects in rendered.items() if objects is not None}
     for form, objects in rendered.items():
         failures += judges.schemas(objects, form)
@@ -217,11 +214,10 @@ def check(file):
     return Outcome("accepted", failures, exported=True, lost=keys + silent, changed=changed, objects=objects)
 
 
-def start(muster, tools, work, stopped, api_server=None):
+def start(muster, work, stopped):
     """What a process knows from the start. No file continues once `stopped` is set."""
-    global MUSTER, HELM, KUBECTL, SERVER, STOPPED, WORK
-    MUSTER, SERVER, STOPPED = muster, api_server, stopped
-    HELM, KUBECTL = (judges.program(tools, name) for name in ("helm", "kubectl"))
+    global MUSTER, STOPPED, WORK
+    MUSTER, STOPPED = muster, stopped
     WORK = pathlib.Path(tempfile.mkdtemp(dir=work))
 
 
@@ -235,14 +231,6 @@ def outcome(file):
 
 def summary(outcomes):
     """Prints the counts; whether all is well."""
-    for what, tool in [
-        ("the published schemas", judges.kubernetes_validate),
-        ("helm", HELM),
-        ("kubectl kustomize", KUBECTL),
-        ("an API server", SERVER),
-    ]:
-        if not tool:
-            print(f"export-check: NOT CHECKED: {what} could not be had")
     kinds = collections.Counter(it.kind for it in outcomes)
     accepted = [it for it in outcomes if it.kind == "accepted"]
     exported = sum(it.exported for it in accepted)
@@ -265,16 +253,16 @@ def summary(outcomes):
     return bool(accepted) and valid == len(accepted) and keys == 0
 
 
-def main(muster, tools, files):
+def main(muster, files):
     for number in (signal.SIGINT, signal.SIGTERM):
-        # By default, SIGTERM would leave the API server running.
+        # By default, SIGTERM would leave the workers running.
         signal.signal(number, lambda *_: sys.exit(1))
     with contextlib.ExitStack() as stack:
         work = stack.enter_context(tempfile.TemporaryDirectory())
-        context = (muster, tools, work, multiprocessing.Event())
+        context = (muster, work, multiprocessing.Event())
         start(*context)
-        context += (stack.enter_context(server.running(tools, KUBECTL, work)),)
-        start(*context)
+        run("kubectl", "create", "namespace", NAMESPACE)
+        stack.callback(subprocess.run, ["kubectl", "delete", "namespace", NAMESPACE], stdout=subprocess.DEVNULL)
         jobs = int(os.environ.get("JOBS") or min(2, os.cpu_count() or 1))
         outcomes = []
         pool = concurrent.futures.ProcessPoolExecutor(jobs, initializer=start, initargs=context)
@@ -290,4 +278,4 @@ def main(muster, tools, files):
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1], sys.argv[2], sys.argv[3:]))
+    sys.exit(main(sys.argv[1], sys.argv[2:]))

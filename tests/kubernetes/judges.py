@@ -1,22 +1,14 @@
-"""Those who judge exported objects: the published schemas, helm, kubectl. Each may be missing."""
+"""Reads exported objects, and validates them with the published schemas."""
 
 import functools
 import json
-import os
 import pathlib
 import re
-import shutil
 
-try:
-    import yaml
-except ImportError:
-    yaml = None
-try:
-    import jsonschema
-    import kubernetes_validate
-    import referencing
-except ImportError:
-    kubernetes_validate = None
+import jsonschema
+import kubernetes_validate
+import referencing
+import yaml
 
 # The oldest version that still gets fixes, and the newest.
 VERSIONS = ["1.35", "1.37"]
@@ -24,16 +16,8 @@ VERSIONS = ["1.35", "1.37"]
 ADDED = ("gateway.networking.k8s.io/", "autoscaling.k8s.io/")
 
 
-def program(tools, name):
-    """Returns the path of a program among the tools or in `PATH`, or None."""
-    own = [str(pathlib.Path(tools, "conda/bin"))] if tools else []
-    return shutil.which(name, path=os.pathsep.join([*own, os.environ["PATH"]]))
-
-
 def loader():
     """YAML as Kubernetes reads it; dates are text there."""
-    if yaml is None:
-        return None
 
     class Strict(getattr(yaml, "CSafeLoader", yaml.SafeLoader)):
         pass
@@ -100,7 +84,5 @@ def complaint(version, text):
 
 def schemas(objects, form):
     """What the schemas of all versions say."""
-    if kubernetes_validate is None:
-        return []
     found = [complaint(version, json.dumps(it)) for it in objects for version in VERSIONS]
     return [f"{form}: {words}" for words in found if words]

@@ -4,6 +4,8 @@ import base64
 import re
 
 HASHED = re.compile(r"-[0-9a-z]{10}$")
+# A chart hashes its values instead of the Job.
+JOB_HASH = re.compile(r"-[0-9a-f]{8}$")
 
 
 def normal(objects):
@@ -17,7 +19,7 @@ def normal(objects):
     def clean(value, key=""):
         if isinstance(value, dict):
             value = {k: clean(v, k) for k, v in value.items() if v is not None}
-            labels = ("helm.sh/chart", "app.kubernetes.io/managed-by")
+            labels = ("helm.sh/chart", "app.kubernetes.io/managed-by", "muster.dev/secrets")
             value = {
                 k: v
                 for k, v in value.items()
@@ -39,6 +41,8 @@ def normal(objects):
         if kind == "Namespace":
             continue
         it["metadata"]["name"] = name = names.get(name, name) if kind == "ConfigMap" else name
+        if kind == "Job":
+            it["metadata"]["name"] = name = JOB_HASH.sub("", name)
         it.get("metadata", {}).pop("namespace", None)
         it.pop("immutable", None)
         if kind == "Secret":

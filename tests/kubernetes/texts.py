@@ -1,7 +1,7 @@
 """Writes projects full of awkward texts and has others read them back: `muster config` by Python's YAML and
 Docker Compose, exports by Python's YAML, kubectl and helm. Every text has to arrive in every form.
 
-usage: texts.py MUSTER TOOLS COMPOSE [ROUNDS [SEED]]     (from `make export-check`; an empty name is not there)
+usage: texts.py MUSTER [ROUNDS [SEED]]     (run.sh runs it in the lab, which has those programs)
 """
 
 import base64
@@ -13,7 +13,6 @@ import subprocess
 import sys
 import tempfile
 
-import judges
 import yaml
 
 # Service names that YAML 1.1 takes for something else.
@@ -181,7 +180,7 @@ def exported(objects, all_texts, reader):
                 yield f"{reader}: {text!r} is {found!r} in a ConfigMap"
 
 
-def check(muster, tools, compose, folder, all_texts):
+def check(muster, folder, all_texts):
     """Everything that did not arrive."""
     file = folder / "compose.yaml"
     file.write_text(json.dumps(project(all_texts)))
@@ -190,9 +189,8 @@ def check(muster, tools, compose, folder, all_texts):
     again = folder / "again.yaml"
     again.write_text(config)
     readers = {"yaml": yaml.safe_load(config)}
-    if compose:
-        answer = run(compose, "-f", again, "config", "--format", "json")
-        readers["compose"] = json.loads(answer)
+    answer = run("docker", "compose", "-f", again, "config", "--format", "json")
+    readers["compose"] = json.loads(answer)
     for reader, found in readers.items():
         for name in NAMES:
             service = found["services"].get(name) or {"command": []}
@@ -206,18 +204,15 @@ def check(muster, tools, compose, folder, all_texts):
     run(muster, "-f", file, "export", "--to", "kustomize", "-o", folder / "kustomize")
     plain = folder / "kubernetes"
     documents = {"kubernetes, yaml": [yaml.safe_load(it.read_text()) for it in plain.rglob("*.yaml")]}
-    kubectl, helm = (judges.program(tools, name) for name in ("kubectl", "helm"))
-    if kubectl:
-        read = lambda path: items(run(kubectl, "label", "--local", "-R", "-f", path, "a=b", "-o", "json"))
-        documents["kubernetes, kubectl"] = read(plain)
-        built = folder / "built.yaml"
-        built.write_text(run(kubectl, "kustomize", folder / "kustomize/base"))
-        documents["kustomize"] = read(built)
-    if helm:
-        secrets = folder / "helm/secrets/values.yaml"
-        values = ["-f", secrets] if secrets.exists() else []
-        text = run(helm, "template", RELEASE, folder / "helm", "--skip-tests", *values)
-        documents["helm"] = [it for it in yaml.safe_load_all(text) if it]
+    read = lambda path: items(run("kubectl", "label", "--local", "-R", "-f", path, "a=b", "-o", "json"))
+    documents["kubernetes, kubectl"] = read(plain)
+    built = folder / "built.yaml"
+    built.write_text(run("kubectl", "kustomize", folder / "kustomize/base"))
+    documents["kustomize"] = read(built)
+    secrets = folder / "helm/secrets/values.yaml"
+    values = ["-f", secrets] if secrets.exists() else []
+    text = run("helm", "template", RELEASE, folder / "helm", "--skip-tests", *values)
+    documents["helm"] = [it for it in yaml.safe_load_all(text) if it]
     for reader, objects in documents.items():
         yield from exported(objects, fewer if reader == "kustomize" else all_texts, reader)
 
@@ -232,13 +227,13 @@ def items(text):
     return found
 
 
-def main(muster, tools, compose, rounds="3", seed="1"):
+def main(muster, rounds="3", seed="1"):
     chance = random.Random(int(seed))
     failures = []
     for _ in range(int(rounds)):
         with tempfile.TemporaryDirectory() as folder:
             all_texts = texts(chance, 60)
-            failures += check(muster, tools, compose, pathlib.Path(folder), all_texts)
+            failures += check(muster, pathlib.Path(folder), all_texts)
     for failure in sorted(set(failures)):
         print(f"export-check: {failure}")
     print(f"{len(set(failures))} texts did not arrive")

@@ -167,12 +167,12 @@ watch() { # KIND FUNCTION FIELD…
 
 provision() { # PHASE UID NAMESPACE NAME SIZE MODE CLASS [NODE]
   [[ $1 == Pending && -n ${8:-} && ! -e $DIR/volumes/pvc-$2 ]] || return 0
-  local folder=$DIR/volumes/pvc-$2 nodes="operator: In, values: [$8]"
+  local folder=$DIR/volumes/pvc-$2 nodes="operator: Exists"
   case $7/$6 in
     disk/*Many) echo "$3/$4: a disk cannot be $6" && return ;;
     disk/*) mkdir -m 755 "$folder" && mkdir -m 700 "$folder/lost+found" ;;
-    */*Many) mkdir -m 777 "$folder" && nodes="operator: Exists" ;;
-    *) mkdir -m 777 "$folder" ;;
+    */*Many) mkdir -m 777 "$folder" ;;
+    *) mkdir -m 777 "$folder" && nodes="operator: In, values: [$8]" ;;
   esac
   curl -fsS --retry 5 -o /dev/null --unix-socket $API -H 'Content-Type: application/yaml' --data-binary @- \
     http://localhost/api/v1/persistentvolumes <<END

@@ -1,0 +1,5 @@
+services:
+  web:
+    volumes: ["data:/data"]
+volumes:
+  data:
