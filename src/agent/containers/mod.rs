@@ -9,4 +9,5 @@ pub(crate) mod observer;
 pub(crate) mod probes;
 pub(crate) mod processes;
 pub mod requests;
+pub(crate) mod tool;
 pub(crate) mod usage;

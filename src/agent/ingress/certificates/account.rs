@@ -73,7 +73,7 @@ impl Agent {
             cluster.core.query(|core| require_support(core.state(), options)).await??;
         }
         if let Some(provider) = provider {
-            Lego { agent: self, cluster, provider }.check().await?;
+            Lego { cluster, provider }.check().await?;
         }
         next.changed = cluster.core.now().wall;
         let is_same = |old: &&AcmeAccount| old.directory == next.directory && external.is_none();

@@ -1,22 +1,18 @@
 //! Runs the containers that [`muster_logic::ingress::certificates::lego`] describes.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures_util::StreamExt;
 use tokio::time::{Instant, timeout_at};
 
 use crate::cluster::Cluster;
-use crate::handle::Agent;
+use crate::containers::tool::{Tool, ToolContainer};
 use muster_api::ApiError;
-use muster_docker::{Console, CreateContainer, EngineError, ExecOutput};
+use muster_docker::ExecOutput;
 use muster_logic::ingress::certificates::lego;
-use muster_model::{
-    AcmeAccount, ContainerSpec, DnsProvider, Generation, KeyPair, PullPolicy, ReplicaId,
-    WallSeconds,
-};
+use muster_model::{AcmeAccount, ContainerSpec, DnsProvider, KeyPair, PullPolicy};
 
-/// The app in the labels of the containers. No app can have this name.
-const APP: &str = "muster.certificates";
+pub(super) const TOOL: Tool = Tool { app: "muster.certificates", name: "lego" };
 /// Timeout of an order. It ends before that of the caller, so that the container is removed.
 const ORDER_TIMEOUT: Duration = Duration::from_secs(840);
 /// Timeout of a check, including the pull. A user is waiting.
@@ -26,7 +22,6 @@ const OUTPUT_MAX: usize = 1 << 20;
 
 /// lego with a provider.
 pub(super) struct Lego<'a> {
-    pub(super) agent: &'a Agent,
     pub(super) cluster: &'a Cluster,
     pub(super) provider: &'a DnsProvider,
 }
@@ -61,40 +56,19 @@ impl Lego<'_> {
         });
         let fetch = self.cluster.fetch_image(&spec.image, PullPolicy::Missing);
         timeout_at(deadline, fetch).await.map_err(late)??;
-        let index = rand::random();
-        let container = CreateContainer {
-            name: format!("muster-lego-{index}"),
-            usual_name: None,
-            replica: ReplicaId { app: APP.into(), service: "lego".into(), index },
-            generation: Generation(self.cluster.core.now().wall.0),
-            revision: String::new(),
-            spec_hash: String::new(),
-            cluster: self.cluster.identity.cluster().to_owned(),
-            spec,
-            volumes: Default::default(),
-            networks: Vec::new(),
-            joins: None,
-            resolver: None,
-            devices: Vec::new(),
-            step: None,
-            service_names: Default::default(),
-        };
-        let id = self.agent.engine.run(&container).await.map_err(|error| error.sentence())?;
-        let output = timeout_at(deadline, self.output(&id)).await;
-        if let Err(error) = self.agent.engine.remove(&id).await {
+        let started = TOOL.start(self.cluster, spec, BTreeMap::new()).await;
+        let mut container = started.map_err(|error| error.sentence())?;
+        let output = timeout_at(deadline, self.output(&mut container)).await;
+        if let Err(error) = container.remove().await {
             tracing::warn!(%error, "cannot remove the lego container");
         }
         output.map_err(late)?
     }
 
-    async fn output(&self, id: &str) -> Result<String, String> {
-        let lost = "cannot read the output of lego";
-        let console = self.agent.engine.attach(id).await.map_err(|error| error.sentence())?;
-        // Dropping the input would end the connection of some engines.
-        let Console { input: _input, mut output, .. } = console.ok_or(lost)?;
+    async fn output(&self, container: &mut ToolContainer<'_>) -> Result<String, String> {
         let (mut stdout, mut stderr) = (Vec::new(), Vec::new());
         while let Some(next) =
-            output.next().await.filter(|_| stdout.len() + stderr.len() < OUTPUT_MAX)
+            container.read().await.filter(|_| stdout.len() + stderr.len() < OUTPUT_MAX)
         {
             match next.map_err(|error| error.sentence())? {
                 ExecOutput::Output(bytes) => stdout.extend(bytes),
@@ -106,19 +80,6 @@ impl Lego<'_> {
                 }
             }
         }
-        Err(lost.to_owned())
+        Err("cannot read the output of lego".to_owned())
     }
-}
-
-/// Removes the containers of an agent that stopped during an order. `started` is the start of this one.
-pub(super) async fn remove_leftovers(
-    agent: &Agent,
-    started: WallSeconds,
-) -> Result<(), EngineError> {
-    for container in agent.engine.containers().await? {
-        if container.replica.app.as_str() == APP && container.generation.0 < started.0 {
-            agent.engine.remove(&container.id).await?;
-        }
-    }
-    Ok(())
 }

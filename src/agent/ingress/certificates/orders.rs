@@ -91,7 +91,7 @@ impl OrderWorker {
         let Self { agent, cluster, account: settings, entry } = self;
         let ordered = |proof| Some(Ordered { directory: settings.directory.clone(), proof });
         if let Some(provider) = &settings.dns_provider {
-            let pair = Lego { agent, cluster, provider }.obtain(settings, &order.host).await?;
+            let pair = Lego { cluster, provider }.obtain(settings, &order.host).await?;
             return x509::parse(pair, ordered(Proof::Dns));
         }
         let account = account::open(settings, http).await?;

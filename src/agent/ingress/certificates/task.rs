@@ -35,7 +35,7 @@ pub(crate) async fn run(agent: Agent, cluster: Arc<Cluster>) {
     let (owner, started) = (agent.clone(), cluster.core.now().wall);
     // Certificates must not wait for the engine.
     cluster.supervisor.spawn("lego cleanup", async move {
-        if let Err(error) = lego::remove_leftovers(&owner, started).await {
+        if let Err(error) = lego::TOOL.remove_leftovers(&*owner.engine, started).await {
             tracing::debug!(%error, "cannot remove old lego containers");
         }
     });

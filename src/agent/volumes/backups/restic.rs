@@ -9,10 +9,8 @@ mod output;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use futures_util::StreamExt;
 use jiff::Timestamp;
 use tokio::time::{Instant, sleep};
 
@@ -23,18 +21,20 @@ pub(super) use self::output::SavedSnapshot;
 use self::output::{Output, RunResult, Summary};
 use super::settings::{not_configured, read};
 use crate::cluster::Cluster;
+use crate::containers::tool::{Tool, ToolContainer};
 use crate::handle::Agent;
 use crate::volumes::size::DiskUsage;
 use muster_api::ApiError;
-use muster_docker::{Console, CreateContainer, ExecOutput};
+use muster_docker::ExecOutput;
 use muster_logic::volumes::backups::Source;
 use muster_model::{
-    BackupSettings, ContainerSpec, Generation, HealthSpec, Mount, MountSource, PullPolicy,
-    ReplicaId, Retention, Snapshot, WallSeconds,
+    BackupSettings, ContainerSpec, HealthSpec, Mount, MountSource, PullPolicy, Retention, Snapshot,
+    WallSeconds,
 };
 
 /// The app in the labels of our containers and temporary volumes. No app can have this name.
 pub(super) const APP: &str = "muster.backup";
+pub(super) const TOOL: Tool = Tool { app: APP, name: "restic" };
 /// Where restored files appear in the container.
 const RESTORE_PATH: &str = "/restored";
 /// Cache of the repository's metadata in the container.
@@ -49,9 +49,6 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
 const ATTEMPTS: usize = 3;
 /// Stands for the exit code of a call that was ended because its repository cannot be used.
 const EXIT_ABORTED: i64 = -1;
-
-/// Numbers the containers of this process.
-static RUN_COUNTER: AtomicU32 = AtomicU32::new(0);
 
 /// The repository.
 pub(super) struct Restic<'r> {
@@ -266,25 +263,25 @@ impl<'r> Restic<'r> {
     }
 
     async fn run_once(&self, call: &Invocation) -> Result<RunResult, ResticError> {
-        let engine = &*self.agent.engine;
-        let container = self.container(call);
-        let id = engine.run(&container).await?;
-        let output = self.collect_output(&id, call).await;
-        engine.remove(&id).await?;
+        let volumes =
+            call.volume.iter().map(|(name, _)| ("volume".to_owned(), name.clone())).collect();
+        let mut container = TOOL.start(self.cluster, self.spec(call), volumes).await?;
+        let output = self.collect_output(&mut container, call).await;
+        container.remove().await?;
         output
     }
 
-    async fn collect_output(&self, id: &str, call: &Invocation) -> Result<RunResult, ResticError> {
-        let lost = || ResticError::NotRun("the connection to the container was lost".to_owned());
-        let console = self.agent.engine.attach(id).await?.ok_or_else(lost)?;
-        // Dropping the input would end the connection of some engines.
-        let Console { input: _input, output: mut stream, .. } = console;
+    async fn collect_output(
+        &self,
+        container: &mut ToolContainer<'_>,
+        call: &Invocation,
+    ) -> Result<RunResult, ResticError> {
         let (mut output, mut reported_at) = (Output::default(), Instant::now());
         let mut trouble = None;
         if let Some(doing) = &call.activity {
             self.cluster.report_backup_progress(Some(doing.clone())).await;
         }
-        while let Some(result) = stream.next().await {
+        while let Some(result) = container.read().await {
             match result? {
                 ExecOutput::Output(bytes) => output.add(&bytes)?,
                 ExecOutput::Errors(bytes) => output.add_errors(&bytes),
@@ -308,12 +305,11 @@ impl<'r> Restic<'r> {
                 self.cluster.report_backup_progress(Some(format!("{doing}: {percent} %"))).await;
             }
         }
-        Err(lost())
+        Err(ResticError::NotRun("the connection to the container was lost".to_owned()))
     }
 
-    fn container(&self, call: &Invocation) -> CreateContainer {
-        let Self { cluster, settings, .. } = self;
-        let (index, now) = (RUN_COUNTER.fetch_add(1, Ordering::Relaxed), cluster.core.now().wall);
+    fn spec(&self, call: &Invocation) -> ContainerSpec {
+        let settings = &self.settings;
         let bind = |path: &str, target: &str, create| Mount {
             target: target.to_owned(),
             read_only: false,
@@ -337,7 +333,7 @@ impl<'r> Restic<'r> {
         let script = format!(". {ENV_FILE} && exec restic \"$@\"");
         let environment = [("RESTIC_CACHE_DIR", CACHE_PATH), ("RESTIC_PROGRESS_FPS", "0.5")];
         let environment = environment.iter().chain(memory::variables(call.usage));
-        let spec = ContainerSpec {
+        ContainerSpec {
             image: settings.image.clone(),
             // restic takes a lock with its own host name for stale if it cannot see the process, and a container sees
             // none.
@@ -356,24 +352,6 @@ impl<'r> Restic<'r> {
             security_opt: to_strings(&["label=disable"]),
             logging: Some(("none".to_owned(), BTreeMap::new())),
             ..ContainerSpec::default()
-        };
-        let volumes = call.volume.iter().map(|(name, _)| ("volume".to_owned(), name.clone()));
-        CreateContainer {
-            name: format!("muster-restic-{}-{index}", now.0),
-            usual_name: None,
-            replica: ReplicaId { app: APP.into(), service: "restic".into(), index },
-            generation: Generation(now.0),
-            revision: String::new(),
-            spec_hash: String::new(),
-            cluster: cluster.identity.cluster().to_owned(),
-            spec,
-            volumes: volumes.collect(),
-            networks: Vec::new(),
-            joins: None,
-            resolver: None,
-            devices: Vec::new(),
-            step: None,
-            service_names: Default::default(),
         }
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::MissedTickBehavior;
 
 use super::local_report;
-use super::restic::{APP, Restic};
+use super::restic::{Restic, TOOL};
 use super::settings::read;
 use crate::cluster::Cluster;
 use crate::event_loop::core_handle::stopping;
@@ -15,7 +15,7 @@ use muster_api::{ApiError, BackUp};
 use muster_docker::EngineError;
 use muster_logic::core::Core;
 use muster_logic::volumes::backups::rounds::{cleanup_due, due};
-use muster_model::{Container, HostBackups, WallSeconds};
+use muster_model::{HostBackups, WallSeconds};
 
 /// How often the schedule is checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
@@ -48,11 +48,7 @@ impl Agent {
     ) -> Result<(), ApiError> {
         let _guard = cluster.backup_lock.acquire().await.map_err(|_| stopping())?;
         let failed = |error: EngineError| ApiError::cluster(error.sentence());
-        let is_old =
-            |one: &&Container| one.replica.app.as_str() == APP && one.generation.0 < started.0;
-        for container in self.engine.containers().await.map_err(failed)?.iter().filter(is_old) {
-            self.engine.remove(&container.id).await.map_err(failed)?;
-        }
+        TOOL.remove_leftovers(&*self.engine, started).await.map_err(failed)?;
         self.recover(cluster).await.map_err(ApiError::cluster)?;
         if cluster.core.query(|core| local_report(core).doing.is_some()).await? {
             cluster.report_backups(|report| report.doing = None).await?;
