@@ -187,7 +187,6 @@ impl Agent {
         folder: Option<String>,
     ) -> Result<Validation, ApiError> {
         let revision = self.with_digests(cluster, revision).await?;
-        let revision = cluster.with_middlewares(principal, revision).await?;
         let (revision, missing) = self.with_stored(cluster, revision).await?;
         let (revision, unusable) = self.resolve(cluster, principal, revision).await?;
         // A refusal must not tell a viewer how long the secrets are.

@@ -1,7 +1,7 @@
 //! Adds to a revision what only the cluster knows: the images behind its tags, which of its external networks are on
-//! the LAN, and what its Docker sockets may show.
+//! the LAN, which routes get the default middleware, and what its Docker sockets may show.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
 
@@ -12,6 +12,7 @@ use crate::handle::Agent;
 use crate::images::logins::login;
 use muster_api::{Advice, ApiError, Principal, Refusal};
 use muster_logic::core::Core;
+use muster_logic::ingress::middlewares;
 use muster_logic::placement::{hardware, image_pins, lans};
 use muster_logic::view::ClusterView;
 use muster_logic::volumes::standby;
@@ -27,11 +28,12 @@ impl Agent {
         sealed: SealedRevision,
     ) -> Result<(SealedRevision, Vec<Refusal>), ApiError> {
         if sealed.intent != Intent::Run {
-            return Ok((sealed, Vec::new()));
+            return Ok((cluster.with_middlewares(principal, sealed).await?, Vec::new()));
         }
         let (mut revision, is_member) = (unseal(&sealed)?, principal.member().is_some());
         let complete = move |core: &Core| {
             let view = core.view();
+            middlewares::prepare(core.state(), &mut revision, is_member);
             confine::limit_sockets(core.state(), &mut revision, is_member);
             lans::resolve(&view, &mut revision);
             let refusals =
@@ -47,34 +49,39 @@ impl Agent {
                 .chain(unsupported_socket(&view, &revision))
                 .chain(taken_standby_name(&revision))
                 .collect();
-            (revision, refusals)
+            let mut tags = image_pins::pin(&view, &mut revision, &BTreeMap::new());
+            // An engine without versions may have the image.
+            tags.retain(|tag| {
+                !core.facts().has_image(&normal_reference(tag))
+                    && view.image_sources(tag).is_empty()
+            });
+            (revision, refusals, tags)
         };
-        let (revision, refusals) = cluster.core.on_snapshot(complete).await?;
-        Ok((self.with_pins(cluster, revision).await?.into(), refusals))
+        let (revision, refusals, tags) = cluster.core.on_snapshot(complete).await?;
+        Ok((self.pin_from_registry(cluster, revision, tags).await?.into(), refusals))
     }
 
-    /// Pins each tag to an image on a host, or else to its digest in the registry.
-    async fn with_pins(&self, cluster: &Cluster, revision: Revision) -> Result<Revision, ApiError> {
-        let pin = |mut revision: Revision, digests| {
-            cluster.core.on_snapshot(move |core: &Core| {
-                let view = core.view();
-                let mut tags = image_pins::pin(&view, &mut revision, &digests);
-                // An engine without versions may have it.
-                tags.retain(|tag| {
-                    !core.facts().has_image(&normal_reference(tag))
-                        && view.image_sources(tag).is_empty()
-                });
-                (revision, tags)
-            })
-        };
-        let (revision, tags) = pin(revision, BTreeMap::new()).await?;
+    /// Pins the tags that no host has to their digests in the registry.
+    async fn pin_from_registry(
+        &self,
+        cluster: &Cluster,
+        mut revision: Revision,
+        tags: BTreeSet<String>,
+    ) -> Result<Revision, ApiError> {
         let lookups = tags.into_iter().map(|tag| async {
             let login = login(&cluster.core, &tag).await;
             let found = self.registry_cache.get_or_fetch(&*self.engine, &tag, login.as_ref()).await;
             Some((tag, found.ok()?.digest)).filter(|(_, digest)| !digest.is_empty())
         });
         let digests: BTreeMap<_, _> = join_all(lookups).await.into_iter().flatten().collect();
-        Ok(if digests.is_empty() { revision } else { pin(revision, digests).await?.0 })
+        if digests.is_empty() {
+            return Ok(revision);
+        }
+        let pin = move |core: &Core| {
+            image_pins::pin(&core.view(), &mut revision, &digests);
+            revision
+        };
+        cluster.core.on_snapshot(pin).await
     }
 }
 
@@ -146,4 +153,23 @@ fn taken_standby_name(revision: &Revision) -> Option<Refusal> {
         format!("volume `{name}` has the name that a standby copy needs"),
         "give it another `name`, or remove `x-standby`",
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use muster_logic::testing::{mounting, revision, volume};
+    use muster_model::StandbyRules;
+
+    #[test]
+    fn standby_suffix_is_only_refused_beside_a_volume_with_a_standby_copy() {
+        let check = |protected: &str| {
+            let db = mounting(&["data", "data.standby", "logs"].map(volume));
+            let mut revision = revision(1, &[("db", db)]);
+            revision.volumes.get_mut(protected).unwrap().standby = Some(StandbyRules::default());
+            taken_standby_name(&revision).map(|refusal| refusal.message)
+        };
+        assert!(check("data").unwrap().starts_with("volume `shop_data.standby` has the name"));
+        assert_eq!([check("logs"), check("data.standby")], [None, None]);
+    }
 }
