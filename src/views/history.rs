@@ -8,8 +8,8 @@ use muster_api::{ApiError, Difference, ErrorKind, RevisionView};
 use muster_logic::core::Core;
 use muster_logic::state::State;
 use muster_model::{
-    AppName, DOCKER_API_LABEL, IMAGE_PIN_LABEL, Intent, Job, Revision, RevisionId, SealedRevision,
-    ServiceName, sha256_hex,
+    AppName, DOCKER_API_LABEL, Deployment, IMAGE_PIN_LABEL, Intent, Job, PortMode, PortRange,
+    Revision, RevisionId, SealedRevision, ServiceName, sha256_hex,
 };
 
 /// Name of the revision that `muster rollback` restores.
@@ -115,7 +115,7 @@ pub fn differences(from: Option<&SealedRevision>, to: &SealedRevision) -> Vec<Di
     for name in names {
         let (old, new) = (from.and_then(|from| from.deployment(name)), to.deployment(name));
         if let (Some(old), Some(new)) = (old, new) {
-            all.extend(diff_keys(Some(name), &flatten_deployment(old), &flatten_deployment(new)));
+            all.extend(diff_keys(Some(name), &with_port_ranges(old), &with_port_ranges(new)));
         } else {
             // The service was added or removed.
             let [before, after] = [old, new].map(|side| Some(side?.container.image.clone()));
@@ -202,8 +202,27 @@ fn redact(value: &str) -> &str {
     if value.starts_with(SECRET_MARKER) { "(secret)" } else { value }
 }
 
+/// Like [`flatten_deployment`], with one key per range of ports. Fingerprints are stored, so they cannot use this form.
+fn with_port_ranges(deployment: &Deployment) -> KeyValues {
+    let (singles, ranges): (Vec<_>, Vec<_>) = PortRange::group(&deployment.ports)
+        .into_iter()
+        .partition(|range| range.first.published == range.last);
+    let ports = singles.into_iter().map(|single| single.first).collect();
+    let mut flat = flatten_deployment(&Deployment { ports, ..deployment.clone() });
+    for range in ranges {
+        let address = range.first.host_ip.map(|ip| format!("{ip}:")).unwrap_or_default();
+        let key = format!("ports.{address}{}/{}", range.published(), range.first.protocol.as_str());
+        let mode = match range.first.mode {
+            PortMode::Ingress => "",
+            PortMode::Host => " (mode: host)",
+        };
+        flat.insert(key, range.targets() + mode);
+    }
+    flat
+}
+
 /// Returns a deployment as keys and values, with keys similar to a Compose file.
-fn flatten_deployment(deployment: &muster_model::Deployment) -> KeyValues {
+fn flatten_deployment(deployment: &Deployment) -> KeyValues {
     let mut value = serde_json::to_value(deployment).unwrap_or_default();
     if let Value::Object(all) = &mut value {
         // Rollout state is not part of the user's configuration.
@@ -314,7 +333,7 @@ fn flatten(path: String, value: &Value, into: &mut KeyValues) {
 mod tests {
     use super::*;
     use muster_logic::testing::{app, deployment, host, revision};
-    use muster_model::{FileSpec, Held, Hold, Replicas};
+    use muster_model::{FileSpec, Held, Hold, Protocol, PublishedPort, Replicas};
 
     fn state(revisions: &[Revision]) -> State {
         let mut state = State::new(host(1), 1, Vec::new(), Vec::new());
@@ -322,6 +341,22 @@ mod tests {
             state.add_revision(revision.clone());
         }
         state
+    }
+
+    #[test]
+    fn diff_shows_a_range_of_ports_as_one_key() {
+        let mut turn = deployment("turn", 1);
+        let before = revision(1, &[("turn", turn.clone())]).into();
+        turn.ports.extend((5000..6000).map(|port| PublishedPort {
+            host_ip: None,
+            published: port,
+            target: port + 1,
+            protocol: Protocol::Udp,
+            mode: PortMode::Ingress,
+        }));
+        let all = differences(Some(&before), &revision(2, &[("turn", turn)]).into());
+        let all = Vec::from_iter(all.iter().map(|it| (it.key.as_str(), it.after.as_deref())));
+        assert_eq!(all, [("ports.5000-5999/udp", Some("5001-6000"))]);
     }
 
     #[test]

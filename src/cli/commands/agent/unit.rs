@@ -58,6 +58,8 @@ KillMode=process
 TimeoutStartSec=120
 TimeoutStopSec=15
 LimitNOFILE=65536
+# Makes glibc return large buffers to the kernel. By default, it raises this threshold and keeps them.
+Environment=MALLOC_MMAP_THRESHOLD_=131072
 # Busy containers must not starve it, or other hosts would consider this one dead.
 # Within system.slice, it would compete with each of them, and its memory would not be protected.
 Slice=-.slice
