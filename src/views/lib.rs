@@ -26,7 +26,7 @@ use self::completion::{
     rollout_progress, stuck_networks,
 };
 pub use self::nodes::nodes;
-use self::replicas::{image, parse_replica};
+use self::replicas::{image, parse_replica, set_lan_addresses};
 use self::rollouts::{current_targets, rollout};
 use self::standbys::annotate_standbys;
 pub use crate::deprecated::views::*;
@@ -312,6 +312,7 @@ fn assigned_view(
         None => waiting_view(view, revision, assignment.replica.clone(), String::new()),
     };
     shown.host = view.host_name(&assignment.host);
+    set_lan_addresses(view, assignment, &mut shown);
     let deployment = revision.deployment(&assignment.replica.service);
     let host = view.hosts.get(&assignment.host);
     if let Some((port, protocol)) = deployment.zip(host).and_then(|(one, on)| lost_port(one, on)) {

@@ -1,7 +1,8 @@
 //! Details of a replica besides its status. Pure.
 
+use muster_api::ReplicaView;
 use muster_logic::view::ClusterView;
-use muster_model::{ReplicaId, SealedRevision, ServiceName};
+use muster_model::{Assignment, ReplicaId, SealedRevision, ServiceName};
 
 /// Returns the image of a replica: that of its own revision, or else of the current one.
 pub(super) fn image(
@@ -20,6 +21,20 @@ pub(super) fn image(
     };
     let deployment = runs.deployment(service).or_else(of_run);
     deployment.map(|deployment| deployment.container.image.clone()).unwrap_or_default()
+}
+
+/// Shows the static address on a `macvlan` or `ipvlan` network. Hosts only report that on its cluster network.
+pub(super) fn set_lan_addresses(
+    view: &ClusterView<'_>,
+    assignment: &Assignment,
+    shown: &mut ReplicaView,
+) {
+    let revision = view.state.revision(&assignment.replica.app, &assignment.revision);
+    let deployment = revision.and_then(|it| it.deployment(&assignment.replica.service));
+    for (network, address) in &mut shown.addresses {
+        *address =
+            deployment.and_then(|it| it.container.lans.get(network)?.ipv4).unwrap_or(*address);
+    }
 }
 
 pub(super) fn parse_replica(text: &str) -> Option<ReplicaId> {

@@ -11,7 +11,7 @@ use crate::plan::volume_affinity::data_of;
 use crate::view::ClusterView;
 use muster_model::{
     Deployment, HostId, Intent, LanAttachment, LanNetwork, LanPlacement, LanPool, Liveness,
-    NetworkName, Replicas, Revision, ServiceName,
+    NetworkName, Replicas, Revision, ServiceName, Waiting,
 };
 
 /// Why a service cannot join the LAN.
@@ -134,6 +134,15 @@ fn definition(view: &ClusterView<'_>, name: &str) -> Option<LanNetwork> {
 /// Returns true if Docker assigns one of its addresses on the LAN.
 fn is_dynamic(deployment: &Deployment) -> bool {
     deployment.container.lans.values().any(|lan| lan.ipv4.is_none())
+}
+
+/// Returns why a service cannot be placed if the host that assigns its address is down.
+pub(crate) fn waiting(view: &ClusterView<'_>, deployment: &Deployment) -> Option<Waiting> {
+    let host = deployment.placement.lan.as_ref()?.host.as_ref()?;
+    let (network, _) = deployment.container.lans.iter().find(|(_, lan)| lan.ipv4.is_none())?;
+    // Older agents could not read a plan with a new kind of reason.
+    (view.liveness(host) != Liveness::Alive)
+        .then(|| Waiting::DataOnDeadHost { data: network.to_string(), host: view.host_name(host) })
 }
 
 /// Returns the host whose Docker assigns addresses: the one that does so for other apps, or else the most suitable.

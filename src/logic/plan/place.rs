@@ -3,6 +3,7 @@
 use super::Planner;
 use super::one_time_init::{self, OneTimeInit};
 use super::targets::Target;
+use crate::placement::lans;
 use crate::placement::schedule::{self, Ranking, Rejections, Request};
 use muster_model::{
     Assignment, Filter, Generation, HostId, Liveness, ReplicaId, Replicas, RevisionId, ServiceName,
@@ -64,7 +65,8 @@ impl<'a> Planner<'a> {
                 true
             }
             Err(rejections) => {
-                self.waiting.insert(replica.to_string(), rejections.into());
+                let waiting = lans::waiting(self.view, deployment).unwrap_or(rejections.into());
+                self.waiting.insert(replica.to_string(), waiting);
                 false
             }
         }

@@ -39,6 +39,7 @@ fn services_get_their_lan_address_device_and_host_gateway() {
     muster("up --no-monitor").success();
     assert_eq!(["home", "flows"].map(|service| cluster.host_of(service)), ["h2", "h2"]);
     assert_eq!(muster("exec -T flows wget -qO- host.docker.internal:8123").success(), "here");
+    assert!(muster("ps dns").success().contains(&format!("{lan}.53")));
     muster("scale dns=2").assert_exit(1, "only have one replica");
 
     // A client in another subnet, behind the router.

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::testing::{Cluster, constraint, deployment, host_number, n_outgoing, revision};
+use muster_model::{StoredChange, StoredInfo, StoredKind, StoredName};
 
 /// Hosts 2 and 3 are on the LAN, and host 2 has the network. Host 1 has an `eth0` elsewhere.
 fn cluster() -> Cluster {
@@ -61,6 +62,9 @@ fn conflicting_addresses_and_older_hosts_are_refused() {
     assert_eq!(check(&cluster, 2, "192.168.9.53"), Some(LanProblem::Replicated));
     assert_eq!(check(&cluster, 1, "192.168.8.53"), Some(LanProblem::OutsideSubnet));
     assert!(matches!(check(&cluster, 1, "192.168.9.3"), Some(LanProblem::Taken(_))));
+    let name = StoredName { kind: StoredKind::Address, name: "192.168.9.50".into() };
+    cluster.state.store(&StoredChange { name, file: Some((StoredInfo::default(), "e30=".into())) });
+    assert_eq!(check(&cluster, 1, "192.168.9.50"), Some(LanProblem::Floating));
     cluster.change(3, |facts| facts.lan_networks = false);
     assert!(matches!(check(&cluster, 1, "192.168.9.53"), Some(LanProblem::OlderHost(_))));
 }
@@ -85,4 +89,15 @@ fn dynamic_service_has_to_agree_with_other_apps() {
         }
     });
     assert!(matches!(own_range, Some(LanProblem::OtherRange(_))));
+}
+
+#[test]
+fn dynamic_service_waits_for_its_dead_host_and_names_it() {
+    let mut cluster = cluster();
+    let host = host_number(&cluster.deploy(resolved(&cluster, 1, 1, None)).assignments[0].host);
+    cluster.kill(host);
+    let reason = cluster.settle().waiting["shop/dns/1"].to_string();
+    assert_eq!(reason, format!("`default` is on `name{host}`, which is not responding"));
+    cluster.revive(host);
+    assert_eq!(host_number(&cluster.settle().assignments[0].host), host);
 }
