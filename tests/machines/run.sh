@@ -10,6 +10,7 @@ PROGRAM=$(realpath "${2:?usage: run.sh ufw|firewalld PROGRAM [PART…]}")
 readonly PROGRAM NET=10.88.1 MACHINES=(1 2 3)
 source "$HERE/files.sh"
 source "$HERE/homelab.sh"
+source "$HERE/lan.sh"
 WORK=$(mktemp -d)
 export MUSTER_MACHINES_NAME=tour-$FIREWALL${MUSTER_MACHINES_VIRTUAL:+-virtual}
 
@@ -23,6 +24,7 @@ clean_up() {
     tail -n 30 "$WORK/log" >&2 || true
     for n in "${MACHINES[@]}"; do on "$n" journalctl --no-pager -u muster -n 15 >&2 || true; done
   fi
+  if [[ -e $WORK/pids ]]; then xargs kill <"$WORK/pids" || true; fi
   machines down
   rm -rf "$WORK"
 }
@@ -169,19 +171,24 @@ machine_of() { # SERVICE
   return 1
 }
 
-# Runs a command while sending requests through machine N, to a single replica and to a global service.
-loses_no_request() { # N COMMAND…
+# Runs a command while repeating a request, which must never fail.
+holds_during() { # REQUEST COMMAND…
   local command code=0 requests=0 failed=0
   "${@:2}" &
   command=$!
   while kill -0 "$command" 2>/dev/null; do
-    get -m 2 --fail-early "http://$NET.1$1:"{8080,8081} >/dev/null || failed=$((failed + 1))
+    $1 >/dev/null || failed=$((failed + 1))
     requests=$((requests + 1))
     sleep 0.1
   done
   wait "$command" || code=$?
   echo "$failed of $requests requests failed"
   ((code == 0 && failed == 0 && requests > 0))
+}
+
+# Runs a command while sending requests through machine N, to a single replica and to a global service.
+loses_no_request() { # N COMMAND…
+  holds_during "get -m 2 --fail-early http://$NET.1$1:8080 http://$NET.1$1:8081" "${@:2}"
 }
 
 # Adds a drop rule and checks that `doctor` reports it.
@@ -347,5 +354,5 @@ try_guards() {
 parts=("${@:3}")
 ((${#parts[@]} > 0)) || parts=(warnings firewall unit doctor data shutdown reboot pressure failover removal guards)
 set_up
-[[ ${parts[*]} == homelab ]] || deploy_site
+[[ ${parts[*]} =~ ^(homelab|lan|ipvlan)$ ]] || deploy_site
 for part in "${parts[@]}"; do "try_$part"; done

@@ -220,6 +220,10 @@ fn routed_address_alert_port_53_and_large_range_across_a_reboot() {
             .as_ref()
             .is_some_and(|text| text.contains("code 3: no token"))
     });
+    let doctor = || cluster.muster("h1", &["doctor"]).stdout;
+    wait_for("`doctor` reports it", LONG_TIMEOUT, || {
+        doctor().contains("floating address 192.0.2.50:")
+    });
     fs::remove_file(route.with_extension("h1")).expect("the file is ours");
     await_holder(&cluster, "h1");
     assert!(log(&route) == "192.0.2.50 h1\n" && has(&cluster, "h1", "192.0.2.50"));
