@@ -8,7 +8,8 @@ use crate::plan::targets::spec_of;
 use crate::view::ClusterView;
 use muster_model::catalog::{Catalog, EngineLocation, Entry, EntryState};
 use muster_model::{
-    Assignment, Deployment, DockerSocket, Health, Held, Phase, Plan, ReplicaStatus, sha256_hex,
+    Assignment, Deployment, DockerSocket, Health, Held, Phase, Plan, ReplicaId, ReplicaStatus,
+    sha256_hex,
 };
 
 /// Draining time behind a proxy that reads a socket. Traefik applies at most one change every 2 s.
@@ -27,17 +28,30 @@ pub(crate) fn drain_min(view: &ClusterView<'_>) -> Duration {
 
 /// Returns the sockets that replicas on this host need.
 pub fn sockets(view: &ClusterView<'_>) -> BTreeSet<DockerSocket> {
-    let mut sockets = BTreeSet::new();
-    for plan in view.plans.values() {
-        let local = plan.assignments.iter().chain(&plan.away).filter(|it| it.host == *view.me);
-        for deployment in local.filter_map(|assignment| spec_of(view.state, plan, assignment)) {
-            sockets.extend(deployment.containers().filter_map(|it| it.docker_socket(&plan.app)));
-        }
+    view.plans
+        .values()
+        .flat_map(|plan| local_sockets(view, plan))
+        .map(|(_, socket)| socket)
+        .collect()
+}
+
+/// Returns true if a replica on this host mounts one of the [`sockets`].
+pub fn needs_socket(view: &ClusterView<'_>, replica: &ReplicaId) -> bool {
+    let plan = view.plans.get(&replica.app);
+    plan.is_some_and(|plan| local_sockets(view, plan).iter().any(|(user, _)| *user == replica))
+}
+
+fn local_sockets<'p>(view: &ClusterView<'_>, plan: &'p Plan) -> Vec<(&'p ReplicaId, DockerSocket)> {
+    let mut sockets = Vec::new();
+    for assignment in plan.assignments.iter().chain(&plan.away).filter(|it| it.host == *view.me) {
+        let Some(deployment) = spec_of(view.state, plan, assignment) else { continue };
+        let mounted = deployment.containers().filter_map(|it| it.docker_socket(&plan.app));
+        sockets.extend(mounted.map(|socket| (&assignment.replica, socket)));
     }
     sockets
 }
 
-/// Returns the catalog of this host.
+/// Returns the catalog of this host. Callers cache it until the state or the membership changes.
 pub fn catalog(view: &ClusterView<'_>) -> Catalog {
     let replicas = view.plans.values().flat_map(|plan| {
         let present = plan.assignments.iter().filter(|assignment| !view.is_gone(&assignment.host));
@@ -152,4 +166,20 @@ fn networks(
         ))
     });
     Some(networks.collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{Cluster, bind, deployment, mounting, revision};
+
+    #[test]
+    fn only_replicas_that_mount_a_socket_need_one() {
+        let mut proxy = mounting(&[bind("/run/docker.sock")]);
+        proxy.container.set_docker_socket(&DockerSocket::Cluster);
+        let cluster =
+            Cluster::running(1, revision(1, &[("proxy", proxy), ("web", deployment("web", 1))]));
+        let needs = |it: &Assignment| cluster.look(|view| needs_socket(view, &it.replica));
+        assert_eq!(Vec::from_iter(cluster.current().assignments.iter().map(needs)), [true, false]);
+    }
 }

@@ -8,10 +8,11 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::cluster::Cluster;
+use crate::event_loop::core_handle::CoreHandle;
 use crate::rpc::{StreamHeader, encode};
 use muster_docker::CreateContainer;
 use muster_docker_api::{Feeder, Paths, peers};
-use muster_logic::catalog::{catalog, sockets};
+use muster_logic::catalog::{catalog, needs_socket, sockets};
 use muster_logic::core::Core;
 use muster_model::{Failure, NetworkIntent};
 
@@ -39,12 +40,25 @@ impl DockerSockets {
     }
 
     /// Returns once all sockets that this host needs are served. A container keeps the socket that it starts with.
-    pub(crate) async fn ready(&self) -> Result<(), Failure> {
+    async fn ready(&self) -> Result<(), Failure> {
         let (reply, answer) = oneshot::channel();
         // Without the task, the reply is dropped.
         _ = self.requests.send(reply).await;
         let result = answer.await.unwrap_or_else(|_| Err("the agent is stopping".to_owned()));
         result.map_err(|reason| format!("cannot serve its Docker socket: {reason}").into())
+    }
+
+    /// Waits for the socket of an existing container, if it has one.
+    pub(crate) async fn await_socket(&self, core: &CoreHandle, id: String) {
+        let has_socket = move |core: &Core| {
+            let seen = core.machine().seen();
+            let mut all = seen.containers.iter().chain(&seen.steps);
+            all.any(|it| it.id == id && needs_socket(&core.view(), &it.replica))
+        };
+        if core.query(has_socket).await.unwrap_or_default() {
+            // Ignore errors: the container is restarted once its socket is available.
+            _ = self.ready().await;
+        }
     }
 
     /// Mounts the socket that a container requests, if any.
@@ -72,14 +86,19 @@ pub(crate) async fn run(
     };
     let (mut feeder, mut changed) =
         (Feeder::connect(paths.clone()).await, cluster.core.changed.subscribe());
-    let mut is_forwarding = false;
+    let (mut is_forwarding, mut sent_version) = (false, None);
     loop {
         let is_running = feeder.is_connected();
         let read = move |core: &Core| {
-            let view = core.view();
-            (is_running || !sockets(&view).is_empty()).then(|| catalog(&view))
+            let version = Some((core.state().changes(), core.membership().changes()));
+            let is_due = if is_running {
+                version != sent_version
+            } else {
+                !sockets(&core.view()).is_empty()
+            };
+            (version, is_due.then(|| catalog(&core.view())))
         };
-        let Ok(catalog) = cluster.core.query(read).await else { return };
+        let Ok((version, catalog)) = cluster.core.query(read).await else { return };
         let feed = async {
             let Some(catalog) = catalog else { return Ok(()) };
             if !is_forwarding {
@@ -91,6 +110,7 @@ pub(crate) async fn run(
         };
         let result =
             feed.await.inspect_err(|error| tracing::warn!(%error, "cannot serve Docker sockets"));
+        sent_version = version.filter(|_| result.is_ok());
         if let Some(reply) = reply.take() {
             // The start may have been cancelled.
             _ = reply.send(result.map_err(|error| error.to_string()));

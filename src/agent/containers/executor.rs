@@ -65,8 +65,7 @@ impl Executor {
         match operation {
             Operation::Run(run) => self.run(*run, progress).await,
             Operation::Start { container, secrets } => {
-                // Ignore errors: a container that needs a socket is restarted once that is available.
-                _ = self.docker_sockets.ready().await;
+                self.docker_sockets.await_socket(&progress.core, container.clone()).await;
                 check_restart(&progress.core, &container).await?;
                 let _starting = self.mover.starts.begin().await;
                 let _guard = self.adoptions.take_over_for(&container).await?;
