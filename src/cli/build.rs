@@ -1,6 +1,7 @@
 //! Builds the images of a Compose file on the agent's host. Other hosts copy them from there.
 
 mod builders;
+pub(crate) mod digest;
 mod git;
 pub(crate) mod ignore;
 mod inputs;

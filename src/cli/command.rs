@@ -9,10 +9,10 @@ use crate::commands::{
     adopt, agent, apply, attach, audit, autoscale, backup, build, ca, check, cluster, completion,
     compose_export, compose_top, config, configs, context, cp, create, dashboard, deploy, diff,
     doctor, down, events, exec, export, forward, history, host, image, images, ingress, init, job,
-    join, kill, leave, log_sink, logs, ls, network, node, nodes, notify, operator, pause, plan,
-    port, project, ps, pull, push, registry, restart, restore, rm, rollback, rollout, run, scale,
-    secret, start, stats, stop, token, top, unpause, up, upgrade, version, volume, volumes, wait,
-    watch,
+    join, kill, leave, log_sink, logs, ls, migrate, network, node, nodes, notify, operator, pause,
+    plan, port, project, ps, pull, push, registry, restart, restore, rm, rollback, rollout, run,
+    scale, secret, start, stats, stop, token, top, unpause, up, upgrade, version, volume, volumes,
+    wait, watch,
 };
 use crate::compose_cli::{drop_in, unsupported};
 
@@ -87,6 +87,7 @@ pub(super) enum Command {
     Check(check::CheckArgs),
     Config(config::ConfigArgs),
     Export(export::ExportArgs),
+    Migrate(migrate::MigrateArgs),
     Doctor(doctor::DoctorArgs),
     Audit(audit::AuditArgs),
     Agent(agent::AgentArgs),
@@ -185,7 +186,8 @@ pub(super) async fn dispatch(
         Command::Configs(args) => configs::run(args, context).await,
         Command::Check(args) => check::run(args, project, context),
         Command::Config(args) => config::run(args, project, context),
-        Command::Export(args) => export::run(args, project, context),
+        Command::Export(args) => export::run(args, project, context).await,
+        Command::Migrate(args) => migrate::run(args, project, context).await,
         Command::Doctor(args) => doctor::run(args, context).await,
         Command::Audit(args) => audit::run(args, context).await,
         Command::Agent(args) => agent::run(args, entry, context).await,

@@ -42,17 +42,21 @@ fn each_format_writes_a_folder_with_a_report() {
     assert!(plain.stderr.contains("`services.web.logging.driver` at compose.yaml:6 is ignored"));
     let ours = [
         ".gitignore",
+        ".muster-choices",
         ".muster-export",
         "MIGRATION.md",
+        "apply.sh",
+        "secrets/.muster-digests",
         "secrets/web-secret.yaml",
         "web-deployment.yaml",
+        "web-lb-service.yaml",
         "web-service.yaml",
     ];
     assert_eq!(files(&sandbox, "plain"), ours);
     let text = fs::read_to_string(sandbox.project().join("plain/web-deployment.yaml")).unwrap();
     assert!(text.starts_with("# From `services.web` (compose.yaml:2).\n"), "{text}");
     assert!(!text.contains("hunter2"), "{text}");
-    check(&sandbox.run("export --validate plain"), 0, "", "checked 3 files; found no problems\n");
+    check(&sandbox.run("export --validate plain"), 0, "", "checked 4 files; found no problems\n");
 
     sandbox.succeeds("export --to kustomize -o tree");
     let tree = files(&sandbox, "tree");
@@ -79,11 +83,33 @@ fn export_stops_on_strict_mode_or_modified_files() {
 }
 
 #[test]
+fn damaged_choices_fail_even_with_force() {
+    let sandbox = Sandbox::with_file(SHOP);
+    sandbox.succeeds("export --to kubernetes -o out");
+    sandbox.write("out/.muster-choices", "<<<<<<< HEAD");
+    sandbox.run("export --to kubernetes -o out --force").assert_exit(1, ".muster-choices");
+}
+
+#[test]
+fn image_tag_follows_the_context_but_not_the_export_in_it() {
+    let sandbox = Sandbox::with_file("services: {web: {build: .}}");
+    sandbox.write("Dockerfile", "FROM scratch\nCOPY . .");
+    let export = || {
+        sandbox.succeeds("export --to kubernetes -o deploy/out");
+        fs::read_to_string(sandbox.project().join("deploy/out/web-deployment.yaml")).unwrap()
+    };
+    let first = export();
+    assert_eq!(export(), first);
+    sandbox.write("app.py", "");
+    assert_ne!(export(), first);
+}
+
+#[test]
 fn export_prints_objects_and_a_machine_readable_report() {
     let sandbox = Sandbox::with_file(SHOP);
     let printed = sandbox.run("export --to kubernetes --stdout -q");
     assert_eq!((printed.code, printed.stderr.as_str()), (0, ""));
-    assert_eq!(printed.stdout.matches("\nkind: ").count(), 3, "{}", printed.stdout);
+    assert_eq!(printed.stdout.matches("\nkind: ").count(), 4, "{}", printed.stdout);
     let json = sandbox.run("export --to kubernetes -o out --json").json();
     let keys = json["keys"].as_array().unwrap();
     assert!(keys.iter().any(|key| key["path"] == "services.web.ports.published"));

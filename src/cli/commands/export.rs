@@ -1,6 +1,8 @@
 //! `muster export`.
 
+pub(crate) mod conversion;
 pub(crate) mod folder;
+pub(crate) mod options;
 pub(crate) mod validate;
 pub(crate) mod variants;
 
@@ -8,13 +10,15 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
+use self::conversion::Conversion;
+use self::options::{ExportFormat, ManifestArgs};
 use crate::Context;
 use crate::args::ProjectArgs;
 use crate::deploy::load;
 use crate::errors::{CliError, CliResult, Kind, Outcome};
 use crate::ui::printer::Paint;
 use crate::ui::show;
-use muster_kubernetes::{Export, Gateway, Publish, RealDisk, Report, RouteArg, Secrets, Vpa};
+use muster_kubernetes::{Export, RealDisk, Report};
 use muster_translate::Verdict;
 use muster_translate::check::{ReportRow, Summary};
 
@@ -48,121 +52,6 @@ pub(crate) struct ExportArgs {
     project: ProjectArgs,
 }
 
-/// How the objects are to be.
-#[derive(Debug, clap::Args)]
-#[command(next_help_heading = "Objects")]
-struct ManifestArgs {
-    /// Namespace of the objects
-    #[arg(long, value_name = "NAME", value_parser = muster_kubernetes::namespace)]
-    namespace: Option<String>,
-    /// How to treat passwords, tokens and keys
-    #[arg(long, value_enum, default_value = "plain", value_name = "HOW")]
-    secrets: SecretsArg,
-    /// How to open published ports to the outside
-    #[arg(long, value_enum, default_value = "inside", value_name = "HOW")]
-    publish: PublishArg,
-    /// Route to a service: `shop.example.org/path=web:8080`; can be repeated
-    #[arg(long, value_name = "ROUTE")]
-    ingress: Vec<RouteArg>,
-    /// Class of the Ingresses
-    #[arg(long, value_name = "NAME", conflicts_with = "gateway")]
-    ingress_class: Option<String>,
-    /// Create routes of this Gateway instead of Ingresses: `public` or `infra/public`
-    #[arg(long, value_name = "GATEWAY")]
-    gateway: Option<Gateway>,
-    /// Add VerticalPodAutoscalers, which need an add-on in the cluster
-    #[arg(long, value_enum, value_name = "HOW")]
-    vpa: Option<VpaArg>,
-    /// Storage class of the volumes
-    #[arg(long, value_name = "NAME")]
-    storage_class: Option<String>,
-    /// Size of volumes without one
-    #[arg(long, value_name = "SIZE", default_value = "10Gi", value_parser = muster_kubernetes::size)]
-    volume_size: String,
-    /// Separate the networks of the file with NetworkPolicies
-    #[arg(long)]
-    network_policies: bool,
-    /// Registry and folder of images with `build`
-    #[arg(long, value_name = "PREFIX")]
-    image_prefix: Option<String>,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-enum ExportFormat {
-    /// One file per object, for `kubectl apply`
-    Kubernetes,
-    /// A base, with overlays for profiles and override files
-    Kustomize,
-    /// A Helm chart
-    Helm,
-}
-
-#[derive(Debug, Clone, Copy, clap::ValueEnum)]
-enum SecretsArg {
-    /// In separate files that Git ignores
-    Plain,
-    /// Only referred to: create them in the cluster
-    External,
-    /// Without values, to be filled in and sealed
-    SealedStub,
-    /// Left out, with everything that refers to them
-    Omit,
-}
-
-#[derive(Debug, Clone, Copy, clap::ValueEnum)]
-enum PublishArg {
-    /// Not at all: use an Ingress or `kubectl port-forward`
-    Inside,
-    /// On a port of every node
-    NodePort,
-    /// On an address of its own
-    LoadBalancer,
-}
-
-#[derive(Debug, Clone, Copy, clap::ValueEnum)]
-enum VpaArg {
-    /// Only recommend values
-    Recommend,
-    /// Apply them to new pods
-    Initial,
-    /// Replace pods to apply them
-    Recreate,
-    /// Apply them to running pods, and replace pods only if necessary
-    InPlace,
-}
-
-impl ManifestArgs {
-    fn options(&self) -> muster_kubernetes::Options {
-        muster_kubernetes::Options {
-            namespace: self.namespace.clone(),
-            storage_class: self.storage_class.clone(),
-            volume_size: self.volume_size.clone(),
-            secrets: match self.secrets {
-                SecretsArg::Plain => Secrets::Plain,
-                SecretsArg::External => Secrets::External,
-                SecretsArg::SealedStub => Secrets::Stub,
-                SecretsArg::Omit => Secrets::Omit,
-            },
-            publish: match self.publish {
-                PublishArg::Inside => Publish::Inside,
-                PublishArg::NodePort => Publish::NodePort,
-                PublishArg::LoadBalancer => Publish::LoadBalancer,
-            },
-            ingress: self.ingress.clone(),
-            ingress_class: self.ingress_class.clone(),
-            gateway: self.gateway.clone(),
-            vpa: self.vpa.map(|word| match word {
-                VpaArg::Recommend => Vpa::Recommend,
-                VpaArg::Initial => Vpa::Initial,
-                VpaArg::Recreate => Vpa::Recreate,
-                VpaArg::InPlace => Vpa::InPlace,
-            }),
-            network_policies: self.network_policies,
-            image_prefix: self.image_prefix.clone(),
-        }
-    }
-}
-
 /// Output of `--json`.
 #[derive(Debug, Serialize)]
 struct ExportOutput<'a> {
@@ -172,7 +61,7 @@ struct ExportOutput<'a> {
     keys: Vec<&'a ReportRow>,
 }
 
-pub(crate) fn run(args: ExportArgs, global: ProjectArgs, context: &Context) -> CliResult {
+pub(crate) async fn run(args: ExportArgs, global: ProjectArgs, context: &Context) -> CliResult {
     if let Some(folder) = &args.validate {
         return validate::run(folder, context);
     }
@@ -182,43 +71,14 @@ pub(crate) fn run(args: ExportArgs, global: ProjectArgs, context: &Context) -> C
     }
     let project_args = global.merge(args.project);
     let loaded = load::load(&project_args, &[], Some(context))?;
-    let options = args.choices.options();
-    for route in &options.ingress {
-        if !loaded.project.services.contains_key(&route.service) {
-            let message =
-                format!("`--ingress` refers to `{}`, which is not a service", route.service);
-            return Err(CliError::user(message));
-        }
-    }
-    let export = match args.to {
-        Some(ExportFormat::Kubernetes) | None => {
-            muster_kubernetes::export(&loaded, &RealDisk, &options)
-        }
-        Some(ExportFormat::Kustomize) => {
-            let (base, variants) = variants::load(&project_args, &loaded);
-            let base = base.as_ref().unwrap_or(&loaded);
-            muster_kubernetes::kustomize(base, &variants, &RealDisk, &options)
-        }
-        Some(ExportFormat::Helm) => {
-            let whole = variants::with_all_profiles(&project_args, &loaded);
-            let whole = whole.as_ref().unwrap_or(&loaded);
-            let raw = variants::uninterpolated(&project_args);
-            let active = variants::active_profiles(&loaded);
-            muster_kubernetes::helm(whole, (raw.as_ref(), &active), &RealDisk, &options)
-        }
-    };
-    let is_object = |file: &muster_kubernetes::File| file.text.contains("\nkind: ");
-    if !export.files.iter().any(is_object) {
-        let error = CliError::user("nothing to export: no service is enabled");
-        return Err(error.hint("enable services with `--profile`"));
-    }
+    let (format, output) = (args.to.unwrap_or(ExportFormat::Kubernetes), args.output.as_deref());
+    let conversion = Conversion::prepare((&project_args, &loaded), format, &args.choices, output);
+    let export = conversion.await?.export(&RealDisk)?;
     if args.strict {
         check_strict(&export.report, context)?;
     }
     if args.stdout {
-        let objects = export.files.iter().filter(|file| file.path.ends_with(".yaml"));
-        let texts: Vec<&str> = objects.map(|file| file.text.trim_end()).collect();
-        context.printer.raw(&format!("{}\n", texts.join("\n---\n")))?;
+        context.printer.raw(&conversion::stream(&export))?;
     } else if let Some(output) = &args.output {
         folder::write(output, &export.files, args.force)?;
     }
@@ -254,7 +114,7 @@ fn print_report(
     Ok(())
 }
 
-fn line(row: &ReportRow) -> String {
+pub(super) fn line(row: &ReportRow) -> String {
     let word = match row.note.verdict {
         Verdict::Ignored | Verdict::Refused => Paint::Yellow.on("warning:"),
         Verdict::Done | Verdict::Approximated => Paint::Cyan.on("note:"),
@@ -269,7 +129,7 @@ fn line(row: &ReportRow) -> String {
 }
 
 /// Returns an error if a key is not carried over exactly.
-fn check_strict(report: &Report, context: &Context) -> Result<(), CliError> {
+pub(super) fn check_strict(report: &Report, context: &Context) -> Result<(), CliError> {
     let Summary { done: _, approximated, ignored, refused } = report.summary;
     if approximated + ignored + refused == 0 {
         return Ok(());

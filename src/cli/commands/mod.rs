@@ -41,6 +41,7 @@ pub(crate) mod leave;
 pub(crate) mod log_sink;
 pub(crate) mod logs;
 pub(crate) mod ls;
+pub(crate) mod migrate;
 pub(crate) mod network;
 pub(crate) mod node;
 pub(crate) mod nodes;

@@ -8,24 +8,72 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Component, Path, PathBuf};
 
 use crate::errors::CliError;
-use muster_kubernetes::File;
+use muster_kubernetes::{Choices, File};
 use muster_model::sha256_hex;
 
 /// Contains the path and hash of each exported file, as JSON. The name has no extension, because
 /// `kubectl apply -R -f` would read a `.json` file.
 const MANIFEST_FILE: &str = ".muster-export";
+/// The start of the names of all files that muster keeps for itself.
+const OWN_PREFIX: &str = ".muster-";
 /// Permissions for new files with secrets, and for other new files, before the umask.
 const PRIVATE_MODE: u32 = 0o600;
 const DEFAULT_MODE: u32 = 0o666;
 
-/// Writes the files. After an error, the folder is unchanged.
+/// Returns true if an export has written this folder.
+pub(crate) fn is_export(folder: &Path) -> bool {
+    folder.join(MANIFEST_FILE).exists()
+}
+
+/// Returns the choices of the last export into this folder.
 ///
 /// # Errors
 ///
-/// If the folder contains files that no export wrote, or cannot be written.
-pub(crate) fn write(folder: &Path, files: &[File], force: bool) -> Result<(), CliError> {
-    let failed =
-        |error: io::Error| CliError::user(format!("cannot write `{}`: {error}", folder.display()));
+/// If they cannot be read. Going on without them could give a database a new, empty claim.
+pub(crate) fn read_choices(folder: &Path) -> Result<Choices, CliError> {
+    let unreadable = |path: &str, reason: &dyn std::fmt::Display| {
+        CliError::user(format!("cannot read `{}`: {reason}", folder.join(path).display()))
+            .hint("restore the file: the export needs it to keep the names of existing claims")
+    };
+    let mut paths: BTreeSet<String> = read_manifest(folder, true)?.into_keys().collect();
+    if paths.is_empty() && is_export(folder) && !folder.join(Choices::FILE).exists() {
+        return Err(unreadable(MANIFEST_FILE, &"it is damaged"));
+    }
+    paths.insert(Choices::FILE.to_owned());
+    let mut files = Vec::new();
+    for path in paths {
+        match fs::read(folder.join(&path)) {
+            Ok(bytes) => files.push(File { path, text: String::from_utf8_lossy(&bytes).into() }),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => return Err(unreadable(&path, &error)),
+        }
+    }
+    Choices::read(&files)
+        .map_err(|message| CliError::user(message).within(&folder.display().to_string()))
+}
+
+/// The paths that an export writes and removes, and the hashes of all its files.
+pub(crate) struct Changes<'f> {
+    fresh: BTreeSet<String>,
+    stale: Vec<String>,
+    hashes: BTreeMap<&'f str, String>,
+}
+
+fn write_error(folder: &Path, error: &io::Error) -> CliError {
+    CliError::user(format!("cannot write `{}`: {error}", folder.display()))
+}
+
+/// Compares the files with the folder.
+///
+/// # Errors
+///
+/// If writing them would overwrite the work of a user.
+pub(crate) fn check<'f>(
+    folder: &Path,
+    files: &'f [File],
+    force: bool,
+) -> Result<Changes<'f>, CliError> {
+    let failed = |error| write_error(folder, &error);
     let manifest = read_manifest(folder, force)?;
     let hashes: BTreeMap<&str, String> =
         files.iter().map(|file| (&*file.path, sha256_hex(file.text.as_bytes()))).collect();
@@ -34,21 +82,22 @@ pub(crate) fn write(folder: &Path, files: &[File], force: bool) -> Result<(), Cl
     for path in known.chain(hashes.keys().copied()).collect::<BTreeSet<_>>() {
         let (old, new) = (manifest.get(path), hashes.get(path));
         match inspect(&folder.join(path)).map_err(failed)? {
-            PathState::Missing => drop(new.map(|_| fresh.insert(path))),
+            PathState::Missing => drop(new.map(|_| fresh.insert(path.to_owned()))),
             PathState::File(hash) if new == Some(&hash) => {}
             PathState::Folder => {
                 let message = format!("`{}` is a folder", folder.join(path).display());
                 return Err(CliError::user(message).hint("choose another folder with `-o`"));
             }
-            PathState::File(hash) if old == Some(&hash) => match new {
-                Some(_) => drop(fresh.insert(path)),
-                None => stale.push(path),
+            // The new choices include the edits of the user.
+            PathState::File(hash) if old == Some(&hash) || path == Choices::FILE => match new {
+                Some(_) => drop(fresh.insert(path.to_owned())),
+                None => stale.push(path.to_owned()),
             },
             PathState::File(_) | PathState::Other => {
                 changed.push(path);
                 match new {
-                    Some(_) => drop(fresh.insert(path)),
-                    None => stale.push(path),
+                    Some(_) => drop(fresh.insert(path.to_owned())),
+                    None => stale.push(path.to_owned()),
                 }
             }
         }
@@ -60,6 +109,17 @@ pub(crate) fn write(folder: &Path, files: &[File], force: bool) -> Result<(), Cl
              with `--force`",
         ));
     }
+    Ok(Changes { fresh, stale, hashes })
+}
+
+/// Writes the files. After an error, the folder is unchanged.
+///
+/// # Errors
+///
+/// If the folder contains files that no export wrote, or cannot be written.
+pub(crate) fn write(folder: &Path, files: &[File], force: bool) -> Result<(), CliError> {
+    let failed = |error| write_error(folder, &error);
+    let Changes { fresh, stale, hashes } = check(folder, files, force)?;
     let text = serde_json::to_string_pretty(&hashes).map_err(|error| failed(error.into()))?;
     let text = format!("{text}\n");
     let mut work = Transaction::default();
@@ -71,14 +131,15 @@ pub(crate) fn write(folder: &Path, files: &[File], force: bool) -> Result<(), Cl
         if fs::read(folder.join(MANIFEST_FILE)).ok().as_deref() != Some(text.as_bytes()) {
             work.stage(&folder.join(MANIFEST_FILE), &text)?;
         }
-        work.swap_in(stale.iter().map(|path| folder.join(path)))
+        work.swap_in(stale.iter().map(|path| folder.join(path)))?;
+        work.sync_folders()
     })();
     if let Err(error) = result {
         work.roll_back();
         return Err(failed(error));
     }
     work.commit();
-    for path in stale {
+    for path in &stale {
         // Remove folders that are empty now. Removing others fails.
         let above = Path::new(path).ancestors().skip(1).filter(|dir| !dir.as_os_str().is_empty());
         let _ = above.map(|dir| fs::remove_dir(folder.join(dir))).find(Result::is_err);
@@ -120,6 +181,9 @@ fn read_manifest(folder: &Path, force: bool) -> Result<BTreeMap<String, String>,
 fn has_files(folder: &Path) -> io::Result<bool> {
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
+        if entry.file_name().to_string_lossy().starts_with(OWN_PREFIX) {
+            continue;
+        }
         if !entry.file_type()?.is_dir() || has_files(&entry.path())? {
             return Ok(true);
         }
@@ -168,7 +232,7 @@ impl Transaction {
     /// Returns an unused name in the same folder.
     fn temp_sibling(&mut self, path: &Path) -> PathBuf {
         self.n_names += 1;
-        path.with_file_name(format!(".muster-{}-{}", std::process::id(), self.n_names))
+        path.with_file_name(format!("{OWN_PREFIX}{}-{}", std::process::id(), self.n_names))
     }
 
     fn make_folder(&mut self, folder: &Path) -> io::Result<()> {
@@ -195,6 +259,19 @@ impl Transaction {
             // Only root can change the owner.
             let _ = fchown(&file, Some(old.uid()), Some(old.gid()));
             file.set_permissions(old.permissions())?;
+        }
+        file.sync_all()
+    }
+
+    /// Writes the new names to disk.
+    fn sync_folders(&self) -> io::Result<()> {
+        let paths = self.moved.iter().map(|(_, to)| to).chain(&self.folders);
+        for folder in paths.filter_map(|path| path.parent()).collect::<BTreeSet<_>>() {
+            match fs::File::open(folder.join(".")).and_then(|folder| folder.sync_all()) {
+                // Some network file systems cannot sync folders.
+                Err(error) if error.kind() == io::ErrorKind::InvalidInput => {}
+                result => result?,
+            }
         }
         Ok(())
     }
@@ -321,6 +398,15 @@ mod tests {
         assert_eq!(fs::read_to_string(folder.join("a.yaml")).unwrap(), "changed");
         write(&folder, &[file("a.yaml", "2")], true).unwrap();
         assert_eq!(fs::read_to_string(folder.join("a.yaml")).unwrap(), "2");
+    }
+
+    #[test]
+    fn edited_choices_are_no_conflict_but_damaged_ones_fail() {
+        let folder = tempfile::tempdir().unwrap();
+        write(folder.path(), &[file(Choices::FILE, "1")], false).unwrap();
+        fs::write(folder.path().join(Choices::FILE), "<<<<<<< HEAD").unwrap();
+        assert!(read_choices(folder.path()).is_err());
+        write(folder.path(), &[file(Choices::FILE, "2")], false).unwrap();
     }
 
     #[test]
