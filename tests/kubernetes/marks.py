@@ -21,6 +21,8 @@ PARTS = {
     "Jobs, beside the keys of services": "jobs.*.",
 }
 
+# A pod is not ready until its first check succeeds, and no failure restarts it, so it needs no grace period.
+WITHOUT_EFFECT = {"services.*.healthcheck.start_period"}
 # Values of one key that are like each other are tried this often in a file.
 LIKE_MAX = 3
 DURATION = re.compile(r"(\d+(\.\d+)?(ns|us|ms|s|m|h))+")
@@ -75,6 +77,9 @@ def other(path, value):
         return next((word for word in (words[2:] if value in words[2:] else words) if word != value), None)
     if name == "test" and path[-1] == 0:
         return None
+    if name == "start_interval":
+        # Only a value below `interval` has an effect.
+        return "2s" if value == "1s" else "1s"
     if value.isdigit():
         return str(int(value) + 1)
     if DURATION.fullmatch(value):
@@ -167,7 +172,7 @@ def lost(config, folder, run, muster):
         if any(str(key).startswith("x-") for key in path) or is_implied(config, path, value):
             continue
         new, like = other(path, value), pattern(path)
-        if new is None or tried[like] >= LIKE_MAX:
+        if new is None or like in WITHOUT_EFFECT or tried[like] >= LIKE_MAX:
             continue
         keys = [key for key in path if isinstance(key, str)]
         if is_explained(keys) or any(".".join(keys[:n]) in said for n in range(3, len(keys) + 1)):
