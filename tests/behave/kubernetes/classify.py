@@ -19,6 +19,8 @@ from adapt import Model
 from compare import Difference
 from sides import SILENT, Observation
 
+from kubernetes.deploy import storage_class
+
 HEADING = "### Inherent differences"
 # Settings in Docker, which no probe can see.
 NOT_COMPARED = ("logging", "stop signal")
@@ -104,9 +106,6 @@ class Comparison:
         items["mounts"] = {path: how for path, how in seen["mounts"].items() if not path.endswith("sbin/docker-init")}
         for path, how in list(items["mounts"].items()):
             if how.startswith("tmpfs"):
-                # A size that equals the memory limit restricts nothing further.
-                if seen["limits"]["memory"].isdigit():
-                    how = how.replace(f" size={int(seen['limits']['memory']) // 1024}k", "")
                 items["mounts"][path] = re.sub(" no(suid|dev|exec)", "", how)
                 items[f"tmpfs flags/{path}"] = " ".join(re.findall("no(?:suid|dev|exec)", how)) or "none"
         labels = self.compose.services.get(name, [{}])[0].get("labels", {})
@@ -119,7 +118,7 @@ class Comparison:
         for path, *patterns in self.explanations(one):
             for row in self.report:
                 if fnmatchcase(row["path"], path) and all(re.search(word, row["reason"]) for word in patterns):
-                    kind, _, *key = row["path"].split(".")
+                    kind, _, *key = row["path"].replace(f"services.{one.service}.", "services.*.").split(".")
                     reason = re.sub("`[^`]*`(, `[^`]*`)*", "…", row["reason"])
                     return Finding(one, Verdict.REPORTED, f"{key[0] if key else kind}: {reason}")
         return Finding(one, Verdict.UNREPORTED, one.kind())
@@ -129,6 +128,9 @@ class Comparison:
         name = one.property
         if (host := host_of(one)) in (f"{self.model['name']}-{other}-1" for other in self.model["services"]):
             name = name if host in json.dumps(self.model) else name.replace(host, "PROJECT-SERVICE-1")
+        is_volume = any(name == f"files/{m['target']}/." for m in service.get("volumes", []) if m["type"] == "volume")
+        if is_volume and storage_class(self.model) == "standard":
+            name = "files/VOLUME-OF-CLASS-standard"
         for properties, compose, kubernetes, unless, reason in inherent_rows():
             if (
                 any(fnmatchcase(name, pattern) for pattern in properties.split("`, `"))
@@ -185,6 +187,10 @@ class Comparison:
             return
         if one.property.startswith("reaches at its start"):
             yield (f"{own}.depends_on.{host}*",)
+        if one.muster in ("no answer", "refused", f"{one.compose}, which sees another address"):
+            port = one.property.rpartition(":")[2].partition("/")[0]
+            topic = "cluster address" if "," in one.muster else rf"only on the ports (?!.*\b{port}\b)"
+            yield from ((f"services.{name}", topic) for name in owners)
         if one.muster == "no such name":
             yield from ((f"{own}.{key}", quoted(host)) for key in ("extra_hosts", "links"))
             for name in owners:
@@ -213,11 +219,16 @@ class Comparison:
             place += r"|`\.[./]*`" if mount["type"] == "bind" else ""
             topic = topic_of(one, kind)
             yield f"{own}.volumes*", place, topic
+            if "belongs to" in topic:
+                # Another service that mounts it may have changed the owner.
+                for name, other in self.model["services"].items():
+                    targets = [use["target"] for use in other["volumes"] if use.get("source") == source]
+                    yield from ((f"services.{name}.volumes", quoted(target), "belongs to") for target in targets)
             if mount["type"] == "tmpfs":
                 yield (f"{own}.volumes.tmpfs*",)
             yield (f"volumes.{source}.driver_opts",)
             if path.endswith("/lost+found"):
-                yield (f"volumes.{source}.external",)
+                yield f"volumes.{source}", "mounted as it is"
 
 
 @functools.cache
@@ -228,15 +239,15 @@ def inherent_rows() -> list[list[str]]:
 def topic_of(one: Difference, kind: str) -> str:
     """Returns what a note on a mount must be about: that a claim starts empty does not explain later data loss."""
     if kind == "data":
-        topic = "read-only|lost with the pod" if len(one.muster) < len(one.compose) else "open to|belongs to"
+        topic = "read-only|lost with the pod|separate claims" if len(one.muster) < len(one.compose) else "belongs to"
     elif kind == "writes":
-        topic = "read-only" if one.muster == "no" else "open to|belongs to"
+        topic = "read-only" if one.muster == "no" else "belongs to"
     elif kind != "files":
         topic = "read-only"
     elif one.property.endswith(("/.", "/..data")):
-        topic = "ConfigMap|Secret|owner|open to|belongs to|claim|has no name"
+        topic = "ConfigMap|belongs to|has no name"
     else:
-        topic = "empty|claim|belongs to|has no name"
+        topic = "starts empty|separate claims" if one.muster == compare.MISSING else "belongs to|has no name"
     return f"{topic}|does not exist|not mounted|of the node"
 
 

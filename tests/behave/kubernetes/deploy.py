@@ -148,9 +148,7 @@ class Export(Deployment):
         self.node.tag(set(images.values()))
         self.versions.write(number, images)
         self.reports.append([])
-        # `disk` is the harder class: new volumes belong to root and contain `lost+found`. Nodes cannot share it.
-        is_global = any(service["deploy"].get("mode") == "global" for service in self.model["services"].values())
-        storage = ["--storage-class", "standard" if is_global else "disk"]
+        storage = ["--storage-class", storage_class(self.model)]
         exported = json.loads(
             output(self.typed(self.lab.muster, "export", *EXPORT_OPTIONS, *storage, "-o", self.folder))
         )
@@ -242,6 +240,12 @@ class Export(Deployment):
                 suffix = "/udp" if port["protocol"] == "UDP" else ""
                 found[f"{port.get('port', entrance)}{suffix}"] = f"{entrance}{suffix}"
         return {port: found[port] for port in ports if port in found}
+
+
+def storage_class(model: Model) -> str:
+    """Prefers `disk`, whose new volumes belong to root and contain `lost+found`. Nodes cannot share those."""
+    is_global = any((service.get("deploy") or {}).get("mode") == "global" for service in model["services"].values())
+    return "standard" if is_global else "disk"
 
 
 def portable(value: Any, versions: Versions) -> Any:

@@ -37,8 +37,8 @@ class Result:
     def verdict(self) -> Verdict:
         return max((one.verdict for one in self.findings()), default=Verdict.INHERENT)
 
-    def is_same(self) -> bool:
-        return not self.left_out and self.verdict() is Verdict.INHERENT
+    def has_passed(self) -> bool:
+        return not self.left_out and self.verdict() is not Verdict.UNREPORTED
 
     def is_settled(self) -> bool:
         """Returns false if the last round has an unreported difference that may pass with time."""

@@ -27,7 +27,7 @@ PROJECTS_MAX = 6
 
 def main(options: argparse.Namespace, wanted: list[File]) -> int:
     known = results.load(options.results) if options.results else {}
-    missing = [file for file in wanted if file.name not in known or options.again and not known[file.name].is_same()]
+    missing = [file for file in wanted if file.name not in known or options.again and not known[file.name].has_passed()]
     if missing:
         compose = lab.compose_program()
         with DockerHost(options.muster) as docker, Node(options.muster) as node:
