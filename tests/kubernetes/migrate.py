@@ -126,8 +126,12 @@ class Project:
 
     def kill_at(self, text: str, *options: str) -> None:
         """Kills the command and its children once it has printed a text."""
-        command = on(HOSTS[0], "setsid", "-w", "sh", "-c", 'echo $$; exec "$@" 2>&1', "sh", *self.command, "-y", *options)
-        with subprocess.Popen(command, cwd=self.folder, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as it:
+        command = on(
+            HOSTS[0], "setsid", "-w", "sh", "-c", 'echo $$; exec "$@" 2>&1', "sh", *self.command, "-y", *options
+        )
+        with subprocess.Popen(
+            command, cwd=self.folder, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
+        ) as it:
             assert it.stdout
             group, seen = int(it.stdout.readline()), ""
             while text not in seen:
@@ -336,12 +340,16 @@ def downtime(project: Project) -> None:
     """The table that gets the writes has 1 GB, so all of it is hashed again after the stop."""
     book = Guestbook(project, run(LAB / "kubernetes.sh", "registry"))
     project.compose("up", "--wait")
-    fill = "INSERT INTO entries (name, message) SELECT 'old', repeat(md5(n::text), 30) FROM generate_series(1, 1000000) n"
+    fill = (
+        "INSERT INTO entries (name, message) SELECT 'old', repeat(md5(n::text), 30) FROM generate_series(1, 1000000) n"
+    )
     project.compose("exec", "db", "psql", "-U", "guestbook", "-c", fill, "-c", "VACUUM", "-c", "CHECKPOINT")
     book.start_writer()
     began = time.monotonic()
     command = on(HOSTS[0], *project.command, "--yes")
-    with subprocess.Popen(command, cwd=project.folder, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as it:
+    with subprocess.Popen(
+        command, cwd=project.folder, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
+    ) as it:
         for line in it.stdout or ():
             print(f"{time.monotonic() - began:6.1f} {line}", end="", flush=True)
     assert it.returncode == 0

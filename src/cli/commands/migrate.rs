@@ -24,11 +24,11 @@ use crate::deploy::load;
 use crate::errors::{CliError, CliResult, Kind, Outcome};
 use crate::ui::terminal;
 use muster_compose::Loaded;
-use muster_compose::project::{MountType, Project};
+use muster_compose::project::MountType;
 use muster_kubernetes::{DataSource, Disk, Format, Migration, RealDisk, Secrets, convert};
 use muster_migrate::{
-    Action, Apply, Cutover, DockerCompose, Error, Event, Frontend, Journal, Kubectl, Phase,
-    Problem, PullSecret, Record, Request, Source, SourceKind, Summary,
+    Action, Apply, Cutover, Error, Event, Frontend, Journal, Kubectl, Phase, Problem, PullSecret,
+    Record, Request, Source, SourceKind, Summary,
 };
 use muster_translate::Verdict;
 
@@ -131,7 +131,7 @@ pub(crate) async fn run(
     let source: &dyn Source = match record.as_ref().filter(|one| one.phase != Phase::Preparing) {
         Some(Record { source: SourceKind::Muster, .. }) => &app,
         Some(Record { source: SourceKind::DockerCompose, .. }) => &app.docker,
-        None => find_source(&app, &app.docker, project).await?,
+        None => app.or_compose_project().await?,
     };
     let display = Display::new(&context.printer);
     let mut session = Session {
@@ -169,26 +169,6 @@ fn resolve(path: &Path) -> PathBuf {
         Some((parent, name)) => resolve(parent).join(name),
         None => path.to_owned(),
     })
-}
-
-async fn find_source<'a>(
-    app: &'a App<'a>,
-    docker: &'a DockerCompose,
-    project: &Project,
-) -> Result<&'a dyn Source, Error> {
-    let (local, project) = (docker.inventory().await, project.name.clone());
-    let runs_here = local.as_ref().is_ok_and(|local| !local.running.is_empty());
-    match app.exists().await {
-        Ok(true) if !runs_here => Ok(app),
-        Ok(true) if !app.inventory().await?.running.is_empty() => {
-            Err(Problem::TwoSources { project }.into())
-        }
-        Err(error) if !runs_here => Err(error),
-        Ok(_) | Err(_) => match local?.exists {
-            true => Ok(docker),
-            false => Err(Problem::NotFound { project }.into()),
-        },
-    }
 }
 
 /// One run of the command.

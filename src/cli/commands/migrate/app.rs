@@ -22,7 +22,9 @@ use muster_api::PushImage;
 use muster_api::client::ClientError;
 use muster_compose::project::Project;
 use muster_kubernetes::BuiltImage;
-use muster_migrate::{DockerCompose, Error, Inventory, Place, Result, Shell, Source, SourceKind};
+use muster_migrate::{
+    DockerCompose, Error, Inventory, Place, Problem, Result, Shell, Source, SourceKind,
+};
 use muster_model::{AppName, Held, Intent, Schedule, ServiceName};
 
 /// Maximum time to stop or start the app, as for `muster stop`.
@@ -58,7 +60,24 @@ impl<'a> App<'a> {
         Self { name, args, context: context.silent(), docker, has_helpers: Cell::new(false) }
     }
 
-    pub(super) async fn exists(&self) -> Result<bool> {
+    /// Returns this app, or the project of Docker Compose with its name, whichever runs or exists.
+    pub(super) async fn or_compose_project(&self) -> Result<&dyn Source> {
+        let (local, project) = (self.docker.inventory().await, self.name.to_string());
+        let runs_here = local.as_ref().is_ok_and(|local| !local.running.is_empty());
+        match self.exists().await {
+            Ok(true) if !runs_here => Ok(self),
+            Ok(true) if !self.inventory().await?.running.is_empty() => {
+                Err(Problem::TwoSources { project }.into())
+            }
+            Err(error) if !runs_here => Err(error),
+            Ok(_) | Err(_) => match local?.exists {
+                true => Ok(&self.docker),
+                false => Err(Problem::NotFound { project }.into()),
+            },
+        }
+    }
+
+    async fn exists(&self) -> Result<bool> {
         match if_found(self.context.client().revision(&self.name).await) {
             Ok(revision) => Ok(revision.is_some_and(|revision| revision.intent == Intent::Run)),
             Err(ClientError::NoAgent { .. }) => Ok(false),
@@ -110,7 +129,7 @@ impl Source for App<'_> {
                 .translation;
         build_images(context, &client, &mut translation, Mode::Missing).await?;
         let built = translation.revision.deployment(&ServiceName::new(&image.service));
-        let built = built.ok_or(muster_migrate::Problem::SourceChanged)?.container.image.clone();
+        let built = built.ok_or(Problem::SourceChanged)?.container.image.clone();
         let pushed =
             client.push_image(&PushImage { image: built, target: image.remote.clone() }).await;
         let hint = "check `--image-prefix`, and log in with `muster registry login`";

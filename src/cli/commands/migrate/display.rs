@@ -51,7 +51,7 @@ impl<'a> Display<'a> {
                 return;
             }
             Event::Step(number, title) => {
-                format!("{} {title}", Paint::Cyan.on(&format!("[{number}/5]")))
+                format!("{} {title}", Paint::Cyan.on(format!("[{number}/5]")))
             }
             Event::Message(text) => format!("  {text}"),
             Event::Copied { name, sent, n_verified } => {
