@@ -44,7 +44,7 @@ pub(super) fn image(draft: &mut Draft<'_>, unit: &Unit, local: &str) -> String {
     commands
         .extend((local != remote).then(|| shell_words::join(["docker", "tag", local, &remote])));
     commands.push(shell_words::join(["docker", "push", &remote]));
-    let description = format!("`{}`, in the project's folder:", unit.key);
+    let description = format!("`{}`, from the folder where you ran `muster export`:", unit.key);
     if draft.steps.insert(ManualStep {
         title: TITLE,
         description,

@@ -216,7 +216,8 @@ pub fn convert(
                 revisions::stamp(&mut own, Some(&format!("{name}/")));
                 objects.choices = own.choices.clone();
                 build::add_overlay_steps(&mut objects, &own, project, (&name, &loaded.project));
-                variants.push(kustomize::Variant { name, objects: own, locations });
+                let is_selected = loaded.project.compose_files != project.compose_files;
+                variants.push(kustomize::Variant { name, is_selected, objects: own, locations });
             }
             kustomize::files(&objects, &locations, &variants, (options, &report))
         }

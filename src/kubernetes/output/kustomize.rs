@@ -21,6 +21,8 @@ const LINE_MAX: usize = 60_000;
 /// An overlay: its name, and the objects as they are with it.
 pub(crate) struct Variant<'a> {
     pub(crate) name: String,
+    /// Whether it has all Compose files of the project, unlike the base.
+    pub(crate) is_selected: bool,
     pub(crate) objects: Objects,
     pub(crate) locations: LocationIndex<'a>,
 }
@@ -48,10 +50,14 @@ pub(crate) fn files(
         let text = GITIGNORE.to_owned();
         files.push(File { path: ".gitignore".to_owned(), text });
     }
-    let mut apply = "sh apply.sh base".to_owned();
+    let mut folders = vec!["base".to_owned()];
     for variant in variants {
-        apply.push_str(&format!("\n# or: sh apply.sh overlays/{}", variant.name));
+        folders.insert(
+            if variant.is_selected { 0 } else { folders.len() },
+            format!("overlays/{}", variant.name),
+        );
     }
+    let apply = format!("sh apply.sh {}", folders.join("\n# or: sh apply.sh "));
     let text = report::page(objects, report, &apply);
     files.push(File { path: "MIGRATION.md".to_owned(), text });
     files

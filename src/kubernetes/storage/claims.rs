@@ -69,6 +69,7 @@ pub(crate) fn assign(draft: &mut Draft<'_>, units: &Units) {
     }
     report_replaced(draft, new.iter().map(|source| &all[source]), &in_use);
     report_nested(draft, &all);
+    report_joined(draft, all.values());
     draft.storage = Storage::new(all);
 }
 
@@ -224,6 +225,28 @@ fn report_replaced<'a>(
             Choices::FILE
         );
         draft.notes.add(data.path.clone(), Verdict::Approximated, reason, &remedy);
+    }
+}
+
+/// Warns if a pod ties together claims of different pods, which may be on different nodes.
+fn report_joined<'a>(draft: &mut Draft<'_>, all: impl Iterator<Item = &'a Data>) {
+    let shared: Vec<&Data> = all.filter(|data| data.needs_one_node()).collect();
+    for (index, data) in shared.iter().enumerate() {
+        let is_joined =
+            |other: &&&Data| other.pods != data.pods && !other.pods.is_disjoint(&data.pods);
+        if let Some(other) = shared[..index].iter().find(is_joined) {
+            let reason = format!(
+                "the claims `{}` and `{}` need the same node: if they exist and are bound to different ones, their pods stay pending",
+                other.claim.object_name(0),
+                data.claim.object_name(0)
+            );
+            draft.notes.add(
+                data.path.clone(),
+                Verdict::Approximated,
+                reason,
+                "check with `kubectl describe pv` before you apply",
+            );
+        }
     }
 }
 

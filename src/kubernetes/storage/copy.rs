@@ -72,7 +72,7 @@ pub(crate) fn add(draft: &mut Draft<'_>, units: &Units) {
     if !own.is_empty() {
         let claims: Vec<String> = own.iter().map(|copy| copy.claim.clone()).collect();
         let description = format!(
-            "Run this in the project's folder after the first apply. It stops the services with data on both sides, and **replaces** the content of {}. Writable claims are saved on this machine first, and only filled once. `muster migrate` does the same with less downtime, and verifies the copy.",
+            "Run this after the first apply, from the folder where you ran `muster export`. It stops the services with data on both sides, and **replaces** the content of {}. Writable claims are saved on this machine first, and only filled once. `muster migrate` does the same with less downtime, and verifies the copy.",
             draft::list(&claims)
         );
         let command = Some(script(draft, &own, &workloads.into_iter().collect::<Vec<_>>()));
@@ -117,8 +117,17 @@ fn script(draft: &Draft<'_>, copies: &[&DataCopy], workloads: &[&str]) -> String
         // Without the two lines for shellcheck.
         include_str!("copy.sh").lines().skip(2).collect::<Vec<_>>().join("\n"),
         format!("{} stop {}\nstop_pods", draft.docker_compose(), shell_words::join(services)),
+        format!("cd {}", shell_words::quote(project_folder(&draft.inputs.compose_args))),
         copies.iter().map(line).collect::<Vec<_>>().join("\n"),
         "start_pods\nexit $status\n)".to_owned(),
     ];
     lines.join("\n")
+}
+
+/// The folder that paths in the Compose file are relative to, given the options of `docker compose`.
+fn project_folder(args: &[String]) -> &str {
+    let value =
+        |option: &str| args.iter().skip_while(|arg| *arg != option).nth(1).map(String::as_str);
+    let of_file = || value("-f").and_then(|file| file.get(..=file.rfind('/')?));
+    value("--project-directory").or_else(of_file).unwrap_or(".")
 }

@@ -43,18 +43,23 @@ pub(crate) fn add(draft: &mut Draft<'_>, unit: &Unit, container: &Container, pod
     let mut needs_image = false;
     for (mut mount, initial) in std::mem::take(&mut pod.unprepared) {
         let path = format!("/.volumes/{}", volume_mounts.len());
-        let (seeds, n_lines) = (initial == Initial::FromImage, lines.len());
+        let seeds = initial == Initial::FromImage;
         needs_image |= seeds;
         match initial {
             Initial::Empty | Initial::FromImage => {
-                if seeds || !mount.read_only {
-                    lines.push(format!("rmdir {path}/lost+found 2>/dev/null"));
-                }
+                lines.push(format!("rmdir {path}/lost+found 2>/dev/null"));
                 lines.extend(seeds.then(|| {
                     format!("seed {path} {}", literal(&shell_words::quote(&mount.mount_path)))
                 }));
 
-                lines.extend(grant_access(&path, &context).filter(|_| !mount.read_only));
+                if let Some(command) = grant_access(&path, &context).filter(|_| !mount.read_only) {
+                    lines.push(command);
+                    let reason = format!(
+                        "an empty volume at `{}` belongs to the service's `user` instead of root",
+                        mount.mount_path
+                    );
+                    draft.approximated(unit, "volumes", reason, "");
+                }
             }
             Initial::EmptyFile(Permissions { mode, uid }) => {
                 let file = format!("{path}/{}", mount.sub_path.take().unwrap_or_default());
@@ -69,9 +74,7 @@ pub(crate) fn add(draft: &mut Draft<'_>, unit: &Unit, container: &Container, pod
                 lines.push(format!("trap 'exit 1' TERM; until [ -f {file} ]; do sleep 1; done"));
             }
         }
-        if lines.len() > n_lines {
-            volume_mounts.push(VolumeMount { mount_path: path, read_only: false, ..mount });
-        }
+        volume_mounts.push(VolumeMount { mount_path: path, read_only: false, ..mount });
     }
     if lines.is_empty() {
         return;
