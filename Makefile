@@ -14,6 +14,7 @@ RESULTS ?=
 FAULTS ?=
 STEPS ?=
 AGAIN ?=
+FIRST ?=
 SEEDS ?= 200
 SEED ?= 1
 TARGET ?= load
@@ -43,6 +44,7 @@ nextest:
 
 images: setup
 	@tests/lab/images.sh store >/dev/null
+	@tests/lab/kubernetes.sh fetch >/dev/null || [ $$? = 77 ]
 
 releases:
 	@for commit in 08e459d 1daf47a; do CARGO="$(CARGO)" tests/compat/released.sh program $$commit >/dev/null || exit; done
@@ -76,6 +78,7 @@ test-machines: setup ## Follow the guides on Debian 13 with systemd: FIREWALLS="
 	@$(if $(MUSTER),,$(CARGO) build --release --locked)
 	@$(foreach firewall,$(FIREWALLS),tests/machines/run.sh $(firewall) $(or $(MUSTER),target/release/muster) &&) true
 	@tests/machines/run.sh ufw $(or $(MUSTER),target/release/muster) homelab
+	@tests/machines/run.sh ufw $(or $(MUSTER),target/release/muster) lan
 	@MUSTER_MACHINES_VIRTUAL=2 tests/machines/run.sh ufw $(or $(MUSTER),target/release/muster) memory reboot
 
 # All parts run unless PART names one. FAULTS selects the first part, and STEPS replays a sequence instead.
@@ -106,8 +109,9 @@ parity: ## Compare `muster config` with Docker Compose: CORPUS=folder with files
 	@ORACLE=$${ORACLE:-$$(tests/lab/peer.sh)} CORPUS=$(CORPUS) \
 		$(CARGO) test -q --locked -p muster --test parity
 
-behave: setup build ## Compare what services see and reach with Docker Compose: FILES="a.yaml b.yaml" or CORPUS=folder
+behave: setup build ## Compare what services see and reach with Docker Compose: FILES="a.yaml b.yaml" or CORPUS=folder, TARGET=kubernetes
 	@python3 -B tests/behave $(if $(CORPUS),--corpus "$(CORPUS)") $(if $(RESULTS),--results "$(RESULTS)") \
+		$(addprefix --target ,$(filter-out load,$(TARGET))) --seed $(SEED) $(if $(FIRST),--first $(FIRST)) \
 		$(if $(AGAIN),--again) $(FILES)
 
 proxies: setup ## Compare labels on the ingress with the real Traefik and Caddy: SEEDS=200 SEED=1
@@ -116,7 +120,7 @@ proxies: setup ## Compare labels on the ingress with the real Traefik and Caddy:
 api-fuzz: setup build ## Send generated requests to the API as each role: SEED=1
 	@tests/schemathesis/run.sh --seed $(SEED)
 
-export-check: build ## Export a corpus and have schemas, helm and kubectl judge it: CORPUS=folder with files.tsv
+export-check: images releases $(if $(MUSTER),,build) ## Validate exports and run them on Kubernetes: CORPUS=folder PART=texts|files|cases|migrate
 	@tests/kubernetes/run.sh "$(CORPUS)"
 
 # MUSTER=PATH uses an existing binary. RATE=N sets the shop's highest number of requests per second.
