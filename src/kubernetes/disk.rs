@@ -7,7 +7,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 /// Maximum bytes in a ConfigMap or Secret: the API accepts 1 MiB, keys included.
-pub(super) const CONTENT_MAX: u64 = 1_000_000;
+pub const CONTENT_MAX: u64 = 1_000_000;
 /// Maximum files in a folder with settings. Larger ones hold data.
 const FILES_MAX: usize = 64;
 /// Maximum depth of such a folder.

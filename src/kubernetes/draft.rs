@@ -108,33 +108,38 @@ pub(super) fn selector(project: &str, unit: &str) -> Map {
     labels
 }
 
-impl Draft<'_> {
+impl<'a> Draft<'a> {
     /// The name of the project as a label value.
     pub(super) fn instance(&self) -> String {
         names::label(&self.project.name)
     }
 
     /// The unit that builds the image of another, which may be itself.
-    pub(super) fn builder(&self, unit: &Unit) -> Option<Unit> {
+    pub(super) fn builder<'u>(&self, unit: &'u Unit) -> Option<&'u Unit>
+    where
+        'a: 'u,
+    {
         let other = || {
             self.builders.get(unit.image(&self.project.name).trim_end_matches(":latest")).copied()
         };
-        unit.service.build.as_ref().map(|_| unit).or_else(other).cloned()
+        unit.service.build.as_ref().map(|_| unit).or_else(other)
     }
 
     pub(super) fn image(&self, unit: &Unit) -> ImageFacts {
         let builder = self.builder(unit);
         ImageFacts::of(
             &unit.service,
-            builder.as_ref().and_then(|unit| unit.service.build.as_ref()),
+            builder.and_then(|unit| unit.service.build.as_ref()),
             self.disk,
         )
     }
 
     /// The health check that Docker would run for a unit.
     pub(super) fn health_check(&self, unit: &Unit) -> Option<Healthcheck> {
-        let of_image =
-            self.image(unit).check.or_else(|| self.inputs.image_checks.get(&unit.key).cloned());
+        let of_image = self
+            .image(unit)
+            .check
+            .or_else(|| self.inputs.image_health_checks.get(&unit.key).cloned());
         crate::image::merge_checks(
             unit.service.healthcheck.clone().unwrap_or_default(),
             of_image.unwrap_or_default(),

@@ -6,14 +6,15 @@ use crate::disk::{Disk, Found};
 use muster_compose::project::{Build, Healthcheck, Service, parse_duration};
 
 /// Official images that are always based on a distribution.
-const OFFICIAL: &str = "adminer alpine amazonlinux bash busybox caddy cassandra couchdb debian docker drupal \
+const OFFICIAL_IMAGES_WITH_SHELL: &str = "adminer alpine amazonlinux bash busybox caddy cassandra couchdb debian docker drupal \
     eclipse-mosquitto eclipse-temurin elasticsearch fedora ghost golang haproxy httpd influxdb joomla kibana kong \
     mariadb matomo mediawiki memcached mongo mysql neo4j nextcloud nginx node odoo openjdk php phpmyadmin postgres \
     python rabbitmq redis redmine registry ruby rust solr sonarqube telegraf tomcat ubuntu varnish wordpress zookeeper";
 /// Publishers for whose images the same holds.
-const PUBLISHERS: &str = "clickhouse linuxserver nginxinc pgvector postgis timescale valkey";
+const PUBLISHERS_WITH_SHELL: &str =
+    "clickhouse linuxserver nginxinc pgvector postgis timescale valkey";
 /// Words in tags that name a distribution.
-const DISTRIBUTIONS: &str = "alpine bookworm bullseye jammy noble trixie ubuntu";
+const DISTRIBUTION_TAGS: &str = "alpine bookworm bullseye jammy noble trixie ubuntu";
 /// Proxies that resolve the names of their backends only when they start.
 const CACHING_PROXIES: &str = "haproxy httpd nginx nginx-unprivileged openresty varnish";
 
@@ -56,11 +57,12 @@ impl ImageFacts {
         // Hardened images have the tags of a distribution, but none of its programs.
         let is_minimal = ["distroless", "chiseled", "dhi"].iter().any(|word| image.contains(word));
         let can_resolve = !is_minimal
-            && ((matches!(publisher, "" | "library" | "docker.io") && is_in(OFFICIAL, name))
-                || is_in(PUBLISHERS, publisher)
+            && ((matches!(publisher, "" | "library" | "docker.io")
+                && is_in(OFFICIAL_IMAGES_WITH_SHELL, name))
+                || is_in(PUBLISHERS_WITH_SHELL, publisher)
                 || tag
                     .split(|c: char| !c.is_ascii_alphabetic())
-                    .any(|word| is_in(DISTRIBUTIONS, word)));
+                    .any(|word| is_in(DISTRIBUTION_TAGS, word)));
         Self {
             has_shell: can_resolve,
             can_resolve,

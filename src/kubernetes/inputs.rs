@@ -17,12 +17,12 @@ pub struct Inputs {
     /// Whether that hash is added even to a tag that the file sets.
     pub always_content_tags: bool,
     /// The `HEALTHCHECK` of images, by the key of the service.
-    pub image_checks: BTreeMap<String, Healthcheck>,
+    pub image_health_checks: BTreeMap<String, Healthcheck>,
     /// Options that make `docker compose` read the same files, such as `-f`.
     pub compose_args: Vec<String>,
     /// The Secret with which nodes pull images.
     pub pull_secret: Option<String>,
-    /// Whether new claims are `ReadWriteMany`.
+    /// Whether claims are `ReadWriteMany`.
     pub shared_storage: bool,
 }
 

@@ -42,8 +42,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub use self::network::gateway::Gateway;
 pub use self::network::routes::RouteArg;
+pub use self::output::helm::SECRET_VALUES;
 pub use choices::Choices;
-pub use disk::{Disk, Found, Permissions, RealDisk};
+pub use disk::{CONTENT_MAX, Disk, Found, Permissions, RealDisk};
 pub use image::dockerfile_instructions;
 pub use inputs::{Format, Inputs};
 pub use migration::{BuiltImage, COPIED_ANNOTATION, DataCopy, DataSource, HELPER_IMAGE, Migration};

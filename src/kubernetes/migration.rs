@@ -41,7 +41,7 @@ pub struct DataCopy {
     pub claim: String,
     /// The folder of the claim that pods mount, or the name of the file. Empty for its root.
     pub sub_path: String,
-    /// The claim as an object, also if it is external or a StatefulSet would create it.
+    /// The claim as an object, even if it is external or a StatefulSet would create it.
     pub manifest: serde_json::Value,
     /// Keys of the services and jobs that mount it.
     pub services: Vec<String>,

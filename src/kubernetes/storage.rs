@@ -14,7 +14,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use self::binds::{BindKind, bind_kind};
 use super::choices::{AccessMode, Claim};
 use super::disk::Disk;
-use super::service::has_multiple_pods;
 use super::unit::Units;
 use muster_compose::project::{MountType, VolumeMount};
 
@@ -88,9 +87,7 @@ pub(super) fn collect(
             data.mounts.push((unit.key.clone(), mount.clone()));
             for leader in units.pods_of(&unit.key) {
                 data.pods.insert(leader.key.clone());
-                data.is_shared |= data.pods.len() > 1
-                    || has_multiple_pods(&leader.service)
-                    || leader.is_autoscaled();
+                data.is_shared |= data.pods.len() > 1 || leader.is_replicated();
             }
         }
     }

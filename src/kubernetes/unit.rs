@@ -6,7 +6,7 @@ use indexmap::IndexMap;
 use serde_json::Value;
 
 use super::names::{self, Names};
-use super::service::namespace_owner;
+use super::service::{has_multiple_pods, namespace_owner};
 use crate::workloads::task::{Dependencies, Task};
 use muster_compose::project::{DependsOnCondition, Project, Service};
 use muster_model::{ScaleMetric, ScaleRule, ScaleTarget};
@@ -47,6 +47,11 @@ impl Unit {
             })
         };
         steps.into_iter().flatten().enumerate().filter_map(step).collect()
+    }
+
+    /// Returns true if it can have more than one pod.
+    pub(super) fn is_replicated(&self) -> bool {
+        has_multiple_pods(&self.service) || self.is_autoscaled()
     }
 
     /// Returns true if an autoscaler sets its number of pods, by CPU or memory.

@@ -16,16 +16,14 @@ use crate::target::helpers::Helpers;
 use crate::target::kubectl::POLL_INTERVAL;
 use crate::target::objects::{label, name, of_kind, selector};
 use crate::target::readiness::{Readiness, addresses, blocking_container};
-use muster_kubernetes::COPIED_ANNOTATION;
+use muster_kubernetes::{COPIED_ANNOTATION, SECRET_VALUES};
 
 /// Time for which the project must stay ready. Without a health check, a pod is ready just before it crashes.
 const WATCH_TIME: Duration = Duration::from_secs(5);
 /// After a longer interruption, people may rely on the target, so only the user decides on a rollback.
 const UNATTENDED_MAX: Duration = Duration::from_secs(15 * 60);
-/// Maximum time until the pods of the target have ended.
+/// Maximum time until the target's pods have terminated.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15 * 60);
-/// The values of a chart that Git ignores.
-const SECRET_VALUES: &str = "secrets/values.yaml";
 
 /// The result of a migration.
 #[derive(Debug, Clone, Serialize)]
@@ -118,7 +116,7 @@ impl Cutover<'_> {
         Ok(())
     }
 
-    /// Returns the kinds of the project's workloads and routes, and some others.
+    /// Returns the kinds of the project's workloads and routes, plus `others`.
     fn kinds_with(&self, others: &[&str]) -> String {
         let all: BTreeSet<&str> =
             self.record.kinds.iter().map(String::as_str).chain(others.iter().copied()).collect();

@@ -54,15 +54,13 @@ pub enum Problem {
          the cluster that context `{context}` named"
     )]
     OtherTarget { project: String, context: String, namespace: String },
-    #[error(
-        "project `{project}` has no containers or volumes in Docker, and is not an app of muster"
-    )]
+    #[error("project `{project}` has no containers or volumes in Docker, and is not a muster app")]
     NotFound { project: String },
     #[error("project `{project}` runs both under Docker Compose and on muster")]
     TwoSources { project: String },
     #[error("app `{app}` follows a Git branch, so the next commit would start it again")]
     FollowsGit { app: String },
-    #[error("host `{host}` is not responding, and may have data of the project")]
+    #[error("host `{host}` is not responding, and may hold some of the project's data")]
     SilentHost { host: String },
     #[error("the one-off container `{name}` is running")]
     OneOff { name: String },
@@ -81,7 +79,7 @@ pub enum Problem {
     OtherWriter { name: String, writer: String },
     #[error("`{name}` has separate copies on the hosts {hosts}, but becomes one claim")]
     SeveralCopies { name: String, hosts: String },
-    #[error("`--leave-behind {name}` matches no data of the project")]
+    #[error("`--leave-behind {name}` matches none of the project's volumes or paths")]
     UnknownData { name: String },
     #[error("the data for claim `{claim}` takes {needed_mib} MiB, but the claim has `{size}`")]
     TooLarge { claim: String, needed_mib: u64, size: String },
@@ -129,7 +127,7 @@ pub enum Problem {
     Mismatch { name: String, path: String },
     #[error("`{path}` in `{name}` changed after the project had stopped")]
     StillWritten { name: String, path: String },
-    #[error("the containers of the project changed during the migration")]
+    #[error("the project's containers changed during the migration")]
     SourceChanged,
     #[error("the source was started or changed after its data had been copied")]
     SourceRestarted,
@@ -137,9 +135,9 @@ pub enum Problem {
     NotReady { workloads: String },
     #[error("the project was migrated, but is not ready on Kubernetes now: {workloads}")]
     Gone { workloads: String },
-    #[error("a mounted file or folder of the source needs other claims than the plan has")]
+    #[error("a mounted file or folder no longer matches the claims in the plan")]
     MountsChanged,
-    #[error("the containers of the source no longer exist")]
+    #[error("the source's containers no longer exist")]
     SourceRemoved,
     #[error("the source is still stopped")]
     SourceStopped,
@@ -223,10 +221,7 @@ impl Problem {
                  registry.example.org/team`"
             }
             Self::OldVersion { .. } => "upgrade the cluster",
-            Self::NoClass { kind, known, .. } => {
-                &format!("choose one with `--{kind}-class`; the cluster has: {known}")
-            }
-            Self::NoDefaultClass { kind, known } => {
+            Self::NoClass { kind, known, .. } | Self::NoDefaultClass { kind, known } => {
                 &format!("choose one with `--{kind}-class`; the cluster has: {known}")
             }
             Self::PodSecurity { needed, .. } => &format!(
@@ -241,7 +236,7 @@ impl Problem {
             Self::Expected { .. } => "create it first",
             Self::Exists { .. } => "delete it, or choose another namespace with `--namespace`",
             Self::ClaimLive { claim, kubectl } => &format!(
-                "choose another namespace; to discard the data of the claim, run `{kubectl} \
+                "choose another namespace; to discard the claim's data, run `{kubectl} \
                  delete pvc {claim}`"
             ),
             Self::ClaimHasData { .. } => {

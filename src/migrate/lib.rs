@@ -6,7 +6,7 @@
 //! - `source` is where the project runs today, `target` is Kubernetes, and `transfer` copies files between them.
 //! - `source::locate`, `target::{checks, objects, readiness}` and `transfer::changes` decide, and have no I/O.
 //!
-//! The data of the source is only mounted read-only, and source and target never run at the same time.
+//! The source's data is only mounted read-only, and source and target never run at the same time.
 
 mod cutover;
 mod error;
@@ -27,7 +27,7 @@ pub use journal::{Action, Apply, Journal, Phase, Record};
 pub use plan::{Plan, PlannedCopy, Request};
 pub use shell::{Exit, INTERPRETER, Shell};
 pub use source::docker::DockerCompose;
-pub use source::{Inventory, Mounted, Place, Source, SourceKind, Storage};
+pub use source::{Inventory, Mounted, Place, Source, SourceKind, Storage, read_snapshot};
 pub use steps::migrate;
 pub use target::kubectl::Kubectl;
 pub use target::pull_secret::PullSecret;

@@ -256,7 +256,7 @@ impl Request<'_> {
                 .to_owned(),
             workloads: workloads.map(|one| label(one, "name").to_owned()).collect(),
             kinds: active.map(|one| kind(one).to_lowercase()).collect(),
-            is_exposed: objects.iter().any(objects::is_entrance),
+            is_exposed: objects.iter().any(objects::accepts_external_traffic),
             claims: BTreeMap::new(),
             snapshot: Value::Null,
             last_start: String::new(),

@@ -10,10 +10,11 @@ use std::path::PathBuf;
 use std::rc::Rc;
 
 use async_trait::async_trait;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::error::{Problem, Result};
+use crate::error::{Error, Problem, Result};
 use crate::shell::Shell;
 use muster_kubernetes::BuiltImage;
 
@@ -38,13 +39,23 @@ pub trait Source {
     async fn start(&self, snapshot: &Value) -> Result<()>;
 }
 
+/// Parses the result of [`Source::snapshot`]. Null gives the default.
+///
+/// # Errors
+///
+/// If the snapshot is damaged.
+pub fn read_snapshot<T: DeserializeOwned + Default>(snapshot: &Value) -> Result<T> {
+    let saved = Option::deserialize(snapshot).map(Option::unwrap_or_default);
+    saved.map_err(|error| Error::failed("read the source's saved state", error))
+}
+
 /// The program that runs a project.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SourceKind {
     /// Docker Compose.
     DockerCompose,
-    /// A cluster of muster.
+    /// A muster cluster.
     Muster,
 }
 
@@ -60,7 +71,7 @@ pub enum Storage {
 /// Data on a host.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Place {
-    /// A host of muster, or `None` for the Docker of this machine.
+    /// A muster host, or `None` for the local Docker engine.
     pub host: Option<String>,
     /// The data.
     pub storage: Storage,

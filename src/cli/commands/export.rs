@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use serde::Serialize;
 
 use self::conversion::Conversion;
-use self::options::{ExportFormat, ManifestArgs};
+use self::options::{CheckArgs, ExportFormat, ManifestArgs};
 use crate::Context;
 use crate::args::ProjectArgs;
 use crate::deploy::load;
@@ -40,12 +40,8 @@ pub(crate) struct ExportArgs {
     /// Check the manifests in this folder, whether or not muster wrote them
     #[arg(long, value_name = "FOLDER", conflicts_with_all = ["to", "output", "stdout"])]
     validate: Option<PathBuf>,
-    /// Fail if a key is not carried over exactly
-    #[arg(long)]
-    strict: bool,
-    /// Overwrite files that were changed since the last export
-    #[arg(long)]
-    force: bool,
+    #[command(flatten)]
+    checks: CheckArgs,
     #[command(flatten)]
     choices: ManifestArgs,
     #[command(flatten)]
@@ -74,13 +70,13 @@ pub(crate) async fn run(args: ExportArgs, global: ProjectArgs, context: &Context
     let (format, output) = (args.to.unwrap_or(ExportFormat::Kubernetes), args.output.as_deref());
     let conversion = Conversion::prepare((&project_args, &loaded), format, &args.choices, output);
     let export = conversion.await?.export(&RealDisk)?;
-    if args.strict {
+    if args.checks.strict {
         check_strict(&export.report, context)?;
     }
     if args.stdout {
         context.printer.raw(&conversion::stream(&export))?;
     } else if let Some(output) = &args.output {
-        folder::write(output, &export.files, args.force)?;
+        folder::write(output, &export.files, args.checks.force)?;
     }
     let app = loaded.project.name.as_str();
     print_report(&export, (app, args.output.as_deref()), args.stdout, context)?;

@@ -15,7 +15,7 @@ use serde::Serialize;
 use self::app::App;
 use self::display::Display;
 use super::export::conversion::{self, Conversion};
-use super::export::options::{ExportFormat, ManifestArgs};
+use super::export::options::{CheckArgs, ExportFormat, ManifestArgs};
 use super::export::{self, folder};
 use crate::Context;
 use crate::args::{self, ProjectArgs};
@@ -38,7 +38,7 @@ use muster_translate::Verdict;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 After an interruption, run the same command again. If the target does not become ready, the source
-is started again. The data of the source is never changed or deleted.")]
+is started again. The source's data is never changed or deleted.")]
 pub(crate) struct MigrateArgs {
     /// Context of the target in your kubeconfig
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
@@ -64,12 +64,8 @@ pub(crate) struct MigrateArgs {
     /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
-    /// Fail if a key is not carried over exactly
-    #[arg(long)]
-    strict: bool,
-    /// Overwrite files that were changed since the last export
-    #[arg(long)]
-    force: bool,
+    #[command(flatten)]
+    checks: CheckArgs,
     #[command(flatten)]
     choices: ManifestArgs,
     #[command(flatten)]
@@ -258,11 +254,7 @@ impl<'a> Session<'a> {
             return self.finish(State::Planned, shown, None);
         }
         let summary = muster_migrate::migrate(&request, plan, journal, self).await?;
-        let outcome = self.finish(State::Migrated, shown, Some(summary));
-        if let Some(PullSecret { name, .. }) = &request.pull_secret {
-            self.context.printer.say(&format!("add `--pull-secret {name}` to later exports"));
-        }
-        outcome
+        self.finish(State::Migrated, shown, Some(summary))
     }
 
     /// Converts the project, and prints what will differ.
@@ -291,8 +283,8 @@ impl<'a> Session<'a> {
         let ((objects, migration), files) =
             (manifests(&conversion), conversion.export(&RealDisk)?.files);
         self.check_folder(&migration)?;
-        folder::check(&self.folder, &files, args.force)?;
-        if args.strict {
+        folder::check(&self.folder, &files, args.checks.force)?;
+        if args.checks.strict {
             export::check_strict(&objects.report, context)?;
         }
         // This command does the manual steps of MIGRATION.md.
@@ -400,7 +392,7 @@ impl Frontend for Session<'_> {
 
     fn export(&self, disk: &dyn Disk) -> Result<Migration, Error> {
         let conversion = self.conversion.as_ref().expect("a plan has a conversion");
-        folder::write(&self.folder, &conversion.export(disk)?.files, self.args.force)?;
+        folder::write(&self.folder, &conversion.export(disk)?.files, self.args.checks.force)?;
         Ok(convert(self.loaded, Format::Manifests, disk, &conversion.options, &conversion.inputs).1)
     }
 }

@@ -90,7 +90,7 @@ fn drop_unsupported(draft: &mut Draft<'_>, unit: &Unit, addresses: &mut Vec<Addr
     let mut note = |route: &Route, reason: &str| {
         let hosts: Vec<String> = route.hosts.iter().cloned().collect();
         let reason = format!("{}: left out, because {reason}", list(&hosts));
-        draft.ignored(unit, source_key(unit), reason, CONTROLLER_HINT);
+        draft.ignored(unit, routing_key(unit), reason, CONTROLLER_HINT);
     };
     let mut protected: Vec<Route> = Vec::new();
     addresses.retain(|Address { route, .. }| {
@@ -125,7 +125,7 @@ fn add_address(
     let port = route.port.filter(|port| known(*port)).or(first);
     let Some(number) = port else {
         let reason = "it has no port that an Ingress could use";
-        draft.ignored(unit, source_key(unit), reason, "add the port under `expose`");
+        draft.ignored(unit, routing_key(unit), reason, "add the port under `expose`");
         return;
     };
     let service =
@@ -154,13 +154,13 @@ fn add_address(
     if !lost.is_empty() {
         let lost: Vec<&str> = lost.into_iter().collect();
         let reason = format!("the export has no equivalent of {}", lost.join(", "));
-        draft.ignored(unit, source_key(unit), reason, CONTROLLER_HINT);
+        draft.ignored(unit, routing_key(unit), reason, CONTROLLER_HINT);
     }
     let mut hosts = Vec::new();
     for host in &route.hosts {
         if host == "*" || !is_host(host) {
             let reason = format!("`{host}` is not a valid host name of an Ingress");
-            draft.ignored(unit, source_key(unit), reason, "");
+            draft.ignored(unit, routing_key(unit), reason, "");
             continue;
         }
         hosts.push(host.clone());
@@ -186,7 +186,7 @@ fn add_tls(draft: &mut Draft<'_>, unit: &Unit, hosts: Vec<String>, spec: &mut In
     if draft.options.gateway.is_some() {
         let reason = "the Gateway terminates TLS, so one of its listeners needs the certificate";
         let hosts = list(&hosts);
-        draft.approximated(unit, source_key(unit), reason, &format!("add a listener for {hosts}"));
+        draft.approximated(unit, routing_key(unit), reason, &format!("add a listener for {hosts}"));
         return;
     }
     let secret_name = format!("{}-tls", unit.name);
@@ -201,11 +201,11 @@ fn add_tls(draft: &mut Draft<'_>, unit: &Unit, hosts: Vec<String>, spec: &mut In
     }
     let reason = "the cluster needs the certificate as a Secret";
     let remedy = "create it, or annotate the Ingress for cert-manager";
-    draft.approximated(unit, source_key(unit), reason, remedy);
+    draft.approximated(unit, routing_key(unit), reason, remedy);
 }
 
 /// The key that notes on routes refer to.
-fn source_key(unit: &Unit) -> &'static str {
+fn routing_key(unit: &Unit) -> &'static str {
     if unit.service.other.contains_key("x-ingress") { "x-ingress" } else { "labels" }
 }
 

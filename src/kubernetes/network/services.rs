@@ -9,7 +9,7 @@ use super::references;
 use crate::choices::{Addressing, Choices};
 use crate::draft::{self, Draft};
 use crate::object::{Body, ServicePort, ServiceSpec};
-use crate::service::{exposed, has_multiple_pods, protocol};
+use crate::service::{exposed, protocol};
 use crate::unit::{Unit, Units};
 use crate::workloads::replicas;
 use crate::workloads::task::Task;
@@ -63,7 +63,7 @@ pub(crate) fn needs_own_name(draft: &Draft<'_>, unit: &Unit) -> bool {
 /// Returns true if the pod of a unit can have the unit's name as its host name.
 pub(crate) fn is_own_hostname(draft: &Draft<'_>, unit: &Unit) -> bool {
     let service = &unit.service;
-    let is_single = !has_multiple_pods(service) && !unit.is_autoscaled();
+    let is_single = !unit.is_replicated();
     !draft.stateful.contains(&unit.key)
         && service.network_mode.as_deref() != Some("host")
         && service.hostname.as_ref().map_or(is_single, |hostname| *hostname == unit.name)
@@ -190,8 +190,7 @@ pub(crate) fn add(draft: &mut Draft<'_>, units: &Units, members: &[&Unit]) {
             unit.name
         ));
     }
-    let has_clients =
-        !unit.service.ports.is_empty() || has_multiple_pods(&unit.service) || unit.is_autoscaled();
+    let has_clients = !unit.service.ports.is_empty() || unit.is_replicated();
     if has_clients && !balanced.ports.is_empty() {
         backend_name(draft, unit);
     }

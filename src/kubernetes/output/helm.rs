@@ -24,8 +24,8 @@ use muster_compose::project::Project;
 use muster_translate::LocationIndex;
 use values::Values;
 
-/// The values that hold passwords, kept out of Git.
-const SECRET_VALUES: &str = "secrets/values.yaml";
+/// The file in a chart that holds its passwords. Git ignores it.
+pub const SECRET_VALUES: &str = "secrets/values.yaml";
 
 /// What a chart is made of.
 pub(crate) struct ChartSource<'a> {

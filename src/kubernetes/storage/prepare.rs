@@ -37,7 +37,6 @@ chmod 755 ./*
 
 /// Adds the init container for the mounts of a container, if they need one.
 pub(crate) fn add(draft: &mut Draft<'_>, unit: &Unit, container: &Container, pod: &mut Pod) {
-    let has_shell = draft.image(unit).has_shell;
     let context = container.security_context.clone().unwrap_or_default();
     let (mut lines, mut volume_mounts) = (Vec::new(), Vec::new());
     let mut needs_image = false;
@@ -91,6 +90,7 @@ pub(crate) fn add(draft: &mut Draft<'_>, unit: &Unit, container: &Container, pod
         allow_privilege_escalation: Some(false),
         ..SecurityContext::default()
     };
+    let has_shell = draft.image(unit).has_shell;
     let uses_own_image = has_shell || needs_image;
     let mut preparer = Container {
         name: draft.names.unique_for("pod", &format!("{}-volumes", container.name), "/init"),

@@ -137,7 +137,7 @@ pub(crate) fn image(draft: &mut Draft<'_>, unit: &Unit) -> String {
         draft.ignored(unit, "image", reason, "set it and export again");
     }
     match draft.builder(unit) {
-        Some(builder) => crate::build::image(draft, &builder, &image),
+        Some(builder) => crate::build::image(draft, builder, &image),
         None => image,
     }
 }

@@ -13,7 +13,7 @@ use crate::object::{
     Ordinals, PodSpec, PodTemplate, StatefulSetSpec,
 };
 use crate::output::omit_secrets;
-use crate::service::{has_multiple_pods, is_database, is_global, replicas};
+use crate::service::{is_database, is_global, replicas};
 use crate::storage::{DataKind, claims};
 use crate::unit::{Unit, Units};
 use muster_compose::project::Service;
@@ -76,8 +76,7 @@ pub(crate) fn add(draft: &mut Draft<'_>, units: &Units, own: &[&Unit]) {
     init_containers::finish(&mut pod, &mut spec);
     settings::set(draft, own, &mut spec, &mut pod);
     placement::set(draft, leader, &selector, &mut spec);
-    let is_only_writer =
-        pod.writes_claim && !has_multiple_pods(&leader.service) && !leader.is_autoscaled();
+    let is_only_writer = pod.writes_claim && !leader.is_replicated();
     placement::follow_claims(draft, leader, is_only_writer, (&mut spec, &mut pod));
     pod.metadata.labels.extend(draft::labels(&draft.instance(), &leader.name));
     for unit in own {

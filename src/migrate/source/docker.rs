@@ -1,4 +1,4 @@
-//! A project of Docker Compose. Uses the `docker` program, so that the user's context, logins and builders apply.
+//! A Docker Compose project. Uses the `docker` program, so that the user's context, logins and builders apply.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tokio::io::AsyncReadExt;
 use tokio::process::Child;
 
-use super::{Inventory, Mounted, Place, Source, SourceKind, Storage};
+use super::{Inventory, Mounted, Place, Source, SourceKind, Storage, read_snapshot};
 use crate::error::{Error, Problem, Result};
 use crate::program::{Program, items, parse_objects, text};
 use crate::shell::{Exit, INTERPRETER, Shell, within};
@@ -26,7 +26,7 @@ const HEALTH_TIMEOUT: Duration = Duration::from_secs(120);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// A project on the Docker of this machine.
+/// A project on the local Docker engine.
 pub struct DockerCompose {
     project: Project,
     compose_args: Vec<String>,
@@ -69,7 +69,7 @@ fn restart_policy(container: &Value) -> String {
 }
 
 async fn all_containers() -> Result<Vec<Value>> {
-    let action = "list the containers of Docker";
+    let action = "list Docker's containers";
     let ids = docker(["ps", "--all", "--quiet"]).call(action).await?;
     if ids.trim().is_empty() {
         return Ok(Vec::new());
@@ -162,11 +162,6 @@ impl DockerCompose {
     }
 }
 
-fn read_snapshot(snapshot: &Value) -> Result<BTreeMap<String, Saved>> {
-    let saved = Option::deserialize(snapshot).map(Option::unwrap_or_default);
-    saved.map_err(|error| Error::failed("read the saved state of the source", error))
-}
-
 #[async_trait(?Send)]
 impl Source for DockerCompose {
     fn kind(&self) -> SourceKind {
@@ -178,8 +173,7 @@ impl Source for DockerCompose {
         for container in all_containers().await? {
             self.add_container(&container, &mut inventory);
         }
-        for name in
-            docker(["volume", "ls", "--quiet"]).call("list the volumes of Docker").await?.lines()
+        for name in docker(["volume", "ls", "--quiet"]).call("list Docker's volumes").await?.lines()
         {
             inventory.exists |=
                 self.project.volumes.values().any(|one| !one.external && one.name == name);
@@ -260,7 +254,7 @@ impl Source for DockerCompose {
     }
 
     async fn snapshot(&self, earlier: &Value) -> Result<Value> {
-        let mut all = read_snapshot(earlier)?;
+        let mut all: BTreeMap<String, Saved> = read_snapshot(earlier)?;
         for container in self.waves().await?.iter().flatten() {
             let new = Saved { restart: restart_policy(container), was_running: false };
             all.entry(name(container).to_owned()).or_insert(new).was_running |=
@@ -284,7 +278,8 @@ impl Source for DockerCompose {
     }
 
     async fn start(&self, snapshot: &Value) -> Result<()> {
-        let (mut all, action) = (read_snapshot(snapshot)?, "start the source again");
+        let mut all: BTreeMap<String, Saved> = read_snapshot(snapshot)?;
+        let action = "start the source again";
         let mut problems = Vec::new();
         for wave in self.waves().await? {
             for container in &wave {

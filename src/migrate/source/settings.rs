@@ -5,12 +5,9 @@ use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use muster_kubernetes::{Disk, Found, Permissions, RealDisk};
+use muster_kubernetes::{CONTENT_MAX, Disk, Found, Permissions, RealDisk};
 
-/// Maximum bytes in a ConfigMap, as in the export.
-const CONTENT_MAX: usize = 1_000_000;
-
-/// The disk of this machine, with some paths replaced.
+/// The local disk, with some paths replaced.
 #[derive(Default)]
 pub(crate) struct Settings {
     roots: Vec<PathBuf>,
@@ -51,7 +48,8 @@ impl Disk for Settings {
         });
         let mut inside: Vec<_> = inside.collect();
         inside.sort();
-        let fits = inside.iter().map(|(_, content)| content.len()).sum::<usize>() <= CONTENT_MAX;
+        let fits =
+            inside.iter().map(|(_, content)| content.len() as u64).sum::<u64>() <= CONTENT_MAX;
         match (self.files.get(path), fits) {
             (Some((content, _)), true) => Found::File(content.clone()),
             (Some(_), false) => Found::LargeFile,

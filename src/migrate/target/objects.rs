@@ -78,7 +78,7 @@ pub(crate) fn is_route(object: &Value) -> bool {
 }
 
 /// Returns true if the object lets clients outside the cluster reach pods.
-pub(crate) fn is_entrance(object: &Value) -> bool {
+pub(crate) fn accepts_external_traffic(object: &Value) -> bool {
     let uses_node = |spec: &Value| {
         spec["hostNetwork"] == true
             || containers(spec)

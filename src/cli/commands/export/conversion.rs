@@ -81,7 +81,7 @@ impl Conversion {
         inputs.earlier = output.map(folder::read_choices).transpose()?.unwrap_or_default();
         inputs.compose_args = compose_args(args);
         inputs.build_digests = build_digests(&projects);
-        inputs.image_checks = image_checks(&projects).await;
+        inputs.image_health_checks = image_health_checks(&projects).await;
         Ok(Self { options, inputs, loaded, form })
     }
 
@@ -157,7 +157,7 @@ fn build_digests(projects: &[&Project]) -> BTreeMap<String, String> {
 }
 
 /// Asks Docker for the health checks that others wait for, and that neither the file nor a Dockerfile has.
-async fn image_checks(projects: &[&Project]) -> BTreeMap<String, Healthcheck> {
+async fn image_health_checks(projects: &[&Project]) -> BTreeMap<String, Healthcheck> {
     let mut images = BTreeMap::new();
     for project in projects {
         let units = units(project);

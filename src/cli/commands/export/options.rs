@@ -2,7 +2,18 @@
 
 use muster_kubernetes::{Gateway, Inputs, Publish, RouteArg, Secrets, Vpa};
 
-/// How the objects are to be.
+/// When an export is refused.
+#[derive(Debug, clap::Args)]
+pub(crate) struct CheckArgs {
+    /// Fail if a key is not carried over exactly
+    #[arg(long)]
+    pub(crate) strict: bool,
+    /// Overwrite files that were changed since the last export
+    #[arg(long)]
+    pub(crate) force: bool,
+}
+
+/// Settings of the exported objects.
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Objects")]
 pub(crate) struct ManifestArgs {
@@ -30,7 +41,7 @@ pub(crate) struct ManifestArgs {
     /// Storage class of the volumes
     #[arg(long, value_name = "NAME")]
     storage_class: Option<String>,
-    /// Make new claims `ReadWriteMany`, so that pods that share them can run on different nodes
+    /// Make claims `ReadWriteMany`, so that pods that share them can run on different nodes
     #[arg(long)]
     shared_storage: bool,
     /// Size of volumes without one

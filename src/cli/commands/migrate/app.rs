@@ -1,4 +1,4 @@
-//! An app of muster as the source of a migration.
+//! A muster app as the source of a migration.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +23,7 @@ use muster_api::client::ClientError;
 use muster_compose::project::Project;
 use muster_kubernetes::BuiltImage;
 use muster_migrate::{
-    DockerCompose, Error, Inventory, Place, Problem, Result, Shell, Source, SourceKind,
+    DockerCompose, Inventory, Place, Problem, Result, Shell, Source, SourceKind, read_snapshot,
 };
 use muster_model::{AppName, Held, Intent, Schedule, ServiceName};
 
@@ -48,11 +48,6 @@ struct Saved {
     schedules: BTreeMap<ServiceName, Vec<Schedule>>,
 }
 
-fn read_snapshot(snapshot: &Value) -> Result<Saved> {
-    let saved = Option::deserialize(snapshot).map(Option::unwrap_or_default);
-    saved.map_err(|error| Error::failed("read the saved state of the source", error))
-}
-
 impl<'a> App<'a> {
     pub(super) fn new(project: &Project, args: &'a ProjectArgs, context: &Context) -> Self {
         let (name, docker) =
@@ -60,7 +55,7 @@ impl<'a> App<'a> {
         Self { name, args, context: context.silent(), docker, has_helpers: Cell::new(false) }
     }
 
-    /// Returns this app, or the project of Docker Compose with its name, whichever runs or exists.
+    /// Returns this app, or the Docker Compose project with its name, whichever runs or exists.
     pub(super) async fn or_compose_project(&self) -> Result<&dyn Source> {
         let (local, project) = (self.docker.inventory().await, self.name.to_string());
         let runs_here = local.as_ref().is_ok_and(|local| !local.running.is_empty());
@@ -137,7 +132,7 @@ impl Source for App<'_> {
     }
 
     async fn snapshot(&self, earlier: &Value) -> Result<Value> {
-        let mut saved = read_snapshot(earlier)?;
+        let mut saved: Saved = read_snapshot(earlier)?;
         let revision = Change::of(&self.name, &[], &self.context).await?.revision;
         let running = revision.deployments.into_iter().filter(|(_, one)| one.held.is_none());
         saved.running.extend(running.map(|(name, _)| name));
