@@ -17,6 +17,9 @@ pub struct Choices {
     pub(crate) claims: BTreeMap<String, Claim>,
     pub(crate) workloads: BTreeMap<String, WorkloadKind>,
     pub(crate) services: BTreeMap<String, Addressing>,
+    /// The last known ports of each Service with a cluster address, as in `expose`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) ports: BTreeMap<String, Vec<String>>,
     /// The build digest that each tag of the file first stood for, by service and image.
     pub(crate) tags: BTreeMap<String, String>,
     /// How many versions each Secret has had.
@@ -94,6 +97,9 @@ pub(crate) enum Addressing {
     #[serde(rename = "ClusterIP")]
     ClusterIp,
 }
+
+/// The name of a single file within its claim.
+pub(crate) const FILE_SUB_PATH: &str = "file";
 
 /// The folder of a claim from a template that holds the data.
 pub(crate) const TEMPLATE_SUB_PATH: &str = "data";

@@ -311,6 +311,7 @@ impl<'a> Draft<'a> {
         let order =
             |entry: &Entry| (entry.object.metadata.name.clone(), entry.object.body.kind().1);
         self.entries.sort_by_key(order);
+        let colocated_claims = self.storage.colocated_claims();
         let Self {
             entries, notes, steps, expected, levels, choices, backends, mut migration, ..
         } = self;
@@ -318,7 +319,17 @@ impl<'a> Draft<'a> {
         let is_needed = |name: &&str| levels.values().any(|level| level.name == *name);
         migration.security_level =
             ["privileged", "baseline"].into_iter().find(is_needed).unwrap_or("restricted");
-        Objects { entries, notes, steps, expected, levels, choices, backends, migration }
+        Objects {
+            entries,
+            notes,
+            steps,
+            expected,
+            levels,
+            choices,
+            backends,
+            colocated_claims,
+            migration,
+        }
     }
 
     /// Notes that a key is approximated.

@@ -18,6 +18,16 @@ const DISTRIBUTION_TAGS: &str = "alpine bookworm bullseye jammy noble trixie ubu
 /// Proxies that resolve the names of their backends only when they start.
 const CACHING_PROXIES: &str = "haproxy httpd nginx nginx-unprivileged openresty varnish";
 
+/// The `VOLUME` with the data of official database images.
+const DATA_VOLUMES: [(&str, &str); 6] = [
+    ("couchdb", "/opt/couchdb/data"),
+    ("mariadb", "/var/lib/mysql"),
+    ("mongo", "/data/db"),
+    ("mysql", "/var/lib/mysql"),
+    ("rabbitmq", "/var/lib/rabbitmq"),
+    ("redis", "/data"),
+];
+
 /// Anything that is false or absent here is merely unknown.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ImageFacts {
@@ -27,6 +37,8 @@ pub(crate) struct ImageFacts {
     pub(crate) caches_addresses: bool,
     /// The `HEALTHCHECK` of its Dockerfile.
     pub(crate) check: Option<Healthcheck>,
+    /// The paths that it declares with `VOLUME`.
+    pub(crate) volumes: Vec<String>,
 }
 
 impl ImageFacts {
@@ -56,9 +68,9 @@ impl ImageFacts {
         let publisher = folder.rsplit('/').next().unwrap_or(folder);
         // Hardened images have the tags of a distribution, but none of its programs.
         let is_minimal = ["distroless", "chiseled", "dhi"].iter().any(|word| image.contains(word));
+        let is_official = matches!(publisher, "" | "library" | "docker.io");
         let can_resolve = !is_minimal
-            && ((matches!(publisher, "" | "library" | "docker.io")
-                && is_in(OFFICIAL_IMAGES_WITH_SHELL, name))
+            && ((is_official && is_in(OFFICIAL_IMAGES_WITH_SHELL, name))
                 || is_in(PUBLISHERS_WITH_SHELL, publisher)
                 || tag
                     .split(|c: char| !c.is_ascii_alphabetic())
@@ -68,6 +80,11 @@ impl ImageFacts {
             can_resolve,
             caches_addresses: is_in(CACHING_PROXIES, name),
             check: None,
+            volumes: data_volume(name, tag)
+                .filter(|_| is_official)
+                .map(str::to_owned)
+                .into_iter()
+                .collect(),
         }
     }
 
@@ -95,6 +112,16 @@ impl ImageFacts {
                     stages.push((words.nth(1).unwrap_or_default().to_owned(), facts));
                 }
                 ("RUN", Some((_, facts))) => facts.has_shell |= !rest.starts_with(['[', '-']),
+                ("VOLUME", Some((_, facts))) => {
+                    let words = |_| rest.split_whitespace().map(str::to_owned).collect();
+                    let paths: Vec<String> = serde_json::from_str(&rest).unwrap_or_else(words);
+                    facts.volumes.extend(
+                        paths
+                            .iter()
+                            .filter(|path| !path.contains('$'))
+                            .filter_map(|path| crate::names::path(path)),
+                    );
+                }
                 ("HEALTHCHECK", Some((_, facts))) => facts.check = parse_check(&rest),
                 _ => {}
             }
@@ -104,6 +131,18 @@ impl ImageFacts {
             None => stages.pop().map(|(_, facts)| facts),
         }
     }
+}
+
+fn data_volume(name: &str, tag: &str) -> Option<&'static str> {
+    if name == "postgres" {
+        let major = tag.split(['.', '-']).next().and_then(|major| major.parse::<u32>().ok());
+        return Some(if major.is_some_and(|major| major < 18) {
+            "/var/lib/postgresql/data"
+        } else {
+            "/var/lib/postgresql"
+        });
+    }
+    DATA_VOLUMES.iter().find(|(known, _)| *known == name).map(|(_, path)| *path)
 }
 
 /// Completes the check of a service with that of its image. Returns `None` if no test is run.

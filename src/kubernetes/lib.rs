@@ -35,8 +35,9 @@ mod validate;
 mod workloads;
 
 use self::network::{policies, references, rename, routes, services};
+use self::output::node_guard::NodeGuard;
 use self::output::{apply, helm, kustomize, manifests, revisions};
-use self::storage::{claims, copy};
+use self::storage::{anonymous, claims, copy};
 use self::workloads::{replicas, workload};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -201,6 +202,9 @@ pub fn convert(
     let profiles = if is_chart { Profiles::Switchable } else { Profiles::Fixed };
     let mut objects = Objects::new(project, &locations, disk, (options, inputs, profiles));
     let report = report::from_objects(loaded, &objects, options);
+    let is_tree = matches!(format, Format::Kustomize(_));
+    let mut node_guard = NodeGuard::default();
+    node_guard.add(is_tree.then_some("base"), &objects);
     let mut files = match format {
         Format::Manifests | Format::Stream => {
             revisions::stamp(&mut objects, matches!(format, Format::Manifests).then_some(""));
@@ -217,6 +221,7 @@ pub fn convert(
                 revisions::stamp(&mut own, Some(&format!("{name}/")));
                 objects.choices = own.choices.clone();
                 build::add_overlay_steps(&mut objects, &own, project, (&name, &loaded.project));
+                node_guard.add(Some(&format!("overlays/{name}")), &own);
                 let is_selected = loaded.project.compose_files != project.compose_files;
                 variants.push(kustomize::Variant { name, is_selected, objects: own, locations });
             }
@@ -233,12 +238,13 @@ pub fn convert(
             helm::files(&source, options, &report)
         }
     };
-    let is_tree = matches!(format, Format::Kustomize(_));
     if !files.iter().any(|file| file.path == ".gitignore") {
         objects.choices.secret_digests.clear();
     }
     files.extend(objects.choices.files(if is_tree { "base/" } else { "" }));
-    files.extend((!is_chart).then(|| apply::script(&project.name, &objects, options, is_tree)));
+    files.extend(
+        (!is_chart).then(|| apply::script(&project.name, &objects, options, &node_guard, is_tree)),
+    );
     files.sort_by(|a, b| a.path.cmp(&b.path));
     (Export { files, report }, objects.migration)
 }
@@ -284,6 +290,7 @@ pub(crate) struct Objects {
     levels: BTreeMap<String, draft::SecurityLevel>,
     choices: Choices,
     backends: BTreeMap<String, String>,
+    colocated_claims: Vec<Vec<String>>,
     migration: Migration,
 }
 
@@ -314,7 +321,7 @@ impl Objects {
         (options, inputs, profiles): (&Options, &Inputs, Profiles),
     ) -> Self {
         let mut names = names::Names::default();
-        let units = Units::from_project(project, &mut names, profiles);
+        let units = Units::from_project(&anonymous::with_sources(project), &mut names, profiles);
         let mut choices = inputs.earlier.clone();
         choices.pull_secret = inputs.pull_secret.clone().or(choices.pull_secret);
         let builders = units.iter().filter(|unit| unit.service.build.is_some());

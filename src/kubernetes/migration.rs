@@ -56,6 +56,13 @@ pub struct DataCopy {
 pub enum DataSource {
     /// A volume, by its name in Docker.
     Volume(String),
+    /// An anonymous volume, which only its container identifies.
+    Anonymous {
+        /// The key of the service.
+        service: String,
+        /// The path in the container.
+        target: String,
+    },
     /// A bind-mounted folder.
     Folder(PathBuf),
     /// A bind-mounted file.

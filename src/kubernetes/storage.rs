@@ -1,5 +1,6 @@
 //! Who uses the volumes and bind mounts that hold data. `claims` gives each a claim.
 
+pub(crate) mod anonymous;
 pub(crate) mod binds;
 pub(crate) mod claims;
 pub(crate) mod content;
@@ -78,6 +79,9 @@ pub(super) fn collect(
                 continue;
             };
             let (kind, path) = match mount.kind {
+                MountType::Volume if anonymous::parse(source).is_some() => {
+                    (DataKind::Volume, format!("{}.volumes", unit.path))
+                }
                 MountType::Volume => (DataKind::Volume, format!("volumes.{source}")),
                 MountType::Bind => (DataKind::Folder, format!("{}.volumes", unit.path)),
                 _ => continue,
@@ -122,6 +126,18 @@ impl Storage {
             node_groups.extend(data.pods.iter().map(|pod| (pod.clone(), name.clone())));
         }
         Self { data, node_groups }
+    }
+
+    /// The sets of claims that must be attached to the same node, because their pods share one of them.
+    pub(super) fn colocated_claims(&self) -> Vec<Vec<String>> {
+        let mut groups: BTreeMap<&String, BTreeSet<String>> = BTreeMap::new();
+        for (pod, group) in &self.node_groups {
+            groups
+                .entry(group)
+                .or_default()
+                .extend(self.of_pod(pod).map(|data| data.claim.object_name(0)));
+        }
+        groups.into_values().filter(|claims| claims.len() > 1).map(Vec::from_iter).collect()
     }
 
     /// The data that a pod mounts.

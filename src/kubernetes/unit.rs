@@ -51,14 +51,22 @@ impl Unit {
 
     /// Returns true if it can have more than one pod.
     pub(super) fn is_replicated(&self) -> bool {
-        has_multiple_pods(&self.service) || self.is_autoscaled()
+        is_replicated(&self.key, &self.service)
     }
 
     /// Returns true if an autoscaler sets its number of pods, by CPU or memory.
     pub(super) fn is_autoscaled(&self) -> bool {
-        let AutoscaleConfig { rules, vertical: _, problems } = read(&self.key, &self.service);
-        problems.is_empty() && rules.is_some_and(|rules| rules.rules.iter().any(is_resource_rule))
+        is_autoscaled(&self.key, &self.service)
     }
+}
+
+pub(super) fn is_replicated(key: &str, service: &Service) -> bool {
+    has_multiple_pods(service) || is_autoscaled(key, service)
+}
+
+fn is_autoscaled(key: &str, service: &Service) -> bool {
+    let AutoscaleConfig { rules, vertical: _, problems } = read(key, service);
+    problems.is_empty() && rules.is_some_and(|rules| rules.rules.iter().any(is_resource_rule))
 }
 
 fn is_resource_rule(rule: &ScaleRule) -> bool {

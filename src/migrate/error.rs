@@ -67,7 +67,7 @@ pub enum Problem {
     #[error("service `{service}` is running, but is not enabled in the Compose file")]
     NotExported { service: String },
     #[error(
-        "volume `{name}` of service `{service}` has data, but no name in the Compose file, so it \
+        "volume `{name}` of service `{service}` has data, but no claim in the export, so it \
          would be left behind"
     )]
     LeftBehind { name: String, service: String },
@@ -77,8 +77,8 @@ pub enum Problem {
     HostPath { name: String, service: String },
     #[error("{writer} can write to `{name}`, and its later changes would be left behind")]
     OtherWriter { name: String, writer: String },
-    #[error("`{name}` has separate copies on the hosts {hosts}, but becomes one claim")]
-    SeveralCopies { name: String, hosts: String },
+    #[error("`{name}` has separate copies ({places}), but becomes one claim")]
+    SeveralCopies { name: String, places: String },
     #[error("`--leave-behind {name}` matches none of the project's volumes or paths")]
     UnknownData { name: String },
     #[error("the data for claim `{claim}` takes {needed_mib} MiB, but the claim has `{size}`")]
@@ -194,6 +194,10 @@ impl Problem {
             Self::NotExported { .. } => {
                 "use the same `-f` and `--profile` as for `up`, or stop the service"
             }
+            Self::LeftBehind { name, .. } if name.contains(':') => &format!(
+                "add the path to the service's `volumes` and run one replica, or start without \
+                 the data with `--leave-behind {name}`"
+            ),
             Self::LeftBehind { name, .. } | Self::HostPath { name, .. } => &format!(
                 "move the data to a named volume, or start without it with `--leave-behind \
                  {name}`"

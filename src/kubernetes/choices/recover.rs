@@ -3,7 +3,8 @@
 use serde_json::Value;
 
 use super::{
-    AccessMode, Addressing, Choices, Claim, ClaimTemplate, TEMPLATE_SUB_PATH, WorkloadKind,
+    AccessMode, Addressing, Choices, Claim, ClaimTemplate, FILE_SUB_PATH, TEMPLATE_SUB_PATH,
+    WorkloadKind,
 };
 use crate::{File, Options, names};
 use muster_compose::print;
@@ -32,6 +33,7 @@ pub(super) fn from_objects(files: &[File]) -> Result<Choices, String> {
                 let addressing =
                     if is_headless { Addressing::Headless } else { Addressing::ClusterIp };
                 choices.services.insert(name.to_owned(), addressing);
+                choices.ports.extend((!is_headless).then(|| (name.to_owned(), ports(&text))));
             }
             "deployment" => {
                 choices.workloads.insert(name.to_owned(), WorkloadKind::Deployment);
@@ -41,11 +43,12 @@ pub(super) fn from_objects(files: &[File]) -> Result<Choices, String> {
                 claims = templates(name, &text, &values);
             }
             "persistentvolumeclaim" => {
-                let folder = between(&text, "# Was the folder ", ". It is empty");
-                let source = folder
-                    .or_else(|| between(&text, "# From `volumes.", "`"))
+                let (kind, source) = between(&text, "# Was the ", ". It is empty")
+                    .and_then(|origin| origin.split_once(' '))
+                    .or_else(|| Some(("volume", between(&text, "# From `volumes.", "`")?)))
                     .ok_or_else(ambiguous)?;
-                claims.push((source.to_owned(), claim(name, &text, &values)));
+                let sub_path = (kind == "file").then(|| FILE_SUB_PATH.to_owned());
+                claims.push((source.to_owned(), Claim { sub_path, ..claim(name, &text, &values) }));
             }
             _ => {}
         }
@@ -70,6 +73,14 @@ fn object_of(path: &str) -> Option<(&str, &str)> {
         return None;
     };
     file.strip_suffix(".yaml")?.rsplit_once('-').filter(|(name, _)| names::is_domain(name))
+}
+
+/// The ports of a Service, as in `expose`.
+fn ports(text: &str) -> Vec<String> {
+    let port = |item: &str| {
+        Some(format!("{}/{}", field(item, "port")?, field(item, "protocol").unwrap_or("TCP")))
+    };
+    text.split(" - ").filter_map(port).collect()
 }
 
 /// The claim templates of a StatefulSet, by their names: the keys of their volumes are unknown.

@@ -128,6 +128,17 @@ fn add_address(
         draft.ignored(unit, routing_key(unit), reason, "add the port under `expose`");
         return;
     };
+    if draft.options.network_policies && unit.service.ports.iter().all(|port| port.target != number)
+    {
+        let reason =
+            format!("its NetworkPolicy does not let the ingress controller reach port {number}");
+        draft.approximated(
+            unit,
+            routing_key(unit),
+            reason,
+            "add a policy that admits the controller",
+        );
+    }
     let service =
         BackendService { name: services::backend_name(draft, unit), port: BackendPort { number } };
     let whole = [PathMatch::Prefix("/".to_owned())];

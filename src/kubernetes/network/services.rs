@@ -83,10 +83,10 @@ pub(crate) fn choose_addressing(draft: &mut Draft<'_>, units: &Units, unit: &Uni
     let has_known_callers =
         proxies.iter().any(|proxy| found.callers_with_port.contains(&proxy.key));
     let wants_address = mode == Some("vip") || (mode.is_none() && is_safe && has_known_callers);
-    let numbers: Vec<String> =
-        ports(draft, unit).iter().map(|port| port.port.to_string()).collect();
+    let mut ports = ports(draft, unit);
     let wanted = if wants_address { Addressing::ClusterIp } else { Addressing::Headless };
-    let chosen = record_addressing(draft, &unit.name, wanted, !numbers.is_empty());
+    let chosen = record_addressing(draft, &unit.name, wanted, &mut ports);
+    let numbers: Vec<String> = ports.iter().map(|port| port.port.to_string()).collect();
     let change = format!("to change that, delete the Service and its entry in `{}`", Choices::FILE);
     if chosen == Addressing::ClusterIp {
         let cause = match proxies.first() {
@@ -121,16 +121,30 @@ fn endpoint_mode(unit: &Unit) -> Option<&str> {
     unit.service.deploy.as_ref()?.endpoint_mode.as_deref()
 }
 
-/// An earlier choice wins, because `clusterIP` is immutable.
+/// An earlier choice wins, because `clusterIP` is immutable. Such a Service needs a port, so it keeps its last ones if
+/// no others are known.
 fn record_addressing(
     draft: &mut Draft<'_>,
     name: &str,
     wanted: Addressing,
-    has_ports: bool,
+    ports: &mut Vec<ServicePort>,
 ) -> Addressing {
     let chosen = draft.choices.services.entry(name.to_owned()).or_insert(wanted);
-    if !has_ports {
+    let recorded = draft.choices.ports.remove(name).unwrap_or_default();
+    if ports.is_empty() && *chosen == Addressing::ClusterIp {
+        for (port, protocol) in recorded.iter().flat_map(|text| exposed(text)) {
+            let name = Some(port_name(port, protocol.as_deref()));
+            ports.push(ServicePort { name, port, protocol, ..ServicePort::default() });
+        }
+    }
+    if ports.is_empty() {
         *chosen = Addressing::Headless;
+    }
+    if *chosen == Addressing::ClusterIp {
+        let text = |port: &ServicePort| {
+            format!("{}/{}", port.port, port.protocol.as_deref().unwrap_or("TCP"))
+        };
+        draft.choices.ports.insert(name.to_owned(), ports.iter().map(text).collect());
     }
     *chosen
 }
@@ -162,8 +176,9 @@ pub(crate) fn add(draft: &mut Draft<'_>, units: &Units, members: &[&Unit]) {
         .filter(|member| member.key == unit.key || member.service.network_mode.is_none())
     {
         for name in service_names(draft, units, member) {
-            let spec = match record_addressing(draft, &name, wanted, !balanced.ports.is_empty()) {
-                Addressing::ClusterIp => balanced.clone(),
+            let mut ports = balanced.ports.clone();
+            let spec = match record_addressing(draft, &name, wanted, &mut ports) {
+                Addressing::ClusterIp => ServiceSpec { ports, ..balanced.clone() },
                 Addressing::Headless if is_ready_only => ready.clone(),
                 Addressing::Headless => {
                     ServiceSpec { publish_not_ready_addresses: Some(true), ..ready.clone() }

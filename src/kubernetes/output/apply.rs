@@ -1,5 +1,6 @@
 //! `apply.sh`, which applies manifests or a Kustomize tree, and deletes the objects of removed services.
 
+use super::node_guard::NodeGuard;
 use crate::choices::UNKNOWN_CLAIM;
 use crate::{File, Objects, Options, names};
 
@@ -37,7 +38,13 @@ for path in "$folder/00-namespace.yaml" "$folder/secrets"; do
   [ ! -e "$path" ] || kubectl "$@" apply --server-side --force-conflicts -f "$path" >/dev/null
 done"#;
 
-pub(crate) fn script(project: &str, objects: &Objects, options: &Options, is_tree: bool) -> File {
+pub(crate) fn script(
+    project: &str,
+    objects: &Objects,
+    options: &Options,
+    node_guard: &NodeGuard,
+    is_tree: bool,
+) -> File {
     let mut kinds =
         vec!["deployment,statefulset,daemonset,cronjob,job,service,ingress,networkpolicy,hpa,pdb"];
     kinds.extend(options.gateway.as_ref().map(|_| "httproute"));
@@ -59,7 +66,14 @@ pub(crate) fn script(project: &str, objects: &Objects, options: &Options, is_tre
         if is_tree || objects.choices.secret_digests.is_empty() { "" } else { SECRETS_FIRST };
     let text = SCRIPT
         .replace("@USAGE@", usage)
-        .replace("@SETUP@", &format!("{setup}{}{guard}{secrets}", namespace.unwrap_or_default()))
+        .replace(
+            "@SETUP@",
+            &format!(
+                "{setup}{}{guard}{}{secrets}",
+                namespace.unwrap_or_default(),
+                node_guard.script()
+            ),
+        )
         .replace("@KNOWN@", &objects.choices.claim_pattern())
         .replace("@WANTED@", &wanted.join(" "))
         .replace("@MESSAGE@", UNKNOWN_CLAIM)

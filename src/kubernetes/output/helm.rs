@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map as JsonMap, Value, json};
 
-use super::manifests;
+use super::{manifests, node_guard};
 use crate::draft::Entry;
 use crate::object::{Body, Container};
 use crate::report::{self, Report};
@@ -75,6 +75,9 @@ pub(crate) fn files(source: &ChartSource<'_>, options: &Options, report: &Report
     };
     add("Chart.yaml", boilerplate::chart(&chart, &source.project.name));
     add("templates/_helpers.tpl", boilerplate::helpers(&chart, &source.objects.choices));
+    if let Some(text) = node_guard::template(source.objects) {
+        add("templates/node-guard.tpl", text);
+    }
     add("templates/NOTES.txt", boilerplate::notes(source));
     add("templates/tests/connection.yaml", boilerplate::test(source, &chart, &values));
     add(".helmignore", boilerplate::HELMIGNORE.to_owned());

@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Data, DataKind, Storage, nfs};
-use crate::choices::{AccessMode, Choices, Claim, ClaimTemplate, TEMPLATE_SUB_PATH};
+use super::{Data, DataKind, Storage, anonymous, nfs};
+use crate::choices::{AccessMode, Choices, Claim, ClaimTemplate, FILE_SUB_PATH, TEMPLATE_SUB_PATH};
 use crate::draft::{self, Draft};
 use crate::object::{Body, ClaimSpec, Map, Metadata, PersistentClaim, Resources};
 use crate::service::{has_multiple_pods, is_database, is_global};
@@ -15,9 +15,6 @@ use crate::{Options, names};
 use muster_compose::project::{Volume as Declared, parse_bytes};
 use muster_translate::Verdict;
 use muster_translate::extensions::standby;
-
-/// The name of a single file within its claim.
-const FILE_SUB_PATH: &str = "file";
 
 /// Chooses and records the claims of all data.
 pub(crate) fn assign(draft: &mut Draft<'_>, units: &Units) {
@@ -101,12 +98,12 @@ fn take_earlier(
 }
 
 fn new_claim(draft: &mut Draft<'_>, key: &str, data: &Data, pods: &[&Unit]) -> Claim {
-    let name = match data.kind {
-        DataKind::Volume => key.to_owned(),
-        DataKind::Folder | DataKind::File => {
-            let last = key.rsplit('/').find(|part| !matches!(*part, "" | ".")).unwrap_or("project");
-            format!("{last}-{}", names::hash(key.as_bytes(), 6))
-        }
+    let last = key.rsplit('/').find(|part| !matches!(*part, "" | ".")).unwrap_or("project");
+    let from_path = format!("{last}-{}", names::hash(key.as_bytes(), 6));
+    let name = match (data.kind, anonymous::parse(key)) {
+        (DataKind::Volume, None) => key.to_owned(),
+        (DataKind::Volume, Some((service, _))) => format!("{service}-{from_path}"),
+        (DataKind::Folder | DataKind::File, _) => from_path,
     };
     let mut claim = Claim { name: draft.names.unique("Claim", &name), ..Claim::default() };
     let owner = pods.iter().find(|leader| needs_own_claims(draft, key, leader));
@@ -244,7 +241,7 @@ fn report_joined<'a>(draft: &mut Draft<'_>, all: impl Iterator<Item = &'a Data>)
                 data.path.clone(),
                 Verdict::Approximated,
                 reason,
-                "check with `kubectl describe pv` before you apply",
+                "apply with `apply.sh` or Helm, which check this first",
             );
         }
     }
@@ -323,9 +320,13 @@ pub(crate) fn add(draft: &mut Draft<'_>) {
         if let Some(declared) = declared {
             report_options(draft, &source, declared);
             set_labels(draft, declared);
-        } else if data.kind != DataKind::Volume {
+        } else if data.kind != DataKind::Volume || anonymous::parse(&source).is_some() {
             // `choices::recover` reads this line.
-            let kind = if data.kind == DataKind::File { "file" } else { "folder" };
+            let kind = match data.kind {
+                DataKind::Volume => "volume",
+                DataKind::Folder => "folder",
+                DataKind::File => "file",
+            };
             draft.comment(format!(
                 "Was the {kind} {}. It is empty at first: see MIGRATION.md.",
                 draft.display_path(&source)

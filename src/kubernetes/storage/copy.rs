@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use serde_json::json;
 
-use super::{DataKind, claims};
+use super::{DataKind, anonymous, claims};
 use crate::draft::{self, Draft, ManualStep};
 use crate::migration::{COPIED_ANNOTATION, DataCopy, DataSource, HELPER_IMAGE};
 use crate::object::{Body, Metadata, Object};
@@ -39,7 +39,13 @@ pub(crate) fn add(draft: &mut Draft<'_>, units: &Units) {
                     .map(DataSource::Volume)
                     .collect()
             }
-            (DataKind::Volume, None) => continue,
+            (DataKind::Volume, None) => {
+                let Some((service, target)) = anonymous::parse(source) else { continue };
+                vec![DataSource::Anonymous {
+                    service: service.to_owned(),
+                    target: target.to_owned(),
+                }]
+            }
         };
         let services: BTreeSet<&String> = data.mounts.iter().map(|(unit, _)| unit).collect();
         for (replica, source) in (0..).zip(sources) {
@@ -88,6 +94,9 @@ fn script(draft: &Draft<'_>, copies: &[&DataCopy], workloads: &[&str]) -> String
     let line = |copy: &&DataCopy| {
         let (kind, source) = match &copy.source {
             DataSource::Volume(name) => ("volume", name.clone()),
+            DataSource::Anonymous { service, target } => {
+                ("anonymous", format!("{service}:{target}"))
+            }
             DataSource::Folder(path) => ("folder", draft.display_path(&path.to_string_lossy())),
             DataSource::File(path) => ("file", draft.display_path(&path.to_string_lossy())),
         };
@@ -112,7 +121,7 @@ fn script(draft: &Draft<'_>, copies: &[&DataCopy], workloads: &[&str]) -> String
     let lines = [
         "(\nset -eu".to_owned(),
         format!("kube() {{ {} \"$@\"; }}", draft.kubectl()),
-        format!("users='{selector}'"),
+        format!("project={} users='{selector}'", shell_words::quote(&draft.project.name)),
         format!("image={HELPER_IMAGE} copied={COPIED_ANNOTATION} pod='{pod}'"),
         // Without the two lines for shellcheck.
         include_str!("copy.sh").lines().skip(2).collect::<Vec<_>>().join("\n"),

@@ -39,7 +39,14 @@ pack() {
     file) tar --numeric-owner -C "${2%/*}/" -chf - "./${2##*/}" ;;
   esac || touch "$work/failed"
 }
+anonymous_volume() { # SERVICE:TARGET
+  for id in $(docker ps -aq -f "label=com.docker.compose.project=$project" -f "label=com.docker.compose.service=${1%%:*}" \
+    -f label=com.docker.compose.oneoff=False); do
+    docker inspect -f "{{range .Mounts}}{{if eq .Destination \`${1#*:}\`}}{{.Name}}{{end}}{{end}}" "$id"
+  done | grep . || echo "$1"
+}
 copy() { # KIND SOURCE CLAIM PATH_IN_CLAIM once|always
+  [ "$1" != anonymous ] || set -- volume "$(anonymous_volume "$2")" "$3" "$4" "$5"
   claim=$(kube get "pvc/$3" --ignore-not-found -o name)
   if [ -z "$claim" ] || ! exists "$1" "$2"; then echo "NOT COPIED: $2 or its claim is missing" >&2; status=1; return; fi
   before=$(annotation "$claim" "$copied")

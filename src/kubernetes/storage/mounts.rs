@@ -3,7 +3,7 @@
 
 use super::binds::{self, BindKind};
 
-use super::{Data, DataKind, content, files};
+use super::{Data, DataKind, anonymous, content, files};
 use crate::draft::Draft;
 use crate::names::path;
 use crate::object::{ClaimSource, EmptyDir, HostPath, ImageSource, Volume, VolumeMount};
@@ -33,6 +33,7 @@ pub(crate) fn convert(draft: &mut Draft<'_>, unit: &Unit, pod: &mut Pod) -> Vec<
     for mount in files::convert(draft, unit, pod) {
         push(&mut mounts, mount);
     }
+    anonymous::report_image_volumes(draft, unit, &mounts);
     content::split_nested(pod, &mounts)
 }
 
@@ -62,9 +63,7 @@ fn convert_mount(
         (MountType::Volume, Some(key)) => claim(draft, pod, (mount, key), base),
         (MountType::Volume, None) => {
             let volume = Volume { empty_dir: Some(EmptyDir::default()), ..Volume::default() };
-            let reason =
-                format!("the volume at `{target}` has no name: its data is lost with the pod");
-            draft.approximated(unit, "volumes", reason, "name the volume");
+            anonymous::report_ephemeral(draft, unit, &target);
             let converted =
                 VolumeMount { name: pod.volume(&format!("at{target}"), volume), ..base };
             pod.unprepared.push((converted.clone(), Initial::of_volume(mount)));

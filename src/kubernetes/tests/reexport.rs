@@ -153,3 +153,60 @@ fn tag_of_the_file_is_kept_until_the_image_changes() {
         }
     }
 }
+
+#[test]
+fn anonymous_volume_keeps_one_claim_for_all_its_users() {
+    let db = json!({"image": "a", "volumes": [{"type": "volume", "target": "/var/db"}]});
+    for format in FORMATS {
+        let (mut first, before) = export_after(&[], format, &json!({"services": {"db": db}}));
+        first.retain(|file| file.path != Choices::FILE);
+        let services = json!({"backup": {"image": "a", "volumes_from": ["db"]}, "db": db});
+        let (_, after) = export_after(&first, format, &json!({"services": services}));
+        assert_eq!(claims(&before), claims(&after));
+        assert_eq!(
+            after.data[0].source,
+            DataSource::Anonymous { service: "db".into(), target: "/var/db".into() }
+        );
+        assert_eq!(after.data[0].services, ["backup", "db"]);
+    }
+}
+
+#[test]
+fn replicas_do_not_share_an_anonymous_volume() {
+    let with = |scale: u32| json!({"services": {"db": {"image": "a", "scale": scale, "volumes": [{"type": "volume", "target": "/db"}]}}});
+    let (first, _) = export_after(&[], Format::Manifests, &with(1));
+    let (second, after) = export_after(&first, Format::Manifests, &with(2));
+    assert_eq!(after.data, []);
+    assert!(text(&second, "MIGRATION.md").contains("is only mounted with one replica"));
+}
+
+#[test]
+fn image_volume_without_a_mount_is_reported() {
+    let cases = [
+        (json!({"image": "postgres:15"}), Some("/var/lib/postgresql/data")),
+        (json!({"build": {"dockerfile_inline": "FROM a\nVOLUME [\"/srv\"]"}}), Some("/srv")),
+        (
+            json!({"image": "mysql", "volumes": [{"type": "volume", "target": "/var/lib/mysql"}]}),
+            None,
+        ),
+    ];
+    for (service, expected) in cases {
+        let (files, _) =
+            export_after(&[], Format::Manifests, &json!({"services": {"db": service}}));
+        let note = text(&files, "MIGRATION.md").split_once("its image keeps data in `");
+        assert_eq!(note.and_then(|(_, rest)| rest.split('`').next()), expected);
+    }
+}
+
+#[test]
+fn service_keeps_its_cluster_address_without_known_ports() {
+    let with = |expose: &[&str]| json!({"services": {"api": {"image": "a", "expose": expose, "deploy": {"endpoint_mode": "vip"}}}});
+    for format in FORMATS {
+        for has_record in [true, false] {
+            let (mut first, _) = export_after(&[], format, &with(&["9091", "53/udp"]));
+            first.retain(|file| has_record || file.path != Choices::FILE);
+            let (second, _) = export_after(&first, format, &with(&[]));
+            assert_eq!(text(&first, "api-service.yaml"), text(&second, "api-service.yaml"));
+        }
+    }
+}

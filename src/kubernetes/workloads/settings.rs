@@ -71,7 +71,11 @@ fn namespaces(draft: &mut Draft<'_>, unit: &Unit, spec: &mut PodSpec) {
         Some(mode) if mode.starts_with("container:") => {
             report_external(draft, "network_mode", mode)
         }
-        Some("bridge" | "default") | None => {}
+        Some("bridge" | "default") => {
+            let reason = "the pod shares a network with the other services, and they resolve each other's names";
+            draft.approximated(unit, "network_mode", reason, "");
+        }
+        None => {}
         Some(_) if namespace_owner(service).is_some() => {}
         Some(mode) => {
             draft.ignored(unit, "network_mode", format!("there is no network `{mode}`"), "");

@@ -45,11 +45,7 @@ impl Wanted<'_> {
         found.problems.extend(unknown.map(|key| Problem::NotExported { service: key.clone() }));
         let mut claimed = BTreeSet::new();
         for copy in self.data {
-            let storage = match &copy.source {
-                DataSource::Volume(name) => Storage::Volume(name.clone()),
-                DataSource::Folder(path) | DataSource::File(path) => Storage::Path(path.clone()),
-            };
-            let places = self.places(&storage, inventory, exists);
+            let (storage, places) = self.find(&copy.source, inventory, exists);
             claimed.extend(places.clone());
             if !self.skips(&self.name(&storage), &storage, &mut found) {
                 found.add_copy(self.name(&storage), copy, places, inventory);
@@ -61,6 +57,32 @@ impl Wanted<'_> {
         let unknown = self.leave_behind.iter().filter(|name| !found.skipped.contains(*name));
         found.problems.extend(unknown.map(|name| Problem::UnknownData { name: name.clone() }));
         found
+    }
+
+    /// Returns the data as the user knows it, and its copies.
+    fn find(
+        &self,
+        source: &DataSource,
+        inventory: &Inventory,
+        exists: &dyn Fn(&Path) -> bool,
+    ) -> (Storage, BTreeSet<Place>) {
+        let storage = match source {
+            DataSource::Volume(name) => Storage::Volume(name.clone()),
+            DataSource::Folder(path) | DataSource::File(path) => Storage::Path(path.clone()),
+            DataSource::Anonymous { service, target } => {
+                let mounts = inventory.mounts.iter().filter(|mount| {
+                    mount.service == *service
+                        && mount.target.as_ref() == Some(target)
+                        && matches!(mount.place.storage, Storage::Volume(_))
+                });
+                return (
+                    Storage::Volume(format!("{service}:{target}")),
+                    mounts.map(|mount| mount.place.clone()).collect(),
+                );
+            }
+        };
+        let places = self.places(&storage, inventory, exists);
+        (storage, places)
     }
 
     fn name(&self, storage: &Storage) -> String {
@@ -188,12 +210,15 @@ impl Located {
         inventory: &Inventory,
     ) {
         if places.len() > 1 && copy.is_writable {
-            let hosts: Vec<String> = places.into_iter().filter_map(|place| place.host).collect();
-            return self.problems.push(Problem::SeveralCopies { name, hosts: hosts.join(", ") });
+            let places: Vec<String> = places
+                .into_iter()
+                .map(|place| place.host.unwrap_or_else(|| place.storage.to_string()))
+                .collect();
+            return self.problems.push(Problem::SeveralCopies { name, places: places.join(", ") });
         }
         let Some(place) = places.pop_first() else {
             self.notes
-                .insert(format!("`{name}` does not exist, so claim `{}` starts empty", copy.claim));
+                .insert(format!("`{name}` was not found, so claim `{}` starts empty", copy.claim));
             return;
         };
         for (writer, theirs) in
@@ -247,16 +272,20 @@ mod tests {
         }))
         .unwrap();
         project.working_dir = "/p".into();
-        let data = [DataSource::Volume("p_data".into()), DataSource::Folder("/p/files".into())]
-            .map(|source| DataCopy {
-                source,
-                claim: "c".into(),
-                sub_path: String::new(),
-                manifest: json!({}),
-                services: vec![],
-                is_writable: true,
-                is_external: false,
-            });
+        let data = [
+            DataSource::Volume("p_data".into()),
+            DataSource::Folder("/p/files".into()),
+            DataSource::Anonymous { service: "db".into(), target: "/spool".into() },
+        ]
+        .map(|source| DataCopy {
+            source,
+            claim: "c".into(),
+            sub_path: String::new(),
+            manifest: json!({}),
+            services: vec![],
+            is_writable: true,
+            is_external: false,
+        });
         let mount = |text: &str| {
             let (from, target) = text.split_once('=').unwrap();
             Mounted {
@@ -287,6 +316,9 @@ mod tests {
             ("p_data=/data /p/files=/files", "", "", 2, ""),
             ("h2:p_files-12=/files", "", "", 1, ""),
             ("p_data=/data /p/files=/files", "", "data files", 0, ""),
+            ("0a1b=/spool", "", "", 1, ""),
+            ("0a1b=/spool", "", "db:/spool", 0, ""),
+            ("0a1b=/spool 2c3d=/spool", "", "", 0, "SeveralCopies"),
             ("0a1b=/cache", "", "", 0, "LeftBehind"),
             ("0a1b=/cache", "", "db:/cache", 0, ""),
             ("p_renamed=/data", "", "", 0, "NotInFile"),

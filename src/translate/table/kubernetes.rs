@@ -86,7 +86,7 @@ pub(super) const CELLS: &[(&str, Cell)] = &[
     ("services.*.cgroup_parent", ignored("the kubelet decides", "")),
     (
         "services.*.container_name",
-        approximated("an additional name of the service, if others use it", ""),
+        approximated("it becomes another DNS name of the service, not the name of its pod", ""),
     ),
     ("services.*.cpu_count", ignored(WINDOWS, "use `cpus`")),
     ("services.*.cpu_percent", ignored(WINDOWS, "use `cpus`")),
@@ -113,10 +113,7 @@ pub(super) const CELLS: &[(&str, Cell)] = &[
     ("services.*.domainname", ignored("the cluster sets the domain of pods", "")),
     ("services.*.env_file", LOADED),
     ("services.*.extends", LOADED),
-    (
-        "services.*.healthcheck.disable",
-        informational("Kubernetes ignores health checks of images anyway"),
-    ),
+    ("services.*.healthcheck.disable", informational("the pod gets no readiness probe")),
     (
         "services.*.external_links",
         ignored(
