@@ -44,20 +44,20 @@ for n in itertools.count():
 ODD_FILES = r"""
 cd /data; mkdir -p gone/deep empty private
 for n in -rf "it's" '$(x) {} *' $'new\nline' $'\xff\x81\x88' 'b\n' ' ' $(printf %0250d 1); do echo "$n" >"./$n"; done
-for n in gone/deep/file same-size owner setuid linked; do echo 1 >$n; done
+for n in gone/deep/file same-size owner setuid linked /unnamed/old; do echo 1 >$n; done
 ln linked hard; ln -s /nowhere absolute; ln -s ../up relative; chown -h 7:8 absolute; mkfifo pipe
 head -c 30000000 /dev/urandom >large; truncate -s 40M sparse
 chown 3000000:999 . private setuid; chmod 700 private; chmod 2750 .; chmod 4755 setuid
 """
 DESCRIBE = """
-cd /data; find . /files /state.db -exec stat -c '%N %f %u %g %h' {} + -type f -exec stat -c '%n %Y' {} + \
+cd /data; find . /files /unnamed /state.db -exec stat -c '%N %f %u %g %h' {} + -type f -exec stat -c '%n %Y' {} + \
   -exec sha1sum {} + | sort
 """
 # The service makes these changes while it stops, and so after the first pass.
 LAST_CHANGES = """
 cd /data; rm -rf gone; ln -s private gone; echo 2 >same-size; touch -r owner same-size; chown 5:6 owner
 echo 2 >>linked; echo x | dd of=large bs=1M seek=9 conv=notrunc 2>/dev/null
-echo last | tee /files/new /state.db >/etc/app.conf
+echo last | tee /files/new /unnamed/new /state.db >/etc/app.conf
 """
 
 
@@ -225,8 +225,8 @@ def kills(project: Project) -> None:
 
 
 def files(project: Project) -> None:
-    """All kinds of files and last changes arrive, within a quota that has room for one pod."""
-    mounts = ["data:/data", "./files:/files", "./state.db:/state.db", "./app.conf:/etc/app.conf"]
+    """All kinds of files and last changes arrive, also in an anonymous volume, within a quota for one pod."""
+    mounts = ["data:/data", "/unnamed", "./files:/files", "./state.db:/state.db", "./app.conf:/etc/app.conf"]
     limits = {"resources": {"limits": {"cpus": "0.3", "memory": "64M"}}}
     project.write_service(LAST_CHANGES, volumes=mounts, deploy=limits)
     project.write("compose.override.yaml", {"services": {"app": {"environment": {"LAYER": "override"}}}})
@@ -236,9 +236,9 @@ def files(project: Project) -> None:
     project.in_source(ODD_FILES)
     project.kubectl("create", "namespace", project.name)
     project.kubectl("label", "namespace", project.name, "pod-security.kubernetes.io/enforce=baseline")
-    project.kubectl("create", "quota", "small", "--hard=pods=1,limits.memory=64Mi,limits.cpu=300m,requests.storage=3Gi")
+    project.kubectl("create", "quota", "small", "--hard=pods=1,limits.memory=64Mi,limits.cpu=300m,requests.storage=4Gi")
     project.kubectl("wait", "quota/small", "--for=jsonpath={.status.used.pods}=0")
-    project.fails("--yes", "--volume-size=2Gi", saying=["needs 6144 MiB of `requests.storage`"])
+    project.fails("--yes", "--volume-size=2Gi", saying=["needs 8192 MiB of `requests.storage`"])
 
     options = ["--yes", "--volume-size=1Gi", "--to=kustomize", "--storage-class=disk"]
     output = project.run("sh", "-c", '"$@" 2>&1', "sh", *project.command, *options)
@@ -279,7 +279,7 @@ def never_ready(project: Project) -> None:
 
 
 def refusals(project: Project) -> None:
-    """Data that would be lost or overwritten stops the migration."""
+    """Data that would be lost or overwritten stops the migration, such as that in an image's undeclared `VOLUME`."""
     project.write_service("touch /cache/dump", image="with-volume:1")
     project.fails("--yes", saying=["has no containers"])
     project.run("docker", "build", "--tag=with-volume:1", "-", text="FROM busybox:1.37\nVOLUME /cache")

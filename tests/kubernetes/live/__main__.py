@@ -14,7 +14,7 @@ import textwrap
 import time
 import traceback
 
-from . import data, examples, first_apply, second_apply  # noqa: F401 (they declare the cases)
+from . import data, examples, first_apply, keys, second_apply  # noqa: F401 (they declare the cases)
 from .case import CASES, FOLDER, Case
 from .cluster import REPOSITORY, SCRIPT, Cluster, Failure, running
 from .project import Project

@@ -62,6 +62,10 @@ class Cluster:
                 run(SCRIPT, "load", image)
                 self.images.add(image)
 
+    def run_on(self, node: str, *words: str) -> str:
+        name = os.environ.get("MUSTER_KUBERNETES") or os.environ["MUSTER_LAB_NAME"]
+        return run(SCRIPT.with_name("lab.sh"), "exec", node, *words, variables={"MUSTER_LAB_NAME": name})
+
     def request(self, method: str, path: str, body: object = None) -> str:
         """Calls the API. Polling with kubectl would take most of the CPU time."""
         with contextlib.closing(http.client.HTTPConnection("localhost")) as connection:
@@ -69,7 +73,8 @@ class Cluster:
             connection.sock.settimeout(REQUEST_MAX_S)
             connection.sock.connect(self.socket)
             content = None if body is None else json.dumps(body)
-            connection.request(method, path, content, {"Content-Type": "application/json"})
+            kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
+            connection.request(method, path, content, {"Content-Type": kind})
             response = connection.getresponse()
             text = response.read().decode(errors="replace")
         if response.status >= 300:

@@ -78,3 +78,15 @@ def image_files(project: Project) -> None:
     project.variables["VERSION"] = "2"
     project.deploy()
     expect(project.shell("app", listing), changed, "files in the next pod")
+
+
+@case(FORMS)
+def anonymous_volume(project: Project) -> None:
+    project.compose("up", "--detach")
+    project.compose("exec", "app", "sh", "-c", "echo first >/data/file; echo second >/var/other/file")
+    project.deploy()
+    project.copy_data()
+    project.shell("app", "echo later >>/data/file")
+    project.variables["VERSION"] = "2"
+    project.deploy()
+    expect(project.shell("app", "echo $VERSION $(cat /data/file /var/other/file)"), "2 first later second", "data")

@@ -77,6 +77,17 @@ def image_check(project: Project) -> None:
     expect(project.log("app"), "started in time", "log")
 
 
+@case(folder="image-check")
+def image_check_from_docker(project: Project) -> None:
+    """Without a Dockerfile, the export reads the check from the image in Docker."""
+    image = f"{project.cluster.registry}/{project.name}:1"
+    project.run("sh", "-ec", f"docker build --tag {image} .; docker push {image}; rm Dockerfile")
+    project.edit("compose.yaml", "build: .", f"image: {image}")
+    project.deploy()
+    project.await_log("app", "started")
+    expect(project.log("app"), "started in time", "log")
+
+
 @case()
 def job_before_server(project: Project) -> None:
     project.deploy()
@@ -168,3 +179,5 @@ def build_options(project: Project) -> None:
     project.apply()
     project.await_rollout()
     expect(project.shell("app", "cat /built"), f"{len(token)} hello k /sys/class/net/docker0", "inputs of the build")
+    project.await_log("inline", "inline /")
+    project.await_log("staged", "192.0.2.7 mirror 777")

@@ -18,7 +18,7 @@ from .cluster import SCRIPT, Cluster, Failure, run
 WAIT_MAX_S = 240
 POLL_INTERVAL_S = 1
 NAME_LABEL = "app.kubernetes.io/name"
-GROUPS = {"deployments": "apis/apps", "statefulsets": "apis/apps", "jobs": "apis/batch"}
+GROUPS = {"deployments": "apis/apps", "statefulsets": "apis/apps", "jobs": "apis/batch", "cronjobs": "apis/batch"}
 IMAGE = re.compile(r"(?:image: \"?|FROM )([\w./]+:[\w.-]+)")
 # Released versions indent some of their blocks.
 CODE_BLOCK = re.compile(r"^ *```\w*\n(.*?)^ *```$", re.DOTALL | re.MULTILINE)

@@ -23,17 +23,27 @@ def released_1daf47a(project: Project) -> None:
 def released_new_folder(project: Project) -> None:
     """A new folder knows nothing of the release's claims, so its apply must refuse to replace them with empty ones."""
     project.deploy(program_of("1daf47a"))
-    kinds = ("persistentvolumeclaims", "pods", "services", "jobs")
-    before = [project.names(kind) for kind in kinds]
     project.output = project.work / "new"
+    expect_refusal(project, "data-db-0")
+
+
+def expect_refusal(project: Project, *claims: str) -> None:
+    """The next apply must fail, name the claims, and leave the project running as it is."""
+
+    def objects() -> list[object]:
+        kinds = ("persistentvolumeclaims", "pods", "services", "jobs", "deployments", "statefulsets")
+        return [(it["metadata"]["uid"], it["spec"]) for kind in kinds for it in project.objects(kind)]
+
+    before = objects()
     project.export()
     try:
         project.apply()
     except Failure as refusal:
-        expect("data-db-0" in str(refusal), True, f"the refusal names the claim ({refusal})")
+        expect(all(it in str(refusal) for it in claims), True, f"the refusal names {claims} ({refusal})")
     else:
         raise Failure("the apply succeeded")
-    expect([project.names(kind) for kind in kinds], before, "objects")
+    expect(next(project.unfinished(), None), None, "unfinished rollout")
+    expect(objects(), before, "objects")
 
 
 def program_of(release: str) -> str:
@@ -158,3 +168,51 @@ def proxy_backend(project: Project) -> None:
         project.variables["VERSION"] = version
         project.deploy()
         project.await_page("proxy", 80, "/", f"version {version}")
+
+
+@case(FORMS)
+def last_port(project: Project) -> None:
+    def address() -> str:
+        (service,) = project.objects("services")
+        return str(service["spec"]["clusterIP"])
+
+    project.deploy()
+    first = address()
+    for old, new in (("[8080]", "[]"), ("[]", "[8080]")):
+        project.edit("compose.yaml", old, new)
+        project.deploy()
+        expect(address(), first, "cluster address")
+    project.await_shell("web", f"wget -qO- -T 3 http://{first}:8080/hosts", "localhost")
+
+
+@case(FORMS)
+def separate_nodes(project: Project) -> None:
+    project.deploy()
+    project.files.append("backup.yaml")
+    expect_refusal(project, "photos", "letters")
+    project.files.remove("backup.yaml")
+    project.deploy()
+
+
+@case(FORMS, folder="separate-nodes")
+def same_node(project: Project) -> None:
+    """Claims that are bound to one node are not refused."""
+    project.variables["RIGHT"] = "h1"
+    add_backup(project)
+
+
+@case(folder="separate-nodes")
+def shared_storage(project: Project) -> None:
+    """With `--shared-storage`, pods on different nodes share claims."""
+    project.options.append("--shared-storage")
+    add_backup(project)
+    expect([project.pod(it)["spec"]["nodeName"] for it in ("left", "right")], ["h1", "h2"], "nodes")
+
+
+def add_backup(project: Project) -> None:
+    project.deploy()
+    for service in ("left", "right"):
+        project.shell(service, f"echo {service} >/data/file")
+    project.files.append("backup.yaml")
+    project.deploy()
+    expect(project.shell("backup", "cat /from/photos/file /from/letters/file"), "left\nright", "files")

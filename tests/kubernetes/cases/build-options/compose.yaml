@@ -10,5 +10,12 @@ services:
       network: host
       labels: {team: shop}
       tags: ["extra:1"]
+  staged:
+    build: {dockerfile: Dockerfile.stages, target: first, extra_hosts: ["mirror:192.0.2.7"], ulimits: {nofile: 777}}
+  inline:
+    build:
+      dockerfile_inline: |
+        FROM busybox:1
+        CMD echo "inline $$HOME"; sleep 9999
 secrets:
   key: {file: key.txt}
