@@ -80,6 +80,7 @@ test-machines: setup ## Follow the guides on Debian 13 with systemd: FIREWALLS="
 	@tests/machines/run.sh ufw $(or $(MUSTER),target/release/muster) homelab
 	@tests/machines/run.sh ufw $(or $(MUSTER),target/release/muster) lan
 	@MUSTER_MACHINES_VIRTUAL=2 tests/machines/run.sh ufw $(or $(MUSTER),target/release/muster) memory reboot
+	@MUSTER_MACHINES_VIRTUAL=2 tests/machines/run.sh ufw $(or $(MUSTER),target/release/muster) ipvlan
 
 # All parts run unless PART names one. FAULTS selects the first part, and STEPS replays a sequence instead.
 CHAOS = $(or $(PART),$(if $(STEPS),steps),$(if $(FAULTS),faults),faults cases orders)

@@ -9,7 +9,7 @@ const FILE: &str = "x-page: &page
   command: sh -c 'echo here >index.html; exec httpd -f -p 8123'
   stop_signal: SIGKILL
 services:
-  dns: {<<: *page, networks: {default: {}, lan: {ipv4_address: LAN.53}}}
+  dns: {<<: *page, ports: ['8053:8123'], networks: {default: {}, lan: {ipv4_address: LAN.53}}}
   home: {<<: *page, network_mode: host, devices: [/dev/ttyUSB9]}
   flows: {<<: *page, extra_hosts: ['host.docker.internal:host-gateway']}
 networks: {lan: {external: true}}
@@ -47,6 +47,12 @@ fn services_get_their_lan_address_device_and_host_gateway() {
     let expect_reachable = || {
         let request = format!("curl -fsm2 --interface 192.0.2.9 {lan}.53:8123");
         wait_for("the LAN reaches it", SHORT_TIMEOUT, || shell("outside", &request).code == 0);
+        for host in ["h1", "h2"] {
+            let request = format!("curl -fsm2 {}:8053", cluster.address(host));
+            wait_for("its published port answers", SHORT_TIMEOUT, || {
+                shell("outside", &request).code == 0
+            });
+        }
         wait_for("it reaches the cluster", SHORT_TIMEOUT, || {
             // This `wget` cannot use DNS.
             muster("exec -T dns sh -c 'wget -O- $(nslookup flows | grep -o 10[.].*):8123'").code
