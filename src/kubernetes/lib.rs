@@ -48,7 +48,9 @@ pub use choices::Choices;
 pub use disk::{CONTENT_MAX, Disk, Found, Permissions, RealDisk};
 pub use image::dockerfile_instructions;
 pub use inputs::{Format, Inputs};
-pub use migration::{BuiltImage, COPIED_ANNOTATION, DataCopy, DataSource, HELPER_IMAGE, Migration};
+pub use migration::{
+    BuiltImage, COPIED_ANNOTATION, DataCopy, DataSource, HELPER_IMAGE, Migration, OWNER_ANNOTATION,
+};
 pub use names::label;
 pub use quantity::parse as parse_quantity;
 pub use report::Report;

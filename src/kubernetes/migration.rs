@@ -7,6 +7,9 @@ pub const HELPER_IMAGE: &str = "busybox:1.37";
 /// Marks a claim that has received its data. Copying again would destroy newer data.
 pub const COPIED_ANNOTATION: &str = "muster.dev/copied";
 
+/// The id of the migration that may overwrite a claim. Exports reset it, because pods may write after any apply.
+pub const OWNER_ANNOTATION: &str = "muster.dev/migration";
+
 /// Everything that has to happen around the first apply.
 #[derive(Debug, Clone, Default, PartialEq)]
 #[non_exhaustive]

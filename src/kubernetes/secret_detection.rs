@@ -138,6 +138,15 @@ impl SecretValues {
         found
     }
 
+    /// Whether a script or a file of settings has one of these or another secret in it.
+    pub(super) fn are_revealed_by(&self, text: &str) -> bool {
+        self.occur_in(text)
+            || text
+                .lines()
+                .filter(|line| !line.trim_start().starts_with(['#', ';']))
+                .any(|line| has_password(line) || assigns_secret(line))
+    }
+
     /// Whether a text has one in it.
     pub(super) fn occur_in(&self, text: &str) -> bool {
         let text = text.as_bytes();
@@ -149,6 +158,19 @@ impl SecretValues {
                 found.is_some_and(|all| all.iter().any(|one| rest.starts_with(one.as_bytes())))
             })
     }
+}
+
+/// Whether a line has a literal secret such as `password = x`, `"token": "x"` or `PGPASSWORD=x`.
+fn assigns_secret(line: &str) -> bool {
+    const PADDING: [char; 4] = [' ', '\t', '"', '\''];
+    let parts: Vec<&str> = line.split(['=', ':']).collect();
+    parts.windows(2).any(|pair| {
+        let mut words = pair[0].trim_end_matches(PADDING).rsplit(PADDING);
+        let value = pair[1].trim_start_matches(PADDING).split(PADDING).next().unwrap_or_default();
+        words.next().is_some_and(is_secret_name)
+            && value.starts_with(char::is_alphanumeric)
+            && can_be_secret(value.trim_end_matches([',', ';']))
+    })
 }
 
 fn is_secret_name(name: &str) -> bool {
@@ -259,6 +281,28 @@ mod tests {
         ];
         for (name, value) in plain {
             assert!(!is_variable(name, value), "{name}={value}");
+        }
+    }
+
+    #[test]
+    fn literal_secrets_are_detected_in_settings_and_scripts() {
+        let reveals = |text| SecretValues::default().are_revealed_by(text);
+        for text in [
+            "[db]\npassword = abc",
+            r#"{"apiKey": "abc"}"#,
+            "PGPASSWORD=abc psql",
+            "url: redis://:abc@db",
+        ] {
+            assert!(reveals(text), "{text}");
+        }
+        for text in [
+            "# password = abc",
+            "PGPASSWORD=$PW psql",
+            "secrets:",
+            "token_ttl: 1h",
+            "proxy_pass http://web:80;",
+        ] {
+            assert!(!reveals(text), "{text}");
         }
     }
 

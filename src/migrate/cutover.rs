@@ -16,7 +16,7 @@ use crate::target::helpers::Helpers;
 use crate::target::kubectl::POLL_INTERVAL;
 use crate::target::objects::{label, name, of_kind, selector};
 use crate::target::readiness::{Readiness, addresses, blocking_container};
-use muster_kubernetes::{COPIED_ANNOTATION, SECRET_VALUES};
+use muster_kubernetes::{COPIED_ANNOTATION, OWNER_ANNOTATION, SECRET_VALUES};
 
 /// Time for which the project must stay ready. Without a health check, a pod is ready just before it crashes.
 const WATCH_TIME: Duration = Duration::from_secs(5);
@@ -152,7 +152,13 @@ impl Cutover<'_> {
         {
             return Err(Problem::ClaimLost { claim: claim.clone() }.into());
         }
-        self.record.target.annotate(&filled, &[&format!("{COPIED_ANNOTATION}=true")]).await?;
+        self.record
+            .target
+            .annotate(
+                &filled,
+                &[&format!("{COPIED_ANNOTATION}=true"), &format!("{OWNER_ANNOTATION}=none")],
+            )
+            .await?;
         self.frontend.show(Event::Status("applying the objects"));
         self.apply().await?;
         self.frontend.show(Event::Message("applied the objects"));
@@ -271,6 +277,19 @@ impl Cutover<'_> {
             {
                 return Err(Problem::SourceRemoved.into());
             }
+            if matches!(self.record.phase, Phase::Applying | Phase::Done) {
+                let silent = inventory
+                    .problems
+                    .into_iter()
+                    .filter(|one| matches!(one, Problem::SilentHost { .. }));
+                Error::check(silent.collect())?;
+                let present =
+                    inventory.volumes.iter().map(|place| place.storage.to_string()).collect();
+                let lost = self.record.source_volumes.difference(&present);
+                Error::check(
+                    lost.map(|name| Problem::SourceVolumeLost { name: name.clone() }).collect(),
+                )?;
+            }
         }
         self.record.may_be_live |= matches!(self.record.phase, Phase::Applying | Phase::Done);
         self.undo().await
@@ -323,7 +342,13 @@ impl Cutover<'_> {
         self.frontend.show(Event::Message("stopped the target; its claims are kept"));
         if !may_be_live {
             target
-                .annotate(&self.filled_claims().await?, &[&format!("{COPIED_ANNOTATION}-")])
+                .annotate(
+                    &self.filled_claims().await?,
+                    &[
+                        &format!("{COPIED_ANNOTATION}-"),
+                        &format!("{OWNER_ANNOTATION}={}", self.record.id),
+                    ],
+                )
                 .await?;
         } else if !self.record.claims.is_empty() {
             self.frontend.show(Event::Message(

@@ -139,6 +139,8 @@ pub enum Problem {
     MountsChanged,
     #[error("the source's containers no longer exist")]
     SourceRemoved,
+    #[error("the source's volume `{name}` no longer exists, so only the target has its data")]
+    SourceVolumeLost { name: String },
     #[error("the source is still stopped")]
     SourceStopped,
     /// An error of a [`Source`](crate::Source) or [`Frontend`](crate::Frontend) of the caller.
@@ -238,7 +240,9 @@ impl Problem {
                  cluster"
             }
             Self::Expected { .. } => "create it first",
-            Self::Exists { .. } => "delete it, or choose another namespace with `--namespace`",
+            Self::Exists { .. } => {
+                "choose another namespace with `--namespace`, or delete it if no app needs it"
+            }
             Self::ClaimLive { claim, kubectl } => &format!(
                 "choose another namespace; to discard the claim's data, run `{kubectl} \
                  delete pvc {claim}`"
@@ -248,7 +252,7 @@ impl Problem {
                  `--leave-behind`"
             }
             Self::ClaimInUse { .. } => {
-                "delete the pod, or choose another namespace with `--namespace`"
+                "choose another namespace with `--namespace`, or stop that pod if the claim is unused"
             }
             Self::ClaimLost { .. } => {
                 "start the source again with `--rollback`, then repeat the migration"
@@ -285,6 +289,7 @@ impl Problem {
                 "if its data still exists, create them with `docker compose create` or `muster \
                  create`, and run the command again"
             }
+            Self::SourceVolumeLost { .. } => "keep the target, or restore the volume first",
             Self::SourceStopped => {
                 "run the command again to continue, or add `--rollback` to stop the target and \
                  start the source"

@@ -67,6 +67,9 @@ pub struct Record {
     pub(crate) is_exposed: bool,
     /// The UID of each claim with copied data.
     pub(crate) claims: BTreeMap<String, String>,
+    /// The volumes that were copied, which a rollback needs.
+    #[serde(default)]
+    pub(crate) source_volumes: BTreeSet<String>,
     /// See [`Source::snapshot`](crate::Source::snapshot).
     pub(crate) snapshot: Value,
     /// See [`Inventory::last_start`](crate::Inventory::last_start).

@@ -218,7 +218,13 @@ impl Request<'_> {
         let mut settings = copies.split_off(located.copies.len());
         let unclaimed = settings.split_off(located.settings.len());
 
-        let record = self.record(&objects, earlier);
+        let mut record = self.record(&objects, earlier);
+        let volumes = located
+            .copies
+            .iter()
+            .map(|(_, _, place)| place)
+            .filter(|place| inventory.volumes.contains(place));
+        record.source_volumes = volumes.map(|place| place.storage.to_string()).collect();
         let exported_claims: BTreeSet<String> =
             of_kind(&objects, CLAIM).map(|one| name(one).to_owned()).collect();
         for (_, copy, _) in &located.copies {
@@ -258,6 +264,7 @@ impl Request<'_> {
             kinds: active.map(|one| kind(one).to_lowercase()).collect(),
             is_exposed: objects.iter().any(objects::accepts_external_traffic),
             claims: BTreeMap::new(),
+            source_volumes: BTreeSet::new(),
             snapshot: Value::Null,
             last_start: String::new(),
             stopped_at: 0,
@@ -295,7 +302,7 @@ impl Request<'_> {
                 Some(Err(problem)) => problems.push(problem),
                 Some(Ok(access)) => drop(plan.notes.insert(match access {
                     Access::Own => format!(
-                        "claim `{}` is from an earlier attempt, and is made equal to `{name}`",
+                        "claim `{}` is from an earlier attempt, and anything in it that differs from `{name}` is replaced or deleted",
                         copy.claim
                     ),
                     Access::IfEmpty => {

@@ -4,7 +4,7 @@ pub(crate) mod docker;
 pub(crate) mod locate;
 pub(crate) mod settings;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -101,6 +101,8 @@ pub struct Inventory {
     pub last_start: String,
     /// The mounts of its containers, running or not.
     pub mounts: BTreeSet<Mounted>,
+    /// The variables that its services run with, as `NAME=VALUE`.
+    pub environments: BTreeMap<String, BTreeSet<String>>,
     /// The volumes of all projects, without outdated copies.
     pub volumes: BTreeSet<Place>,
     /// Others that can write to data, such as "container `backup`".

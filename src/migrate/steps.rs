@@ -17,9 +17,9 @@ use crate::source::Inventory;
 use crate::source::settings::Settings;
 use crate::target::checks::{self, Access};
 use crate::target::helpers::{Helpers, once_settled};
-use crate::target::objects::{self, CLAIM, CLAIMS_FOLDER, OWNER_ANNOTATION, name, of_kind};
+use crate::target::objects::{self, CLAIM, CLAIMS_FOLDER, name, of_kind};
 use crate::transfer::{Pass, Transfer, Tree};
-use muster_kubernetes::{Disk, RealDisk};
+use muster_kubernetes::{Disk, OWNER_ANNOTATION, RealDisk};
 
 /// Maximum number of passes before the stop. Each sends what changed during the one before.
 const LIVE_PASSES_MAX: usize = 3;
@@ -192,6 +192,14 @@ impl Steps<'_> {
         }
         let exported: Vec<&str> =
             names.into_iter().filter(|claim| exported_claims.contains(*claim)).collect();
+        if !exported.is_empty() {
+            // `apply.sh` refuses claims without this label.
+            let label = target.program(&["label", "--overwrite", "pvc"]).args(&exported);
+            label
+                .args([format!("app.kubernetes.io/instance={}", record.instance)])
+                .call("mark the claims")
+                .await?;
+        }
         if record.apply == Apply::Helm && !exported.is_empty() {
             // Helm only takes over objects with these marks.
             let release = format!("meta.helm.sh/release-name={}", record.instance);

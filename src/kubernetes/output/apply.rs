@@ -22,6 +22,17 @@ for object in $existing; do
 done
 "#;
 
+/// Stops the script if it would take over objects of another app. Other tools may provide Secrets and ConfigMaps.
+const OWNER_GUARD: &str = r#"
+owners=$(kubectl "$@" get @SOURCE@ --ignore-not-found --no-headers \
+  -o 'custom-columns=KIND:.kind,NAME:.metadata.name,OWNER:.metadata.labels.app\.kubernetes\.io/instance')
+echo "$owners" | while read -r kind name owner; do
+  case $kind/$owner in / | */@INSTANCE@ | Namespace/* | 'Secret/<none>' | 'ConfigMap/<none>') continue ;; esac
+  echo "error: $kind $name exists and does not belong to this project. Use another namespace;" \
+    "to take it over, give it the label app.kubernetes.io/instance=@INSTANCE@" >&2
+  exit 1
+done"#;
+
 /// Stops the script if the project's data is in claims from an export into another folder.
 const CLAIM_GUARD: &str = r#"
 claims=$(kubectl "$@" get pvc -l app.kubernetes.io/instance=@INSTANCE@ -o 'jsonpath={.items[*].metadata.name}')
@@ -69,7 +80,7 @@ pub(crate) fn script(
         .replace(
             "@SETUP@",
             &format!(
-                "{setup}{}{guard}{}{secrets}",
+                "{setup}{}{OWNER_GUARD}{guard}{}{secrets}",
                 namespace.unwrap_or_default(),
                 node_guard.script()
             ),

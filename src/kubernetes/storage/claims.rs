@@ -11,7 +11,7 @@ use crate::service::{has_multiple_pods, is_database, is_global};
 use crate::unit::{Unit, Units};
 use crate::workloads::replicas;
 use crate::workloads::task::Task;
-use crate::{Options, names};
+use crate::{OWNER_ANNOTATION, Options, names};
 use muster_compose::project::{Volume as Declared, parse_bytes};
 use muster_translate::Verdict;
 use muster_translate::extensions::standby;
@@ -308,6 +308,14 @@ pub(crate) fn add(draft: &mut Draft<'_>) {
                 remedy,
             );
         }
+        for key in declared.iter().flat_map(|volume| volume.labels.keys()) {
+            let reason = match data.claim.template {
+                Some(_) => "claim templates are immutable, so they get no annotations".to_owned(),
+                None if names::is_label_key(key) => continue,
+                None => format!("`{key}` is not a valid annotation key"),
+            };
+            draft.notes.add(format!("{}.labels", data.path), Verdict::Ignored, reason, "");
+        }
         if declared.is_some_and(|volume| volume.external) || data.claim.template.is_some() {
             continue;
         }
@@ -317,6 +325,13 @@ pub(crate) fn add(draft: &mut Draft<'_>) {
             nfs::add_volume(draft, &owners, (name, &data.path), server, &mut spec);
         }
         draft.add_at(owners, name, name, Body::PersistentVolumeClaim { spec }, data.path);
+        if let Some(entry) = draft.entries.last_mut() {
+            entry
+                .object
+                .metadata
+                .annotations
+                .insert(OWNER_ANNOTATION.to_owned(), "none".to_owned());
+        }
         if let Some(declared) = declared {
             report_options(draft, &source, declared);
             set_labels(draft, declared);

@@ -7,7 +7,7 @@ use crate::draft::Draft;
 use crate::object::{EmptyDir, KeyToPath, Volume, VolumeMount};
 use crate::unit::Unit;
 use crate::workloads::pod::{Pod, content_volume};
-use crate::{names, secret_detection};
+use crate::{Secrets, names, secret_detection};
 use muster_compose::project::VolumeMount as Mount;
 use muster_model::is_within;
 
@@ -39,7 +39,7 @@ pub(super) fn file(
         }
     };
     report_read_only(draft, unit, mount, &base);
-    let is_secret = secret_detection::is_file(source, &content);
+    let is_secret = needs_secret(draft, unit, source, &content);
     let mode = mode(draft, unit, source, &content);
     let key = names::key(source.rsplit('/').next().unwrap_or(source));
     let name = pod.content(draft, unit, (is_secret, mode), (&key, content));
@@ -56,7 +56,7 @@ pub(super) fn folder(
 ) -> Option<VolumeMount> {
     let Found::Folder(found) = draft.disk.look(Path::new(source)) else { return None };
     report_read_only(draft, unit, mount, &base);
-    let is_secret = found.iter().any(|(path, content)| secret_detection::is_file(path, content));
+    let is_secret = found.iter().any(|(path, content)| needs_secret(draft, unit, path, content));
     let reason = format!(
         "the files in `{}` come from a ConfigMap or Secret: they are links into a hidden folder",
         base.mount_path
@@ -89,6 +89,28 @@ pub(super) fn folder(
     let name = pod.volume(&name, content_volume(&name, is_secret, None, items));
     pod.folders.insert(name.clone(), files);
     Some(VolumeMount { name, read_only: true, ..base })
+}
+
+/// Settings that merely contain a password are only moved if the export writes its Secrets. They would be missing otherwise.
+fn needs_secret(draft: &mut Draft<'_>, unit: &Unit, path: &str, content: &[u8]) -> bool {
+    if secret_detection::is_file(path, content) {
+        return true;
+    }
+    let has_secret = draft.secret_values.are_revealed_by(&String::from_utf8_lossy(content));
+    if has_secret && draft.options.secrets != Secrets::Plain {
+        let reason = format!(
+            "`{}` contains a secret, which is written to a ConfigMap",
+            draft.display_path(path)
+        );
+        draft.approximated(
+            unit,
+            "volumes",
+            reason,
+            "list the file under `secrets` before you commit the export",
+        );
+        return false;
+    }
+    has_secret
 }
 
 /// Notes that a writable mount becomes read-only.

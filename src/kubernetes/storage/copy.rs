@@ -78,7 +78,7 @@ pub(crate) fn add(draft: &mut Draft<'_>, units: &Units) {
     if !own.is_empty() {
         let claims: Vec<String> = own.iter().map(|copy| copy.claim.clone()).collect();
         let description = format!(
-            "Run this after the first apply, from the folder where you ran `muster export`. It stops the services with data on both sides, and **replaces** the content of {}. Writable claims are saved on this machine first, and only filled once. `muster migrate` does the same with less downtime, and verifies the copy.",
+            "For a project under Docker Compose, run this after the first apply, from the folder where you ran `muster export`. It stops the services with data on both sides, and **replaces** the content of {}. The old content is saved on this machine first, and writable claims are only filled once. The stopped containers lose their restart policy. `muster migrate` does the same with less downtime, verifies the copy, and also works for an app on muster.",
             draft::list(&claims)
         );
         let command = Some(script(draft, &own, &workloads.into_iter().collect::<Vec<_>>()));
@@ -102,7 +102,7 @@ fn script(draft: &Draft<'_>, copies: &[&DataCopy], workloads: &[&str]) -> String
         };
         let sub_path = if copy.sub_path.is_empty() { "." } else { &copy.sub_path };
         let repeat = if copy.is_writable { "once" } else { "always" };
-        shell_words::join(["copy", kind, &source, &copy.claim, sub_path, repeat])
+        shell_words::join([kind, &source, &copy.claim, sub_path, repeat])
     };
     let pod = json!({"spec": {
         "terminationGracePeriodSeconds": 1,
@@ -125,10 +125,15 @@ fn script(draft: &Draft<'_>, copies: &[&DataCopy], workloads: &[&str]) -> String
         format!("image={HELPER_IMAGE} copied={COPIED_ANNOTATION} pod='{pod}'"),
         // Without the two lines for shellcheck.
         include_str!("copy.sh").lines().skip(2).collect::<Vec<_>>().join("\n"),
-        format!("{} stop {}\nstop_pods", draft.docker_compose(), shell_words::join(services)),
+        format!(
+            "{0} stop {1}\n{0} ps -aq {1} | xargs -r docker update --restart=no",
+            draft.docker_compose(),
+            shell_words::join(services)
+        ),
         format!("cd {}", shell_words::quote(project_folder(&draft.inputs.compose_args))),
-        copies.iter().map(line).collect::<Vec<_>>().join("\n"),
-        "start_pods\nexit $status\n)".to_owned(),
+        "for step in refuse_writers copy; do\n  [ $step != copy ] || stop_pods".to_owned(),
+        copies.iter().map(|copy| format!("  $step {}", line(copy))).collect::<Vec<_>>().join("\n"),
+        "done\nstart_pods\nexit $status\n)".to_owned(),
     ];
     lines.join("\n")
 }

@@ -105,6 +105,11 @@ fn object_of(
         draft.notes.add(path.clone(), verdict, reason, "provide it and export again");
         Vec::new()
     });
+    if !secret && draft.secret_values.are_revealed_by(&String::from_utf8_lossy(&content)) {
+        let reason = "it contains a secret, which is written to a ConfigMap";
+        let remedy = "move it to `secrets` before you commit the export";
+        draft.notes.add(path.clone(), muster_translate::Verdict::Approximated, reason, remedy);
+    }
     // The suffix keeps the name apart from those of mounted files.
     let name = draft.names.unique(kind, &format!("{source}-{}", section.trim_end_matches('s')));
     let owners = vec![unit.key.clone()];

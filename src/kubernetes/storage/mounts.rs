@@ -80,6 +80,8 @@ fn convert_mount(
             Some(VolumeMount { name: pod.volume(&format!("tmp{target}"), volume), ..base })
         }
         (MountType::Image, Some(reference)) => {
+            let reason = "nodes need the feature `ImageVolume`, and a runtime that supports it; otherwise the mount is missing";
+            draft.approximated(unit, "volumes.type", reason, "");
             let image = ImageSource { reference: reference.to_owned() };
             let volume = Volume { image: Some(image), ..Volume::default() };
             let sub_path = mount.image.as_ref().and_then(|image| image.subpath.clone());
@@ -214,7 +216,12 @@ fn bind(
             let path = path(source)?;
             let host_path = Some(HostPath { path, kind: kind.map(str::to_owned) });
             let name = pod.volume(source, Volume { host_path, ..Volume::default() });
-            let mount_propagation = propagation(mount);
+            let mut mount_propagation = propagation(mount);
+            if mount_propagation.as_deref() == Some("Bidirectional") && !unit.service.privileged {
+                let reason = "only a privileged container can propagate its mounts to the node";
+                draft.approximated(unit, "volumes.bind.propagation", reason, "");
+                mount_propagation = Some("HostToContainer".to_owned());
+            }
             Some(VolumeMount { name, mount_propagation, ..base })
         }
         BindKind::File | BindKind::DataFile => {

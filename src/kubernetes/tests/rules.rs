@@ -91,7 +91,7 @@ fn stateful_replicas_keep_ordinals_names_and_volumes() {
     assert!(notes.iter().any(|note| note.path == "services.kv.environment.FIRST"), "{notes:?}");
     let page = migration_page(&project);
     for n in 1..=3 {
-        assert!(page.contains(&format!("copy volume data-{n} data-kv-{n} data")), "{page}");
+        assert!(page.contains(&format!("$step volume data-{n} data-kv-{n} data")), "{page}");
     }
     let one = object(&objects, "Service/kv-3");
     assert_eq!(one.pointer("/spec/publishNotReadyAddresses"), Some(&json!(true)));

@@ -13,7 +13,6 @@ use crate::draft::Draft;
 use crate::names;
 use crate::network::rename;
 use crate::object::{Container, ContainerPort, Exec, Hook, Lifecycle};
-use crate::secret_detection::has_password;
 use crate::service::{exposed, protocol};
 use crate::storage::{mounts, prepare};
 use crate::unit::Unit;
@@ -62,6 +61,12 @@ pub(crate) fn convert(draft: &mut Draft<'_>, unit: &Unit, pod: &mut Pod) -> Cont
         for word in check.test.iter_mut().flatten() {
             *word = rename::in_arg(draft, unit, "healthcheck.test", word);
         }
+        report_secret(
+            draft,
+            unit,
+            "healthcheck.test",
+            &check.test.as_deref().unwrap_or_default().join(" "),
+        );
         (container.startup_probe, container.readiness_probe) = probes::convert(&check);
     } else if unit.task != Task::LongRunning
         && service.healthcheck.as_ref().is_some_and(|check| !check.disable)
@@ -71,6 +76,22 @@ pub(crate) fn convert(draft: &mut Draft<'_>, unit: &Unit, pod: &mut Pod) -> Cont
     }
     if unit.task == Task::LongRunning {
         set_custom_probes(draft, unit, &mut container);
+    }
+    for key in ["post_start", "pre_stop", "x-health"] {
+        if let Some(value) = service.other.get(key) {
+            report_secret(draft, unit, key, &value.to_string());
+        }
+    }
+    let of_deploy = service.deploy.as_ref().map(|deploy| ("deploy.labels", &deploy.labels));
+    for (key, pairs) in [("labels", &service.labels), ("annotations", &service.annotations)]
+        .into_iter()
+        .chain(of_deploy)
+    {
+        let lines: Vec<String> = pairs
+            .iter()
+            .map(|(name, value)| format!("{}={value}", name.rsplit('.').next().unwrap_or(name)))
+            .collect();
+        report_secret(draft, unit, key, &lines.join("\n"));
     }
     if service.other.contains_key(reload::KEY) {
         let reason = "Kubernetes sends no signal: a program reads changed secrets and configs \
@@ -172,16 +193,7 @@ pub(crate) fn command(
     let changed = |draft: &mut Draft<'_>, key: &str, words: &[String]| {
         let args: Vec<String> =
             words.iter().map(|word| rename::in_arg(draft, unit, key, word)).collect();
-        if args.iter().any(|arg| draft.secret_values.occur_in(arg) || has_password(arg)) {
-            let reason =
-                "it contains a secret, which is written to the workload and not to `secrets/`";
-            draft.approximated(
-                unit,
-                key,
-                reason,
-                "pass it as a variable before you commit the export",
-            );
-        }
+        report_secret(draft, unit, key, &args.join(" "));
         literals(&args)
     };
     let service = &unit.service;
@@ -207,6 +219,14 @@ pub(crate) fn command(
             (entrypoint, None)
         }
         (entrypoint, command) => (entrypoint, command),
+    }
+}
+
+/// Warns if the value of a key, which becomes part of the workload, contains a secret.
+fn report_secret(draft: &mut Draft<'_>, unit: &Unit, key: &str, text: &str) {
+    if draft.secret_values.are_revealed_by(text) {
+        let reason = "it contains a secret, which is written to the workload and not to `secrets/`";
+        draft.approximated(unit, key, reason, "pass it as a variable before you commit the export");
     }
 }
 
@@ -278,6 +298,12 @@ fn hook(draft: &mut Draft<'_>, unit: &Unit, key: &str) -> Option<Hook> {
         [] => return None,
         [one] => one.clone(),
         several => {
+            draft.approximated(
+                unit,
+                key,
+                "several hooks become one script, which needs /bin/sh in the image",
+                "",
+            );
             let lines = several.iter().map(shell_words::join);
             let line = lines.collect::<Vec<_>>().join(" && ");
             vec!["/bin/sh".to_owned(), "-c".to_owned(), line]

@@ -32,6 +32,9 @@ pub(crate) fn convert(draft: &mut Draft<'_>, unit: &Unit, job: &JobSpec) -> Vec<
         });
         return vec![(unit.name.clone(), cron_job(draft, unit, &Value::Null, job))];
     }
+    if triggers["manual"] == false {
+        draft.ignored(unit, "triggers.manual", "anyone who can create Jobs can run it", "");
+    }
     if times.len() > 1 {
         let reason = format!(
             "each of the {} schedules becomes its own CronJob, so their runs can overlap",
@@ -55,15 +58,31 @@ fn cron_job(draft: &mut Draft<'_>, unit: &Unit, time: &Value, job: &JobSpec) -> 
     let text = |key: &str| time.get(key).and_then(Value::as_str).map(str::to_owned);
     let cron = time.as_str().map(str::to_owned).or_else(|| text("cron"));
     let due = cron.and_then(|cron| schedule(draft, unit, cron, text("timezone")));
-    if text("concurrency").as_deref() == Some("queue") {
-        let reason = "a run that is due during another run is skipped instead of queued";
-        draft.approximated(unit, "triggers.schedule.concurrency", reason, "");
-    }
     let starting_deadline_seconds = match text("missed_fires").as_deref() {
         // Runs that are later than this are skipped.
         Some("skip") => Some(60),
         Some(_) | None => None,
     };
+    // With `Forbid`, Kubernetes starts a blocked run late, until its deadline.
+    let difference =
+        match (text("concurrency").as_deref() == Some("queue"), starting_deadline_seconds) {
+            (true, None) => None,
+            (true, Some(_)) => Some((
+                "a run that is queued for more than a minute is skipped",
+                "remove `missed_fires`",
+            )),
+            (false, None) => Some((
+                "a run that is due during another starts after it instead of being skipped",
+                "set `missed_fires: skip`",
+            )),
+            (false, Some(_)) => Some((
+                "a run that is due during another still starts if that ends within a minute",
+                "",
+            )),
+        };
+    if let Some((reason, remedy)) = difference.filter(|_| due.is_some()) {
+        draft.approximated(unit, "triggers.schedule.concurrency", reason, remedy);
+    }
     let (schedule, time_zone) = due.unzip();
     let spec = CronJobSpec {
         time_zone,

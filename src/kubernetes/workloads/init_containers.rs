@@ -8,13 +8,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::pod::Pod;
 use super::{container, waits};
 use crate::draft::Draft;
+use crate::names;
 use crate::object::{Container, PodSpec};
 use crate::unit::{Unit, Units};
-use muster_compose::project::{DependsOnCondition, Deploy};
+use muster_compose::project::{DependsOnCondition, Deploy, MountType};
+use muster_model::is_within;
 
 /// Adds the containers that prepare volumes, first, as Docker does that before anything starts. Gives each helper the
 /// resources of the container that it works for: a ResourceQuota requires some, and these do not raise the pod's total.
 pub(crate) fn finish(pod: &mut Pod, spec: &mut PodSpec) {
+    share_mounts(pod, spec);
     spec.init_containers.splice(..0, std::mem::take(&mut pod.preparers));
     let all = spec.init_containers.iter().chain(&spec.containers);
     let resources: BTreeMap<_, _> =
@@ -174,6 +177,35 @@ fn steps(draft: &mut Draft<'_>, unit: &Unit, pod: &mut Pod, containers: &mut Vec
         }
         let mut container = container::convert(draft, &step, pod);
         container.ports.clear();
+        let shared = unit
+            .service
+            .volumes
+            .iter()
+            .filter(|mount| matches!(mount.kind, MountType::Volume | MountType::Bind));
+        let targets = shared.filter_map(|mount| names::path(&mount.target)).collect();
+        pod.step_mounts.insert(container.name.clone(), (unit.name.clone(), targets));
         containers.push(container);
+    }
+}
+
+/// Gives each `pre_start` step the volumes and bind mounts of its service, unless it mounts something else there.
+fn share_mounts(pod: &Pod, spec: &mut PodSpec) {
+    for (step, (service, targets)) in &pod.step_mounts {
+        let services = spec
+            .init_containers
+            .iter()
+            .chain(&spec.containers)
+            .filter(|container| container.name == *service);
+        let mut shared: Vec<_> =
+            services.flat_map(|container| container.volume_mounts.clone()).collect();
+        let Some(step) = spec.init_containers.iter_mut().find(|container| container.name == *step)
+        else {
+            continue;
+        };
+        shared.retain(|mount| {
+            targets.iter().any(|target| is_within(&mount.mount_path, target))
+                && step.volume_mounts.iter().all(|own| own.mount_path != mount.mount_path)
+        });
+        step.volume_mounts.extend(shared);
     }
 }

@@ -24,6 +24,8 @@ pub(crate) struct Pod {
     pub(crate) unprepared: Vec<(VolumeMount, Initial)>,
     /// Those init containers.
     pub(crate) preparers: Vec<Container>,
+    /// By the container of each `pre_start` step: its service's container, and the mount paths that they share.
+    pub(crate) step_mounts: BTreeMap<String, (String, Vec<String>)>,
     pub(crate) writes_claim: bool,
     contents: Vec<Contents>,
     /// Files that should not belong to root.

@@ -118,7 +118,10 @@ fn options(draft: &mut Draft<'_>, unit: &Unit, context: &mut SecurityContext) {
             ("seccomp", "unconfined") => context.seccomp_profile = profile("Unconfined"),
             ("seccomp", "builtin") => context.seccomp_profile = profile("RuntimeDefault"),
             ("apparmor", "unconfined") => context.app_armor_profile = profile("Unconfined"),
-            ("apparmor", "docker-default") => context.app_armor_profile = profile("RuntimeDefault"),
+            ("apparmor", "docker-default") => {
+                draft.approximated(unit, "security_opt", "the nodes need AppArmor", "");
+                context.app_armor_profile = profile("RuntimeDefault");
+            }
             ("seccomp" | "apparmor", name) => {
                 let name = name.rsplit('/').next().unwrap_or(name).to_owned();
                 let reason = format!("the nodes need the profile `{name}`");
@@ -131,6 +134,12 @@ fn options(draft: &mut Draft<'_>, unit: &Unit, context: &mut SecurityContext) {
                 }
             }
             ("label", label) if is_selinux_label(label) => {
+                draft.approximated(
+                    unit,
+                    "security_opt",
+                    "only nodes with SELinux apply a label",
+                    "",
+                );
                 let (part, value) = label.split_once(':').unwrap_or((label, ""));
                 let linux = context.se_linux_options.get_or_insert_with(SeLinux::default);
                 match part {

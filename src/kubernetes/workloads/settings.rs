@@ -35,6 +35,16 @@ pub(crate) fn set(draft: &mut Draft<'_>, units: &[&Unit], spec: &mut PodSpec, po
             let reason = "containers outside the project do not exist on Kubernetes";
             draft.ignored(unit, "volumes_from", reason, "");
         }
+        if unit.service.shm_size.is_some()
+            && units.iter().any(|other| other.service.ipc == Some(format!("service:{}", unit.key)))
+        {
+            draft.approximated(
+                unit,
+                "shm_size",
+                "services that join its IPC namespace have another /dev/shm",
+                "",
+            );
+        }
         networks(draft, unit, pod);
     }
     let has_signal = |container: &crate::object::Container| {
@@ -89,6 +99,7 @@ fn namespaces(draft: &mut Draft<'_>, unit: &Unit, spec: &mut PodSpec) {
     }
     match service.ipc.as_deref() {
         Some("host") => spec.host_ipc = true,
+        Some("none") => draft.ignored(unit, "ipc", "a pod always has /dev/shm", ""),
         Some(mode) if mode.starts_with("container:") => report_external(draft, "ipc", mode),
         Some(_) | None => {}
     }

@@ -16,9 +16,29 @@ impl<'a> UpdatePolicy<'a> {
         Self(service.deploy.as_ref().and_then(|deploy| deploy.update_config.as_ref()))
     }
 
+    fn order(&self) -> Option<&str> {
+        self.0?.order.as_deref()
+    }
+
+    pub(super) fn starts_first(&self) -> bool {
+        self.order() == Some("start-first")
+    }
+
+    pub(super) fn stops_first(&self) -> bool {
+        self.order() == Some("stop-first")
+    }
+
+    /// Notes that a rolling update does not wait for terminating pods.
+    pub(super) fn report_overlap(&self, draft: &mut Draft<'_>, unit: &Unit) {
+        if self.stops_first() {
+            let reason = "a new pod starts while the old one is still stopping";
+            draft.approximated(unit, "deploy.update_config.order", reason, "");
+        }
+    }
+
     /// `is_alone`: two pods should not share the volume or port. `is_exclusive`: not even if the file asks for it.
     pub(super) fn strategy(&self, is_alone: bool, is_exclusive: bool) -> Strategy {
-        let starts_first = self.0.and_then(|config| config.order.as_deref()) == Some("start-first");
+        let starts_first = self.starts_first();
         if is_exclusive || (is_alone && !starts_first) {
             return Strategy { kind: "Recreate".to_owned(), rolling_update: None };
         }

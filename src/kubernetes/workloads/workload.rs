@@ -109,6 +109,7 @@ pub(crate) fn add(draft: &mut Draft<'_>, units: &Units, own: &[&Unit]) {
     for unit in own {
         report_restart(draft, unit, kind);
     }
+    report_deploy(draft, leader);
     if leader.service.other.get(GANG).is_some_and(|gang| gang != false) {
         let reason =
             "pods start independently, and get no rank, world size or address of the first";
@@ -178,11 +179,14 @@ fn body(
                 template.spec.host_network || ports.any(|port| port.host_port.is_some());
             // A new pod on another node could not attach the claim while the old one runs.
             let has_own_claim = draft.storage.of_pod(&unit.key).any(|data| !data.is_shared);
+            let is_alone = is_only_writer || has_own_claim || has_host_port;
             let strategy = update.strategy(
-                is_only_writer || has_own_claim || has_host_port,
+                is_alone || (update.stops_first() && !unit.is_replicated()),
                 is_only_writer && is_database(&unit.service),
             );
-            if strategy.rolling_update.is_none() {
+            if strategy.rolling_update.is_some() {
+                update.report_overlap(draft, unit);
+            } else if is_alone {
                 update.report_ignored(draft, unit);
             }
             let min_ready_seconds = update.min_ready_seconds();
@@ -220,6 +224,14 @@ fn body(
         Kind::DaemonSet => {
             let min_ready_seconds = update.min_ready_seconds();
             let update_strategy = update.daemon_set_strategy();
+            if update.starts_first() {
+                draft.ignored(
+                    unit,
+                    "deploy.update_config.order",
+                    "on each node, the old pod stops first",
+                    "",
+                );
+            }
             let spec = DaemonSetSpec { min_ready_seconds, update_strategy, selector, template };
             Body::DaemonSet { spec: Box::new(spec) }
         }
@@ -268,6 +280,16 @@ fn add_disruption_budget(draft: &mut Draft<'_>, unit: &Unit, labels: Map) {
     let selector = LabelSelector { match_labels: labels };
     let spec = DisruptionSpec { max_unavailable: Some(1), selector };
     draft.add(unit, &unit.name, Body::PodDisruptionBudget { spec });
+}
+
+fn report_deploy(draft: &mut Draft<'_>, unit: &Unit) {
+    let Some(deploy) = &unit.service.deploy else { return };
+    if deploy.mode.as_deref() == Some("global-job") {
+        draft.approximated(unit, "deploy.mode", "it runs once, not on every node", "");
+    }
+    for key in deploy.labels.keys().filter(|key| !crate::names::is_label_key(key)) {
+        draft.ignored(unit, "deploy.labels", format!("`{key}` is not a valid annotation key"), "");
+    }
 }
 
 fn report_restart(draft: &mut Draft<'_>, unit: &Unit, kind: Kind) {

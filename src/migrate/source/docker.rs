@@ -138,6 +138,8 @@ impl DockerCompose {
                     is_running(container).then(|| Problem::OneOff { name: name.to_owned() }),
                 );
             }
+            let variables = items(&container["Config"]["Env"]).map(|pair| text(pair).to_owned());
+            inventory.environments.entry(service.to_owned()).or_default().extend(variables);
             inventory.running.extend(is_running(container).then(|| service.to_owned()));
         }
         for mount in items(&container["Mounts"]) {

@@ -43,6 +43,12 @@ impl Wanted<'_> {
         let unknown =
             inventory.running.iter().filter(|key| !self.project.services.contains_key(*key));
         found.problems.extend(unknown.map(|key| Problem::NotExported { service: key.clone() }));
+        found.notes.extend(
+            inventory
+                .environments
+                .iter()
+                .filter_map(|(key, running)| self.changed_variables(key, running)),
+        );
         let mut claimed = BTreeSet::new();
         for copy in self.data {
             let (storage, places) = self.find(&copy.source, inventory, exists);
@@ -57,6 +63,20 @@ impl Wanted<'_> {
         let unknown = self.leave_behind.iter().filter(|name| !found.skipped.contains(*name));
         found.problems.extend(unknown.map(|name| Problem::UnknownData { name: name.clone() }));
         found
+    }
+
+    /// Returns a note if the file has other values than the running service, as with a forgotten `--env-file`.
+    fn changed_variables(&self, key: &str, running: &BTreeSet<String>) -> Option<String> {
+        let wanted = self.project.services.get(key)?.environment.iter();
+        let changed = wanted.filter(|(name, value)| {
+            value.as_ref().is_some_and(|value| !running.contains(&format!("{name}={value}")))
+        });
+        let names = changed
+            .map(|(name, _)| format!("`{name}`"))
+            .reduce(|all, name| format!("{all}, {name}"))?;
+        Some(format!(
+            "service `{key}` will get new values for {names}; if you did not change them, use the same `--env-file` as for `up`"
+        ))
     }
 
     /// Returns the data as the user knows it, and its copies.

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::objects::{
-    CLAIM, HELPER_LABEL, OWNER_ANNOTATION, annotation, claim_size, kind, label, mounted_claims,
-    name, of_kind, pod_spec, quantity, replicas,
+    CLAIM, HELPER_LABEL, annotation, claim_size, kind, label, mounted_claims, name, of_kind,
+    pod_spec, quantity, replicas,
 };
 use crate::error::Problem;
 use crate::program::{items, text};
-use muster_kubernetes::COPIED_ANNOTATION;
+use muster_kubernetes::{COPIED_ANNOTATION, OWNER_ANNOTATION};
 
 /// The oldest version that charts accept.
 const MINOR_MIN: u32 = 29;
@@ -61,8 +61,11 @@ pub(crate) fn existing(object: &Value, instance: &str, is_helm: bool) -> Option<
     // Helm would refuse to take over the object, but only after the source has stopped.
     let is_own = label(object, "instance") == instance
         && !(is_helm && label(object, "managed-by") == "muster");
-    let is_allowed =
-        matches!(kind(object), "Namespace" | CLAIM) || pod_spec(object).is_none() && is_own;
+    let is_allowed = match kind(object) {
+        "Namespace" => true,
+        CLAIM => ["", instance].contains(&label(object, "instance")),
+        _ => pod_spec(object).is_none() && is_own,
+    };
     (!is_allowed).then(|| Problem::Exists { object: format!("{}/{}", kind(object), name(object)) })
 }
 

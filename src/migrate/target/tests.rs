@@ -3,11 +3,11 @@
 use serde_json::{Value, json};
 
 use super::checks::{self, Access};
-use super::objects::{self, HELPER_LABEL, OWNER_ANNOTATION};
+use super::objects::{self, HELPER_LABEL};
 use super::pull_secret::registries;
 use super::readiness::{Readiness, addresses};
 use crate::error::Problem;
-use muster_kubernetes::COPIED_ANNOTATION;
+use muster_kubernetes::{COPIED_ANNOTATION, OWNER_ANNOTATION};
 
 fn workload(kind: &str, name: &str, claims: &[&str]) -> Value {
     let volumes: Value =

@@ -14,6 +14,7 @@ const UNDO_REMEDY: &str = "go back with `kubectl rollout undo`";
 const RESTART_BACKOFF: &str = "the backoff grows with each restart, up to 5 minutes";
 const BUILD: &str = "build the image first: MIGRATION.md has the command";
 const DEVICE: &str = "pods get devices from a device plugin, by its resource name";
+const GPU: &str = "nodes need the vendor's device plugin, and pods do not share a GPU";
 const SWARM_ONLY: &str = "only Swarm uses it";
 const DRIVER: &str = "drivers are Swarm plugins";
 
@@ -113,6 +114,7 @@ pub(super) const CELLS: &[(&str, Cell)] = &[
     ("services.*.domainname", ignored("the cluster sets the domain of pods", "")),
     ("services.*.env_file", LOADED),
     ("services.*.extends", LOADED),
+    ("services.*.gpus", approximated(GPU, "")),
     ("services.*.healthcheck.disable", informational("the pod gets no readiness probe")),
     (
         "services.*.external_links",
@@ -141,6 +143,7 @@ pub(super) const CELLS: &[(&str, Cell)] = &[
             "use `--publish load-balancer`, an Ingress, or `kubectl port-forward`",
         ),
     ),
+    ("services.*.pre_stop", approximated("its time counts towards `stop_grace_period`", "")),
     ("services.*.profiles", LOADED),
     (
         "services.*.provider",
@@ -170,15 +173,24 @@ pub(super) const CELLS: &[(&str, Cell)] = &[
     ("services.*.volumes.bind.create_host_path", informational("folders on nodes are not created")),
     ("services.*.volumes.bind.recursive", ignored(NO_FIELD, "")),
     ("services.*.volumes.bind.selinux", ignored("the runtime labels volumes", "")),
+    ("services.*.volumes.image", approximated("nodes need the feature `ImageVolume`", "")),
     ("services.*.volumes.tmpfs.mode", ignored(NO_FIELD, "")),
     ("services.*.volumes.volume.labels", ignored("labels come from the top level", "")),
     // `deploy`.
+    (
+        "services.*.deploy.placement.preferences",
+        approximated(
+            "the scheduler weighs them against other criteria, and nodes need the label",
+            "",
+        ),
+    ),
     ("services.*.deploy.rollback_config", ignored("rollbacks use `update_config`", "")),
     ("services.*.deploy.resources.limits.pids", ignored("it is a kubelet setting", "")),
     (
         "services.*.deploy.resources.reservations.generic_resources",
         ignored("nodes do not declare such resources", "label the nodes"),
     ),
+    ("services.*.deploy.resources.reservations.devices", approximated(GPU, "")),
     ("services.*.deploy.restart_policy.delay", ignored(RESTART_BACKOFF, "")),
     (
         "services.*.deploy.restart_policy.max_attempts",
@@ -187,4 +199,8 @@ pub(super) const CELLS: &[(&str, Cell)] = &[
     ("services.*.deploy.restart_policy.window", ignored(RESTART_BACKOFF, "")),
     ("services.*.deploy.update_config.failure_action", ignored(NO_ROLLBACK, UNDO_REMEDY)),
     ("services.*.deploy.update_config.max_failure_ratio", ignored(NO_ROLLBACK, UNDO_REMEDY)),
+    (
+        "services.*.deploy.update_config.monitor",
+        approximated("each new pod must stay ready this long before the update continues", ""),
+    ),
 ];

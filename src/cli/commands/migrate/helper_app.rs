@@ -119,7 +119,8 @@ pub(super) async fn remove(app: &AppName, context: &Context) -> Result<(), CliEr
     match if_found(context.client().revision(&app).await)?.filter(|one| one.intent == Intent::Run) {
         None => Ok(()),
         Some(revision) if revision.origin.command == COMMAND => {
-            down::remove(&app, false, Wait::Ready(TIMEOUT), context).await.map(drop)
+            // All its volumes are external, so none is deleted. An app that is merely down would still reserve them.
+            down::remove(&app, true, Wait::Ready(TIMEOUT), context).await.map(drop)
         }
         Some(_) => Err(CliError::user(format!("the migration needs the name of app `{app}`"))
             .hint(format!("remove it with `muster down -p {app}`"))),

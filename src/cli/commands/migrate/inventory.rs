@@ -31,6 +31,14 @@ pub(super) async fn read(client: &Client, app: &AppName) -> Result<Inventory, Cl
         let revision = client.revision(&other.app).await?;
         if other.app == *app {
             inventory.last_start = format!("{:020}", revision.sequence);
+            for (service, deployment) in &revision.deployments {
+                let variables = deployment
+                    .container
+                    .environment
+                    .iter()
+                    .map(|(name, value)| format!("{name}={value}"));
+                inventory.environments.insert(service.to_string(), variables.collect());
+            }
         }
         for replica in
             client.app(&other.app).await?.replicas.iter().filter(|one| !one.host.is_empty())
