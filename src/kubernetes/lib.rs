@@ -49,7 +49,8 @@ pub use disk::{CONTENT_MAX, Disk, Found, Permissions, RealDisk};
 pub use image::dockerfile_instructions;
 pub use inputs::{Format, Inputs};
 pub use migration::{
-    BuiltImage, COPIED_ANNOTATION, DataCopy, DataSource, HELPER_IMAGE, Migration, OWNER_ANNOTATION,
+    APPLIED_ANNOTATION, BuiltImage, COPIED_ANNOTATION, DataCopy, DataSource, HELPER_IMAGE,
+    Migration,
 };
 pub use names::label;
 pub use quantity::parse as parse_quantity;

@@ -7,8 +7,8 @@ pub const HELPER_IMAGE: &str = "busybox:1.37";
 /// Marks a claim that has received its data. Copying again would destroy newer data.
 pub const COPIED_ANNOTATION: &str = "muster.dev/copied";
 
-/// The id of the migration that may overwrite a claim. Exports reset it, because pods may write after any apply.
-pub const OWNER_ANNOTATION: &str = "muster.dev/migration";
+/// Every apply puts this on its claims. A migration that has removed it can tell whether pods may have written since.
+pub const APPLIED_ANNOTATION: &str = "muster.dev/applied";
 
 /// Everything that has to happen around the first apply.
 #[derive(Debug, Clone, Default, PartialEq)]

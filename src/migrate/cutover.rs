@@ -16,7 +16,7 @@ use crate::target::helpers::Helpers;
 use crate::target::kubectl::POLL_INTERVAL;
 use crate::target::objects::{label, name, of_kind, selector};
 use crate::target::readiness::{Readiness, addresses, blocking_container};
-use muster_kubernetes::{COPIED_ANNOTATION, OWNER_ANNOTATION, SECRET_VALUES};
+use muster_kubernetes::{APPLIED_ANNOTATION, COPIED_ANNOTATION, SECRET_VALUES};
 
 /// Time for which the project must stay ready. Without a health check, a pod is ready just before it crashes.
 const WATCH_TIME: Duration = Duration::from_secs(5);
@@ -152,13 +152,7 @@ impl Cutover<'_> {
         {
             return Err(Problem::ClaimLost { claim: claim.clone() }.into());
         }
-        self.record
-            .target
-            .annotate(
-                &filled,
-                &[&format!("{COPIED_ANNOTATION}=true"), &format!("{OWNER_ANNOTATION}=none")],
-            )
-            .await?;
+        self.record.target.annotate(&filled, &[&format!("{COPIED_ANNOTATION}=true")]).await?;
         self.frontend.show(Event::Status("applying the objects"));
         self.apply().await?;
         self.frontend.show(Event::Message("applied the objects"));
@@ -344,10 +338,7 @@ impl Cutover<'_> {
             target
                 .annotate(
                     &self.filled_claims().await?,
-                    &[
-                        &format!("{COPIED_ANNOTATION}-"),
-                        &format!("{OWNER_ANNOTATION}={}", self.record.id),
-                    ],
+                    &[&format!("{COPIED_ANNOTATION}-"), &format!("{APPLIED_ANNOTATION}-")],
                 )
                 .await?;
         } else if !self.record.claims.is_empty() {

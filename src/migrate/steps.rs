@@ -17,9 +17,9 @@ use crate::source::Inventory;
 use crate::source::settings::Settings;
 use crate::target::checks::{self, Access};
 use crate::target::helpers::{Helpers, once_settled};
-use crate::target::objects::{self, CLAIM, CLAIMS_FOLDER, name, of_kind};
+use crate::target::objects::{self, CLAIM, CLAIMS_FOLDER, OWNER_ANNOTATION, name, of_kind};
 use crate::transfer::{Pass, Transfer, Tree};
-use muster_kubernetes::{Disk, OWNER_ANNOTATION, RealDisk};
+use muster_kubernetes::{APPLIED_ANNOTATION, Disk, RealDisk};
 
 /// Maximum number of passes before the stop. Each sends what changed during the one before.
 const LIVE_PASSES_MAX: usize = 3;
@@ -188,7 +188,15 @@ impl Steps<'_> {
             if tree(claim, "", None).has_files().await? {
                 return Err(Problem::ClaimHasData { claim: claim.clone() }.into());
             }
-            target.annotate(&[claim], &[&format!("{OWNER_ANNOTATION}={}", record.id)]).await?;
+            target
+                .annotate(
+                    &[claim],
+                    &[
+                        &format!("{OWNER_ANNOTATION}={}", record.id),
+                        &format!("{APPLIED_ANNOTATION}-"),
+                    ],
+                )
+                .await?;
         }
         let exported: Vec<&str> =
             names.into_iter().filter(|claim| exported_claims.contains(*claim)).collect();

@@ -11,7 +11,7 @@ use crate::service::{has_multiple_pods, is_database, is_global};
 use crate::unit::{Unit, Units};
 use crate::workloads::replicas;
 use crate::workloads::task::Task;
-use crate::{OWNER_ANNOTATION, Options, names};
+use crate::{APPLIED_ANNOTATION, Options, names};
 use muster_compose::project::{Volume as Declared, parse_bytes};
 use muster_translate::Verdict;
 use muster_translate::extensions::standby;
@@ -330,7 +330,7 @@ pub(crate) fn add(draft: &mut Draft<'_>) {
                 .object
                 .metadata
                 .annotations
-                .insert(OWNER_ANNOTATION.to_owned(), "none".to_owned());
+                .insert(APPLIED_ANNOTATION.to_owned(), "true".to_owned());
         }
         if let Some(declared) = declared {
             report_options(draft, &source, declared);

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::objects::{
-    CLAIM, HELPER_LABEL, annotation, claim_size, kind, label, mounted_claims, name, of_kind,
-    pod_spec, quantity, replicas,
+    CLAIM, HELPER_LABEL, OWNER_ANNOTATION, annotation, claim_size, kind, label, mounted_claims,
+    name, of_kind, pod_spec, quantity, replicas,
 };
 use crate::error::Problem;
 use crate::program::{items, text};
-use muster_kubernetes::{COPIED_ANNOTATION, OWNER_ANNOTATION};
+use muster_kubernetes::{APPLIED_ANNOTATION, COPIED_ANNOTATION};
 
 /// The oldest version that charts accept.
 const MINOR_MIN: u32 = 29;
@@ -99,7 +99,9 @@ pub(crate) fn claim(
             pod: name(pod).to_owned(),
         });
     }
-    Ok(if annotation(claim, OWNER_ANNOTATION) == Some(id) { Access::Own } else { Access::IfEmpty })
+    let is_own = annotation(claim, OWNER_ANNOTATION) == Some(id)
+        && annotation(claim, APPLIED_ANNOTATION).is_none();
+    Ok(if is_own { Access::Own } else { Access::IfEmpty })
 }
 
 pub(crate) fn size(claim: &Value, bytes: u64) -> Option<Problem> {

@@ -8,6 +8,8 @@ use crate::program::{items, text};
 use muster_kubernetes::{HELPER_IMAGE, parse_quantity};
 
 pub(crate) const CLAIM: &str = "PersistentVolumeClaim";
+/// The annotation of claims with the id of the migration that fills them.
+pub(crate) const OWNER_ANNOTATION: &str = "muster.dev/migration";
 /// The label of temporary pods, with the project.
 pub(crate) const HELPER_LABEL: &str = "muster.dev/migrating";
 /// The folder in which a helper pod mounts each claim by name.

@@ -3,11 +3,11 @@
 use serde_json::{Value, json};
 
 use super::checks::{self, Access};
-use super::objects::{self, HELPER_LABEL};
+use super::objects::{self, HELPER_LABEL, OWNER_ANNOTATION};
 use super::pull_secret::registries;
 use super::readiness::{Readiness, addresses};
 use crate::error::Problem;
-use muster_kubernetes::{COPIED_ANNOTATION, OWNER_ANNOTATION};
+use muster_kubernetes::COPIED_ANNOTATION;
 
 fn workload(kind: &str, name: &str, claims: &[&str]) -> Value {
     let volumes: Value =
@@ -39,6 +39,8 @@ fn claim_is_only_overwritten_by_its_migration_before_it_is_used() {
     assert_eq!(check(json!({OWNER_ANNOTATION: "1"}), helper()), Ok(Access::Own));
     assert_eq!(check(json!({OWNER_ANNOTATION: "2"}), helper()), Ok(Access::IfEmpty));
     assert_eq!(check(json!({}), helper()), Ok(Access::IfEmpty));
+    let applied = json!({OWNER_ANNOTATION: "1", muster_kubernetes::APPLIED_ANNOTATION: "true"});
+    assert_eq!(check(applied, helper()), Ok(Access::IfEmpty));
     let live = check(json!({OWNER_ANNOTATION: "1", COPIED_ANNOTATION: ""}), helper());
     assert!(matches!(live, Err(Problem::ClaimLive { .. })));
     let mounted = check(json!({OWNER_ANNOTATION: "1"}), json!({}));
