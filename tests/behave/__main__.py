@@ -69,7 +69,23 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--again", action="store_true", help="run those again that were not the same")
     default = lab.REPOSITORY / "target/debug/muster"
     parser.add_argument("--muster", type=pathlib.Path, default=os.environ.get("MUSTER", default), help="the program")
-    return parser.parse_args()
+    group = parser.add_argument_group("with --target kubernetes")
+    group.add_argument("--kompose", default=os.environ.get("KOMPOSE"), help="convert with this program, not muster")
+    group.add_argument(
+        "--reference",
+        type=pathlib.Path,
+        default=os.environ.get("REFERENCE") or None,
+        help="results of another run, whose observations of Docker Compose are reused",
+    )
+    group.add_argument("--jobs", type=int, choices=range(1, 13), default=6, metavar="N", help="files at a time (6)")
+    options = parser.parse_args()
+    if (options.kompose or options.reference) and options.target != "kubernetes":
+        parser.error("--kompose and --reference need --target kubernetes")
+    if options.reference and not options.reference.is_file():
+        parser.error(f"--reference: no such file: {options.reference}")
+    if options.kompose:
+        options.kompose = shutil.which(options.kompose) or parser.error(f"no such program: {options.kompose}")
+    return options
 
 
 def run(hosts: lab.Lab, compose: str, wanted: list[File]) -> Iterator[Result]:

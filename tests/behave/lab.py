@@ -66,6 +66,7 @@ class Lab:
         kept = ("PATH", "HOME", "TMPDIR", "MUSTER_LAB_DIR", "MUSTER_LAB_NET", "MUSTER_IMAGE_CACHE")
         self.environment = {name: os.environ[name] for name in kept if name in os.environ}
         self.environment |= {"MUSTER_LAB_NAME": os.environ.get("MUSTER_LAB_NAME", "behave"), "NO_COLOR": "1"}
+        self.addresses: dict[str, str] = {}
 
     def __enter__(self) -> Lab:
         self.script("lab.sh", "down").success("removing an earlier lab")
@@ -120,7 +121,9 @@ class Lab:
         return self.script("lab.sh", "exec", host, *limited, within=within + 10)
 
     def address(self, host: str) -> str:
-        return self.script("lab.sh", "addr", host).success("the address of a host")
+        if host not in self.addresses:
+            self.addresses[host] = self.script("lab.sh", "addr", host).success("the address of a host")
+        return self.addresses[host]
 
     def build_image(self, host: str) -> None:
         self.script("images.sh", "load", host, BASE_IMAGE, within=1200).success(f"loading {BASE_IMAGE}")

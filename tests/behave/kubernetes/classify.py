@@ -19,8 +19,6 @@ from adapt import Model
 from compare import Difference
 from sides import SILENT, Observation
 
-from kubernetes.deploy import storage_class
-
 HEADING = "### Inherent differences"
 # Settings in Docker, which no probe can see.
 NOT_COMPARED = ("logging", "stop signal")
@@ -79,6 +77,7 @@ class Finding:
 class Comparison:
     """One version of a project on both sides."""
 
+    storage_class: str
     model: Model
     report: list[Model]
     compose: Observation
@@ -129,7 +128,7 @@ class Comparison:
         if (host := host_of(one)) in (f"{self.model['name']}-{other}-1" for other in self.model["services"]):
             name = name if host in json.dumps(self.model) else name.replace(host, "PROJECT-SERVICE-1")
         is_volume = any(name == f"files/{m['target']}/." for m in service.get("volumes", []) if m["type"] == "volume")
-        if is_volume and storage_class(self.model) == "standard":
+        if is_volume and self.storage_class == "standard":
             name = "files/VOLUME-OF-CLASS-standard"
         for properties, compose, kubernetes, unless, reason in inherent_rows():
             if (

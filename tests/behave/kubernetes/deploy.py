@@ -15,7 +15,7 @@ from adapt import Model
 from lab import Done, Lab
 from sides import SILENT, Observation
 
-from kubernetes.node import HOST, Node
+from kubernetes.node import HOST, SHORT_LIVED, Node
 from kubernetes.versions import Versions
 
 READY_S = 300
@@ -37,7 +37,6 @@ class Deployment:
         self.lab = hosts
         self.versions = versions
         self.model = versions.models[0]
-        self.address = hosts.address(HOST)
 
     def up(self, number: int) -> None:
         raise NotImplementedError
@@ -50,8 +49,8 @@ class Deployment:
         raise NotImplementedError
 
     def entrances(self, ports: list[str]) -> dict[str, str]:
-        """Returns the port of the host for each published port that has one."""
-        return {port: port for port in ports}
+        """Returns `ADDRESS:PORT` for each published port that can be reached from outside."""
+        return {port: f"{self.lab.address(HOST)}:{port}" for port in ports}
 
     def observe(self, is_enough: Callable[[list[Observation]], bool]) -> list[Observation]:
         """Returns an observation for each version, up to the first that does not run."""
@@ -79,9 +78,11 @@ class Deployment:
         return rounds
 
     def ask(self, question: str, containers: list[Model]) -> Any:
-        if not containers:
-            return []
-        return self.lab.look(HOST, "ask", question, *(f"{one['id']}={one['service']}" for one in containers))
+        answers: dict[str, Model | None] = {}
+        for host in {one.get("host", HOST) for one in containers}:
+            local = {one["id"]: one["service"] for one in containers if one.get("host", HOST) == host}
+            answers.update(zip(local, self.lab.look(host, "ask", question, *map("=".join, local.items()))))
+        return [answers[one["id"]] for one in containers]
 
     def look(self, seen: Observation) -> list[Model]:
         containers: list[Model] = portable(self.containers(), self.versions)
@@ -90,17 +91,20 @@ class Deployment:
             container["seen"] = container["seen"] or {SILENT: container["state"]}
             seen.services.setdefault(container["service"], []).append(container["seen"])
         ports = list(sides.published_ports(self.model))
-        targets = {port: f"{self.address}:{entrance}" for port, entrance in self.entrances(ports).items()}
+        targets = self.entrances(ports) if ports else {}
         answers = self.lab.look(lab.OUTSIDE, "reach", *targets.values()) if targets else {}
         seen.published = {port: {HOST: answers.get(targets.get(port), "refused")} for port in ports}
         return containers
 
     def typed(self, program: str, *words: object) -> Done:
         """Runs Docker Compose or muster on the project."""
+        return self.run(program, "-f", self.versions.file, "--project-directory", self.versions.folder, *words)
+
+    def run(self, *words: object) -> Done:
+        """Runs a program with the variables of the project."""
         variables = {"PATH": self.lab.environment["PATH"], "HOME": lab.PRIVATE, **self.versions.project.variables}
         assignments = [f"{name}={value}" for name, value in variables.items()]
-        options = ["-f", self.versions.file, "--project-directory", self.versions.folder]
-        return self.lab.run(HOST, "env", "-i", *assignments, program, *options, *words, within=READY_S)
+        return self.lab.run(HOST, "env", "-i", *SHORT_LIVED, *assignments, *words, within=READY_S)
 
 
 class Compose(Deployment):
@@ -148,21 +152,29 @@ class Export(Deployment):
         self.node.tag(set(images.values()))
         self.versions.write(number, images)
         self.reports.append([])
-        storage = ["--storage-class", storage_class(self.model)]
-        exported = json.loads(
-            output(self.typed(self.lab.muster, "export", *EXPORT_OPTIONS, *storage, "-o", self.folder))
-        )
-        self.reports[-1] += [row for row in portable(exported["keys"], self.versions) if row["verdict"] != "done"]
         if number == 0:
-            self.node.create_namespace(self.namespace)
-            self.create_external_claims()
-        output(self.node.exec("env", "-C", self.folder, "sh", "apply.sh", "--namespace", self.namespace))
+            self.node.create_namespace(self.namespace, self.needs_one_node() and not has_global_service(self.model))
+        self.apply(number)
         deadline = time.monotonic() + READY_S
         while reason := next(self.pending(), None):
             if time.monotonic() > deadline:
                 warnings = [event["message"] for event in self.items("events") if event["type"] == "Warning"]
                 raise Failed(f"not ready after {READY_S} s: {reason}: {warnings[-3:]}")
             time.sleep(POLL_INTERVAL_S)
+
+    def apply(self, number: int) -> None:
+        storage = ["--storage-class", storage_class(self.model)]
+        exported = json.loads(
+            output(self.typed(self.lab.muster, "export", *EXPORT_OPTIONS, *storage, "-o", self.folder))
+        )
+        self.reports[-1] += [row for row in portable(exported["keys"], self.versions) if row["verdict"] != "done"]
+        if number == 0:
+            self.create_external_claims()
+        output(self.node.exec("env", "-C", self.folder, "sh", "apply.sh", "--namespace", self.namespace))
+
+    def needs_one_node(self) -> bool:
+        """Returns true if a service sees the name of its host, which must be that of Docker Compose's host."""
+        return any("host" in (one.get("network_mode"), one.get("uts")) for one in self.model["services"].values())
 
     def down(self) -> None:
         self.node.delete_namespace(self.namespace)
@@ -195,7 +207,9 @@ class Export(Deployment):
             yield "new pods"
 
     def containers(self) -> list[Model]:
-        found = [container for pod in self.items("pods") for container in self.probes(pod)]
+        # Docker Compose runs a `global` service once.
+        pods = [pod for pod in self.items("pods") if not is_daemon(pod) or pod["spec"].get("nodeName") == HOST]
+        found = [container for pod in pods for container in self.probes(pod)]
         for container, answer in zip(found, self.ask("look", found)):
             container["seen"] = answer or self.last_words(container["log"])
             if container["seen"]:
@@ -217,6 +231,7 @@ class Export(Deployment):
             if variables.get("PROBE") and spec.get("command", ["python3"])[0] == "python3":
                 yield {
                     "id": status.get("containerID", "").rpartition("/")[2],
+                    "host": pod["spec"]["nodeName"],
                     "service": json.loads(bytes.fromhex(variables["PROBE"].replace(".", "")))["service"],
                     "state": " ".join(status["state"]),
                     "labels": metadata["labels"] | metadata.get("annotations", {}),
@@ -231,21 +246,30 @@ class Export(Deployment):
             return None
 
     def entrances(self, ports: list[str]) -> dict[str, str]:
-        """The lab has no load balancer, so this returns the node ports to which one would forward."""
-        declared = [port for service in self.items("services") for port in service["spec"].get("ports", [])]
-        containers = [one for pod in self.items("pods") for one in pod["spec"]["containers"]]
+        """The lab has no load balancer, so this returns where one would forward: the port of a node with a pod."""
+        services = [service["spec"] for service in self.items("services")]
         found = {}
-        for port in declared + [port for one in containers for port in one.get("ports", [])]:
-            if entrance := port.get("nodePort") or port.get("hostPort"):
-                suffix = "/udp" if port["protocol"] == "UDP" else ""
-                found[f"{port.get('port', entrance)}{suffix}"] = f"{entrance}{suffix}"
+        for pod in self.items("pods"):
+            labels = pod["metadata"]["labels"].items()
+            selecting = [one for one in services if one.get("selector", {}).items() <= labels]
+            for port in (port for one in selecting + pod["spec"]["containers"] for port in one.get("ports", [])):
+                if (entrance := port.get("nodePort") or port.get("hostPort")) and "hostIP" in pod["status"]:
+                    suffix = "/udp" if port["protocol"] == "UDP" else ""
+                    found[f"{port.get('port', entrance)}{suffix}"] = f"{pod['status']['hostIP']}:{entrance}{suffix}"
         return {port: found[port] for port in ports if port in found}
 
 
 def storage_class(model: Model) -> str:
     """Prefers `disk`, whose new volumes belong to root and contain `lost+found`. Nodes cannot share those."""
-    is_global = any((service.get("deploy") or {}).get("mode") == "global" for service in model["services"].values())
-    return "standard" if is_global else "disk"
+    return "standard" if has_global_service(model) else "disk"
+
+
+def has_global_service(model: Model) -> bool:
+    return any((service.get("deploy") or {}).get("mode") == "global" for service in model["services"].values())
+
+
+def is_daemon(pod: Model) -> bool:
+    return any(owner["kind"] == "DaemonSet" for owner in pod["metadata"].get("ownerReferences", []))
 
 
 def portable(value: Any, versions: Versions) -> Any:

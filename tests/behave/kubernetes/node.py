@@ -1,4 +1,4 @@
-"""The two labs: a host with Docker, and the node of `tests/lab/kubernetes.sh`. Knows nothing of Compose files."""
+"""The labs: hosts with Docker, and the cluster of `tests/lab/kubernetes.sh`. Knows nothing of Compose files."""
 
 from __future__ import annotations
 
@@ -15,12 +15,18 @@ from lab import Done, Lab
 
 HOST = "h1"
 CONTAINERD = ["ctr", "--address", "/run/cri/containerd.sock", "--namespace", "k8s.io"]
+# Saves CPU time in Go programs that end within seconds.
+SHORT_LIVED = ["GOGC=800", "GOMAXPROCS=1"]
 # Includes the download of Kubernetes.
 START_S = 1200
 
 
 class DockerHost(Lab):
-    """One host, for Docker Compose."""
+    """One host for Docker Compose. Each is a lab of its own, so that all have the same name and address."""
+
+    def __init__(self, muster: pathlib.Path, number: int) -> None:
+        super().__init__(muster)
+        self.environment["MUSTER_LAB_NAME"] += f"-{number}"
 
     def set_up(self) -> None:
         self.script("lab.sh", "up", "1").success("starting the lab")
@@ -29,7 +35,7 @@ class DockerHost(Lab):
 
 
 class Node(Lab):
-    """Kubernetes with one node. `MUSTER_KUBERNETES` names a running one, which is left running."""
+    """Kubernetes with one node. `MUSTER_KUBERNETES` names a running cluster of any size, which is left running."""
 
     def __init__(self, muster: pathlib.Path) -> None:
         super().__init__(muster)
@@ -38,6 +44,7 @@ class Node(Lab):
         # Downloads may need the user's proxy.
         self.environment = {**os.environ, **self.environment, "MUSTER_LAB_NAME": name}
         self.socket = ""
+        self.hosts: list[str] = []
         self.started: list[tuple[str, str]] = []
         self.namespaces: set[str] = set()
         self.images: set[str] = set()
@@ -68,27 +75,32 @@ class Node(Lab):
             self.script("kubernetes.sh", "up", within=START_S).success("starting Kubernetes")
         self.build_image(HOST)
         self.script("kubernetes.sh", "import", lab.IMAGE, within=START_S).success("importing the probe's image")
-        self.start_surroundings([HOST])
         self.socket = self.script("kubernetes.sh", "socket").success("finding the API")
+        self.hosts = [node["metadata"]["name"] for node in self.api("GET", "/api/v1/nodes")["items"]]
+        self.start_surroundings(self.hosts)
 
     def start(self, host: str, name: str, *words: object) -> None:
         super().start(host, f"behave-{name}", *words)
         self.started.append((host, f"behave-{name}"))
 
     def exec(self, *words: object) -> Done:
-        return self.script("kubernetes.sh", "exec", *map(str, words))
+        return self.script("kubernetes.sh", "exec", "env", *SHORT_LIVED, *map(str, words))
 
     def tag(self, images: set[str]) -> None:
         """Gives the probe's image further names."""
         if new := images - self.images:
-            self.exec(*CONTAINERD, "images", "tag", "--force", f"docker.io/library/{lab.IMAGE}", *new).success(
-                "tagging"
-            )
+            command = [*CONTAINERD, "images", "tag", "--force", f"docker.io/library/{lab.IMAGE}", *new]
+            for host in self.hosts:
+                self.run(host, *command).success("tagging the probe's image")
             self.images |= new
 
-    def create_namespace(self, name: str) -> None:
+    def create_namespace(self, name: str, is_pinned: bool) -> None:
+        """Creates a namespace. All pods of a pinned one run on the first node."""
+        selector = {"scheduler.alpha.kubernetes.io/node-selector": f"kubernetes.io/hostname={HOST}"}
         self.namespaces.add(name)
-        self.api("POST", "/api/v1/namespaces", {"metadata": {"name": name}})
+        self.api(
+            "POST", "/api/v1/namespaces", {"metadata": {"name": name, "annotations": selector if is_pinned else {}}}
+        )
 
     def delete_namespace(self, name: str) -> None:
         self.request("DELETE", f"/api/v1/namespaces/{name}")

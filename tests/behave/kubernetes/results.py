@@ -11,6 +11,7 @@ import report
 from adapt import Model
 from sides import SILENT, Observation
 
+from kubernetes import deploy, effects
 from kubernetes.classify import Comparison, Finding, Verdict
 
 
@@ -19,6 +20,7 @@ class Result:
     """All that was seen of one file, so that changed rules need no new run."""
 
     file: str
+    converter: str = "muster"
     left_out: str = ""
     omitted: list[str] = dataclasses.field(default_factory=list)
     # These have an entry for each version of the project.
@@ -29,7 +31,14 @@ class Result:
 
     def rounds(self) -> list[list[Finding]]:
         rounds = zip(self.models, self.reports, self.compose, self.kubernetes)
-        return [Comparison(*one).findings() for one in rounds]
+        return [Comparison(self.storage_class(), *one).findings() for one in rounds]
+
+    def storage_class(self) -> str:
+        return deploy.storage_class(self.models[0]) if self.converter == "muster" else "standard"
+
+    def effects(self) -> set[str]:
+        found = (effects.of(one.difference) for one in self.findings() if one.verdict is not Verdict.INHERENT)
+        return set(filter(None, found))
 
     def findings(self) -> list[Finding]:
         return list(dict.fromkeys(one for found in self.rounds() for one in found))
@@ -73,6 +82,8 @@ def progress(position: str, result: Result) -> None:
         f"{sum(sum(seen.seconds.values()) for seen in side):.0f} s" for side in (result.compose, result.kubernetes)
     ]
     verdict = f"{counts[Verdict.REPORTED]} reported, {counts[Verdict.UNREPORTED]} unreported"
+    if result.converter != "muster":
+        verdict = result.kubernetes[-1].error or f"{counts[Verdict.UNREPORTED]} differences"
     print(f"{position} {result.file}: {verdict} ({' and '.join(times)})", flush=True)
 
 
@@ -100,7 +111,21 @@ def summary(results: list[Result]) -> int:
     )
     for verdict in Verdict:
         report.table_of(f"{verdict.name.lower()} differences, in files", causes[verdict])
+    print_effects(compared)
     return counts[Verdict.UNREPORTED]
+
+
+def kompose_summary(results: list[Result]) -> None:
+    """Prints the counts without calling anything unreported, since the warnings of Kompose are not evaluated."""
+    compared = [result for result in results if not result.left_out]
+    n_same = sum(result.verdict() is Verdict.INHERENT for result in compared)
+    print(f"\n{len(results)} files: {n_same} with only inherent differences, {len(results) - len(compared)} left out")
+    print_effects(compared)
+
+
+def print_effects(compared: list[Result]) -> None:
+    found = [result.effects() or {"none"} for result in compared]
+    report.table_of("serious differences, in files", collections.Counter(name for one in found for name in one))
 
 
 def print_unreported(result: Result) -> None:

@@ -5,7 +5,9 @@ from __future__ import annotations
 import argparse
 import contextlib
 import dataclasses
+import math
 import pathlib
+import queue
 import tempfile
 import threading
 from concurrent.futures import ThreadPoolExecutor, as_completed
@@ -17,26 +19,33 @@ from files import File
 from sides import SILENT, Observation
 
 from kubernetes import deploy, results
+from kubernetes.kompose import Kompose
 from kubernetes.node import DockerHost, Node
 from kubernetes.results import Result
 from kubernetes.versions import Versions
 
-# A project on Kubernetes spends most of its time waiting.
-PROJECTS_MAX = 6
+# A project spends about a third of its time with Docker Compose, where it needs a host for itself.
+JOBS_PER_DOCKER_HOST = 3
 
 
 def main(options: argparse.Namespace, wanted: list[File]) -> int:
     known = results.load(options.results) if options.results else {}
+    converter = "kompose" if options.kompose else "muster"
+    if any(result.converter != converter for result in known.values()):
+        raise SystemExit(f"behave: {options.results} has results of another converter; choose another file")
+    earlier = (results.load(options.reference) if options.reference else {}) | known
     missing = [file for file in wanted if file.name not in known or options.again and not known[file.name].has_passed()]
     if missing:
         compose = lab.compose_program()
-        with DockerHost(options.muster) as docker, Node(options.muster) as node:
-            runner = Runner(docker, node, compose)
-            pool = ThreadPoolExecutor(PROJECTS_MAX)
+        with contextlib.ExitStack() as labs:
+            n_hosts = math.ceil(min(options.jobs, len(missing)) / JOBS_PER_DOCKER_HOST)
+            dockers = [labs.enter_context(DockerHost(options.muster, number)) for number in range(n_hosts)]
+            runner = Runner(dockers, labs.enter_context(Node(options.muster)), compose, options.kompose)
+            pool = ThreadPoolExecutor(options.jobs)
             try:
-                pending = [pool.submit(runner.run, file, known.get(file.name)) for file in missing]
+                pending = [pool.submit(runner.run, file, earlier.get(file.name)) for file in missing]
                 for number, done in enumerate(as_completed(pending), 1):
-                    result = done.result()
+                    result = dataclasses.replace(done.result(), converter=converter)
                     known[result.file] = result
                     if options.results:
                         results.save(options.results, result)
@@ -44,19 +53,24 @@ def main(options: argparse.Namespace, wanted: list[File]) -> int:
             finally:
                 # Projects that still run end with the labs.
                 pool.shutdown(wait=False, cancel_futures=True)
+    if options.kompose:
+        results.kompose_summary([known[file.name] for file in wanted])
+        return 0
     return 1 if results.summary([known[file.name] for file in wanted]) else 0
 
 
 class Runner:
-    """Shares the two labs between projects."""
+    """Shares the labs between projects."""
 
-    def __init__(self, docker: lab.Lab, node: Node, compose: str) -> None:
-        self.docker = docker
+    def __init__(self, dockers: list[lab.Lab], node: Node, compose: str, kompose: str | None) -> None:
         self.node = node
         self.compose = compose
-        self.means = lab.Means.of(docker)
+        self.kompose = kompose
+        self.means = lab.Means.of(dockers[0])
         # Projects would compete for names and ports.
-        self.docker_lock = threading.Lock()
+        self.idle_dockers: queue.SimpleQueue[lab.Lab] = queue.SimpleQueue()
+        for docker in dockers:
+            self.idle_dockers.put(docker)
         self.node_lock = threading.Lock()
 
     def run(self, file: File, earlier: Result | None) -> Result:
@@ -70,12 +84,15 @@ class Runner:
             if earlier and earlier.models == result.models and not earlier.left_out:
                 result.compose = earlier.compose
             else:
-                with self.docker_lock:
-                    result.compose = deploy.Compose(self.docker, versions, self.compose).observe(all_answered)
+                docker = self.idle_dockers.get()
+                try:
+                    result.compose = deploy.Compose(docker, versions, self.compose).observe(all_answered)
+                finally:
+                    self.idle_dockers.put(docker)
             if not all_answered(result.compose):
                 result.left_out = f"Docker Compose cannot run it: {result.compose[-1].error or 'a probe is silent'}"
                 return result
-            export = deploy.Export(self.node, versions)
+            export = Kompose(self.node, versions, self.kompose) if self.kompose else deploy.Export(self.node, versions)
             result.reports = export.reports
             with self.node_lock if competes(versions.models[0]) else contextlib.nullcontext():
                 result.kubernetes = export.observe(
