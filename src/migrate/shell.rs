@@ -33,6 +33,30 @@ pub trait Shell {
     async fn run(&self, input: Receiver<Bytes>, output: Sender<Bytes>) -> Result<Exit>;
 }
 
+/// Keeps a script's input open until its [`TRAILER`] has arrived. Docker drops the output that a slow client has not
+/// read soon after the process exits.
+struct UntilTrailer<'a>(&'a dyn Shell);
+
+#[async_trait(?Send)]
+impl Shell for UntilTrailer<'_> {
+    async fn run(&self, mut script: Receiver<Bytes>, output: Sender<Bytes>) -> Result<Exit> {
+        let (open_input, input) = queue(script.recv().await.unwrap_or_default());
+        let (sender, mut chunks) = mpsc::channel::<Bytes>(QUEUE_CAPACITY);
+        let forward = async move {
+            let (mut open_input, mut tail) = (Some(open_input), Vec::<u8>::new());
+            while let Some(chunk) = chunks.recv().await {
+                tail.extend(&chunk[chunk.len().saturating_sub(TRAILER.len())..]);
+                tail.drain(..tail.len().saturating_sub(TRAILER.len()));
+                open_input.take_if(|_| tail == TRAILER.as_bytes());
+                if output.send(chunk).await.is_err() {
+                    break;
+                }
+            }
+        };
+        tokio::join!(self.0.run(input, sender), forward).0
+    }
+}
+
 /// How a program ended.
 #[derive(Debug, Default)]
 pub struct Exit {
@@ -104,9 +128,9 @@ impl Script {
         self
     }
 
-    /// The parentheses make a truncated script a syntax error.
+    /// The parentheses make a truncated script a syntax error. It only exits at the end of its input.
     fn framed(&self, trailer: &str) -> Bytes {
-        let end = format!("); s=$?; printf '{trailer}'; exit $s");
+        let end = format!("); s=$?; printf '{trailer}'; cat >/dev/null; exit $s");
         let text = [b"(\n", &self.0[..], end.as_bytes()].concat();
         [format!("{}\n", text.len()).into_bytes(), text].concat().into()
     }
@@ -114,7 +138,7 @@ impl Script {
     /// Returns how the script ended, and its complete output.
     pub(crate) async fn attempt(&self, shell: &dyn Shell, action: &str) -> Result<(Exit, Vec<u8>)> {
         let (exit, mut output) =
-            capture(shell, self.framed(TRAILER), action, SCRIPT_TIMEOUT).await?;
+            capture(&UntilTrailer(shell), self.framed(TRAILER), action, SCRIPT_TIMEOUT).await?;
         if !output.ends_with(TRAILER.as_bytes()) {
             return Err(Error::failed(action, exit.cause()));
         }
@@ -182,7 +206,8 @@ pub(crate) async fn pipe(
     action: &str,
     mut count: impl FnMut(u64),
 ) -> Result<(Exit, Exit)> {
-    let (_, reader_input) = queue(reader.framed(""));
+    let from = UntilTrailer(from);
+    let (_, reader_input) = queue(reader.framed(TRAILER));
     let (sender, writer_input) = queue(writer.framed(""));
     let (output, mut chunks) = mpsc::channel::<Bytes>(QUEUE_CAPACITY);
     let forward = async move {

@@ -139,7 +139,7 @@ impl Transfer {
                 let paths: Vec<&[u8]> = batch.iter().map(|(path, _)| *path).collect();
                 let (mut reader, mut writer) = (source.script(), target.script());
                 reader.line("tar -c -f - --no-recursion {}", &paths);
-                writer.line("tar -x -f - --numeric-owner; cat >/dev/null", &[]);
+                writer.line("tar -x -f - --numeric-owner", &[]);
                 (reader, writer)
             });
         let blocks = batches(&changes.blocks, |(path, _, len)| (path.len(), *len)).into_iter().map(

@@ -237,8 +237,10 @@ impl Located {
             return self.problems.push(Problem::SeveralCopies { name, places: places.join(", ") });
         }
         let Some(place) = places.pop_first() else {
-            self.notes
-                .insert(format!("`{name}` was not found, so claim `{}` starts empty", copy.claim));
+            self.notes.insert(format!(
+                "there is no data to copy for `{name}`, so claim `{}` starts empty",
+                copy.claim
+            ));
             return;
         };
         for (writer, theirs) in
