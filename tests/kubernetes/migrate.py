@@ -278,6 +278,50 @@ def never_ready(project: Project) -> None:
     project.fails("--yes", "--force", saying=["gone live"])
 
 
+def retry_after_apply(project: Project, form: str) -> None:
+    """A further attempt does not overwrite a claim once the user has applied the export."""
+    project.write_service(healthcheck={"test": "false"})
+    project.command += [f"--to={form}"]
+    project.compose("up", "--detach")
+    for _ in range(2):
+        project.fails("--yes", "--timeout=1s", saying=["did not become ready: `app`"])
+    project.write_service()
+    project.run(MUSTER, "export", f"--to={form}", "--output=kubernetes", "--namespace", project.name)
+    section = (project.folder / "kubernetes/MIGRATION.md").read_text().partition("\n## Apply\n")[2]
+    apply = "cd kubernetes\n" + section.split("```")[1].partition("\n")[2]
+    project.run("sh", "-ec", apply)
+    project.kubectl("rollout", "status", "deployment/app")
+    project.in_target("touch /data/new")
+    project.kubectl("delete", "deployment/app", "--cascade=foreground")
+    project.fails("--yes", saying=["data that this migration did not put there"])
+    assert project.source_state() == "running always"
+    project.run("sh", "-ec", apply)
+    project.kubectl("rollout", "status", "deployment/app")
+    assert project.in_target("ls /data") == "new"
+
+
+def applied_by_hand(project: Project) -> None:
+    retry_after_apply(project, "kubernetes")
+
+
+def installed_by_hand(project: Project) -> None:
+    retry_after_apply(project, "helm")
+
+
+def changed_source(project: Project) -> None:
+    """The plan names variables that differ from the running ones. A rollback needs the source's volume."""
+    project.write_service(environment={"STORE": "${STORE:-/tmp}"})
+    project.write("prod.env", "STORE=/data")
+    project.compose("--env-file=prod.env", "up", "--detach")
+    assert "new values for `STORE`" in str(project.migrate("--dry-run")["plan"])
+    assert "new values" not in str(project.migrate("--env-file=prod.env")["plan"])
+    project.compose("down", "--volumes")
+    project.write_service(volumes=[])
+    project.compose("create")
+    project.fails("--yes", "--rollback", saying=["only the target has its data"])
+    assert project.in_target("echo $STORE") == "/data"
+
+
 def refusals(project: Project) -> None:
     """Data that would be lost or overwritten stops the migration, such as that in an image's undeclared `VOLUME`."""
     project.write_service("touch /cache/dump", image="with-volume:1")
@@ -303,13 +347,17 @@ def refusals(project: Project) -> None:
     project.fails("--yes", saying=["started or changed after its data had been copied"])
 
 
+def start_agent(project: Project, host: str) -> None:
+    run(LAB / "lab.sh", "spawn", host, "agent", project.folder.parent / f"{host}.log", MUSTER, "agent")
+    until(lambda: subprocess.call(on(host, "test", "-S", "/run/muster.sock")) == 0)
+
+
 def from_muster(project: Project) -> None:
     """The data is on another host than the command."""
     book = Guestbook(project, run(LAB / "kubernetes.sh", "registry"))
     for host in HOSTS:
-        run(LAB / "lab.sh", "spawn", host, "agent", project.folder.parent / f"{host}.log", MUSTER, "agent")
+        start_agent(project, host)
         project.cleanup.callback(run, LAB / "lab.sh", "stop", host, "agent")
-        until(lambda: subprocess.call(on(host, "test", "-S", "/run/muster.sock")) == 0)  # noqa: B023
     project.run(MUSTER, "init")
     run(*on(HOSTS[1], MUSTER, "join", project.run(MUSTER, "token", "create")))
     # Each host has its own /var/lib.
@@ -329,11 +377,24 @@ def from_muster(project: Project) -> None:
     project.migrate("--rollback")
     book.await_write()
 
-    assert {it["host"] for it in project.migrate()["plan"]["data"]} == {HOSTS[1]}
+    plan = project.migrate()["plan"]
+    assert {it["host"] for it in plan["data"]} == {HOSTS[1]}
+    assert "new values" not in str(plan), plan
     book.check_rows()
     assert project.kubectl("exec", "service/db", "--", "cat", "/up/a", "/a.conf") == "photo\nsetting"
     assert not any(run(*on(host, "docker", "ps", "--quiet")) for host in HOSTS)
     assert f"{project.name}_db-data" in run(*on(HOSTS[1], "docker", "volume", "ls"))
+
+    run(LAB / "lab.sh", "stop", HOSTS[1], "agent")
+    project.fails("--yes", "--rollback", saying=[f"`{HOSTS[1]}` is not responding"])
+    book.check_rows()
+    start_agent(project, HOSTS[1])
+    until(
+        lambda: "db-data" in subprocess.run(on(HOSTS[0], MUSTER, "volume", "ls"), capture_output=True, text=True).stdout
+    )
+    # The temporary app must not keep the volume in use.
+    project.run(MUSTER, "down", "--volumes")
+    assert f"{project.name}_db-data" not in run(*on(HOSTS[1], "docker", "volume", "ls"))
 
 
 def downtime(project: Project) -> None:
@@ -384,7 +445,8 @@ def prepare(cleanup: contextlib.ExitStack) -> pathlib.Path:
 
 
 def main() -> int:
-    cases = {it.__name__: it for it in (refusals, files, never_ready, guestbook, kills, from_muster, downtime)}
+    guards = (applied_by_hand, installed_by_hand, changed_source, refusals, never_ready)
+    cases = {it.__name__: it for it in (*guards, files, guestbook, kills, from_muster, downtime)}
     names = sys.argv[1:] or [name for name in cases if name != "downtime"]
     if not set(names) <= set(cases):
         sys.exit(f"the cases are: {', '.join(cases)}")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from .case import FORMS, case
-from .project import Project, expect
+from .project import Project, expect, expect_failure
 
 
 @case()
@@ -90,3 +90,27 @@ def anonymous_volume(project: Project) -> None:
     project.variables["VERSION"] = "2"
     project.deploy()
     expect(project.shell("app", "echo $VERSION $(cat /data/file /var/other/file)"), "2 first later second", "data")
+
+
+@case()
+def copy_guards(project: Project) -> None:
+    files = "find /data /photos /uploads -type f | xargs"
+    project.run("sh", "-ec", r"mkdir photos uploads; printf '\377' >photos/cat")
+    project.compose("up", "--detach")
+    project.deploy()
+    pod = project.pod_name("app")
+    for source in (f"{project.name}_data", project.folder / "uploads"):
+        writer = project.run("docker", "run", "--detach", f"--volume={source}:/to", "busybox:1.37", "sleep", 9999)
+        try:
+            expect_failure(project.copy_data, "nothing was copied")
+            project.run("docker", "exec", writer, "touch", "/to/late")
+        finally:
+            project.run("docker", "rm", "--force", writer)
+        expect((project.pod_name("app"), project.shell("app", files)), (pod, ""), "pod and files")
+    project.copy_data()
+    expect(project.shell("app", files), "/data/late /photos/cat /uploads/late", "files")
+    policy = project.run("docker", "inspect", "--format={{.HostConfig.RestartPolicy.Name}}", f"{project.name}-app-1")
+    expect(policy, "no", "restart policy")
+    (project.folder / "photos/cat").unlink()
+    project.copy_data()
+    project.run("sh", "-ec", "cat ~/.local/state/muster/replaced/photos-*.tar | tar --ignore-zeros -t ./cat")

@@ -181,3 +181,12 @@ def build_options(project: Project) -> None:
     expect(project.shell("app", "cat /built"), f"{len(token)} hello k /sys/class/net/docker0", "inputs of the build")
     project.await_log("inline", "inline /")
     project.await_log("staged", "192.0.2.7 mirror 777")
+
+
+@case(FORMS)
+def embedded_secrets(project: Project) -> None:
+    project.deploy()
+    expect(project.shell("app", "tail -n 1 /etc/app.ini"), "password = marzipan2", "file")
+    leaks = project.run("sh", "-c", "grep -rl --exclude-dir=secrets marzipan2 . || true", folder=project.output)
+    expect(leaks, "", "files outside secrets/ with the password")
+    expect("secret" in project.reported("services.app.healthcheck"), True, "the health check is reported")

@@ -29,6 +29,15 @@ def expect(found: object, expected: object, what: str) -> None:
         raise Failure(f"{what}: expected {expected!r:.400}, found {found!r:.400}")
 
 
+def expect_failure(action: Callable[[], object], *texts: str) -> None:
+    try:
+        action()
+    except Failure as failure:
+        expect(all(it in str(failure) for it in texts), True, f"the error contains {texts} ({failure})")
+    else:
+        raise Failure(f"expected an error with {texts}, but the command succeeded")
+
+
 class Project:
     def __init__(self, cluster: Cluster, muster: str, form: str, source: pathlib.Path, work: pathlib.Path) -> None:
         self.cluster, self.muster, self.form, self.work = cluster, muster, form, work

@@ -5,8 +5,8 @@ from __future__ import annotations
 import subprocess
 
 from .case import FORMS, case
-from .cluster import REPOSITORY, Failure
-from .project import Project, expect
+from .cluster import REPOSITORY
+from .project import Project, expect, expect_failure
 
 
 @case(FORMS, folder="released-folder")
@@ -27,21 +27,16 @@ def released_new_folder(project: Project) -> None:
     expect_refusal(project, "data-db-0")
 
 
-def expect_refusal(project: Project, *claims: str) -> None:
-    """The next apply must fail, name the claims, and leave the project running as it is."""
+def expect_refusal(project: Project, *texts: str) -> None:
+    """The next apply must fail with these texts, and leave the project running as it is."""
 
     def objects() -> list[object]:
-        kinds = ("persistentvolumeclaims", "pods", "services", "jobs", "deployments", "statefulsets")
-        return [(it["metadata"]["uid"], it["spec"]) for kind in kinds for it in project.objects(kind)]
+        kinds = ("persistentvolumeclaims", "pods", "services", "jobs", "deployments", "statefulsets", "secrets")
+        return [(it["metadata"]["uid"], it.get("spec") or it["data"]) for kind in kinds for it in project.objects(kind)]
 
     before = objects()
     project.export()
-    try:
-        project.apply()
-    except Failure as refusal:
-        expect(all(it in str(refusal) for it in claims), True, f"the refusal names {claims} ({refusal})")
-    else:
-        raise Failure("the apply succeeded")
+    expect_failure(project.apply, *texts)
     expect(next(project.unfinished(), None), None, "unfinished rollout")
     expect(objects(), before, "objects")
 
@@ -216,3 +211,17 @@ def add_backup(project: Project) -> None:
     project.files.append("backup.yaml")
     project.deploy()
     expect(project.shell("backup", "cat /from/photos/file /from/letters/file"), "left\nright", "files")
+
+
+@case(FORMS)
+def other_project(project: Project) -> None:
+    project.variables["KEY"] = "first-key"
+    project.deploy()
+    project.variables |= {"KEY": "second-key", "COMPOSE_PROJECT_NAME": "second"}
+    project.output = project.work / "second"
+    project.edit("compose.yaml", "first:", "second:")
+    project.edit("compose.yaml", "[key]", "[]")
+    expect_refusal(project, "PersistentVolumeClaim", "data")
+    project.edit("compose.yaml", "[]", "[key]")
+    project.edit("compose.yaml", "data:", "own:")
+    expect_refusal(project, "key-secret")
