@@ -19,15 +19,15 @@ use muster_api::{
     ClusterEvent, Difference, EventsQuery, FollowItem, HostChange, HostChanged, HostDetail,
     HostPlan, ImageKnown, InitRequest, JoinRequest, LeaveRequest, LeaveResponse, LogLine,
     LogsQuery, NetworkReport, NetworkView, Node, OperatorRemoved, OperatorRequest, OperatorToken,
-    OperatorView, PeerReport, PlanPreview, PlanQuery, Principal, RebootPlan, RebootRequest,
-    Removal, RemoveOperatorRequest, RemoveRequest, RenewRequest, Renewal, ResolverReport,
-    RevisionView, Status, SubmitRequest, Submitted, Token, TokenRequest,
+    OperatorView, PeerReport, PlanPreview, PlanQuery, Prediction, Principal, RebootPlan,
+    RebootRequest, Removal, RemoveOperatorRequest, RemoveRequest, RenewRequest, Renewal,
+    ResolverReport, RevisionView, Status, SubmitRequest, Submitted, Token, TokenRequest,
 };
 use muster_docker::{BoxStream, BuildEvent, BuildImage};
 use muster_logic::core::Core;
 use muster_model::{AppName, HostId, SealedRevision, WallSeconds};
 use muster_swarm::{Caller, Purpose};
-use muster_views::{self as views, history, networks};
+use muster_views::{self as views, history, networks, whatif};
 
 #[async_trait]
 impl Backend for Agent {
@@ -167,6 +167,18 @@ impl Backend for Agent {
 
     async fn plan_host(&self, change: HostChange) -> Result<HostPlan, ApiError> {
         self.cluster()?.core.on_snapshot(move |core| hosts::host_plan(core, &change)).await?
+    }
+
+    async fn whatif(&self, host: &str) -> Result<Prediction, ApiError> {
+        let (cluster, host) = (self.cluster()?, host.to_owned());
+        let now = cluster.core.now().wall;
+        cluster.core.on_snapshot(move |core| whatif::of_host(&core.view(), &host, now)).await?
+    }
+
+    async fn whatif_all(&self) -> Result<Vec<Prediction>, ApiError> {
+        let cluster = self.cluster()?;
+        let now = cluster.core.now().wall;
+        cluster.core.on_snapshot(move |core| whatif::of_all(&core.view(), now)).await?
     }
 
     async fn change_host(

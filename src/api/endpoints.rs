@@ -44,6 +44,7 @@ pub use self::hosts::backup::*;
 pub use self::hosts::inventory::*;
 pub use self::hosts::membership::*;
 pub use self::hosts::provider::*;
+pub use self::hosts::whatif::*;
 pub use self::hosts::*;
 pub use self::images::*;
 pub use self::ingress::*;

@@ -65,7 +65,7 @@ backend! {
         diagnostics::checks, diagnostics::paths,
         exec,
         git,
-        hosts, hosts::authority, hosts::backup, hosts::membership, hosts::provider,
+        hosts, hosts::authority, hosts::backup, hosts::membership, hosts::provider, hosts::whatif,
         images, images::builds,
         ingress,
         monitoring::alerts, monitoring::events, monitoring::log_sinks, monitoring::logs, monitoring::metrics,

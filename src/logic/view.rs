@@ -1,6 +1,7 @@
 //! A host's view of the cluster at one point in time: the input for planning and names.
 
 mod host;
+mod outage;
 pub(crate) mod zones;
 
 use std::collections::BTreeMap;
@@ -92,6 +93,8 @@ pub struct ClusterView<'a> {
     /// Requests for runs of each app, by the host that received them.
     requests: BTreeMap<&'a AppName, Vec<(&'a HostId, &'a Vec<RunRequest>)>>,
     clock: Option<(WallSeconds, &'a AnnouncedSince)>,
+    /// In a prediction: the host that is assumed to have failed, and for how long.
+    pub(crate) outage: Option<(&'a HostId, Duration)>,
     /// Records and revisions.
     pub state: &'a State,
 }
@@ -119,6 +122,7 @@ impl<'a> ClusterView<'a> {
             promoted: None,
             requests: BTreeMap::new(),
             clock: None,
+            outage: None,
             state,
         };
         let mut wanted: BTreeMap<&HostId, &HostWanted> = BTreeMap::new();
@@ -253,17 +257,24 @@ impl<'a> ClusterView<'a> {
     /// Returns true if a host has been dead for so long that its replicas move to other hosts.
     pub fn is_gone(&self, host: &HostId) -> bool {
         let is_dead = self.liveness(host) == Liveness::Dead;
-        is_dead && (self.membership.is_gone(host) || !self.hosts.contains_key(host))
+        is_dead
+            && (self.outage.is_some()
+                || self.membership.is_gone(host)
+                || !self.hosts.contains_key(host))
     }
 
     /// Returns how long a dead host and its kernel have been silent. Returns `None` if this is not known.
     pub fn lost_for(&self, host: &HostId) -> Option<Duration> {
-        Some(self.times?.0.since(self.membership.lost_since(host)?))
+        self.assumed_outage(host)
+            .or_else(|| Some(self.times?.0.since(self.membership.lost_since(host)?)))
     }
 
     /// Returns how long this host has been in contact with another one, or `None` if that host is not alive or no times
     /// were recorded.
     pub fn present_for(&self, host: &HostId) -> Option<Duration> {
+        if self.outage.is_some() {
+            return (self.liveness(host) == Liveness::Alive).then_some(Duration::MAX);
+        }
         if host == self.me {
             return Some(Duration::MAX);
         }

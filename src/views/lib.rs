@@ -15,6 +15,7 @@ mod reachability;
 mod replicas;
 mod rollouts;
 mod standbys;
+pub mod whatif;
 
 use std::collections::{BTreeMap, BTreeSet};
 

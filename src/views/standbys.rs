@@ -4,6 +4,7 @@
 use crate::format_age;
 use muster_api::ReplicaView;
 use muster_logic::view::ClusterView;
+use muster_logic::volumes::shares::{is_only_agent_down, time_until_fenced};
 use muster_logic::volumes::standby::{groups, successor};
 use muster_model::{Plan, SealedRevision, Waiting, WallSeconds};
 
@@ -34,10 +35,18 @@ pub(super) fn annotate_standbys(
             if let Some((host, copy)) = copy.filter(|_| is_waiting) {
                 let age = format_age(wall.0.saturating_sub(copy.at.0));
                 let host = view.host_name(host);
-                replica.reason.get_or_insert_default().push_str(&format!(
-                    "; `muster volume promote {name}` fails over to the copy on `{host}`, which is \
-                     {age} old"
-                ));
+                let copy = format!("the copy on `{host}`, which is {age} old");
+                let countdown = from
+                    .filter(|_| group.rules.auto)
+                    .and_then(|from| time_until_fenced(view, from));
+                let advice = match countdown {
+                    _ if from.is_some_and(|from| is_only_agent_down(view, from)) => {
+                        "; the host is up and may still run it, so restart its agent".to_owned()
+                    }
+                    Some(left) => format!("; failing over in {} s to {copy}", left.as_secs()),
+                    None => format!("; `muster volume promote {name}` fails over to {copy}"),
+                };
+                replica.reason.get_or_insert_default().push_str(&advice);
             } else if let Some(takeover) = takeover {
                 let age = format_age(takeover.at.0.saturating_sub(takeover.copied.0));
                 let from = view.host_name(&takeover.from);

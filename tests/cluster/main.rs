@@ -56,6 +56,7 @@ mod hosts {
     mod provider;
     pub(crate) mod systemd;
     mod upgrade;
+    mod whatif;
 }
 
 mod images {

@@ -75,6 +75,8 @@ def healthy(n_hosts: int, apps: dict[str, dict[str, int]]) -> Json:
         "/v1/me": {"name": "anna", "role": "operator", "projects": {}},
         "/v1/nodes": hosts,
         "/v1/nodes/h1": {"node": hosts[0], "replicas": [one for one in replicas if one["host"] == "h1"], "stays": []},
+        "/v1/nodes/h1/whatif": {"host": "h1", "impacts": []},
+        "/v1/whatif": [{"host": one["name"], "impacts": []} for one in hosts],
         "/v1/apps": [detail["summary"] for detail in details.values()],
         "/v1/ingress": {"acme": None, "sites": [{**site, "expires": time.time() + 60 * 86400}], "certificates": []},
         "/v1/volumes/backups": {"settings": None, "hosts": []},
@@ -92,6 +94,8 @@ def troubled(text: str) -> Json:
     now = int(time.time())
     responses["/v1/nodes"][0].update(disk_full=True, labels={"note": text})
     responses["/v1/nodes"][2].update(liveness="dead")
+    impact = {"kind": "data_loss", "subject": "shop_data", "detail": text, "remedy": text, "severe": True}
+    responses["/v1/nodes/h1/whatif"]["impacts"] = responses["/v1/whatif"][0]["impacts"] = [impact]
     responses["/v1/trends"]["missing"] = ["h3"]
     shop = responses["/v1/apps/shop"]
     shop["summary"]["ready"] = 3

@@ -141,7 +141,7 @@ in_db() { muster exec -T db sh -c "$1"; }
 complaints() {
   { muster doctor --json || (($? == 1)); } | python3 -c '
 import json, sys
-lacking = ("cannot resolve names outside the cluster", "limit support")
+lacking = ("cannot resolve names outside the cluster", "limit support", "if it fails:")
 for finding in json.load(sys.stdin):
     if finding["verdict"] != "ok" and not any(text in finding["found"] for text in lacking):
         print(finding["found"])'

@@ -22,6 +22,7 @@ use muster_logic::alerts::standbys::{Overdue, overdue, without_failover};
 use muster_logic::volumes::standby::{MEMBERS_MAX, MEMBERS_MIN};
 use muster_model::StoredName;
 use muster_runtime::supervisor::TaskState;
+use muster_views::whatif;
 
 /// Timeout per host. Detecting a hung Docker daemon takes 20 s.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(45);
@@ -52,6 +53,9 @@ impl Checks for Agent {
             );
             all.push(Finding::warning("standby", found, remedy));
         }
+        all.extend(
+            cluster.core.on_snapshot(move |core| whatif::findings(&core.view(), now)).await?,
+        );
         Ok(all)
     }
 

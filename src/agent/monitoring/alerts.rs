@@ -4,6 +4,7 @@
 
 pub(crate) mod problems;
 pub(crate) mod task;
+mod whatif;
 
 use async_trait::async_trait;
 

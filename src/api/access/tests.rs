@@ -49,6 +49,8 @@ const PERMISSIONS: &[(&str, u8)] = &[
     ("/v1/networks/addresses/add", WRITERS),
     ("/v1/networks/addresses/remove", WRITERS),
     ("/v1/nodes/plan", ALL),
+    ("/v1/nodes/{host}/whatif", ALL),
+    ("/v1/whatif", ALL),
     ("/v1/nodes/change", WRITERS),
     ("/v1/provider", ALL),
     ("/v1/provider/set", SOCKET),

@@ -5,6 +5,7 @@ pub(crate) mod backup;
 pub(crate) mod inventory;
 pub(crate) mod membership;
 pub(crate) mod provider;
+pub(crate) mod whatif;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

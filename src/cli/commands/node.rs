@@ -4,6 +4,7 @@ pub(crate) mod provider;
 mod reboot;
 pub(crate) mod rm;
 mod volumes;
+mod whatif;
 
 use std::time::Duration;
 
@@ -44,6 +45,7 @@ enum NodeCommand {
     Label(LabelArgs),
     Reboot(reboot::RebootArgs),
     Rm(rm::NodeRmArgs),
+    Whatif(whatif::WhatifArgs),
     Provider(provider::ProviderArgs),
 }
 
@@ -124,6 +126,7 @@ pub(crate) async fn run(args: NodeArgs, context: &Context) -> CliResult {
         }
         NodeCommand::Reboot(args) => reboot::run(args, context).await,
         NodeCommand::Rm(args) => rm::run(args, context).await,
+        NodeCommand::Whatif(args) => whatif::run(args, context).await,
         NodeCommand::Provider(args) => provider::run(args, context).await,
     }
 }

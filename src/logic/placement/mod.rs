@@ -10,3 +10,4 @@ pub mod quota;
 pub mod schedule;
 pub mod shutdown;
 pub mod spare_images;
+pub mod whatif;

@@ -58,7 +58,7 @@ impl Schedule {
 }
 
 /// Returns true if the image of a container was built, or is never pulled.
-pub(crate) fn is_local(container: &ContainerSpec) -> bool {
+pub fn is_local(container: &ContainerSpec) -> bool {
     is_built(container) || container.pull_policy == PullPolicy::Never
 }
 

@@ -25,6 +25,10 @@ pub(super) fn starts_left(view: &ClusterView<'_>) -> Option<usize> {
     if dead * 2 <= known {
         return None;
     }
+    // A prediction shows the end of the takeover.
+    if view.outage.is_some() {
+        return Some(usize::MAX);
+    }
     let assignments = view.plans.values().flat_map(|plan| &plan.assignments);
     let starting = assignments
         .filter(|a| !a.outgoing && view.liveness(&a.host) != Liveness::Dead && !view.is_up(a));

@@ -115,7 +115,9 @@ pub fn has_stopped(view: &ClusterView<'_>, host: &HostId, replica: &ReplicaId) -
     let mut verdicts = view.state.standbys().filter_map(|(_, report)| report.lost.get(host));
     view.liveness(host) == Liveness::Dead
         && is_fenced(view, host, replica)
-        && verdicts.any(|version| *version >= last)
+        && (verdicts.any(|version| *version >= last)
+            || view.assumed_outage(host).is_some()
+                && time_until_fenced(view, host) == Some(Duration::ZERO))
 }
 
 /// Returns a host other than `on` that has a container of a replica, or may be starting one.
@@ -145,7 +147,7 @@ pub fn writers_on(view: &ClusterView<'_>, host: &HostId) -> Vec<(ReplicaId, Stri
 
 /// Returns the time until a silent host has stopped everything that it fences. Returns `None` if this cannot be known,
 /// or if this side of a possible partition may not decide.
-pub(crate) fn time_until_fenced(view: &ClusterView<'_>, host: &HostId) -> Option<Duration> {
+pub fn time_until_fenced(view: &ClusterView<'_>, host: &HostId) -> Option<Duration> {
     let voters = &view.state.standbys_of(host)?.voters;
     if !(MEMBERS_MIN..=MEMBERS_MAX).contains(&voters.len()) {
         return None;
@@ -156,6 +158,11 @@ pub(crate) fn time_until_fenced(view: &ClusterView<'_>, host: &HostId) -> Option
     present.sort_unstable_by(|a, b| b.cmp(a));
     let present = *present.get(voters.len() / 2)?;
     Some(TAKEOVER_DELAY.saturating_sub(view.lost_for(host)?.min(present)))
+}
+
+/// Returns true if the kernel of a dead host still answers, so that its containers may be running.
+pub fn is_only_agent_down(view: &ClusterView<'_>, host: &HostId) -> bool {
+    view.is_gone(host) && view.lost_for(host).is_some_and(|silent| silent < KERNEL_ALIVE_WINDOW)
 }
 
 /// Returns why a single writer waits for a host, and what a user can do.
@@ -176,8 +183,7 @@ pub fn explain(view: &ClusterView<'_>, assignment: &Assignment) -> Option<String
             "waiting for its container on `{name}` to stop, as both write to `{data}`"
         ));
     }
-    if view.is_gone(host) && view.lost_for(host).is_some_and(|silent| silent < KERNEL_ALIVE_WINDOW)
-    {
+    if is_only_agent_down(view, host) {
         return Some(format!(
             "`{name}` is up and may still write to `{data}`, but its agent is not responding; restart \
              the agent"

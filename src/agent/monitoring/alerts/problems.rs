@@ -85,7 +85,7 @@ pub(super) fn certificate_alerts(all: &WebAddressesView) -> impl Iterator<Item =
     })
 }
 
-fn alert(kind: AlertKind, subject: &str, message: &str) -> Alert {
+pub(super) fn alert(kind: AlertKind, subject: &str, message: &str) -> Alert {
     // Besides control characters, Unicode has separators for lines, and overrides of the direction of text.
     let is_layout = |letter: char| {
         letter.is_control() || matches!(letter, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')

@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 
 use super::problems;
+use super::whatif::FailoverWatch;
 use crate::apps::stored::managed::read_all;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
@@ -57,6 +58,7 @@ pub(crate) async fn run(agent: Agent, cluster: Arc<Cluster>) {
 struct AlertSender {
     tracker: Tracker,
     crashes: Crashes,
+    failover: FailoverWatch,
     /// Open alerts that could not be written to disk. Without this, they would be sent again in every round.
     unsaved: Option<OpenAlerts>,
     /// Failed channels: the settings that failed, and when to retry.
@@ -87,6 +89,7 @@ impl AlertSender {
         found.extend(problems::certificate_alerts(&certificates::view(cluster).await?));
         let mut open = self.unsaved.take().unwrap_or_else(|| saved.clone());
         alerts::retain_channels(&mut open, |name| channels.contains_key(name));
+        found.extend(self.failover.alerts(cluster, &open).await);
         self.tracker.observe(now, found, &open);
         self.deliver(cluster, &channels, &mut open).await;
         if let Err(error) = save(agent, cluster, &saved, &open).await {

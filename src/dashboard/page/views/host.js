@@ -10,6 +10,7 @@ import { Card, Facts, Loaded, Notice, Page } from "../parts/basics.js";
 import { Graphs } from "../parts/graphs.js";
 import { PlanDialog, storedOn } from "../parts/plan.js";
 import { Replicas } from "../parts/replicas.js";
+import { WhatIf } from "../parts/whatif.js";
 import { reservedCpu, reservedMemory } from "./hosts.js";
 
 const VERBS = { drain: "Drain", active: "Activate" };
@@ -31,6 +32,7 @@ export function Host({ me, name }) {
       <${Card} title=${host.liveness === "alive" ? "Replicas" : "Last known replicas"}>
         <${Replicas} me=${me} label="Replicas" replicas=${replicas} onHost />
       <//>
+      ${host.liveness !== "dead" && html`<${WhatIf} name=${name} />`}
       <${Graphs} path="/v1/trends" only=${host.name} />`}
     <//>
     ${availability && html`<${Availability} name=${name} availability=${availability} onClose=${() => setAvailability(null)} />`}

@@ -1,0 +1,162 @@
+//! Which replicas of a failed host move, and why the others do not.
+
+use std::collections::BTreeMap;
+
+use super::outage::{Outage, minor, severe};
+use muster_api::{Impact, ImpactKind};
+use muster_logic::placement::spare_images::is_local;
+use muster_logic::plan::targets::deployment_of;
+use muster_logic::volumes::shares::writer_of;
+use muster_logic::volumes::standby::{MEMBERS_MAX, MEMBERS_MIN, TAKEOVER_DELAY, groups};
+use muster_model::{Assignment, Filter, Liveness, ReplicaId, Replicas, Waiting, normal_reference};
+
+pub(super) fn impacts(outage: &Outage<'_>) -> BTreeMap<ReplicaId, Impact> {
+    let plan = outage.before;
+    let running = outage.assignments().filter(|one| {
+        let is_stopped =
+            plan.held.get(&one.replica.service).is_some_and(|hold| hold.state.is_stopped());
+        !one.is_over()
+            && !is_stopped
+            && plan.run(&one.replica).is_none_or(|run| !run.state.is_over())
+    });
+    running.map(|one| (one.replica.clone(), impact(outage, &one.replica))).collect()
+}
+
+fn impact(outage: &Outage<'_>, replica: &ReplicaId) -> Impact {
+    let Outage { host, revision, before, after, .. } = *outage;
+    let leader =
+        ReplicaId { service: revision.leader(&replica.service).clone(), ..replica.clone() };
+    let deployment =
+        revision.deployments.get(&leader.service).filter(|_| before.run(replica).is_none());
+    let Some(deployment) = deployment else {
+        return minor(ImpactKind::Stop, replica, "it is interrupted");
+    };
+    if deployment.replicas == Replicas::Global {
+        if after.of_service(&leader.service).iter().any(|other| other.host != *host) {
+            return minor(ImpactKind::Stop, replica, "its service keeps running on other hosts");
+        }
+        return severe(
+            ImpactKind::NoRoom,
+            replica,
+            "no other host runs this global service",
+            "add a host that meets its constraints",
+        );
+    }
+    if let Some(next) = after.of_replica(replica).iter().find(|next| next.host != *host) {
+        return moved(outage, next);
+    }
+    match after.waiting.get(&leader.to_string()) {
+        Some(Waiting::DataOnDeadHost { data, .. }) => {
+            let detail = format!("it needs `{data}`{}", dependents(outage, replica));
+            severe(ImpactKind::Wait, replica, detail, data_remedy(outage, replica, data))
+        }
+        Some(waiting @ (Waiting::NoHostFits { rejected, .. } | Waiting::Gang { rejected, .. })) => {
+            severe(
+                ImpactKind::NoRoom,
+                replica,
+                format!("{waiting}{}", dependents(outage, replica)),
+                room_remedy(rejected),
+            )
+        }
+        other => {
+            let reason =
+                other.map_or_else(|| "the planner gives it no host".to_owned(), Waiting::to_string);
+            let remedy = format!("try it with `muster node drain {}`", outage.view.host_name(host));
+            severe(ImpactKind::Wait, replica, format!("not predictable: {reason}"), remedy)
+        }
+    }
+}
+
+fn moved(outage: &Outage<'_>, next: &Assignment) -> Impact {
+    let (replica, to) = (&next.replica, outage.view.host_name(&next.host));
+    if let Some(image) = lost_image(outage, next) {
+        let remedy = "wait until muster has copied it to a second host, or push it to a registry";
+        return severe(
+            ImpactKind::Wait,
+            replica,
+            format!("no other host has its image `{image}`"),
+            remedy,
+        );
+    }
+    let is_fenced = writer_of(outage.revision, replica).is_some()
+        || groups(outage.revision).iter().any(|group| group.services.contains(&replica.service));
+    let delay =
+        if is_fenced { format!(", after {} s", TAKEOVER_DELAY.as_secs()) } else { String::new() };
+    let detail = format!("to `{to}`{delay}");
+    Impact { to: Some(to), ..minor(ImpactKind::Move, replica, detail) }
+}
+
+/// Returns an image that a replica needs, and that can neither be pulled nor copied from a surviving host.
+fn lost_image(outage: &Outage<'_>, next: &Assignment) -> Option<String> {
+    let Outage { view, host, after, .. } = *outage;
+    let platform = &view.hosts.get(&next.host)?.facts.platform;
+    let mut local = deployment_of(view.state, after, next)?
+        .containers()
+        .filter(|container| is_local(container));
+    let lost = local.find(|container| {
+        let image = normal_reference(&container.exact_image(platform));
+        !view.hosts.iter().any(|(id, other)| {
+            *id != host && other.liveness == Liveness::Alive && other.facts.has_image(&image)
+        })
+    });
+    lost.map(|container| container.image.clone())
+}
+
+/// Names the services that keep running, but may not work without this one.
+fn dependents(outage: &Outage<'_>, replica: &ReplicaId) -> String {
+    let all = outage
+        .revision
+        .deployments
+        .iter()
+        .filter(|(_, other)| other.depends_on.contains_key(&replica.service));
+    let names: Vec<&str> = all.map(|(name, _)| name.as_str()).collect();
+    if names.is_empty() {
+        String::new()
+    } else {
+        format!("; it is a dependency of `{}`", names.join("`, `"))
+    }
+}
+
+fn data_remedy(outage: &Outage<'_>, replica: &ReplicaId, data: &str) -> String {
+    let quorum = format!(
+        "automatic failover needs {MEMBERS_MIN} to {MEMBERS_MAX} hosts, of which a majority survives"
+    );
+    if let Some(writer) = writer_of(outage.revision, replica).filter(|writer| writer.data == data) {
+        return if writer.is_movable {
+            quorum
+        } else {
+            "mount the share on a second host that may run the service".to_owned()
+        };
+    }
+    let Some(group) = outage.group(data) else {
+        let is_plain = outage
+            .revision
+            .volumes
+            .values()
+            .any(|spec| spec.name == data && !spec.external && spec.bound_path().is_none());
+        return match is_plain {
+            true => "give its volumes `x-standby: {failover: auto}`, and run `muster up`",
+            false => "keep the data on a file server, or in a regular volume with `x-standby`",
+        }
+        .to_owned();
+    };
+    let promote = format!("after a failure, run `muster volume promote {}`", group.name());
+    match outage.standby(&group) {
+        None => "no usable standby copy exists yet; check `muster volume ls` and `muster doctor`"
+            .to_owned(),
+        Some(_) if group.rules.auto => format!("{promote}; {quorum}"),
+        Some(_) => format!("{promote}, or set `failover: auto`"),
+    }
+}
+
+fn room_remedy(rejected: &BTreeMap<Filter, u32>) -> &'static str {
+    if rejected.contains_key(&Filter::Resources) {
+        "add a host with `muster host add`, or lower `deploy.resources.reservations`"
+    } else if rejected.contains_key(&Filter::Availability) {
+        "use a drained host again with `muster node activate`"
+    } else if rejected.contains_key(&Filter::Constraints) {
+        "relax `deploy.placement`, or label another host with `muster node label`"
+    } else {
+        "add a suitable host with `muster host add`"
+    }
+}
