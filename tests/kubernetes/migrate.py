@@ -119,8 +119,8 @@ class Project:
     def migrate(self, *options: str) -> Any:
         return json.loads(self.run(*self.command, "--yes", "--json", *options))
 
-    def fails(self, *options: str, saying: list[str]) -> str:
-        errors = self.run(*self.command, *options, code=1)
+    def fails(self, *options: str, saying: list[str], code: int = 1) -> str:
+        errors = self.run(*self.command, *options, code=code)
         assert all(text in errors for text in saying), errors
         return errors
 
@@ -386,9 +386,11 @@ def from_muster(project: Project) -> None:
     assert f"{project.name}_db-data" in run(*on(HOSTS[1], "docker", "volume", "ls"))
 
     run(LAB / "lab.sh", "stop", HOSTS[1], "agent")
-    project.fails("--yes", "--rollback", saying=[f"`{HOSTS[1]}` is not responding"])
+    try:
+        project.fails("--yes", "--rollback", saying=[f"`{HOSTS[1]}` is not responding"], code=3)
+    finally:
+        start_agent(project, HOSTS[1])
     book.check_rows()
-    start_agent(project, HOSTS[1])
     until(
         lambda: "db-data" in subprocess.run(on(HOSTS[0], MUSTER, "volume", "ls"), capture_output=True, text=True).stdout
     )
