@@ -147,6 +147,10 @@ class Comparison:
         keys = next((keys for pattern, keys in KEYS.items() if fnmatchcase(one.property, pattern)), "")
         for key in keys.split():
             yield from ((f"{own}.{key}",), (f"{own}.{key}.*",))
+        if kind == "up" and "didn't match Pod's node affinity" in one.muster:
+            for name in self.model["services"]:
+                if f"pod {name}-" in one.muster:
+                    yield f"services.{name}.deploy.placement.constraints", "only run on nodes with the label"
         if kind in ("replicas", "hostname", "labels"):
             yield own, "init container"
         if kind in ("is process 1", "resolver", "hostname", "hosts") or one.muster in self.model["services"]:
