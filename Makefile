@@ -110,7 +110,7 @@ parity: ## Compare `muster config` with Docker Compose: CORPUS=folder with files
 	@ORACLE=$${ORACLE:-$$(tests/lab/peer.sh)} CORPUS=$(CORPUS) \
 		$(CARGO) test -q --locked -p muster --test parity
 
-behave: setup build ## Compare what services see and reach with Docker Compose: FILES="a.yaml b.yaml" or CORPUS=folder, TARGET=kubernetes
+behave: setup build ## Compare what services see and reach with Docker Compose: FILES="a.yaml b.yaml" or CORPUS=folder, TARGET=kubernetes KOMPOSE=path
 	@python3 -B tests/behave $(if $(CORPUS),--corpus "$(CORPUS)") $(if $(RESULTS),--results "$(RESULTS)") \
 		$(addprefix --target ,$(filter-out load,$(TARGET))) --seed $(SEED) $(if $(FIRST),--first $(FIRST)) \
 		$(if $(AGAIN),--again) $(FILES)

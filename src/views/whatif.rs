@@ -115,7 +115,7 @@ fn summary(impacts: &[Impact]) -> String {
         count(ImpactKind::Unreachable, true, "address stops answering", "addresses stop answering"),
         count(ImpactKind::Move, false, "replica moves", "replicas move"),
         count(ImpactKind::Stop, false, "replica stops", "replicas stop"),
-        oldest.map(|age| format!("up to {} of writes are lost", format_age(age))),
+        oldest.map(|age| format!("writes of the last {} are lost", format_age(age))),
     ];
     let line = parts.into_iter().flatten().reduce(|line, part| format!("{line}, {part}"));
     line.unwrap_or_else(|| "no replica or data is affected".to_owned())

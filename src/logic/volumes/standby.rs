@@ -175,7 +175,7 @@ fn group(revision: &SealedRevision, key: &str, spec: &VolumeSpec) -> Result<Grou
 }
 
 /// Returns true if a deployment can write to the volumes of a group.
-pub(crate) fn writes(revision: &Revision, deployment: &Deployment, group: &Group) -> bool {
+pub fn writes(revision: &Revision, deployment: &Deployment, group: &Group) -> bool {
     deployment.mounts().filter(|mount| !mount.read_only).any(|mount| match &mount.source {
         MountSource::Volume { name, .. } => {
             revision.volumes.get(name).is_some_and(|spec| group.volumes.contains_key(&spec.name))

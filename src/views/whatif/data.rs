@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use super::outage::{Outage, minor, severe};
 use crate::format_age;
 use muster_api::{Impact, ImpactKind};
+use muster_logic::volumes::standby::groups;
 use muster_logic::volumes::uses::current_on;
-use muster_model::{DataOrigin, Reach, WallSeconds};
+use muster_model::{DataOrigin, Liveness, Reach, WallSeconds};
 
 pub(super) fn impacts(outage: &Outage<'_>) -> Vec<Impact> {
     let with_anonymous = outage.assignments().filter(|one| {
@@ -19,10 +20,37 @@ pub(super) fn impacts(outage: &Outage<'_>) -> Vec<Impact> {
             ImpactKind::DataLoss,
             &one.replica,
             "everything in its anonymous volumes",
-            "mount named volumes in their place, or `tmpfs` if the data is disposable",
+            "use named volumes or `tmpfs` instead; the old ones count until `muster rm` deletes them",
         )
     });
-    on_host(outage).iter().map(|name| loss(outage, name)).chain(anonymous).collect()
+    on_host(outage)
+        .iter()
+        .map(|name| loss(outage, name))
+        .chain(anonymous)
+        .chain(last_copies(outage))
+        .collect()
+}
+
+/// Returns the standby copies on the host that are all that is left of volumes on a failed one.
+fn last_copies(outage: &Outage<'_>) -> impl Iterator<Item = Impact> {
+    let Outage { view, host, revision, before, .. } = *outage;
+    groups(revision).into_iter().filter_map(move |group| {
+        let from =
+            group.host(&before.pins).filter(|from| view.liveness(from) != Liveness::Alive)?;
+        let keepers = view.hosts.keys().filter(|other| {
+            view.liveness(other) != Liveness::Dead && group.copy_on(view, other).is_some()
+        });
+        let detail =
+            format!("the only standby copy, while `{}` is not responding", view.host_name(from));
+        keepers.eq([&host]).then(|| {
+            severe(
+                ImpactKind::DataLoss,
+                group.name(),
+                detail,
+                "bring that host back, or fail over to the copy",
+            )
+        })
+    })
 }
 
 /// Returns the app's volumes and paths on the host, even if it is down.
@@ -37,6 +65,15 @@ fn on_host(outage: &Outage<'_>) -> BTreeSet<String> {
             .any(|spec| spec.name == *name && spec.reach() == Reach::Memory);
         !is_in_memory && (name.starts_with('/') || view.has_volume(host, name))
     });
+    // A path has no pin while it is where `up` was run.
+    let all = revision
+        .all_deployments()
+        .filter(|_| revision.origin.host == *host)
+        .flat_map(|(_, deployment)| revision.local_data(deployment));
+    names.extend(
+        all.filter(|data| data.path.is_some() && !before.pins.contains_key(&data.name))
+            .map(|data| data.name),
+    );
     for replica in outage.assignments().map(|one| &one.replica) {
         let Some(deployment) = revision.deployment(&replica.service) else { continue };
         let mounted = revision
@@ -75,6 +112,7 @@ fn loss(outage: &Outage<'_>, name: &str) -> Impact {
     }
     let remedy = match name.starts_with('/') {
         true => "muster does not copy paths: back it up yourself, or use a volume",
+        false if outage.group(name).is_some() => "check its standby copy with `muster volume ls`",
         false => "set up backups with `muster backup set`, or give it `x-standby`",
     };
     severe(ImpactKind::DataLoss, name, "everything: muster has no usable copy or backup", remedy)

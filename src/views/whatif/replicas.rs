@@ -7,19 +7,51 @@ use muster_api::{Impact, ImpactKind};
 use muster_logic::placement::spare_images::is_local;
 use muster_logic::plan::targets::deployment_of;
 use muster_logic::volumes::shares::writer_of;
-use muster_logic::volumes::standby::{MEMBERS_MAX, MEMBERS_MIN, TAKEOVER_DELAY, groups};
+use muster_logic::volumes::standby::{MEMBERS_MAX, MEMBERS_MIN, TAKEOVER_DELAY, groups, writes};
 use muster_model::{Assignment, Filter, Liveness, ReplicaId, Replicas, Waiting, normal_reference};
 
 pub(super) fn impacts(outage: &Outage<'_>) -> BTreeMap<ReplicaId, Impact> {
     let plan = outage.before;
-    let running = outage.assignments().filter(|one| {
+    let running = plan.assignments.iter().filter(|one| {
         let is_stopped =
             plan.held.get(&one.replica.service).is_some_and(|hold| hold.state.is_stopped());
-        !one.is_over()
+        !one.outgoing
+            && !one.is_over()
             && !is_stopped
             && plan.run(&one.replica).is_none_or(|run| !run.state.is_over())
     });
-    running.map(|one| (one.replica.clone(), impact(outage, &one.replica))).collect()
+    let impact = |one: &Assignment| match one.host == *outage.host {
+        true => Some(impact(outage, &one.replica)),
+        false => fenced(outage, one),
+    };
+    running.filter_map(|one| Some((one.replica.clone(), impact(one)?))).collect()
+}
+
+/// Returns the impact on a writer on a surviving host, which stops it if it loses the majority.
+fn fenced(outage: &Outage<'_>, one: &Assignment) -> Option<Impact> {
+    let Outage { view, host, revision, before, .. } = *outage;
+    let report = view.state.standbys_of(&one.host).filter(|report| {
+        report.voters.contains(host) && view.liveness(&one.host) != Liveness::Dead
+    })?;
+    let n_left = report
+        .voters
+        .iter()
+        .filter(|voter| *voter != host && view.liveness(voter) == Liveness::Alive)
+        .count();
+    if n_left * 2 > report.voters.len() {
+        return None;
+    }
+    let deployment = deployment_of(view.state, before, one)?;
+    let is_writer = report.writers.contains(&one.replica)
+        || groups(revision)
+            .iter()
+            .any(|group| group.rules.auto && writes(revision, deployment, group));
+    let detail = format!(
+        "`{}` stops it, because too few hosts are left for a majority",
+        view.host_name(&one.host)
+    );
+    let remedy = "bring back the hosts that are down, or remove them with `muster node rm`";
+    is_writer.then(|| severe(ImpactKind::Wait, &one.replica, detail, remedy))
 }
 
 fn impact(outage: &Outage<'_>, replica: &ReplicaId) -> Impact {
@@ -39,11 +71,12 @@ fn impact(outage: &Outage<'_>, replica: &ReplicaId) -> Impact {
             ImpactKind::NoRoom,
             replica,
             "no other host runs this global service",
-            "add a host that meets its constraints",
+            "add or activate a host that can run it",
         );
     }
-    if let Some(next) = after.of_replica(replica).iter().find(|next| next.host != *host) {
-        return moved(outage, next);
+    // The planner only assigns a sidecar once its leader runs.
+    if let Some(next) = after.of_replica(&leader).iter().find(|next| next.host != *host) {
+        return moved(outage, &Assignment { replica: replica.clone(), ..next.clone() });
     }
     match after.waiting.get(&leader.to_string()) {
         Some(Waiting::DataOnDeadHost { data, .. }) => {
@@ -61,8 +94,10 @@ fn impact(outage: &Outage<'_>, replica: &ReplicaId) -> Impact {
         other => {
             let reason =
                 other.map_or_else(|| "the planner gives it no host".to_owned(), Waiting::to_string);
-            let remedy = format!("try it with `muster node drain {}`", outage.view.host_name(host));
-            severe(ImpactKind::Wait, replica, format!("not predictable: {reason}"), remedy)
+            Impact {
+                severe: true,
+                ..minor(ImpactKind::Wait, replica, format!("not predictable: {reason}"))
+            }
         }
     }
 }
@@ -79,7 +114,9 @@ fn moved(outage: &Outage<'_>, next: &Assignment) -> Impact {
         );
     }
     let is_fenced = writer_of(outage.revision, replica).is_some()
-        || groups(outage.revision).iter().any(|group| group.services.contains(&replica.service));
+        || groups(outage.revision)
+            .iter()
+            .any(|group| group.services.contains(outage.revision.leader(&replica.service)));
     let delay =
         if is_fenced { format!(", after {} s", TAKEOVER_DELAY.as_secs()) } else { String::new() };
     let detail = format!("to `{to}`{delay}");
@@ -150,7 +187,9 @@ fn data_remedy(outage: &Outage<'_>, replica: &ReplicaId, data: &str) -> String {
 }
 
 fn room_remedy(rejected: &BTreeMap<Filter, u32>) -> &'static str {
-    if rejected.contains_key(&Filter::Resources) {
+    if rejected.contains_key(&Filter::Data) {
+        "make room on the host with its standby copy, or raise `copies` of `x-standby`"
+    } else if rejected.contains_key(&Filter::Resources) {
         "add a host with `muster host add`, or lower `deploy.resources.reservations`"
     } else if rejected.contains_key(&Filter::Availability) {
         "use a drained host again with `muster node activate`"

@@ -2,9 +2,12 @@
 
 use super::*;
 use muster_logic::testing::{
-    Cluster, app, bind, deployment, host, mounting, revision, standby_copy, volume,
+    Cluster, app, bind, dependency, deployment, host, mounting, revision, standby_copy, volume,
 };
-use muster_model::{HostBackups, HostStandbys, Mount, PullPolicy, StandbyRules, VolumeBackup};
+use muster_model::{
+    Condition, HostBackups, HostStandbys, Intent, Mount, PullPolicy, Revision, StandbyRules,
+    VolumeBackup,
+};
 
 const NOW: WallSeconds = WallSeconds(130);
 
@@ -63,9 +66,46 @@ fn standby_takes_over_only_with_auto_failover_and_a_majority() {
         }
         assert_eq!(
             prediction(&cluster, 1).summary,
-            format!("1 replica {outcome}, up to 30 s of writes are lost")
+            format!("1 replica {outcome}, writes of the last 30 s are lost")
         );
     }
+}
+
+#[test]
+fn second_failure_stops_writers_or_takes_the_last_copy() {
+    for (dead, summary) in [(3, "1 replica waits"), (1, "1 volume or path has no copy")] {
+        let mut cluster = database(
+            3,
+            volume("data"),
+            Some(StandbyRules { auto: true, ..StandbyRules::default() }),
+        );
+        cluster.report_standbys(2, &standby_copy(1, 100));
+        assert_eq!(prediction(&cluster, 2).impacts, []);
+        let predicted = cluster.look(|view| {
+            let mut view = view.clone();
+            view.hosts.get_mut(&host(dead)).unwrap().liveness = Liveness::Dead;
+            predict(&view, &host(2), NOW)
+        });
+        assert_eq!(predicted.summary, summary);
+    }
+}
+
+#[test]
+fn sidecar_moves_with_its_leader() {
+    let mut sidecar = deployment("sidecar", 2);
+    sidecar.joins = Some("web".into());
+    sidecar.depends_on.insert("web".into(), dependency(Condition::Started));
+    let cluster =
+        Cluster::running(2, revision(1, &[("web", deployment("web", 2)), ("sidecar", sidecar)]));
+    assert_eq!(prediction(&cluster, 2).summary, "2 replicas move");
+}
+
+#[test]
+fn path_of_an_app_that_is_down_still_counts() {
+    let mut cluster =
+        Cluster::running(2, revision(1, &[("web", mounting(&[bind("/srv/photos")]))]));
+    cluster.deploy(Revision { intent: Intent::Remove, ..revision(2, &[]) });
+    assert_eq!(prediction(&cluster, 1).summary, "1 volume or path has no copy");
 }
 
 #[test]
@@ -76,7 +116,7 @@ fn backup_limits_the_loss_of_a_volume_but_not_of_a_path() {
         ..HostBackups::default()
     };
     for (mount, summary) in [
-        (volume("data"), "1 replica waits, up to 90 s of writes are lost"),
+        (volume("data"), "1 replica waits, writes of the last 90 s are lost"),
         (bind("/srv/photos"), "1 volume or path has no copy, 1 replica waits"),
     ] {
         let mut cluster = database(2, mount, None);

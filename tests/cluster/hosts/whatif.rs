@@ -4,13 +4,14 @@ use muster::api::{ImpactKind, Prediction};
 
 use crate::support::{Cluster, LONG_TIMEOUT, wait_for};
 
+/// `web` has a single host to move to, because measured load would break a tie between two.
 const FILE: &str = "x-page: &page
   image: busybox:1
   command: sh -c 'echo here >index.html; exec httpd -f'
   stop_signal: SIGKILL
 x-on-h2: &on-h2 {placement: {constraints: [node.hostname == h2]}}
 services:
-  web: {<<: *page, ports: ['8080:80'], scale: 3}
+  web: {<<: *page, ports: ['8080:80'], deploy: {replicas: 2, placement: {constraints: [node.hostname != h3]}}}
   db: {<<: *page, ports: ['8081:80'], volumes: ['data:/data']}
   files: {<<: *page, ports: ['8082:80'], volumes: ['files:/data'], deploy: *on-h2}
   stick: {<<: *page, ports: ['8083:80'], deploy: *on-h2}

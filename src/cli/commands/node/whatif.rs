@@ -54,7 +54,7 @@ fn show_impacts(prediction: &Prediction, context: &Context) -> CliResult {
     let mut rows = Vec::new();
     for impact in &prediction.impacts {
         rows.push(vec![
-            label(impact.kind).to_owned(),
+            format!("{} {}", if impact.severe { "!" } else { " " }, label(impact.kind)),
             impact.subject.clone(),
             impact.detail.clone(),
         ]);
@@ -66,7 +66,7 @@ fn show_impacts(prediction: &Prediction, context: &Context) -> CliResult {
         );
     }
     if !rows.is_empty() {
-        let columns = [Column::new("IMPACT"), Column::new("WHAT"), Column::wrapping("DETAILS")];
+        let columns = [Column::new("  IMPACT"), Column::new("WHAT"), Column::wrapping("DETAILS")];
         context.printer.data(&show::table(&columns, &rows, printer::stdout_width()))?;
     }
     context.printer.say(&format!("if `{}` fails: {}", prediction.host, prediction.summary));
