@@ -266,11 +266,6 @@ impl Cutover<'_> {
         if self.record.phase != Phase::Preparing {
             // Without a source to return to, the target is the only one that can run.
             let inventory = self.source.inventory().await?;
-            if !inventory.exists
-                || inventory.last_start.is_empty() && !self.record.last_start.is_empty()
-            {
-                return Err(Problem::SourceRemoved.into());
-            }
             if matches!(self.record.phase, Phase::Applying | Phase::Done) {
                 let silent = inventory
                     .problems
@@ -283,6 +278,11 @@ impl Cutover<'_> {
                 Error::check(
                     lost.map(|name| Problem::SourceVolumeLost { name: name.clone() }).collect(),
                 )?;
+            }
+            if !inventory.exists
+                || inventory.last_start.is_empty() && !self.record.last_start.is_empty()
+            {
+                return Err(Problem::SourceRemoved.into());
             }
         }
         self.record.may_be_live |= matches!(self.record.phase, Phase::Applying | Phase::Done);
