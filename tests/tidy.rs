@@ -55,6 +55,7 @@ const SPAWN_CALLS: &[&str] =
 
 /// Where that is right, each with its reason.
 const MAY_SPAWN: &[(&str, &str)] = &[
+    ("src/docker/api/read_ahead.rs", "the task ends when its stream is dropped"),
     ("src/runtime/supervisor.rs", "it is what the rule sends everyone to"),
     (
         "src/agent/event_loop/effect_queue.rs",

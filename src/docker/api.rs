@@ -15,6 +15,7 @@ mod lans;
 mod local_volumes;
 mod logs;
 mod networks;
+mod read_ahead;
 mod reload;
 mod secrets;
 mod session;

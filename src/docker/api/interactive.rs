@@ -16,8 +16,9 @@ use tokio::time::sleep;
 
 use super::containers::inspect;
 use super::error::not_found_as_none;
-use super::exec::{await_start, create, inspect_exec, options, signal};
+use super::exec::{await_start, create, inspect_exec, is_in_container, options, signal};
 use super::hijack::{Hijacked, OutputDecoder, PendingAttach, PendingAttaches, hijack};
+use super::read_ahead;
 use super::session::{Daemon, QUERY_TIMEOUT, START_TIMEOUT};
 use crate::stream::generate;
 use crate::{Console, ConsoleTarget, EngineError, ExecOutput, Program};
@@ -56,11 +57,15 @@ pub(super) async fn open(
     let path = format!("/exec/{exec_id}/start");
     let connection = hijack(daemon, &action, &path, body.to_string().into()).await?;
     // Docker responds before it starts the command, and fails it if the container is paused in between.
-    await_start(daemon, &action, &exec_id).await;
+    let started = await_start(daemon, &action, &exec_id).await;
+    let pid = started.and_then(|info| i32::try_from(info.pid?).ok());
     let target = ConsoleTarget::Command { container: id.to_owned(), exec: exec_id.clone() };
-    Ok(console(daemon, target, terminal, connection, move |daemon| async move {
+    let console = console(daemon, target, terminal, connection, move |daemon| async move {
         wait_for_exec(&daemon, &action, &exec_id).await
-    }))
+    });
+    let container = id.to_owned();
+    let is_running = move || pid.is_some_and(|pid| is_in_container(pid, &container));
+    Ok(Console { output: read_ahead::after_exit(console.output, is_running), ..console })
 }
 
 /// Runs a command in a running container without waiting for it.
