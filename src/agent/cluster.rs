@@ -25,7 +25,6 @@ use crate::hosts::renewal::Keys;
 use crate::images::rate_limit::RateLimit;
 use crate::ingress::certificates::cache::CertificateCache;
 use crate::volumes::backups::coordinator::BackupCoordinator;
-use crate::volumes::standby::pauses::PausedContainers;
 use muster_api::ApiError;
 use muster_docker::dynamic::Engine;
 use muster_logic::core::Core;
@@ -38,6 +37,8 @@ use muster_monitoring::trends::shared::SharedTrends;
 use muster_network::overlay::Tunnels;
 use muster_runtime::supervisor::Supervisor;
 use muster_runtime::telemetry::chain;
+use muster_storage::Storage;
+use muster_storage::pauses::PausedContainers;
 use muster_swarm::{Actor, Dependencies, Identity, Purpose, Store, TokenLimits, Tokens, Transport};
 
 /// Maximum time that other members get to respond after this host has joined or its agent has started.
@@ -148,6 +149,7 @@ pub(super) struct Cluster {
     pub(super) removed: watch::Receiver<bool>,
     pub(super) supervisor: Supervisor,
     pub(super) engine: Arc<dyn Engine>,
+    pub(super) storage: Storage,
     /// When the agent started or joined.
     pub(super) started: Instant,
 }

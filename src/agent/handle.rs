@@ -18,6 +18,7 @@ use muster_api::{ApiError, ErrorKind};
 use muster_docker::dynamic::Engine;
 use muster_runtime::config::AgentConfig;
 use muster_runtime::supervisor::Supervisor;
+use muster_storage::Storage;
 use muster_swarm::{Audit, Encryption};
 
 /// Maximum number of concurrent disk inspections. One on an unreachable file server may never end.
@@ -30,6 +31,7 @@ pub(crate) struct Agent {
     /// Encrypts its state on disk. Set when it resumes.
     pub(super) encryption: Arc<OnceLock<Encryption>>,
     pub(super) engine: Arc<dyn Engine>,
+    pub(super) storage: Storage,
     pub(super) supervisor: Supervisor,
     pub(super) audit: Audit,
     /// Number of recently denied requests.
@@ -60,6 +62,7 @@ impl Agent {
     ) -> Self {
         Self {
             audit: Audit::new(&config.data_dir),
+            storage: Storage::load(Arc::clone(&engine), &config.data_dir),
             config,
             encryption: Arc::default(),
             engine,

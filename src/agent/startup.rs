@@ -38,7 +38,6 @@ use crate::monitoring::{alerts, log_sinks};
 use crate::rpc::inbox::Inbox;
 use crate::volumes::backups::coordinator::BackupCoordinator;
 use crate::volumes::incoming_moves;
-use crate::volumes::standby::pauses::PausedContainers;
 use crate::volumes::{backups, standby};
 use crate::{autoscale, dns, git};
 use muster_api::ApiError;
@@ -53,6 +52,7 @@ use muster_monitoring::trends::shared::SharedTrends;
 use muster_network::{Applied, overlay};
 use muster_runtime::telemetry::chain;
 use muster_runtime::version::Version;
+use muster_storage::pauses::PausedContainers;
 use muster_swarm::{Identity, Saved, Store, Tokens, Transport, TransportStart, WallClock};
 
 const TUNNEL_QUEUE_SIZE: usize = 64;
@@ -112,13 +112,14 @@ pub(super) fn start(agent: &Agent, member: Member) -> Result<Arc<Cluster>, ApiEr
         RateLimit::new(agent.config.image_rate),
         supervisor,
     );
-    let mover = Arc::new(Mover::new(Arc::clone(&agent.engine), transport.clone()));
+    let mover = Arc::new(Mover::new(agent.storage.clone(), transport.clone()));
     let pauses = PausedContainers::load(&agent.config.data_dir);
     let adoptions = Adoptions::load(Arc::clone(&agent.engine), &agent.config.data_dir);
     let archive = Archive::start(&agent.config.data_dir, agent.config.keep_logs, supervisor);
     let paths = muster_docker_api::Paths::new(&agent.config.data_dir, &agent.config.docker);
     let (docker_sockets, socket_requests) = DockerSockets::new(paths.clone());
     let executor = Executor {
+        storage: agent.storage.clone(),
         docker_sockets,
         archive: archive.clone(),
         engine: Arc::clone(&agent.engine),
@@ -150,6 +151,7 @@ pub(super) fn start(agent: &Agent, member: Member) -> Result<Arc<Cluster>, ApiEr
     }
     let (facts_tx, _) = watch::channel(facts.clone());
     let deps = ObserverDeps {
+        storage: agent.storage.clone(),
         engine: Arc::clone(&agent.engine),
         transport: transport.clone(),
         store: store.clone(),
@@ -228,6 +230,7 @@ pub(super) fn start(agent: &Agent, member: Member) -> Result<Arc<Cluster>, ApiEr
         supervisor: supervisor.clone(),
         engine: Arc::clone(&agent.engine),
         started: Instant::now(),
+        storage: agent.storage.clone(),
     });
     let feeding = docker_api::run(Arc::clone(&cluster), paths, socket_requests, intents.clone());
     supervisor.spawn_essential("docker sockets", feeding);

@@ -3,7 +3,6 @@
 //! name. So that volume is always complete.
 
 mod admin;
-pub(super) mod aside;
 pub(crate) mod backups;
 pub(super) mod expiry;
 pub(crate) mod incoming_moves;
@@ -11,9 +10,7 @@ pub(crate) mod locate;
 mod recovery;
 pub(crate) mod send;
 pub(crate) mod shares;
-pub(super) mod size;
 pub(crate) mod standby;
-pub(crate) mod start_gate;
 
 use std::collections::BTreeSet;
 use std::io;
@@ -28,27 +25,25 @@ use muster_sync::{Pass, Progress as Copied};
 use tokio::time::Instant;
 use tokio_util::io::SyncIoBridge;
 
-use self::aside::{Reason, set_aside};
-use self::size::disk_usage;
-use self::start_gate::StartGate;
 use super::rpc::{StreamHeader, encode};
 use crate::event_loop::core_handle::CoreHandle;
 use crate::event_loop::progress::Progress;
-use muster_docker::dynamic::Engine;
 use muster_docker::{CreateVolume, VolumeInfo};
 use muster_doctor::space_of;
 use muster_logic::core::{Event, StandbyEvent};
 use muster_logic::host::operation::Failure;
 use muster_logic::volumes::moves;
 use muster_model::{HostId, Reach, VolumeSpec, WallSeconds};
+use muster_storage::aside::{Reason, set_aside};
+use muster_storage::size::disk_usage;
+use muster_storage::start_gate::StartGate;
+use muster_storage::{Storage, aside, blocking, content, find, rename, write_failure};
 use muster_swarm::{RecvStream, SendStream, Transport};
 
 const COPY_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// Maximum wait for an interrupted copy of a volume. A connection to a failed host times out sooner.
 pub(super) const LOCK_TIMEOUT: Duration = Duration::from_secs(30);
-/// Maximum time to wait until the containers of a volume have stopped.
-pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(300);
-/// Polling interval for both.
+
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How often the progress of a copy is reported.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
@@ -56,7 +51,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
 /// Copies volumes from other hosts to this one.
 #[derive(Debug)]
 pub(super) struct Mover {
-    engine: Arc<dyn Engine>,
+    storage: Storage,
     transport: Transport,
     /// Names of the volumes that are being copied.
     busy: Mutex<BTreeSet<String>>,
@@ -83,8 +78,8 @@ impl Mover {
 }
 
 impl Mover {
-    pub(super) fn new(engine: Arc<dyn Engine>, transport: Transport) -> Self {
-        Self { engine, transport, busy: Mutex::default(), starts: StartGate::default() }
+    pub(super) fn new(storage: Storage, transport: Transport) -> Self {
+        Self { storage, transport, busy: Mutex::default(), starts: StartGate::default() }
     }
 
     /// Prevents other copies of a volume.
@@ -139,7 +134,7 @@ impl Mover {
         let name = &volume.spec.name;
         // A standby copy of the volume may be in the middle of an update.
         let _guard = self.lock(name, LOCK_TIMEOUT).await?;
-        if self.engine.volume(name).await?.is_some() {
+        if self.storage.volume(name).await?.is_some() {
             let now = replace.ok_or_else(|| format!("this host already has a volume `{name}`"))?;
             self.replace(volume, now).await?;
         }
@@ -153,16 +148,16 @@ impl Mover {
     /// transferred.
     async fn replace(&self, volume: &CreateVolume, now: WallSeconds) -> Result<(), Failure> {
         let name = &volume.spec.name;
-        let all = self.engine.local_volumes(false).await?;
+        let all = self.storage.local_volumes(false).await?;
         let Some(old) = all.into_iter().find(|volume| volume.name == *name) else { return Ok(()) };
         if let Some(user) = old.containers.first() {
             return Err(format!("container `{user}` uses volume `{name}` on this host").into());
         }
-        let folder = find(&*self.engine, name).await?.folder;
+        let folder = find(&self.storage, name).await?.folder;
         let is_short = move || {
             Ok(space_of(&folder).is_some_and(|space| space.free < disk_usage(&folder).bytes))
         };
-        if blocking(is_short).await.map_err(|error| failed(&error))? {
+        if blocking(is_short).await.map_err(|error| write_failure(&error))? {
             return Err(format!(
                 "this host has no space to keep its old copy of `{name}`; remove that with `muster \
                  volume rm --host HOST {name}`"
@@ -171,13 +166,13 @@ impl Mover {
         }
         self.remove_incoming(volume).await?;
         let new = self.create_incoming(volume).await?;
-        let Some(old) = set_aside(&*self.engine, name, Reason::Replaced, now).await? else {
+        let Some(old) = set_aside(&self.storage, name, Reason::Replaced, now).await? else {
             return Ok(());
         };
         let copy = move || {
             muster_sync::copy(&old, &new, Pass::Early, &Copied::default(), UnixStream::pair()?)
         };
-        blocking(copy).await.map_err(|error| failed(&error))
+        blocking(copy).await.map_err(|error| write_failure(&error))
     }
 
     /// Copies the remaining changes of a volume that moves to this host, unless it is already here. No container may be
@@ -200,7 +195,7 @@ impl Mover {
         let name = &volume.spec.name;
         // Both the start of a container and `arrivals` get here.
         let _guard = self.lock(name, COPY_TIMEOUT).await?;
-        if !self.has_content(volume).await? && self.engine.volume(name).await?.is_some() {
+        if !self.has_content(volume).await? && self.storage.volume(name).await?.is_some() {
             return self.remove_incoming(volume).await;
         }
         let copied = Arc::new(Copied::default());
@@ -226,9 +221,10 @@ impl Mover {
     }
 
     /// Moves the complete content of the temporary volume to the actual one, and removes the temporary one.
-    async fn install(&self, volume: &CreateVolume, content: PathBuf) -> Result<(), Failure> {
-        self.engine.ensure_volume(volume).await?;
-        rename(content, find(&*self.engine, &volume.spec.name).await?.folder).await?;
+    async fn install(&self, volume: &CreateVolume, copy: PathBuf) -> Result<(), Failure> {
+        let content = content(&volume.spec.name, copy).await?;
+        self.storage.ensure_volume(volume).await?;
+        rename(content, find(&self.storage, &volume.spec.name).await?.folder).await?;
         self.remove_incoming(volume).await
     }
 
@@ -245,20 +241,20 @@ impl Mover {
     ) -> Result<(), Failure> {
         let name = &volume.spec.name;
         let _guard = self.try_lock(name)?;
-        if self.engine.volume(name).await?.is_some() {
-            let is_empty = aside::is_empty(&find(&*self.engine, name).await?.folder).await?;
+        if self.storage.volume(name).await?.is_some() {
+            let is_empty = aside::is_empty(&find(&self.storage, name).await?.folder).await?;
             if !is_empty || !self.has_content(volume).await? {
                 return Err(format!("this host already has a volume `{name}`").into());
             }
             // The agent was stopped before it could move the files there.
-            self.engine.remove_volume(name).await?;
+            self.storage.remove_volume(name).await?;
         }
         self.remove_incoming(volume).await?;
         let folder = self.create_incoming(volume).await?;
         let path = folder.clone();
         if let Err(error) = blocking(move || write(&path)).await {
             self.remove_incoming(volume).await?;
-            return Err(failed(&error));
+            return Err(write_failure(&error));
         }
         self.install(volume, folder).await
     }
@@ -267,12 +263,12 @@ impl Mover {
     /// count.
     async fn find_incoming(&self, volume: &CreateVolume) -> Result<Option<VolumeInfo>, Failure> {
         let name = moves::incoming(&volume.spec.name);
-        let all = self.engine.volumes().await?;
+        let all = self.storage.volumes().await?;
         match all
             .iter()
             .any(|one| one.name == name && one.app == volume.app && one.key == volume.key)
         {
-            true => Ok(self.engine.volume(&name).await?),
+            true => Ok(self.storage.volume(&name).await?),
             false => Ok(None),
         }
     }
@@ -280,27 +276,27 @@ impl Mover {
     /// Returns true if there is a temporary volume whose content has not moved to the actual one yet.
     async fn has_content(&self, volume: &CreateVolume) -> Result<bool, Failure> {
         let Some(copy) = self.find_incoming(volume).await? else { return Ok(false) };
-        tokio::fs::try_exists(&copy.folder).await.map_err(|error| failed(&error))
+        tokio::fs::try_exists(&copy.folder).await.map_err(|error| write_failure(&error))
     }
 
     /// Creates the temporary volume of a copy if it does not exist. Returns its folder.
     async fn create_incoming(&self, volume: &CreateVolume) -> Result<PathBuf, Failure> {
         let name = moves::incoming(&volume.spec.name);
         let spec = VolumeSpec { name: name.clone(), ..volume.spec.clone() };
-        self.engine.ensure_volume(&CreateVolume { spec, ..volume.clone() }).await?;
+        self.storage.ensure_volume(&CreateVolume { spec, ..volume.clone() }).await?;
         if self.find_incoming(volume).await?.is_none() {
             return Err(
                 format!("the copy needs the name `{name}`, but another volume has it").into()
             );
         }
-        let folder = find(&*self.engine, &name).await?.folder;
-        tokio::fs::create_dir_all(&folder).await.map_err(|error| failed(&error))?;
+        let folder = find(&self.storage, &name).await?.folder;
+        tokio::fs::create_dir_all(&folder).await.map_err(|error| write_failure(&error))?;
         Ok(folder)
     }
 
     async fn remove_incoming(&self, volume: &CreateVolume) -> Result<(), Failure> {
         if self.find_incoming(volume).await?.is_some() {
-            self.engine.remove_volume(&moves::incoming(&volume.spec.name)).await?;
+            self.storage.remove_volume(&moves::incoming(&volume.spec.name)).await?;
         }
         Ok(())
     }
@@ -333,82 +329,13 @@ impl Mover {
     }
 }
 
-/// Returns a volume that has a folder on this host.
-pub(super) async fn find(engine: &dyn Engine, name: &str) -> Result<VolumeInfo, Failure> {
-    let found = engine.volume(name).await?.filter(|found| found.folder.is_absolute());
-    found.ok_or_else(|| format!("volume `{name}` has no folder on this host").into())
-}
-
-/// Accesses the disk in a thread of its own.
-pub(super) async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> io::Result<T> + Send + 'static,
-) -> io::Result<T> {
-    tokio::task::spawn_blocking(work).await.unwrap_or_else(|error| Err(io::Error::other(error)))
-}
-
 fn describe_progress(name: &str, copied: &Copied) -> String {
     let [done, total] =
         [&copied.done, &copied.total].map(|bytes| bytes.load(Ordering::Relaxed) / 1_000_000);
     format!("copying volume `{name}`: {done} of {total} MB")
 }
 
-fn failed(error: &io::Error) -> Failure {
-    Failure::from(format!("cannot write to a volume: {error}"))
-}
-
-/// Moves the content of a volume to another, empty one. Both are on the same file system.
-pub(super) async fn rename(from: PathBuf, to: PathBuf) -> Result<(), Failure> {
-    let rename = move || {
-        std::fs::rename(&from, &to)?;
-        sync_parents([&from, &to])
-    };
-    blocking(rename).await.map_err(|error| failed(&error))
-}
-
-/// Writes the names of renamed folders to the disk, which must happen before a container writes to them.
-fn sync_parents(folders: [&Path; 2]) -> io::Result<()> {
-    let mut parents = folders.into_iter().filter_map(Path::parent);
-    parents.try_for_each(|folder| std::fs::File::open(folder)?.sync_all())
-}
-
 /// Returns once the core has written the news to the disk.
 async fn commit(core: &CoreHandle, event: StandbyEvent) -> Result<(), String> {
     core.commit(Event::Standby(Box::new(event))).await.map_err(|error| error.message)
-}
-
-/// Waits until all containers that use a volume have stopped.
-///
-/// # Errors
-///
-/// If a container is still running after `limit`.
-pub(super) async fn await_release(
-    engine: &dyn Engine,
-    name: &str,
-    limit: Duration,
-) -> Result<(), String> {
-    await_others(engine, name, &BTreeSet::new(), limit).await
-}
-
-/// Like [`await_release`], but some containers may continue to use the volume.
-///
-/// # Errors
-///
-/// If another one is still running after `limit`.
-pub(super) async fn await_others(
-    engine: &dyn Engine,
-    name: &str,
-    accepted: &BTreeSet<String>,
-    limit: Duration,
-) -> Result<(), String> {
-    let until = Instant::now() + limit;
-    loop {
-        let users = engine.volume_users(name).await.map_err(|error| error.sentence())?;
-        match users.difference(accepted).next() {
-            None => return Ok(()),
-            Some(user) if Instant::now() >= until => {
-                return Err(format!("container `{user}` still uses it"));
-            }
-            Some(_) => tokio::time::sleep(POLL_INTERVAL).await,
-        }
-    }
 }

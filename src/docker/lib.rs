@@ -95,6 +95,7 @@ engine_trait! {
         async fn local_volumes(&self, with_size: bool) -> Result<Vec<LocalVolume>, EngineError>;
 
         /// Returns the names of the containers that mount a volume and are not stopped.
+        /// With an absolute path as the name, returns those that mount it or something in it.
         async fn volume_users(&self, name: &str) -> Result<BTreeSet<String>, EngineError>;
 
         /// Returns the names of the running containers that can write to a volume. Omits paused ones.

@@ -7,6 +7,7 @@ use std::ops::RangeInclusive;
 
 pub use self::footprint::Footprint;
 use super::{Deployment, Matcher, Replicas, Revision, ServiceName};
+use crate::DataChoice;
 
 /// Maximum size of an app as JSON, in which the content of files is in base64.
 pub const BYTES_MAX: u64 = 64 << 20;
@@ -185,7 +186,11 @@ fn check_app(revision: &Revision) -> Result<(), Limit> {
     if names.chain([app.as_str()]).any(|name| name.len() > NAME_MAX) {
         return Err(Limit::Name);
     }
-    let mut standbys = volumes.values().filter_map(|spec| spec.standby);
+    let chosen = revision.data.choices.values().filter_map(|choice| match choice {
+        DataChoice::Rules(rules) => Some(*rules),
+        DataChoice::Include | DataChoice::Exclude => None,
+    });
+    let mut standbys = volumes.values().filter_map(|spec| spec.standby).chain(chosen);
     match standbys.all(|rules| STANDBY_COPIES.contains(&rules.copies.into())) {
         true => Ok(()),
         false => Err(Limit::StandbyCopies),

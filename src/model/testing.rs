@@ -131,6 +131,7 @@ pub fn revision(sequence: u64, deployments: &[(&str, Deployment)]) -> Revision {
             .iter()
             .map(|(name, deployment)| (ServiceName::from(*name), deployment.clone()))
             .collect(),
+        data: Default::default(),
         origin: Origin {
             host: host(1),
             command: "up".to_owned(),

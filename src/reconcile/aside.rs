@@ -28,6 +28,8 @@ pub enum Reason {
     Superseded,
     /// Another copy has taken its place at a user's request.
     Replaced,
+    /// It is a folder that has moved to another host.
+    Moved,
     /// A backup was restored over it.
     Restored,
     /// It is a standby copy, and the host of the original is lost.
@@ -41,7 +43,8 @@ pub enum Reason {
 }
 
 impl Reason {
-    const ALL: [Self; 7] = [
+    const ALL: [Self; 8] = [
+        Self::Moved,
         Self::Superseded,
         Self::Replaced,
         Self::Restored,
@@ -56,6 +59,7 @@ impl Reason {
         match self {
             Self::Superseded => "muster:former",
             Self::Replaced => "muster:replaced",
+            Self::Moved => "muster:moved",
             Self::Restored => "muster:restored",
             Self::HostLost => "muster:host-lost",
             Self::Incomplete => "muster:incomplete",
@@ -69,6 +73,7 @@ impl Reason {
         match self {
             Self::Superseded => "old data, replaced by a standby copy",
             Self::Replaced => "old data, replaced by another copy",
+            Self::Moved => "old copy of a folder that has moved",
             Self::Restored => "old data, replaced by a restore",
             Self::HostLost => "standby copy from a lost host",
             Self::Incomplete => "incomplete copy from a lost host",
@@ -80,7 +85,7 @@ impl Reason {
     /// Returns true if this may be the newest remaining copy.
     fn may_be_newest(self) -> bool {
         match self {
-            Self::Superseded | Self::HostLost | Self::Incomplete => true,
+            Self::Moved | Self::Superseded | Self::HostLost | Self::Incomplete => true,
             Self::Replaced | Self::Restored | Self::ReplicaLeft | Self::Removed => false,
         }
     }
@@ -113,7 +118,8 @@ impl SetAsideVolume {
 
     /// Returns when it is deleted, or `None` if only a user removes it.
     pub fn expires(&self) -> Option<WallSeconds> {
-        let expires = self.reason != Reason::Superseded && self.at >= PLAUSIBLE_TIME_MIN;
+        let expires = !matches!(self.reason, Reason::Superseded | Reason::Moved)
+            && self.at >= PLAUSIBLE_TIME_MIN;
         expires.then(|| WallSeconds(self.at.0.saturating_add(RETENTION_PERIOD.as_secs())))
     }
 }

@@ -126,6 +126,8 @@ pub struct KnownApp {
     pub drain_min: Duration,
     /// The order to remove its volumes, if it has any on this host.
     pub removal: Option<RemovalOrder>,
+    /// Its anonymous volumes that follow their replica to another host, so that they must stay until they are copied.
+    pub managed_volumes: BTreeSet<String>,
 }
 
 /// A container to stop.

@@ -92,7 +92,8 @@ impl HostMachine {
             let is_asked = known.intent != Intent::Run
                 || desired.iter().any(|one| one.assignment.replica == *replica);
             let has_left = !wanted.contains(replica) && !existing.contains(replica);
-            has_left.then(|| (name.clone(), is_asked))
+            (has_left && (is_asked || !known.managed_volumes.contains(name)))
+                .then(|| (name.clone(), is_asked))
         });
         for (name, is_asked) in left.collect::<Vec<_>>() {
             let target = format!("v/{name}");

@@ -41,3 +41,6 @@ pub use journal::{Journal, apply};
 pub use pass::Pass;
 pub use receive::{Progress, receive};
 pub use send::{refuse, send};
+
+/// A copy of a single file is a folder with one entry of this name.
+pub const SINGLE_FILE: &str = ".muster-file";

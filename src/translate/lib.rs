@@ -163,6 +163,7 @@ fn empty(project: &Project, context: &Context) -> Revision {
         jobs: BTreeMap::new(),
         networks: BTreeMap::new(),
         volumes: BTreeMap::new(),
+        data: Default::default(),
         origin: Origin {
             host: context.host.clone(),
             command: context.command.clone(),

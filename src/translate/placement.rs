@@ -34,6 +34,8 @@ pub(super) fn convert(scope: &mut Scope<'_>) -> Placement {
         // The agent that accepts the revision sets it.
         offered: BTreeSet::new(),
         data_host: None,
+        linked: Default::default(),
+        per_host: Default::default(),
         data_from: None,
         replica_data: BTreeMap::new(),
         shared: BTreeMap::new(),

@@ -17,7 +17,6 @@ use tokio::sync::{Notify, Semaphore, SemaphorePermit, watch};
 use super::observer::ObserverHandle;
 use super::requests::own_path;
 use crate::event_loop::core_handle::CoreHandle;
-use crate::volumes::{blocking, rename};
 use muster_docker::dynamic::Engine;
 use muster_docker::{Alteration, CreateContainer, CreateVolume};
 use muster_logic::core::Core;
@@ -27,6 +26,7 @@ use muster_model::{
     Adoption, AdoptionStage, AppName, DockerRestart, Intent, MountSource, Protocol, ReplicaId,
     ReplicaStatus,
 };
+use muster_storage::{blocking, rename};
 use muster_swarm::write_private;
 
 const FILE: &str = "adoptions.json";

@@ -14,10 +14,9 @@ use crate::event_loop::core_handle::CoreHandle;
 use crate::event_loop::progress::Progress;
 use crate::images::logins::login;
 use crate::images::{ImageFetcher, ImageRequest};
-use crate::volumes::aside::set_aside;
+use crate::volumes::Mover;
 use crate::volumes::shares::{check_restart, check_start};
 use crate::volumes::standby::takeover;
-use crate::volumes::{Mover, await_release};
 use muster_docker::dynamic::Engine;
 use muster_docker::{CreateContainer, CreateNetwork, CreateVolume, EngineError, Exec, ExecEnd};
 use muster_logic::autoscale::vertical;
@@ -26,6 +25,9 @@ use muster_logic::host::operation::{Failure, Operation, RunReplica};
 use muster_logic::plan::runs::is_run_name;
 use muster_model::{Hook, Phase, PreStopHooks, Resize};
 use muster_monitoring::logs::archive::Archive;
+use muster_storage::Storage;
+use muster_storage::aside::set_aside;
+use muster_storage::start_gate::await_release;
 
 /// Timeout of a `post_start` hook. Longer work does not belong into the startup.
 const POST_START_TIMEOUT: Duration = Duration::from_secs(600);
@@ -37,6 +39,7 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub(crate) struct Executor {
     pub(crate) engine: Arc<dyn Engine>,
+    pub(crate) storage: Storage,
     pub(crate) images: ImageFetcher,
     pub(crate) docker_sockets: DockerSockets,
     /// Copies volumes from other hosts.
@@ -110,11 +113,11 @@ impl Executor {
             }
             Operation::RemoveVolume { name } => {
                 self.adoptions.check_removal(&name)?;
-                self.engine.remove_volume(&name).await.map_err(Failure::from)
+                self.storage.remove_volume(&name).await.map_err(Failure::from)
             }
             Operation::SetVolumeAside { name, reason } => {
                 self.adoptions.check_removal(&name)?;
-                set_aside(&*self.engine, &name, reason, progress.core.now().wall).await.map(drop)
+                set_aside(&self.storage, &name, reason, progress.core.now().wall).await.map(drop)
             }
         }
     }
@@ -208,7 +211,7 @@ impl Executor {
         }
         for promotion in &run.continues {
             let agent = (&*self.mover, &progress.core, &self.observer);
-            takeover::complete(&*self.engine, agent, &run.replica.app, promotion).await?;
+            takeover::complete(&self.storage, agent, &run.replica.app, promotion).await?;
         }
         for spec in run.volumes.values().filter(|spec| spec.external) {
             // Docker would create an empty one.
@@ -249,7 +252,7 @@ impl Executor {
         let Some(image) = image else { return Ok(Vec::new()) };
         let own = keep_anonymous(container, &image);
         for volume in &own {
-            await_release(&*self.engine, &volume.spec.name, RELEASE_TIMEOUT).await?;
+            await_release(&self.storage, &volume.spec.name, RELEASE_TIMEOUT).await?;
             self.engine.ensure_volume(volume).await?;
         }
         Ok(own)

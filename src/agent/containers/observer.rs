@@ -24,7 +24,6 @@ use super::processes::Processes;
 use super::requests::owner;
 use crate::event_loop::core_handle::CoreHandle;
 use crate::hosts::boot;
-use crate::volumes::standby::pauses::PausedContainers;
 use muster_docker::dynamic::Engine;
 use muster_docker::{EngineError, EngineInfo, Labelled, Offers};
 use muster_doctor::space_of;
@@ -32,8 +31,12 @@ use muster_logic::core::Event;
 use muster_logic::host::disk_pressure::DiskPressure;
 use muster_logic::host::load::LoadAverage;
 use muster_logic::host::operation::Observation;
-use muster_model::{AppName, Capacity, HostFacts, Inventory, Subnets};
+use muster_model::{
+    AnonymousVolume, AppName, Capacity, HostFacts, Inventory, ReplicaId, Subnets, is_path_name,
+};
 use muster_runtime::supervisor::Supervisor;
+use muster_storage::Storage;
+use muster_storage::pauses::PausedContainers;
 use muster_swarm::{Store, Transport};
 
 /// Interval of periodic observations, as the event stream may lose events.
@@ -48,6 +51,7 @@ const PROCESS_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 #[derive(Debug)]
 pub(crate) struct ObserverDeps {
     pub(crate) engine: Arc<dyn Engine>,
+    pub(crate) storage: Storage,
     /// Provides the CA that this host uses.
     pub(crate) transport: Transport,
     /// Knows whether writes fail.
@@ -201,7 +205,8 @@ impl Observer {
     /// Observes containers, networks and volumes.
     async fn observe(&mut self) {
         let engine = &self.deps.engine;
-        let all = tokio::try_join!(engine.containers(), engine.networks(), engine.volumes());
+        let all =
+            tokio::try_join!(engine.containers(), engine.networks(), self.deps.storage.volumes());
         let app = |name: &str| AppName::from(name);
         match all {
             Ok((mut containers, networks, volumes)) => {
@@ -209,10 +214,26 @@ impl Observer {
                 self.lan_router.update(&containers, &self.core).await;
                 let own = volumes.iter().filter_map(|one| Some((one.name.clone(), owner(one)?)));
                 let own_volumes = own.collect();
+                let anonymous = volumes.iter().filter_map(|volume| {
+                    let ReplicaId { app, service, .. } =
+                        owner(volume).filter(|replica| replica.index == 1)?;
+                    Some((
+                        volume.name.clone(),
+                        AnonymousVolume { app, service, key: volume.key.clone() },
+                    ))
+                });
+                let anonymous = anonymous.collect();
                 let volumes = volumes.into_iter().filter(|volume| owner(volume).is_none());
-                let volumes: Vec<Labelled> = volumes.collect();
+                let mut volumes: Vec<Labelled> = volumes.collect();
                 let names = volumes.iter().map(|volume| volume.name.clone()).collect();
-                self.set_facts(|facts| facts.volumes = names).await;
+                let folders = self.deps.storage.folders();
+                self.set_facts(|facts| {
+                    (facts.volumes, facts.anonymous_volumes) = (names, anonymous);
+                    facts.blocked_paths = folders.blocked();
+                })
+                .await;
+                // `down -v` leaves folders alone.
+                volumes.retain(|volume| !is_path_name(&volume.name) || volume.key != volume.name);
                 self.observed = Observation {
                     networks: networks.into_iter().map(|n| (n.name, app(&n.app))).collect(),
                     volumes: volumes.into_iter().map(|v| (v.name, app(&v.app))).collect(),

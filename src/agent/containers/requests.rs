@@ -5,6 +5,7 @@ use muster_dns::ResolvConf;
 use muster_docker::{CreateContainer, CreateNetwork, CreateVolume, ImageInfo, Labelled};
 use muster_logic::host::operation::RunReplica;
 use muster_logic::network::names::SEARCH_DOMAIN;
+use muster_logic::volumes::moves;
 use muster_model::addresses::bridge_name;
 use muster_model::{
     ContainerSpec, Mount, MountSource, NetworkBlock, NetworkSpec, ReplicaId, VolumeSpec,
@@ -99,6 +100,10 @@ pub fn own_path(volume: &CreateVolume) -> Option<&str> {
 
 /// Returns the replica of a volume made by [`keep_anonymous`]. `None` for volumes of the Compose file.
 pub fn owner(volume: &Labelled) -> Option<ReplicaId> {
+    // The copy of a move has the labels of its original.
+    if moves::destination(&volume.name).is_some() {
+        return None;
+    }
     let (service, rest) = volume.key.strip_prefix(ANONYMOUS_PREFIX)?.split_once('/')?;
     let index = rest.split_once(':')?.0.parse().ok()?;
     Some(ReplicaId { app: volume.app.as_str().into(), service: service.into(), index })

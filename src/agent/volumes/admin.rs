@@ -7,7 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use super::backups::original_of;
-use super::{COPY_TIMEOUT, aside, standby};
+use super::{COPY_TIMEOUT, standby};
 use crate::access::audit::AuditChange;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
@@ -24,6 +24,7 @@ use muster_logic::volumes::aside::SetAsideVolume;
 use muster_logic::volumes::moves;
 use muster_logic::volumes::uses::{VolumeUsers, local_uses};
 use muster_model::{AppName, HostId, Liveness, LocalVolume, ReplicaId, VolumeSpec, WallSeconds};
+use muster_storage::aside;
 
 /// Timeout for requests to other hosts. Docker reads all files to determine the size of a volume.
 const RPC_TIMEOUT: Duration = Duration::from_secs(60);
@@ -115,13 +116,13 @@ impl Agent {
         &self,
         cluster: &Cluster,
     ) -> Result<Vec<VolumeView>, ApiError> {
-        let volumes = self.engine.local_volumes(true).await;
+        let volumes = self.storage.local_volumes(true).await;
         let volumes = volumes.map_err(|error| ApiError::cluster(error.sentence()))?;
         let now = cluster.core.now().wall;
         let query =
             move |core: &Core| (local_uses(&core.view()), host_names(core), copies(core, now));
         let (needed, names, copies) = cluster.core.query(query).await?;
-        let asides = aside::list(&*self.engine).await;
+        let asides = aside::list(&self.storage).await;
         let asides = asides.map_err(|failure| ApiError::cluster(failure.reason))?;
         let view = |volume: LocalVolume| {
             let VolumeUsers { apps, host, is_orphaned, .. } =
@@ -166,8 +167,8 @@ impl Agent {
             }
             if kept.is_none() && !request.dry_run {
                 let result = match is_old_copy {
-                    true => self.engine.discard_volume(&volume).await,
-                    false => self.engine.remove_volume(&volume).await,
+                    true => self.storage.discard_volume(&volume).await,
+                    false => self.storage.remove_volume(&volume).await,
                 };
                 kept = result.err().map(|error| error.sentence());
             }

@@ -16,7 +16,6 @@ mod settings;
 mod staging;
 pub(crate) mod swap;
 pub(crate) mod task;
-mod temporary;
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -29,7 +28,6 @@ use tracing::Instrument;
 
 use self::restic::Restic;
 use self::settings::read;
-pub(crate) use self::temporary::original_of;
 use crate::access::audit::AuditChange;
 use crate::apps::jobs::running;
 use crate::cluster::Cluster;
@@ -43,6 +41,7 @@ use muster_api::{
 };
 use muster_logic::core::{Core, Event};
 use muster_model::{HostBackups, Snapshot};
+pub(crate) use muster_storage::temporary::original_of;
 
 /// Timeout for backups and restores on another host.
 const COPY_TIMEOUT: Duration = Duration::from_secs(24 * 3600);

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::aside::list;
 use crate::cluster::Cluster;
 use muster_api::{ClusterEvent, ClusterEventKind};
 use muster_docker::dynamic::Engine;
@@ -14,6 +13,7 @@ use muster_logic::core::Core;
 use muster_logic::host::disk_pressure::{DiskPressure, Space};
 use muster_logic::host::operation::Failure;
 use muster_logic::volumes::aside::{APP, due};
+use muster_storage::aside::list;
 
 /// How often this host looks for data that is due.
 const POLL_INTERVAL: Duration = Duration::from_secs(30);
@@ -56,15 +56,15 @@ async fn volume_space(engine: &dyn Engine) -> Option<Space> {
 
 impl Cluster {
     async fn delete_due(&self, is_disk_full: bool) -> Result<(), Failure> {
-        let (now, mut all) = (self.core.now().wall, list(&*self.engine).await?);
+        let (now, mut all) = (self.core.now().wall, list(&self.storage).await?);
         // A user may have mounted it to look at the data.
-        let volumes = self.engine.local_volumes(false).await?;
+        let volumes = self.storage.local_volumes(false).await?;
         let mounted = volumes.iter().filter(|volume| !volume.containers.is_empty());
         all.retain(|aside| mounted.clone().all(|volume| volume.name != aside.name()));
         for aside in due(&all, now, is_disk_full) {
             let name = aside.name();
             let _guard = self.mover.try_lock(&name)?;
-            self.engine.remove_volume(&name).await?;
+            self.storage.remove_volume(&name).await?;
             let cause = match aside.expires().is_some_and(|at| at <= now) {
                 true => "it has expired",
                 false => "the disk is full",

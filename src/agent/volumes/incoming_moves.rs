@@ -4,14 +4,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::aside::{Reason, is_empty, set_folder_aside};
-use super::find;
 use crate::cluster::Cluster;
 use muster_docker::CreateVolume;
 use muster_logic::core::Core;
 use muster_logic::host::operation::Failure;
 use muster_logic::volumes::handover;
 use muster_logic::volumes::moves::{self, Move};
+use muster_storage::aside::{Reason, is_empty, set_folder_aside};
+use muster_storage::find;
 
 /// How often this host looks for moves that it can complete.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -53,8 +53,8 @@ fn pending_moves(core: &Core) -> (Vec<(Move, Option<SocketAddr>)>, Vec<String>) 
 impl Cluster {
     /// Removes an incomplete copy, which tells its source that it still has the current one.
     async fn cancel_move(&self, name: &str) -> Result<(), Failure> {
-        let (engine, _guard) = (&*self.engine, self.mover.try_lock(name)?);
-        let all = engine.volumes().await?;
+        let (storage, _guard) = (&self.storage, self.mover.try_lock(name)?);
+        let all = storage.volumes().await?;
         let labels = |name: &str| all.iter().find(|one| one.name == name);
         let Some(copy) = labels(&moves::incoming(name)) else { return Ok(()) };
         if let Some(volume) = labels(name) {
@@ -62,11 +62,11 @@ impl Cluster {
                 return Ok(());
             }
             // The agent died around the rename. An empty volume must not count as the complete one.
-            if is_empty(&find(engine, name).await?.folder).await? {
-                engine.remove_volume(name).await?;
+            if is_empty(&find(storage, name).await?.folder).await? {
+                storage.remove_volume(name).await?;
             }
         }
-        engine.remove_volume(&copy.name).await?;
+        storage.remove_volume(&copy.name).await?;
         self.observer.observe().await;
         Ok(())
     }
@@ -80,7 +80,7 @@ impl Cluster {
         let _guard = self.mover.try_lock(name)?;
         let Some(copy) = self.mover.find_incoming(&volume).await? else { return Ok(()) };
         let now = self.core.now().wall;
-        set_folder_aside(&*self.engine, (name, copy.folder), Reason::Incomplete, now).await?;
+        set_folder_aside(&self.storage, (name, copy.folder), Reason::Incomplete, now).await?;
         self.mover.remove_incoming(&volume).await
     }
 }

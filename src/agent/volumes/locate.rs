@@ -1,8 +1,6 @@
 //! Locates the volumes and host paths that an app mounts: inspects this host, and collects the results of all hosts.
 //! [`muster_logic::placement::locate`] makes the decisions.
 
-mod inspect;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -24,6 +22,7 @@ use muster_model::{
     DataCopies, DataCopy, HostId, Intent, Reach, Revision, Role, SealedRevision, ServiceName,
     VolumeSpec,
 };
+use muster_storage::inspect;
 use muster_swarm::Caller;
 use muster_views::preview::unseal;
 

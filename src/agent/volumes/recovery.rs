@@ -10,8 +10,7 @@ use std::time::Duration;
 use muster_sync::Pass;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
-use super::aside::{self, Reason};
-use super::{COPY_TIMEOUT, await_release, blocking, find, rename, sync_parents};
+use super::COPY_TIMEOUT;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
 use crate::rpc::calls;
@@ -20,6 +19,9 @@ use muster_logic::core::{Core, Freeze};
 use muster_logic::host::operation::Failure;
 use muster_logic::volumes::aside::{APP, split};
 use muster_model::{HostId, WallSeconds};
+use muster_storage::aside::{self, Reason};
+use muster_storage::start_gate::await_release;
+use muster_storage::{blocking, find, rename, sync_parents};
 
 /// Maximum wait for the services to start again.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
@@ -133,7 +135,7 @@ impl Cluster {
             (is_anonymous, core.membership().address(&host))
         };
         let (is_anonymous, address) = self.core.query(query).await?;
-        let users = self.engine.volume_users(original).await;
+        let users = self.storage.volume_users(original).await;
         let users = users.map_err(|error| ApiError::cluster(error.sentence()))?;
         if let Some(user) = users.first().filter(|_| is_anonymous) {
             return Err(ApiError::user(format!("container `{user}` uses volume `{original}`"))
@@ -159,34 +161,34 @@ impl Cluster {
         original: &str,
         remote: Option<(HostId, SocketAddr)>,
     ) -> Result<(), Failure> {
-        let (engine, now) = (&*self.engine, self.core.now().wall);
+        let (storage, now) = (&self.storage, self.core.now().wall);
         let _guards = (self.mover.try_lock(original)?, self.mover.try_lock(name)?);
-        let current = find(engine, original).await?;
+        let current = find(storage, original).await?;
         if current.driver != "local" || !current.options.is_empty() {
             return Err(format!("volume `{original}` has a driver or driver options").into());
         }
         let Some(host) = remote else {
-            await_release(engine, name, Duration::ZERO).await?;
-            self.swap(original, find(engine, name).await?.folder, current.folder).await?;
-            return engine.remove_volume(name).await.map_err(Failure::from);
+            await_release(storage, name, Duration::ZERO).await?;
+            self.swap(original, find(storage, name).await?.folder, current.folder).await?;
+            return storage.remove_volume(name).await.map_err(Failure::from);
         };
-        let (copy, folder) = aside::create(engine, original, Reason::Incomplete, now).await?;
+        let (copy, folder) = aside::create(storage, original, Reason::Incomplete, now).await?;
         let result = async {
             self.mover.copy((name, folder.clone()), &host, Pass::Last, &Arc::default()).await?;
             self.swap(original, folder, current.folder).await
         };
         let result = result.await;
-        engine.remove_volume(&copy).await?;
+        storage.remove_volume(&copy).await?;
         result
     }
 
     /// Makes a folder the content of a volume while its services are stopped. After a crash, the volume has either its
     /// old or its new content, and the other one is set aside.
     async fn swap(&self, volume: &str, new: PathBuf, current: PathBuf) -> Result<(), Failure> {
-        let (engine, now) = (&*self.engine, self.core.now().wall);
+        let (storage, now) = (&self.storage, self.core.now().wall);
         let swap = async {
-            let _blocked = self.mover.starts.block_when_released(engine, &[volume]).await?;
-            let created = aside::create(engine, volume, Reason::Replaced, now).await;
+            let _blocked = self.mover.starts.block_when_released(storage, &[volume]).await?;
+            let created = aside::create(storage, volume, Reason::Replaced, now).await;
             let (_, spare) = created.map_err(|failure| failure.reason)?;
             rename(new, spare.clone()).await.map_err(|failure| failure.reason)?;
             let exchange = move || {
@@ -202,7 +204,7 @@ impl Cluster {
     /// Waits until a container uses a volume again. Until then, other hosts may still see the old ones as running.
     async fn await_users(&self, volume: &str) {
         let started = async {
-            while self.engine.volume_users(volume).await.is_ok_and(|users| users.is_empty()) {
+            while self.storage.volume_users(volume).await.is_ok_and(|users| users.is_empty()) {
                 tokio::time::sleep(super::POLL_INTERVAL).await;
             }
         };

@@ -8,11 +8,13 @@ use tokio::io::AsyncWriteExt;
 use tokio::time::{Instant, sleep};
 use tokio_util::io::SyncIoBridge;
 
-use super::{POLL_INTERVAL, STOP_TIMEOUT, aside, await_release, blocking, commit};
+use super::{POLL_INTERVAL, commit};
 use crate::cluster::Cluster;
 use muster_logic::core::{Core, StandbyEvent};
 use muster_logic::volumes::handover::other_recipient;
 use muster_model::HostId;
+use muster_storage::start_gate::{STOP_TIMEOUT, await_release};
+use muster_storage::{aside, blocking};
 use muster_swarm::{RecvStream, SendStream};
 
 /// Sends a volume to another host. If `last` is set, first hands it over.
@@ -57,14 +59,14 @@ fn send(
 
 /// Returns the folder of a volume, after handing it over if it moves to a host.
 async fn folder(cluster: &Cluster, name: &str, to: Option<HostId>) -> Result<PathBuf, String> {
-    let engine = &*cluster.engine;
-    let volume = engine.volume(name).await.map_err(|error| error.sentence())?;
+    let storage = &cluster.storage;
+    let volume = storage.volume(name).await.map_err(|error| error.sentence())?;
     let folder = volume.map(|volume| volume.folder).filter(|folder| folder.is_absolute());
     let folder = folder.ok_or_else(|| "the host has no such volume".to_owned())?;
     let Some(to) = to else { return Ok(folder) };
-    await_release(engine, name, STOP_TIMEOUT).await?;
+    await_release(storage, name, STOP_TIMEOUT).await?;
     // Data that was set aside is only read.
-    if aside::list(engine)
+    if aside::list(storage)
         .await
         .map_err(|failure| failure.reason)?
         .iter()
@@ -96,6 +98,6 @@ async fn folder(cluster: &Cluster, name: &str, to: Option<HostId>) -> Result<Pat
             true => sleep(POLL_INTERVAL).await,
         }
     }
-    await_release(engine, name, STOP_TIMEOUT).await?;
+    await_release(storage, name, STOP_TIMEOUT).await?;
     Ok(folder)
 }

@@ -5,12 +5,10 @@
 //! their volumes, `copies` knows the volumes with the copies, `takeover` turns a copy into the actual volume, and
 //! `promotion` does this for users.
 
-mod copies;
-pub(crate) mod pauses;
 mod promotion;
 pub(crate) mod quiesce;
 pub(crate) mod takeover;
 pub(crate) mod task;
 
-pub(crate) use self::copies::name_of;
 pub(crate) use self::promotion::advice;
+pub(crate) use muster_storage::copies::name_of;

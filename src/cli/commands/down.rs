@@ -177,6 +177,7 @@ fn kept_volumes(revision: &Revision) -> usize {
 /// Returns a revision without services. Hosts find volumes to remove by their labels.
 pub(crate) fn removal(current: &Revision, volumes: bool) -> Revision {
     Revision {
+        data: Default::default(),
         intent: if volumes { Intent::RemoveWithVolumes } else { Intent::Remove },
         deployments: BTreeMap::new(),
         jobs: BTreeMap::new(),

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use bollard::Docker;
-use bollard::models::{ContainerSummary, Volume};
+use bollard::models::{ContainerSummary, MountPoint, Volume};
 use bollard::query_parameters::{ListContainersOptions, ListVolumesOptions};
 use serde::Deserialize;
 
@@ -11,7 +11,7 @@ use super::hijack;
 use super::session::{CREATE_TIMEOUT, Daemon};
 use crate::EngineError;
 use crate::label::{APP, KEY};
-use muster_model::LocalVolume;
+use muster_model::{LocalVolume, clean_path, is_path_name, is_within};
 
 /// Filter for containers that are not stopped.
 const ACTIVE_STATES: [&str; 3] = ["running", "paused", "restarting"];
@@ -35,10 +35,7 @@ pub(super) async fn list(
     daemon: &Daemon,
     with_size: bool,
 ) -> Result<Vec<LocalVolume>, EngineError> {
-    let volumes = daemon.call("list volumes", CREATE_TIMEOUT, |docker| async move {
-        docker.list_volumes(None::<ListVolumesOptions>).await
-    });
-    let (all, containers) = tokio::try_join!(volumes, containers(daemon, HashMap::new()))?;
+    let (all, containers) = tokio::try_join!(volumes(daemon), containers(daemon, HashMap::new()))?;
     let sizes = if with_size { sizes(daemon).await? } else { BTreeMap::new() };
     let one = |volume: Volume| {
         let is_ours = volume.labels.contains_key(KEY);
@@ -52,33 +49,56 @@ pub(super) async fn list(
             name: volume.name,
         }
     };
-    let mut all: Vec<LocalVolume> = all.volumes.unwrap_or_default().into_iter().map(one).collect();
+    let mut all: Vec<LocalVolume> = all.into_iter().map(one).collect();
     all.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(all)
 }
 
 pub(super) async fn users(daemon: &Daemon, volume: &str) -> Result<BTreeSet<String>, EngineError> {
-    let containers = containers(daemon, volume_filter(volume, &ACTIVE_STATES)).await?;
-    // The filter also matches paths in containers.
-    Ok(containers.iter().filter(|container| mounts(container, volume)).filter_map(name).collect())
+    mounting(daemon, volume, &ACTIVE_STATES, |_| true).await
 }
 
 pub(super) async fn writers(
     daemon: &Daemon,
     volume: &str,
 ) -> Result<BTreeSet<String>, EngineError> {
-    let containers = containers(daemon, volume_filter(volume, &["running"])).await?;
-    let writes = |container: &&ContainerSummary| {
-        let mut mounts = container.mounts.iter().flatten();
-        mounts.any(|mount| mount.name.as_deref() == Some(volume) && mount.rw != Some(false))
-    };
-    Ok(containers.iter().filter(writes).filter_map(name).collect())
+    mounting(daemon, volume, &["running"], |mount| mount.rw != Some(false)).await
 }
 
-/// Returns the filter for containers that mount a volume and have one of these states.
-fn volume_filter(volume: &str, states: &[&str]) -> HashMap<String, Vec<String>> {
-    let texts = |texts: &[&str]| texts.iter().map(|text| (*text).to_owned()).collect();
-    HashMap::from([("volume".to_owned(), texts(&[volume])), ("status".to_owned(), texts(states))])
+/// Returns the containers in these states that mount a volume, or something at or below a path.
+async fn mounting(
+    daemon: &Daemon,
+    data: &str,
+    states: &[&str],
+    counts: fn(&MountPoint) -> bool,
+) -> Result<BTreeSet<String>, EngineError> {
+    let states = states.iter().map(|state| (*state).to_owned()).collect();
+    let mut filters = HashMap::from([("status".to_owned(), states)]);
+    let is_inside = |path: &str| is_path_name(data) && is_within(&clean_path(path), data);
+    let mut names = BTreeSet::from([data.to_owned()]);
+    if is_path_name(data) {
+        let bound = volumes(daemon)
+            .await?
+            .into_iter()
+            .filter(|volume| volume.options.get("device").is_some_and(|path| is_inside(path)));
+        names.extend(bound.map(|volume| volume.name));
+    } else {
+        // The filter also matches paths in containers.
+        filters.insert("volume".to_owned(), vec![data.to_owned()]);
+    }
+    let uses = |container: &&ContainerSummary| {
+        container.mounts.iter().flatten().filter(|mount| counts(mount)).any(|mount| {
+            mount.name.as_ref().is_some_and(|name| names.contains(name))
+                || mount.source.as_deref().is_some_and(is_inside)
+        })
+    };
+    Ok(containers(daemon, filters).await?.iter().filter(uses).filter_map(name).collect())
+}
+
+async fn volumes(daemon: &Daemon) -> Result<Vec<Volume>, EngineError> {
+    let list =
+        |docker: Docker| async move { docker.list_volumes(None::<ListVolumesOptions>).await };
+    Ok(daemon.call("list volumes", CREATE_TIMEOUT, list).await?.volumes.unwrap_or_default())
 }
 
 async fn containers(

@@ -287,6 +287,13 @@ pub struct Placement {
     /// Its paths on file servers, with the hosts that mount them. It can run on any host that mounts all of them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub shared: BTreeMap<String, BTreeSet<HostId>>,
+    /// Data that it stays with although its file does not name it: anonymous volumes, and the data of services with
+    /// which it shares a path. Set by the agent.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub linked: BTreeSet<String>,
+    /// Its paths that stay behind when its data moves. Set by the agent.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub per_host: BTreeSet<String>,
     /// Reserved generic resources, by kind.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub resources: BTreeMap<String, u64>,

@@ -6,8 +6,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    AppName, Deployment, FileSpec, Hold, HostId, Job, NetworkName, NetworkSpec, RevisionId,
-    ServiceName, VolumeSpec, WallSeconds, run_name,
+    AppData, AppName, Deployment, FileSpec, Hold, HostId, Job, NetworkName, NetworkSpec,
+    RevisionId, ServiceName, VolumeSpec, WallSeconds, run_name,
 };
 
 /// An immutable desired state of an app. Stored and sent as a [`SealedRevision`](crate::SealedRevision), which contains
@@ -36,6 +36,9 @@ pub struct Revision {
     /// The named volumes of the deployments, by their key in the Compose file.
     #[serde(default)]
     pub volumes: BTreeMap<String, VolumeSpec>,
+    /// Its folders, and the rules that its volumes get from the cluster.
+    #[serde(default, skip_serializing_if = "AppData::is_empty")]
+    pub data: AppData,
     /// Its origin, shown by `muster history`.
     pub origin: Origin,
 }

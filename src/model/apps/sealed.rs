@@ -36,6 +36,7 @@ pub(crate) struct Sealed {
     drains: Vec<(ServiceName, u64)>,
     /// Whether each network is internal.
     networks: Vec<(NetworkName, bool)>,
+    manages_data: bool,
     /// Whether this version would write the same JSON.
     round_trips: bool,
     /// The JSON, if this version would write something different, or if `content` is omitted.
@@ -124,6 +125,7 @@ impl SealedRevision {
             container_hashes,
             drains: drains.collect(),
             networks: networks.collect(),
+            manages_data: !content.revision.data.managed.is_empty(),
             round_trips: text.is_none(),
             text: text.map(Text::Plain),
             size,
@@ -158,6 +160,7 @@ impl SealedRevision {
             container_hashes: self.0.container_hashes.clone(),
             drains: self.0.drains.clone(),
             networks: self.0.networks.clone(),
+            manages_data: self.0.manages_data,
             round_trips: self.0.round_trips,
             text: Some(text),
             size: self.0.size,
@@ -168,6 +171,11 @@ impl SealedRevision {
     /// Returns [`Revision::sequence`].
     pub fn sequence(&self) -> u64 {
         self.0.sequence
+    }
+
+    /// Returns true if [`Revision::data`] lists managed data. Does not unpack the revision.
+    pub fn manages_data(&self) -> bool {
+        self.0.manages_data
     }
 
     /// Returns the deployments with connection draining, and its time in milliseconds.

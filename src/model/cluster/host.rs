@@ -8,7 +8,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    AppName, FloatingStatuses, ImageVersion, ImageVersions, Inventory, Location, NetworkBlock,
+    AnonymousVolume, AppName, FloatingStatuses, ImageVersion, ImageVersions, Inventory, Location,
+    NetworkBlock,
 };
 
 /// Desired state of a host, as set by users. A register that any member may write in a record of its own, so that it
@@ -101,6 +102,9 @@ pub struct HostFacts {
     /// Whether it runs the image that a tag is [pinned](crate::ImagePin) to. Older agents run whichever has the tag.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub pins_images: bool,
+    /// Whether it treats folders and anonymous volumes like named volumes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub manages_folders: bool,
     /// Whether it serves sites (`x-ingress`).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ingress: bool,
@@ -135,9 +139,15 @@ pub struct HostFacts {
     /// The CA that it uses; `None` for older agents that only know the first one.
     #[serde(default)]
     pub authority: Option<AuthorityId>,
-    /// muster's volumes on this host, by Docker name.
+    /// muster's volumes on this host by Docker name, and its managed folders by path.
     #[serde(default)]
     pub volumes: BTreeSet<String>,
+    /// Anonymous volumes of first replicas, by Docker name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub anonymous_volumes: BTreeMap<String, AnonymousVolume>,
+    /// Managed paths that it can neither send nor receive, each with a reason such as `is a mount point`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub blocked_paths: BTreeMap<String, String>,
     /// All references of the images on this host. Other hosts can fetch them from here.
     #[serde(default)]
     pub images: BTreeSet<String>,
@@ -156,6 +166,11 @@ pub struct HostFacts {
 }
 
 impl HostFacts {
+    /// Returns true if it has a volume or a managed folder.
+    pub fn has_volume(&self, name: &str) -> bool {
+        self.volumes.contains(name) || self.anonymous_volumes.contains_key(name)
+    }
+
     /// Returns true if it has the image with a normalized reference.
     pub fn has_image(&self, reference: &str) -> bool {
         match ImageVersion::split(reference) {
@@ -192,6 +207,9 @@ impl HostFacts {
             docker_api: true,
             lan_networks: true,
             pins_images: true,
+            manages_folders: true,
+            anonymous_volumes: BTreeMap::new(),
+            blocked_paths: BTreeMap::new(),
             ingress: true,
             middlewares: true,
             ingress_problems: Vec::new(),

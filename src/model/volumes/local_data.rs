@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use crate::{
     Deployment, HostFacts, HostId, MountSource, Placement, Replicas, Revision, TemplateValues,
-    VolumeSpec, clean_path, is_of_any_host, is_system_path, is_within,
+    VolumeSpec, clean_path, is_of_any_host, is_path_name, is_system_path, is_within,
 };
 
 /// Network file systems. A volume of the `local` driver is remote if its `type` is one of these, and one of another
@@ -115,6 +115,12 @@ pub struct LocalData {
 }
 
 impl LocalData {
+    fn named(name: &str) -> Self {
+        let path = is_path_name(name).then(|| name.to_owned());
+        let begins = if path.is_some() { DataOrigin::Before } else { DataOrigin::Anywhere };
+        Self { name: name.to_owned(), path, begins }
+    }
+
     /// Returns true if both share data: they are the same, or one path contains the other.
     pub fn overlaps(&self, other: &Self) -> bool {
         let (Some(one), Some(other_path)) = (&self.path, &other.path) else {
@@ -134,11 +140,24 @@ impl Placement {
 }
 
 impl Revision {
-    /// Returns the data that ties all replicas of a deployment to a host. Excludes anonymous volumes, private memory,
-    /// file servers and system paths.
+    /// Returns the data that ties all replicas of a deployment to a host. Excludes private memory, file servers, system
+    /// paths, and anonymous volumes that are not linked. A managed folder stands for all paths in it.
     ///
     /// Whether a path is on a file server is only known after the data has been located.
     pub fn local_data(&self, deployment: &Deployment) -> BTreeSet<LocalData> {
+        let Placement { linked, per_host, .. } = &deployment.placement;
+        let mounted = self.mounted_data(deployment).into_iter().filter_map(|data| {
+            let Some(path) = &data.path else { return Some(data) };
+            match self.data.folder_of(path) {
+                Some(folder) => Some(LocalData::named(folder)),
+                None => (!per_host.contains(path)).then_some(data),
+            }
+        });
+        mounted.chain(linked.iter().map(|name| LocalData::named(name))).collect()
+    }
+
+    /// Like [`Revision::local_data`], but only by its file: ignores [`Revision::data`] and linked data.
+    pub fn mounted_data(&self, deployment: &Deployment) -> BTreeSet<LocalData> {
         if !self.has_replica_data(deployment) {
             return self.data_of(deployment, None);
         }
@@ -156,7 +175,7 @@ impl Revision {
         if !self.has_replica_data(deployment) {
             return BTreeSet::new();
         }
-        let common = self.local_data(deployment);
+        let common = self.mounted_data(deployment);
         let values = deployment.template_values(&self.app, index, None);
         let own = self.data_of(deployment, values.as_ref()).into_iter();
         let own = own.filter(|data| !common.contains(data)).map(|data| match data.path {

@@ -5,4 +5,5 @@ pub(crate) mod backups;
 pub(crate) mod data;
 pub(crate) mod local_data;
 pub(crate) mod local_volume;
+pub(crate) mod managed;
 pub(crate) mod standby;

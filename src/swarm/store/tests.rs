@@ -29,6 +29,7 @@ fn record(owner: &str, key: RecordKey, counter: u64) -> Record {
 
 fn revision(app: &str, sequence: u64) -> SealedRevision {
     SealedRevision::new(Revision {
+        data: Default::default(),
         app: app.into(),
         sequence,
         parents: Vec::new(),

@@ -9,11 +9,11 @@ use crate::cluster::Cluster;
 use crate::handle::Agent;
 use crate::rpc::calls;
 use crate::rpc::client::{RPC_TIMEOUT, RpcError};
-use crate::volumes::STOP_TIMEOUT;
 use muster_api::ApiError;
 use muster_logic::core::Core;
 use muster_logic::volumes::backups::together::Step;
 use muster_model::{AppName, HostId, Liveness, ReplicaId, ServiceName};
+use muster_storage::start_gate::STOP_TIMEOUT;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum time until other hosts have copied most files of their volumes.

@@ -10,10 +10,10 @@ use tokio::io::AsyncWriteExt;
 use tokio_util::io::ReaderStream;
 
 use super::restic::{Restic, SavedSnapshot};
-use super::temporary::TempVolume;
 use crate::cluster::Cluster;
 use muster_logic::volumes::backups::images::Images;
 use muster_model::{PullPolicy, Snapshot, WallSeconds};
+use muster_storage::temporary::TempVolume;
 
 /// Name of the temporary volume with the archives, without its suffix.
 const ARCHIVE_VOLUME: &str = "muster-images";
@@ -31,7 +31,7 @@ impl Cluster {
     ) -> Result<(WallSeconds, SavedSnapshot), String> {
         let _guard = self.mover.try_lock(ARCHIVE_VOLUME).map_err(|failure| failure.reason)?;
         let (now, archives) =
-            (self.core.now().wall, TempVolume::create(&*self.engine, ARCHIVE_VOLUME).await?);
+            (self.core.now().wall, TempVolume::create(&self.storage, ARCHIVE_VOLUME).await?);
         let save = async {
             for image in &images.references {
                 self.report_backup_progress(Some(format!("exporting image `{image}`"))).await;
@@ -42,7 +42,7 @@ impl Cluster {
             saved.map_err(|error| error.to_string())
         };
         let saved = save.await;
-        archives.remove(&*self.engine).await;
+        archives.remove(&self.storage).await;
         Ok((now, saved?))
     }
 
@@ -66,7 +66,7 @@ impl Cluster {
     ) -> Result<(), String> {
         let _backup = self.backup_lock.acquire().await.map_err(|error| error.to_string())?;
         let _guard = self.mover.try_lock(ARCHIVE_VOLUME).map_err(|failure| failure.reason)?;
-        let archives = TempVolume::create(&*self.engine, ARCHIVE_VOLUME).await?;
+        let archives = TempVolume::create(&self.storage, ARCHIVE_VOLUME).await?;
         let load = async {
             let restored = restic.restore(snapshot, &archives.name, false).await;
             restored.map_err(|error| error.to_string())?;
@@ -80,7 +80,7 @@ impl Cluster {
             result
         };
         let result = load.await;
-        archives.remove(&*self.engine).await;
+        archives.remove(&self.storage).await;
         self.report_backup_progress(None).await;
         self.observer.refresh().await;
         result

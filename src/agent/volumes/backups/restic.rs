@@ -1,12 +1,6 @@
 //! Runs restic in a container of its own, and reads its output. Credentials are in a file in memory, so that they
 //! appear neither in arguments nor in `docker inspect`.
 
-mod errors;
-mod files;
-mod locks;
-mod memory;
-mod output;
-
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -14,16 +8,10 @@ use std::time::Duration;
 use jiff::Timestamp;
 use tokio::time::{Instant, sleep};
 
-pub(super) use self::errors::ResticError;
-use self::files::{ENV_FILE, NEW_KNOWN_HOSTS, files};
-use self::locks::Locks;
-pub(super) use self::output::SavedSnapshot;
-use self::output::{Output, RunResult, Summary};
 use super::settings::{not_configured, read};
 use crate::cluster::Cluster;
 use crate::containers::tool::{Tool, ToolContainer};
 use crate::handle::Agent;
-use crate::volumes::size::DiskUsage;
 use muster_api::ApiError;
 use muster_docker::ExecOutput;
 use muster_logic::volumes::backups::Source;
@@ -31,14 +19,17 @@ use muster_model::{
     BackupSettings, ContainerSpec, HealthSpec, Mount, MountSource, PullPolicy, Retention, Snapshot,
     WallSeconds,
 };
+pub(super) use muster_storage::restic::errors::ResticError;
+use muster_storage::restic::files::{ENV_FILE, NEW_KNOWN_HOSTS, files};
+use muster_storage::restic::locks::Locks;
+pub(super) use muster_storage::restic::output::SavedSnapshot;
+use muster_storage::restic::output::{Output, RunResult, Summary};
+use muster_storage::restic::{APP, CACHE_PATH, memory, output};
+use muster_storage::size::DiskUsage;
 
-/// The app in the labels of our containers and temporary volumes. No app can have this name.
-pub(super) const APP: &str = "muster.backup";
 pub(super) const TOOL: Tool = Tool { app: APP, name: "restic" };
 /// Where restored files appear in the container.
 const RESTORE_PATH: &str = "/restored";
-/// Cache of the repository's metadata in the container.
-const CACHE_PATH: &str = "/cache";
 /// How long to wait for a locked repository. restic considers a lock stale after 30 minutes.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(40 * 60);
 /// Pause between attempts.
@@ -158,7 +149,7 @@ impl<'r> Restic<'r> {
         call.arguments.extend(["--".to_owned(), path.clone()]);
         call.volume = Some((from.to_owned(), path));
         call.read_only = true;
-        call.usage = memory::measure(&*self.agent.engine, from).await;
+        call.usage = memory::measure(&self.agent.storage, from).await;
         call.activity = Some(format!("uploading volume `{name}`"));
         let output = self.run_to_end(&call).await?;
         let saved = Summary::parse(&output.stdout).ok_or_else(|| output.error())?;

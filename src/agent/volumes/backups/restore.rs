@@ -4,8 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::restic::Restic;
-use super::staging::{flush, folder};
-use super::temporary::TempVolume;
+use super::staging::flush;
 use crate::apps::jobs::running;
 use crate::cluster::Cluster;
 use crate::event_loop::clock::wall_millis;
@@ -13,8 +12,6 @@ use crate::event_loop::core_handle::stopping;
 use crate::handle::Agent;
 use crate::rpc::calls::{self, HostRestore};
 use crate::rpc::client::RPC_TIMEOUT;
-use crate::volumes::STOP_TIMEOUT;
-use crate::volumes::start_gate::await_all;
 use muster_api::{ApiError, BackupsChecked, RestoreVolumes, RestoredVolume, VolumesRestored};
 use muster_docker::CreateVolume;
 use muster_logic::Delta;
@@ -24,6 +21,10 @@ use muster_logic::volumes::backups::restore::{
 };
 use muster_logic::volumes::backups::together::Step;
 use muster_model::{AppName, HostId, Record, RecordKey, Snapshot, WallSeconds};
+use muster_storage::plain_folder;
+use muster_storage::start_gate::STOP_TIMEOUT;
+use muster_storage::start_gate::await_all;
+use muster_storage::temporary::TempVolume;
 
 /// Name of the temporary volume for test restores, without its suffix.
 const TEST_VOLUME: &str = "muster-check";
@@ -161,9 +162,9 @@ impl Agent {
             let guard = cluster.mover.try_lock(TEST_VOLUME);
             let _guard = guard.map_err(|failure| ApiError::cluster(failure.reason))?;
             let test =
-                TempVolume::create(&*self.engine, TEST_VOLUME).await.map_err(ApiError::cluster)?;
+                TempVolume::create(&self.storage, TEST_VOLUME).await.map_err(ApiError::cluster)?;
             let result = restic.restore(snapshot, &test.name, true).await;
-            test.remove(&*self.engine).await;
+            test.remove(&self.storage).await;
             result?;
         }
         Ok(BackupsChecked { snapshots: snapshots.len(), restored })
@@ -176,15 +177,17 @@ impl Agent {
         volumes: &[(CreateVolume, Snapshot)],
         order: &HostRestore,
     ) -> Result<(), String> {
-        let (engine, together) = (&*self.engine, order.together.as_ref());
+        let (storage, together) = (&self.storage, order.together.as_ref());
         let mut restored = Vec::new();
         for (volume, snapshot) in volumes {
             let name = &volume.spec.name;
             if !volume.spec.external {
-                engine.ensure_volume(volume).await.map_err(|error| error.sentence())?;
+                storage.ensure_volume(volume).await.map_err(|error| error.sentence())?;
             }
-            folder(engine, name).await.map_err(|reason| format!("volume `{name}`: {reason}"))?;
-            let new = TempVolume::create(engine, name).await?;
+            plain_folder(storage, name)
+                .await
+                .map_err(|reason| format!("volume `{name}`: {reason}"))?;
+            let new = TempVolume::create(storage, name).await?;
             restic.restore(snapshot, &new.name, false).await.map_err(|error| error.to_string())?;
             flush(new.folder.clone()).await?;
             restored.push((name, new));
@@ -201,11 +204,11 @@ impl Agent {
         let names: Vec<&str> = restored.iter().map(|(name, _)| name.as_str()).collect();
         let frozen = names.iter().map(|name| ((*name).to_owned(), Freeze::Everyone)).collect();
         let replace = async {
-            await_all(engine, &names, STOP_TIMEOUT).await?;
+            await_all(storage, &names, STOP_TIMEOUT).await?;
             check().await?;
             self.complete(cluster, together, Step::Stopped).await?;
             // A start that was ordered before the freeze may only now reach Docker.
-            let blocked = cluster.mover.starts.block_when_released(engine, &names).await?;
+            let blocked = cluster.mover.starts.block_when_released(storage, &names).await?;
             self.swap(cluster, &restored).await?;
             drop(blocked);
             // The other host may have got the previous data.

@@ -13,12 +13,12 @@ use crate::event_loop::core_handle::stopping;
 use crate::handle::Agent;
 use muster_api::{ApiError, BackUp, HostBackedUp, SavedVolume};
 use muster_docker::Exec;
-use muster_docker::dynamic::Engine;
 use muster_logic::core::Core;
 use muster_logic::volumes::backups::{Caller, Group, Source, images, work};
 use muster_model::{
     ContainerState, Generation, Hook, HostBackups, ReplicaId, VolumeBackup, WallSeconds,
 };
+use muster_storage::Storage;
 
 /// Timeout of a command before or after a backup. The dump of a large database takes hours.
 const HOOK_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
@@ -53,7 +53,7 @@ impl Agent {
         };
         let (mut found, images) = cluster.core.query(query).await?;
         for group in &mut found.groups {
-            drop_missing(&*self.engine, group).await;
+            drop_missing(&self.storage, group).await;
         }
         found.groups.retain(|group| !group.volumes.is_empty());
         // Before any service stops.
@@ -103,11 +103,11 @@ impl Agent {
 }
 
 /// Leaves out volumes that Docker has not created yet, because no container has used them.
-async fn drop_missing(engine: &dyn Engine, group: &mut Group) {
+async fn drop_missing(storage: &Storage, group: &mut Group) {
     let mut kept = Vec::new();
     for source in std::mem::take(&mut group.volumes) {
         // After an error, the backup fails with its reason.
-        if source.in_transit || !matches!(engine.volume(&source.name).await, Ok(None)) {
+        if source.in_transit || !matches!(storage.volume(&source.name).await, Ok(None)) {
             kept.push(source);
         }
     }
@@ -207,7 +207,7 @@ impl Agent {
                     let saved = restic.back_up(source, &copy.name, Some(at)).await;
                     let saved = saved.map(|saved| (at, saved)).map_err(|error| error.to_string());
                     outcomes.insert(source.name.clone(), saved);
-                    copy.remove(&*self.engine).await;
+                    copy.remove(&self.storage).await;
                 }
             }
             Err(reason) => {

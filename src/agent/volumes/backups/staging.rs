@@ -15,34 +15,23 @@ use futures_util::FutureExt;
 use muster_sync::{Pass, Progress};
 use rustix::fs::syncfs;
 
-use super::temporary::TempVolume;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
-use crate::volumes::size::disk_usage;
-use crate::volumes::{STOP_TIMEOUT, await_others, blocking};
-use muster_docker::dynamic::Engine;
 use muster_doctor::space_of;
 use muster_logic::core::{Event, Freeze};
 use muster_logic::volumes::backups::Source;
 use muster_logic::volumes::backups::together::Step;
 use muster_model::{ReplicaId, WallSeconds};
+use muster_storage::blocking;
+use muster_storage::plain_folder;
+use muster_storage::size::disk_usage;
+use muster_storage::start_gate::{STOP_TIMEOUT, await_others};
+use muster_storage::temporary::TempVolume;
 
 /// Once a pass has copied less than this, the services can be stopped, because little is left to copy.
 const FINAL_PASS_THRESHOLD: u64 = 64_000_000;
 /// Maximum number of passes while services run.
 const PASSES_MAX: usize = 4;
-
-/// Returns the folder of a volume whose files are always there.
-pub(super) async fn folder(engine: &dyn Engine, name: &str) -> Result<PathBuf, String> {
-    let found = engine.volume(name).await.map_err(|error| error.sentence())?;
-    let found = found.ok_or_else(|| "it does not exist on this host".to_owned())?;
-    // With options, it is only mounted while a container uses it.
-    let is_plain = found.driver == "local" && found.options.is_empty();
-    match is_plain && found.folder.is_absolute() {
-        true => Ok(found.folder),
-        false => Err("it has a driver or driver options".to_owned()),
-    }
-}
 
 impl Cluster {
     /// Does something while services stay away from volumes.
@@ -66,11 +55,11 @@ impl Cluster {
         sources: &[&Source],
         members: &BTreeSet<ReplicaId>,
     ) -> Result<(WallSeconds, Vec<TempVolume>), String> {
-        let engine = &*self.engine;
+        let storage = &self.storage;
         let (mut folders, mut copies) = (Vec::new(), Vec::new());
         for source in sources {
-            let from = folder(engine, &source.name).await?;
-            let to = TempVolume::create(engine, &source.name).await?;
+            let from = plain_folder(storage, &source.name).await?;
+            let to = TempVolume::create(storage, &source.name).await?;
             folders.push((from, to.folder.clone()));
             copies.push(to);
         }
@@ -89,7 +78,7 @@ impl Cluster {
         let frozen = sources.iter().map(|source| (source.name.clone(), Freeze::Writers));
         let copy = async {
             for source in sources {
-                let wait = await_others(engine, &source.name, &source.readers, STOP_TIMEOUT);
+                let wait = await_others(storage, &source.name, &source.readers, STOP_TIMEOUT);
                 wait.await.map_err(|reason| format!("{reason}, so it cannot be copied"))?;
             }
             agent.await_barrier(self, members, Step::Stopped).await?;
@@ -97,7 +86,7 @@ impl Cluster {
             copy_all(&folders, Pass::Last).await?;
             let _blocked = self.mover.starts.block().await;
             for source in sources {
-                let users = engine.volume_users(&source.name).await;
+                let users = storage.volume_users(&source.name).await;
                 let users = users.map_err(|error| error.sentence())?;
                 // It may already have been starting when its service was to stop.
                 if let Some(user) = users.difference(&source.readers).next() {

@@ -11,13 +11,13 @@ use std::time::Duration;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use serde::{Deserialize, Serialize};
 
-use super::temporary::{self, TempVolume};
 use crate::cluster::Cluster;
 use crate::handle::Agent;
-use crate::volumes::aside::{Reason, set_folder_aside};
-use crate::volumes::blocking;
 use muster_logic::core::{Event, Freeze};
 use muster_model::WallSeconds;
+use muster_storage::aside::{Reason, set_folder_aside};
+use muster_storage::blocking;
+use muster_storage::temporary::{self, TempVolume};
 use muster_swarm::write_private;
 
 /// File in the agent's folder that exists during a swap.
@@ -142,7 +142,7 @@ impl Agent {
                 tracing::warn!(reason, "cannot set aside the data that a restore has replaced");
                 kept.extend(swap.volumes.iter().map(|entry| entry.temporary.as_str()));
             }
-            temporary::remove_all(&*self.engine, &kept).await
+            temporary::remove_all(&self.storage, &kept).await
         };
         if let Err(reason) = clean.await {
             tracing::warn!(reason, "cannot remove temporary volumes");
@@ -151,10 +151,10 @@ impl Agent {
 
     async fn set_replaced_aside(&self, swap: &Swap) -> Result<(), String> {
         for Entry { volume, temporary, .. } in &swap.volumes {
-            let found = self.engine.volume(temporary).await.map_err(|error| error.sentence())?;
+            let found = self.storage.volume(temporary).await.map_err(|error| error.sentence())?;
             let Some(found) = found else { continue };
             let moved =
-                set_folder_aside(&*self.engine, (volume, found.folder), Reason::Restored, swap.at);
+                set_folder_aside(&self.storage, (volume, found.folder), Reason::Restored, swap.at);
             moved.await.map_err(|failure| failure.reason)?;
         }
         self.end_swap().await
@@ -177,7 +177,7 @@ impl Agent {
 
     async fn try_settle(&self, swap: &Swap) -> Result<Outcome, String> {
         let folder = async |name: &str| {
-            let found = self.engine.volume(name).await.map_err(|error| error.sentence())?;
+            let found = self.storage.volume(name).await.map_err(|error| error.sentence())?;
             Ok::<_, String>(found.unwrap_or_default().folder)
         };
         let mut pairs = Vec::new();

@@ -3,16 +3,17 @@
 
 use std::path::Path;
 
-use super::copies::{CopyLocation, volume_of};
 use crate::containers::observer::ObserverHandle;
 use crate::event_loop::core_handle::CoreHandle;
-use crate::volumes::aside::{Reason, set_aside};
-use crate::volumes::{LOCK_TIMEOUT, Mover, find, rename};
+use crate::volumes::{LOCK_TIMEOUT, Mover};
 use muster_docker::CreateVolume;
-use muster_docker::dynamic::Engine;
 use muster_logic::core::{Event, StandbyEvent};
 use muster_logic::host::operation::{Failure, StandbyPromotion};
 use muster_model::AppName;
+use muster_storage::Storage;
+use muster_storage::aside::{Reason, set_aside};
+use muster_storage::copies::{CopyLocation, volume_of};
+use muster_storage::{find, rename};
 
 /// Makes the volumes of an app continue from a copy, records that, and removes the rest of the copy.
 ///
@@ -23,7 +24,7 @@ use muster_model::AppName;
     id = ?Vec::from_iter(promotion.volumes.values().map(|spec| &spec.name))
 ))]
 pub(crate) async fn complete(
-    engine: &dyn Engine,
+    storage: &Storage,
     (mover, core, observer): (&Mover, &CoreHandle, &ObserverHandle),
     app: &AppName,
     promotion: &StandbyPromotion,
@@ -32,20 +33,20 @@ pub(crate) async fn complete(
     let _guard = mover.lock(&promotion.copy, LOCK_TIMEOUT).await?;
     // A plan that this host has made but cannot store would be lost in a crash.
     keep(Event::Timer).await?;
-    execute(engine, app.as_str(), promotion).await?;
+    execute(storage, app.as_str(), promotion).await?;
     // To other hosts, a takeover that is done without its volume means that the volume was removed.
     observer.observe().await;
     let volumes = promotion.volumes.values().map(|spec| spec.name.clone()).collect();
     keep(Event::Standby(Box::new(StandbyEvent::TookOver(volumes, promotion.number)))).await?;
-    remove_copy(engine, &promotion.copy).await
+    remove_copy(storage, &promotion.copy).await
 }
 
 async fn execute(
-    engine: &dyn Engine,
+    storage: &Storage,
     app: &str,
     promotion: &StandbyPromotion,
 ) -> Result<(), Failure> {
-    let location = CopyLocation::find(engine, &promotion.copy).await?;
+    let location = CopyLocation::find(storage, &promotion.copy).await?;
     let lost = || format!("this host has lost its copy `{}`", volume_of(&promotion.copy));
     let location = location.ok_or_else(lost)?;
     location.complete().await?.ok_or_else(lost)?;
@@ -55,10 +56,10 @@ async fn execute(
             // An earlier attempt has moved it.
             continue;
         }
-        set_aside(engine, &spec.name, Reason::Superseded, promotion.at).await?;
+        set_aside(storage, &spec.name, Reason::Superseded, promotion.at).await?;
         let volume = CreateVolume { app: app.to_owned(), key: key.clone(), spec: spec.clone() };
-        engine.ensure_volume(&volume).await?;
-        rename(copy, find(engine, &spec.name).await?.folder).await?;
+        storage.ensure_volume(&volume).await?;
+        rename(copy, find(storage, &spec.name).await?.folder).await?;
         tracing::info!(volume = spec.name, "the volume failed over to its copy on this host");
     }
     Ok(())
@@ -69,9 +70,9 @@ async fn execute(
 /// # Errors
 ///
 /// If a container uses it, or Docker does not respond.
-pub(super) async fn remove_copy(engine: &dyn Engine, name: &str) -> Result<(), Failure> {
-    if CopyLocation::find(engine, name).await?.is_some() {
-        engine.remove_volume(&volume_of(name)).await?;
+pub(super) async fn remove_copy(storage: &Storage, name: &str) -> Result<(), Failure> {
+    if CopyLocation::find(storage, name).await?.is_some() {
+        storage.remove_volume(&volume_of(name)).await?;
     }
     Ok(())
 }

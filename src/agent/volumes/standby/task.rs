@@ -14,15 +14,15 @@ use muster_sync::{Journal, Pass, Progress};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::time::{Instant, MissedTickBehavior};
 
-use super::copies::{CopyLocation, KEY, blocking, name_of};
 use super::takeover::{self, remove_copy};
 use crate::cluster::Cluster;
 use crate::rpc::{PauseStatus, StreamHeader, encode};
-use crate::volumes::aside::{Reason, set_aside, set_folder_aside};
 use muster_doctor::space_of;
 use muster_logic::core::{Core, Event, StandbyEvent};
 use muster_logic::volumes::standby::work::{Former, Order, Work, work};
 use muster_model::{PullPolicy, StandbyCopy, WallSeconds};
+use muster_storage::aside::{Reason, set_aside, set_folder_aside};
+use muster_storage::copies::{CopyLocation, KEY, blocking, name_of};
 use muster_swarm::RecvStream;
 
 /// How often this host checks what it has to do.
@@ -73,7 +73,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
             takeovers.iter().filter(|(_, promotion)| due.get(&promotion.copy) != Some(&None))
         {
             let agent = (&*cluster.mover, &cluster.core, &cluster.observer);
-            if let Err(failure) = takeover::complete(&*cluster.engine, agent, app, promotion).await
+            if let Err(failure) = takeover::complete(&cluster.storage, agent, app, promotion).await
             {
                 log(&failure.reason);
             }
@@ -139,18 +139,18 @@ impl Cluster {
 
     /// Reports copies that were completed just before the last agent ended.
     async fn recover_copies(&self) -> Result<(), String> {
-        let engine = &*self.engine;
-        let volumes = engine.volumes().await.map_err(|error| error.sentence())?;
+        let storage = &self.storage;
+        let volumes = storage.volumes().await.map_err(|error| error.sentence())?;
         let copies = volumes.iter().filter(|volume| volume.key == KEY);
         for name in copies.filter_map(|volume| name_of(&volume.name)) {
-            let Some(location) = CopyLocation::find(engine, name).await? else { continue };
+            let Some(location) = CopyLocation::find(storage, name).await? else { continue };
             let Some(copy) = location.complete().await? else { continue };
             let is_there = copy.volumes.iter().any(|volume| location.root.join(volume).is_dir());
             if is_there {
                 self.commit(StandbyEvent::Copied(name.to_owned(), copy)).await?;
             } else {
                 // It has taken over.
-                remove_copy(engine, name).await.map_err(|failure| failure.reason)?;
+                remove_copy(storage, name).await.map_err(|failure| failure.reason)?;
             }
         }
         Ok(())
@@ -163,18 +163,18 @@ impl Cluster {
 
     async fn drop_copy(&self, name: &str) -> Result<(), String> {
         let _guard = self.mover.try_lock(name).map_err(|failure| failure.reason)?;
-        remove_copy(&*self.engine, name).await.map_err(|failure| failure.reason)?;
+        remove_copy(&self.storage, name).await.map_err(|failure| failure.reason)?;
         self.commit(StandbyEvent::Removed(name.to_owned())).await
     }
 
     /// Keeps the data of a copy whose original is lost, and makes way for a copy of the new volumes.
     async fn set_copy_aside(&self, name: &str) -> Result<(), String> {
-        let (engine, now) = (&*self.engine, self.core.now().wall);
+        let (storage, now) = (&self.storage, self.core.now().wall);
         let guard = self.mover.try_lock(name).map_err(|failure| failure.reason)?;
-        if let Some(location) = CopyLocation::find(engine, name).await? {
+        if let Some(location) = CopyLocation::find(storage, name).await? {
             for volume in location.complete().await?.iter().flat_map(|copy| &copy.volumes) {
                 let data = (volume.as_str(), location.root.join(volume));
-                let aside = set_folder_aside(engine, data, Reason::HostLost, now).await;
+                let aside = set_folder_aside(storage, data, Reason::HostLost, now).await;
                 aside.map_err(|failure| failure.reason)?;
             }
         }
@@ -187,7 +187,7 @@ impl Cluster {
     /// Puts aside a volume that has continued on another host.
     async fn retire_volume(&self, Former { spec, number, at }: Former) -> Result<(), String> {
         let _guard = self.mover.try_lock(&spec.name).map_err(|failure| failure.reason)?;
-        let aside = set_aside(&*self.engine, &spec.name, Reason::Superseded, at).await;
+        let aside = set_aside(&self.storage, &spec.name, Reason::Superseded, at).await;
         aside.map_err(|failure| failure.reason)?;
         self.commit(StandbyEvent::TookOver([spec.name].into(), number)).await?;
         self.observer.observe().await;
@@ -197,7 +197,7 @@ impl Cluster {
     #[tracing::instrument(name = "volume", skip_all, fields(id = ?order.volumes))]
     async fn update_copy(&self, order: &Order) -> Result<(), String> {
         let _guard = self.mover.try_lock(&order.name).map_err(|failure| failure.reason)?;
-        let location = CopyLocation::create(&*self.engine, order.app.as_str(), &order.name).await?;
+        let location = CopyLocation::create(&self.storage, order.app.as_str(), &order.name).await?;
         if location.complete().await?.is_none() {
             self.initial_copy(order, &location).await?;
         }

@@ -12,15 +12,18 @@ const BLOCK_SIZE: u64 = 512;
 
 /// The space and inodes that the contents of a folder occupy.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct DiskUsage {
+pub struct DiskUsage {
     /// Allocated bytes, without holes.
-    pub(crate) bytes: u64,
+    pub bytes: u64,
     /// Number of files, links and folders.
-    pub(crate) n_entries: u64,
+    pub n_entries: u64,
 }
 
-/// Measures a folder. Docker's sizes would include holes. Skips what it cannot read, which the copy reports.
-pub(crate) fn disk_usage(root: &Path) -> DiskUsage {
+/// Measures a folder or file. Docker's sizes would include holes. Skips what it cannot read, which the copy reports.
+pub fn disk_usage(root: &Path) -> DiskUsage {
+    if let Some(file) = root.metadata().ok().filter(|found| !found.is_dir()) {
+        return DiskUsage { bytes: file.blocks() * BLOCK_SIZE, n_entries: 1 };
+    }
     // Through open folders, because a path may be too long, and a container may replace a part of it with a link.
     let list = |folder: io::Result<File>| {
         let folder = folder.ok()?;

@@ -12,8 +12,9 @@ const RETRY_MARKER: &str = " returned error, retrying after ";
 /// In the message about a repeated request that succeeded.
 const RECOVERED_MARKER: &str = " operation successful after ";
 
+/// Why a call of restic has failed.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(in crate::volumes::backups) enum ResticError {
+pub enum ResticError {
     /// Its container could not run.
     #[error("cannot run restic: {0}")]
     NotRun(String),
@@ -35,7 +36,7 @@ pub(in crate::volumes::backups) enum ResticError {
 
 /// Kinds of errors with different remedies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::volumes::backups) enum Cause {
+pub enum Cause {
     /// The password does not open the repository.
     Password,
     /// The server denied access.
@@ -174,16 +175,17 @@ impl From<ResticError> for ApiError {
 
 /// A request to the repository that failed and is repeated.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct RetriedRequest {
-    pub(super) attempts: usize,
+pub struct RetriedRequest {
+    /// Why it failed.
+    pub attempts: usize,
     /// The reason for the last failure.
-    pub(super) reason: String,
+    pub reason: String,
     /// Whether trying again is of no use.
-    pub(super) is_permanent: bool,
+    pub is_permanent: bool,
 }
 
 /// Returns what restic is repeating, according to its error messages so far.
-pub(super) fn retried_request(errors: &str) -> Option<RetriedRequest> {
+pub fn retried_request(errors: &str) -> Option<RetriedRequest> {
     let since = errors.rfind(RECOVERED_MARKER).map_or(errors, |at| &errors[at..]);
     // The last line may be incomplete.
     let whole = &since[..since.rfind('\n')?];
@@ -208,7 +210,7 @@ fn is_missing(reason: &str) -> bool {
 }
 
 /// Returns the reason for an exit code.
-pub(super) fn explain(code: i64, errors: &str) -> ResticError {
+pub fn explain(code: i64, errors: &str) -> ResticError {
     if code == EXIT_NO_REPOSITORY {
         return ResticError::NoRepository;
     }

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::RwLock;
 
-use super::copies::blocking;
+use crate::disk::blocking;
 use muster_model::{Container, ContainerState};
 use muster_swarm::write_private;
 
@@ -16,16 +16,16 @@ const FILE: &str = "paused.json";
 
 /// Containers that are paused briefly.
 #[derive(Debug)]
-pub(crate) struct PausedContainers {
+pub struct PausedContainers {
     file: PathBuf,
     names: Mutex<BTreeSet<String>>,
     /// Only one host at a time copies volumes while services are paused, and holds this exclusively.
-    pub(crate) lock: RwLock<()>,
+    pub lock: RwLock<()>,
 }
 
 impl PausedContainers {
     /// Loads the containers that an earlier agent has paused.
-    pub(crate) fn load(folder: &Path) -> Arc<Self> {
+    pub fn load(folder: &Path) -> Arc<Self> {
         let file = folder.join(FILE);
         let names = std::fs::read(&file).ok().and_then(|text| {
             let names = serde_json::from_slice(&text);
@@ -40,12 +40,12 @@ impl PausedContainers {
     }
 
     /// Returns the names of all containers that may be paused.
-    pub(super) fn all(&self) -> BTreeSet<String> {
+    pub fn all(&self) -> BTreeSet<String> {
         self.names().clone()
     }
 
     /// Replaces the list. Returns once it is on disk.
-    pub(super) async fn set(self: &Arc<Self>, names: BTreeSet<String>) -> Result<(), String> {
+    pub async fn set(self: &Arc<Self>, names: BTreeSet<String>) -> Result<(), String> {
         let this = Arc::clone(self);
         let write = move || {
             let text = serde_json::to_vec(&names)?;
@@ -57,7 +57,7 @@ impl PausedContainers {
     }
 
     /// Shows briefly paused containers as running.
-    pub(crate) fn hide(&self, containers: &mut [Container]) {
+    pub fn hide(&self, containers: &mut [Container]) {
         let names = self.names();
         let is_paused = |container: &&mut Container| {
             container.state == ContainerState::Paused && names.contains(&container.name)

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use super::restic::APP;
-use super::staging::folder;
-use crate::volumes::blocking;
+use crate::disk::blocking;
+use crate::storage::Storage;
+use crate::storage::plain_folder;
 use muster_docker::CreateVolume;
-use muster_docker::dynamic::Engine;
 use muster_model::VolumeSpec;
 
 /// Key in the labels of temporary volumes, including those of older versions. No Compose file can have it.
@@ -16,60 +16,63 @@ const KEY: &str = "muster:temporary";
 /// Between the name of a volume and the random part in the name of its temporary one.
 const INFIX: &str = ".backup-";
 
+/// A temporary volume.
 #[derive(Debug)]
-pub(super) struct TempVolume {
+pub struct TempVolume {
     /// Its name in Docker.
-    pub(super) name: String,
-    pub(super) folder: PathBuf,
+    pub name: String,
+    /// The folder with its files.
+    pub folder: PathBuf,
 }
 
 impl TempVolume {
     /// Creates an empty temporary volume for the volume `original`.
-    pub(super) async fn create(engine: &dyn Engine, original: &str) -> Result<Self, String> {
+    pub async fn create(storage: &Storage, original: &str) -> Result<Self, String> {
         let name = format!("{original}{INFIX}{:016x}", rand::random::<u64>());
         let spec = VolumeSpec { name: name.clone(), ..VolumeSpec::default() };
         let volume = CreateVolume { app: APP.to_owned(), key: KEY.to_owned(), spec };
-        engine.ensure_volume(&volume).await.map_err(|error| error.sentence())?;
-        Ok(Self { folder: folder(engine, &name).await?, name })
+        storage.ensure_volume(&volume).await.map_err(|error| error.sentence())?;
+        Ok(Self { folder: plain_folder(storage, &name).await?, name })
     }
 
-    pub(super) async fn remove(self, engine: &dyn Engine) {
-        remove(engine, &self.name).await;
+    /// Deletes it. If that fails, the next backup tries again.
+    pub async fn remove(self, storage: &Storage) {
+        remove(storage, &self.name).await;
     }
 }
 
 /// Returns the volume that a temporary one belongs to, judging by its name. Never a reason to remove a volume.
-pub(crate) fn original_of(name: &str) -> Option<&str> {
+pub fn original_of(name: &str) -> Option<&str> {
     name.rsplit_once(INFIX).map(|(original, _)| original)
 }
 
 /// Removes all temporary volumes except those in `kept`. No backup or restore may be running.
-pub(super) async fn remove_all(engine: &dyn Engine, kept: &BTreeSet<&str>) -> Result<(), String> {
-    let volumes = engine.volumes().await.map_err(|error| error.sentence())?;
+pub async fn remove_all(storage: &Storage, kept: &BTreeSet<&str>) -> Result<(), String> {
+    let volumes = storage.volumes().await.map_err(|error| error.sentence())?;
     for volume in volumes.iter().filter(|one| one.key == KEY && !kept.contains(&*one.name)) {
-        remove(engine, &volume.name).await;
+        remove(storage, &volume.name).await;
     }
     Ok(())
 }
 
 /// If this fails, the next backup tries again.
-async fn remove(engine: &dyn Engine, name: &str) {
-    if let Err(reason) = delete_contents(engine, name).await {
+async fn remove(storage: &Storage, name: &str) {
+    if let Err(reason) = delete_contents(storage, name).await {
         tracing::debug!(volume = name, reason, "cannot empty a temporary volume");
     }
-    if let Err(error) = engine.remove_volume(name).await {
+    if let Err(error) = storage.remove_volume(name).await {
         tracing::warn!(volume = name, %error, "cannot remove a temporary volume");
     }
 }
 
 /// Deletes the files of an unused volume. Docker would lock all other volumes while it deletes them, which takes
 /// minutes for millions of files.
-async fn delete_contents(engine: &dyn Engine, name: &str) -> Result<(), String> {
-    let users = engine.volume_users(name).await.map_err(|error| error.sentence())?;
+async fn delete_contents(storage: &Storage, name: &str) -> Result<(), String> {
+    let users = storage.volume_users(name).await.map_err(|error| error.sentence())?;
     if let Some(user) = users.first() {
         return Err(format!("container `{user}` uses it"));
     }
-    let folder = folder(engine, name).await?;
+    let folder = plain_folder(storage, name).await?;
     blocking(move || muster_sync::empty_folder(&folder)).await.map_err(|error| error.to_string())
 }
 
@@ -80,7 +83,9 @@ mod tests {
 
     #[tokio::test]
     async fn only_the_label_makes_a_volume_temporary() {
-        let engine = FakeEngine::default();
+        let (engine, state) =
+            (std::sync::Arc::new(FakeEngine::default()), tempfile::tempdir().unwrap());
+        let storage = Storage::load(engine.clone(), state.path());
         for (name, app, key) in [
             ("shop_db.backup", "shop", "db.backup"),
             ("shop_db.backup-0123456789abcdef", "shop", "db.backup-0123456789abcdef"),
@@ -90,11 +95,11 @@ mod tests {
         ] {
             let spec = VolumeSpec { name: name.to_owned(), ..VolumeSpec::default() };
             let volume = CreateVolume { app: app.to_owned(), key: key.to_owned(), spec };
-            engine.ensure_volume(&volume).await.unwrap();
+            storage.ensure_volume(&volume).await.unwrap();
         }
-        remove_all(&engine, &["kept"].into()).await.unwrap();
+        remove_all(&storage, &["kept"].into()).await.unwrap();
         let left: Vec<String> =
-            engine.volumes().await.unwrap().into_iter().map(|one| one.name).collect();
+            storage.volumes().await.unwrap().into_iter().map(|one| one.name).collect();
         assert_eq!(left, ["kept", "shop_db.backup", "shop_db.backup-0123456789abcdef"]);
     }
 }

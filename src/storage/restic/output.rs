@@ -24,7 +24,7 @@ const EXIT_LOCKED: i64 = 11;
 
 /// Output of a call in progress.
 #[derive(Debug, Default)]
-pub(super) struct Output {
+pub struct Output {
     /// Complete lines, without status messages.
     lines: String,
     partial: Vec<u8>,
@@ -32,7 +32,7 @@ pub(super) struct Output {
     partial_error: Vec<u8>,
     skipped: Skipped,
     /// Progress according to the last status message.
-    pub(super) percent: Option<u32>,
+    pub percent: Option<u32>,
 }
 
 /// Files that a backup has left out.
@@ -99,7 +99,7 @@ enum Message {
 
 /// Result of a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-pub(super) struct Summary {
+pub struct Summary {
     snapshot_id: String,
     total_bytes_processed: u64,
     #[serde(default)]
@@ -108,18 +108,18 @@ pub(super) struct Summary {
 
 /// A new snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(in crate::volumes::backups) struct SavedSnapshot {
+pub struct SavedSnapshot {
     /// Its id.
-    pub(in crate::volumes::backups) id: String,
+    pub id: String,
     /// Size of its files in bytes.
-    pub(in crate::volumes::backups) size: u64,
+    pub size: u64,
     /// Number of bytes added to the repository.
-    pub(in crate::volumes::backups) added: u64,
+    pub added: u64,
 }
 
 impl Summary {
     /// Finds the result in the output of a backup.
-    pub(super) fn parse(output: &str) -> Option<SavedSnapshot> {
+    pub fn parse(output: &str) -> Option<SavedSnapshot> {
         let summary = output.lines().rev().find_map(|line| match serde_json::from_str(line) {
             Ok(Message::Summary(summary)) => Some(summary),
             _ => None,
@@ -131,7 +131,7 @@ impl Summary {
 
 impl Output {
     /// Adds standard output.
-    pub(super) fn add(&mut self, bytes: &[u8]) -> Result<(), ResticError> {
+    pub fn add(&mut self, bytes: &[u8]) -> Result<(), ResticError> {
         for byte in bytes {
             if *byte != b'\n' {
                 self.partial.push(*byte);
@@ -157,7 +157,7 @@ impl Output {
     }
 
     /// Adds error messages, and keeps the last ones.
-    pub(super) fn add_errors(&mut self, bytes: &[u8]) {
+    pub fn add_errors(&mut self, bytes: &[u8]) {
         for byte in bytes {
             if *byte == b'\n' {
                 self.skipped.add(&std::mem::take(&mut self.partial_error));
@@ -172,12 +172,12 @@ impl Output {
     }
 
     /// Returns what restic is repeating.
-    pub(super) fn retried_request(&self) -> Option<RetriedRequest> {
+    pub fn retried_request(&self) -> Option<RetriedRequest> {
         retried_request(&self.stderr)
     }
 
     /// Returns the whole output after the program has exited.
-    pub(super) fn finish(mut self, code: i64) -> RunResult {
+    pub fn finish(mut self, code: i64) -> RunResult {
         if !self.partial.is_empty() {
             self.end_line();
         }
@@ -185,28 +185,30 @@ impl Output {
     }
 }
 
+/// The result of a call.
 #[derive(Debug, Default)]
-pub(super) struct RunResult {
-    pub(super) code: i64,
+pub struct RunResult {
+    /// The exit code.
+    pub code: i64,
     /// Standard output without status messages.
-    pub(super) stdout: String,
+    pub stdout: String,
     stderr: String,
     skipped: Skipped,
 }
 
 impl RunResult {
     /// Returns true if a backup has only left out files that no longer exist.
-    pub(super) fn only_lacks_removed_files(&self) -> bool {
+    pub fn only_lacks_removed_files(&self) -> bool {
         self.code == EXIT_INCOMPLETE && matches!(self.skipped, Skipped::Removed)
     }
 
     /// Returns true if another program has locked the repository.
-    pub(super) fn is_locked(&self) -> bool {
+    pub fn is_locked(&self) -> bool {
         self.code == EXIT_LOCKED || self.code != 0 && self.stderr.contains("already locked")
     }
 
     /// Returns the reason for the exit code.
-    pub(super) fn error(&self) -> ResticError {
+    pub fn error(&self) -> ResticError {
         match &self.skipped {
             Skipped::Unreadable(reason) if self.code == EXIT_INCOMPLETE => {
                 ResticError::Incomplete(reason.clone())
@@ -238,7 +240,7 @@ struct Size {
 }
 
 /// Reads the output of `snapshots --json`. Ignores snapshots of other programs.
-pub(super) fn snapshots(output: &str) -> Result<Vec<Snapshot>, ResticError> {
+pub fn snapshots(output: &str) -> Result<Vec<Snapshot>, ResticError> {
     let listed: Option<Vec<ListedSnapshot>> = serde_json::from_str(output)
         .map_err(|error| ResticError::NotRun(format!("unexpected output: {error}")))?;
     let one = |snapshot: ListedSnapshot| {

@@ -5,11 +5,12 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::{find, rename};
+use crate::disk::{self, rename};
+use crate::storage::Storage;
+use crate::storage::find;
 use muster_docker::CreateVolume;
-use muster_docker::dynamic::Engine;
 use muster_logic::host::operation::Failure;
-pub(crate) use muster_logic::volumes::aside::Reason;
+pub use muster_logic::volumes::aside::Reason;
 use muster_logic::volumes::aside::{APP, SetAsideVolume};
 use muster_model::{VolumeSpec, WallSeconds};
 
@@ -18,21 +19,21 @@ use muster_model::{VolumeSpec, WallSeconds};
 /// # Errors
 ///
 /// If Docker does not respond.
-pub(crate) async fn create(
-    engine: &dyn Engine,
+pub async fn create(
+    storage: &Storage,
     original: &str,
     reason: Reason,
     at: WallSeconds,
 ) -> Result<(String, PathBuf), Failure> {
     let mut aside = SetAsideVolume { original: original.to_owned(), reason, at };
-    while engine.volume(&aside.name()).await?.is_some() {
+    while storage.volume(&aside.name()).await?.is_some() {
         aside.at.0 += 1;
     }
     let name = aside.name();
     let spec = VolumeSpec { name: name.clone(), ..VolumeSpec::default() };
     let volume = CreateVolume { app: APP.to_owned(), key: reason.key().to_owned(), spec };
-    engine.ensure_volume(&volume).await?;
-    let folder = find(engine, &name).await?.folder;
+    storage.ensure_volume(&volume).await?;
+    let folder = find(storage, &name).await?.folder;
     Ok((name, folder))
 }
 
@@ -41,8 +42,8 @@ pub(crate) async fn create(
 /// # Errors
 ///
 /// If Docker does not respond, or the folder is on another file system. It then stays where it is.
-pub(crate) async fn set_folder_aside(
-    engine: &dyn Engine,
+pub async fn set_folder_aside(
+    storage: &Storage,
     (original, content): (&str, PathBuf),
     reason: Reason,
     at: WallSeconds,
@@ -50,11 +51,12 @@ pub(crate) async fn set_folder_aside(
     if is_empty(&content).await? {
         return Ok(None);
     }
-    let (name, folder) = create(engine, original, reason, at).await?;
+    let content = disk::content(original, content).await?;
+    let (name, folder) = create(storage, original, reason, at).await?;
     if let Err(failure) = rename(content, folder.clone()).await {
         // The rename may have succeeded, and only the sync have failed.
         if is_empty(&folder).await? {
-            engine.remove_volume(&name).await?;
+            storage.remove_volume(&name).await?;
         }
         return Err(failure);
     }
@@ -67,38 +69,39 @@ pub(crate) async fn set_folder_aside(
 /// # Errors
 ///
 /// If a container uses the volume, or only its driver can access the data.
-pub(crate) async fn set_aside(
-    engine: &dyn Engine,
+pub async fn set_aside(
+    storage: &Storage,
     name: &str,
     reason: Reason,
     at: WallSeconds,
 ) -> Result<Option<PathBuf>, Failure> {
-    if engine.volume(name).await?.is_none() {
+    if storage.volume(name).await?.is_none() {
         return Ok(None);
     }
-    if let Some(user) = engine.volume_users(name).await?.first() {
+    if let Some(user) = storage.volume_users(name).await?.first() {
         return Err(format!("container `{user}` is still using volume `{name}`").into());
     }
-    let volume = find(engine, name).await?;
+    let volume = find(storage, name).await?;
     if volume.driver != "local" {
         return Err(format!("cannot set volume `{name}` aside: it has a driver").into());
     }
     // With options, the data is outside the volume and stays there.
     let folder = match volume.options.is_empty() {
-        true => set_folder_aside(engine, (name, volume.folder), reason, at).await?,
+        true => set_folder_aside(storage, (name, volume.folder), reason, at).await?,
         false => None,
     };
     // Docker Compose may have created it.
-    engine.discard_volume(name).await?;
+    storage.discard_volume(name).await?;
     Ok(folder)
 }
 
 /// Returns true if a folder has no entries, or does not exist.
-pub(super) async fn is_empty(folder: &Path) -> Result<bool, Failure> {
+pub async fn is_empty(folder: &Path) -> Result<bool, Failure> {
     let first = async { tokio::fs::read_dir(folder).await?.next_entry().await };
     match first.await {
         Ok(entry) => Ok(entry.is_none()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(true),
+        Err(error) if error.kind() == io::ErrorKind::NotADirectory => Ok(false),
         Err(error) => Err(format!("cannot read `{}`: {error}", folder.display()).into()),
     }
 }
@@ -108,7 +111,7 @@ pub(super) async fn is_empty(folder: &Path) -> Result<bool, Failure> {
 /// # Errors
 ///
 /// If Docker does not respond.
-pub(super) async fn list(engine: &dyn Engine) -> Result<Vec<SetAsideVolume>, Failure> {
-    let all = engine.volumes().await?;
+pub async fn list(storage: &Storage) -> Result<Vec<SetAsideVolume>, Failure> {
+    let all = storage.volumes().await?;
     Ok(all.iter().filter_map(|one| SetAsideVolume::of(&one.name, &one.app, &one.key)).collect())
 }

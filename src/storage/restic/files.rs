@@ -6,7 +6,7 @@ use super::CACHE_PATH;
 use muster_model::{BackupSettings, FileSpec};
 
 /// Variables for restic, which a shell reads.
-pub(super) const ENV_FILE: &str = "/run/secrets/restic";
+pub const ENV_FILE: &str = "/run/secrets/restic";
 /// Certificate of the server's CA.
 const CA_FILE: &str = "/run/secrets/restic-ca.pem";
 /// Certificate and private key for the server.
@@ -16,7 +16,7 @@ const SSH_KEY_FILE: &str = "/root/.ssh/muster";
 /// Keys of the SFTP server.
 const KNOWN_HOSTS: &str = "/root/.ssh/muster-servers";
 /// Name of the file in the cache to which SSH adds the keys of an unknown server.
-pub(super) const NEW_KNOWN_HOSTS: &str = "known_hosts";
+pub const NEW_KNOWN_HOSTS: &str = "known_hosts";
 /// Stands in for `ssh`. restic may lose the last errors of SSH, so they go to the output of restic directly.
 const SSH_WRAPPER: &str = r#"#!/bin/sh
 PATH=/usr/local/bin:/usr/bin:/bin
@@ -25,7 +25,8 @@ errors=/proc/$PPID/fd/2
 exec ssh "$@"
 "#;
 
-pub(super) fn files(settings: &BackupSettings) -> Vec<FileSpec> {
+/// Returns the files that restic needs in its container.
+pub fn files(settings: &BackupSettings) -> Vec<FileSpec> {
     let file = |target: &str, content: &str| FileSpec {
         target: target.to_owned(),
         content: BASE64.encode(content.as_bytes()),

@@ -1,8 +1,8 @@
 //! Limits the memory of restic, whose index grows with the number of files. The user's variables take precedence.
 
-use crate::volumes::blocking;
-use crate::volumes::size::{DiskUsage, disk_usage};
-use muster_docker::dynamic::Engine;
+use crate::disk::blocking;
+use crate::size::{DiskUsage, disk_usage};
+use crate::storage::Storage;
 
 /// Number of files from which a backup trades speed and compression for memory.
 const MANY_FILES: u64 = 250_000;
@@ -20,8 +20,8 @@ const LOW_MEMORY: &[(&str, &str)] = &[
 ];
 
 /// Measures a volume. One that cannot be read from the host counts as empty; restic reports real errors.
-pub(super) async fn measure(engine: &dyn Engine, volume: &str) -> DiskUsage {
-    match engine.volume(volume).await {
+pub async fn measure(storage: &Storage, volume: &str) -> DiskUsage {
+    match storage.volume(volume).await {
         // With a driver or options, it may be on a file server that hangs.
         Ok(Some(found)) if found.driver == "local" && found.options.is_empty() => {
             blocking(move || Ok(disk_usage(&found.folder))).await.unwrap_or_default()
@@ -31,7 +31,7 @@ pub(super) async fn measure(engine: &dyn Engine, volume: &str) -> DiskUsage {
 }
 
 /// Returns restic's environment variables for a volume of this size.
-pub(super) fn variables(usage: DiskUsage) -> &'static [(&'static str, &'static str)] {
+pub fn variables(usage: DiskUsage) -> &'static [(&'static str, &'static str)] {
     let DiskUsage { bytes, n_entries } = usage;
     if n_entries >= MANY_FILES && bytes / n_entries <= SMALL_FILE { LOW_MEMORY } else { DEFAULT }
 }

@@ -11,7 +11,7 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 use muster_sync::{open_beneath, path_of};
 use rustix::fs::{CWD, Mode, OFlags, openat, readlinkat};
 
-use crate::volumes::shares::share;
+use crate::mounts::share;
 use muster_model::{DataCopy, WallSeconds, clean_path, is_os_path, sha256_hex};
 
 /// Maximum number of folder entries to read. A folder with more contains data rather than configuration, and is not
@@ -28,11 +28,7 @@ const PLACEHOLDERS: &[&str] = &[".gitignore", ".gitkeep", ".keep", "lost+found"]
 /// # Errors
 ///
 /// If the path cannot be read.
-pub(super) fn inspect_path(
-    path: &str,
-    mounts: &str,
-    until: Instant,
-) -> io::Result<Option<DataCopy>> {
+pub fn inspect_path(path: &str, mounts: &str, until: Instant) -> io::Result<Option<DataCopy>> {
     let path = clean_path(path);
     if let Some(share) = share(&path, mounts) {
         // Do not access network file systems, which would block if the server is down.
@@ -54,7 +50,7 @@ pub(super) fn inspect_path(
 /// # Errors
 ///
 /// If the folder cannot be read.
-pub(super) fn inspect_volume(folder: &Path, until: Instant) -> io::Result<Option<DataCopy>> {
+pub fn inspect_volume(folder: &Path, until: Instant) -> io::Result<Option<DataCopy>> {
     let Some(found) = metadata_if_exists(folder)? else { return Ok(None) };
     Walk::new(until).inspect(folder, &found).map(Some)
 }

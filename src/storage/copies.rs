@@ -1,0 +1,129 @@
+//! Volumes with standby copies. Each has a folder for every copied volume, so that all of them change together. The
+//! journal is beside these folders, where no container sees it. The copy of a managed folder is a hidden sibling of its
+//! path instead, so that it is on the right disk.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::PathBuf;
+
+use crate::storage::Storage;
+use muster_docker::{CreateVolume, Labelled};
+use muster_logic::volumes::standby::SUFFIX;
+use muster_model::{StandbyCopy, VolumeSpec, is_path_name, sha256_hex};
+
+/// Key of these volumes. No Compose file can have it.
+pub const KEY: &str = "muster:standby";
+/// The app in the labels of copies of managed folders. No app can have this name.
+pub const PART_APP: &str = "muster.standby";
+/// Folder with the journal.
+const JOURNAL: &str = "muster-journal";
+
+/// Returns the name of a copy by that of its volume.
+pub fn name_of(volume: &str) -> Option<&str> {
+    volume.strip_suffix(SUFFIX)
+}
+
+/// Returns the name of the volume with a copy.
+pub fn volume_of(name: &str) -> String {
+    format!("{name}{SUFFIX}")
+}
+
+/// Returns the name of the copy to which a folder belongs, and the path of its original.
+pub fn part_of(folder: &Labelled) -> Option<(&str, &str)> {
+    folder.key.split_once(':').filter(|_| folder.app == PART_APP)
+}
+
+/// A standby copy on this host.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CopyLocation {
+    name: String,
+    /// Folder with a folder for each volume.
+    pub root: PathBuf,
+    /// Folder with the journal.
+    pub journal: PathBuf,
+}
+
+impl CopyLocation {
+    /// Returns the place of a copy on this host, if there is one. A volume of the user with its name does not count.
+    pub async fn find(storage: &Storage, name: &str) -> Result<Option<Self>, String> {
+        let all = storage.volumes().await.map_err(|error| error.sentence())?;
+        if !all.iter().any(|one| one.name == volume_of(name) && one.key == KEY) {
+            return Ok(None);
+        }
+        let found = storage.volume(&volume_of(name)).await.map_err(|error| error.sentence())?;
+        let folder = found.map(|found| found.folder).filter(|folder| folder.is_absolute());
+        Ok(folder.and_then(|root| {
+            Some(Self { name: name.to_owned(), journal: root.parent()?.join(JOURNAL), root })
+        }))
+    }
+
+    /// Creates the volume for a copy if it does not exist.
+    pub async fn create(storage: &Storage, app: &str, name: &str) -> Result<Self, String> {
+        let spec = VolumeSpec { name: volume_of(name), ..VolumeSpec::default() };
+        let volume = CreateVolume { app: app.to_owned(), key: KEY.to_owned(), spec };
+        storage.ensure_volume(&volume).await.map_err(|error| error.sentence())?;
+        let location = Self::find(storage, name).await?;
+        location.ok_or_else(|| {
+            format!("the copy needs the name `{}`, but another volume has it", volume.spec.name)
+        })
+    }
+
+    /// Returns the folder with the copy of a volume or path.
+    pub fn part(&self, volume: &str) -> PathBuf {
+        match volume.rsplit_once('/') {
+            Some((parent, name)) => {
+                format!("{parent}/.{name}{SUFFIX}-{}", &sha256_hex(self.name.as_bytes())[..8])
+                    .into()
+            }
+            None => self.root.join(volume),
+        }
+    }
+
+    /// Creates that folder if it does not exist. Fails if something else has taken its place.
+    pub async fn create_part(&self, storage: &Storage, volume: &str) -> Result<PathBuf, String> {
+        let folder = self.part(volume);
+        if is_path_name(volume) {
+            let spec =
+                VolumeSpec { name: folder.to_string_lossy().into_owned(), ..VolumeSpec::default() };
+            let part = CreateVolume {
+                app: PART_APP.to_owned(),
+                key: format!("{}:{volume}", self.name),
+                spec,
+            };
+            storage.ensure_volume(&part).await.map_err(|error| error.sentence())?;
+        } else {
+            tokio::fs::create_dir_all(&folder).await.map_err(|error| error.to_string())?;
+        }
+        Ok(folder)
+    }
+
+    /// Deletes the copies of managed folders other than these.
+    pub async fn retain_folders(
+        &self,
+        storage: &Storage,
+        kept: &BTreeSet<String>,
+    ) -> Result<(), String> {
+        for folder in storage.folders().all() {
+            if part_of(&folder)
+                .is_some_and(|(copy, path)| copy == self.name && !kept.contains(path))
+            {
+                storage.remove_volume(&folder.name).await.map_err(|error| error.sentence())?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Completes an interrupted update. Returns the state of the copy, or `None` if it was never complete.
+    pub async fn complete(&self) -> Result<Option<StandbyCopy>, String> {
+        let Self { root, journal, .. } = self.clone();
+        let note = blocking(move || muster_sync::apply(&root, &journal)).await?;
+        note.map(|note| serde_json::from_str(&note)).transpose().map_err(|error| error.to_string())
+    }
+}
+
+/// Accesses the disk in a thread of its own, and returns an error as text.
+pub async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> Result<T, String> {
+    crate::disk::blocking(work).await.map_err(|error| error.to_string())
+}

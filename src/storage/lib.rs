@@ -1,0 +1,18 @@
+//! The data on one host: Docker volumes and managed folders behind one interface, and the copies that are made of
+//! them. Knows no other host, and makes no decisions.
+
+pub mod aside;
+pub mod copies;
+mod disk;
+pub mod folders;
+pub mod inspect;
+pub mod mounts;
+pub mod pauses;
+pub mod restic;
+pub mod size;
+pub mod start_gate;
+mod storage;
+pub mod temporary;
+
+pub use self::disk::{blocking, content, rename, sync_parents, write_failure};
+pub use self::storage::{Storage, StorageError, find, plain_folder, request};

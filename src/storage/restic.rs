@@ -1,0 +1,12 @@
+//! The files, settings and output of restic. The agent runs it.
+
+pub mod errors;
+pub mod files;
+pub mod locks;
+pub mod memory;
+pub mod output;
+
+/// The app in the labels of its containers and temporary volumes. No app can have this name.
+pub const APP: &str = "muster.backup";
+/// Cache of the repository's metadata in the container.
+pub const CACHE_PATH: &str = "/cache";

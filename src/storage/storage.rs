@@ -1,0 +1,177 @@
+//! One interface for Docker volumes and managed folders. The name of a folder is its path, so the temporary and
+//! set-aside copies whose names are derived from it are its siblings, and can be renamed into its place.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use crate::disk::blocking;
+use crate::folders::Folders;
+use crate::size::disk_usage;
+use muster_docker::dynamic::Engine;
+use muster_docker::{CreateVolume, EngineError, Labelled, VolumeInfo};
+use muster_model::{Failure, LocalVolume, VolumeSpec, is_path_name, split_foreign_key};
+
+/// The volumes and managed folders of this host.
+#[derive(Debug, Clone)]
+pub struct Storage {
+    docker: Arc<dyn Engine>,
+    folders: Arc<Folders>,
+}
+
+/// Why data cannot be accessed.
+#[derive(Debug, thiserror::Error)]
+pub enum StorageError {
+    /// Docker has failed.
+    #[error(transparent)]
+    Docker(#[from] EngineError),
+    /// A folder cannot be used.
+    #[error("`{path}`: {cause}")]
+    Folder {
+        /// The folder.
+        path: String,
+        /// The reason.
+        cause: io::Error,
+    },
+}
+
+impl StorageError {
+    /// Describes it for users.
+    pub fn sentence(&self) -> String {
+        match self {
+            Self::Docker(error) => error.sentence(),
+            Self::Folder { .. } => self.to_string(),
+        }
+    }
+}
+
+impl From<StorageError> for Failure {
+    fn from(error: StorageError) -> Self {
+        match error {
+            StorageError::Docker(error) => error.into(),
+            StorageError::Folder { .. } => error.sentence().into(),
+        }
+    }
+}
+
+impl Storage {
+    /// Loads the list of folders from the agent's data folder.
+    pub fn load(docker: Arc<dyn Engine>, data_dir: &Path) -> Self {
+        Self { docker, folders: Arc::new(Folders::load(data_dir)) }
+    }
+
+    /// Returns the managed folders.
+    pub fn folders(&self) -> &Folders {
+        &self.folders
+    }
+
+    /// Runs a blocking operation on a folder.
+    pub async fn on_folder<T: Send + 'static>(
+        &self,
+        path: &str,
+        work: impl FnOnce(&Folders, &str) -> io::Result<T> + Send + 'static,
+    ) -> Result<T, StorageError> {
+        let (folders, name) = (Arc::clone(&self.folders), path.to_owned());
+        let result = blocking(move || work(&folders, &name)).await;
+        result.map_err(|cause| StorageError::Folder { path: path.to_owned(), cause })
+    }
+
+    /// Returns a volume or managed folder. Other paths count as missing.
+    pub async fn volume(&self, name: &str) -> Result<Option<VolumeInfo>, StorageError> {
+        if !is_path_name(name) {
+            return Ok(self.docker.volume(name).await?);
+        }
+        let info = || VolumeInfo {
+            driver: "local".to_owned(),
+            folder: name.into(),
+            ..VolumeInfo::default()
+        };
+        Ok(self.on_folder(name, Folders::has).await?.then(info))
+    }
+
+    /// Returns muster's volumes and folders.
+    pub async fn volumes(&self) -> Result<Vec<Labelled>, EngineError> {
+        Ok([self.docker.volumes().await?, self.folders.all()].concat())
+    }
+
+    /// Returns all volumes, including those of other programs, and the managed folders.
+    pub async fn local_volumes(&self, with_size: bool) -> Result<Vec<LocalVolume>, StorageError> {
+        let mut all = self.docker.local_volumes(with_size).await?;
+        for Labelled { name, app, .. } in self.folders.all() {
+            let size = self
+                .on_folder(&name, move |_, path| {
+                    Ok(with_size.then(|| disk_usage(path.as_ref()).bytes))
+                })
+                .await?;
+            let containers = self.volume_users(&name).await?;
+            all.push(LocalVolume {
+                name,
+                driver: "local".to_owned(),
+                app: Some(app.as_str().into()),
+                size,
+                containers,
+            });
+        }
+        Ok(all)
+    }
+
+    /// Creates a volume or folder unless muster has it. Fails if something else is at the path of a folder.
+    pub async fn ensure_volume(&self, volume: &CreateVolume) -> Result<(), StorageError> {
+        let CreateVolume { app, key, spec } = volume.clone();
+        if !is_path_name(&spec.name) {
+            return Ok(self.docker.ensure_volume(volume).await?);
+        }
+        self.on_folder(&spec.name, move |folders, path| folders.create(path, app, key)).await
+    }
+
+    /// Deletes a volume or a copy of a folder that muster has created. Never deletes files in the folder itself.
+    pub async fn remove_volume(&self, name: &str) -> Result<(), StorageError> {
+        if !is_path_name(name) {
+            return Ok(self.docker.remove_volume(name).await?);
+        }
+        let user = self.volume_users(name).await?.pop_first();
+        self.on_folder(name, move |folders, path| match user {
+            Some(user) => Err(io::Error::other(format!("container `{user}` uses it"))),
+            None => folders.remove(path),
+        })
+        .await
+    }
+
+    /// Like [`Storage::remove_volume`], but also deletes volumes of other programs.
+    pub async fn discard_volume(&self, name: &str) -> Result<(), StorageError> {
+        match is_path_name(name) {
+            true => self.remove_volume(name).await,
+            false => Ok(self.docker.discard_volume(name).await?),
+        }
+    }
+
+    /// Returns the containers that mount it and are not stopped.
+    pub async fn volume_users(&self, name: &str) -> Result<BTreeSet<String>, EngineError> {
+        self.docker.volume_users(name).await
+    }
+}
+
+/// Returns the request for an entry of [`Revision::data_specs`](muster_model::Revision::data_specs).
+pub fn request(app: &str, key: &str, spec: VolumeSpec) -> CreateVolume {
+    let (app, key) = split_foreign_key(key).unwrap_or((app, key));
+    CreateVolume { app: app.to_owned(), key: key.to_owned(), spec }
+}
+
+/// Returns a volume that has a folder on this host.
+pub async fn find(storage: &Storage, name: &str) -> Result<VolumeInfo, Failure> {
+    let found = storage.volume(name).await?.filter(|found| found.folder.is_absolute());
+    found.ok_or_else(|| format!("volume `{name}` has no folder on this host").into())
+}
+
+/// Returns the folder of a volume whose files are always there.
+pub async fn plain_folder(storage: &Storage, name: &str) -> Result<PathBuf, String> {
+    let found = storage.volume(name).await.map_err(|error| error.sentence())?;
+    let found = found.ok_or_else(|| "it does not exist on this host".to_owned())?;
+    // With options, it is only mounted while a container uses it.
+    let is_plain = found.driver == "local" && found.options.is_empty();
+    match is_plain && found.folder.is_absolute() {
+        true => Ok(found.folder),
+        false => Err("it has a driver or driver options".to_owned()),
+    }
+}
