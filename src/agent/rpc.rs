@@ -39,6 +39,8 @@ pub(super) enum StreamHeader {
         /// Whether this is the final copy, for which no container may be using the volume.
         last: bool,
     },
+    /// Opens a `muster_sync` session for the volumes of a standby copy. Older versions close the stream.
+    Changes { volumes: BTreeSet<String> },
     /// Pauses the services that write to volumes until the requesting host closes its half of the stream. The responses
     /// are [`PauseStatus`]s as JSON lines.
     Pause {

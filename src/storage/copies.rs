@@ -4,12 +4,15 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 
-use crate::storage::Storage;
+use crate::aside::{self, Reason};
+use crate::storage::{Storage, find};
 use muster_docker::{CreateVolume, Labelled};
 use muster_logic::volumes::standby::SUFFIX;
-use muster_model::{StandbyCopy, VolumeSpec, is_path_name, sha256_hex};
+use muster_model::{Failure, StandbyCopy, VolumeSpec, is_path_name, sha256_hex};
+use muster_sync::{Journal, Pass, Progress};
 
 /// Key of these volumes. No Compose file can have it.
 pub const KEY: &str = "muster:standby";
@@ -111,6 +114,79 @@ impl CopyLocation {
             }
         }
         Ok(())
+    }
+
+    /// Fills an empty part with the newest data of its volume that was set aside on this host, so that only the
+    /// differences have to be transferred. That data is only read.
+    pub async fn seed(&self, storage: &Storage, volume: &str) -> Result<(), Failure> {
+        // After the loss of a host, the volume has started over.
+        let all = aside::list(storage).await?.into_iter();
+        let related = all.filter(|old| old.original == volume && old.reason != Reason::HostLost);
+        let Some(old) = related.max_by_key(|old| old.at) else { return Ok(()) };
+        let (Ok(old), part) = (find(storage, &old.name()).await, self.part(volume)) else {
+            return Ok(());
+        };
+        if !aside::is_empty(&part).await? {
+            return Ok(());
+        }
+        let copy = move || {
+            let link = UnixStream::pair()?;
+            muster_sync::copy(&old.folder, &part, Pass::Last, &Progress::default(), link).or_else(
+                |error| {
+                    tracing::warn!(%error, "cannot start a standby copy from old data");
+                    muster_sync::empty_folder(&part)
+                },
+            )
+        };
+        Ok(blocking(copy).await?)
+    }
+
+    /// Returns the state of the copy without the parts that were deleted or emptied, or `None` if no complete part is
+    /// left. Changes nothing, because a disk may only be mounted late.
+    pub async fn present(&self) -> Result<Option<StandbyCopy>, String> {
+        let this = self.clone();
+        blocking(move || this.read_present()).await
+    }
+
+    fn read_present(&self) -> io::Result<Option<StandbyCopy>> {
+        let Some(summary) = muster_sync::summary(&self.root, &self.journal)? else {
+            return Ok(None);
+        };
+        let mut copy: StandbyCopy = serde_json::from_str(&summary.note)?;
+        for volume in std::mem::take(&mut copy.volumes) {
+            copy.volumes.extend(summary.is_present(&self.part(&volume))?.then_some(volume));
+        }
+        Ok(Some(copy).filter(|copy| !copy.volumes.is_empty()))
+    }
+
+    /// Completes an interrupted update, and durably forgets missing parts, so that they do not pass for complete while
+    /// they are filled again. Returns the remaining state.
+    pub async fn prepare(&self) -> Result<Option<StandbyCopy>, String> {
+        use io::ErrorKind::{InvalidData, NotADirectory, NotFound};
+        let this = self.clone();
+        let prepare = move || {
+            let note = match muster_sync::apply(&this.root, &this.journal) {
+                Err(error) if matches!(error.kind(), NotFound | NotADirectory | InvalidData) => {
+                    tracing::warn!(%error, "a standby copy is damaged; comparing all its files");
+                    return muster_sync::set_note(&this.journal, None).map(|()| None);
+                }
+                note => note?,
+            };
+            let present = this.read_present()?;
+            let remaining = present.as_ref().map(serde_json::to_string).transpose()?;
+            if remaining != note {
+                muster_sync::set_note(&this.journal, remaining)?;
+            }
+            Ok(present)
+        };
+        blocking(prepare).await
+    }
+
+    /// Commits and applies a journal, after which the copy has this state. Blocks.
+    pub fn apply(&self, journal: Journal, state: &StandbyCopy) -> io::Result<()> {
+        journal.check_space()?;
+        journal.commit(&serde_json::to_string(state)?)?;
+        muster_sync::apply(&self.root, &self.journal).map(drop)
     }
 
     /// Completes an interrupted update. Returns the state of the copy, or `None` if it was never complete.

@@ -12,8 +12,11 @@ use rustix::fs::{
     listxattr_query, removexattr, setxattr, utimensat,
 };
 use rustix::io::Errno;
+use rustix::process::{getegid, geteuid};
 use serde::{Deserialize, Serialize};
 
+use crate::files::open_entry;
+use crate::open_beneath::path_of;
 use crate::relative_path::RelativePath;
 
 /// Two changes within this number of seconds may get the same timestamp.
@@ -51,6 +54,12 @@ impl Attributes {
         })
     }
 
+    /// Returns those of the folder around the copy of a single file.
+    pub(crate) fn private_folder() -> Self {
+        let (uid, gid) = (geteuid().as_raw(), getegid().as_raw());
+        Self { mode: 0o40700, uid, gid, changed: (0, 0), extended: Vec::new() }
+    }
+
     /// Returns true if another change might get the same modification time.
     pub(crate) fn is_recent(&self, synced: SystemTime) -> bool {
         is_recent(self.changed.0, synced)
@@ -58,13 +67,16 @@ impl Attributes {
 
     /// Applies everything but the time to a file.
     pub(crate) fn apply(&self, path: &Path) -> io::Result<()> {
-        let found = std::fs::symlink_metadata(path)?;
+        let file = open_entry(path)?;
+        let found = file.metadata()?;
         if (found.uid(), found.gid()) != (self.uid, self.gid) {
             lchown(path, Some(self.uid), Some(self.gid))?;
         }
         if found.is_symlink() {
             return Ok(());
         }
+        // A link may have taken its place by now.
+        let path = &path_of(&file);
         // A change of the owner removes some permissions.
         chmod(path, Mode::from_raw_mode(self.mode & 0o7777))?;
         let before = read_xattrs(path)?;

@@ -11,6 +11,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 use crate::blocks::Hashes;
+use crate::files::open_regular;
 use crate::index::Stamp;
 use crate::wire::{self, BLOCK_SIZE, HASH_LEN, ListedFile};
 
@@ -163,7 +164,8 @@ impl Drafts {
         if let Some(at) = draft.base {
             return Hashes::decode(&self.read(at)?, true);
         }
-        let hashes = Hashes::compute(&File::open(copy)?, draft.block)?;
+        let hashes =
+            Hashes::compute(&open_regular(copy, File::options().read(true))?, draft.block)?;
         draft.base = Some(self.append(&hashes.encode(true))?);
         Ok(hashes)
     }

@@ -1,7 +1,7 @@
 //! Finds and deletes files below a folder, at any depth and with a few file descriptors, and names them in errors.
 
 use std::ffi::OsString;
-use std::fs::{self, File, Metadata};
+use std::fs::{self, DirEntry, File, Metadata, OpenOptions};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -38,10 +38,75 @@ pub(crate) fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     }
 }
 
+/// Returns true if a path has the form of the folder of a Docker volume, which administrators may have replaced with a
+/// link. No other root is followed, because a container may be able to replace it.
+pub fn is_docker_data(path: &Path) -> bool {
+    path.ends_with("_data")
+        && path.ancestors().nth(2).is_some_and(|above| above.ends_with("volumes"))
+}
+
+/// Refers to whatever is at a path, without following a link or opening a pipe or device.
+pub(crate) fn open_entry(path: &Path) -> io::Result<File> {
+    Ok(openat(CWD, path, OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())?.into())
+}
+
+/// Opens a path if it is a regular file itself.
+pub(crate) fn open_regular(path: &Path, options: &OpenOptions) -> io::Result<File> {
+    let entry = open_entry(path)?;
+    match entry.metadata()?.is_file() {
+        true => options.open(path_of(&entry)),
+        false => Err(io::Error::new(io::ErrorKind::NotFound, "it is not a regular file")),
+    }
+}
+
 /// Opens the folder that is copied, or its copy.
 pub(crate) fn open_root(path: &Path) -> io::Result<File> {
-    let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
-    Ok(openat(CWD, path, flags, Mode::empty())?.into())
+    let mut flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
+    flags.set(OFlags::NOFOLLOW, !is_docker_data(path));
+    // With a slash at its end, a link would be followed all the same.
+    Ok(openat(CWD, path.components().as_path(), flags, Mode::empty())?.into())
+}
+
+/// Opens the folder or file that is copied.
+pub(crate) fn open_source(path: &Path) -> io::Result<File> {
+    match fs::symlink_metadata(path)?.is_file() {
+        true => open_regular(path, File::options().read(true)),
+        false => open_root(path),
+    }
+}
+
+/// Calls `enter` before it reads each folder from `top` down, and `visit` for all other entries, with their folder.
+pub(crate) fn walk(
+    root: &File,
+    top: &Path,
+    mut enter: impl FnMut(&Path, &File) -> io::Result<()>,
+    mut visit: impl FnMut(&Path, &DirEntry) -> io::Result<()>,
+) -> io::Result<()> {
+    let mut folders = vec![top.to_owned()];
+    while let Some(path) = folders.pop() {
+        let Some(folder) = if_exists(open_folder(root, &path))? else { continue };
+        enter(&path, &folder)?;
+        for entry in if_exists(fs::read_dir(path_of(&folder)))?.into_iter().flatten() {
+            let entry = entry?;
+            match if_exists(entry.file_type())?.is_some_and(|kind| kind.is_dir()) {
+                true => folders.push(path.join(entry.file_name())),
+                false => visit(&path, &entry)?,
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns the size of the files at and below a path in bytes, without holes.
+pub(crate) fn allocated_size(root: &File, path: &Path) -> io::Result<u64> {
+    let size = |found: Metadata| match found.is_file() {
+        true => found.size().min(found.blocks().saturating_mul(512)) / found.nlink().max(1),
+        false => 0,
+    };
+    let mut sum =
+        if_exists(open_beneath(root, path).and_then(|file| file.metadata()))?.map_or(0, size);
+    walk(root, path, |_, _| Ok(()), |_, entry| entry.metadata().map(|found| sum += size(found)))?;
+    Ok(sum)
 }
 
 /// Opens a folder below another one, without following links.

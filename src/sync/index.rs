@@ -3,24 +3,33 @@
 //! Programs can set size and modification time as they like, but not inode and ctime. The index has a fingerprint of
 //! these two, of both the original and the copy, for each file. It is only a cache: a fingerprint stops matching when
 //! either file changes, whoever changes it, and files without one are compared block by block.
+//!
+//! The file is sorted. A pass over a few changes searches it in place, and appends its own fingerprints, followed by a
+//! trailer with the number of sorted ones.
 
+use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fs::{self, File, Metadata};
-use std::io::{self, Read};
-use std::os::unix::fs::MetadataExt;
+use std::io::{self, Read, Write};
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use serde::{Deserialize, Serialize};
 
 use crate::attributes::is_recent;
-use crate::files::{error_context, if_exists};
+use crate::files::{error_context, if_exists, open_regular};
 use crate::wire::{self, HASH_LEN};
 
 /// Bytes that are reserved for a list of fingerprints; only those in use take memory. glibc returns allocations of this
 /// size to the kernel. It keeps smaller ones for the thread that freed them, and each pass may run on another thread.
 const RESERVED_BYTES: usize = 32 << 20;
+/// Number of appended fingerprints above which the file is sorted again.
+const APPENDED_MAX: u64 = 16_384;
+/// The first half of the trailer.
+const TRAILER_TAG: [u8; 8] = [0xff; 8];
+const RECORD_LEN: u64 = HASH_LEN as u64;
 
 type Fingerprint = [u8; HASH_LEN];
 
@@ -58,7 +67,9 @@ impl Stamp {
 #[derive(Debug)]
 pub(crate) struct Index {
     path: PathBuf,
-    /// Sorted fingerprints from the last pass, as they are in the file.
+    /// The file and the number of its sorted fingerprints, if these were not read.
+    unread: Option<(File, u64)>,
+    /// The other fingerprints from earlier passes, sorted.
     known: Vec<u8>,
     /// Fingerprints from this pass.
     next: Vec<Fingerprint>,
@@ -69,23 +80,67 @@ pub(crate) struct Index {
 impl Index {
     /// Reads the index of the copy in a folder. A damaged one only has fewer matches.
     pub(crate) fn load(copy: &Path) -> io::Result<Self> {
+        let mut index = Self::open(copy)?;
+        index.next.reserve(RESERVED_BYTES / HASH_LEN);
+        index.read_all().map_err(error_context("read", &index.path))?;
+        Ok(index)
+    }
+
+    /// Opens the index for a pass that lists only some files, and keeps the fingerprints of the others.
+    pub(crate) fn open(copy: &Path) -> io::Result<Self> {
         let mut name = OsString::from(".");
         name.extend([copy.file_name().unwrap_or_default(), ".muster-index".as_ref()]);
         let path = copy.with_file_name(name);
-        let mut known = Vec::with_capacity(RESERVED_BYTES);
-        let read = File::open(&path).and_then(|mut file| file.read_to_end(&mut known));
-        if_exists(read).map_err(error_context("read", &path))?;
-        Ok(Self {
-            known,
-            next: Vec::with_capacity(RESERVED_BYTES / HASH_LEN),
-            linked: Vec::new(),
-            path,
-        })
+        let mut index =
+            Self { path, unread: None, known: Vec::new(), next: Vec::new(), linked: Vec::new() };
+        if_exists(index.read_appended()).map_err(error_context("read", &index.path))?;
+        Ok(index)
     }
 
-    /// Returns true if the last pass left this file as a copy of this version.
+    fn read_appended(&mut self) -> io::Result<()> {
+        let file = open_regular(&self.path, File::options().read(true).write(true))?;
+        let mut n_sorted = file.metadata()?.len() / RECORD_LEN;
+        if let Some(last) = n_sorted.checked_sub(1)
+            && let [TRAILER_TAG, count] = read_record(&file, last)?.as_chunks().0
+        {
+            n_sorted = u64::from_le_bytes(*count).clamp(last.saturating_sub(APPENDED_MAX), last);
+            self.known.resize((last - n_sorted) as usize * HASH_LEN, 0);
+            file.read_exact_at(&mut self.known, n_sorted * RECORD_LEN)?;
+            self.known.as_chunks_mut::<HASH_LEN>().0.sort_unstable();
+        }
+        self.unread = Some((file, n_sorted));
+        Ok(())
+    }
+
+    fn read_all(&mut self) -> io::Result<()> {
+        if let Some((file, n_sorted)) = self.unread.take() {
+            self.known.reserve(RESERVED_BYTES);
+            file.take(n_sorted * RECORD_LEN).read_to_end(&mut self.known)?;
+            self.known.as_chunks_mut::<HASH_LEN>().0.sort_unstable();
+        }
+        Ok(())
+    }
+
+    /// Returns true if an earlier pass left this file as a copy of this version.
     pub(crate) fn contains(&self, stamp: Stamp, copy: &Metadata) -> bool {
-        self.known.as_chunks().0.binary_search(&stamp.fingerprint(copy)).is_ok()
+        self.has(&stamp.fingerprint(copy))
+    }
+
+    fn has(&self, wanted: &Fingerprint) -> bool {
+        if self.known.as_chunks().0.binary_search(wanted).is_ok() {
+            return true;
+        }
+        let Some((file, n_sorted)) = &self.unread else { return false };
+        let (mut low, mut high) = (0, *n_sorted);
+        while low < high {
+            let middle = low.midpoint(high);
+            match read_record(file, middle).map(|found| found.cmp(wanted)) {
+                Ok(Ordering::Less) => low = middle + 1,
+                Ok(Ordering::Greater) => high = middle,
+                found => return found.is_ok(),
+            }
+        }
+        false
     }
 
     /// Notes that a file has the content and attributes of this version.
@@ -100,7 +155,7 @@ impl Index {
         self.linked.push((stamp.fingerprint(before), stamp.fingerprint(after)));
     }
 
-    /// Replaces the file. The copy must be on the disk first.
+    /// Updates the file. The copy must be on the disk first.
     pub(crate) fn save(mut self) -> io::Result<()> {
         self.next.sort_unstable();
         let mut renewed = BTreeSet::new();
@@ -110,16 +165,37 @@ impl Index {
             }
         }
         self.next.extend(renewed);
-        self.next.sort_unstable();
-        self.next.dedup();
-        if self.next.as_flattened() == self.known {
-            return Ok(());
-        }
-        match fs::write(&self.path, self.next.as_flattened()) {
+        match self.write() {
             // The copy is complete, and a takeover must not fail for lack of a cache.
             Err(error) if error.kind() == io::ErrorKind::StorageFull => Ok(()),
             written => written.map_err(error_context("write", &self.path)),
         }
+    }
+
+    fn write(&mut self) -> io::Result<()> {
+        let mut next = std::mem::take(&mut self.next);
+        if let Some((file, n_sorted)) = &self.unread {
+            next.retain(|fingerprint| !self.has(fingerprint));
+            let n_appended = self.known.len() as u64 / RECORD_LEN;
+            if next.is_empty() {
+                return Ok(());
+            }
+            if n_appended + next.len() as u64 <= APPENDED_MAX {
+                let records = [next.as_flattened(), &TRAILER_TAG, &n_sorted.to_le_bytes()].concat();
+                return file.write_all_at(&records, (n_sorted + n_appended) * RECORD_LEN);
+            }
+            self.read_all()?;
+            next.reserve(RESERVED_BYTES / HASH_LEN);
+            next.extend_from_slice(self.known.as_chunks().0);
+        }
+        next.sort_unstable();
+        next.dedup();
+        if next.as_flattened() == self.known {
+            return Ok(());
+        }
+        // A container may have put a link there.
+        if_exists(fs::remove_file(&self.path))?;
+        File::create_new(&self.path)?.write_all(next.as_flattened())
     }
 
     /// Deletes the file.
@@ -127,5 +203,32 @@ impl Index {
         if_exists(fs::remove_file(&self.path))
             .map(drop)
             .map_err(error_context("delete", &self.path))
+    }
+}
+
+fn read_record(file: &File, index: u64) -> io::Result<Fingerprint> {
+    let mut record = [0; HASH_LEN];
+    file.read_exact_at(&mut record, index * RECORD_LEN).map(|()| record)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn passes_over_changes_keep_all_fingerprints() {
+        let folder = tempfile::tempdir().unwrap();
+        let (copy, fingerprint) =
+            (folder.path().join("copy"), |n: u64| wire::hash(&n.to_le_bytes()));
+        let mut end = 0;
+        for n_new in [100, 1, 0, 5, APPENDED_MAX, 3] {
+            let mut index = Index::open(&copy).unwrap();
+            index.next.extend((end..end + n_new).map(fingerprint));
+            index.save().unwrap();
+            end += n_new;
+            for index in [Index::open(&copy).unwrap(), Index::load(&copy).unwrap()] {
+                assert_eq!((0..=end).find(|n| !index.has(&fingerprint(*n))), Some(end));
+            }
+        }
     }
 }

@@ -4,31 +4,30 @@
 //! The journal contains the changed blocks and a listing of the folders. Applying it is idempotent, so it can be
 //! repeated after a crash.
 
-use std::collections::HashSet;
+mod state;
+
+use std::collections::{HashMap, HashSet};
 use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, Read, Sink, Write};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
+use self::state::{STEPS_FILE, State, TEMP_SUFFIX, has_entries, rename};
+pub use self::state::{Summary, set_note, summary};
 use crate::draft::{Draft, Drafts, StoredBlock};
-use crate::files::error_context;
+use crate::files::{error_context, open_root};
+use crate::index::Index;
 use crate::pass::Pass;
 use crate::receive::{Progress, Receiver};
-use crate::record::Recorder;
+use crate::record::{Findings, Listing, Recorder};
 use crate::wire::{self, Item, RelativePath, invalid};
 
 /// File with the changed blocks.
 const BLOCKS_FILE: &str = "blocks";
-/// File with the list. It exists under this name once the journal is complete.
-const STEPS_FILE: &str = "steps";
-/// File with the [`State`] of the copies.
-const STATE_FILE: &str = "state";
 /// Temporary file with the [`Drafts`].
 const DRAFTS_FILE: &str = "drafts";
-/// Suffix of files that are not complete.
-const TEMP_SUFFIX: &str = ".new";
 
 /// An entry of the list.
 #[derive(Debug, Serialize, Deserialize)]
@@ -36,6 +35,13 @@ const TEMP_SUFFIX: &str = ".new";
 enum Entry {
     /// The next entries belong to this copy.
     Part(RelativePath),
+    /// The same for a copy that must exist.
+    Existing {
+        /// Absolute unless it is below the root.
+        path: RelativePath,
+        /// Whether only changed entries are listed.
+        partial: bool,
+    },
     /// A message of the sender, without its bytes.
     Item(Item),
     /// A block of the current file.
@@ -51,40 +57,6 @@ enum Entry {
     Done(String),
 }
 
-/// What is known about the copies.
-#[derive(Debug, Default, Serialize, Deserialize)]
-struct State {
-    /// The caller's description of the copies.
-    note: String,
-    /// Files whose next change may not change their time.
-    unsure: HashSet<RelativePath>,
-}
-
-impl State {
-    fn load(at: &Path) -> io::Result<Option<Self>> {
-        let path = at.join(STATE_FILE);
-        let state = match fs::read(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            text => text.and_then(|text| Ok(serde_json::from_slice(&text)?)),
-        };
-        state.map(Some).map_err(error_context("read", &path))
-    }
-
-    fn save(&self, at: &Path) -> io::Result<()> {
-        let new = at.join(format!("{STATE_FILE}{TEMP_SUFFIX}"));
-        let mut file = File::create(&new)?;
-        file.write_all(&serde_json::to_vec(self)?)?;
-        file.sync_all()?;
-        rename(at, &new, STATE_FILE)
-    }
-}
-
-/// Gives a complete file its actual name. Both are on the disk when this returns.
-fn rename(at: &Path, new: &Path, name: &str) -> io::Result<()> {
-    fs::rename(new, at.join(name))?;
-    File::open(at)?.sync_all()
-}
-
 /// A journal that is being written.
 #[derive(Debug)]
 pub struct Journal {
@@ -94,6 +66,8 @@ pub struct Journal {
     blocks: File,
     /// Size of `blocks`.
     length: u64,
+    /// The share of each copy in that.
+    lengths: HashMap<PathBuf, u64>,
     steps: BufWriter<File>,
     /// Whether `steps` has a last pass that failed.
     is_partial: bool,
@@ -125,6 +99,7 @@ impl Journal {
             at: at.to_owned(),
             blocks: File::create(at.join(BLOCKS_FILE))?,
             length: 0,
+            lengths: HashMap::new(),
             steps: BufWriter::new(File::create(at.join(format!("{STEPS_FILE}{TEMP_SUFFIX}")))?),
             is_partial: false,
             drafts: Drafts::create(&at.join(DRAFTS_FILE))?,
@@ -153,6 +128,27 @@ impl Journal {
         self.length
     }
 
+    /// Checks that the file system of each copy has room for its changes. A committed journal has to be applied.
+    ///
+    /// # Errors
+    ///
+    /// If one has not, or a copy is missing.
+    pub fn check_space(&self) -> io::Result<()> {
+        let mut needed = HashMap::new();
+        for (copy, length) in &self.lengths {
+            let folder = open_root(copy).map_err(error_context("open", copy))?;
+            let (sum, space) = (
+                needed.entry(folder.metadata()?.dev()).or_insert(0),
+                rustix::fs::fstatvfs(&folder)?,
+            );
+            *sum += length;
+            if space.f_bavail.saturating_mul(space.f_frsize) < *sum {
+                return Err(error_context("update", copy)(io::ErrorKind::StorageFull.into()));
+            }
+        }
+        Ok(())
+    }
+
     /// Receives a folder from [`send`](crate::send()). `part` is the name of its copy. An early pass only collects
     /// blocks. All copies need a last pass, and no folder may change between the first and the end of the last one.
     ///
@@ -163,19 +159,60 @@ impl Journal {
         &mut self,
         part: &str,
         pass: Pass,
-        (from, to): (impl Read, impl Write),
+        link: (impl Read, impl Write),
         progress: &Progress,
     ) -> io::Result<()> {
         let name = RelativePath(PathBuf::from(part));
         name.resolve_in(&self.root)?;
-        let was_partial = self.is_partial;
+        self.record((part.as_ref(), Entry::Part(name)), (pass, Listing::All), link, progress)
+            .map(drop)
+    }
+
+    /// Like [`Journal::receive`], for an existing copy at an absolute path, which may be on another file system.
+    ///
+    /// # Errors
+    ///
+    /// Like [`receive`](crate::receive()).
+    pub fn receive_at(
+        &mut self,
+        copy: &Path,
+        pass: Pass,
+        link: (impl Read, impl Write),
+        progress: &Progress,
+    ) -> io::Result<()> {
+        self.receive_listing(copy, (pass, Listing::All), link, progress).map(drop)
+    }
+
+    pub(crate) fn receive_listing(
+        &mut self,
+        copy: &Path,
+        (pass, listing): (Pass, Listing),
+        link: (impl Read, impl Write),
+        progress: &Progress,
+    ) -> io::Result<Findings> {
+        let path = copy.strip_prefix(&self.root).unwrap_or(copy);
+        let header = Entry::Existing {
+            path: RelativePath(path.to_owned()),
+            partial: listing == Listing::Changes,
+        };
+        self.record((path, header), (pass, listing), link, progress)
+    }
+
+    fn record(
+        &mut self,
+        (path, header): (&Path, Entry),
+        (pass, listing): (Pass, Listing),
+        (from, to): (impl Read, impl Write),
+        progress: &Progress,
+    ) -> io::Result<Findings> {
+        let (was_partial, before) = (self.is_partial, self.length);
         if pass == Pass::Last {
             self.is_partial = true;
-            self.append_entry(&Entry::Part(name))?;
+            self.append_entry(&header)?;
         }
-        Recorder::new(self, Path::new(part), pass, to, progress)?.run(from)?;
-        self.is_partial = was_partial;
-        Ok(())
+        let findings = Recorder::new(self, path, (pass, listing), to, progress)?.run(from);
+        *self.lengths.entry(self.root.join(path)).or_default() += self.length - before;
+        findings.inspect(|_| self.is_partial = was_partial)
     }
 
     fn append_entry(&mut self, entry: &Entry) -> io::Result<()> {
@@ -265,7 +302,7 @@ pub fn apply(root: &Path, at: &Path) -> io::Result<Option<String>> {
 fn replay(root: &Path, mut steps: impl Read, blocks: &File) -> io::Result<State> {
     let progress = Progress::default();
     let mut receiver: Option<Receiver<'_, Sink>> = None;
-    let mut block = Vec::new();
+    let (mut block, mut copies) = (Vec::new(), Vec::new());
     let missing = || invalid("an entry belongs to no copy");
     loop {
         let (entry, bytes) = wire::read(&mut steps)?;
@@ -273,7 +310,15 @@ fn replay(root: &Path, mut steps: impl Read, blocks: &File) -> io::Result<State>
             Entry::Part(name) => {
                 let copy = name.resolve_in(root)?;
                 fs::create_dir_all(&copy)?;
-                receiver = Some(Receiver::for_replay(copy, &progress)?);
+                let index = Index::load(&copy)?;
+                receiver = Some(Receiver::for_replay(copy, index, &progress)?);
+                copies.push(name);
+            }
+            Entry::Existing { path, partial } => {
+                let copy = root.join(&path.0);
+                let index = if partial { Index::open(&copy) } else { Index::load(&copy) }?;
+                receiver = Some(Receiver::for_replay(copy, index, &progress)?);
+                copies.push(path);
             }
             Entry::Item(Item::End) => receiver.take().ok_or_else(missing)?.finish()?,
             Entry::Item(item) => receiver.as_mut().ok_or_else(missing)?.handle(&item, &[])?,
@@ -283,7 +328,9 @@ fn replay(root: &Path, mut steps: impl Read, blocks: &File) -> io::Result<State>
                 receiver.as_mut().ok_or_else(missing)?.handle(&Item::Block { offset }, &block)?;
             }
             Entry::Done(note) => {
-                return Ok(State { note, unsure: serde_json::from_slice(&bytes)? });
+                copies.retain(|copy| has_entries(&root.join(&copy.0)).unwrap_or(true));
+                let filled = copies.into_iter().collect();
+                return Ok(State { note, unsure: serde_json::from_slice(&bytes)?, filled });
             }
         }
     }

@@ -10,7 +10,8 @@
 //! Programs can change a file through mapped memory without changing its time again. So the sender first writes all
 //! changes to the disk, after which the kernel notes the time of the next one, and marks files that changed since.
 //!
-//! A [`Journal`] collects the changes first, so that an existing copy always has the content of one moment.
+//! A [`Journal`] collects the changes first, so that an existing copy always has the content of one moment. A
+//! [`Session`] fills it with only those files that a [`Watcher`] has seen change.
 //!
 //! The folder may change during the copy. The copy is only consistent after a [`Pass::Last`], for which nothing may
 //! write to it.
@@ -19,28 +20,35 @@ mod attributes;
 mod blocks;
 mod copy;
 mod deprecated;
+mod differences;
 mod draft;
 mod files;
 mod index;
 mod journal;
+mod list;
 mod open_beneath;
 mod pass;
 mod receive;
 mod record;
 mod relative_path;
+mod selection;
 mod send;
+mod session;
+mod snapshot;
+mod special;
 #[cfg(test)]
 mod tests;
+mod watch;
 mod wire;
 
 pub use self::open_beneath::{open_beneath, path_of};
 pub use crate::deprecated::*;
 pub use copy::copy;
-pub use files::empty_folder;
-pub use journal::{Journal, apply};
+pub use files::{empty_folder, is_docker_data};
+pub use journal::{Journal, Summary, apply, set_note, summary};
+pub use list::SINGLE_FILE;
 pub use pass::Pass;
 pub use receive::{Progress, receive};
 pub use send::{refuse, send};
-
-/// A copy of a single file is a folder with one entry of this name.
-pub const SINGLE_FILE: &str = ".muster-file";
+pub use session::{Position, Session, serve};
+pub use watch::Watcher;

@@ -4,20 +4,22 @@ use std::collections::{HashMap, HashSet};
 use std::fs::{self, File, Metadata, OpenOptions};
 use std::io::{self, BufReader, BufWriter, Read, Sink, Write};
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, symlink};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use rustix::fs::{CWD, FileType, Mode, mknodat, syncfs};
+use rustix::fs::syncfs;
 
 use crate::attributes::{Attributes, set_time};
 use crate::blocks::{self, Hashes};
 use crate::files::{
-    ResolvedPath, entry_path, error_context, find, open_folder, open_root, remove_path,
+    ResolvedPath, entry_path, error_context, find, open_folder, open_regular, open_root,
+    remove_path,
 };
 use crate::index::{Index, Stamp};
 use crate::open_beneath::path_of;
 use crate::pass::Pass;
+use crate::special::{ensure_special, ensure_symlink};
 use crate::wire::{self, BLOCK_SIZE, HASH_LEN, Item, ListedFile, RelativePath, invalid};
 
 /// Time of files that may have changed while they were sent, so that they are compared again.
@@ -49,7 +51,7 @@ pub fn receive(
 ) -> io::Result<()> {
     let mut from = BufReader::new(from);
     let mut bytes = Vec::new();
-    let mut receiver = Receiver::new(folder.to_owned(), pass, to, progress)?;
+    let mut receiver = Receiver::new(folder.to_owned(), Index::load(folder)?, pass, to, progress)?;
     loop {
         if from.buffer().is_empty() {
             receiver.writer.flush()?;
@@ -103,17 +105,27 @@ pub(crate) struct Receiver<'r, W: Write> {
 
 impl<'r> Receiver<'r, Sink> {
     /// Creates a receiver for the messages in a journal.
-    pub(crate) fn for_replay(root: PathBuf, progress: &'r Progress) -> io::Result<Self> {
-        Ok(Self { is_replay: true, ..Self::new(root, Pass::Last, io::sink(), progress)? })
+    pub(crate) fn for_replay(
+        root: PathBuf,
+        index: Index,
+        progress: &'r Progress,
+    ) -> io::Result<Self> {
+        Ok(Self { is_replay: true, ..Self::new(root, index, Pass::Last, io::sink(), progress)? })
     }
 }
 
 impl<'r, W: Write> Receiver<'r, W> {
-    fn new(root_path: PathBuf, pass: Pass, to: W, progress: &'r Progress) -> io::Result<Self> {
+    fn new(
+        root_path: PathBuf,
+        index: Index,
+        pass: Pass,
+        to: W,
+        progress: &'r Progress,
+    ) -> io::Result<Self> {
         Ok(Self {
             // Opened first, because `syncfs` reports the write errors since then.
             root: open_root(&root_path).map_err(error_context("open", &root_path))?,
-            index: Index::load(&root_path)?,
+            index,
             root_path,
             pass,
             is_replay: false,
@@ -148,11 +160,16 @@ impl<'r, W: Write> Receiver<'r, W> {
             Item::Subfolder { name }
             | Item::File(ListedFile { name, .. })
             | Item::Link { name, .. }
+            | Item::Removed { name }
             | Item::Special { name, .. } => folder.join(&name.0),
             Item::Block { .. } | Item::Hole { .. } | Item::ContentEnd { .. } => {
                 self.open.as_ref().map(|open| open.path.clone()).unwrap_or_default()
             }
-            Item::FolderEnd | Item::ListEnd | Item::End | Item::Failed { .. } => folder.to_owned(),
+            Item::FolderEnd
+            | Item::ChangesEnd
+            | Item::ListEnd
+            | Item::End
+            | Item::Failed { .. } => folder.to_owned(),
         }
     }
 
@@ -184,13 +201,14 @@ impl<'r, W: Write> Receiver<'r, W> {
             Item::Special { name, device, about } => {
                 ensure_special(&self.entry(name)?, *device, about)?
             }
-            Item::FolderEnd => self.finish_folder()?,
+            Item::Removed { name } => remove_path(&self.entry(name)?)?,
+            Item::FolderEnd | Item::ChangesEnd => self.finish_folder(*item == Item::FolderEnd)?,
             Item::Content { path } => {
                 let resolved = ResolvedPath::new(&self.root, &path.0)?;
                 if !fs::symlink_metadata(&resolved.path)?.is_file() {
                     return Err(invalid("content belongs to no file"));
                 }
-                let file = OpenOptions::new().read(true).write(true).open(&resolved.path)?;
+                let file = open_regular(&resolved.path, File::options().read(true).write(true))?;
                 self.open = Some(OpenFile { path: path.0.clone(), resolved, file });
             }
             Item::Block { offset } => {
@@ -216,12 +234,14 @@ impl<'r, W: Write> Receiver<'r, W> {
         Ok(entry_path(&folder.file, name.entry()?))
     }
 
-    /// Deletes the entries of the current folder that were not listed, and sets its attributes.
-    fn finish_folder(&mut self) -> io::Result<()> {
+    /// Sets the attributes of the current folder. If all its entries were listed, first deletes the others.
+    fn finish_folder(&mut self, is_whole: bool) -> io::Result<()> {
         let folder = self.current.take().ok_or_else(|| invalid("the end belongs to no folder"))?;
         let Folder { file, attributes, mut listed, path: _ } = folder;
         listed.sort_unstable();
-        for entry in fs::read_dir(path_of(&file))? {
+        for entry in
+            is_whole.then(|| fs::read_dir(path_of(&file))).transpose()?.into_iter().flatten()
+        {
             let entry = entry?;
             let name = entry.file_name();
             if listed.binary_search(&wire::hash(name.as_bytes())).is_err() {
@@ -257,7 +277,10 @@ impl<'r, W: Write> Receiver<'r, W> {
             // If the content differs all the same, it follows in the journal.
             (true, Some(_)) if self.is_replay => self.set_attributes(path, about, *stamp)?,
             _ if self.is_replay => return Ok(Some(Hashes::default())),
-            _ => return Hashes::compute(&File::open(path)?, BLOCK_SIZE).map(Some),
+            _ => {
+                let file = open_regular(path, File::options().read(true))?;
+                return Hashes::compute(&file, BLOCK_SIZE).map(Some);
+            }
         }
         self.progress.done.fetch_add(listed.allocated_size(), Ordering::Relaxed);
         Ok(None)
@@ -368,29 +391,4 @@ pub(crate) fn existing_copy(
 /// Returns true if a file of the copy has the size and modification time of a listed one.
 pub(crate) fn has_size_and_time(found: &Metadata, listed: &ListedFile) -> bool {
     found.size() == listed.size && (found.mtime(), found.mtime_nsec()) == listed.about.changed
-}
-
-/// Makes `path` a symbolic link.
-fn ensure_symlink(path: &Path, target: &Path, attributes: &Attributes) -> io::Result<()> {
-    let is_link = find(path)?.is_some_and(|found| found.is_symlink());
-    if !is_link || fs::read_link(path)?.as_os_str() != target.as_os_str() {
-        remove_path(path)?;
-        symlink(target, path)?;
-    }
-    attributes.apply(path)?;
-    attributes.apply_time(path)
-}
-
-/// Makes `path` a pipe, socket or device.
-fn ensure_special(path: &Path, device: u64, attributes: &Attributes) -> io::Result<()> {
-    let kind = FileType::from_raw_mode(attributes.mode);
-    let is_same = find(path)?.is_some_and(|found| {
-        FileType::from_raw_mode(found.mode()) == kind && found.rdev() == device
-    });
-    if !is_same {
-        remove_path(path)?;
-        mknodat(CWD, path, kind, Mode::from_raw_mode(0o600), device)?;
-    }
-    attributes.apply(path)?;
-    attributes.apply_time(path)
 }

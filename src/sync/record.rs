@@ -9,23 +9,46 @@ use std::sync::atomic::Ordering;
 
 use crate::attributes::Attributes;
 use crate::blocks::Hashes;
+use crate::differences::Differences;
 use crate::draft::{Draft, Version};
 use crate::files::{entry_path, error_context, if_exists, open_folder, open_root};
 use crate::index::{Index, Stamp};
 use crate::journal::Journal;
 use crate::pass::Pass;
 use crate::receive::{Progress, content_missing, deleted_error, existing_copy, has_size_and_time};
+use crate::selection::Extent;
 use crate::wire::{self, Item, ListedFile, RelativePath, invalid};
+
+/// The entries that the sender lists.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Listing {
+    All,
+    /// All entries, to find those in which the copy differs.
+    Scan,
+    /// Only those that have changed.
+    Changes,
+}
+
+/// The results of a pass, besides the journal.
+#[derive(Debug, Default)]
+pub(crate) struct Findings {
+    /// For [`Listing::Scan`].
+    pub(crate) differences: Differences,
+    /// For [`Listing::Changes`]: the paths that are replaced, with everything below them.
+    pub(crate) touched: HashSet<PathBuf>,
+}
 
 /// Processes the sender's messages. Stored paths are relative to the copy.
 pub(crate) struct Recorder<'j, W: Write> {
     journal: &'j mut Journal,
-    /// The copy, below the journal's root.
+    /// The copy: below the journal's root, or an absolute path.
     subpath: &'j Path,
     /// The open copy, if it exists.
     root: Option<File>,
     index: Index,
     pass: Pass,
+    listing: Listing,
+    findings: Findings,
     writer: BufWriter<W>,
     progress: &'j Progress,
     /// The folder whose entries are being listed, and the same in the copy if it has one.
@@ -42,7 +65,7 @@ impl<'j, W: Write> Recorder<'j, W> {
     pub(crate) fn new(
         journal: &'j mut Journal,
         subpath: &'j Path,
-        pass: Pass,
+        (pass, listing): (Pass, Listing),
         to: W,
         progress: &'j Progress,
     ) -> io::Result<Self> {
@@ -51,7 +74,13 @@ impl<'j, W: Write> Recorder<'j, W> {
             journal,
             subpath,
             root: if_exists(open_root(&copy)).map_err(error_context("open", &copy))?,
-            index: Index::load(&copy)?,
+            index: if listing == Listing::Changes {
+                Index::open(&copy)
+            } else {
+                Index::load(&copy)
+            }?,
+            listing,
+            findings: Findings::default(),
             pass,
             writer: BufWriter::new(to),
             progress,
@@ -63,7 +92,7 @@ impl<'j, W: Write> Recorder<'j, W> {
     }
 
     /// Processes all messages of a pass.
-    pub(crate) fn run(mut self, from: impl Read) -> io::Result<()> {
+    pub(crate) fn run(mut self, from: impl Read) -> io::Result<Findings> {
         let result = self.read(BufReader::new(from));
         // The next attempt continues a file that was interrupted.
         let saved = self.open.take().map_or(Ok(()), |(path, draft)| self.save(&path, &draft));
@@ -71,7 +100,12 @@ impl<'j, W: Write> Recorder<'j, W> {
         if let Some(path) = self.requested.keys().next() {
             return Err(self.path_error(path, content_missing()));
         }
-        self.record_item(&Item::End)
+        self.record_item(&Item::End)?;
+        if self.listing == Listing::Scan {
+            // Drops the fingerprints of old versions, which passes over changes leave behind.
+            self.index.save()?;
+        }
+        Ok(self.findings)
     }
 
     fn read(&mut self, mut from: BufReader<impl Read>) -> io::Result<()> {
@@ -83,9 +117,35 @@ impl<'j, W: Write> Recorder<'j, W> {
             match wire::read_into(&mut from, &mut bytes)? {
                 Item::End => return Ok(()),
                 Item::Failed { reason } => return Err(io::Error::other(reason)),
-                item => self.handle(&item, &bytes)?,
+                item => {
+                    self.handle(&item, &bytes)?;
+                    self.examine(&item).map_err(|error| self.path_error(&self.folder.0, error))?;
+                }
             }
         }
+    }
+
+    /// Adds a message to the findings.
+    fn examine(&mut self, item: &Item) -> io::Result<()> {
+        let ((path, folder), findings) = (&self.folder, &mut self.findings);
+        match (self.listing, item) {
+            (Listing::All, _) | (Listing::Changes, Item::Subfolder { .. }) => {}
+            (Listing::Scan, _) => {
+                let root = self.root.as_ref().ok_or(io::ErrorKind::NotFound)?;
+                if let Some(folder) = folder {
+                    findings.differences.compare(root, (path, folder), item)?;
+                }
+            }
+            (Listing::Changes, Item::ChangesEnd) if folder.is_none() && self.pass == Pass::Last => {
+                return Err(io::Error::other("the folder is missing from the copy"));
+            }
+            (Listing::Changes, Item::FolderEnd) => _ = findings.touched.insert(path.clone()),
+            (Listing::Changes, _) => {
+                let name = item.name().filter(|_| folder.is_some());
+                findings.touched.extend(name.map(|name| path.join(&name.0)));
+            }
+        }
+        Ok(())
     }
 
     fn handle(&mut self, item: &Item, bytes: &[u8]) -> io::Result<()> {
@@ -113,6 +173,8 @@ impl<'j, W: Write> Recorder<'j, W> {
             | Item::Subfolder { .. }
             | Item::Link { .. }
             | Item::Special { .. }
+            | Item::Removed { .. }
+            | Item::ChangesEnd
             | Item::FolderEnd => self.record_item(item),
             Item::ListEnd => wire::end_requests(&mut self.writer),
             Item::Content { path: RelativePath(path) } => {
@@ -177,9 +239,18 @@ impl<'j, W: Write> Recorder<'j, W> {
             Some(stamp) => self.index.contains(stamp, old),
             None => !self.journal.unsure.contains(&key),
         };
-        if old.as_ref().is_some_and(|old| has_size_and_time(old, listed) && is_unchanged(old)) {
+        let is_scan = self.listing == Listing::Scan;
+        if let Some(old) =
+            old.as_ref().filter(|old| has_size_and_time(old, listed) && is_unchanged(old))
+        {
+            if let Some(stamp) = listed.stamp.filter(|_| is_scan) {
+                self.index.add(stamp, old);
+            }
             self.journal.drafts.remove(&key.0);
             return Ok(None);
+        }
+        if is_scan && copy.is_some() {
+            self.findings.differences.add(path.to_owned(), Extent::Entry);
         }
         let inode = old.as_ref().map(Metadata::ino);
         let known = self.journal.drafts.get(&key.0)?.filter(|draft| draft.updates(inode));

@@ -1,31 +1,24 @@
-//! Lists a folder, and sends the content that the receiver requests.
+//! Sends the listing of a folder, and the content that the receiver requests.
 
-use std::collections::{HashMap, VecDeque};
-use std::ffi::OsString;
-use std::fs::{self, File, Metadata};
+use std::collections::VecDeque;
 use std::io::{self, BufReader, BufWriter, Read, Write};
-use std::os::unix::ffi::OsStringExt;
-use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::SystemTime;
 
-use rustix::fs::{readlinkat, syncfs};
-
-use crate::attributes::Attributes;
 use crate::blocks::{BlockReader, Hashes};
-use crate::files::{error_context, if_exists, open_folder, open_root};
+use crate::files::error_context;
 use crate::index::Stamp;
-use crate::open_beneath::{open_beneath, path_of};
+use crate::list::Source;
 use crate::pass::Pass;
-use crate::wire::{
-    self, BLOCK_SIZE, BLOCK_SIZE_MIN, Item, ListedFile, ReceiverMessage, RelativePath, invalid,
-};
+use crate::snapshot::{Snapshot, open_content};
+use crate::wire::{self, BLOCK_SIZE, BLOCK_SIZE_MIN, Item, ReceiverMessage, RelativePath, invalid};
 
 /// Size of the buffer for outgoing messages.
 const BUFFER_SIZE: usize = 256 * 1024;
 
-/// Sends a folder to [`receive`](crate::receive()). If it may change meanwhile, first syncs its file system.
+/// Sends a folder to [`receive`](crate::receive()). If it may change meanwhile, first syncs its file system. A
+/// regular file is sent as a private folder with the entry [`SINGLE_FILE`](crate::SINGLE_FILE).
 ///
 /// # Errors
 ///
@@ -40,25 +33,31 @@ pub(crate) fn send_at(
     folder: &Path,
     pass: Pass,
     from: impl Read + Send,
+    mut writer: impl Write,
+) -> io::Result<()> {
+    let source = Source::open(folder, synced).and_then(|source| match pass {
+        Pass::Early => source.sync().map(|()| source),
+        Pass::Last => Ok(source),
+    });
+    match source {
+        Ok(source) => send_source(&source, None, from, writer),
+        Err(error) => fail(&mut writer, error),
+    }
+}
+
+/// Sends a source, from its snapshot if there is one.
+pub(crate) fn send_source(
+    source: &Source,
+    snapshot: Option<Snapshot>,
+    from: impl Read + Send,
     writer: impl Write,
 ) -> io::Result<()> {
     let requests = RequestQueue::default();
-    let mut writer = BufWriter::with_capacity(BUFFER_SIZE, writer);
-    let root = match open(folder, pass).map_err(error_context("read", folder)) {
-        Ok(root) => root,
-        Err(error) => return fail(&mut writer, error),
-    };
+    let writer = BufWriter::with_capacity(BUFFER_SIZE, writer);
     std::thread::scope(|scope| {
         // Read and write at the same time. Otherwise, both sides could wait for each other.
         scope.spawn(|| requests.read(from));
-        let mut sender = Sender {
-            writer,
-            root_path: folder,
-            root,
-            synced,
-            requests: &requests,
-            hard_links: HashMap::new(),
-        };
+        let mut sender = Sender { writer, source, snapshot, requests: &requests };
         match sender.run() {
             Ok(()) => {
                 sender.send(&Item::End)?;
@@ -67,14 +66,6 @@ pub(crate) fn send_at(
             Err(error) => fail(&mut sender.writer, error),
         }
     })
-}
-
-fn open(folder: &Path, pass: Pass) -> io::Result<File> {
-    let root = open_root(folder)?;
-    if pass == Pass::Early {
-        syncfs(&root)?;
-    }
-    Ok(root)
 }
 
 /// Tells [`receive`](crate::receive()) why there is nothing to copy.
@@ -88,7 +79,7 @@ pub fn refuse(to: &mut impl Write, reason: String) -> io::Result<()> {
 }
 
 /// Tells the receiver why the copy failed, and returns the error.
-fn fail(to: &mut impl Write, error: io::Error) -> io::Result<()> {
+pub(crate) fn fail(to: &mut impl Write, error: io::Error) -> io::Result<()> {
     // If the connection is broken, the receiver fails anyway, and the first error says more.
     refuse(to, error.to_string()).ok();
     Err(error)
@@ -172,28 +163,17 @@ fn read_request(from: &mut impl Read) -> io::Result<Option<Request>> {
 
 struct Sender<'s, W: Write> {
     writer: BufWriter<W>,
-    /// Path of the folder, for errors.
-    root_path: &'s Path,
-    root: File,
-    /// When its file system began to be written to the disk.
-    synced: SystemTime,
+    source: &'s Source,
+    snapshot: Option<Snapshot>,
     requests: &'s RequestQueue,
-    /// Files with several names, by device and inode: the first path.
-    hard_links: HashMap<(u64, u64), PathBuf>,
 }
 
 impl<W: Write> Sender<'_, W> {
     fn run(&mut self) -> io::Result<()> {
-        let mut folders = vec![PathBuf::new()];
-        while let Some(path) = folders.pop() {
-            let folder = if_exists(open_folder(&self.root, &path));
-            if let Some(folder) = folder.map_err(self.read_error(&path))? {
-                self.list(&path, &folder, &mut folders)?;
-            }
-        }
-        // A deleted folder looks like an empty one, which would empty the copy.
-        if self.root.metadata().map_err(error_context("read", self.root_path))?.nlink() == 0 {
-            return Err(error_context("read", self.root_path)(io::Error::other("it was deleted")));
+        let source = self.source;
+        match &self.snapshot {
+            Some(snapshot) => self.writer.write_all(&snapshot.listing)?,
+            None => source.list(|path, item| self.send_entry(path, item))?,
         }
         self.send(&Item::ListEnd)?;
         loop {
@@ -205,105 +185,19 @@ impl<W: Write> Sender<'_, W> {
         }
     }
 
-    /// Returns a function that adds a path below the folder to an error.
-    fn read_error(&self, path: &Path) -> impl FnOnce(io::Error) -> io::Error {
-        move |error| error_context("read", &self.root_path.join(path))(error)
-    }
-
     fn send(&mut self, item: &Item) -> io::Result<()> {
         wire::write(&mut self.writer, item, &[])
     }
 
     /// Sends the message that lists a path.
     fn send_entry(&mut self, path: &Path, item: &Item) -> io::Result<()> {
-        self.send(item).map_err(|error| error_context("send", &self.root_path.join(path))(error))
-    }
-
-    /// Lists a folder, and adds the folders in it to `more`.
-    fn list(&mut self, path: &Path, folder: &File, more: &mut Vec<PathBuf>) -> io::Result<()> {
-        let about = folder.metadata().and_then(|found| Attributes::read(&found, &path_of(folder)));
-        let about = about.map_err(self.read_error(path))?;
-        self.send_entry(path, &Item::Folder { path: RelativePath(path.to_owned()), about })?;
-        let entries = match fs::read_dir(path_of(folder)) {
-            Err(_) if folder.metadata().is_ok_and(|found| found.nlink() == 0) => None,
-            entries => Some(entries.map_err(self.read_error(path))?),
-        };
-        for entry in entries.into_iter().flatten() {
-            let name = PathBuf::from(entry.map_err(self.read_error(path))?.file_name());
-            let path = path.join(&name);
-            let item = self.entry(folder, RelativePath(name), &path);
-            let Some(item) = item.map_err(self.read_error(&path))? else {
-                continue;
-            };
-            self.send_entry(&path, &item)?;
-            if matches!(item, Item::Subfolder { .. }) {
-                more.push(path);
-            }
-            // Answer requests early, so that they do not pile up.
-            while let Some(request) = self.requests.next() {
-                self.send_content(request)?;
-            }
+        self.send(item)
+            .map_err(|error| error_context("send", &self.source.path.join(path))(error))?;
+        // Answer requests early, so that they do not pile up.
+        while let Some(request) = self.requests.next() {
+            self.send_content(request)?;
         }
-        self.send(&Item::FolderEnd)
-    }
-
-    /// Describes an entry of a folder. Returns `None` if it no longer exists.
-    fn entry(
-        &mut self,
-        folder: &File,
-        name: RelativePath,
-        path: &Path,
-    ) -> io::Result<Option<Item>> {
-        let Some(file) = if_exists(open_beneath(folder, &name.0))? else {
-            return Ok(None);
-        };
-        let found = file.metadata()?;
-        if found.is_dir() {
-            return Ok(Some(Item::Subfolder { name }));
-        }
-        let about = Attributes::read(&found, &path_of(&file))?;
-        if found.is_symlink() {
-            let target = OsString::from_vec(readlinkat(&file, "", Vec::new())?.into_bytes());
-            return Ok(Some(Item::Link { name, target: RelativePath(target.into()), about }));
-        }
-        if !found.is_file() {
-            return Ok(Some(Item::Special { name, device: found.rdev(), about }));
-        }
-        let linked = found.nlink() > 1;
-        let mut first = None;
-        if linked {
-            let known = self
-                .hard_links
-                .entry((found.dev(), found.ino()))
-                .or_insert_with(|| path.to_owned());
-            first = (known != path).then(|| RelativePath(known.clone()));
-        }
-        let (size, recent) = (found.size(), about.is_recent(self.synced));
-        let stamp = Some(Stamp::new(&found, self.synced));
-        let allocated = Some(found.blocks().saturating_mul(512)).filter(|bytes| *bytes < size);
-        Ok(Some(Item::File(ListedFile {
-            name,
-            size,
-            about,
-            recent,
-            linked,
-            first,
-            stamp,
-            allocated,
-        })))
-    }
-
-    /// Opens a file for reading. Returns `None` if it no longer exists.
-    fn open_file(&self, path: &Path) -> io::Result<Option<(File, Metadata, Attributes)>> {
-        let Some(file) = if_exists(open_beneath(&self.root, path))? else {
-            return Ok(None);
-        };
-        let found = file.metadata()?;
-        if !found.is_file() {
-            return Ok(None);
-        }
-        let attributes = Attributes::read(&found, &path_of(&file))?;
-        Ok(Some((File::open(path_of(&file))?, found, attributes)))
+        Ok(())
     }
 
     /// Sends the zeros between two offsets, if there are any.
@@ -319,7 +213,11 @@ impl<W: Write> Sender<'_, W> {
         &mut self,
         Request { path, block_size: size, hashes }: Request,
     ) -> io::Result<()> {
-        let opened = self.open_file(&path.0).map_err(self.read_error(&path.0))?;
+        let source = self.source;
+        let opened = match &mut self.snapshot {
+            Some(snapshot) => snapshot.take(&path.0),
+            None => open_content(&source.root, &path.0).map_err(source.read_error(&path.0))?,
+        };
         self.send(&Item::Content { path: path.clone() })?;
         let Some((file, found, about)) = opened else {
             return self.send(&Item::ContentEnd {
@@ -330,7 +228,7 @@ impl<W: Write> Sender<'_, W> {
             });
         };
         let (mut blocks, mut end) = (BlockReader::new(&file, size), 0);
-        while let Some((offset, block)) = blocks.read().map_err(self.read_error(&path.0))? {
+        while let Some((offset, block)) = blocks.read().map_err(source.read_error(&path.0))? {
             self.send_hole(end, offset)?;
             if hashes.get(offset / size as u64).is_none_or(|known| *known != wire::hash(block)) {
                 wire::write(&mut self.writer, &Item::Block { offset }, block)?;
@@ -338,7 +236,8 @@ impl<W: Write> Sender<'_, W> {
             end = offset + block.len() as u64;
         }
         self.send_hole(end, blocks.offset)?;
-        let (recent, stamp) = (about.is_recent(self.synced), Some(Stamp::new(&found, self.synced)));
+        let (recent, stamp) =
+            (about.is_recent(source.synced), Some(Stamp::new(&found, source.synced)));
         self.send(&Item::ContentEnd { size: blocks.offset, about: Some(about), recent, stamp })
     }
 }

@@ -102,7 +102,7 @@ fn recently_written_file_is_compared_again() {
 }
 
 /// Writes each letter that it reads to the first byte of a file, through mapped memory.
-const WRITE_MAPPED: &str = "
+pub(crate) const WRITE_MAPPED: &str = "
 import mmap, sys
 with open(sys.argv[1], 'r+b') as file:
     memory = mmap.mmap(file.fileno(), 0)

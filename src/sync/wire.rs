@@ -71,6 +71,10 @@ pub(crate) enum Item {
     Special { name: RelativePath, device: u64, about: Attributes },
     /// The folder has no other entries.
     FolderEnd,
+    /// An entry no longer exists. Only in a session.
+    Removed { name: RelativePath },
+    /// The other entries of the folder are unchanged. Only in a session.
+    ChangesEnd,
     /// There are no more folders.
     ListEnd,
     /// The next blocks belong to this file.
@@ -92,6 +96,20 @@ pub(crate) enum Item {
     End,
     /// The sender cannot continue.
     Failed { reason: String },
+}
+
+impl Item {
+    /// Returns the name of the entry that it lists.
+    pub(crate) fn name(&self) -> Option<&RelativePath> {
+        match self {
+            Self::Subfolder { name }
+            | Self::File(ListedFile { name, .. })
+            | Self::Link { name, .. }
+            | Self::Special { name, .. }
+            | Self::Removed { name } => Some(name),
+            _ => None,
+        }
+    }
 }
 
 /// Messages from the receiver.

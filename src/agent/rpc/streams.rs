@@ -152,6 +152,11 @@ impl Agent {
                     volumes::send::serve(&cluster, from, (&name, last), send, receive).await;
                 });
             }
+            Ok(StreamHeader::Changes { volumes }) => {
+                let (cluster, link) = (Arc::clone(cluster), (send, receive));
+                let serve = volumes::send::serve_changes(cluster, from, volumes, link);
+                supervisor.spawn_until_stop("volume-out", serve);
+            }
             Ok(StreamHeader::Pause { volumes }) => {
                 // Runs to completion, so that services continue when the agent stops.
                 let serve = quiesce::serve(Arc::clone(cluster), volumes, (send, receive));

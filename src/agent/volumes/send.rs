@@ -1,10 +1,16 @@
 //! Sends volumes of this host to other hosts.
 
+use std::collections::BTreeSet;
 use std::io;
+use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
 
-use muster_sync::Pass;
-use tokio::io::AsyncWriteExt;
+use futures_util::future::try_join_all;
+use muster_sync::{Pass, Watcher};
+use tokio::io::unix::AsyncFd;
+use tokio::io::{AsyncWriteExt, Interest};
 use tokio::time::{Instant, sleep};
 use tokio_util::io::SyncIoBridge;
 
@@ -14,8 +20,54 @@ use muster_logic::core::{Core, StandbyEvent};
 use muster_logic::volumes::handover::other_recipient;
 use muster_model::HostId;
 use muster_storage::start_gate::{STOP_TIMEOUT, await_release};
-use muster_storage::{aside, blocking};
+use muster_storage::{aside, blocking, plain_folder};
 use muster_swarm::{RecvStream, SendStream};
+
+/// Batches change events. The kernel queues 16,384 of them by default.
+const DRAIN_INTERVAL: Duration = Duration::from_millis(25);
+
+/// One for the process, because inotify instances are scarce.
+static WATCHER: LazyLock<Option<Watcher>> = LazyLock::new(|| Watcher::new().ok());
+
+/// Collects the changes in volumes that other hosts copy, until the agent stops.
+#[expect(deprecated, reason = "the replacement is unsafe, and this descriptor is never closed")]
+pub(super) async fn watch() {
+    let Some(watcher) = &*WATCHER else { return };
+    let Ok(events) = AsyncFd::with_interest(watcher.as_fd(), Interest::READABLE) else { return };
+    while let Ok(mut ready) = events.readable().await {
+        ready.clear_ready();
+        tokio::task::spawn_blocking(|| watcher.drain()).await.ok();
+        sleep(DRAIN_INTERVAL).await;
+    }
+}
+
+/// Sends the changes of volumes to a host with a standby copy.
+#[tracing::instrument(name = "volume", skip_all, fields(id = ?volumes))]
+pub(crate) async fn serve_changes(
+    cluster: Arc<Cluster>,
+    peer: HostId,
+    volumes: BTreeSet<String>,
+    (to, from): (SendStream, RecvStream),
+) {
+    let folders =
+        try_join_all(volumes.iter().map(|name| plain_folder(&cluster.storage, name))).await;
+    let (from, mut to) = (SyncIoBridge::new(from), SyncIoBridge::new(to));
+    let serve = move || {
+        let (peer, now) = (peer.to_string(), || cluster.core.now().wall.0);
+        match folders {
+            Ok(folders) => {
+                muster_sync::serve(WATCHER.as_ref(), (&peer, &folders), now, (from, &mut to))
+            }
+            Err(reason) => muster_sync::refuse(
+                &mut to,
+                format!("the other host cannot send a volume: {reason}"),
+            ),
+        }
+    };
+    if let Err(error) = blocking(serve).await {
+        tracing::info!(%error, "cannot send changes to a standby copy");
+    }
+}
 
 /// Sends a volume to another host. If `last` is set, first hands it over.
 #[tracing::instrument(name = "volume", skip_all, fields(id = %name))]
@@ -61,8 +113,16 @@ fn send(
 async fn folder(cluster: &Cluster, name: &str, to: Option<HostId>) -> Result<PathBuf, String> {
     let storage = &cluster.storage;
     let volume = storage.volume(name).await.map_err(|error| error.sentence())?;
-    let folder = volume.map(|volume| volume.folder).filter(|folder| folder.is_absolute());
-    let folder = folder.ok_or_else(|| "the host has no such volume".to_owned())?;
+    let volume = volume.filter(|volume| volume.folder.is_absolute());
+    let volume = volume.ok_or_else(|| "the host has no such volume".to_owned())?;
+    // Its folder may be empty unless a container uses it. The plan only knows the drivers of muster's own volumes.
+    if volume.driver != "local" || volume.options.contains_key("device") {
+        let own = storage.volumes().await.map_err(|error| error.sentence())?;
+        if !own.iter().any(|volume| volume.name == name) {
+            return Err("it has a driver or driver options".to_owned());
+        }
+    }
+    let folder = volume.folder;
     let Some(to) = to else { return Ok(folder) };
     await_release(storage, name, STOP_TIMEOUT).await?;
     // Data that was set aside is only read.

@@ -91,10 +91,9 @@ fn path_outside_the_folder_is_not_sent() {
 #[test]
 fn deleted_folder_does_not_empty_the_copy() {
     let bench = Fixture::new(UpdateMode::Direct);
-    let folder = File::open(&bench.from).unwrap();
+    let source = crate::list::Source::open(&bench.from, std::time::UNIX_EPOCH).unwrap();
     fs::remove_dir(&bench.from).unwrap();
-    let last = request_path(&path_of(&folder), "file").pop();
-    assert!(matches!(last, Some(Item::Failed { reason }) if reason.contains("was deleted")));
+    assert!(source.list(|_, _| Ok(())).unwrap_err().to_string().contains("was deleted"));
 }
 
 #[test]

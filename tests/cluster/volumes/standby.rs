@@ -155,6 +155,21 @@ fn standby_stays_usable_after_an_interrupted_sync() {
         cluster.spread(&[&here], "files").len() == 1
     });
     assert_eq!(run(&here, "md5sum /data/all"), sum);
+
+    // The old host starts its copy from its own data, of which 50 of 60 MiB differ.
+    cluster.exec(&here, &["nft", "delete table netdev stall"]).success();
+    cluster.boot(&lost);
+    wait_for("an update without a pause", LONG_TIMEOUT, || {
+        rounds(&cluster, &[&lost]).last().is_some_and(|round| round.paused == 0)
+    });
+    assert_eq!(rounds(&cluster, &[&lost]).iter().map(|round| round.sent).sum::<u64>(), 50 << 20);
+
+    cluster.control(&["kill", &here]);
+    let can_promote =
+        || cluster.muster(&lost, &["volume", "promote", "--dry-run", "shop_data"]).code == 0;
+    wait_for("the new copy could take over", LONG_TIMEOUT, can_promote);
+    cluster.exec(&lost, &["rm", &format!("{}/shop_data/all", path.trim())]).success();
+    wait_for("an emptied copy does not count", SHORT_TIMEOUT, || !can_promote());
 }
 
 /// Prints what updates of a copy cost after some changes of 10 MB.

@@ -1,77 +1,82 @@
 //! Keeps the standby copies of this host up to date, and removes what is no longer needed.
-//!
-//! Most data is transferred while services run. They are paused only for the last changes. An update that fails leaves
-//! the last copy as it is.
 
-use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use muster_sync::{Journal, Pass, Progress};
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::{Instant, sleep_until};
 
 use super::takeover::{self, remove_copy};
+use super::update::{self, Baseline};
 use crate::cluster::Cluster;
-use crate::rpc::{PauseStatus, StreamHeader, encode};
-use muster_doctor::space_of;
+use crate::volumes::send;
 use muster_logic::core::{Core, Event, StandbyEvent};
 use muster_logic::volumes::standby::work::{Former, Order, Work, work};
-use muster_model::{PullPolicy, StandbyCopy, WallSeconds};
+use muster_model::{PullPolicy, StandbyCopy};
 use muster_storage::aside::{Reason, set_aside, set_folder_aside};
-use muster_storage::copies::{CopyLocation, KEY, blocking, name_of};
-use muster_swarm::RecvStream;
+use muster_storage::copies::{CopyLocation, KEY, name_of};
 
 /// How often this host checks what it has to do.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Longest pause after an update that failed.
 const BACKOFF_MAX: Duration = Duration::from_secs(30);
-/// Once a pass has copied less than this, services can be paused, because little is left to copy.
-const FINAL_PASS_THRESHOLD: u64 = 16_000_000;
-/// Maximum number of passes while services run.
-const PASSES_MAX: usize = 5;
-/// Number of attempts to copy the last changes while services are paused.
-const ATTEMPTS: usize = 3;
 
-/// A journal that a thread writes.
-type SharedJournal = Arc<Mutex<Journal>>;
+/// Carried from one update of a copy to the next.
+#[derive(Default)]
+struct Schedule {
+    is_running: bool,
+    due: Option<Instant>,
+    /// Duration of an update: the longest of the recent ones.
+    usual: Duration,
+    baseline: Option<Baseline>,
+}
 
 /// Runs until the agent stops.
 pub(crate) async fn run(cluster: Arc<Cluster>) {
     // An earlier agent may have died while services were paused.
     cluster.resume().await;
-    let mut ticker = tokio::time::interval(POLL_INTERVAL);
-    ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    cluster.supervisor.spawn_until_stop("volume changes", send::watch());
+    let mut locations = loop {
+        match cluster.recover_copies().await {
+            Ok(found) => break found,
+            Err(reason) => log(&reason),
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    };
     let mut rounds = FuturesUnordered::new();
-    // When each copy is due; `None` while it is updated.
-    let mut due: BTreeMap<String, Option<Instant>> = BTreeMap::new();
-    let mut is_recovered = false;
+    let mut schedules: BTreeMap<String, Schedule> = BTreeMap::new();
+    let mut polled = Instant::now();
     loop {
+        let due =
+            schedules.values().filter_map(|schedule| schedule.due).filter(|due| *due > polled);
+        let next = due.fold(polled + POLL_INTERVAL, Instant::min);
         // Both branches are cancel-safe.
-        let result = tokio::select! {
-            _ = ticker.tick() => None,
+        let ended = tokio::select! {
+            () = sleep_until(next) => None,
             Some(ended) = rounds.next(), if !rounds.is_empty() => Some(ended),
         };
-        if let Some((name, next)) = result {
-            due.insert(name, Some(next));
+        if let Some(ended) = ended {
+            let Ok(Some((name, schedule))) = ended else { return };
+            schedules.insert(name, schedule);
             continue;
         }
-        if !is_recovered {
-            let recovered = cluster.recover_copies().await;
-            is_recovered = recovered.inspect_err(|error| log(error)).is_ok();
-            continue;
-        }
+        polled = Instant::now();
+        let is_idle =
+            |name: &String| schedules.get(name).is_none_or(|schedule| !schedule.is_running);
         let now = cluster.core.now().wall;
-        let Ok(found) = cluster.core.query(move |core: &Core| work(&core.view(), now)).await else {
-            return;
-        };
+        let read = move |core: &Core| (work(&core.view(), now), reported(core));
+        let Ok((found, reported)) = cluster.core.query(read).await else { return };
         let Work { orders, unneeded, orphaned, former, takeovers } = found;
-        for (app, promotion) in
-            takeovers.iter().filter(|(_, promotion)| due.get(&promotion.copy) != Some(&None))
-        {
+        let names: BTreeSet<_> = reported.keys().chain(locations.keys()).cloned().collect();
+        for name in names.iter().filter(|name| is_idle(name)) {
+            if let Err(reason) = cluster.verify_copy(name, reported.get(name), &mut locations).await
+            {
+                log(&reason);
+            }
+        }
+        for (app, promotion) in takeovers.iter().filter(|(_, promotion)| is_idle(&promotion.copy)) {
             let agent = (&*cluster.mover, &cluster.core, &cluster.observer);
             if let Err(failure) = takeover::complete(&cluster.storage, agent, app, promotion).await
             {
@@ -79,12 +84,12 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
             }
             cluster.observer.observe().await;
         }
-        for name in orphaned.iter().filter(|name| due.get(*name) != Some(&None)) {
+        for name in orphaned.iter().filter(|name| is_idle(name)) {
             if let Err(reason) = cluster.set_copy_aside(name).await {
                 log(&reason);
             }
         }
-        for name in unneeded.iter().filter(|name| due.get(*name) != Some(&None)) {
+        for name in unneeded.iter().filter(|name| is_idle(name)) {
             if let Err(reason) = cluster.drop_copy(name).await {
                 log(&reason);
             }
@@ -95,13 +100,36 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
             }
         }
         for order in orders {
-            let next = due.entry(order.name.clone()).or_insert_with(|| Some(Instant::now()));
-            if next.is_some_and(|next| next <= Instant::now()) {
-                *next = None;
-                rounds.push(round(Arc::clone(&cluster), order));
+            let schedule = schedules.entry(order.name.clone()).or_default();
+            if !schedule.is_running && schedule.due.is_none_or(|due| due <= Instant::now()) {
+                let last = std::mem::replace(
+                    schedule,
+                    Schedule { is_running: true, ..Schedule::default() },
+                );
+                // In a task of its own, so that the work above never prolongs a pause.
+                let (stop, round) = (
+                    cluster.supervisor.stop_token().clone(),
+                    round(Arc::clone(&cluster), order, last),
+                );
+                rounds.push(
+                    cluster.supervisor.spawn("standby copy", stop.run_until_cancelled_owned(round)),
+                );
             }
         }
     }
+}
+
+fn reported(core: &Core) -> BTreeMap<String, StandbyCopy> {
+    core.state().standbys_of(core.me()).map(|own| own.copies.clone()).unwrap_or_default()
+}
+
+/// Returns true if a plan has made this host continue from a copy.
+fn is_promoted(core: &Core, copy: &StandbyCopy) -> bool {
+    core.state().plans().flat_map(|plan| &plan.takeovers).any(|(volume, takeover)| {
+        copy.volumes.contains(volume)
+            && takeover.host == *core.me()
+            && takeover.number == copy.number + 1
+    })
 }
 
 fn log(reason: &str) {
@@ -109,17 +137,26 @@ fn log(reason: &str) {
 }
 
 /// Updates a copy. Returns its name and when it is due again.
-async fn round(cluster: Arc<Cluster>, order: Order) -> (String, Instant) {
-    let start = Instant::now();
-    let (updated, ()) = tokio::join!(cluster.update_copy(&order), cluster.fetch_images(&order));
-    let pause = match updated {
-        Ok(()) => order.every,
+async fn round(cluster: Arc<Cluster>, order: Order, last: Schedule) -> (String, Schedule) {
+    let (start, is_first) = (Instant::now(), last.baseline.is_none());
+    let update = async { (update::run(&cluster, &order, last.baseline).await, start.elapsed()) };
+    let ((updated, took), ()) = tokio::join!(update, cluster.fetch_images(&order));
+    // The first one copies or compares everything.
+    let usual = took.min(order.every / if is_first { 4 } else { 1 }).max(last.usual * 3 / 4);
+    let (due, baseline) = match updated {
+        Ok((baseline, taken)) => (taken + delay(order.every, usual), Some(baseline)),
         Err(reason) => {
             tracing::warn!(copy = order.name, reason, "cannot update a standby copy");
-            order.every.min(BACKOFF_MAX)
+            (start + order.every.min(BACKOFF_MAX), None)
         }
     };
-    (order.name, start + pause)
+    (order.name, Schedule { is_running: false, due: Some(due), usual, baseline })
+}
+
+/// Returns the age of a copy at which an update has to start, so that it ends before that age reaches `every`. Keeps a
+/// tenth in reserve, and leaves services some rest even if updates are too slow for that.
+fn delay(every: Duration, usual: Duration) -> Duration {
+    (every - every / 10).saturating_sub(usual).max(every / 4)
 }
 
 impl Cluster {
@@ -137,23 +174,81 @@ impl Cluster {
         }
     }
 
-    /// Reports copies that were completed just before the last agent ended.
-    async fn recover_copies(&self) -> Result<(), String> {
-        let storage = &self.storage;
+    /// Completes the updates that the last agent had committed. Returns the complete copies.
+    async fn recover_copies(&self) -> Result<BTreeMap<String, CopyLocation>, String> {
+        let (storage, mut locations) = (&self.storage, BTreeMap::new());
         let volumes = storage.volumes().await.map_err(|error| error.sentence())?;
         let copies = volumes.iter().filter(|volume| volume.key == KEY);
         for name in copies.filter_map(|volume| name_of(&volume.name)) {
+            let _guard = self.mover.try_lock(name).map_err(|failure| failure.reason)?;
             let Some(location) = CopyLocation::find(storage, name).await? else { continue };
-            let Some(copy) = location.complete().await? else { continue };
-            let is_there = copy.volumes.iter().any(|volume| location.root.join(volume).is_dir());
-            if is_there {
-                self.commit(StandbyEvent::Copied(name.to_owned(), copy)).await?;
-            } else {
-                // It has taken over.
+            // One damaged copy must not hold up the others.
+            let Ok(Some(copy)) = location.complete().await.inspect_err(|error| log(error)) else {
+                continue;
+            };
+            let key = name.to_owned();
+            let is_done =
+                move |core: &Core| is_promoted(core, &copy) && !reported(core).contains_key(&key);
+            let is_done = self.core.query(is_done).await.map_err(|error| error.message)?;
+            if is_done && location.present().await == Ok(None) {
                 remove_copy(storage, name).await.map_err(|failure| failure.reason)?;
+            } else {
+                locations.insert(name.to_owned(), location);
             }
         }
-        Ok(())
+        Ok(locations)
+    }
+
+    /// Reports only those parts of a copy that are on the disk. Asks Docker only if something has changed.
+    async fn verify_copy(
+        &self,
+        name: &str,
+        reported: Option<&StandbyCopy>,
+        locations: &mut BTreeMap<String, CopyLocation>,
+    ) -> Result<(), String> {
+        if let Some(location) = locations.get(name)
+            && is_reported(location.present().await?.as_ref(), reported)
+            && tokio::fs::try_exists(&location.root).await.unwrap_or(false)
+        {
+            return Ok(());
+        }
+        let Ok(_guard) = self.mover.try_lock(name) else { return Ok(()) };
+        let Some(location) = CopyLocation::find(&self.storage, name).await? else {
+            self.report_copy(name, None).await?;
+            locations.remove(name);
+            return Ok(());
+        };
+        let present = location.present().await?;
+        locations.insert(name.to_owned(), location);
+        // A takeover that was interrupted has renamed some parts, and needs the record to continue.
+        if let Some(copy) = reported.cloned()
+            && self
+                .core
+                .query(move |core| is_promoted(core, &copy))
+                .await
+                .map_err(|error| error.message)?
+        {
+            return Ok(());
+        }
+        self.report_copy(name, present).await
+    }
+
+    /// Corrects the record of a copy by its state on the disk.
+    pub(super) async fn report_copy(
+        &self,
+        name: &str,
+        stored: Option<StandbyCopy>,
+    ) -> Result<(), String> {
+        let known = self.core.query(reported).await.map_err(|error| error.message)?.remove(name);
+        if is_reported(stored.as_ref(), known.as_ref()) {
+            return Ok(());
+        }
+        let volumes = stored.as_ref().map(|copy| &copy.volumes);
+        tracing::warn!(copy = name, found = ?volumes, "a standby copy differs from its record");
+        match stored {
+            Some(copy) => self.commit(StandbyEvent::Copied(name.to_owned(), copy)).await,
+            None => self.commit(StandbyEvent::Removed(name.to_owned())).await,
+        }
     }
 
     async fn commit(&self, event: StandbyEvent) -> Result<(), String> {
@@ -173,7 +268,7 @@ impl Cluster {
         let guard = self.mover.try_lock(name).map_err(|failure| failure.reason)?;
         if let Some(location) = CopyLocation::find(storage, name).await? {
             for volume in location.complete().await?.iter().flat_map(|copy| &copy.volumes) {
-                let data = (volume.as_str(), location.root.join(volume));
+                let data = (volume.as_str(), location.part(volume));
                 let aside = set_folder_aside(storage, data, Reason::HostLost, now).await;
                 aside.map_err(|failure| failure.reason)?;
             }
@@ -193,140 +288,23 @@ impl Cluster {
         self.observer.observe().await;
         Ok(())
     }
-
-    #[tracing::instrument(name = "volume", skip_all, fields(id = ?order.volumes))]
-    async fn update_copy(&self, order: &Order) -> Result<(), String> {
-        let _guard = self.mover.try_lock(&order.name).map_err(|failure| failure.reason)?;
-        let location = CopyLocation::create(&self.storage, order.app.as_str(), &order.name).await?;
-        if location.complete().await?.is_none() {
-            self.initial_copy(order, &location).await?;
-        }
-        let at = location.clone();
-        let journal = blocking(move || Journal::begin(&at.root, &at.journal)).await?;
-        let journal = Arc::new(Mutex::new(journal));
-        let mut sent = 0;
-        for _ in 0..PASSES_MAX {
-            let passed = self.pass(order, &journal, Pass::Early).await?;
-            sent += received(&passed);
-            if received(&passed) < FINAL_PASS_THRESHOLD {
-                break;
-            }
-        }
-        let (mut attempts, start) = (1, Instant::now());
-        let (at, paused_ms, last) = loop {
-            match self.final_pass(order, &journal).await {
-                Ok(found) => break found,
-                Err(reason) if attempts == ATTEMPTS => return Err(reason),
-                Err(reason) => tracing::info!(copy = order.name, reason, "trying again"),
-            }
-            attempts += 1;
-        };
-        let copy = StandbyCopy {
-            volumes: order.volumes.clone(),
-            from: order.from.clone(),
-            at,
-            number: order.number,
-            size: last.total.load(Ordering::Relaxed),
-            sent: sent + received(&last),
-            paused_ms,
-        };
-        let note = serde_json::to_string(&copy).map_err(|error| error.to_string())?;
-        let journal = Arc::into_inner(journal).ok_or("bug: the journal is still in use")?;
-        let journal = journal.into_inner().unwrap_or_else(PoisonError::into_inner);
-        let write = move || {
-            // Afterwards, it has to be applied, even to a full disk.
-            let space = space_of(&location.root);
-            if space.is_some_and(|space| space.free < journal.size()) {
-                return Err(std::io::ErrorKind::StorageFull.into());
-            }
-            journal.commit(&note)?;
-            muster_sync::apply(&location.root, &location.journal).map(drop)
-        };
-        blocking(write).await?;
-        let (sent, took) = (copy.sent, start.elapsed().as_millis());
-        tracing::info!(copy = order.name, sent, paused_ms, took, "updated a standby copy");
-        self.commit(StandbyEvent::Copied(order.name.clone(), copy)).await
-    }
-
-    /// Copies everything while services run. The copy is not complete afterwards.
-    async fn initial_copy(&self, order: &Order, location: &CopyLocation) -> Result<(), String> {
-        let from = (order.from.clone(), order.address);
-        for _ in 0..PASSES_MAX {
-            let copied = Arc::new(Progress::default());
-            for volume in &order.volumes {
-                let folder = location.root.join(volume);
-                let created = tokio::fs::create_dir_all(&folder).await;
-                created.map_err(|error| error.to_string())?;
-                let copy = self.mover.copy((volume.as_str(), folder), &from, Pass::Early, &copied);
-                copy.await.map_err(|failure| failure.reason)?;
-            }
-            if received(&copied) < FINAL_PASS_THRESHOLD {
-                break;
-            }
-        }
-        Ok(())
-    }
-
-    /// Receives the changes of all volumes into the journal.
-    async fn pass(
-        &self,
-        order: &Order,
-        journal: &SharedJournal,
-        pass: Pass,
-    ) -> Result<Arc<Progress>, String> {
-        let progress = Arc::new(Progress::default());
-        let host = (order.from.clone(), order.address);
-        for volume in &order.volumes {
-            let opened = self.mover.open(volume, &host, Pass::Early).await;
-            let link = opened.map_err(|failure| failure.reason)?;
-            let (journal, copied) = (Arc::clone(journal), Arc::clone(&progress));
-            let part = volume.clone();
-            let receive = move || {
-                let mut journal = journal.lock().unwrap_or_else(PoisonError::into_inner);
-                journal.receive(&part, pass, link, &copied)
-            };
-            blocking(receive).await?;
-        }
-        Ok(progress)
-    }
-
-    /// Copies the last changes while services are paused. Returns the time of the copy, how long they were paused in
-    /// milliseconds, and what was copied.
-    async fn final_pass(
-        &self,
-        order: &Order,
-        journal: &SharedJournal,
-    ) -> Result<(WallSeconds, u64, Arc<Progress>), String> {
-        let restarted = Arc::clone(journal);
-        let restart = move || restarted.lock().unwrap_or_else(PoisonError::into_inner).restart();
-        blocking(restart).await?;
-        let header = encode(&StreamHeader::Pause { volumes: order.volumes.clone() });
-        let opened = self.transport.open(&order.from, order.address, header).await;
-        let (mut send, receive) = opened.map_err(|error| error.to_string())?;
-        let mut notes = BufReader::new(receive).lines();
-        let PauseStatus::Since(at) = read_status(&mut notes).await? else {
-            return Err("unexpected response".to_owned());
-        };
-        // If this fails, the other host notices the end of the stream.
-        let progress = self.pass(order, journal, Pass::Last).await?;
-        send.shutdown().await.map_err(|error| error.to_string())?;
-        match read_status(&mut notes).await? {
-            PauseStatus::Over { millis } => Ok((at, millis, progress)),
-            PauseStatus::Since(_) | PauseStatus::Failed(_) => Err("unexpected response".to_owned()),
-        }
-    }
 }
 
-fn received(progress: &Progress) -> u64 {
-    progress.received.load(Ordering::Relaxed)
+/// Returns true if a record describes a stored copy. Updates without changes only advance the time in the record.
+fn is_reported(stored: Option<&StandbyCopy>, reported: Option<&StandbyCopy>) -> bool {
+    let key = |copy: &StandbyCopy| (copy.volumes.clone(), copy.from.clone(), copy.number);
+    stored.map(key) == reported.map(key)
+        && stored.map(|copy| copy.at) <= reported.map(|copy| copy.at)
 }
 
-/// Reads what the other host says about its services.
-async fn read_status(notes: &mut Lines<BufReader<RecvStream>>) -> Result<PauseStatus, String> {
-    let line = notes.next_line().await.map_err(|error| error.to_string())?;
-    let line = line.ok_or("the connection was closed")?;
-    match serde_json::from_str(&line).map_err(|error| error.to_string())? {
-        PauseStatus::Failed(reason) => Err(format!("cannot pause its services: {reason}")),
-        note => Ok(note),
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn slower_update_starts_earlier() {
+        let delays =
+            [0, 20, 600].map(|usual| delay(Duration::from_secs(60), Duration::from_secs(usual)));
+        assert_eq!(delays, [54, 34, 15].map(Duration::from_secs));
     }
 }

@@ -1,0 +1,219 @@
+//! The side of a session that has the copies.
+
+use std::io::{self, Read, Write};
+use std::path::PathBuf;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use super::messages::{Checked, Command, Reply, Status, encode_paths, write};
+use crate::files::{allocated_size, open_root};
+use crate::journal::Journal;
+use crate::pass::Pass;
+use crate::receive::Progress;
+use crate::record::{Findings, Listing};
+use crate::watch::Cursor;
+use crate::wire::{self, invalid};
+
+/// The time between two full scans is this multiple of the duration of one, within the bounds below. They find what the
+/// watcher cannot see, and damage to the copy.
+const SCAN_INTERVAL_FACTOR: u32 = 1000;
+const SCAN_INTERVAL_MIN: Duration = Duration::from_secs(600);
+const SCAN_INTERVAL_MAX: Duration = Duration::from_secs(24 * 3600);
+
+/// How far a copy has followed its original. Start over with a new one if anything else changes the copy.
+#[derive(Debug, Clone, Default)]
+pub struct Position {
+    copy: PathBuf,
+    cursor: Option<Cursor>,
+    next_scan: Option<Instant>,
+    /// Size of the files in bytes, without holes. An estimate between full scans.
+    pub size: u64,
+    /// Whether `size` is from a scan, and so includes changes that the copy does not have yet.
+    is_size_ahead: bool,
+    /// Why each update has to compare all files.
+    pub unwatched: Option<String>,
+}
+
+impl Position {
+    /// Returns the position of a copy about which nothing is known. Its folder must exist.
+    pub fn new(copy: PathBuf) -> Self {
+        Self { copy, ..Self::default() }
+    }
+}
+
+/// One attempt to update copies from [`serve`](crate::serve). All methods block. After an error, continue with a new
+/// session from [`Session::positions`].
+#[derive(Debug)]
+pub struct Session<R, W> {
+    from: R,
+    to: W,
+    /// The copies, in the order of the sender's folders.
+    pub positions: Vec<Position>,
+    /// Number of bytes of content that were received.
+    pub received: u64,
+    checked: Checked,
+    /// For each copy, the paths that the last pass replaces.
+    touched: Vec<Vec<PathBuf>>,
+}
+
+impl<R: Read, W: Write> Session<R, W> {
+    /// Waits for the sender. Returns `None` if it closes the stream instead, as older versions do.
+    pub fn open((from, to): (R, W), mut positions: Vec<Position>) -> io::Result<Option<Self>> {
+        for position in &mut positions {
+            position.cursor.take_if(|_| position.next_scan.is_none_or(|at| at <= Instant::now()));
+        }
+        let (checked, touched) = Default::default();
+        let mut session = Self { from, to, positions, received: 0, checked, touched };
+        match session.read() {
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(None),
+            reply => reply.map(|_| Some(session)),
+        }
+    }
+
+    /// Asks for the changes. For the last pass, the writers must be paused.
+    pub fn check(&mut self, pass: Pass) -> io::Result<()> {
+        let since = self.positions.iter().map(|position| position.cursor).collect();
+        write(&mut self.to, &Command::Check { since, paused: pass == Pass::Last }, &[])?;
+        match self.read()? {
+            Reply::Checked(checked) if checked.folders.len() == self.positions.len() => {
+                self.checked = checked
+            }
+            _ => return Err(invalid("unexpected response")),
+        }
+        Ok(())
+    }
+
+    /// Returns the sender's time before the last check.
+    pub fn checked_at(&self) -> u64 {
+        self.checked.at
+    }
+
+    /// Returns true if the last check has found no changes.
+    pub fn is_unchanged(&self) -> bool {
+        self.checked.folders.iter().all(|status| matches!(status, Status::Unchanged(_)))
+    }
+
+    /// Returns true if the last check calls for a full scan that later passes need not repeat.
+    pub fn needs_scan(&self) -> bool {
+        self.checked.folders.iter().any(|status| matches!(status, Status::Unknown(_)))
+    }
+
+    /// Returns true if the last check has taken a snapshot, so that the writers can resume before the last pass.
+    pub fn is_captured(&self) -> bool {
+        self.checked.captured
+    }
+
+    /// Collects changed blocks while writers run. Returns true if the copies were current at the last check.
+    pub fn early_pass(&mut self, journal: &mut Journal) -> io::Result<bool> {
+        let mut is_current = true;
+        for (index, status) in self.checked.folders.clone().into_iter().enumerate() {
+            is_current &= match status {
+                Status::Unchanged(_) => true,
+                Status::Changed(_) => {
+                    self.receive(journal, index, (Pass::Early, Listing::Changes)).map(|_| false)?
+                }
+                Status::Unknown(cursor) => self.scan(journal, index, Ok(cursor))?,
+                Status::Unwatched(reason) => self.scan(journal, index, Err(reason))?,
+            };
+        }
+        Ok(is_current)
+    }
+
+    /// Compares all files of a copy. Returns true if none differs.
+    fn scan(
+        &mut self,
+        journal: &mut Journal,
+        index: usize,
+        cursor: Result<Cursor, String>,
+    ) -> io::Result<bool> {
+        let start = Instant::now();
+        self.positions[index].cursor = None;
+        let paths =
+            self.receive(journal, index, (Pass::Early, Listing::Scan))?.differences.into_paths();
+        if let (Some(paths), Ok(cursor)) = (&paths, &cursor) {
+            write(&mut self.to, &Command::Mark(index), &encode_paths(paths))?;
+            self.read()?;
+            self.positions[index].cursor = Some(*cursor);
+        }
+        let is_same = paths.is_some_and(|paths| paths.is_empty());
+        let interval =
+            (start.elapsed() * SCAN_INTERVAL_FACTOR).clamp(SCAN_INTERVAL_MIN, SCAN_INTERVAL_MAX);
+        let position = &mut self.positions[index];
+        position.next_scan = Some(Instant::now() + interval);
+        (position.unwatched, position.is_size_ahead) = (cursor.err(), !is_same);
+        Ok(is_same)
+    }
+
+    /// Writes the changes that the last check has found to the journal.
+    pub fn last_pass(&mut self, journal: &mut Journal) -> io::Result<()> {
+        self.touched.clear();
+        for index in 0..self.positions.len() {
+            let listing = match self.checked.folders.get(index) {
+                Some(Status::Unchanged(_) | Status::Changed(_)) => Listing::Changes,
+                Some(Status::Unknown(_) | Status::Unwatched(_)) | None => Listing::All,
+            };
+            let touched = self.receive(journal, index, (Pass::Last, listing))?.touched;
+            let is_covered =
+                |path: &PathBuf| path.ancestors().skip(1).any(|above| touched.contains(above));
+            self.touched.push(touched.iter().filter(|path| !is_covered(path)).cloned().collect());
+        }
+        Ok(())
+    }
+
+    /// Ends the session after its last pass. Calls `apply` to apply the journal, and returns the new positions.
+    pub fn finish(self, apply: impl FnOnce() -> io::Result<()>) -> io::Result<Vec<Position>> {
+        let Self { mut positions, checked, touched, .. } = self;
+        let sizes = || -> io::Result<Vec<u64>> {
+            let size = |(position, paths): (&Position, &Vec<PathBuf>)| {
+                let root = open_root(&position.copy)?;
+                let paths = paths.iter().filter(|_| !position.is_size_ahead);
+                paths.map(|path| allocated_size(&root, path)).sum::<io::Result<u64>>()
+            };
+            positions.iter().zip(&touched).map(size).collect()
+        };
+        let before = sizes()?;
+        apply()?;
+        let sizes = before.into_iter().zip(sizes()?);
+        for ((position, status), (before, after)) in
+            positions.iter_mut().zip(checked.folders).zip(sizes)
+        {
+            (position.size, position.is_size_ahead) =
+                ((position.size + after).saturating_sub(before), false);
+            position.cursor = match status {
+                Status::Unchanged(cursor) | Status::Changed(cursor) | Status::Unknown(cursor) => {
+                    Some(cursor)
+                }
+                Status::Unwatched(_) => None,
+            };
+        }
+        Ok(positions)
+    }
+
+    fn receive(
+        &mut self,
+        journal: &mut Journal,
+        index: usize,
+        (pass, listing): (Pass, Listing),
+    ) -> io::Result<Findings> {
+        write(&mut self.to, &Command::Send(index), &[])?;
+        let (position, progress) = (&mut self.positions[index], Progress::default());
+        let findings = journal.receive_listing(
+            &position.copy,
+            (pass, listing),
+            (&mut self.from, &mut self.to),
+            &progress,
+        )?;
+        self.received += progress.received.load(Ordering::Relaxed);
+        if listing != Listing::Changes {
+            position.size = progress.total.load(Ordering::Relaxed);
+        }
+        Ok(findings)
+    }
+
+    fn read(&mut self) -> io::Result<Reply> {
+        match wire::read(&mut self.from)?.0 {
+            Reply::Failed { reason } => Err(io::Error::other(reason)),
+            reply => Ok(reply),
+        }
+    }
+}
