@@ -2,7 +2,7 @@
 .DEFAULT_GOAL := help
 .PHONY: help setup nextest images releases build test test-docker28 test-engines test-upgrade test-machines chaos lint
 .PHONY: check docs parity behave export-check demo lab bench examples proxies api-fuzz package conform sim scale fuzz
-.PHONY: test-long clean
+.PHONY: test-long clean protect-check
 
 export PATH := $(PATH):$(CURDIR)/target/tools/bin
 
@@ -30,8 +30,8 @@ nextest = rm -f $(SKIPPED); $(2) $(CARGO) nextest run --workspace --locked --pro
 	code=$$?; [ ! -e $(SKIPPED) ] || cat $(SKIPPED); exit $$code
 
 # Cluster tests that inject faults, boot whole machines, drive a browser or wait for long timers.
-LONG = binary(cluster) & (test(/^(faults|hosts|monitoring|access::dashboard|apps::large|apps::scaling)::/) \
-	| test(/^(network::overlay|network::wan|volumes::(command_sequences|expiry|repositories))::/))
+LONG = binary(cluster) & (test(/^(faults|hosts|monitoring|access::dashboard|apps::large|apps::scaling|volumes::folders)::/) \
+	| test(/^(network::overlay|network::wan|volumes::(command_sequences|expiry|repositories|witness))::/))
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -109,6 +109,9 @@ docs: ## Write the pages of docs/reference that come from the program
 parity: ## Compare `muster config` with Docker Compose: CORPUS=folder with files.tsv (repo, path)
 	@ORACLE=$${ORACLE:-$$(tests/lab/peer.sh)} CORPUS=$(CORPUS) \
 		$(CARGO) test -q --locked -p muster --test parity
+
+protect-check: ## Count the files whose data `volume protect` covers: CORPUS=folder
+	@CORPUS="$(CORPUS)" $(CARGO) test -q --locked --workspace --test protect
 
 behave: setup build ## Compare what services see and reach with Docker Compose: FILES="a.yaml b.yaml" or CORPUS=folder, TARGET=kubernetes KOMPOSE=path
 	@python3 -B tests/behave $(if $(CORPUS),--corpus "$(CORPUS)") $(if $(RESULTS),--results "$(RESULTS)") \

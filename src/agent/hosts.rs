@@ -14,6 +14,7 @@ pub(crate) mod renewal;
 pub(crate) mod renumber;
 pub(crate) mod setup;
 pub(crate) mod shutdown;
+pub(crate) mod witness;
 
 use super::cluster::Cluster;
 use super::handle::Agent;

@@ -100,6 +100,8 @@ pub struct Member {
     pub answered: Option<Moment>,
     /// When the current contact with it began. It starts anew after the member was dead, or this host was paused.
     present: Moment,
+    /// When its last message arrived. A dead member may have got an answer to it, which lets its services write.
+    heard: Moment,
     silence: Silence,
     /// Number of recent consecutive rounds in which it answered others but not us.
     detours: u8,
@@ -257,6 +259,7 @@ impl Membership {
             gone: false,
             answered: None,
             present: now,
+            heard: now,
             silence: Silence::never_seen(now, &self.timing),
             detours: 0,
             next_try: now,
@@ -301,7 +304,7 @@ impl Membership {
     /// nothing can be said about its kernel.
     pub fn lost_since(&self, host: &HostId) -> Option<Moment> {
         let member = self.members.get(host).filter(|member| member.liveness == Liveness::Dead)?;
-        member.silence.lost_since()
+        Some(member.silence.lost_since()?.max(member.heard))
     }
 
     /// Returns when the current contact with a member began, or `None` if the member is not alive.
@@ -529,6 +532,9 @@ impl Membership {
         }
         if !self.members.contains_key(from) {
             self.introduce(now, from.clone(), address);
+        }
+        if let Some(member) = self.members.get_mut(from) {
+            member.heard = now;
         }
         self.clear_suspicion(now, from);
         // It is still marked as dead: another member has spread its death. It has to be notified, so that it can refute

@@ -92,10 +92,12 @@ mod volumes {
     mod command_sequences;
     mod expiry;
     mod file_sync;
+    mod folders;
     mod locality;
     pub(crate) mod moves;
     mod repositories;
     mod shares;
     pub(crate) mod snapshots;
     mod standby;
+    mod witness;
 }

@@ -6,6 +6,8 @@
 //! 3. A move or removal that was accepted completes, a backup has the last write, services get restored data, and the
 //!    app runs again once all faults are over.
 //!
+//! With a witness, an automatic takeover may also lose the writes since the last standby copy.
+//!
 //! A failing sequence is shrunk, and printed so that it can be added to [`regressions`].
 
 mod backups;
@@ -40,6 +42,23 @@ const HANG_DURATION: Duration = Duration::from_secs(30);
 /// Ticks between two updates of the standby copy.
 const TICKS_PER_COPY: u32 = 10;
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Setup {
+    /// Failover is manual.
+    ThreeHosts,
+    /// Two hosts with a witness and automatic failover.
+    Witness,
+}
+
+impl Setup {
+    fn n_hosts(self) -> usize {
+        match self {
+            Self::ThreeHosts => N_HOSTS,
+            Self::Witness => 2,
+        }
+    }
+}
+
 /// `Shop` creates the volume, with a standby copy. `Blog` mounts it as an external one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum App {
@@ -73,6 +92,10 @@ enum Action {
     PowerOffOwner,
     PowerOff(usize),
     Isolate(usize),
+    /// Cuts a host off from the others and from the witness.
+    Unplug(usize),
+    CutWitness(usize),
+    PowerOn(usize),
     KillAgent(usize),
     /// Pauses an agent for 30 s. Its containers keep running.
     HangAgent(usize),
@@ -97,6 +120,8 @@ struct Model {
     backups: Backups,
     /// When the last fault ended.
     settled_since: Moment,
+    /// The number of the last takeover.
+    n_takeovers: u64,
     n_ticks: u32,
     n_writes: u32,
     /// The last trace output for each host, or `None` if tracing is off.
@@ -104,11 +129,11 @@ struct Model {
 }
 
 /// Returns the steps of a seed. They do not depend on results, so any of them can be left out.
-fn sequence(seed: u64) -> Vec<Step> {
+fn sequence(setup: Setup, seed: u64) -> Vec<Step> {
     let mut rng = Rng::new(seed);
     let step = |_| {
         let mut below = |n: usize| rng.below(n as u64) as usize;
-        let (at, host, number) = (below(N_HOSTS), below(N_HOSTS), below(3) as u32);
+        let (at, host, number) = (below(setup.n_hosts()), below(setup.n_hosts()), below(3) as u32);
         let app = if below(4) == 0 { App::Blog } else { App::Shop };
         let weighted = [
             (5, Action::Up(app, number)),
@@ -137,8 +162,18 @@ fn sequence(seed: u64) -> Vec<Step> {
             (1, Action::FillDisk(host)),
             (6, Action::Heal),
         ];
-        let all: Vec<Action> =
-            weighted.into_iter().flat_map(|(n, action)| vec![action; n]).collect();
+        let of_witness = [
+            (5, Action::Unplug(host)),
+            (2, Action::CutWitness(host)),
+            (3, Action::PowerOn(host)),
+            (4, Action::Heal),
+        ];
+        let of_witness = of_witness.into_iter().filter(|_| setup == Setup::Witness);
+        let all: Vec<Action> = weighted
+            .into_iter()
+            .chain(of_witness)
+            .flat_map(|(n, action)| vec![action; n])
+            .collect();
         (at, all[below(all.len())], [0, 200, 1_500, 8_000, 20_000][below(5)])
     };
     (0..N_STEPS).map(step).collect()
@@ -147,7 +182,7 @@ fn sequence(seed: u64) -> Vec<Step> {
 impl Model {
     fn members(&self) -> impl Iterator<Item = usize> + use<> {
         let removed = self.removed;
-        (0..N_HOSTS).filter(move |host| Some(*host) != removed)
+        (0..self.world.hosts.len()).filter(move |host| Some(*host) != removed)
     }
 
     /// Returns true if no host has a fault.
@@ -168,6 +203,7 @@ impl Model {
         while self.world.now < until {
             self.world.run_for(TICK_INTERVAL.min(until.since(self.world.now)));
             self.n_ticks += 1;
+            self.follow_takeovers();
             for host in self.members() {
                 self.write(host);
                 self.world.reconcile_volumes(host, self.n_ticks.is_multiple_of(TICKS_PER_COPY));
@@ -188,6 +224,18 @@ impl Model {
                 all.any(|(host, writes)| Some(*host) != self.removed && writes.contains(write));
             assert!(is_kept, "no disk has write {write}");
         }
+    }
+
+    /// Gives up the writes that the copy of a new automatic takeover lacks.
+    fn follow_takeovers(&mut self) {
+        let plans = self.world.cores().flat_map(|core| core.state().plans());
+        let mut takeovers = plans.filter_map(|plan| plan.takeovers.get(VOLUME));
+        let new = takeovers.find(|takeover| takeover.number > self.n_takeovers);
+        let Some(new) = new.filter(|_| self.world.witness.is_used) else { return };
+        let copies = [VOLUME.to_owned(), contents::standby(VOLUME)]
+            .map(|name| self.world.contents.of(self.world.index[&new.host], &name));
+        self.confirmed.retain(|write| copies.iter().any(|copy| copy.contains(write)));
+        self.n_takeovers = new.number;
     }
 
     /// Prints what has changed on the hosts, if this is the replay of a failure.
@@ -248,6 +296,7 @@ impl Model {
     /// Ends partitions, frees disks and restarts agents, and restores the power if asked to.
     fn clear_faults(&mut self, with_power: bool) {
         self.world.network.cut.clear();
+        self.world.witness.cut.clear();
         for host in self.members() {
             self.set_disk_full(host, false);
             if with_power || self.world.hosts[host].powered {
@@ -267,7 +316,17 @@ impl Model {
     /// Returns `None` if a command was refused, or a fault was impossible.
     fn act(&mut self, at: usize, action: Action) -> Option<()> {
         let is_on = |host: usize| self.world.hosts[host].powered.then_some(host);
+        // Documented limit: nothing stops the containers of a host that is cut off while its agent is down.
+        let is_auto = self.world.witness.is_used;
+        let is_cut = !self.world.network.cut.is_empty();
+        let lacks_agent =
+            self.members().filter_map(is_on).any(|host| !self.world.can_reach(host, host));
         match action {
+            Action::KillAgent(_) | Action::HangAgent(_) if is_auto && is_cut => return None,
+            Action::Isolate(_) | Action::Unplug(_) if is_auto && lacks_agent => return None,
+            Action::Unplug(host) => self.world.unplug(host),
+            Action::CutWitness(host) => self.world.witness.cut = [host].into(),
+            Action::PowerOn(host) => self.revive(host),
             Action::PowerOffOwner => {
                 let newest = |host: &usize| self.world.contents.of(*host, VOLUME).last().copied();
                 self.world.power_off(is_on(self.members().max_by_key(newest)?)?);
@@ -279,7 +338,8 @@ impl Model {
             Action::FillDisk(host) => self.set_disk_full(host, true),
             Action::Heal => self.clear_faults(true),
             _ => {
-                let mut hosts = (at..at + N_HOSTS).map(|host| host % N_HOSTS);
+                let n_hosts = self.world.hosts.len();
+                let mut hosts = (at..at + n_hosts).map(|host| host % n_hosts);
                 return self
                     .command(hosts.find(|host| self.world.can_reach(*host, *host))?, action);
             }
@@ -314,6 +374,9 @@ impl Model {
             Action::PowerOffOwner
             | Action::PowerOff(_)
             | Action::Isolate(_)
+            | Action::Unplug(_)
+            | Action::CutWitness(_)
+            | Action::PowerOn(_)
             | Action::KillAgent(_)
             | Action::HangAgent(_)
             | Action::FillDisk(_)
@@ -322,9 +385,13 @@ impl Model {
     }
 }
 
-/// Runs steps, and returns those that were accepted. Panics if an invariant does not hold.
-fn run(seed: u64, steps: &[Step], is_traced: bool) -> Vec<Action> {
-    let mut world = World::new(seed, N_HOSTS);
+/// Runs steps, and returns those that were accepted and the number of takeovers with a witness. Panics if
+/// an invariant does not hold.
+fn run(setup: Setup, seed: u64, steps: &[Step], is_traced: bool) -> (Vec<Action>, u64) {
+    let mut world = World::new(seed, setup.n_hosts());
+    if setup == Setup::Witness {
+        world.set_witness(0, Some("first"));
+    }
     // Commands on both sides of a partition may give a generation to two hosts.
     world.diverged = true;
     let confirmed = Writes::new();
@@ -336,6 +403,7 @@ fn run(seed: u64, steps: &[Step], is_traced: bool) -> Vec<Action> {
         removed: None,
         backups: Backups::default(),
         settled_since: Moment(0),
+        n_takeovers: 0,
         n_ticks: 0,
         n_writes: 0,
         traced: is_traced.then(Default::default),
@@ -369,24 +437,24 @@ fn run(seed: u64, steps: &[Step], is_traced: bool) -> Vec<Action> {
         is_up && model.n_writes > before
     });
     assert!(runs_again, "the app does not run although all faults are over");
-    accepted
+    (accepted, model.n_takeovers)
 }
 
 /// Returns the failure message if the steps fail.
-fn failure(seed: u64, steps: &[Step]) -> Option<String> {
-    let panic = catch_unwind(|| run(seed, steps, false)).err()?;
+fn failure(setup: Setup, seed: u64, steps: &[Step]) -> Option<String> {
+    let panic = catch_unwind(|| run(setup, seed, steps, false)).err()?;
     let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
     Some(text.or_else(|| panic.downcast_ref::<String>().cloned()).unwrap_or_default())
 }
 
 /// Removes steps as long as the sequence still fails.
-fn shrink(seed: u64, mut steps: Vec<Step>) -> Vec<Step> {
+fn shrink(setup: Setup, seed: u64, mut steps: Vec<Step>) -> Vec<Step> {
     for size in [8, 4, 2, 1, 1] {
         let mut end = steps.len();
         while end > 0 {
             let start = end.saturating_sub(size);
             let rest = [&steps[..start], &steps[end..]].concat();
-            if failure(seed, &rest).is_some() {
+            if failure(setup, seed, &rest).is_some() {
                 steps = rest;
             }
             end = start;
@@ -396,14 +464,20 @@ fn shrink(seed: u64, mut steps: Vec<Step>) -> Vec<Step> {
 }
 
 /// Runs the sequences of some seeds, and prints how often each kind of step took effect.
-pub(crate) fn explore(seeds: Range<u64>) {
+pub(crate) fn explore(setup: Setup, seeds: Range<u64>) {
     let mut counts: BTreeMap<String, usize> = BTreeMap::new();
     for seed in seeds.clone() {
-        let Ok(accepted) = catch_unwind(|| run(seed, &sequence(seed), false)) else {
-            let steps = shrink(seed, sequence(seed));
-            let _ = catch_unwind(|| run(seed, &steps, true));
-            panic!("{}\nshrunk: ({seed}, &{steps:?})", failure(seed, &steps).unwrap_or_default());
+        let Ok((accepted, n_takeovers)) =
+            catch_unwind(|| run(setup, seed, &sequence(setup, seed), false))
+        else {
+            let steps = shrink(setup, seed, sequence(setup, seed));
+            let _ = catch_unwind(|| run(setup, seed, &steps, true));
+            panic!(
+                "{}\nshrunk: ({seed}, &{steps:?})",
+                failure(setup, seed, &steps).unwrap_or_default()
+            );
         };
+        *counts.entry("Takeover".to_owned()).or_default() += n_takeovers as usize;
         for action in accepted {
             let kind = format!("{action:?}").split('(').next().unwrap_or_default().to_owned();
             *counts.entry(kind).or_default() += 1;
@@ -411,6 +485,10 @@ pub(crate) fn explore(seeds: Range<u64>) {
     }
     println!("data: seeds {seeds:?}, accepted {counts:?}");
     if seeds.end - seeds.start >= SEEDS {
+        assert!(
+            setup != Setup::Witness || counts["Takeover"] > counts["Promote"],
+            "no takeover was automatic"
+        );
         for kind in ["Move", "Promote", "Prune", "Rollback", "DownWithVolumes", "Restore", "RunJob"]
         {
             assert!(counts.contains_key(kind), "no `{kind}` took effect");
@@ -422,6 +500,6 @@ pub(crate) fn explore(seeds: Range<u64>) {
 pub(crate) fn replay_regressions() {
     for (name, seed, steps) in regressions::ALL {
         println!("{name}");
-        run(*seed, steps, true);
+        run(Setup::ThreeHosts, *seed, steps, true);
     }
 }

@@ -22,6 +22,7 @@ mod shares;
 mod simulator;
 mod standby;
 mod weight;
+mod witness;
 mod workloads;
 mod year;
 
@@ -152,7 +153,7 @@ fn secret_outlives_the_host_that_stored_it() {
 
 #[test]
 fn standby_takes_over_from_a_dead_host_and_keeps_the_volume() {
-    let faults = run_seeds("standby_deaths", standby::deaths, &[3, 5]);
+    let faults = run_seeds("standby_deaths", standby::deaths, &[3, 5, 10]);
     faults.require(&[("deaths", faults.deaths)]);
 }
 
@@ -170,7 +171,60 @@ fn volume_with_standbys_never_has_two_writers() {
 #[test]
 fn no_sequence_of_commands_and_faults_loses_a_confirmed_write() {
     let first = env_number("MUSTER_SIM_SEED").unwrap_or(1);
-    data::explore(first..first + env_number("MUSTER_SIM_SEEDS").unwrap_or(data::SEEDS));
+    data::explore(
+        data::Setup::ThreeHosts,
+        first..first + env_number("MUSTER_SIM_SEEDS").unwrap_or(data::SEEDS),
+    );
+}
+
+#[test]
+fn witness_lets_either_of_two_hosts_take_over() {
+    run_seeds("witness_power_cuts", witness::power_cuts, &[2]);
+}
+
+#[test]
+fn witness_keeps_writers_running_through_single_faults() {
+    run_seeds("witness_harmless_faults", witness::harmless_faults, &[2]);
+}
+
+#[test]
+fn witness_fences_a_host_whose_settings_differ() {
+    run_seeds("witness_changes_in_a_partition", witness::changes_in_a_partition, &[2]);
+}
+
+#[test]
+fn witness_tells_the_old_host_of_a_promotion() {
+    run_seeds("witness_promotion", witness::promotion, &[2]);
+}
+
+#[test]
+fn witness_may_be_wiped_or_restored() {
+    run_seeds("witness_restored_witness", witness::restored_witness, &[2]);
+}
+
+#[test]
+fn witness_with_stale_reads_is_not_trusted() {
+    run_seeds("witness_stale_reads", witness::stale_reads, &[2]);
+}
+
+#[test]
+fn witness_never_allows_two_writers() {
+    run_sampled(ALL_SEEDS, 2 * SEEDS, "witness_chaos", witness::chaos, &[2]);
+}
+
+#[test]
+#[should_panic(expected = "volume shop_data is written on")]
+fn witness_that_hides_writes_violates_the_invariant() {
+    run("witness_lying", witness::lying_witness, 1, 2);
+}
+
+#[test]
+fn witness_takeovers_only_lose_writes_since_the_last_copy() {
+    let first = env_number("MUSTER_SIM_SEED").unwrap_or(1);
+    data::explore(
+        data::Setup::Witness,
+        first..first + env_number("MUSTER_SIM_SEEDS").unwrap_or(data::SEEDS),
+    );
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use muster::logic::core::Event;
 use muster::logic::volumes::shares::explain;
-use muster::logic::volumes::standby::TAKEOVER_DELAY;
+use muster::logic::volumes::witness::FAST_TAKEOVER_DELAY;
 use muster::model::{Availability, Intent, Mount, MountSource, Revision};
 
 use crate::simulator::apps::{deployment, removed, shop, shop_name};
@@ -18,7 +18,7 @@ const SHARE: &str = "/mnt/nas/notes";
 const OBSERVATION_PERIOD: Duration = Duration::from_secs(100);
 
 /// An app with the writer `notes`, which is slow to stop, and `index`, which only reads.
-fn notes(run: &Run, tag: &str) -> Revision {
+pub(crate) fn notes(run: &Run, tag: &str) -> Revision {
     let mut app = shop(1, tag);
     let container = app.deployments[&"web".into()].container.clone();
     let hosts: BTreeSet<_> = run.world.hosts.iter().map(|host| host.id.clone()).collect();
@@ -67,9 +67,9 @@ pub(crate) fn failures(run: &mut Run) {
 
     let from = run.world.host_of("notes").expect("it runs");
     run.world.power_off(from);
-    run.world.run_for(TAKEOVER_DELAY / 2);
+    run.world.run_for(FAST_TAKEOVER_DELAY / 2);
     assert_eq!(run.world.host_of("notes"), None);
-    expect_reason(run, from, "failing over after 60 s");
+    expect_reason(run, from, "failing over after 20 s");
     run.expect_failover("notes", from);
     // Its new host cannot measure the silence any more, and still has to start it.
     let to = run.world.host_of("notes").expect("it runs");
@@ -82,7 +82,7 @@ pub(crate) fn failures(run: &mut Run) {
     let from = run.world.host_of("notes").expect("it runs");
     run.world.isolate(from);
     let took = run.expect_failover("notes", from);
-    assert!(took >= TAKEOVER_DELAY, "after {took:?}");
+    assert!(took >= FAST_TAKEOVER_DELAY, "after {took:?}");
     clear_faults(run);
     run.expect_settled("after a cut");
 
@@ -94,7 +94,7 @@ pub(crate) fn failures(run: &mut Run) {
     let from = run.world.host_of("index").expect("it runs");
     run.world.power_off(from);
     let took = run.expect_failover("index", from);
-    assert!(took < TAKEOVER_DELAY / 4, "a reader waited for {took:?}");
+    assert!(took < FAST_TAKEOVER_DELAY * 3 / 4, "a reader waited for {took:?}");
 }
 
 /// A service that tolerates a second copy is replaced while its agent hangs.
@@ -104,7 +104,7 @@ pub(crate) fn unfenced(run: &mut Run) {
     run.deploy(&app, "with a writer");
     let from = run.world.host_of("notes").expect("it runs");
     run.world.pause(from, OBSERVATION_PERIOD);
-    run.world.run_for(TAKEOVER_DELAY / 2);
+    run.world.run_for(FAST_TAKEOVER_DELAY);
 }
 
 /// With two hosts, the writer stays where it is until a user removes its host.

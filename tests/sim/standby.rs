@@ -6,16 +6,17 @@ use std::time::Duration;
 use muster::logic::core::{Event, StandbyEvent};
 use muster::logic::volumes::standby::TAKEOVER_DELAY;
 use muster::logic::volumes::standby::work::{Former, Order, work};
+use muster::logic::volumes::witness::FAST_TAKEOVER_DELAY;
 use muster::model::{Revision, StandbyCopy, StandbyRules, Takeover};
 
 use crate::simulator::apps::shop;
 use crate::simulator::run::Run;
 use crate::simulator::world::World;
 
-const VOLUME: &str = "shop_data";
+pub(crate) const VOLUME: &str = "shop_data";
 
 /// The shop, whose database has a copy on another host.
-fn shop_with_standby(auto: bool, tag: &str) -> Revision {
+pub(crate) fn shop_with_standby(auto: bool, tag: &str) -> Revision {
     let mut shop = shop(3, tag);
     let data = shop.volumes.get_mut("data").expect("it has one");
     data.standby = Some(StandbyRules { auto, ..StandbyRules::default() });
@@ -55,7 +56,7 @@ fn sync_standbys(world: &mut World) {
 const FAST_SYNC_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Runs for `time`, syncing every two seconds.
-fn advance(run: &mut Run, time: Duration) {
+pub(crate) fn advance(run: &mut Run, time: Duration) {
     advance_by(FAST_SYNC_INTERVAL, run, time);
 }
 
@@ -73,7 +74,7 @@ fn takeover(run: &Run) -> Option<Takeover> {
 }
 
 /// Begins with a copy of a volume, and returns the host that has it.
-fn setup(run: &mut Run, auto: bool) -> usize {
+pub(crate) fn setup(run: &mut Run, auto: bool) -> usize {
     run.deploy(&shop_with_standby(auto, "1"), "with a copy of its volume");
     advance(run, Duration::from_secs(20));
     run.world.host_of("db").expect("it runs")
@@ -87,7 +88,8 @@ pub(crate) fn deaths(run: &mut Run) {
         run.wait_millis(0, 5_000);
         run.world.power_off(from);
         let took = run.expect_failover("db", from);
-        assert!(took >= TAKEOVER_DELAY, "after {took:?}");
+        let delay = if run.n_hosts() < 10 { FAST_TAKEOVER_DELAY } else { TAKEOVER_DELAY };
+        assert!(took >= delay && took < delay + Duration::from_secs(5), "after {took:?}");
         let copied = takeover(run).expect("a copy has taken over").copied;
         assert!(copied.0 + 5 >= last.0, "{copied:?} is older than the last copy at {last:?}");
         let now = run.world.host_of("db");

@@ -22,7 +22,7 @@ use muster_logic::alerts::standbys::{Overdue, overdue, without_failover};
 use muster_logic::volumes::standby::{MEMBERS_MAX, MEMBERS_MIN};
 use muster_model::StoredName;
 use muster_runtime::supervisor::TaskState;
-use muster_views::whatif;
+use muster_views::{whatif, witness};
 
 /// Timeout per host. Detecting a hung Docker daemon takes 20 s.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(45);
@@ -44,12 +44,13 @@ impl Checks for Agent {
                 Finding::problem("address", found, "check `muster network address ls`")
             }));
         }
+        all.extend(cluster.core.query(|core| witness::findings(&core.view())).await?);
         for volume in cluster.core.query(|core| without_failover(&core.view())).await? {
             let found =
                 format!("volume `{volume}` has `failover: auto`, but no host can take over");
             let remedy = format!(
-                "use {MEMBERS_MIN} to {MEMBERS_MAX} hosts, including a second undrained host that can \
-                 run its services"
+                "use {MEMBERS_MIN} to {MEMBERS_MAX} hosts, or two with `muster volume protect --witness`, \
+                 including a second undrained host that can run its services"
             );
             all.push(Finding::warning("standby", found, remedy));
         }

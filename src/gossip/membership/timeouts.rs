@@ -55,8 +55,9 @@ impl Silence {
     pub(super) fn handle_tcp_probe(&mut self, now: Moment, answered: bool, alive: bool) {
         if answered {
             self.last_response = Some(now);
-        } else if alive {
-            self.last_response = None;
+        } else if alive && self.last_response.take().is_some() {
+            // The test may date from before the member returned. Until one succeeds, nothing could take over from it.
+            self.next_tcp_probe = now;
         }
     }
 

@@ -8,7 +8,7 @@ use super::freeze::{Freeze, freeze};
 use super::handover::hold_outdated;
 use super::prepare::{ReplicaBuilder, desired, known_apps};
 use super::shares::hold_writers;
-use super::{Core, Effect, Event, Now};
+use super::{Core, Effect, Event, Now, StandbyEvent};
 use crate::host::KnownApp;
 use crate::membership::coordinator::coordinator;
 use crate::network::endpoints::network_intent;
@@ -92,9 +92,9 @@ impl Core {
             | Event::Provider(_)
             | Event::Stored(_)
             | Event::BackedUp(_)
-            | Event::Standby(_)
             | Event::Promoted(..)
             | Event::Provided(..) => true,
+            Event::Standby(event) => !matches!(**event, StandbyEvent::Witnessed(..)),
             Event::Frozen(volumes) => *volumes != self.frozen,
             Event::Paused(volumes) => *volumes != self.paused,
             Event::Provides(program) => *program != self.provides,
@@ -257,8 +257,9 @@ impl Core {
         freeze(&mut desired, &view, machine.seen(), &frozen);
         hold_outdated(&mut desired, &view);
         let writers = hold_writers(&mut desired, &view, machine);
-        let around = (&view, &self.membership, settled);
-        let voters = self.fence.apply(now.moment, around, machine.seen(), &mut desired);
+        let around = (&view, &self.membership, &self.watched.leases, settled);
+        let witness = self.watched.leases.report(&self.state, &self.membership);
+        let (voters, fenced) = self.fence.apply(now.moment, around, machine.seen(), &mut desired);
         let kept_out = desired.iter().filter(|item| item.kept_out.is_some());
         self.fence.fenced = kept_out.map(|item| item.assignment.replica.clone()).collect();
         let mut spared = None;
@@ -302,6 +303,7 @@ impl Core {
             self.write_statuses(statuses, out);
             self.update_standbys(out, |report| {
                 (report.voters, report.writers) = (voters, writers);
+                (report.fenced, report.witness) = (fenced, witness);
                 if let Some(spared) = spared {
                     report.spared = spared;
                 }

@@ -3,7 +3,8 @@
 //! be two writers.
 //!
 //! After a start of the agent, such services wait until more than half of the members have answered. If another host
-//! can take over by itself, they also stop without contact to as many, long before this happens.
+//! can take over by itself, they also stop without contact to as many, before this happens. With two hosts, a lease
+//! on the [witness](crate::volumes::witness) counts as contact.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,21 +15,42 @@ use crate::host::operation::Observation;
 use crate::membership::Membership;
 use crate::view::ClusterView;
 use crate::volumes::moves::planned;
-use crate::volumes::standby::{Group, MEMBERS_MAX, MEMBERS_MIN, groups, takeover_host, writes};
-use muster_model::{ContainerState, Held, Hold, HostId, Moment, ReplicaId};
+use crate::volumes::planned_data;
+use crate::volumes::shares::FAST_MEMBERS_MAX;
+use crate::volumes::standby::{MEMBERS_MAX, MEMBERS_MIN, groups, takeover_host, written_groups};
+use crate::volumes::witness::{Leases, peer_of};
+use muster_model::{ContainerState, Held, Hold, HostId, Liveness, Moment, ReplicaId};
 
-/// How long services may write without contact to a majority.
-const ISOLATION_TIMEOUT: Duration = Duration::from_secs(30);
-/// The same after the start of an agent, which may have been off for a while.
-const STARTUP_ISOLATION_TIMEOUT: Duration = Duration::from_secs(10);
-/// Seconds for services to stop. Together with [`ISOLATION_TIMEOUT`], this is less than a copy waits before it takes
-/// over.
-const STOP_TIMEOUT_SECS: u32 = 10;
-/// Time after which services are killed if they are still stopping. Hooks or an earlier stop may allow them much
-/// longer.
-const KILL_TIMEOUT: Duration = Duration::from_secs(15);
-/// A member that has not answered for this long may be out of reach.
-const CONTACT_TIMEOUT: Duration = Duration::from_secs(15);
+/// When services stop without contact. Even with a restart of the agent in between, they are gone before a takeover.
+struct Timeouts {
+    /// How long they may write.
+    isolation: Duration,
+    /// The same after the start of an agent, which may have been off for a while.
+    startup: Duration,
+    /// Seconds for them to stop.
+    stop_secs: u32,
+    /// Time after which they are killed if they are still stopping. Hooks or an earlier stop may allow them much longer.
+    kill: Duration,
+    /// A member that has not answered for this long may be out of reach.
+    contact: Duration,
+}
+
+/// For a takeover after 60 s.
+const SLOW: Timeouts = Timeouts {
+    isolation: Duration::from_secs(30),
+    startup: Duration::from_secs(10),
+    stop_secs: 10,
+    kill: Duration::from_secs(15),
+    contact: Duration::from_secs(15),
+};
+/// For a takeover after 20 s.
+const FAST: Timeouts = Timeouts {
+    isolation: Duration::from_secs(8),
+    startup: Duration::from_secs(6),
+    stop_secs: 4,
+    kill: Duration::from_secs(5),
+    contact: Duration::from_secs(5),
+};
 /// How long there must be contact before services write again, so that a takeover would be known.
 const STABLE_CONTACT_PERIOD: Duration = Duration::from_secs(5);
 /// How long former members still count, as others may not know of the change.
@@ -50,6 +72,12 @@ pub(super) struct Fence {
     members: BTreeSet<HostId>,
     /// Earlier sets of members, and when they were replaced.
     former: Vec<(Moment, BTreeSet<HostId>)>,
+    /// The host that may take over through a witness.
+    peer: Option<HostId>,
+    /// When this host last renewed its lease there.
+    renewed: Option<Moment>,
+    /// Volumes that no longer fail over by themselves, and since when other hosts could learn this.
+    retiring: (BTreeSet<String>, Moment),
     /// Time of the next check.
     next_check: Option<Moment>,
     /// Replicas that may not start, because another host may write to their data.
@@ -78,19 +106,28 @@ impl Fence {
         self.next_check
     }
 
-    /// Stops replicas that may not write. Returns the members to report, whose majority can decide on a takeover.
+    /// Stops replicas that may not write. Returns what to report: the members whose majority can decide on a takeover,
+    /// and the volumes that they may take over.
     pub(super) fn apply(
         &mut self,
         now: Moment,
-        (view, membership, settled): (&ClusterView<'_>, &Membership, bool),
+        (view, membership, leases, settled): (&ClusterView<'_>, &Membership, &Leases, bool),
         seen: &Observation,
         desired: &mut [Desired<'_>],
-    ) -> BTreeSet<HostId> {
+    ) -> (BTreeSet<HostId>, Option<BTreeSet<String>>) {
+        let peer = peer_of(view.state, view.me);
+        (self.peer, self.renewed, self.next_check) = (peer.cloned(), leases.renewed, None);
+        let volumes = self.fenced_volumes(now, view, membership);
+        let absent = peer.filter(|peer| membership.liveness(peer) == Liveness::Dead);
+        let unannounced =
+            absent.map(|peer| leases.unannounced(view.state, peer)).unwrap_or_default();
         let guards: Vec<Option<Guard>> =
-            desired.iter().map(|item| guard(view, seen, item)).collect();
-        self.next_check = None;
-        if guards.iter().all(Option::is_none) {
-            return BTreeSet::new();
+            desired.iter().map(|item| guard(view, seen, item, &volumes)).collect();
+        // A host with copies tracks its contact in advance, so that a takeover need not wait for it.
+        let has_copies = view.state.standbys_of(view.me).is_some_and(|own| !own.copies.is_empty());
+        if guards.iter().all(Option::is_none) && volumes.is_empty() && peer.is_none() && !has_copies
+        {
+            return (BTreeSet::new(), None);
         }
         self.update_members(now, view, membership);
         let runs = |item: &Desired<'_>| {
@@ -104,7 +141,7 @@ impl Fence {
         self.evaluate(now, membership, settled, any_runs);
         // In other clusters, a copy only takes over on request.
         let counts = |set: &BTreeSet<HostId>| (MEMBERS_MIN..=MEMBERS_MAX).contains(&set.len());
-        let may_lose = self.member_sets().any(counts);
+        let may_lose = self.member_sets().any(counts) || peer.is_some();
         for (item, guard) in desired.iter_mut().zip(&guards) {
             let Some(guard) = guard else { continue };
             let is_auto = guard.is_auto && may_lose;
@@ -113,31 +150,48 @@ impl Fence {
                 // The next plan removes it from this host.
                 item.undecided = false;
                 "another host has taken over its volume"
+            } else if !runs(item)
+                && unannounced.iter().any(|volume| mounts(view, item, |name| name == *volume))
+            {
+                "waiting for the witness to record the takeover"
             } else if self.is_open || self.was_open && !is_auto || may_go_on {
                 continue;
-            } else if guard.is_shared && self.quorum_since.is_some() {
-                "checking that no other host has taken over"
-            } else if guard.is_shared {
-                "waiting for contact with more than half of the hosts, as another one may write to its \
-                 files; bring them back, or remove lost ones with `muster node rm --force`"
-            } else if self.quorum_since.is_some() {
-                "checking that no other host has taken over its volume"
             } else {
-                "waiting for contact with more than half of the hosts: one may have taken over its \
-                 volume"
+                self.reason(guard)
             };
-            item.keep_stopped(Some(STOP_TIMEOUT_SECS));
+            item.keep_stopped(Some(self.timeouts().stop_secs));
             item.kept_out = Some(reason);
             if runs(item) {
                 // It also has to stop if two plans disagree about it.
                 item.undecided = false;
-                if is_auto && now >= self.quorum_deadline(now, membership) + KILL_TIMEOUT {
+                if is_auto && self.is_overdue(now, membership, self.timeouts().kill) {
                     item.hold = Some(Hold { state: Held::Killed, timeout: None });
                 }
             }
         }
         let is_auto = guards.iter().flatten().any(|guard| guard.is_auto);
-        if is_auto && counts(&self.members) { self.members.clone() } else { BTreeSet::new() }
+        let voters = (is_auto && counts(&self.members)).then(|| self.members.clone());
+        (voters.unwrap_or_default(), Some(volumes))
+    }
+
+    /// Returns why a replica may not write without contact.
+    fn reason(&self, guard: &Guard) -> &'static str {
+        match (self.quorum_since.is_some(), guard.is_shared) {
+            (true, true) => "checking that no other host has taken over",
+            (true, false) => "checking that no other host has taken over its volume",
+            (false, _) if self.peer.is_some() => {
+                "waiting for the other host, which may have taken over: the witness is unreachable or \
+                 grants no lease"
+            }
+            (false, true) => {
+                "waiting for contact with more than half of the hosts, as another one may write to its \
+                 files; bring them back, or remove lost ones with `muster node rm --force`"
+            }
+            (false, false) => {
+                "waiting for contact with more than half of the hosts: one may have taken over its \
+                 volume"
+            }
+        }
     }
 
     /// Updates the members that can decide on a takeover.
@@ -161,31 +215,76 @@ impl Fence {
         self.former.iter().map(|(_, former)| former).chain([&self.members])
     }
 
-    /// Returns when a majority of all sets last answered.
-    fn last_contact(&self, now: Moment, membership: &Membership) -> Option<Moment> {
-        let mut others = self.member_sets().filter(|set| set.len() > 1);
-        others.try_fold(now, |oldest, set| Some(oldest.min(membership.last_majority(set)?)))
+    fn timeouts(&self) -> &'static Timeouts {
+        let is_small = self.member_sets().any(|set| set.len() <= FAST_MEMBERS_MAX);
+        if is_small || self.peer.is_some() { &FAST } else { &SLOW }
+    }
+
+    /// Returns the volumes that other hosts may take over by themselves. One whose rules have changed is included
+    /// until those hosts have had the time to learn this.
+    fn fenced_volumes(
+        &mut self,
+        now: Moment,
+        view: &ClusterView<'_>,
+        membership: &Membership,
+    ) -> BTreeSet<String> {
+        let here =
+            view.plans.values().filter(|plan| plan.pins.values().any(|host| host == view.me));
+        let all = here.filter_map(|plan| view.state.winner(&plan.app)).flat_map(groups);
+        let auto = all.filter(|group| group.rules.auto);
+        let mut volumes: BTreeSet<String> =
+            auto.flat_map(|group| group.volumes.into_keys()).collect();
+        let reported = view.state.standbys_of(view.me).and_then(|own| own.fenced.as_ref());
+        let former = reported.map(|reported| reported - &volumes).unwrap_or_default();
+        let last = self.last_contact(now, membership, None);
+        let is_there = last.is_some_and(|last| now.since(last) < self.timeouts().contact);
+        if !is_there || self.retiring.0 != former {
+            self.retiring = (former.clone(), now);
+        }
+        if last < Some(self.retiring.1 + STABLE_CONTACT_PERIOD) {
+            volumes.extend(former);
+        }
+        volumes
+    }
+
+    /// Returns when a majority of all sets and the peer last answered. A renewed lease counts as the peer's answer.
+    fn last_contact(
+        &self,
+        now: Moment,
+        membership: &Membership,
+        renewed: Option<Moment>,
+    ) -> Option<Moment> {
+        let answered =
+            |peer: &HostId| membership.members().get(peer).and_then(|member| member.answered);
+        let peer = self.peer.as_ref().map_or(Some(now), |peer| answered(peer).max(renewed))?;
+        let covered = if self.peer.is_some() { 2 } else { 1 };
+        let mut others = self.member_sets().filter(|set| set.len() > covered);
+        others.try_fold(peer, |oldest, set| Some(oldest.min(membership.last_majority(set)?)))
     }
 
     /// Returns true if services that are running have to stop.
     fn has_lost_quorum(&self, now: Moment, membership: &Membership) -> bool {
-        now >= self.quorum_deadline(now, membership)
+        self.is_overdue(now, membership, Duration::ZERO)
     }
 
-    /// Returns when they have to stop without further contact.
-    fn quorum_deadline(&self, now: Moment, membership: &Membership) -> Moment {
-        let last = self.last_contact(now, membership);
-        let until = last.map(|last| last + ISOLATION_TIMEOUT).unwrap_or_default();
-        until.max(self.started + STARTUP_ISOLATION_TIMEOUT)
+    /// Returns true if they should have stopped this long ago. An agent that has had no contact allows no such time,
+    /// since its predecessor may have used it up.
+    fn is_overdue(&self, now: Moment, membership: &Membership, by: Duration) -> bool {
+        let Timeouts { isolation, startup, .. } = *self.timeouts();
+        let last = self.last_contact(now, membership, self.renewed);
+        now >= last.map_or(self.started + startup, |last| last + isolation + by)
     }
 
     fn evaluate(&mut self, now: Moment, membership: &Membership, settled: bool, any_runs: bool) {
-        let last = self.last_contact(now, membership);
-        let is_there = last.is_some_and(|last| now.since(last) < CONTACT_TIMEOUT);
+        let last = self.last_contact(now, membership, self.renewed);
+        let is_there = last.is_some_and(|last| now.since(last) < self.timeouts().contact);
         self.quorum_since = self.quorum_since.filter(|_| is_there).or(is_there.then_some(now));
         let is_alone = self.members.len() == 1;
-        let is_steady =
-            self.quorum_since.is_some_and(|since| now.since(since) >= STABLE_CONTACT_PERIOD);
+        // A single burst of answers does not show that the state was exchanged.
+        let is_steady = self.quorum_since.is_some_and(|since| {
+            now.since(since) >= STABLE_CONTACT_PERIOD
+                && last >= Some(since + STABLE_CONTACT_PERIOD / 2)
+        });
         self.is_open = match self.is_open {
             true => !self.has_lost_quorum(now, membership),
             false => settled && (is_alone || is_steady),
@@ -196,24 +295,47 @@ impl Fence {
         });
         // A container that survived the agent shows that the host was not off.
         self.was_open |= self.is_open || any_runs || settled && was_there;
-        let lost = last.filter(|_| self.is_open).map(|last| last + ISOLATION_TIMEOUT);
+        let lost = last.filter(|_| self.is_open).map(|last| last + self.timeouts().isolation);
         self.next_check = Some(lost.unwrap_or_default().max(now + POLL_INTERVAL));
     }
 }
 
 fn has_contact(now: Moment, membership: &Membership, members: &BTreeSet<HostId>) -> bool {
-    membership.last_majority(members).is_some_and(|last| now.since(last) < CONTACT_TIMEOUT)
+    membership.last_majority(members).is_some_and(|last| now.since(last) < SLOW.contact)
+}
+
+/// Returns true if a replica mounts local data with a matching name.
+fn mounts(view: &ClusterView<'_>, item: &Desired<'_>, matches: impl Fn(&String) -> bool) -> bool {
+    let revision = view.state.revision(&item.assignment.replica.app, &item.assignment.revision);
+    revision.is_some_and(|own| {
+        planned_data(view, (own, &item.deployment), &item.assignment.replica.service)
+            .iter()
+            .any(|data| matches(&data.name))
+    })
 }
 
 /// Returns what is known about the data that a replica writes to, if another host could take it over.
-fn guard(view: &ClusterView<'_>, seen: &Observation, item: &Desired<'_>) -> Option<Guard> {
+fn guard(
+    view: &ClusterView<'_>,
+    seen: &Observation,
+    item: &Desired<'_>,
+    fenced: &BTreeSet<String>,
+) -> Option<Guard> {
     if writer(view, seen, item).is_some_and(|writer| writer.is_movable) {
         return Some(Guard { is_auto: true, is_elsewhere: false, is_shared: true });
     }
     let app = &item.assignment.replica.app;
-    let revision = view.state.revision(app, &item.assignment.revision)?;
-    let written = |group: &Group| writes(revision, &item.deployment, group);
-    let groups = groups(revision).into_iter().filter(written);
+    let written = written_groups(view, item.assignment, &item.deployment);
+    // The replica may belong to an app without these rules, or they may have just been removed.
+    let is_unlisted = |name: &String| {
+        let own = view.state.revision(app, &item.assignment.revision).into_iter();
+        fenced.contains(name) && !own.flat_map(groups).any(|group| group.volumes.contains_key(name))
+    };
+    let unlisted = (!fenced.is_empty() && mounts(view, item, is_unlisted)).then_some(Guard {
+        is_auto: true,
+        is_elsewhere: false,
+        is_shared: false,
+    });
     // A move waits for the runs of jobs, so they have to finish here.
     let is_run =
         view.plans.get(app).is_some_and(|plan| plan.run(&item.assignment.replica).is_some());
@@ -221,12 +343,14 @@ fn guard(view: &ClusterView<'_>, seen: &Observation, item: &Desired<'_>) -> Opti
         is_run
             && planned(view, app).iter().any(|one| one.spec.name == *volume && one.from == *view.me)
     };
-    groups.fold(None, |known: Option<Guard>, group| {
+    written.into_iter().fold(unlisted, |known: Option<Guard>, group| {
         let volumes = group.volumes.keys().filter(|volume| !is_awaited(volume));
         let mut places = volumes.filter_map(|volume| takeover_host(view, app, volume));
         let is_elsewhere = places.any(|host| host != view.me);
         Some(Guard {
-            is_auto: group.rules.auto || known.is_some_and(|known| known.is_auto),
+            is_auto: group.rules.auto
+                || group.volumes.keys().any(|volume| fenced.contains(volume))
+                || known.is_some_and(|known| known.is_auto),
             is_elsewhere: is_elsewhere || known.is_some_and(|known| known.is_elsewhere),
             is_shared: false,
         })

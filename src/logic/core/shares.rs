@@ -9,7 +9,7 @@ use crate::host::{Desired, HostMachine};
 use crate::plan::targets::spec_of;
 use crate::view::ClusterView;
 use crate::volumes::shares::{SingleWriter, holder, host_path, time_until_fenced, writer_of};
-use crate::volumes::standby::{groups, writes};
+use crate::volumes::standby::written_groups;
 use muster_model::{ContainerState, Generation, Liveness, Moment, ReplicaId, RestartPolicy};
 
 /// Returns what only this replica may write to, unless it has ended for good.
@@ -26,7 +26,7 @@ pub(super) fn writer(
         && item.deployment.is_one_shot()
         && states(seen, item).any(|state| state.exit_code() == Some(0));
     // Standby copies decide where such a service continues.
-    let has_copies = groups(revision).iter().any(|group| writes(revision, &item.deployment, group));
+    let has_copies = !written_groups(view, item.assignment, &item.deployment).is_empty();
     (!item.assignment.is_over() && !has_completed && !has_copies).then_some(writer)
 }
 
@@ -70,7 +70,7 @@ impl Core {
     ///
     /// # Errors
     ///
-    /// If the replica uses a file server and may no longer start, for example after a slow download of its image.
+    /// If the replica uses a file server or is fenced, and may no longer start, for example after a slow pull.
     pub fn shares_of(
         &self,
         replica: &ReplicaId,
@@ -90,7 +90,9 @@ impl Core {
         let known: BTreeSet<&String> =
             deployments.flat_map(|(_, one)| one.placement.shared.keys()).collect();
         let is_writer = state.standbys_of(&self.me).is_some_and(|r| r.writers.contains(replica));
-        if known.is_empty() && !is_writer {
+        let has_copies = state.standbys_of(&self.me).is_some_and(|own| own.fenced.is_some());
+        let is_fenced = has_copies && self.fence.fenced.contains(replica);
+        if known.is_empty() && !is_writer && !is_fenced {
             return Ok(BTreeSet::new());
         }
         let Some((revision, deployment)) =

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use super::{Core, Effect};
 use crate::volumes::handover::taken_over_by;
-use muster_model::{Fact, HostId, HostStandbys, Moment, RecordKey, StandbyCopy};
+use crate::volumes::witness::Round;
+use muster_model::{Fact, HostId, HostStandbys, Lease, Liveness, Moment, RecordKey, StandbyCopy};
 
 /// How long a request to continue from a copy is valid. The coordinator may have to wait for another one.
 const PROMOTION_TTL: Duration = Duration::from_secs(10);
@@ -23,12 +24,43 @@ pub enum StandbyEvent {
     HandedOver(String, HostId),
     /// It has received all of a volume that moves here.
     Arrived(String),
+    /// A round on the witness has ended with the peer's lease, or with an error.
+    Witnessed(Round, Result<Option<Lease>, String>),
 }
 
 impl Core {
+    /// Returns the next round on the witness, if there is one. Report each with [`StandbyEvent::Witnessed`] before
+    /// asking for the next.
+    pub fn witness_round(&self, nonce: u64) -> Option<Round> {
+        self.watched.leases.next_round(self.last, (&self.me, &self.state, &self.membership), nonce)
+    }
+
+    fn finish_round(
+        &mut self,
+        round: Round,
+        result: Result<Option<Lease>, String>,
+        out: &mut Vec<Effect>,
+    ) {
+        let Self { me, state, membership, watched, .. } = self;
+        if round
+            .lease
+            .peer
+            .as_ref()
+            .is_some_and(|peer| membership.liveness(peer) != Liveness::Alive)
+        {
+            self.derived_from = None;
+        }
+        watched.leases.finish_round(self.last, (&*me, &*state, &*membership), round, result);
+        let witness = watched.leases.report(state, membership);
+        if !state.is_removed(me) {
+            self.update_standbys(out, |report| report.witness = witness);
+        }
+    }
+
     pub(super) fn handle_standby(&mut self, event: StandbyEvent, out: &mut Vec<Effect>) {
         let mut report = self.state.standbys_of(&self.me).cloned().unwrap_or_default();
         match event {
+            StandbyEvent::Witnessed(round, result) => return self.finish_round(round, result, out),
             StandbyEvent::Copied(name, copy) => _ = report.copies.insert(name, copy),
             StandbyEvent::Removed(name) => _ = report.copies.remove(&name),
             StandbyEvent::TookOver(volumes, number) => {
@@ -81,10 +113,9 @@ impl Core {
     /// host may take over.
     pub(super) fn watch_standbys(&mut self, now: Moment) {
         self.promoted.retain(|_, (_, until)| *until > now);
-        let hosts = self
-            .state
-            .standbys()
-            .filter(|(_, report)| !report.voters.is_empty() || !report.writers.is_empty());
+        let hosts = self.state.standbys().filter(|(_, report)| {
+            !report.voters.is_empty() || !report.writers.is_empty() || report.witness.is_some()
+        });
         self.membership.watch(hosts.map(|(host, _)| host.clone()).collect());
     }
 }

@@ -39,7 +39,7 @@ impl Core {
     pub(super) fn track_moves(&mut self, now: Moment) {
         let before = std::mem::take(&mut self.watched);
         let (ready, engine_away) = (before.ready, before.engine_away);
-        let mut after = Watched { ready, engine_away, ..Watched::default() };
+        let mut after = Watched { ready, engine_away, leases: before.leases, ..Watched::default() };
         for plan in self.state.plans() {
             for (new, _) in plan.moves() {
                 let key = (new.replica.clone(), new.generation);

@@ -7,7 +7,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::standby::{MEMBERS_MAX, MEMBERS_MIN, TAKEOVER_DELAY};
+use super::standby::{Group, MEMBERS_MAX, MEMBERS_MIN, TAKEOVER_DELAY};
+use super::witness::{FAST_TAKEOVER_DELAY, RENEWAL_INTERVAL, current_report, peer_of, report_of};
 use crate::plan::targets::Target;
 use crate::view::ClusterView;
 use muster_model::{
@@ -15,6 +16,8 @@ use muster_model::{
     ReplicaId, Replicas, Revision, SealedRevision, TemplateValues, clean_path,
 };
 
+/// Most members of a cluster with fast takeovers. In a larger one, probing a majority takes too long.
+pub(crate) const FAST_MEMBERS_MAX: usize = 9;
 /// A kernel that answered this recently counts as up: two intervals between tests of a dead host.
 const KERNEL_ALIVE_WINDOW: Duration = Duration::from_secs(3);
 
@@ -150,14 +153,54 @@ pub fn writers_on(view: &ClusterView<'_>, host: &HostId) -> Vec<(ReplicaId, Stri
 pub fn time_until_fenced(view: &ClusterView<'_>, host: &HostId) -> Option<Duration> {
     let voters = &view.state.standbys_of(host)?.voters;
     if !(MEMBERS_MIN..=MEMBERS_MAX).contains(&voters.len()) {
-        return None;
+        return time_until_expired(view, host);
     }
     // A voter counts once this host has been in contact with it for as long. Until then, the lost host may have
     // reached that voter while this one was cut off.
     let mut present: Vec<_> = voters.iter().filter_map(|voter| view.present_for(voter)).collect();
     present.sort_unstable_by(|a, b| b.cmp(a));
     let present = *present.get(voters.len() / 2)?;
-    Some(TAKEOVER_DELAY.saturating_sub(view.lost_for(host)?.min(present)))
+    Some(takeover_delay(view, host).saturating_sub(view.lost_for(host)?.min(present)))
+}
+
+/// Returns the time until the witness lets the peer of a silent host take over, or `None` if it cannot.
+fn time_until_expired(view: &ClusterView<'_>, host: &HostId) -> Option<Duration> {
+    let theirs = report_of(view.state, host)?;
+    report_of(view.state, &theirs.peer)
+        .filter(|own| own.id == theirs.id && own.peer == *host && own.problem.is_none())?;
+    view.present_for(&theirs.peer)?;
+    if let Some(silence) = view.assumed_outage(host) {
+        return Some(FAST_TAKEOVER_DELAY.saturating_sub(silence));
+    }
+    let (now, leases) = view.leases().filter(|_| theirs.peer == *view.me)?;
+    let silence = view.lost_for(host)?.min(leases.unchanged_for(now)?);
+    let least = if leases.is_claimed { Duration::ZERO } else { RENEWAL_INTERVAL };
+    Some(FAST_TAKEOVER_DELAY.saturating_sub(silence).max(least))
+}
+
+/// Returns how long a host has to be silent before another one takes over.
+pub fn takeover_delay(view: &ClusterView<'_>, host: &HostId) -> Duration {
+    let is_fast = current_report(view.state, host)
+        .is_some_and(|own| own.fenced.is_some() && own.voters.len() <= FAST_MEMBERS_MAX);
+    if is_fast { FAST_TAKEOVER_DELAY } else { TAKEOVER_DELAY }
+}
+
+/// Returns true if a group may fail over by itself. Its host has to know this: the rules may have changed since it was
+/// cut off.
+pub fn fails_over(view: &ClusterView<'_>, group: &Group, host: &HostId) -> bool {
+    group.rules.auto
+        && current_report(view.state, host).is_none_or(|own| match &own.fenced {
+            Some(fenced) => group.volumes.keys().all(|volume| fenced.contains(volume)),
+            None => own.witness.is_none(),
+        })
+}
+
+/// Returns true if a silent host keeps renewing its lease, so that only the connection to it has failed.
+pub fn is_only_cut_off(view: &ClusterView<'_>, host: &HostId) -> bool {
+    let leases = view.leases().filter(|_| peer_of(view.state, view.me) == Some(host));
+    let age = leases.and_then(|(now, leases)| leases.unchanged_for(now));
+    let window = 2 * RENEWAL_INTERVAL;
+    age.zip(view.lost_for(host)).is_some_and(|(age, lost)| age < window && lost > age + window)
 }
 
 /// Returns true if the kernel of a dead host still answers, so that its containers may be running.
@@ -190,7 +233,12 @@ pub fn explain(view: &ClusterView<'_>, assignment: &Assignment) -> Option<String
         ));
     }
     let next = match time_until_fenced(view, host).filter(|_| is_fenced(view, host, replica)) {
-        Some(_) => format!("failing over after {} s of silence", TAKEOVER_DELAY.as_secs()),
+        _ if is_only_cut_off(view, host) => {
+            "it still reaches the witness, so repair the network".to_owned()
+        }
+        Some(_) => {
+            format!("failing over after {} s of silence", takeover_delay(view, host).as_secs())
+        }
         None => format!("bring it back, or power it off and run `muster node rm --force {name}`"),
     };
     Some(format!("`{name}` is not responding and may still write to `{data}`; {next}"))

@@ -52,6 +52,49 @@ pub struct HostStandbys {
     /// Volumes that have moved away, each with the host that got its last changes.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub handed_over: BTreeMap<String, HostId>,
+    /// The volumes whose writers it stops when it is cut off. `None` on older hosts, which also take longer to do so.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fenced: Option<BTreeSet<String>>,
+    /// How it uses the witness, in a cluster of two hosts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub witness: Option<WitnessReport>,
+}
+
+/// A host's announcement that it may take over from its peer through a witness.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WitnessReport {
+    /// Id of the witness.
+    pub id: String,
+    /// The other host.
+    pub peer: HostId,
+    /// Why it cannot use the witness at the moment.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub problem: Option<WitnessProblem>,
+}
+
+/// Why a host cannot use the witness.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum WitnessProblem {
+    /// Reads or writes fail with this error.
+    Unreachable(String),
+    /// The peer's lease is missing, or stays the same although the peer renews it.
+    NoPeerLease,
+}
+
+/// A host's file on the witness. Contains no times, and names of data only as hashes.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Lease {
+    /// A random number that changes with each renewal.
+    pub nonce: u64,
+    /// The host that may take over once the renewals stop.
+    pub peer: Option<HostId>,
+    /// Whether this host is taking over, so that the peer may not write.
+    pub claim: bool,
+    /// Numbers of takeovers by volume. The peer may only write if it knows them.
+    pub takeovers: BTreeMap<u64, u64>,
+    /// This host's [`HostStandbys::writers`].
+    pub writers: BTreeSet<u64>,
 }
 
 /// A copy of volumes that belong together, from one moment.

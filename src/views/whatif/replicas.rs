@@ -6,9 +6,12 @@ use super::outage::{Outage, minor, severe};
 use muster_api::{Impact, ImpactKind};
 use muster_logic::placement::spare_images::is_local;
 use muster_logic::plan::targets::deployment_of;
-use muster_logic::volumes::shares::writer_of;
-use muster_logic::volumes::standby::{MEMBERS_MAX, MEMBERS_MIN, TAKEOVER_DELAY, groups, writes};
+use muster_logic::volumes::shares::{takeover_delay, writer_of};
+use muster_logic::volumes::standby::{MEMBERS_MAX, MEMBERS_MIN, groups, writes};
+use muster_logic::volumes::witness::{ID_LABEL, label, peer_of, report_of};
 use muster_model::{Assignment, Filter, Liveness, ReplicaId, Replicas, Waiting, normal_reference};
+
+const WITNESS_REMEDY: &str = "automatic failover needs a working witness; check `muster doctor`";
 
 pub(super) fn impacts(outage: &Outage<'_>) -> BTreeMap<ReplicaId, Impact> {
     let plan = outage.before;
@@ -27,30 +30,34 @@ pub(super) fn impacts(outage: &Outage<'_>) -> BTreeMap<ReplicaId, Impact> {
     running.filter_map(|one| Some((one.replica.clone(), impact(one)?))).collect()
 }
 
-/// Returns the impact on a writer on a surviving host, which stops it if it loses the majority.
+/// Returns the impact on a writer on a surviving host, which stops it if it loses the majority or its lease.
 fn fenced(outage: &Outage<'_>, one: &Assignment) -> Option<Impact> {
     let Outage { view, host, revision, before, .. } = *outage;
-    let report = view.state.standbys_of(&one.host).filter(|report| {
-        report.voters.contains(host) && view.liveness(&one.host) != Liveness::Dead
-    })?;
-    let n_left = report
+    let report =
+        view.state.standbys_of(&one.host).filter(|_| view.liveness(&one.host) != Liveness::Dead)?;
+    let left = report
         .voters
         .iter()
-        .filter(|voter| *voter != host && view.liveness(voter) == Liveness::Alive)
-        .count();
-    if n_left * 2 > report.voters.len() {
+        .filter(|voter| *voter != host && view.liveness(voter) == Liveness::Alive);
+    let (cause, remedy) = if report.voters.contains(host) && left.count() * 2 <= report.voters.len()
+    {
+        (
+            "too few hosts are left for a majority",
+            "bring back the hosts that are down, or remove them with `muster node rm`",
+        )
+    } else if peer_of(view.state, &one.host) == Some(host)
+        && report_of(view.state, &one.host).is_some_and(|own| own.problem.is_some())
+    {
+        ("it cannot use the witness", WITNESS_REMEDY)
+    } else {
         return None;
-    }
+    };
     let deployment = deployment_of(view.state, before, one)?;
     let is_writer = report.writers.contains(&one.replica)
         || groups(revision)
             .iter()
             .any(|group| group.rules.auto && writes(revision, deployment, group));
-    let detail = format!(
-        "`{}` stops it, because too few hosts are left for a majority",
-        view.host_name(&one.host)
-    );
-    let remedy = "bring back the hosts that are down, or remove them with `muster node rm`";
+    let detail = format!("`{}` stops it, because {cause}", view.host_name(&one.host));
     is_writer.then(|| severe(ImpactKind::Wait, &one.replica, detail, remedy))
 }
 
@@ -117,8 +124,11 @@ fn moved(outage: &Outage<'_>, next: &Assignment) -> Impact {
         || groups(outage.revision)
             .iter()
             .any(|group| group.services.contains(outage.revision.leader(&replica.service)));
-    let delay =
-        if is_fenced { format!(", after {} s", TAKEOVER_DELAY.as_secs()) } else { String::new() };
+    let delay = if is_fenced {
+        format!(", after {} s", takeover_delay(outage.view, outage.host).as_secs())
+    } else {
+        String::new()
+    };
     let detail = format!("to `{to}`{delay}");
     Impact { to: Some(to), ..minor(ImpactKind::Move, replica, detail) }
 }
@@ -155,9 +165,15 @@ fn dependents(outage: &Outage<'_>, replica: &ReplicaId) -> String {
 }
 
 fn data_remedy(outage: &Outage<'_>, replica: &ReplicaId, data: &str) -> String {
-    let quorum = format!(
-        "automatic failover needs {MEMBERS_MIN} to {MEMBERS_MAX} hosts, of which a majority survives"
-    );
+    let quorum = match (outage.view.hosts.len(), label(outage.view.state, ID_LABEL)) {
+        (2, Some(_)) => WITNESS_REMEDY.to_owned(),
+        (2, None) => {
+            "automatic failover needs a third host, or `muster volume protect --witness`".to_owned()
+        }
+        _ => format!(
+            "automatic failover needs {MEMBERS_MIN} to {MEMBERS_MAX} hosts, of which a majority survives"
+        ),
+    };
     if let Some(writer) = writer_of(outage.revision, replica).filter(|writer| writer.data == data) {
         return if writer.is_movable {
             quorum
@@ -166,21 +182,13 @@ fn data_remedy(outage: &Outage<'_>, replica: &ReplicaId, data: &str) -> String {
         };
     }
     let Some(group) = outage.group(data) else {
-        let is_plain = outage
-            .revision
-            .volumes
-            .values()
-            .any(|spec| spec.name == data && !spec.external && spec.bound_path().is_none());
-        return match is_plain {
-            true => "give its volumes `x-standby: {failover: auto}`, and run `muster up`",
-            false => "keep the data on a file server, or in a regular volume with `x-standby`",
-        }
-        .to_owned();
+        return "run `muster volume protect --failover auto`".to_owned();
     };
     let promote = format!("after a failure, run `muster volume promote {}`", group.name());
     match outage.standby(&group) {
         None => "no usable standby copy exists yet; check `muster volume ls` and `muster doctor`"
             .to_owned(),
+        Some(_) if group.rules.auto && quorum == WITNESS_REMEDY => quorum,
         Some(_) if group.rules.auto => format!("{promote}; {quorum}"),
         Some(_) => format!("{promote}, or set `failover: auto`"),
     }

@@ -37,7 +37,7 @@ impl App {
     }
 
     /// Returns the given version of the app's Compose file.
-    fn file(self, version: u32) -> Revision {
+    fn file(self, version: u32, auto: bool) -> Revision {
         let mut file = Revision { app: self.name(), ..shop(0, "") };
         file.deployments.retain(|name, _| name.as_str() == "db");
         for db in file.deployments.values_mut() {
@@ -46,7 +46,8 @@ impl App {
         file.networks.values_mut().for_each(|spec| spec.name = format!("{}_default", self.name()));
         for volume in file.volumes.values_mut() {
             volume.external = self == Self::Blog;
-            volume.standby = (self == Self::Shop).then(StandbyRules::default);
+            volume.standby =
+                (self == Self::Shop).then(|| StandbyRules { auto, ..StandbyRules::default() });
             if version == RENAMED {
                 (volume.name, volume.external) = (format!("{}_other", self.name()), false);
             }
@@ -127,7 +128,7 @@ impl Model {
     }
 
     pub(super) fn up(&mut self, at: usize, app: App, version: u32) -> Option<()> {
-        self.submit(at, app.file(version), "up").map(drop)
+        self.submit(at, app.file(version, self.world.witness.is_used), "up").map(drop)
     }
 
     /// Submits a changed copy of the current revision.

@@ -9,4 +9,5 @@ pub(crate) mod invariants;
 pub(crate) mod network;
 pub(crate) mod run;
 pub(crate) mod scenario;
+pub(crate) mod witness;
 pub(crate) mod world;

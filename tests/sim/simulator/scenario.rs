@@ -378,6 +378,8 @@ pub(crate) fn chaos(run: &mut Run) {
 }
 
 pub(crate) fn clear_faults(run: &mut Run) {
+    run.world.witness.cut.clear();
+    run.world.witness.is_slow = false;
     run.world.network.cut.clear();
     for index in 0..run.n_hosts() {
         let host = &mut run.world.hosts[index];

@@ -27,6 +27,7 @@ use super::disk::Disk;
 use super::executor::Continuation;
 use super::fault_counts::FaultCounts;
 use super::network::SimNetwork;
+use super::witness::{RoundStep, SimWitness};
 use crate::data::contents::Contents;
 use crate::hosts::fleet::Cloud;
 use crate::hosts::write_failures::WriteTracker;
@@ -61,6 +62,8 @@ pub(crate) struct SimHost {
     pub(crate) powered: bool,
     /// Wall clock offset in seconds.
     pub(crate) clock_skew: i64,
+    /// Milliseconds that its monotonic clock counts per second.
+    pub(crate) clock_rate: u64,
     pub(crate) network: Option<NetworkIntent>,
     /// The network intent that its kernel has applied.
     pub(crate) applied_network: Option<NetworkIntent>,
@@ -104,6 +107,7 @@ pub(crate) enum AgentEvent {
     Poll(Moment),
     Continue(OperationId, Continuation),
     NetworkApplied(Box<NetworkIntent>),
+    Witness(Box<RoundStep>),
     /// Passed to the core unchanged.
     Core(Box<Event>),
 }
@@ -113,6 +117,7 @@ pub(crate) struct World {
     pub(crate) now: Moment,
     pub(crate) hosts: Vec<SimHost>,
     pub(crate) network: SimNetwork,
+    pub(crate) witness: SimWitness,
     pub(crate) rng: Rng,
     pub(crate) pool: Ipv4Net,
     pub(crate) fault_counts: FaultCounts,
@@ -180,6 +185,7 @@ impl World {
             index: hosts.iter().enumerate().map(|(index, h)| (h.id.clone(), index)).collect(),
             hosts,
             network: SimNetwork::lan(),
+            witness: SimWitness::default(),
             pool,
             fault_counts: FaultCounts::default(),
             contents: Contents::default(),
@@ -238,7 +244,10 @@ impl World {
     }
 
     fn both_clocks(&self, host: usize) -> Now {
-        Now { moment: self.now, wall: self.wall(host) }
+        Now {
+            moment: Moment(self.now.0 * self.hosts[host].clock_rate / 1000),
+            wall: self.wall(host),
+        }
     }
 
     /// Returns a host's wall clock time.
@@ -376,6 +385,7 @@ impl World {
                 self.hosts[host].applied_network = Some((*intent).clone());
                 self.event(host, Event::InPlace(intent));
             }
+            AgentEvent::Witness(step) => self.step_round(host, *step),
             AgentEvent::Core(event) => self.event(host, *event),
         }
     }
@@ -414,7 +424,8 @@ impl World {
             let spent = spent.entry(kind).or_default();
             *spent = (spent.0 + 1, spent.1 + start.elapsed());
         }
-        let deadline = core.next_deadline().max(self.now + Duration::from_millis(1));
+        let deadline = Moment((core.next_deadline().0 * 1000).div_ceil(host.clock_rate));
+        let deadline = deadline.max(self.now + Duration::from_millis(1));
         if deadline != host.wake_at {
             host.wake_at = deadline;
             let wait = deadline.since(self.now);
@@ -569,6 +580,7 @@ impl World {
         self.schedule_on(index, poll_interval, AgentEvent::Poll(self.now + poll_interval));
         self.event(index, Event::Timer);
         self.event(index, Event::Provides(self.cloud.program.clone()));
+        self.start_renewals(index);
     }
 
     /// Kills the agent immediately. Its containers keep running.
@@ -859,6 +871,7 @@ impl SimHost {
             engine,
             powered: true,
             clock_skew: 0,
+            clock_rate: 1000,
             network: None,
             applied_network: None,
             names: Arc::default(),

@@ -43,6 +43,9 @@ pub(super) fn cluster_alerts(core: &Core, wall: WallSeconds) -> Vec<Alert> {
         let message = format!("floating address `{address}`: {}", view.problem?);
         Some(alert(AlertKind::HostDown, &address, &message))
     }));
+    all.extend(views::witness::overview(&core.view()).problems.iter().map(|(host, message)| {
+        alert(AlertKind::BackupFailing, &format!("{host}.witness"), message)
+    }));
     all.extend(overdue(&core.view(), wall).iter().map(|overdue| {
         alert(AlertKind::BackupFailing, &format!("{}.standby", overdue.volume), &describe(overdue))
     }));

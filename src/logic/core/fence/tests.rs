@@ -53,7 +53,12 @@ impl Harness {
         }
         let (held, voters) = cluster.look(|view| {
             let mut all = desired(view);
-            let voters = fence.apply(Moment(at), (view, membership, true), &seen, &mut all);
+            let (voters, _) = fence.apply(
+                Moment(at),
+                (view, membership, &Leases::default(), true),
+                &seen,
+                &mut all,
+            );
             (all[0].hold.map(|hold| hold.state), voters)
         });
         assert!(voters.is_empty() || voters.len() == membership.members().len() + 1);
@@ -82,10 +87,8 @@ fn isolated_services_stop_before_takeover() {
     bench.may_run(1);
     bench.answer(10_000, 2);
     assert!(bench.may_run(10_000));
-    assert!(bench.may_run(39_999));
-    assert!(!bench.may_run(40_000));
-    let stops = Duration::from_secs(30 + u64::from(STOP_TIMEOUT_SECS));
-    assert!(stops < crate::volumes::standby::TAKEOVER_DELAY);
+    assert!(bench.may_run(17_999));
+    assert!(!bench.may_run(18_000));
     bench.answer(50_000, 3);
     assert!(!bench.may_run(50_000));
     bench.answer(55_000, 3);
@@ -98,11 +101,14 @@ fn service_is_killed_after_the_stop_timeout() {
     bench.is_running = true;
     bench.answer(10_000, 2);
     assert!(bench.may_run(10_000));
-    for (at, held) in [(40_000, Held::Stopped), (55_000, Held::Killed)] {
+    for (at, held) in [(18_000, Held::Stopped), (23_000, Held::Killed)] {
         bench.is_running = true;
         assert_eq!(bench.hold(at), Some(held));
     }
-    assert!(ISOLATION_TIMEOUT + KILL_TIMEOUT < crate::volumes::standby::TAKEOVER_DELAY);
+    assert!(
+        FAST.isolation + FAST.kill + FAST.startup < crate::volumes::witness::FAST_TAKEOVER_DELAY
+    );
+    assert!(SLOW.isolation + SLOW.kill + SLOW.startup < crate::volumes::standby::TAKEOVER_DELAY);
 }
 
 #[test]
@@ -116,6 +122,6 @@ fn services_keep_running_if_no_majority_can_take_over() {
     }
     let mut cut_off = Harness::new(3, true);
     cut_off.is_running = true;
-    assert!(cut_off.may_run(9_999));
-    assert!(!cut_off.may_run(10_000), "the agent may have been off for a while");
+    assert!(cut_off.may_run(5_999));
+    assert!(!cut_off.may_run(6_000), "the agent may have been off for a while");
 }
