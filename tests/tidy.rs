@@ -61,6 +61,7 @@ const MAY_SPAWN: &[(&str, &str)] = &[
         "src/agent/event_loop/effect_queue.rs",
         "one write to disk at a time, awaited before the next",
     ),
+    ("src/witness/folder.rs", "one thread at a time, which a hung mount may block forever"),
     ("src/ingress/", "a process of its own, which ends with its last connection"),
     ("src/docker_api/", "a process of its own; each task ends with its connection"),
     ("dns/src/", "a crate of its own; its sets end with the server that owns them"),
@@ -68,10 +69,10 @@ const MAY_SPAWN: &[(&str, &str)] = &[
 
 /// Files with an asynchronous lock, each with its reason. Clippy keeps all other locks from being held across an await.
 const ASYNC_LOCKS: &[(&str, &str)] = &[
-    ("src/storage/pauses.rs", "`exec` and other copies wait until a pause is over"),
-    ("src/storage/start_gate.rs", "a volume is not swapped while Docker starts a container"),
     ("src/network/overlay/datapath.rs", "tunnels take turns to write to the one device"),
     ("src/network/overlay/tunnel_manager.rs", "it creates the lock of `carry.rs`"),
+    ("src/storage/pauses.rs", "`exec` and other copies wait until a pause is over"),
+    ("src/storage/start_gate.rs", "a volume is not swapped while Docker starts a container"),
     ("src/swarm/tunnel/sealed.rs", "its only reader waits for packets with it"),
 ];
 

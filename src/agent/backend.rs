@@ -21,7 +21,8 @@ use muster_api::{
     LogsQuery, NetworkReport, NetworkView, Node, OperatorRemoved, OperatorRequest, OperatorToken,
     OperatorView, PeerReport, PlanPreview, PlanQuery, Prediction, Principal, RebootPlan,
     RebootRequest, Removal, RemoveOperatorRequest, RemoveRequest, RenewRequest, Renewal,
-    ResolverReport, RevisionView, Status, SubmitRequest, Submitted, Token, TokenRequest,
+    ResolverReport, RevisionView, SetWitness, Status, SubmitRequest, Submitted, Token,
+    TokenRequest, WitnessView,
 };
 use muster_docker::{BoxStream, BuildEvent, BuildImage};
 use muster_logic::core::Core;
@@ -167,6 +168,18 @@ impl Backend for Agent {
 
     async fn plan_host(&self, change: HostChange) -> Result<HostPlan, ApiError> {
         self.cluster()?.core.on_snapshot(move |core| hosts::host_plan(core, &change)).await?
+    }
+
+    async fn witness(&self) -> Result<WitnessView, ApiError> {
+        self.cluster()?.core.query(|core| views::witness::overview(&core.view())).await
+    }
+
+    async fn set_witness(
+        &self,
+        principal: &Principal,
+        request: SetWitness,
+    ) -> Result<WitnessView, ApiError> {
+        self.change_witness(principal, request).await
     }
 
     async fn whatif(&self, host: &str) -> Result<Prediction, ApiError> {

@@ -5,8 +5,10 @@
 mod admin;
 pub(crate) mod backups;
 pub(super) mod expiry;
+pub(crate) mod folders;
 pub(crate) mod incoming_moves;
 pub(crate) mod locate;
+pub(crate) mod protection;
 mod recovery;
 pub(crate) mod send;
 pub(crate) mod shares;
@@ -33,8 +35,9 @@ use muster_doctor::space_of;
 use muster_logic::core::{Event, StandbyEvent};
 use muster_logic::host::operation::Failure;
 use muster_logic::volumes::moves;
-use muster_model::{HostId, Reach, VolumeSpec, WallSeconds};
+use muster_model::{HostId, Reach, VolumeSpec, WallSeconds, is_path_name};
 use muster_storage::aside::{Reason, set_aside};
+use muster_storage::folders::Folders;
 use muster_storage::size::disk_usage;
 use muster_storage::start_gate::StartGate;
 use muster_storage::{Storage, aside, blocking, content, find, rename, write_failure};
@@ -134,7 +137,14 @@ impl Mover {
         let name = &volume.spec.name;
         // A standby copy of the volume may be in the middle of an update.
         let _guard = self.lock(name, LOCK_TIMEOUT).await?;
-        if self.storage.volume(name).await?.is_some() {
+        if is_path_name(name) {
+            // An entry for an empty or deleted folder must not pass for the complete copy.
+            let release = |folders: &Folders, path: &str| match folders.conflict(path)? {
+                Some(reason) => Err(io::Error::other(format!("it {reason}"))),
+                None => folders.release(path),
+            };
+            self.storage.on_folder(name, release).await?;
+        } else if self.storage.volume(name).await?.is_some() {
             let now = replace.ok_or_else(|| format!("this host already has a volume `{name}`"))?;
             self.replace(volume, now).await?;
         }
@@ -240,6 +250,9 @@ impl Mover {
         write: impl FnOnce(&Path) -> io::Result<()> + Send + 'static,
     ) -> Result<(), Failure> {
         let name = &volume.spec.name;
+        if is_path_name(name) {
+            return Err(format!("invalid volume name `{name}`").into());
+        }
         let _guard = self.try_lock(name)?;
         if self.storage.volume(name).await?.is_some() {
             let is_empty = aside::is_empty(&find(&self.storage, name).await?.folder).await?;
@@ -276,6 +289,12 @@ impl Mover {
     /// Returns true if there is a temporary volume whose content has not moved to the actual one yet.
     async fn has_content(&self, volume: &CreateVolume) -> Result<bool, Failure> {
         let Some(copy) = self.find_incoming(volume).await? else { return Ok(false) };
+        if is_path_name(&volume.spec.name)
+            && self.storage.volume(&volume.spec.name).await?.is_some()
+        {
+            // A single file leaves its folder behind.
+            return Ok(!aside::is_empty(&copy.folder).await?);
+        }
         tokio::fs::try_exists(&copy.folder).await.map_err(|error| write_failure(&error))
     }
 

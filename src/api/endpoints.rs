@@ -56,6 +56,7 @@ pub use self::monitoring::stats::*;
 pub use self::monitoring::trends::*;
 pub use self::networks::*;
 pub use self::volumes::backups::*;
+pub use self::volumes::witness::*;
 pub use self::volumes::*;
 
 /// A request about a channel or a log sink.

@@ -58,7 +58,7 @@ use crate::placement::schedule::{Load, Ranking};
 use muster_model::{
     AppName, Assignment, GangState, Generation, Hold, HostId, Intent, Moment, MoveBackoff, Plan,
     ReplicaId, RequestProgress, RevisionId, Rollout, Runs, Scaling, SealedRevision, ServiceAddress,
-    ServiceName, Sizing, Stage, Takeover, Waiting, WallSeconds,
+    ServiceName, Sizing, Stage, Takeover, Waiting, WallSeconds, is_path_name,
 };
 
 /// Result of planning an app.
@@ -123,7 +123,10 @@ pub fn decide(
         Intent::RemoveWithVolumes => {
             planner.wind_down();
             planner.clear_runs();
-            planner.pins.clear();
+            // Folders stay, and a host that has missed their takeover has yet to learn where they are.
+            planner
+                .pins
+                .retain(|name, _| is_path_name(name) && planner.takeovers.contains_key(name));
             // Their copies are gone, and later volumes of the same name must not wait for them.
             planner.takeovers.values_mut().for_each(|takeover| takeover.moved = true);
         }

@@ -4,7 +4,7 @@ mod host;
 mod outage;
 pub(crate) mod zones;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -14,6 +14,7 @@ pub use self::host::HostView;
 use self::zones::zones;
 use super::membership::Membership;
 use super::state::State;
+use super::volumes::witness::Leases;
 use muster_model::{
     AppName, Assignment, Fact, Generation, Health, HostId, HostWanted, Liveness, Moment, Phase,
     Plan, RecordKey, ReplicaId, ReplicaStatus, RunRequest, Scaling, ServiceName, Sizing,
@@ -53,6 +54,8 @@ pub struct Watched {
     pub set_back: SetBackSince,
     /// Since when hosts have had no working engine.
     pub engine_away: EngineAwaySince,
+    /// The leases on the witness.
+    pub leases: Leases,
 }
 
 /// A request of a user to continue from the copy on a host, and when it expires.
@@ -281,15 +284,26 @@ impl<'a> ClusterView<'a> {
         Some(self.times?.0.since(self.membership.present_since(host)?))
     }
 
+    /// Returns the time and the leases on the witness, if times were recorded.
+    pub(crate) fn leases(&self) -> Option<(Moment, &'a Leases)> {
+        self.times.map(|(now, watched)| (now, &watched.leases))
+    }
+
+    /// Returns the volumes and paths that have moved or failed over.
+    pub(crate) fn relocated(&self) -> BTreeSet<&'a String> {
+        let moved = self.state.standbys().flat_map(|(_, report)| report.handed_over.keys());
+        moved.chain(self.plans.values().flat_map(|plan| plan.takeovers.keys())).collect()
+    }
+
     /// Returns true if a host reports a volume.
     pub fn has_volume(&self, host: &HostId, name: &str) -> bool {
-        self.hosts.get(host).is_some_and(|host| host.facts.volumes.contains(name))
+        self.hosts.get(host).is_some_and(|host| host.facts.has_volume(name))
     }
 
     /// Returns the host that is used for a volume without a known location: one that reports it and has not handed it
     /// over, live ones first.
     pub fn volume_host(&self, name: &str) -> Option<&'a HostId> {
-        let holders = self.hosts.iter().filter(|(_, host)| host.facts.volumes.contains(name));
+        let holders = self.hosts.iter().filter(|(_, host)| host.facts.has_volume(name));
         let is_old = |host: &HostId| {
             self.state.standbys_of(host).is_some_and(|own| own.handed_over.contains_key(name))
         };

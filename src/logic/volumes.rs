@@ -1,23 +1,28 @@
 //! Decisions about volumes that no single revision can make: which apps use one ([`uses`]), what may be deleted
 //! ([`removal`]), how long replaced data is kept ([`aside`]), how far a move has come ([`moves`]), and which copy is
-//! the current one ([`handover`]). [`admission`] applies them to a submitted revision.
+//! the current one ([`handover`]). [`protection`] adds [`folders`] and the cluster's defaults. [`admission`] applies
+//! them to a submitted revision.
 
 pub mod admission;
 pub mod backups;
+pub mod folders;
 pub mod handover;
 pub mod moves;
+pub mod protection;
 pub mod removal;
 pub mod shares;
 pub mod standby;
 #[cfg(test)]
 mod tests;
 pub mod uses;
+pub mod witness;
 
 use std::collections::BTreeSet;
 
 use super::view::ClusterView;
 use muster_model::{
-    AppName, Assignment, Intent, ReplicaId, Replicas, Revision, SealedRevision, ServiceName,
+    AppName, Assignment, Deployment, Intent, LocalData, Placement, ReplicaId, Replicas, Revision,
+    SealedRevision, ServiceName,
 };
 pub use muster_reconcile::aside;
 
@@ -47,9 +52,55 @@ pub fn may_mount(view: &ClusterView<'_>, assignment: &Assignment, data: &str) ->
     let ReplicaId { app, service, index } = &assignment.replica;
     let own = view.state.revision(app, &assignment.revision);
     own.and_then(|own| Some((own, own.pod(service)?))).is_none_or(|(own, pod)| {
-        let mut all = own.local_data(&pod).into_iter().chain(own.replica_data(&pod, *index));
+        let mut all = planned_data(view, (own, &pod), service)
+            .into_iter()
+            .chain(own.replica_data(&pod, *index));
         all.any(|one| one.name == data)
     })
+}
+
+/// Returns the revision that the plan of an app implements.
+pub(crate) fn planned_revision<'a>(
+    view: &ClusterView<'a>,
+    app: &AppName,
+) -> Option<&'a SealedRevision> {
+    view.state.revision(app, &view.plans.get(app)?.revision)
+}
+
+/// Like [`current_data`], for the revision of the plan.
+pub(crate) fn planned_data(
+    view: &ClusterView<'_>,
+    own: (&Revision, &Deployment),
+    service: &ServiceName,
+) -> BTreeSet<LocalData> {
+    current_data(own, service, planned_revision(view, &own.0.app).map_or(own.0, |planned| planned))
+}
+
+/// Returns the local data of a deployment as the `current` revision manages it. During an update and after a failed
+/// one, replicas have an earlier revision.
+pub(crate) fn current_data(
+    (revision, deployment): (&Revision, &Deployment),
+    service: &ServiceName,
+    current: &Revision,
+) -> BTreeSet<LocalData> {
+    let mut data = revision.local_data(deployment);
+    let Some(newer) = current.deployment(service).filter(|_| current.data != revision.data) else {
+        return data;
+    };
+    let Placement { linked, per_host, .. } = &newer.placement;
+    data.retain(|one| {
+        !deployment.placement.linked.contains(&one.name)
+            && one.path.as_ref().is_none_or(|path| !per_host.contains(path))
+    });
+    let all = current.all_deployments().flat_map(|(_, one)| current.local_data(one));
+    for managed in all.filter(|one| current.data.managed.contains_key(&one.name)) {
+        let n_before = data.len();
+        data.retain(|one| {
+            one.path.as_ref().is_none_or(|path| current.data.folder_of(path) != Some(&managed.name))
+        });
+        data.extend((data.len() < n_before || linked.contains(&managed.name)).then_some(managed));
+    }
+    data
 }
 
 /// Returns the stored revisions in which an app ran.

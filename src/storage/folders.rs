@@ -147,7 +147,7 @@ impl Folders {
     }
 
     /// Returns why a path cannot be renamed or replaced.
-    fn obstacle(&self, path: &str) -> io::Result<Option<String>> {
+    pub fn obstacle(&self, path: &str) -> io::Result<Option<String>> {
         let mounts = fs::read_to_string(MOUNT_TABLE)?;
         // First, because a server that is down blocks every access.
         if share(path, &mounts).is_some() {
@@ -160,6 +160,8 @@ impl Folders {
         let state = self.file.parent().unwrap_or(&self.file).to_string_lossy();
         let reason = if is_os_path(&real) || is_within(&state, &real) || is_within(&real, &state) {
             "belongs to the system"
+        } else if muster_sync::is_docker_data(path.as_ref()) {
+            "is the folder of a Docker volume"
         } else if kind.is_some_and(|kind| kind.is_symlink()) {
             "is a symbolic link"
         } else if kind.is_some_and(|kind| !kind.is_dir() && !kind.is_file()) {
@@ -229,4 +231,62 @@ fn refuse(reason: Option<String>) -> io::Result<()> {
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Runs a test with the path of a folder that does not exist yet.
+    fn with_path(test: impl FnOnce(&Folders, &str)) {
+        let [state, disk] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let folders = Folders::load(state.path());
+        test(&folders, disk.path().join("data").to_str().unwrap());
+        assert_eq!(Folders::load(state.path()).all(), folders.all(), "the list survives a restart");
+    }
+
+    #[test]
+    fn files_of_users_are_neither_replaced_nor_deleted() {
+        with_path(|folders, path| {
+            let photo = Path::new(path).join("photo");
+            fs::create_dir_all(&photo).unwrap();
+            assert!(
+                folders
+                    .create(path, "shop".into(), path.into())
+                    .unwrap_err()
+                    .to_string()
+                    .contains("already exists")
+            );
+            folders.remove(path).unwrap();
+            folders.mark_moved(path, "h2").unwrap();
+            assert_eq!(folders.adopt(path, "shop".into()).unwrap(), None);
+            assert!(folders.remove(path).is_err());
+            assert!(photo.exists() && folders.has(path).unwrap());
+        });
+    }
+
+    #[test]
+    fn nothing_can_be_written_where_a_folder_was() {
+        with_path(|folders, path| {
+            folders.mark_moved(path, "h2").unwrap();
+            folders.mark_moved(path, "h3").unwrap();
+            assert_eq!(marker(path).unwrap(), "h3");
+            assert!(fs::write(path, "").is_err() && fs::create_dir_all(path).is_err());
+            folders.create(path, "shop".into(), path.into()).unwrap();
+            assert!(Path::new(path).is_dir(), "it can move back");
+        });
+    }
+
+    #[test]
+    fn copy_that_became_a_link_is_not_followed() {
+        with_path(|folders, path| {
+            let other = tempfile::tempdir().unwrap();
+            fs::write(other.path().join("photo"), "").unwrap();
+            folders.create(path, "shop".into(), "copy".into()).unwrap();
+            fs::remove_dir(path).unwrap();
+            symlink(other.path(), path).unwrap();
+            assert!(folders.has(path).is_err() && folders.remove(path).is_err());
+            assert!(other.path().join("photo").exists());
+        });
+    }
 }

@@ -10,3 +10,5 @@ pub mod output;
 pub const APP: &str = "muster.backup";
 /// Cache of the repository's metadata in the container.
 pub const CACHE_PATH: &str = "/cache";
+/// Precedes the path of a managed folder in snapshots. No volume or app can have this name.
+pub const HOST_ROOT: &str = "/_host";

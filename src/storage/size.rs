@@ -21,6 +21,11 @@ pub struct DiskUsage {
 
 /// Measures a folder or file. Docker's sizes would include holes. Skips what it cannot read, which the copy reports.
 pub fn disk_usage(root: &Path) -> DiskUsage {
+    disk_usage_while(root, || true)
+}
+
+/// Like [`disk_usage`], but stops early once `has_time` returns false.
+pub fn disk_usage_while(root: &Path, has_time: impl Fn() -> bool) -> DiskUsage {
     if let Some(file) = root.metadata().ok().filter(|found| !found.is_dir()) {
         return DiskUsage { bytes: file.blocks() * BLOCK_SIZE, n_entries: 1 };
     }
@@ -30,7 +35,7 @@ pub fn disk_usage(root: &Path) -> DiskUsage {
         Some((std::fs::read_dir(path_of(&folder)).ok()?, folder))
     };
     let (mut open, mut total) = (Vec::from_iter(list(File::open(root))), DiskUsage::default());
-    while let Some((entries, folder)) = open.last_mut() {
+    while let Some((entries, folder)) = open.last_mut().filter(|_| has_time()) {
         let Some(Ok(entry)) = entries.next() else {
             open.pop();
             continue;

@@ -109,7 +109,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn volume_is_not_released_while_a_container_is_starting() {
-        let (storage, starts, mut container) = (FakeEngine::default(), StartGate::default(), web());
+        let (engine, state) =
+            (std::sync::Arc::new(FakeEngine::default()), tempfile::tempdir().unwrap());
+        let storage = Storage::load(engine.clone(), state.path());
+        let (starts, mut container) = (StartGate::default(), web());
         engine.with(|host| host.add_image("web:1", FakeImage::new(Behaviour::default())));
         let spec = VolumeSpec { name: "data".to_owned(), ..VolumeSpec::default() };
         let volume = CreateVolume { app: "a".to_owned(), key: "data".to_owned(), spec };

@@ -5,13 +5,17 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use crate::disk::blocking;
 use crate::folders::Folders;
-use crate::size::disk_usage;
+use crate::size::disk_usage_while;
 use muster_docker::dynamic::Engine;
 use muster_docker::{CreateVolume, EngineError, Labelled, VolumeInfo};
 use muster_model::{Failure, LocalVolume, VolumeSpec, is_path_name, split_foreign_key};
+
+/// Time limit for the sizes of all folders in a listing. Those that are left have none.
+const MEASURE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The volumes and managed folders of this host.
 #[derive(Debug, Clone)]
@@ -98,12 +102,13 @@ impl Storage {
     /// Returns all volumes, including those of other programs, and the managed folders.
     pub async fn local_volumes(&self, with_size: bool) -> Result<Vec<LocalVolume>, StorageError> {
         let mut all = self.docker.local_volumes(with_size).await?;
+        let deadline = Instant::now() + MEASURE_TIMEOUT;
         for Labelled { name, app, .. } in self.folders.all() {
-            let size = self
-                .on_folder(&name, move |_, path| {
-                    Ok(with_size.then(|| disk_usage(path.as_ref()).bytes))
-                })
-                .await?;
+            let measure = move |_: &Folders, path: &str| {
+                let has_time = || with_size && Instant::now() < deadline;
+                Ok(Some(disk_usage_while(path.as_ref(), has_time).bytes).filter(|_| has_time()))
+            };
+            let size = self.on_folder(&name, measure).await?;
             let containers = self.volume_users(&name).await?;
             all.push(LocalVolume {
                 name,

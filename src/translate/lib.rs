@@ -208,13 +208,14 @@ fn translate_within_limits(
     networks::add_links(project, &mut deployments, &mut notes);
     networks::note_host_gateways(&deployments, &mut notes);
     extensions::ingress::add(project, &mut deployments, &mut notes);
-    let revision = Revision {
+    let mut revision = Revision {
         networks: networks::used_networks(project, &deployments, &jobs, &mut notes),
         volumes: volumes::mounted(project, &deployments, &jobs, &mut notes),
         deployments,
         jobs,
         ..empty(project, context)
     };
+    revision.data.choices = extensions::standby::choices(project, &revision.volumes, &mut notes);
     limits::check_revision(&revision)?;
     names::add_notes(project, &revision, &mut notes);
     files::add_notes(project, &mut notes);

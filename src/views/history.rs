@@ -146,6 +146,7 @@ fn objects(revision: &Revision) -> KeyValues {
     let parts = serde_json::json!({
         "networks": revision.networks,
         "volumes": revision.volumes,
+        "x-standby": revision.data.choices,
         "jobs": revision.jobs.iter().map(|(name, job)| (name, triggers(job))).collect::<BTreeMap<_, _>>(),
     });
     flatten(String::new(), &parts, &mut flat);
@@ -242,6 +243,8 @@ fn flatten_deployment(deployment: &Deployment) -> KeyValues {
             placement.remove("replica_data");
             placement.remove("shared");
             placement.remove("lan");
+            placement.remove("linked");
+            placement.remove("per_host");
         }
         if let Some(Value::Object(asked)) =
             all.get_mut("autoscale").map(|rules| &mut rules["asked"])

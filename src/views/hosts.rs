@@ -11,8 +11,10 @@ use muster_logic::core::Core;
 use muster_logic::placement::drain::{DrainOutcome, drain_outcomes};
 use muster_logic::plan::plan;
 use muster_logic::view::{ClusterView, HostView};
+use muster_logic::volumes::protection::{Proposal, Survey, outdated_host};
 use muster_model::{
     Availability, HostId, HostWanted, Liveness, ReplicaId, WallSeconds, declared_resource,
+    is_path_name,
 };
 
 /// Returns the new desired state of a host, or `None` if it does not change.
@@ -170,13 +172,22 @@ fn pinned_replicas(
     outcomes: &[(ReplicaId, DrainOutcome)],
     liveness: Liveness,
 ) -> Vec<PinnedReplica> {
+    let survey = std::cell::OnceCell::new();
     let one = |(replica, outcome): &(ReplicaId, DrainOutcome)| {
         let ReplicaId { app, service, .. } = replica;
         let (mut volume, mut fits) = (None, None);
         let (has_data, reason, hint) = match outcome {
             DrainOutcome::Moves(_) | DrainOutcome::Ends => return None,
             DrainOutcome::HasData { data, fits: to } => {
-                volume = Some(data.clone()).filter(|data| !data.starts_with('/'));
+                volume = match is_path_name(data) {
+                    true => survey
+                        .get_or_init(|| Survey::of(view, Proposal::default()))
+                        .movable(replica)
+                        .filter(|_| outdated_host(view).is_none())
+                        .cloned(),
+                    false => Some(data.clone()),
+                };
+                let data = volume.as_ref().unwrap_or(data);
                 fits = to.as_ref().filter(|_| volume.is_some()).map(|to| view.host_name(to));
                 let hint = match (liveness, &fits) {
                     (Liveness::Dead, _) => "it will run again once the host is back".to_owned(),

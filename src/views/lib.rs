@@ -11,11 +11,13 @@ mod inventory;
 pub mod networks;
 mod nodes;
 pub mod preview;
+pub mod protection;
 mod reachability;
 mod replicas;
 mod rollouts;
 mod standbys;
 pub mod whatif;
+pub mod witness;
 
 use std::collections::{BTreeMap, BTreeSet};
 

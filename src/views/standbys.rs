@@ -4,8 +4,11 @@
 use crate::format_age;
 use muster_api::ReplicaView;
 use muster_logic::view::ClusterView;
-use muster_logic::volumes::shares::{is_only_agent_down, time_until_fenced};
+use muster_logic::volumes::shares::{
+    fails_over, is_only_agent_down, is_only_cut_off, time_until_fenced,
+};
 use muster_logic::volumes::standby::{groups, successor};
+use muster_logic::volumes::witness::report_of;
 use muster_model::{Plan, SealedRevision, Waiting, WallSeconds};
 
 /// Seconds for which a takeover is mentioned.
@@ -24,7 +27,7 @@ pub(super) fn annotate_standbys(
         let takeover =
             takeover.filter(|takeover| wall.0.saturating_sub(takeover.at.0) < RECENT_SECONDS);
         let from = group.host(&plan.pins);
-        let number = group.number(&plan.takeovers);
+        let number = group.last_takeover(view);
         let copy = from.and_then(|from| successor(view, (revision, &group), (from, number), None));
         let matching =
             replicas.iter_mut().filter(|replica| group.services.contains(&replica.replica.service));
@@ -37,13 +40,21 @@ pub(super) fn annotate_standbys(
                 let host = view.host_name(host);
                 let copy = format!("the copy on `{host}`, which is {age} old");
                 let countdown = from
-                    .filter(|_| group.rules.auto)
+                    .filter(|from| fails_over(view, &group, from))
                     .and_then(|from| time_until_fenced(view, from));
                 let advice = match countdown {
                     _ if from.is_some_and(|from| is_only_agent_down(view, from)) => {
                         "; the host is up and may still run it, so restart its agent".to_owned()
                     }
+                    _ if from.is_some_and(|from| is_only_cut_off(view, from)) => {
+                        "; the host still reaches the witness, so repair the network".to_owned()
+                    }
                     Some(left) => format!("; failing over in {} s to {copy}", left.as_secs()),
+                    None if report_of(view.state, view.me)
+                        .is_some_and(|own| own.problem.is_some()) =>
+                    {
+                        "; a failover needs the witness, so check `muster doctor`".to_owned()
+                    }
                     None => format!("; `muster volume promote {name}` fails over to {copy}"),
                 };
                 replica.reason.get_or_insert_default().push_str(&advice);

@@ -169,6 +169,7 @@ impl Agent {
             preview.notes.extend(resolve::advice(&core.view(), &found.0.revision));
             preview.notes.extend(views::ingress::advice(&core.view(), &found.0.revision));
             if !is_member {
+                preview.notes.extend(views::protection::advice(&core.view(), &found.0.revision));
                 preview.notes.extend(handover::advice(&core.view(), &found.0.revision));
             }
             Ok(PlanPreview { refusals, ..preview })

@@ -69,7 +69,7 @@ impl Executor {
             Operation::Run(run) => self.run(*run, progress).await,
             Operation::Start { container, secrets } => {
                 self.docker_sockets.await_socket(&progress.core, container.clone()).await;
-                check_restart(&progress.core, &container).await?;
+                check_restart(&progress.core, &self.storage, &container).await?;
                 let _starting = self.mover.starts.begin().await;
                 let _guard = self.adoptions.take_over_for(&container).await?;
                 self.engine.write_secrets(&container, &secrets).await?;
@@ -81,7 +81,7 @@ impl Executor {
                 self.run_pre_stop(&container, farewell).await;
                 self.engine.stop_within(&container, timeout).await?;
                 progress.report(Phase::Starting).await;
-                check_restart(&progress.core, &container).await?;
+                check_restart(&progress.core, &self.storage, &container).await?;
                 let _starting = self.mover.starts.begin().await;
                 self.engine.start(&container).await.map_err(Failure::from)
             }
@@ -188,7 +188,7 @@ impl Executor {
     }
 
     async fn run(&self, mut run: RunReplica, progress: &Progress) -> Result<(), Failure> {
-        check_start(&progress.core, &run.replica, run.generation).await?;
+        check_start(&progress.core, &self.storage, &run.replica, run.generation).await?;
         let is_adopted = self.adoptions.replaces(&run.replica.app).await?;
         progress.report(Phase::Pulling).await;
         let request = ImageRequest {
@@ -234,7 +234,7 @@ impl Executor {
             false => Vec::new(),
         };
         // Fetching the image and the volumes may have taken long.
-        check_start(&progress.core, &run.replica, run.generation).await?;
+        check_start(&progress.core, &self.storage, &run.replica, run.generation).await?;
         add_search_domain(&mut container, &ResolvConf::of_host().unwrap_or_default());
         let _starting = self.mover.starts.begin().await;
         match is_adopted {

@@ -55,6 +55,9 @@ peer_calls! {
     DEBUG "paths" Paths => "paths" PathResults;
     /// Returns which of these volumes and paths the host has.
     DEBUG "find_data" FindData(BTreeSet<String>) => "data" DataCopies;
+    /// Measures volumes and paths, each with the hosts that use it.
+    DEBUG "measure_data" MeasureData { names: BTreeMap<String, BTreeSet<HostId>>, sizes: bool }
+        => "measured_data" BTreeMap<String, muster_views::protection::Measurement>;
     /// Returns the host's images.
     DEBUG "images" Images => "images" Vec<ImageView>;
     /// Removes images from the host.
@@ -69,6 +72,8 @@ peer_calls! {
     INFO "back_up" BackUp(muster_api::BackUp) => "backed_up" HostBackedUp;
     /// Checks that the host can use the repository for backups.
     DEBUG "try_repository" TryRepository => "go_on" bool;
+    /// Checks that the host sees the last step of a probe on a witness, and writes the next one.
+    DEBUG "probe_witness" ProbeWitness { settings: muster_witness::Settings, probe: u64, step: u32 } => "go_on" bool;
     /// Reports a step in the backup of a service (`None` after a failure), and returns whether all `hosts` with its
     /// replicas have completed it. Sent to the app's coordinator.
     DEBUG "backing_up" BackingUp { app: AppName, service: ServiceName, step: Option<Step>, hosts: BTreeSet<HostId> }

@@ -10,6 +10,7 @@ use crate::access::tokens::{self, validity};
 use crate::cluster::Cluster;
 use crate::event_loop::clock::wall_millis;
 use crate::handle::Agent;
+use crate::hosts::witness::answer_probe;
 use crate::monitoring::alerts::send_test_local;
 use muster_api::ApiError;
 use muster_logic::Delta;
@@ -74,6 +75,7 @@ impl Agent {
             }
             Request::Paths(_, reply) => reply(self.probe_paths(cluster).await),
             Request::FindData(call, reply) => reply(self.local_data(&call.0).await),
+            Request::MeasureData(call, reply) => reply(cluster.measure_data(&call).await),
             Request::Images(_, reply) => reply(self.local_images(cluster).await),
             Request::RemoveImages(call, reply) => {
                 reply(self.remove_local_images(cluster, &call.0).await)
@@ -86,6 +88,7 @@ impl Agent {
             Request::BackUp(call, reply) => {
                 reply(self.back_up_local(cluster, &call.0, false).await)
             }
+            Request::ProbeWitness(call, reply) => reply(answer_probe(cluster, call).await),
             Request::TryRepository(_, reply) => {
                 reply(self.try_repository(cluster).await.map(|()| true))
             }

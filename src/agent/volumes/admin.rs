@@ -13,18 +13,25 @@ use crate::cluster::Cluster;
 use crate::handle::Agent;
 use crate::rpc::calls;
 use muster_api::{
-    ApiError, ClusterVolumes, CopyVolume, HostVolumes, Principal, PromoteVolume, RemoveVolumes,
-    RemovedVolume, VolumeCopied, VolumePromoted, VolumeView, Volumes, VolumesRemoved,
+    ApiError, ClusterVolumes, CopyVolume, HostVolumes, MovePlan, PlanMove, Principal,
+    PromoteVolume, Protect, ProtectionPlan, RemoveVolumes, RemovedVolume, VolumeCopied,
+    VolumePromoted, VolumeView, Volumes, VolumesRemoved,
 };
-use muster_docker::CreateVolume;
 use muster_logic::core::Core;
 use muster_logic::placement::schedule;
 use muster_logic::plan::load_of_others;
 use muster_logic::volumes::aside::SetAsideVolume;
 use muster_logic::volumes::moves;
+use muster_logic::volumes::protection::{Proposal, Survey};
 use muster_logic::volumes::uses::{VolumeUsers, local_uses};
-use muster_model::{AppName, HostId, Liveness, LocalVolume, ReplicaId, VolumeSpec, WallSeconds};
+use muster_model::{
+    AppName, Deployment, HostId, Liveness, LocalVolume, ReplicaId, ServiceName, VolumeSpec,
+    WallSeconds, is_path_name,
+};
 use muster_storage::aside;
+use muster_storage::copies::part_of;
+use muster_storage::folders::Folders;
+use muster_views::protection::move_plan;
 
 /// Timeout for requests to other hosts. Docker reads all files to determine the size of a volume.
 const RPC_TIMEOUT: Duration = Duration::from_secs(60);
@@ -57,6 +64,18 @@ impl Volumes for Agent {
             self.audit_change(&principal.by(), AuditChange::of(what), &Ok(())).await;
         }
         Ok(VolumesRemoved { volumes, silent })
+    }
+
+    async fn plan_move(&self, request: PlanMove) -> Result<Option<MovePlan>, ApiError> {
+        self.cluster()?.core.on_snapshot(move |core| move_plan(&core.view(), &request.name)).await
+    }
+
+    async fn protect(
+        &self,
+        principal: &Principal,
+        request: Protect,
+    ) -> Result<ProtectionPlan, ApiError> {
+        self.handle_protect(&*self.cluster()?, principal, request).await
     }
 
     async fn promote_volume(
@@ -116,6 +135,8 @@ impl Agent {
         &self,
         cluster: &Cluster,
     ) -> Result<Vec<VolumeView>, ApiError> {
+        cluster.update_folders().await;
+        let folders = self.storage.folders().all();
         let volumes = self.storage.local_volumes(true).await;
         let volumes = volumes.map_err(|error| ApiError::cluster(error.sentence()))?;
         let now = cluster.core.now().wall;
@@ -131,7 +152,12 @@ impl Agent {
             let used_on = remote_host.map(|host| names.get(&host).cloned().unwrap_or_default());
             let spare = is_orphaned && apps.is_empty() && used_on.is_none();
             let aside = asides.iter().find(|aside| aside.name() == volume.name);
-            let copy = standby::name_of(&volume.name).and_then(|name| copies.get(name).cloned());
+            let part = folders.iter().find(|folder| folder.name == volume.name).and_then(part_of);
+            let copy = part
+                .map(|(copy, _)| copy)
+                .or(standby::name_of(&volume.name))
+                .and_then(|name| copies.get(name).cloned());
+            let copy = copy.or(part.map(|_| "incomplete standby copy".to_owned()));
             let about = copy.or_else(|| aside.map(|aside| describe(aside, now)));
             VolumeView { volume, apps, used_on, spare, about }
         };
@@ -150,7 +176,10 @@ impl Agent {
         let mut removed = Vec::new();
         let uses = cluster.core.query(|core| local_uses(&core.view())).await?;
         for view in self.local_volumes(cluster).await? {
-            let mut kept = view.needed();
+            let is_folder = self.storage.folders().is_original(&view.volume.name);
+            let mut kept = view
+                .needed()
+                .or(is_folder.then(|| "muster does not delete mounted folders".to_owned()));
             // Volumes that muster did not create may belong to Docker Compose or the user.
             let is_ours = view.volume.app.is_some() && !view.spare && view.about.is_none();
             let is_at_risk = uses.get(&view.volume.name).is_some_and(|users| users.is_at_risk);
@@ -188,15 +217,46 @@ impl Agent {
     ) -> Result<VolumeCopied, ApiError> {
         let CopyVolume { app, key, name, from, replace, .. } = request.clone();
         let query = move |core: &Core| {
-            check_destination(core, &app, &key)?;
-            let winner = core.state().winner(&app);
-            let spec = winner.and_then(|revision| revision.volumes.get(&key).cloned());
-            let spec = spec.map(|spec| VolumeSpec { name: name.unwrap_or(spec.name), ..spec });
-            let volume = spec.map(|spec| CreateVolume { app: app.to_string(), key, spec });
+            let declared =
+                core.state().winner(&app).and_then(|revision| revision.volumes.get(&key));
+            let moving = name.as_deref().or(declared.map(|spec| spec.name.as_str()));
+            let survey = Survey::of(&core.view(), Proposal { moving, ..Proposal::default() });
+            let set = moving.and_then(|name| survey.with_data(name)).filter(|set| set.is_active);
+            check_destination(core, &app, |_, deployment| {
+                deployment.volumes().contains(key.as_str())
+            })?;
+            for member in set.iter().flat_map(|set| &set.members) {
+                check_destination(core, &member.app, |service, _| {
+                    member.services.contains(service)
+                })?;
+            }
+            let managed = core
+                .state()
+                .winner(&app)
+                .and_then(|winner| survey.annotated(winner).data.managed.remove(moving?));
+            let declared = declared.zip(moving.filter(|name| !is_path_name(name)));
+            let declared = declared
+                .map(|(spec, name)| (key, VolumeSpec { name: name.to_owned(), ..spec.clone() }));
+            let found = managed.map(|data| (data.key, data.spec)).or(declared);
+            let volume = found.map(|(key, spec)| muster_storage::request(app.as_str(), &key, spec));
             let from = core.membership().address(&from).map(|address| (from, address));
-            Ok::<_, ApiError>((volume, from))
+            let paths =
+                set.iter().flat_map(|set| set.data.keys()).filter(|name| is_path_name(name));
+            Ok::<_, ApiError>((volume, from, paths.cloned().collect::<Vec<_>>()))
         };
-        let (volume, from) = cluster.core.query(query).await??;
+        cluster.update_folders().await;
+        let (volume, from, paths) = cluster.core.on_snapshot(query).await??;
+        // All of them, so that a move fails before it has copied anything.
+        for path in paths {
+            let conflict = self.storage.on_folder(&path, Folders::conflict).await;
+            if let Some(reason) = conflict.map_err(|error| ApiError::cluster(error.sentence()))? {
+                return Err(ApiError::user(format!(
+                    "`{path}` {reason} on host `{}`",
+                    cluster.settings.name
+                ))
+                .hint("free that path: muster never overwrites one that it did not create"));
+            }
+        }
         let volume = volume.ok_or_else(|| {
             ApiError::user(format!("app `{}` has no volume `{}`", request.app, request.key))
         })?;
@@ -220,13 +280,18 @@ impl Agent {
 }
 
 /// Checks that this host can run the services that use a volume. Otherwise, they would not start after the move.
-fn check_destination(core: &Core, app: &AppName, key: &str) -> Result<(), ApiError> {
+fn check_destination(
+    core: &Core,
+    app: &AppName,
+    is_user: impl Fn(&ServiceName, &Deployment) -> bool,
+) -> Result<(), ApiError> {
     let view = core.view();
     let Some((revision, here)) = core.state().winner(app).zip(view.hosts.get(core.me())) else {
         return Ok(());
     };
     let load = load_of_others(&view, None);
-    let users = revision.all_deployments().filter(|(_, one)| one.volumes().contains(key));
+    let users =
+        revision.all_deployments().filter(|(service, deployment)| is_user(service, deployment));
     for (service, deployment) in users {
         let replica = ReplicaId { app: app.clone(), service: service.clone(), index: 1 };
         let request =

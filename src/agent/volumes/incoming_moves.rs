@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::cluster::Cluster;
-use muster_docker::CreateVolume;
+
 use muster_logic::core::Core;
 use muster_logic::host::operation::Failure;
 use muster_logic::volumes::handover;
@@ -72,7 +72,7 @@ impl Cluster {
     }
 
     async fn finish_move(&self, one: Move, address: Option<SocketAddr>) -> Result<(), Failure> {
-        let volume = CreateVolume { app: one.app.to_string(), key: one.key, spec: one.spec };
+        let volume = muster_storage::request(one.app.as_str(), &one.key, one.spec);
         if let Some(address) = address {
             return self.mover.complete(&volume, &(one.from, address), &self.core, None).await;
         }

@@ -15,8 +15,8 @@ use crate::rpc::client::{RPC_TIMEOUT, live_members};
 use muster_api::{Action, Advice, ApiError, Change, PlanPreview, Principal, Refusal};
 use muster_docker::VolumeInfo;
 use muster_logic::core::Core;
-use muster_logic::placement::locate::{self, LocateError, LocateInput, Located, Note};
-use muster_logic::volumes::admission::{Admitted, admit};
+use muster_logic::placement::locate::{LocateError, LocateInput, Located, Note};
+use muster_logic::volumes::admission::{self, Admitted, admit};
 use muster_logic::volumes::standby;
 use muster_model::{
     DataCopies, DataCopy, HostId, Intent, Reach, Revision, Role, SealedRevision, ServiceName,
@@ -133,9 +133,18 @@ impl Agent {
         origin: PathOrigin,
     ) -> Result<LocatedData, ApiError> {
         let requested = revision.clone();
+        let folder = match &origin {
+            PathOrigin::Host { folder, .. } => folder.clone(),
+            PathOrigin::Remote | PathOrigin::Restricted => None,
+        };
         let names =
-            cluster.core.on_snapshot(move |core| locate::names(&core.view(), &requested)).await?;
-        if names.is_empty() && revision.intent != Intent::RemoveWithVolumes {
+            move |core: &Core| admission::names(&core.view(), &requested, folder.as_deref());
+        let names = cluster.core.on_snapshot(names).await?;
+        if names.is_empty()
+            && revision.volumes.is_empty()
+            && revision.data.is_empty()
+            && revision.intent != Intent::RemoveWithVolumes
+        {
             return Ok(LocatedData(Admitted::unchanged(revision.clone())));
         }
         let found = match origin {

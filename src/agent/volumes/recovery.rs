@@ -21,7 +21,7 @@ use muster_logic::volumes::aside::{APP, split};
 use muster_model::{HostId, WallSeconds};
 use muster_storage::aside::{self, Reason};
 use muster_storage::start_gate::await_release;
-use muster_storage::{blocking, find, rename, sync_parents};
+use muster_storage::{blocking, content, find, rename, sync_parents};
 
 /// Maximum wait for the services to start again.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
@@ -128,19 +128,10 @@ impl Cluster {
             ApiError::user("the host is backing up or restoring volumes")
                 .hint("run `muster backup ls` to see its progress, and try again afterwards")
         })?;
-        let (volume, host) = (original.to_owned(), from.clone());
-        let query = move |core: &Core| {
-            let is_anonymous =
-                core.machine().seen().own_volumes.iter().any(|(own, _)| *own == volume);
-            (is_anonymous, core.membership().address(&host))
-        };
-        let (is_anonymous, address) = self.core.query(query).await?;
+        let host = from.clone();
+        let address = self.core.query(move |core| core.membership().address(&host)).await?;
         let users = self.storage.volume_users(original).await;
         let users = users.map_err(|error| ApiError::cluster(error.sentence()))?;
-        if let Some(user) = users.first().filter(|_| is_anonymous) {
-            return Err(ApiError::user(format!("container `{user}` uses volume `{original}`"))
-                .hint("stop its service with `muster stop` first"));
-        }
         let remote = match address.filter(|_| from != self.host) {
             Some(address) => Some((from, address)),
             None if from == self.host => None,
@@ -190,6 +181,7 @@ impl Cluster {
             let _blocked = self.mover.starts.block_when_released(storage, &[volume]).await?;
             let created = aside::create(storage, volume, Reason::Replaced, now).await;
             let (_, spare) = created.map_err(|failure| failure.reason)?;
+            let new = content(volume, new).await.map_err(|failure| failure.reason)?;
             rename(new, spare.clone()).await.map_err(|failure| failure.reason)?;
             let exchange = move || {
                 renameat_with(CWD, &spare, CWD, &current, RenameFlags::EXCHANGE)?;

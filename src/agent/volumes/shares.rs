@@ -9,8 +9,11 @@ use muster_api::ApiError;
 use muster_logic::core::Core;
 use muster_logic::host::operation::Failure;
 use muster_logic::view::ClusterView;
+use muster_logic::volumes::folders;
 use muster_logic::volumes::shares::writers_on;
 use muster_model::{Generation, HostId, ReplicaId};
+use muster_storage::Storage;
+use muster_storage::folders::exists;
 use muster_storage::mounts::{MOUNT_TABLE, share};
 
 /// Time limit for an automounter. The next attempt finds a share that took longer.
@@ -19,9 +22,11 @@ const AUTOMOUNT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Checks that a replica may start now. Docker would use the local disk in place of a share that is not mounted.
 pub(crate) async fn check_start(
     core: &CoreHandle,
+    storage: &Storage,
     replica: &ReplicaId,
     generation: Generation,
 ) -> Result<(), Failure> {
+    check_folders(core, storage, replica.clone()).await?;
     let replica = replica.clone();
     let paths = core.query(move |core| core.shares_of(&replica, generation)).await;
     for path in paths.map_err(|error| Failure::from(error.message))?? {
@@ -39,8 +44,31 @@ pub(crate) async fn check_start(
     Ok(())
 }
 
+/// If a disk has failed or is not mounted, Docker would create an empty folder, which then replaces the standby copy.
+async fn check_folders(
+    core: &CoreHandle,
+    storage: &Storage,
+    replica: ReplicaId,
+) -> Result<(), Failure> {
+    let paths = core.query(move |core| folders::with_copies(core.state(), &replica)).await;
+    for path in paths.map_err(|error| Failure::from(error.message))? {
+        if storage.folders().is_original(&path)
+            && !storage.on_folder(&path, |_, path| exists(path)).await?
+        {
+            return Err(Failure::waiting(format!(
+                "`{path}` has disappeared; mount its disk, or create it to start without its data"
+            )));
+        }
+    }
+    Ok(())
+}
+
 /// Like [`check_start`], for an existing container.
-pub(crate) async fn check_restart(core: &CoreHandle, id: &str) -> Result<(), Failure> {
+pub(crate) async fn check_restart(
+    core: &CoreHandle,
+    storage: &Storage,
+    id: &str,
+) -> Result<(), Failure> {
     let id = id.to_owned();
     let find = move |core: &Core| {
         let seen = core.machine().seen();
@@ -49,7 +77,7 @@ pub(crate) async fn check_restart(core: &CoreHandle, id: &str) -> Result<(), Fai
         Some((found.replica.clone(), found.generation))
     };
     match core.query(find).await.map_err(|error| Failure::from(error.message))? {
-        Some((replica, generation)) => check_start(core, &replica, generation).await,
+        Some((replica, generation)) => check_start(core, storage, &replica, generation).await,
         None => Err(Failure::from("its container no longer exists".to_owned())),
     }
 }

@@ -226,5 +226,6 @@ fn overlay(current: Revision, new: Revision) -> Revision {
     all.deployments.extend(new.deployments);
     all.networks.extend(new.networks);
     all.volumes.extend(new.volumes);
+    all.data.choices.extend(new.data.choices);
     all
 }

@@ -1,6 +1,8 @@
 //! Volumes on all hosts.
 
 pub(crate) mod backups;
+mod protection;
+pub(crate) mod witness;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,6 +12,7 @@ use axum::response::Response;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+pub use self::protection::*;
 use crate::client::CLUSTER_TIMEOUT;
 use crate::handler::RequestContext;
 use crate::handler::bodies::{json, with_body};
@@ -35,6 +38,14 @@ endpoints! {
         fn copy_volume(principal: &Principal, request: CopyVolume) -> VolumeCopied {
             /// Copies a volume to another host, as the first step of a move.
             POST "/v1/volumes/copy", Change, timeout: COPY_TIMEOUT;
+        }
+        /// Returns what moves together with a volume or path, if that is more than the named volumes of one app.
+        fn plan_move(request: PlanMove) -> Option<MovePlan>, unsupported: "move folders" {
+            POST "/v1/volumes/plan-move", Change, timeout: CLUSTER_TIMEOUT;
+        }
+        /// Changes the default for standby copies and the included paths, or only returns the effects.
+        fn protect(principal: &Principal, request: Protect) -> ProtectionPlan, unsupported: "protect all data" {
+            POST "/v1/volumes/protect", Change, timeout: COPY_TIMEOUT;
         }
         /// Lets a volume of a failed host continue from a standby copy, or only returns what would be lost.
         fn promote_volume(principal: &Principal, request: PromoteVolume) -> VolumePromoted {

@@ -13,7 +13,7 @@ use crate::ui::show;
 use crate::{Context, args};
 use muster_api::{ClusterVolumes, SubmitRequest, VolumeView};
 use muster_logic::volumes::standby;
-use muster_model::{AppName, Held, Intent, Revision};
+use muster_model::{AppName, Held, Intent, Revision, is_path_name};
 
 /// Remove an app with its containers and networks
 #[derive(Debug, clap::Args)]
@@ -139,7 +139,9 @@ async fn await_deletion(
             .iter()
             .flat_map(|volumes| volumes.volumes.iter().map(|view| (&volumes.host, view)));
         let ours = all.filter(|(_, VolumeView { volume, .. })| {
-            volume.app.as_ref() == Some(app) && !kept.contains_key(&volume.name)
+            volume.app.as_ref() == Some(app)
+                && !kept.contains_key(&volume.name)
+                && !is_path_name(&volume.name)
         });
         ours.map(|(host, view)| (host.clone(), view.clone())).collect()
     };

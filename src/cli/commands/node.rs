@@ -141,8 +141,10 @@ async fn apply(
     context.set_interrupt_hint("nothing was changed");
     let client = context.client();
     let mut plan = client.plan_host(&change).await?;
+    let mut early_moves = Vec::new();
     if with_volumes {
         volumes::add_moves(&mut plan);
+        early_moves = volumes::anonymous_moves(&mut plan, how.timeout, &client).await?;
     }
     drain::warn_of_lost_data(&plan, context);
     if how.dry_run {
@@ -153,6 +155,9 @@ async fn apply(
         "it may have been changed; {}",
         drain::status_hint(&plan.host)
     ));
+    for args in &early_moves {
+        super::volume::mv::move_volume(args, &client, context).await?;
+    }
     let changed = client.change_host(&change).await?;
     context.set_interrupt_hint(drain::status_hint(&plan.host));
     let HostChanged { host, stored, alive, .. } = &changed;

@@ -27,7 +27,7 @@ pub(crate) struct RestoreArgs {
     /// [default: the newest]
     #[arg(long, value_name = "TIME|SNAPSHOT")]
     at: Option<String>,
-    /// Only this volume
+    /// Only this volume or path
     #[arg(long, value_name = "VOLUME")]
     volume: Option<String>,
     /// Only backups that this host has made

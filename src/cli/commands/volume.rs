@@ -3,6 +3,8 @@
 mod move_set;
 pub(crate) mod mv;
 mod promote;
+mod protect;
+mod witness;
 
 use std::time::{Duration, Instant};
 
@@ -17,7 +19,7 @@ use muster_api::{ClusterVolumes, RemoveVolumes, RemovedVolume, VolumeView, Volum
 /// Longest pause between two listings of volumes, for which Docker reads all their files.
 const POLL_INTERVAL_MAX: Duration = Duration::from_secs(5);
 
-/// Manage volumes on all hosts
+/// Manage volumes and folders on all hosts
 #[derive(Debug, clap::Args)]
 pub(crate) struct VolumeArgs {
     #[command(subcommand)]
@@ -26,7 +28,7 @@ pub(crate) struct VolumeArgs {
 
 #[derive(Debug, clap::Subcommand)]
 enum VolumeCommand {
-    /// List volumes with their size, and the apps that need them
+    /// List volumes and managed folders with their size, and the apps that need them
     Ls,
     /// Remove volumes that no app needs
     Rm {
@@ -37,7 +39,7 @@ enum VolumeCommand {
         #[arg(short = 'y', long, visible_short_alias = 'f', visible_alias = "force")]
         yes: bool,
         /// Names, as `muster volume ls` shows them
-        #[arg(value_name = "VOLUME", required = true)]
+        #[arg(value_name = "VOLUME", required = true, value_parser = data_name)]
         volumes: Vec<String>,
     },
     /// Remove all volumes that no container uses and no app needs
@@ -53,6 +55,7 @@ enum VolumeCommand {
     },
     Mv(mv::MoveArgs),
     Promote(promote::PromoteArgs),
+    Protect(protect::ProtectArgs),
 }
 
 pub(crate) async fn run(args: VolumeArgs, context: &Context) -> CliResult {
@@ -68,7 +71,16 @@ pub(crate) async fn run(args: VolumeArgs, context: &Context) -> CliResult {
         }
         VolumeCommand::Mv(args) => mv::run(args, context).await,
         VolumeCommand::Promote(args) => promote::run(args, context).await,
+        VolumeCommand::Protect(args) => protect::run(args, context).await,
     }
+}
+
+/// Parses the name of a volume, or a path: anything with a slash, or `.`.
+pub(crate) fn data_name(text: &str) -> std::io::Result<String> {
+    if !text.contains('/') && !matches!(text, "" | ".") {
+        return Ok(text.to_owned());
+    }
+    Ok(muster_model::clean_path(&std::path::absolute(text)?.to_string_lossy()))
 }
 
 /// Lists the volumes of all hosts until they satisfy a condition or the time is over. Returns the last listing.

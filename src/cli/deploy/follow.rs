@@ -13,7 +13,7 @@ use crate::ui::progress_bars::Bars;
 use crate::ui::show;
 use muster_api::client::{Client, ClientError};
 use muster_api::{AppDetail, AppProgress, AppSummary, ReplicaView, ServiceView, Submitted};
-use muster_model::{AppName, Intent, ServiceName, Stage};
+use muster_model::{AppName, Intent, PROTECT_COMMAND, ServiceName, Stage};
 
 /// Polling interval.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -109,6 +109,7 @@ pub(crate) async fn follow(
     let mut last_heard = Instant::now();
     let mut last: Option<AppDetail> = None;
     let mut moved = Instant::now();
+    let mut submitted = goal.submitted.clone();
     let mut announced = false;
     let mut start = (goal.until == Until::Started).then(StartTracker::default);
     let mut updates = AppProgress::new(client, goal.app);
@@ -127,6 +128,13 @@ pub(crate) async fn follow(
                 if last.as_ref().is_none_or(|last| has_progressed(last, &detail)) {
                     moved = Instant::now();
                 }
+                if has_revision(&detail, goal)
+                    && detail.summary.revision != submitted.revision
+                    && is_only_protected(client, goal).await
+                {
+                    submitted.revision = detail.summary.revision.clone();
+                }
+                let goal = &Goal { submitted: &submitted, ..*goal };
                 let mut end = evaluate(&detail, goal, start.as_mut(), moved.elapsed());
                 if end.is_none()
                     && !announced
@@ -185,6 +193,17 @@ pub(crate) async fn follow(
 /// Returns how to check an app later.
 pub(crate) fn status_hint(app: &AppName) -> String {
     format!("the operation continues in the background; check with `muster ps -p {app}`")
+}
+
+/// Returns true if all later revisions only apply `volume protect`, for example to a new anonymous volume.
+async fn is_only_protected(client: &Client, Goal { app, submitted, .. }: &Goal<'_>) -> bool {
+    let history = client.history(app).await.unwrap_or_default();
+    let mut later = history
+        .iter()
+        .filter(|one| one.sequence >= submitted.sequence && one.revision != submitted.revision)
+        .peekable();
+    later.peek().is_some()
+        && later.all(|one| one.command == PROTECT_COMMAND && one.sequence > submitted.sequence)
 }
 
 /// Returns true if the agent has the submitted revision, or a later one.

@@ -24,6 +24,10 @@ pub(crate) struct WaitArgs {
 }
 
 impl WaitArgs {
+    pub(crate) fn for_at_most(timeout: Duration) -> Self {
+        Self { detach: false, timeout }
+    }
+
     /// Waits, unless detached, until the users of `volumes` run. Each has its name in Docker, and its host. `from` is
     /// the host that they have to leave.
     ///
@@ -78,7 +82,9 @@ fn users_of(revision: &SealedRevision, volume: &str, host: &str) -> Vec<VolumeUs
     let mounting = revision.deployments.iter().filter(|(service, deployment)| {
         let keys = deployment.volumes().into_iter();
         let mut names = keys.flat_map(|key| revision.volume_names(key, 0, None));
-        revision.hold(service).is_none() && names.any(|name| is_it(&name))
+        let is_unnamed = revision.local_data(deployment).iter().any(|data| data.name == volume)
+            || volume.starts_with(&format!("{}_{service}-1_", revision.app));
+        revision.hold(service).is_none() && (is_unnamed || names.any(|name| is_it(&name)))
     });
     let user =
         |service: &ServiceName| VolumeUser { service: service.clone(), index, host: host.into() };

@@ -45,7 +45,12 @@ fn all_groups<'v>(
     let plans = view.plans.values().filter(|plan| !plan.pins.is_empty());
     let apps = plans.filter_map(|plan| Some((view.state.winner(&plan.app)?, *plan)));
     let running = apps.filter(|(revision, _)| revision.intent == Intent::Run);
-    running.flat_map(|app| groups(app.0).into_iter().map(move |group| (app, group)))
+    running.flat_map(|app| {
+        groups(app.0)
+            .into_iter()
+            .filter(|group| group.leader.is_none())
+            .map(move |group| (app, group))
+    })
 }
 
 fn check_group(
@@ -57,7 +62,9 @@ fn check_group(
     let from = group.host(&plan.pins)?;
     // A dead host has an alert of its own, and Docker only creates a volume for its first container.
     let source = view.hosts.get(from).filter(|source| source.liveness != Liveness::Dead)?;
-    group.volumes.keys().find(|volume| source.facts.volumes.contains(*volume))?;
+    group.volumes.keys().find(|volume| {
+        source.facts.has_volume(volume) || source.facts.blocked_paths.contains_key(*volume)
+    })?;
     let every = group.rules.every;
     let late = every.saturating_mul(LATE_INTERVALS).clamp(LATE_SECS_MIN, LATE_SECS_MAX);
     let age = |host| group.copy_on(view, host).map(|copy| now.0.saturating_sub(copy.at.0));

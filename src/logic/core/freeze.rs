@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use crate::host::Desired;
 use crate::host::operation::Observation;
 use crate::view::ClusterView;
-use muster_model::{ContainerState, MountSource};
+use muster_model::{ContainerState, MountSource, is_within};
 
 /// Which containers have to stay away from a volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,17 +40,33 @@ pub(super) fn freeze(
             container.replica == *replica && container.state == ContainerState::Running
         });
         let values = revision.volume_values(replica, &item.deployment, local_host);
-        let is_frozen = item.deployment.mounts().any(|mount| {
-            let MountSource::Volume { name, .. } = &mount.source else { return false };
-            let volume = revision.volumes.get(name).and_then(|spec| match &values {
-                Some(values) => frozen.get(&*values.fill(&spec.name)),
-                None => frozen.get(&spec.name),
-            });
-            volume.is_some_and(|freeze| match freeze {
-                Freeze::Writers => !mount.read_only,
-                Freeze::Everyone => true,
-                Freeze::Starts => !mount.read_only && !runs,
-            })
+        let applies = |freeze: &Freeze, writes: bool| match freeze {
+            Freeze::Writers => writes,
+            Freeze::Everyone => true,
+            Freeze::Starts => writes && !runs,
+        };
+        let mounted = item.deployment.mounts().filter_map(|mount| {
+            let name = match &mount.source {
+                MountSource::Volume { name, .. } => {
+                    revision.volumes.get(name).map(|spec| spec.name.clone())
+                }
+                MountSource::Bind { .. } | MountSource::Tmpfs { .. } | MountSource::Anonymous => {
+                    None
+                }
+            };
+            let name = revision.mounted_path(&mount.source).or(name)?;
+            Some((
+                values.as_ref().map(|values| values.fill(&name).into_owned()).unwrap_or(name),
+                !mount.read_only,
+            ))
+        });
+        let anonymous = seen
+            .own_volumes
+            .iter()
+            .filter(|(_, owner)| owner == replica)
+            .map(|(name, _)| (name.clone(), true));
+        let is_frozen = mounted.chain(anonymous).any(|(name, writes)| {
+            frozen.iter().any(|(data, freeze)| is_within(&name, data) && applies(freeze, writes))
         });
         let is_run = view.plans.get(&replica.app).is_some_and(|plan| plan.run(replica).is_some());
         let exits = is_run || item.deployment.is_one_shot();

@@ -3,13 +3,19 @@
 use super::{Core, Effect};
 use crate::host::Desired;
 use crate::view::ClusterView;
-use crate::volumes::handover::{Handover, awaits_takeover, may_be_outdated, outdated, valid};
+use crate::volumes::handover::{
+    Handover, awaits_takeover, is_arriving, may_be_outdated, outdated, valid,
+};
 use crate::volumes::uses::uses;
-use crate::volumes::{may_mount, moves};
+use crate::volumes::{may_mount, moves, planned_data, planned_revision};
+use muster_model::SealedRevision;
 
 /// Stops replicas that would use a stale copy of a volume.
 pub(super) fn hold_outdated(desired: &mut [Desired<'_>], view: &ClusterView<'_>) {
-    if !may_be_outdated(view, view.me) {
+    // Only apps with managed data share it, or get it by other means than the start of a container.
+    let manages = |app| planned_revision(view, app).is_some_and(SealedRevision::manages_data);
+    let moving = view.plans.keys().any(|app| manages(app)).then(|| moves::in_progress(view));
+    if moving.is_none() && !may_be_outdated(view, view.me) {
         return;
     }
     for item in desired {
@@ -17,9 +23,21 @@ pub(super) fn hold_outdated(desired: &mut [Desired<'_>], view: &ClusterView<'_>)
         let revision = view.state.revision(&replica.app, &item.assignment.revision);
         let Some(revision) = revision else { continue };
         let own = revision.replica_data(&item.deployment, replica.index);
-        let mut data = revision.local_data(&item.deployment).into_iter().chain(own);
+        let mut data = planned_data(view, (revision, &item.deployment), &replica.service)
+            .into_iter()
+            .chain(own);
         let planned = || moves::planned(view, &replica.app);
         let reason = data.find_map(|data| {
+            let managed = planned_revision(view, &replica.app)
+                .and_then(|planned| planned.data.managed.get(&data.name));
+            let is_taken_along = moving.iter().flatten().any(|one| {
+                one.app != replica.app
+                    && [&one.from, &one.to].contains(&view.me)
+                    && sharing_with(view, one).contains(&data.name)
+            });
+            if is_taken_along || managed.is_some() && is_arriving(view, &data.name) {
+                return Some("waiting for its data to move");
+            }
             if awaits_takeover(view, &data.name, view.me).is_some_and(|app| *app != replica.app) {
                 return Some("waiting for another app to switch to the standby copy of its volume");
             }
@@ -35,6 +53,14 @@ pub(super) fn hold_outdated(desired: &mut [Desired<'_>], view: &ClusterView<'_>)
             item.kept_out = reason;
         }
     }
+}
+
+/// Returns everything that moves together with a volume.
+fn sharing_with(view: &ClusterView<'_>, one: &moves::Move) -> Vec<String> {
+    let all = moves::planned(view, &one.app).into_iter();
+    all.filter(|other| !other.services.is_disjoint(&one.services))
+        .map(|other| other.spec.name)
+        .collect()
 }
 
 impl Core {

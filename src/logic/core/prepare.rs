@@ -17,8 +17,8 @@ use crate::network::names::replica_name;
 use crate::plan::gang::environment;
 use crate::plan::targets::spec_of;
 use crate::view::ClusterView;
-use crate::volumes::moves;
 use crate::volumes::standby::work::{continues, incoming_takeover};
+use crate::volumes::{moves, planned_data, planned_revision};
 use muster_model::{
     AppName, Assignment, Deployment, DeviceRequest, Generation, HostDevice, HostId, Intent,
     NetworkBlock, NetworkName, Phase, Plan, ReplicaId, SealedRevision, ServiceName, Step,
@@ -102,6 +102,13 @@ pub(super) fn known_apps(
     let local = seen.containers.iter().chain(&seen.steps).map(|container| &container.replica);
     let local: BTreeSet<&ReplicaId> = local.collect();
     let drain_min = catalog::drain_min(view);
+    let managing = view
+        .plans
+        .keys()
+        .filter_map(|app| planned_revision(view, app))
+        .filter(|revision| revision.manages_data());
+    let managed: BTreeSet<&String> =
+        managing.flat_map(|revision| revision.data.managed.keys()).collect();
     let known = view.plans.iter().map(|(app, plan)| {
         let mut generations = BTreeMap::new();
         for replica in local.iter().filter(|replica| replica.app == **app) {
@@ -120,6 +127,12 @@ pub(super) fn known_apps(
             plan,
             drains: drains(view, app),
             drain_min,
+            managed_volumes: seen
+                .own_volumes
+                .iter()
+                .filter(|(name, replica)| replica.app == **app && managed.contains(name))
+                .map(|(name, _)| name.clone())
+                .collect(),
             ..KnownApp::default()
         };
         ((*app).clone(), known)
@@ -210,7 +223,10 @@ impl ReplicaBuilder<'_, '_> {
         }
         let replica = &assignment.replica;
         let volumes = self.volumes(revision, replica, &desired.deployment);
-        let continues = continues(self.view, revision, volumes.values().map(|spec| &spec.name))?;
+        let data = planned_data(self.view, (revision, &desired.deployment), &replica.service);
+        let names =
+            volumes.values().map(|spec| &spec.name).chain(data.iter().map(|data| &data.name));
+        let continues = continues(self.view, revision, names)?;
         let has_continued =
             |spec: &VolumeSpec| incoming_takeover(self.view, app, &spec.name).is_some();
         let data_from = match volumes.values().any(has_continued) {

@@ -6,7 +6,7 @@
 //! 1. A volume that moves to another host is used there.
 //! 2. Files of the operating system exist on every host.
 //! 3. A path that is only read, or is in the project folder and was not written to since the last `up`, is used from
-//!    the host where `up` is run, if it has content there.
+//!    the host where `up` is run, if it has content there. This does not apply once muster copies or has moved it.
 //! 4. Data that was last used on an unreachable host stays there.
 //! 5. If the host where `up` is run is unreachable, its files are used.
 //! 6. If only one copy has content, that copy is used. Copies with the same content are equivalent.
@@ -38,10 +38,11 @@ use super::groups::groups;
 pub use crate::deprecated::locate::*;
 use crate::view::ClusterView;
 use crate::volumes::handover::{has_or_awaits, moved_to};
-use crate::volumes::{mounted, moves, used_by_other_apps};
+use crate::volumes::{last_run, mounted, moves};
 use muster_model::{
     AppName, DataCopies, DataOrigin, Deployment, HostId, Intent, LocalData, MountSource,
     ReplicaData, Replicas, Revision, RevisionId, SealedRevision, ServiceName, clean_path,
+    is_path_name, is_within,
 };
 
 /// The input for locating the data of a revision.
@@ -236,7 +237,9 @@ impl PlacementUnit<'_> {
     /// Returns true if it may write to a path.
     fn writes(&self, path: &str) -> bool {
         self.deployment.mounts().any(|mount| match &mount.source {
-            MountSource::Bind { path: bound, .. } => !mount.read_only && clean_path(bound) == path,
+            MountSource::Bind { path: bound, .. } => {
+                !mount.read_only && is_within(&clean_path(bound), path)
+            }
             MountSource::Volume { .. } | MountSource::Tmpfs { .. } | MountSource::Anonymous => {
                 false
             }
@@ -252,7 +255,9 @@ fn units(revision: &SealedRevision) -> Vec<PlacementUnit<'_>> {
 }
 
 /// Returns the services that own their network, with the requirements of those that share it.
-fn pods(revision: &SealedRevision) -> impl Iterator<Item = (&ServiceName, Cow<'_, Deployment>)> {
+pub(crate) fn pods(
+    revision: &SealedRevision,
+) -> impl Iterator<Item = (&ServiceName, Cow<'_, Deployment>)> {
     let leaders = revision.deployments.keys().filter(|name| revision.leader(name) == *name);
     leaders.filter_map(|name| Some((name, revision.pod(name)?)))
 }
@@ -302,7 +307,7 @@ fn is_in_flight(input: &LocateInput<'_>, data: &BTreeSet<LocalData>, to: &HostId
     let facts = input.view.hosts.get(to).map(|host| host.facts);
     let has_data = |name: &str| match input.found.get(to) {
         Some(all) => all.contains_key(name),
-        None => facts.is_some_and(|facts| facts.volumes.contains(name)),
+        None => facts.is_some_and(|facts| facts.has_volume(name)),
     };
     let has_all =
         data.iter().all(|data| has_data(key(data)) && !has_data(&moves::incoming(&data.name)));
@@ -320,9 +325,16 @@ fn has_failed_over(view: &ClusterView<'_>, winner: &Revision, data: &BTreeSet<Lo
 /// the app, another app may know.
 fn last_locations(view: &ClusterView<'_>, revision: &SealedRevision) -> BTreeMap<String, HostId> {
     let mut last = locations_of(view, &revision.app);
-    let mut new = mounted(view, revision);
+    let with_managed = |revision: &Revision| -> BTreeSet<String> {
+        mounted(view, revision).into_iter().chain(revision.data.managed.keys().cloned()).collect()
+    };
+    let mut new = with_managed(revision);
     new.retain(|name| !last.contains_key(name));
-    let others = if new.is_empty() { Vec::new() } else { used_by_other_apps(view, &revision.app) };
+    let others = view.state.apps().filter(|app| !new.is_empty() && **app != revision.app);
+    let others: Vec<_> = others
+        .filter_map(|app| last_run(view, app))
+        .map(|other| (other, with_managed(other)))
+        .collect();
     for (other, theirs) in others.iter().filter(|(_, theirs)| !theirs.is_disjoint(&new)) {
         let places = locations_of(view, &other.app).into_iter();
         for (name, host) in places.filter(|(name, _)| new.contains(name) && theirs.contains(name)) {
@@ -333,7 +345,7 @@ fn last_locations(view: &ClusterView<'_>, revision: &SealedRevision) -> BTreeMap
 }
 
 /// Returns the host on which an app last used each volume and path.
-fn locations_of(view: &ClusterView<'_>, app: &AppName) -> BTreeMap<String, HostId> {
+pub(crate) fn locations_of(view: &ClusterView<'_>, app: &AppName) -> BTreeMap<String, HostId> {
     let (state, plan) = (view.state, view.plans.get(app).copied());
     let mut before: Vec<&SealedRevision> =
         state.revisions(app).map(|(_, revision)| revision).collect();
@@ -362,7 +374,13 @@ fn locations_of(view: &ClusterView<'_>, app: &AppName) -> BTreeMap<String, HostI
     last.retain(|_, host| !state.is_removed(host));
     for (name, host) in &mut last {
         // A move to that host may have been cancelled by `down`.
-        if let Some(holder) = view.volume_host(name).filter(|_| !has_or_awaits(view, name, host)) {
+        // Hosts only report the paths that muster manages, and another app may use the same one elsewhere.
+        let is_tracked = !is_path_name(name)
+            || last_run(view, app)
+                .is_some_and(|last| moves::ordered(last).iter().any(|one| one.spec.name == *name));
+        if let Some(holder) =
+            view.volume_host(name).filter(|_| is_tracked && !has_or_awaits(view, name, host))
+        {
             host.clone_from(holder);
         }
         if let Some(to) = moved_to(view, name, host) {

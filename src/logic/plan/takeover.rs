@@ -13,7 +13,7 @@ use crate::volumes::handover::{
 };
 use crate::volumes::may_mount;
 use crate::volumes::moves::ordered;
-use crate::volumes::shares::time_until_fenced;
+use crate::volumes::shares::{fails_over, time_until_fenced};
 use crate::volumes::standby::{Group, groups, successor};
 use muster_model::{Assignment, HostId, Liveness, Takeover};
 
@@ -43,16 +43,18 @@ impl<'a> Planner<'a> {
     pub(super) fn take_over(&mut self) {
         for group in groups(self.revision) {
             let Some(from) = group.host(&self.pins).cloned() else { continue };
-            if self.view.liveness(&from) != Liveness::Dead {
+            // A prediction plans each app alone.
+            let follows = group.leader.is_some() && self.view.outage.is_none();
+            if follows || self.view.liveness(&from) != Liveness::Dead {
                 continue;
             }
             let promoted = self.view.promoted;
             let requested = group.volumes.keys().find_map(|volume| promoted?.get(volume));
             let requested = requested.map(|(host, _)| host);
-            if requested.is_none() && !(group.rules.auto && self.is_lost(&from)) {
+            if requested.is_none() && !(fails_over(self.view, &group, &from) && self.is_lost(&from)) {
                 continue;
             }
-            let number = group.number(&self.takeovers);
+            let number = group.number(&self.takeovers).max(group.last_takeover(self.view));
             let subject = (&**self.revision, &group);
             if let Some((host, copy)) = successor(self.view, subject, (&from, number), requested) {
                 let takeover = Takeover {
@@ -129,12 +131,18 @@ impl<'a> Planner<'a> {
     /// Corrects locations that a move has outdated, such as those from the other side of a partition.
     pub(super) fn follow_handovers(&mut self) {
         let mut places = self.pins.clone();
-        // An external volume has no pin while it is where `up` was run.
-        for spec in self.revision.volumes.values().filter(|spec| spec.external) {
-            places.entry(spec.name.clone()).or_insert_with(|| self.revision.origin.host.clone());
+        // An external volume or a folder has no pin while it is where `up` was run.
+        let external = self.revision.volumes.values().filter(|spec| spec.external);
+        for name in external.map(|spec| &spec.name).chain(self.revision.data.folders()) {
+            places.entry(name.clone()).or_insert_with(|| self.revision.origin.host.clone());
         }
         for (volume, host) in places {
             if let Some(to) = self.moved_to(&volume, &host) {
+                // Another app may have moved it since this one's takeover.
+                if let Some(takeover) = self.takeovers.get_mut(&volume) {
+                    takeover.moved |=
+                        takeover.host == host && is_taken_over(self.view, &volume, takeover);
+                }
                 self.pins.insert(volume, to.clone());
             }
         }

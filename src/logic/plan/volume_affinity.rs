@@ -14,8 +14,8 @@ use super::targets::Target;
 use crate::placement::groups::groups;
 use crate::placement::schedule::{self, Part, Refusal, Rejections, Request, place_together};
 use crate::view::HostView;
-use crate::volumes::may_mount;
 use crate::volumes::uses::common_host;
+use crate::volumes::{current_data, may_mount};
 use muster_model::{
     Assignment, Availability, DataOrigin, Deployment, Filter, HostId, Liveness, LocalData,
     ReplicaId, Replicas, Revision, ServiceName,
@@ -44,7 +44,7 @@ impl Planner<'_> {
         let mut members = Members::new();
         let mut places = Locations::new();
         for ((service, target), is_job) in services {
-            let data = target.revision.local_data(&target.deployment);
+            let data = current_data((target.revision, &target.deployment), service, self.revision);
             if target.deployment.replicas == Replicas::Global || data.is_empty() {
                 continue;
             }
@@ -58,8 +58,15 @@ impl Planner<'_> {
         self.place_groups(&members, &mut places);
         for data in members.values().flat_map(|member| &member.data) {
             let Some(host) = places.get(&data.name) else { continue };
-            // Data that existed before the app has a known location.
-            if data.begins != DataOrigin::Before {
+            // Data that existed before the app has a known location, but copies are made by the pins.
+            let has_copies = self
+                .revision
+                .data
+                .managed
+                .get(&data.name)
+                .is_some_and(|managed| managed.spec.standby.is_some());
+            if data.begins != DataOrigin::Before || has_copies && !self.view.state.is_removed(host)
+            {
                 self.pins.insert(data.name.clone(), host.clone());
             }
         }
@@ -310,7 +317,12 @@ impl Planner<'_> {
     /// Returns the data that all replicas of a deployment share, with the host of each volume and path.
     pub(super) fn pins_of(&self, target: &Target<'_>) -> Vec<(String, HostId)> {
         let Target { revision, deployment, .. } = target;
-        let data = revision.local_data(deployment).into_iter().filter_map(|data| {
+        let mut earlier = self.targets.iter().take_while(|_| revision.id() != self.revision.id());
+        let data = match earlier.find(|(_, one)| std::ptr::addr_eq(*one, target)) {
+            Some((service, _)) => current_data((revision, deployment), service, self.revision),
+            None => revision.local_data(deployment),
+        };
+        let data = data.into_iter().filter_map(|data| {
             let host = location_of(&data, &self.pins, &revision.origin.host)?;
             let is_there = data.begins != DataOrigin::InMemory || self.keeps_memory(&host);
             is_there.then_some((data.name, host))

@@ -1,10 +1,16 @@
 //! Decides what a submitted revision means for data, before it is accepted.
 
+use std::collections::BTreeSet;
+
 use super::handover::moved_to;
 use super::moves::{self, Conflict};
+use super::protection::{self, Blocker, DataSet, Proposal};
 use super::removal::Removal;
-use crate::placement::locate::{LocateInput, Located, locate};
-use muster_model::{Intent, Revision, SealedRevision};
+use crate::placement::locate::{self, LocateInput, Located, locate};
+use crate::view::ClusterView;
+use muster_model::{
+    Intent, Placement, Revision, SealedRevision, ServiceName, is_path_name, split_foreign_key,
+};
 
 /// A revision as it will be stored, and its effects on data.
 #[derive(Debug, Clone)]
@@ -29,29 +35,122 @@ impl Admitted {
 
 /// Decides for the revision of a question. `opened` is a copy of it that can be changed.
 pub fn admit(input: LocateInput<'_>, mut opened: Revision) -> Admitted {
-    let LocateInput { view, found, .. } = input;
     match opened.intent {
-        Intent::Run => {
-            moves::drop_inherited_locations(view, input.revision, &mut opened);
-            let revision = SealedRevision::new(opened.clone());
-            let mut current = found.clone();
-            for (host, copies) in &mut current {
-                copies.retain(|name, _| moved_to(view, name, host).is_none());
-            }
-            let input = LocateInput { revision: &revision, found: &current, ..input };
-            let located = locate(input);
-            Admitted {
-                conflicts: moves::conflicts(view, &revision, found),
-                revision: located.settle(input, opened).into(),
-                located,
-                removal: Removal::default(),
-            }
-        }
+        Intent::Run => admit_run(input, opened),
         Intent::Remove => Admitted::unchanged(opened.into()),
         Intent::RemoveWithVolumes => {
-            let removal = Removal::of(view, &opened.app);
+            let removal = Removal::of(input.view, &opened.app);
             opened.volumes = removal.kept();
             Admitted { removal, ..Admitted::unchanged(opened.into()) }
         }
     }
+}
+
+/// Returns the volumes and paths to look for on all hosts before [`admit`].
+pub fn names(
+    view: &ClusterView<'_>,
+    revision: &SealedRevision,
+    folder: Option<&str>,
+) -> BTreeSet<String> {
+    let mut names = locate::names(view, revision);
+    if revision.intent == Intent::Run {
+        let mut annotated = Revision::clone(revision);
+        let proposal = Proposal { moving: moves::requested(view, revision), ..Proposal::default() };
+        protection::prepare(view, &mut annotated, folder, proposal);
+        names.extend(
+            annotated
+                .all_deployments()
+                .flat_map(|(_, deployment)| deployment.placement.per_host.clone()),
+        );
+        names.extend(annotated.data.managed.into_keys());
+    }
+    names
+}
+
+fn admit_run(input: LocateInput<'_>, mut opened: Revision) -> Admitted {
+    let LocateInput { view, found, folder, .. } = input;
+    moves::drop_inherited_locations(view, input.revision, &mut opened);
+    let proposal = Proposal {
+        found: Some(found),
+        moving: moves::requested(view, input.revision),
+        ..Proposal::default()
+    };
+    let survey = protection::prepare(view, &mut opened, folder, proposal);
+    let revision = SealedRevision::new(opened.clone());
+    let sets = || survey.of_app(&revision.app).filter(|set| set.is_active);
+    let set_of = |service: &ServiceName| sets().find(|set| set.has_member(&revision.app, service));
+    for (service, deployment) in opened.all_deployments_mut() {
+        // Paths that stay behind still decide where a service runs first.
+        if set_of(service).is_some_and(|set| set.host.is_none()) {
+            deployment.placement.per_host.clear();
+        }
+    }
+    let tied = if opened == *revision { revision.clone() } else { SealedRevision::new(opened) };
+    let mut current = found.clone();
+    for (host, copies) in &mut current {
+        copies.retain(|name, _| moved_to(view, name, host).is_none());
+    }
+    let input = LocateInput { revision: &tied, found: &current, ..input };
+    let located = locate(input);
+    let mut settled = located.settle(input, Revision::clone(&revision));
+    for (service, deployment) in settled.all_deployments_mut() {
+        let Placement { linked, per_host, data_host, .. } = &mut deployment.placement;
+        // The planner cannot tell the host from the mounts.
+        if let Some(set) =
+            set_of(service).filter(|_| data_host.is_none() && linked.len() + per_host.len() > 0)
+        {
+            let place = located.data.iter().find(|(data, _)| set.data.contains_key(&data.name));
+            *data_host = place.map(|(_, host)| host.clone()).or_else(|| set.host.clone());
+        }
+    }
+    let mut conflicts = moves::conflicts(view, &revision, found);
+    conflicts.extend(reserved_name(&revision).or_else(|| split_folder(view, &revision, &located)));
+    conflicts.extend(survey.of_app(&revision.app).filter_map(|set| lost_protection(view, set)));
+    Admitted { conflicts, revision: settled.into(), located, removal: Removal::default() }
+}
+
+/// A volume must not pass for a folder, or for a volume of another app.
+fn reserved_name(revision: &Revision) -> Option<Conflict> {
+    let (_, spec) = revision.volumes.iter().find(|(key, spec)| {
+        is_path_name(&spec.name) || is_path_name(key) || split_foreign_key(key).is_some()
+    })?;
+    Some(Conflict::InvalidName { volume: spec.name.clone() })
+}
+
+fn split_folder(
+    view: &ClusterView<'_>,
+    revision: &Revision,
+    located: &Located,
+) -> Option<Conflict> {
+    view.relocated().into_iter().find_map(|part| {
+        let folder = revision.data.folder_of(part).filter(|folder| *folder != part)?;
+        let (_, host) = located.data.iter().find(|(data, _)| data.name == *folder)?;
+        moved_to(view, part, host)?;
+        Some(Conflict::Split {
+            folder: folder.clone(),
+            part: part.clone(),
+            host: view.host_name(host),
+        })
+    })
+}
+
+/// A new mount must not silently end the copies of existing data.
+fn lost_protection(view: &ClusterView<'_>, set: &DataSet) -> Option<Conflict> {
+    let blocker = set.blocker.as_ref().filter(|_| set.rules.is_some())?;
+    let has_copies = |name: &&String| {
+        protection::running(view).any(|winner| {
+            winner.data.managed.get(*name).is_some_and(|data| data.spec.standby.is_some())
+        })
+    };
+    let volume = set.data.keys().find(has_copies)?.clone();
+    let hint = match blocker {
+        Blocker::Undecided(_)
+        | Blocker::External(_)
+        | Blocker::Ambiguous(_)
+        | Blocker::Driver(_) => blocker.hint(&protection::settings(view.state)),
+        Blocker::Global(_) | Blocker::PerReplica(_) => {
+            format!("run `muster volume protect --exclude {volume}` first")
+        }
+    };
+    Some(Conflict::Unprotected { volume, reason: blocker.to_string(), hint })
 }

@@ -12,13 +12,15 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use self::per_replica::replica_volumes;
+use super::folders;
 use super::handover::is_in_transit;
+use super::protection::is_host_path;
 use crate::plan::targets::spec_of;
 use crate::view::ClusterView;
 use muster_model::{
     AppName, Assignment, Deployment, Generation, Hook, Intent, MountSource, NotBackedUp, Phase,
     Plan, Reach, ReplicaId, Replicas, SealedRevision, ServiceName, VolumeRules, VolumeSpec,
-    is_system_path, placeholders,
+    placeholders,
 };
 
 /// The volumes to back up, and data of the same apps that is left out.
@@ -75,7 +77,8 @@ pub struct Caller {
 
 /// Returns what this host has to back up for some apps, or for all if `apps` is empty.
 pub fn work(view: &ClusterView<'_>, apps: &BTreeSet<AppName>) -> Work {
-    let mut finder = Finder::default();
+    let blocked = view.hosts.get(view.me).map(|host| host.facts.blocked_paths.clone());
+    let mut finder = Finder { blocked: blocked.unwrap_or_default(), ..Finder::default() };
     for (app, plan) in &view.plans {
         let revision = view.state.winner(app).filter(|revision| revision.intent == Intent::Run);
         if let Some(revision) = revision {
@@ -125,13 +128,22 @@ struct Finder {
     /// With the volumes that each uses.
     callers: Vec<(Caller, BTreeSet<String>)>,
     excluded: BTreeSet<NotBackedUp>,
+    /// Managed paths that this host cannot use, with the reasons.
+    blocked: BTreeMap<String, String>,
 }
 
 impl Finder {
     fn visit_app(&mut self, view: &ClusterView<'_>, plan: &Plan, revision: &SealedRevision) {
         // Volumes of jobs and of services without replicas.
         let is_local = |spec: &&VolumeSpec| plan.pins.get(&spec.name) == Some(view.me);
-        for spec in revision.volumes.values().filter(is_local) {
+        let is_folder = |spec: &&VolumeSpec| {
+            spec.bound_path().is_some_and(|path| revision.data.folder_of(&path).is_some())
+        };
+        let volumes = revision.volumes.values().filter(|spec| is_local(spec) && !is_folder(spec));
+        let paths = folders::mounted(revision)
+            .into_iter()
+            .filter(|path| folders::host_of(revision, plan, path) == view.me);
+        for spec in volumes.chain(paths.map(|path| &revision.data.managed[path].spec)) {
             self.volume(&plan.app, spec);
         }
         // Volumes of replicas that are not needed at the moment.
@@ -165,7 +177,14 @@ impl Finder {
         // A user may have stopped or paused it.
         let is_active =
             !exits && !assignment.is_over() && !plan.held.contains_key(&replica.service);
-        if status.is_some_and(|status| status.own_data) {
+        let current = view.state.winner(&plan.app).unwrap_or(revision);
+        let anonymous = folders::anonymous_volumes(view, current)
+            .into_iter()
+            .filter(|(_, (volume, host))| volume.service == replica.service && *host == view.me);
+        let anonymous: Vec<_> = anonymous
+            .map(|(name, _)| VolumeSpec { name: name.clone(), ..VolumeSpec::default() })
+            .collect();
+        if anonymous.is_empty() && status.is_some_and(|status| status.own_data) {
             let data = format!("anonymous volumes of service `{}`", replica.service);
             self.exclude(&replica.app, data, "give them a name in the Compose file");
         }
@@ -174,7 +193,8 @@ impl Finder {
         let values = revision.volume_values(replica, deployment, local_host);
         let (mut used, mut written) = (BTreeSet::new(), BTreeSet::new());
         let mut own = BTreeSet::new();
-        for (spec, writes) in self.mounted(&replica.app, revision, deployment) {
+        let mounted = self.mounted(current, revision, deployment).into_iter();
+        for (spec, writes) in mounted.chain(anonymous.iter().map(|spec| (spec, true))) {
             let is_own =
                 deployment.replicas != Replicas::Global && !placeholders(&spec.name).is_empty();
             let spec = match &values {
@@ -220,31 +240,44 @@ impl Finder {
         }
     }
 
-    /// Returns the volumes that a deployment mounts, and whether it can write to them.
+    /// Returns the volumes and managed folders that a deployment mounts, and whether it can write to them.
     fn mounted<'r>(
         &mut self,
-        app: &AppName,
+        current: &'r SealedRevision,
         revision: &'r SealedRevision,
         deployment: &Deployment,
     ) -> Vec<(&'r VolumeSpec, bool)> {
-        let mut volumes: BTreeMap<&String, bool> = BTreeMap::new();
+        let mut volumes = BTreeMap::new();
         for mount in deployment.mounts() {
-            match &mount.source {
-                MountSource::Volume { name, .. } => {
-                    *volumes.entry(name).or_default() |= !mount.read_only;
+            let path = revision.mounted_path(&mount.source);
+            let folder = path.as_ref().and_then(|path| current.data.folder_of(path));
+            let spec = match (folder, path, &mount.source) {
+                (Some(folder), ..) => Some(&current.data.managed[folder].spec),
+                (None, Some(path), _) if !mount.read_only && !is_host_path(&path) => {
+                    let reason = if deployment.placement.shared.contains_key(&path) {
+                        "it is on a file server"
+                    } else {
+                        "it is not included; see `muster volume protect --help`"
+                    };
+                    self.exclude(&current.app, format!("`{path}`"), reason);
+                    None
                 }
-                MountSource::Bind { path, .. } if !mount.read_only && !is_system_path(path) => {
-                    self.exclude(app, format!("`{path}`"), "it is not a volume");
-                }
-                MountSource::Bind { .. } | MountSource::Tmpfs { .. } | MountSource::Anonymous => {}
+                (None, None, MountSource::Volume { name, .. }) => revision.volumes.get(name),
+                (None, ..) => None,
+            };
+            if let Some(spec) = spec {
+                volumes.entry(&spec.name).or_insert((spec, false)).1 |= !mount.read_only;
             }
         }
-        let volumes = volumes.into_iter();
-        volumes.filter_map(|(key, writes)| Some((revision.volumes.get(key)?, writes))).collect()
+        volumes.into_values().collect()
     }
 
     /// Returns the entry of a volume, or `None` if it cannot be backed up.
     fn volume(&mut self, app: &AppName, spec: &VolumeSpec) -> Option<&mut VolumeUse> {
+        if let Some(reason) = self.blocked.get(&spec.name) {
+            self.exclude(app, format!("`{}`", spec.name), &format!("it {reason}"));
+            return None;
+        }
         if let Some(reason) = skip_reason(spec) {
             self.exclude(app, format!("volume `{}`", spec.name), reason);
             return None;

@@ -118,7 +118,7 @@ pub fn is_only_copy_left(
 }
 
 /// Returns the takeovers of a volume on which a host has not acted.
-fn new_takeovers<'a>(
+pub(super) fn new_takeovers<'a>(
     view: &ClusterView<'a>,
     volume: &str,
     host: &HostId,
@@ -173,7 +173,8 @@ pub fn is_in_transit(view: &ClusterView<'_>, volume: &str) -> bool {
         || is_arriving(view, volume)
 }
 
-fn is_arriving(view: &ClusterView<'_>, volume: &str) -> bool {
+/// Returns true if a move of a volume to this host is not complete.
+pub(crate) fn is_arriving(view: &ClusterView<'_>, volume: &str) -> bool {
     let is_partial = view.has_volume(view.me, &incoming(volume));
     let is_due = |from| !view.has_volume(view.me, volume) && view.has_volume(from, volume);
     let pinning = view.plans.iter().filter(|(_, plan)| plan.pins.get(volume) == Some(view.me));

@@ -108,6 +108,9 @@ pub fn ordered(revision: &SealedRevision) -> Vec<Move> {
 
 /// Returns the key and spec of a volume whose files muster can copy.
 fn movable(revision: &Revision, name: String) -> Option<(String, VolumeSpec)> {
+    if let Some(data) = revision.data.managed.get(&name) {
+        return Some((data.key.clone(), data.spec.clone()));
+    }
     let mut all = revision.volumes.iter();
     let (key, spec) = all.find(|(key, _)| revision.volume_names(key, 0, None).contains(&name))?;
     let is_plain = !spec.external && spec.reach() == Reach::Host && spec.bound_path().is_none();
@@ -188,6 +191,15 @@ impl Move {
     }
 }
 
+/// Returns the volume or path that the command of a submitted revision moves. A copy of a stored revision moves none.
+pub(super) fn requested<'r>(view: &ClusterView<'_>, revision: &'r Revision) -> Option<&'r str> {
+    let (name, _host) = revision.origin.command.strip_prefix(COMMAND_PREFIX)?.rsplit_once(' ')?;
+    view.state
+        .revisions(&revision.app)
+        .all(|(_, stored)| stored.origin != revision.origin)
+        .then_some(name)
+}
+
 /// Removes the locations that a submitted revision has only because it is a copy of a stored one. Their data may have
 /// moved on since.
 pub fn drop_inherited_locations(
@@ -197,9 +209,7 @@ pub fn drop_inherited_locations(
 ) {
     let stored: Vec<&SealedRevision> =
         view.state.revisions(&sealed.app).map(|(_, one)| one).collect();
-    let is_copy = stored.iter().any(|revision| revision.origin == sealed.origin);
-    let moved = sealed.origin.command.strip_prefix(COMMAND_PREFIX).filter(|_| !is_copy);
-    let moved = moved.and_then(|rest| rest.split(' ').next());
+    let moved = requested(view, sealed);
     let group = moved.and_then(|name| sharing(sealed, name)).map(|group| group.services);
     let own = moved.and_then(|name| own_data_of(sealed, name)).map(|own| own.data);
     let jobs = revision.jobs.iter_mut().map(|(name, job)| (name, &mut job.deployment));
@@ -222,6 +232,32 @@ pub fn drop_inherited_locations(
 /// Why a revision cannot be accepted now.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Conflict {
+    /// A volume has a name or key that Docker would refuse.
+    #[error("invalid volume name `{volume}`")]
+    InvalidName {
+        /// The name.
+        volume: String,
+    },
+    /// It mounts a folder of which a part is elsewhere.
+    #[error("`{folder}` on host `{host}` is incomplete, because `{part}` has moved")]
+    Split {
+        /// The folder.
+        folder: String,
+        /// The path in it.
+        part: String,
+        /// Name of the host.
+        host: String,
+    },
+    /// It would end the standby copies of existing data.
+    #[error("`{volume}` would lose its standby copies: {reason}")]
+    Unprotected {
+        /// Docker name or path.
+        volume: String,
+        /// Why.
+        reason: String,
+        /// What to do about it.
+        hint: String,
+    },
     /// It affects a volume that is moving.
     #[error("volume `{volume}` is moving from host `{from}` to `{to}`")]
     Moving {
@@ -259,6 +295,13 @@ impl Conflict {
             Self::Moving { volume, from, .. } => format!(
                 "try again when the move is complete, or cancel it with `muster volume mv {volume} {from}`"
             ),
+            Self::InvalidName { .. } => {
+                "use letters, digits, `_`, `.` and `-`, or a bind mount for a path".to_owned()
+            }
+            Self::Split { part, host, .. } => {
+                format!("move it back with `muster volume mv {part} {host}`")
+            }
+            Self::Unprotected { hint, .. } => hint.clone(),
             Self::Relocated { .. } => "run the command again".to_owned(),
             Self::Unsupported { .. } => "start the services first, or upgrade that host".to_owned(),
         }
@@ -307,7 +350,7 @@ pub fn conflicts(
             completes(to) && [from, to].iter().all(|host| view.liveness(host) == Liveness::Alive);
         let is_affected = match *app == revision.app {
             true => is_running && !is_redirected,
-            false => mounted.contains(&spec.name),
+            false => mounted.contains(&spec.name) || revision.data.managed.contains_key(&spec.name),
         };
         if is_affected {
             let (from, to) = (view.host_name(from), view.host_name(to));

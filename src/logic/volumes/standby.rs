@@ -14,11 +14,12 @@ use crate::placement::locate::{Sharing, sharing};
 use crate::placement::schedule::unfit;
 use crate::view::ClusterView;
 use muster_model::{
-    AppName, Deployment, HostId, Liveness, MountSource, Replicas, Revision, SealedRevision,
-    ServiceName, StandbyCopy, StandbyRules, Takeover, VolumeSpec, WallSeconds,
+    AppName, Assignment, Deployment, HostId, Liveness, MountSource, Replicas, Revision,
+    SealedRevision, ServiceName, StandbyCopy, StandbyRules, Takeover, VolumeSpec, WallSeconds,
+    is_path_name, is_within, stable_hash,
 };
 
-/// How long a host has to be silent before a copy takes over by itself. Its services stop writing earlier.
+/// Longest silence of a host before a copy takes over by itself. Its services stop writing earlier.
 pub const TAKEOVER_DELAY: Duration = Duration::from_secs(60);
 /// Suffix for the name of the Docker volume that holds a copy.
 pub const SUFFIX: &str = ".standby";
@@ -41,6 +42,8 @@ pub struct Group {
     pub services: BTreeSet<ServiceName>,
     /// How they are copied.
     pub rules: StandbyRules,
+    /// The app that has them copied and plans their takeover, if that is another one.
+    pub leader: Option<AppName>,
 }
 
 /// Why other hosts cannot keep a copy of a volume.
@@ -56,7 +59,40 @@ pub struct NoCopies {
 }
 
 impl Group {
-    /// Returns the name of the copy: that of the first volume.
+    /// Returns the name of the copy: that of the first Docker volume, or else one that is derived from the first path.
+    pub fn copy_name(&self) -> String {
+        self.volumes.keys().find(|name| !is_path_name(name)).cloned().unwrap_or_else(|| {
+            let last = self.name().rsplit('/').next().unwrap_or_default().chars();
+            let last: String = last.filter(char::is_ascii_alphanumeric).take(32).collect();
+            format!("folder-{last}-{:016x}", stable_hash(&[self.name()]))
+        })
+    }
+
+    /// Returns the number of the last takeover, whichever app has planned it.
+    pub fn last_takeover(&self, view: &ClusterView<'_>) -> u64 {
+        let done = view.state.standbys().flat_map(|(_, report)| {
+            self.volumes.keys().filter_map(|name| report.done.get(name).copied())
+        });
+        view.plans
+            .values()
+            .map(|plan| self.number(&plan.takeovers))
+            .chain(done)
+            .max()
+            .unwrap_or_default()
+    }
+
+    /// Returns the running apps that follow these volumes.
+    fn followers<'a>(&self, view: &ClusterView<'a>) -> impl Iterator<Item = &'a SealedRevision> {
+        let others = view
+            .plans
+            .iter()
+            .filter(|(app, plan)| ***app != self.app && plan.pins.contains_key(self.name()));
+        others
+            .filter_map(|(app, _)| view.state.winner(app))
+            .filter(|other| other.data.managed.contains_key(self.name()))
+    }
+
+    /// Returns the first volume or path, which stands for all of them.
     pub fn name(&self) -> &str {
         self.volumes.keys().next().map_or("", String::as_str)
     }
@@ -77,7 +113,7 @@ impl Group {
 
     /// Returns the complete copy of a host.
     pub fn copy_on<'a>(&self, view: &ClusterView<'a>, host: &HostId) -> Option<&'a StandbyCopy> {
-        let copy = view.state.standbys_of(host)?.copies.get(self.name())?;
+        let copy = view.state.standbys_of(host)?.copies.get(&self.copy_name())?;
         copy.volumes.iter().eq(self.volumes.keys()).then_some(copy)
     }
 
@@ -88,7 +124,8 @@ impl Group {
         revision: &Revision,
         from: &HostId,
     ) -> bool {
-        (MEMBERS_MIN..=MEMBERS_MAX).contains(&view.hosts.len())
+        let has_witness = super::witness::peer_of(view.state, from).is_some();
+        (has_witness || (MEMBERS_MIN..=MEMBERS_MAX).contains(&view.hosts.len()))
             && view.hosts.keys().any(|host| *host != from && self.fits(view, revision, host))
     }
 
@@ -97,11 +134,22 @@ impl Group {
         let Some(found) = view.hosts.get(host).filter(|found| found.facts.standbys) else {
             return false;
         };
-        let mut services = self.services.iter().filter_map(|name| revision.deployment(name));
-        services.all(|deployment| {
-            let has_shares = deployment.placement.shared.values().all(|hosts| hosts.contains(host));
-            has_shares && unfit(deployment, host, found).is_none()
-        })
+        let is_blocked = |name: &String| {
+            found.facts.blocked_paths.contains_key(name)
+                || !found.facts.manages_folders && revision.data.managed.contains_key(name)
+        };
+        let services = self.services.iter().filter_map(|name| revision.deployment(name));
+        let following = self.followers(view).flat_map(|other| {
+            let users =
+                sharing(other, self.name()).into_iter().flat_map(|sharing| sharing.services);
+            users.filter_map(|name| other.deployment(&name))
+        });
+        !self.volumes.keys().any(is_blocked)
+            && services.chain(following).all(|deployment| {
+                let has_shares =
+                    deployment.placement.shared.values().all(|hosts| hosts.contains(host));
+                has_shares && unfit(deployment, host, found).is_none()
+            })
     }
 }
 
@@ -117,7 +165,7 @@ pub fn refusals(revision: &SealedRevision) -> Vec<NoCopies> {
 
 fn all_groups(revision: &SealedRevision) -> Vec<Result<Group, NoCopies>> {
     let mut found: Vec<Result<Group, NoCopies>> = Vec::new();
-    for (key, spec) in revision.volumes.iter().filter(|(_, spec)| spec.standby.is_some()) {
+    for (key, spec) in revision.data_specs().filter(|(_, spec)| spec.standby.is_some()) {
         let is_in = |group: &Group| group.volumes.contains_key(&spec.name);
         if !found.iter().flatten().any(is_in) {
             found.push(group(revision, key, spec));
@@ -152,36 +200,66 @@ fn group(revision: &SealedRevision, key: &str, spec: &VolumeSpec) -> Result<Grou
         volumes: BTreeMap::new(),
         services,
         rules: spec.standby.unwrap_or_default(),
+        leader: revision.data.managed.get(&spec.name).and_then(|data| data.leader.clone()),
     };
     for one in data {
-        let mut found = revision.volumes.iter();
-        let found = found.find(|(_, spec)| spec.name == one.name && one.path.is_none());
+        let found = revision.data_spec(&one.name).filter(|(_, spec)| spec.bound_path().is_none());
         let Some((key, rules)) = found.and_then(|(key, spec)| Some((key, spec.standby?))) else {
             let reason = format!("its services also use `{}`, which has no copy", one.name);
             let hint = match found {
-                Some((key, _)) => format!("also set `x-standby` for volume `{key}`"),
-                None => "use a volume with `x-standby` instead of the path".to_owned(),
+                Some((key, _)) if one.path.is_none() => format!("also set `x-standby` for volume `{key}`"),
+_ => "set `x-standby` to `true` or `false` on each bind mount outside of the project folder".to_owned(),
             };
             return Err(no(reason, hint));
         };
         group.volumes.insert(one.name, key.clone());
-        group.rules = StandbyRules {
-            copies: rules.copies.max(group.rules.copies),
-            every: rules.every.min(group.rules.every),
-            auto: rules.auto && group.rules.auto,
-        };
+        group.rules = strictest(group.rules, rules);
     }
     Ok(group)
 }
 
+/// Combines the rules of volumes that are copied together.
+pub(super) fn strictest(one: StandbyRules, other: StandbyRules) -> StandbyRules {
+    StandbyRules {
+        copies: one.copies.max(other.copies),
+        every: one.every.min(other.every),
+        auto: one.auto && other.auto,
+    }
+}
+
 /// Returns true if a deployment can write to the volumes of a group.
 pub fn writes(revision: &Revision, deployment: &Deployment, group: &Group) -> bool {
-    deployment.mounts().filter(|mount| !mount.read_only).any(|mount| match &mount.source {
-        MountSource::Volume { name, .. } => {
-            revision.volumes.get(name).is_some_and(|spec| group.volumes.contains_key(&spec.name))
-        }
-        MountSource::Bind { .. } | MountSource::Tmpfs { .. } | MountSource::Anonymous => false,
-    })
+    let has_path = |path: String| group.volumes.keys().any(|name| is_within(&path, name));
+    deployment.placement.linked.iter().any(|name| group.volumes.contains_key(name))
+        || deployment.mounts().filter(|mount| !mount.read_only).any(|mount| match &mount.source {
+            source if revision.mounted_path(source).is_some_and(has_path) => true,
+            MountSource::Volume { name, .. } => revision
+                .volumes
+                .get(name)
+                .is_some_and(|spec| group.volumes.contains_key(&spec.name)),
+            MountSource::Bind { .. } | MountSource::Tmpfs { .. } | MountSource::Anonymous => false,
+        })
+}
+
+/// Returns the groups to which a replica can write, by its own revision and by that of the plan.
+pub fn written_groups(
+    view: &ClusterView<'_>,
+    assignment: &Assignment,
+    deployment: &Deployment,
+) -> Vec<Group> {
+    let replica = &assignment.replica;
+    let Some(own) = view.state.revision(&replica.app, &assignment.revision) else {
+        return Vec::new();
+    };
+    let planned = super::planned_revision(view, &replica.app).filter(|planned| *planned != own);
+    let newer = planned.and_then(|planned| planned.deployment(&replica.service));
+    let is_linked = |group: &Group| {
+        newer.is_some_and(|newer| {
+            group.volumes.keys().any(|name| newer.placement.linked.contains(name))
+        })
+    };
+    let all = planned.into_iter().chain([own]).flat_map(groups);
+    all.filter(|group| writes(own, deployment, group) || is_linked(group)).collect()
 }
 
 /// Returns the hosts that keep copies of the volumes on `from`: those that have one, then the first in rendezvous

@@ -7,7 +7,7 @@ use super::moves::{self, Move};
 use crate::membership::coordinator::weight;
 use crate::placement::schedule::unfit;
 use crate::view::ClusterView;
-use muster_model::{AppName, DataOrigin, HostId, Intent, Liveness, Plan, Replicas};
+use muster_model::{AppName, DataOrigin, HostId, Intent, Liveness, Plan, Replicas, is_path_name};
 
 /// How apps use a volume.
 #[derive(Debug, Clone, Default)]
@@ -36,6 +36,15 @@ pub fn uses(view: &ClusterView<'_>) -> BTreeMap<String, VolumeUsers> {
         let pins = state.plan(app).map(|plan| &plan.pins);
         let winner = state.winner(app).filter(|winner| winner.intent == Intent::Run);
         let Some(winner) = winner else { continue };
+        for name in winner.data.managed.keys() {
+            let origin = is_path_name(name).then_some(&winner.origin.host);
+            let current =
+                current_host(view, name, pins.and_then(|pins| pins.get(name)).or(origin), &moving);
+            let users = needed.entry(name.clone()).or_default();
+            users.is_at_risk |= current.is_some_and(|host| view.liveness(host) != Liveness::Alive);
+            users.apps.insert(app.clone());
+            users.host = users.host.take().or(current.cloned());
+        }
         for key in winner.volumes.keys() {
             let wanted = winner.volume_names(key, 0, local_host);
             // Each replica with a volume of its own has an entry there, so none had a higher number.
@@ -114,7 +123,7 @@ pub fn current_on(view: &ClusterView<'_>, plan: &Plan, host: &HostId) -> BTreeSe
     pinned.chain(leaving.map(|one| one.spec.name)).chain(external).collect()
 }
 
-/// Returns another running app that mounts one of these volumes.
+/// Returns another running app that mounts one of these volumes, and does not follow them.
 pub fn other_user<'a>(
     view: &ClusterView<'a>,
     app: &AppName,
@@ -122,7 +131,12 @@ pub fn other_user<'a>(
 ) -> Option<&'a AppName> {
     let mut others = super::used_by_other_apps(view, app).into_iter();
     let found = others.find(|(other, theirs)| {
-        view.state.winner(&other.app) == Some(*other) && !theirs.is_disjoint(volumes)
+        let follows = |name: &String| {
+            other.data.managed.get(name).is_some_and(|data| data.leader.as_ref() == Some(app))
+        };
+        !volumes.iter().all(follows)
+            && view.state.winner(&other.app) == Some(*other)
+            && !theirs.is_disjoint(volumes)
     });
     found.map(|(other, _)| &other.app)
 }

@@ -176,7 +176,7 @@ impl From<ResticError> for ApiError {
 /// A request to the repository that failed and is repeated.
 #[derive(Debug, PartialEq, Eq)]
 pub struct RetriedRequest {
-    /// Why it failed.
+    /// How often it has failed.
     pub attempts: usize,
     /// The reason for the last failure.
     pub reason: String,

@@ -6,8 +6,9 @@ use jiff::Timestamp;
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::HOST_ROOT;
 use super::errors::{ResticError, RetriedRequest, explain, retried_request};
-use muster_model::{AppName, Snapshot, WallSeconds};
+use muster_model::{AppName, Snapshot, WallSeconds, is_path_name};
 
 /// Maximum size of the output in bytes: the list of a hundred thousand snapshots.
 const OUTPUT_MAX: usize = 64 << 20;
@@ -251,7 +252,15 @@ pub fn snapshots(output: &str) -> Result<Vec<Snapshot>, ResticError> {
         let at = snapshot.time.parse::<Timestamp>().ok()?.as_second();
         Some(Snapshot {
             at: WallSeconds(u64::try_from(at).ok()?),
-            volume: tagged("volume=").pop()?,
+            volume: match snapshot
+                .paths
+                .first()?
+                .strip_prefix(HOST_ROOT)
+                .filter(|path| is_path_name(path))
+            {
+                Some(path) => path.to_owned(),
+                None => tagged("volume=").pop()?,
+            },
             apps: tagged("app=").into_iter().map(AppName::new).collect::<BTreeSet<_>>(),
             size: snapshot.summary.as_ref().and_then(|summary| summary.total_bytes_processed),
             path: snapshot.paths.first()?.clone(),

@@ -1,15 +1,16 @@
-//! `x-standby`: copies of a volume on other hosts. An extension key of muster.
+//! `x-standby`: copies of a volume or a bind mount on other hosts. An extension key of muster.
 
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::LazyLock;
 use std::time::Duration;
 
 use super::format::{Format, fields};
 use super::scalars::{DURATION, choice, integer, scalar, schema};
-use crate::verdict::Notes;
-use muster_compose::project::{Project, parse_duration};
-use muster_model::StandbyRules;
+use crate::verdict::{Notes, Verdict};
+use muster_compose::project::{MountType, Project, parse_duration};
 use muster_model::limits::STANDBY_COPIES;
+use muster_model::{DataChoice, StandbyRules, VolumeSpec, clean_path};
 
 /// Name of the key.
 pub const KEY: &str = "x-standby";
@@ -21,7 +22,7 @@ pub(crate) static FORMAT: LazyLock<Format<StandbyRules>> = LazyLock::new(|| {
     let rules =
         |Standby { copies, every, failover }| StandbyRules { copies, every, auto: failover };
     let format = Standby::format(REMEDY).strict().map(rules);
-    format.switchable().nullable().describe("copies of a volume on other hosts")
+    format.switchable().nullable().describe("copies of a volume or a bind mount on other hosts")
 });
 
 fields! {
@@ -42,6 +43,57 @@ pub(crate) fn volume_rules(
     notes: &mut Notes,
 ) -> Option<StandbyRules> {
     FORMAT.read(&format!("volumes.{key}.{KEY}"), project.volumes.get(key)?.other.get(KEY)?, notes)
+}
+
+/// Returns the choices of bind mounts by path, and the volumes with `x-standby: false`.
+pub(crate) fn choices(
+    project: &Project,
+    volumes: &BTreeMap<String, VolumeSpec>,
+    notes: &mut Notes,
+) -> BTreeMap<String, DataChoice> {
+    let is_off = |key: &String| {
+        project
+            .volumes
+            .get(key)
+            .and_then(|volume| volume.other.get(KEY))
+            .is_some_and(|value| value == false)
+    };
+    let off = volumes
+        .iter()
+        .filter(|(key, _)| is_off(key))
+        .map(|(_, spec)| spec.bound_path().unwrap_or_else(|| spec.name.clone()));
+    let mut choices: BTreeMap<_, _> = off.map(|name| (name, DataChoice::Exclude)).collect();
+    for (name, service) in &project.services {
+        for (index, mount) in service.volumes.iter().enumerate() {
+            let Some(value) = mount.other.get(KEY) else { continue };
+            let key = format!("services.{name}.volumes[{index}].{KEY}");
+            let Some(path) = mount.source.as_ref().filter(|_| mount.kind == MountType::Bind) else {
+                notes.add(
+                    key,
+                    Verdict::Ignored,
+                    "this is not a path on a host",
+                    "set it on the volume, or run `muster volume protect`",
+                );
+                continue;
+            };
+            let choice = match value.as_bool() {
+                Some(true) => Some(DataChoice::Include),
+                Some(false) => Some(DataChoice::Exclude),
+                None => FORMAT.read(&key, value, notes).map(DataChoice::Rules),
+            };
+            if choice
+                .is_some_and(|choice| *choices.entry(clean_path(path)).or_insert(choice) != choice)
+            {
+                notes.add(
+                    key,
+                    Verdict::Refused,
+                    "another mount of this path has a different value",
+                    "set it on one of them",
+                );
+            }
+        }
+    }
+    choices
 }
 
 fn seconds() -> Format<u64> {

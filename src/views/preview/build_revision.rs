@@ -1,12 +1,13 @@
 //! Builds the revision for a submit. Pure.
 
+use crate::history::differences;
 use crate::too_old;
 use muster_api::{ApiError, ErrorKind, RolloutDecision};
 use muster_logic::state::State;
 use muster_model::{
     AppName, ContainerRequest, Deployment, Fact, GangStage, HANDOVER_COMMAND, HostId, Intent,
-    ManualReplicas, Phase, Plan, ReplicaStatus, Revision, RevisionId, Rollout, RolloutOrder,
-    SealedRevision, ServiceName, Stage, WallSeconds,
+    ManualReplicas, PROTECT_COMMAND, Phase, Plan, ReplicaStatus, Revision, RevisionId, Rollout,
+    RolloutOrder, SealedRevision, ServiceName, Stage, WallSeconds,
 };
 
 /// Opens a submitted revision so that it can be changed.
@@ -63,7 +64,8 @@ pub fn next_revision(
 ) -> Result<Option<Revision>, ApiError> {
     let winner = state.winner(&requested.app);
     if let Some(expected) = options.expected
-        && winner.is_none_or(|winner| winner.id() != expected)
+        && winner
+            .is_none_or(|winner| winner.id() != expected && !only_protects(state, winner, expected))
     {
         if winner.is_some_and(|winner| is_retry(winner, expected, &requested, options)) {
             return Ok(None);
@@ -126,6 +128,16 @@ pub fn next_revision(
         return Ok(None);
     }
     Ok(Some(requested))
+}
+
+/// Returns true if agents have only applied `volume protect` since `expected`. They do that for each submit anyway.
+fn only_protects(state: &State, winner: &SealedRevision, expected: &RevisionId) -> bool {
+    let before = state
+        .revision(&winner.app, expected)
+        .filter(|before| winner.parents == [before.id().clone()]);
+    winner.origin.command == PROTECT_COMMAND
+        && before.is_some()
+        && differences(before, winner).is_empty()
 }
 
 /// Returns true if the same request already turned `expected` into this Revision: a retry after a lost answer.

@@ -5,13 +5,16 @@ use std::collections::BTreeSet;
 use super::outage::{Outage, minor, severe};
 use crate::format_age;
 use muster_api::{Impact, ImpactKind};
+use muster_logic::volumes::folders::anonymous_volumes;
 use muster_logic::volumes::standby::groups;
 use muster_logic::volumes::uses::current_on;
 use muster_model::{DataOrigin, Liveness, Reach, WallSeconds};
 
 pub(super) fn impacts(outage: &Outage<'_>) -> Vec<Impact> {
+    let known = anonymous_volumes(outage.view, outage.revision);
     let with_anonymous = outage.assignments().filter(|one| {
         !one.is_over()
+            && !known.values().any(|(volume, _)| volume.service == one.replica.service)
             && outage.before.run(&one.replica).is_none()
             && outage.view.status(one).is_some_and(|status| status.own_data)
     });
@@ -57,6 +60,12 @@ fn last_copies(outage: &Outage<'_>) -> impl Iterator<Item = Impact> {
 fn on_host(outage: &Outage<'_>) -> BTreeSet<String> {
     let Outage { view, host, revision, before, .. } = *outage;
     let mut names = current_on(view, before, host);
+    names.extend(
+        anonymous_volumes(view, revision)
+            .into_iter()
+            .filter(|(_, (_, at))| *at == host)
+            .map(|(name, _)| name.clone()),
+    );
     // A plan also remembers deleted volumes, and those in memory.
     names.retain(|name| {
         let is_in_memory = revision
@@ -110,10 +119,9 @@ fn loss(outage: &Outage<'_>, name: &str) -> Impact {
     if let Some(at) = backups.max() {
         return since(at, "its backup, provided that the repository is not on this host");
     }
-    let remedy = match name.starts_with('/') {
-        true => "muster does not copy paths: back it up yourself, or use a volume",
-        false if outage.group(name).is_some() => "check its standby copy with `muster volume ls`",
-        false => "set up backups with `muster backup set`, or give it `x-standby`",
+    let remedy = match outage.group(name) {
+        Some(_) => "check its standby copy with `muster volume protect --dry-run`",
+        None => "run `muster volume protect`, or set up backups with `muster backup set`",
     };
     severe(ImpactKind::DataLoss, name, "everything: muster has no usable copy or backup", remedy)
 }

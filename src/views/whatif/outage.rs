@@ -31,7 +31,7 @@ impl Outage<'_> {
         successor(
             self.view,
             (self.revision, group),
-            (self.host, group.number(&self.before.takeovers)),
+            (self.host, group.last_takeover(self.view)),
             None,
         )
     }

@@ -15,7 +15,7 @@ use muster_logic::core::Core;
 use muster_logic::state::State;
 use muster_model::{
     AppName, DockerSocket, Intent, ProjectEntry, ProjectRole, Revision, RevisionId, ServiceName,
-    Variant,
+    Variant, is_path_name,
 };
 
 impl Cluster {
@@ -100,6 +100,27 @@ pub(crate) fn limit_sockets(state: &State, requested: &mut Revision, is_member: 
                 container.set_docker_socket(&DockerSocket::Project(app.clone()));
             }
         });
+    }
+}
+
+/// Resets the paths that muster copies for an app to the current ones. Only operators choose them.
+pub(crate) fn keep_paths(state: &State, requested: &mut Revision) {
+    let current = state.winner(&requested.app);
+    let mut data = current.map(|current| current.data.clone()).unwrap_or_default();
+    data.choices.retain(|name, _| is_path_name(name));
+    data.choices.extend(
+        std::mem::take(&mut requested.data.choices)
+            .into_iter()
+            .filter(|(name, _)| !is_path_name(name)),
+    );
+    requested.data = data;
+    for (name, deployment) in requested.all_deployments_mut() {
+        let before = current
+            .and_then(|current| current.deployment(name))
+            .map(|before| before.placement.clone())
+            .unwrap_or_default();
+        (deployment.placement.linked, deployment.placement.per_host) =
+            (before.linked, before.per_host);
     }
 }
 

@@ -35,6 +35,9 @@ impl Agent {
             let view = core.view();
             middlewares::prepare(core.state(), &mut revision, is_member);
             confine::limit_sockets(core.state(), &mut revision, is_member);
+            if is_member {
+                confine::keep_paths(core.state(), &mut revision);
+            }
             lans::resolve(&view, &mut revision);
             let refusals =
                 lans::problems(&view, &revision).into_iter().map(|(service, network, problem)| {

@@ -17,15 +17,16 @@ use muster_docker::ExecOutput;
 use muster_logic::volumes::backups::Source;
 use muster_model::{
     BackupSettings, ContainerSpec, HealthSpec, Mount, MountSource, PullPolicy, Retention, Snapshot,
-    WallSeconds,
+    WallSeconds, is_path_name,
 };
 pub(super) use muster_storage::restic::errors::ResticError;
 use muster_storage::restic::files::{ENV_FILE, NEW_KNOWN_HOSTS, files};
 use muster_storage::restic::locks::Locks;
 pub(super) use muster_storage::restic::output::SavedSnapshot;
 use muster_storage::restic::output::{Output, RunResult, Summary};
-use muster_storage::restic::{APP, CACHE_PATH, memory, output};
+use muster_storage::restic::{APP, CACHE_PATH, HOST_ROOT, memory, output};
 use muster_storage::size::DiskUsage;
+use muster_sync::SINGLE_FILE;
 
 pub(super) const TOOL: Tool = Tool { app: APP, name: "restic" };
 /// Where restored files appear in the container.
@@ -52,7 +53,7 @@ pub(super) struct Restic<'r> {
 #[derive(Debug, Default)]
 struct Invocation {
     arguments: Vec<String>,
-    /// Docker name of a volume, and where it is mounted.
+    /// Name of a volume or managed folder, and where it is mounted.
     volume: Option<(String, String)>,
     read_only: bool,
     /// Size of the volume to back up, which decides restic's memory settings.
@@ -134,9 +135,9 @@ impl<'r> Restic<'r> {
         copied: Option<WallSeconds>,
     ) -> Result<SavedSnapshot, ResticError> {
         let Source { name, apps, exclude, .. } = source;
-        let path = format!("/{name}");
+        let path = format!("{}{name}", if is_path_name(name) { HOST_ROOT } else { "/" });
         let apps = apps.iter().map(|app| format!(",app={app}")).collect::<String>();
-        let tags = format!("{}{apps},volume={name}", self.tags());
+        let tags = format!("{}{apps},volume={}", self.tags(), name.replace(',', "_"));
         let host = &self.cluster.settings.name;
         let mut call = Invocation::new(&["backup", "--json", "--host", host, "--tag", &tags]);
         if let Some(at) = copied {
@@ -147,7 +148,10 @@ impl<'r> Restic<'r> {
             call.arguments.extend(["--exclude".to_owned(), format!("{inside}{pattern}")]);
         }
         call.arguments.extend(["--".to_owned(), path.clone()]);
-        call.volume = Some((from.to_owned(), path));
+        let is_file = is_path_name(from)
+            && tokio::fs::metadata(from).await.is_ok_and(|found| found.is_file());
+        call.volume =
+            Some((from.to_owned(), if is_file { format!("{path}/{SINGLE_FILE}") } else { path }));
         call.read_only = true;
         call.usage = memory::measure(&self.agent.storage, from).await;
         call.activity = Some(format!("uploading volume `{name}`"));
@@ -254,8 +258,12 @@ impl<'r> Restic<'r> {
     }
 
     async fn run_once(&self, call: &Invocation) -> Result<RunResult, ResticError> {
-        let volumes =
-            call.volume.iter().map(|(name, _)| ("volume".to_owned(), name.clone())).collect();
+        let volumes = call
+            .volume
+            .iter()
+            .filter(|(name, _)| !is_path_name(name))
+            .map(|(name, _)| ("volume".to_owned(), name.clone()))
+            .collect();
         let mut container = TOOL.start(self.cluster, self.spec(call), volumes).await?;
         let output = self.collect_output(&mut container, call).await;
         container.remove().await?;
@@ -312,10 +320,15 @@ impl<'r> Restic<'r> {
                 selinux: None,
             },
         };
-        let volume = call.volume.iter().map(|(_, target)| Mount {
+        let volume = call.volume.iter().map(|(name, target)| Mount {
             target: target.clone(),
             read_only: call.read_only,
-            source: MountSource::Volume { name: "volume".to_owned(), nocopy: true, subpath: None },
+            source: match is_path_name(name) {
+                true => bind(name, target, false).source,
+                false => {
+                    MountSource::Volume { name: "volume".to_owned(), nocopy: true, subpath: None }
+                }
+            },
         });
         let repository = settings.folder().map(|path| bind(path, path, false));
         let mounts = [bind(&self.cache().to_string_lossy(), CACHE_PATH, true)].into_iter();

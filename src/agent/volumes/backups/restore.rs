@@ -128,6 +128,7 @@ impl Agent {
         })?;
         let restic = Restic::new(self, cluster).await?;
         self.recover(cluster).await.map_err(ApiError::cluster)?;
+        cluster.update_folders().await;
         cluster.observer.observe().await;
         let volumes = cluster.volumes_of(order).await?;
         let guards = volumes.iter().map(|(volume, _)| cluster.mover.try_lock(&volume.spec.name));

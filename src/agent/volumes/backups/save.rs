@@ -44,6 +44,7 @@ impl Agent {
         let _guard = cluster.backup_lock.acquire().await.map_err(|_| stopping())?;
         let restic = Restic::new(self, cluster).await?;
         self.recover(cluster).await.map_err(ApiError::cluster)?;
+        cluster.update_folders().await;
         // A container may have started or stopped a moment ago.
         cluster.observer.observe().await;
         let apps = request.apps.clone();

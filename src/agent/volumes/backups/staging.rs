@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io;
 use std::net::Shutdown;
+use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::UnixStream;
 use std::panic::AssertUnwindSafe;
 use std::path::PathBuf;
@@ -99,21 +100,25 @@ impl Cluster {
     }
 }
 
-/// Checks that the copies fit on the disk.
+/// Checks that the copies fit on their disks.
 async fn check_disk_space(folders: Vec<(PathBuf, PathBuf)>) -> Result<(), String> {
     let measure = move || {
-        let needed: u64 = folders.iter().map(|(from, _)| disk_usage(from).bytes).sum();
-        Ok((needed, folders.first().and_then(|(_, to)| space_of(to))))
+        let mut disks = BTreeMap::new();
+        for (from, to) in &folders {
+            let Some(space) = space_of(to) else { continue };
+            disks.entry(to.metadata()?.dev()).or_insert((0, space.free)).0 +=
+                disk_usage(from).bytes;
+        }
+        Ok(disks.into_values().find(|(needed, free)| free < needed))
     };
-    let (needed, space) = blocking(measure).await.map_err(|error| error.to_string())?;
-    match space.map(|space| space.free) {
-        Some(free) if free < needed => Err(format!(
+    match blocking(measure).await.map_err(|error| error.to_string())? {
+        Some((needed, free)) => Err(format!(
             "a copy needs {} MB, but only {} MB are free; free some space, or set `x-backup: \
              {{stop: false}}` to back it up while it is in use",
             needed / 1_000_000,
             free / 1_000_000
         )),
-        Some(_) | None => Ok(()),
+        None => Ok(()),
     }
 }
 

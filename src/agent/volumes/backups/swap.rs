@@ -16,8 +16,8 @@ use crate::handle::Agent;
 use muster_logic::core::{Event, Freeze};
 use muster_model::WallSeconds;
 use muster_storage::aside::{Reason, set_folder_aside};
-use muster_storage::blocking;
 use muster_storage::temporary::{self, TempVolume};
+use muster_storage::{blocking, content};
 use muster_swarm::write_private;
 
 /// File in the agent's folder that exists during a swap.
@@ -39,6 +39,9 @@ struct Entry {
     temporary: String,
     /// Inode of the folder with the restored files, which shows where they are after a crash.
     inode: u64,
+    /// Whether it is a single file in the temporary folder.
+    #[serde(default)]
+    is_file: bool,
 }
 
 /// The folders of an [`Entry`]. Empty if there is no such volume.
@@ -93,9 +96,16 @@ impl Agent {
         }
         let mut swap = Swap { at: cluster.core.now().wall, volumes: Vec::new() };
         for (volume, TempVolume { name, folder }) in restored {
-            let found = tokio::fs::metadata(folder).await;
+            let restored =
+                content(volume, folder.clone()).await.map_err(|failure| failure.reason)?;
+            let (is_file, found) = (restored != *folder, tokio::fs::metadata(restored).await);
             let inode = found.map_err(|error| format!("volume `{name}`: {error}"))?.ino();
-            swap.volumes.push(Entry { volume: (*volume).clone(), temporary: name.clone(), inode });
+            swap.volumes.push(Entry {
+                volume: (*volume).clone(),
+                temporary: name.clone(),
+                inode,
+                is_file,
+            });
         }
         let (file, listed) = (self.config.data_dir.join(FILE), swap.clone());
         let write = move || {
@@ -181,8 +191,10 @@ impl Agent {
             Ok::<_, String>(found.unwrap_or_default().folder)
         };
         let mut pairs = Vec::new();
-        for Entry { volume, temporary, inode } in &swap.volumes {
+        for Entry { volume, temporary, inode, is_file } in &swap.volumes {
             let (volume, temporary) = (folder(volume).await?, folder(temporary).await?);
+            let temporary =
+                if *is_file { temporary.join(muster_sync::SINGLE_FILE) } else { temporary };
             pairs.push(Pair { volume, temporary, inode: *inode });
         }
         let outcome = blocking(move || exchange_all(&pairs)).await;

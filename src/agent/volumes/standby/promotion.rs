@@ -11,8 +11,10 @@ use crate::rpc::client::RPC_TIMEOUT;
 use muster_api::{Advice, ApiError, PromoteVolume, VolumePromoted, did_you_mean};
 use muster_logic::core::{Core, Event};
 use muster_logic::view::ClusterView;
+use muster_logic::volumes::shares::is_only_cut_off;
 use muster_logic::volumes::standby::{Group, MEMBERS_MIN, groups, keepers, successor};
 use muster_logic::volumes::uses::other_user;
+use muster_logic::volumes::witness::{ID_LABEL, label};
 use muster_model::{
     AppName, HostId, Intent, Liveness, Plan, SealedRevision, StandbyCopy, WallSeconds,
 };
@@ -94,7 +96,7 @@ fn prepare(
         all.iter().find(|(_, _, group)| group.volumes.contains_key(name))
     else {
         let known = all.iter().flat_map(|(_, _, group)| group.volumes.keys()).map(String::as_str);
-        let otherwise = "set `x-standby` for the volume, and run `muster up`";
+        let otherwise = "run `muster volume protect`, or set `x-standby`";
         return Err(ApiError::user(format!("no other host keeps copies of volume `{name}`"))
             .hint(did_you_mean(name, known, otherwise)));
     };
@@ -108,6 +110,12 @@ fn prepare(
         return Err(ApiError::user(message)
             .hint(format!("move the volume with `muster volume mv {name} HOST`")));
     }
+    if is_only_cut_off(view, from) {
+        let message =
+            format!("host `{previous_host}` has volume `{name}` and still reaches the witness");
+        return Err(ApiError::user(message)
+            .hint("repair the network between the hosts, or power that one off"));
+    }
     if let Some(app) = other_user(view, &group.app, &group.volumes.keys().cloned().collect()) {
         let message = format!("app `{app}` also uses volume `{name}`, and would keep the old data");
         return Err(ApiError::user(message).hint(format!(
@@ -120,7 +128,7 @@ fn prepare(
         return Err(ApiError::user(format!("there is no host `{host}`"))
             .hint(unknown_host_hint(view, host)));
     }
-    let number = group.number(&plan.takeovers);
+    let number = group.last_takeover(view);
     let found = successor(view, (revision, group), (from, number), on);
     let (host, StandbyCopy { at, size, .. }) = found.ok_or_else(|| {
         let subject = request
@@ -151,7 +159,10 @@ fn standby_volumes<'a>(view: &ClusterView<'a>) -> Vec<(&'a SealedRevision, &'a P
         Some((winner, *plan))
     });
     let all = running.flat_map(|(revision, plan)| {
-        groups(revision).into_iter().map(move |group| (revision, plan, group))
+        groups(revision)
+            .into_iter()
+            .filter(|group| group.leader.is_none())
+            .map(move |group| (revision, plan, group))
     });
     all.collect()
 }
@@ -176,14 +187,15 @@ pub(crate) fn advice(
             let message = format!("no other host can keep a copy of volume `{name}`");
             let hint = Some("add a host that can run its services".to_owned());
             all.push(Advice { message, hint });
-        } else if group.rules.auto && members < MEMBERS_MIN {
+        } else if group.rules.auto && members < MEMBERS_MIN && label(view.state, ID_LABEL).is_none()
+        {
             let message = format!(
                 "with {members} hosts, the copy of volume `{name}` cannot take over by itself, \
                  since no majority is left after a failure"
             );
             let hint = format!(
                 "if a host fails permanently, run `muster volume promote {name}`, or add a third \
-                 host"
+                 host or a witness (`muster volume protect --witness`)"
             );
             all.push(Advice { message, hint: Some(hint) });
         }

@@ -1,19 +1,17 @@
 //! Turns a standby copy into the actual volumes, and puts aside what is there under their names. Each step is a rename
 //! on one file system, so volumes are complete at every moment, and the next attempt continues after a crash.
 
-use std::path::Path;
-
 use crate::containers::observer::ObserverHandle;
 use crate::event_loop::core_handle::CoreHandle;
 use crate::volumes::{LOCK_TIMEOUT, Mover};
-use muster_docker::CreateVolume;
+
 use muster_logic::core::{Event, StandbyEvent};
 use muster_logic::host::operation::{Failure, StandbyPromotion};
-use muster_model::AppName;
+use muster_model::{AppName, is_path_name};
 use muster_storage::Storage;
 use muster_storage::aside::{Reason, set_aside};
 use muster_storage::copies::{CopyLocation, volume_of};
-use muster_storage::{find, rename};
+use muster_storage::{content, find, rename, request};
 
 /// Makes the volumes of an app continue from a copy, records that, and removes the rest of the copy.
 ///
@@ -31,6 +29,17 @@ pub(crate) async fn complete(
 ) -> Result<(), Failure> {
     let keep = async |event| core.commit(event).await.map_err(|error| Failure::from(error.message));
     let _guard = mover.lock(&promotion.copy, LOCK_TIMEOUT).await?;
+    let done =
+        core.query(|core| core.state().standbys_of(core.me()).map(|own| own.done.clone())).await;
+    let done = done.map_err(|error| Failure::from(error.message))?.unwrap_or_default();
+    if promotion.volumes.values().all(|spec| done.get(&spec.name) >= Some(&promotion.number)) {
+        return Ok(());
+    }
+    // Until the takeover is recorded, these folders still count as moved away.
+    let mut guards = Vec::new();
+    for spec in promotion.volumes.values().filter(|spec| is_path_name(&spec.name)) {
+        guards.push(mover.lock(&spec.name, LOCK_TIMEOUT).await?);
+    }
     // A plan that this host has made but cannot store would be lost in a crash.
     keep(Event::Timer).await?;
     execute(storage, app.as_str(), promotion).await?;
@@ -50,14 +59,20 @@ async fn execute(
     let lost = || format!("this host has lost its copy `{}`", volume_of(&promotion.copy));
     let location = location.ok_or_else(lost)?;
     location.complete().await?.ok_or_else(lost)?;
+    let present = location.present().await?.map(|copy| copy.volumes).unwrap_or_default();
     for (key, spec) in &promotion.volumes {
-        let copy = location.root.join(&spec.name);
-        if !exists(&copy).await? {
+        let copy = location.part(&spec.name);
+        if !present.contains(&spec.name) {
             // An earlier attempt has moved it.
+            storage.volume(&spec.name).await?.ok_or_else(lost)?;
             continue;
         }
-        set_aside(storage, &spec.name, Reason::Superseded, promotion.at).await?;
-        let volume = CreateVolume { app: app.to_owned(), key: key.clone(), spec: spec.clone() };
+        // Whatever is at the path of a folder stays, and fails the takeover.
+        if !is_path_name(&spec.name) {
+            set_aside(storage, &spec.name, Reason::Superseded, promotion.at).await?;
+        }
+        let copy = content(&spec.name, copy).await?;
+        let volume = request(app, key, spec.clone());
         storage.ensure_volume(&volume).await?;
         rename(copy, find(storage, &spec.name).await?.folder).await?;
         tracing::info!(volume = spec.name, "the volume failed over to its copy on this host");
@@ -71,13 +86,9 @@ async fn execute(
 ///
 /// If a container uses it, or Docker does not respond.
 pub(super) async fn remove_copy(storage: &Storage, name: &str) -> Result<(), Failure> {
-    if CopyLocation::find(storage, name).await?.is_some() {
+    if let Some(location) = CopyLocation::find(storage, name).await? {
         storage.remove_volume(&volume_of(name)).await?;
+        location.retain_folders(storage, &Default::default()).await?;
     }
     Ok(())
-}
-
-async fn exists(path: &Path) -> Result<bool, Failure> {
-    let found = tokio::fs::try_exists(path).await;
-    found.map_err(|error| format!("cannot read `{}`: {error}", path.display()).into())
 }

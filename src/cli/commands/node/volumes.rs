@@ -7,7 +7,8 @@ use crate::Context;
 use crate::commands::volume::mv::{MoveArgs, move_volume};
 use crate::errors::{CliError, Kind};
 use muster_api::client::Client;
-use muster_api::{Action, HostPlan, PinnedReplica};
+use muster_api::{Action, HostPlan, PinnedReplica, PlanMove};
+use muster_model::ReplicaId;
 
 /// Changes the plan of a drain for replicas that can move with their volumes.
 pub(super) fn add_moves(plan: &mut HostPlan) {
@@ -47,11 +48,42 @@ pub(super) async fn move_all(
         let args = MoveArgs { replace: false, timeout, volume: volume.clone(), host: to };
         match move_volume(&args, client, context).await {
             Ok(_) => {}
-            // For example, because the service also has a bind mount.
+            // For example, because the service mounts a path that is not included.
             Err(error) if error.kind == Kind::User => {
                 context.printer.warn(&format!("volume `{volume}` stays on `{host}`: {error}"));
             }
             Err(error) => return Err(error),
         }
     }
+}
+
+/// Returns the moves that keep the anonymous volumes of single replicas. They come before the drain, which would start
+/// these replicas elsewhere without their data.
+pub(super) async fn anonymous_moves(
+    plan: &mut HostPlan,
+    timeout: Duration,
+    client: &Client,
+) -> Result<Vec<MoveArgs>, CliError> {
+    let mut moves = Vec::new();
+    let hosts = if plan.loses_data.is_empty() { Vec::new() } else { client.volumes().await?.hosts };
+    for view in hosts.into_iter().filter(|one| one.host == plan.host).flat_map(|one| one.volumes) {
+        let volume = view.volume.name;
+        let is_owner = |id: &ReplicaId| {
+            volume.starts_with(&format!("{}_{}-{}_", id.app, id.service, id.index))
+        };
+        let Some(index) = plan.loses_data.iter().position(is_owner) else { continue };
+        let subject = plan.loses_data[index].to_string();
+        let change = plan
+            .changes
+            .iter_mut()
+            .find(|change| change.subject == subject && change.action == Action::Move);
+        if let Some(change) = change
+            && let Ok(Some(_)) = client.plan_move(&PlanMove { name: volume.clone() }).await
+        {
+            plan.loses_data.remove(index);
+            change.reason = "together with its anonymous volumes".to_owned();
+            moves.push(MoveArgs { replace: false, timeout, volume, host: change.host.clone() });
+        }
+    }
+    Ok(moves)
 }

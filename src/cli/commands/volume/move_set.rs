@@ -23,7 +23,7 @@ pub(super) struct MoveSet {
 pub(super) struct MovedVolume {
     /// Key in the Compose file.
     pub(super) key: String,
-    /// Name in Docker, if it belongs to a single replica.
+    /// Its name or path, unless the key determines it.
     pub(super) name: Option<String>,
 }
 
@@ -70,10 +70,18 @@ impl MoveSet {
                 return Err(CliError::user(format!("service `{service}` cannot move: {reason}")));
             }
         }
-        let mut volumes = Vec::new();
+        let managed =
+            data.iter().filter_map(|data| revision.data.managed.get_key_value(&data.name));
+        let mut volumes: Vec<_> = managed
+            .map(|(name, data)| MovedVolume { key: data.key.clone(), name: Some(name.clone()) })
+            .collect();
+        volumes.dedup();
         for key in revision.volumes.keys() {
             let names = revision.volume_names(key, 0, None).into_iter();
-            let names = names.filter(|name| data.iter().any(|data| data.name == *name));
+            let names = names.filter(|name| {
+                !revision.data.managed.contains_key(name)
+                    && data.iter().any(|data| data.name == *name)
+            });
             volumes.extend(
                 names.map(|name| MovedVolume { key: key.clone(), name: replica.map(|_| name) }),
             );
@@ -95,7 +103,8 @@ fn pin_reason(
         return Some(format!("it also mounts `{path}`, which only exists on its host"));
     }
     let all = revision.local_data(deployment);
-    let mut all = all.iter().chain(data);
+    let mut all =
+        all.iter().chain(data).filter(|one| !revision.data.managed.contains_key(&one.name));
     let is_bound = |one: &&LocalData| one.begins == DataOrigin::Before || one.path.is_some();
     let LocalData { name, path, .. } = all.find(is_bound)?;
     Some(match path {

@@ -1,20 +1,25 @@
 //! `muster volume mv`.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use super::move_set::{MoveSet, MovedVolume};
 use crate::deploy::follow::Until;
 use crate::deploy::load;
 use crate::deploy::submit::{self, ApplyOutput, apply_until};
+use crate::deploy::volume_users::WaitArgs;
 use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::show;
 use crate::{Context, args};
 use muster_api::client::Client;
-use muster_api::{ClusterVolumes, CopyVolume, Node, SubmitRequest, did_you_mean};
+use muster_api::{
+    Advice, ClusterVolumes, CopyVolume, MovePlan, Node, PlanMove, SubmitRequest, did_you_mean,
+};
 use muster_logic::volumes::moves;
-use muster_model::{AppName, Revision, ServiceName};
+use muster_logic::volumes::protection::is_host_path;
+use muster_model::{AppName, Revision, ServiceName, is_path_name};
 
-/// Move a volume and the services that mount it to another host
+/// Move a volume or folder and the services that mount it to another host
 ///
 /// A volume that belongs to one replica, such as `data-2`, moves with that replica.
 ///
@@ -29,7 +34,8 @@ pub(crate) struct MoveArgs {
     /// Maximum time to wait until the services run on the new host
     #[arg(long, value_name = "TIME", default_value = "1h", value_parser = args::duration)]
     pub(crate) timeout: Duration,
-    /// Name, as `muster volume ls` shows it
+    /// Name or path, as `muster volume ls` shows it
+    #[arg(value_parser = super::data_name)]
     pub(crate) volume: String,
     /// Name or id of the new host
     pub(crate) host: String,
@@ -58,7 +64,8 @@ pub(crate) async fn move_volume(
     context: &Context,
 ) -> Result<(AppName, ApplyOutput), CliError> {
     let (all, nodes) = (client.volumes().await?, client.nodes().await?);
-    let (app, from) = owner(&all, &args.volume)?;
+    let MovePlan { revision, apps, from, .. } = plan(&args.volume, &all, client).await?;
+    let app = revision.app.clone();
     let find = |name: &str| nodes.iter().find(|node| node.name == name || node.id.as_str() == name);
     let to = find(&args.host).ok_or_else(|| {
         let known = nodes.iter().map(|node| node.name.as_str());
@@ -69,7 +76,7 @@ pub(crate) async fn move_volume(
         ))
     })?;
     let from = find(&from).ok_or_else(|| CliError::user(format!("host `{from}` has left")))?;
-    let revision = client.revision(&app).await?;
+
     let moved = MoveSet::for_volume(&revision, &args.volume)?;
     let is_anonymous =
         |service: &&ServiceName| has_own_data(&all, &revision, service, moved.replica);
@@ -77,13 +84,21 @@ pub(crate) async fn move_volume(
         let message = format!("service `{service}` also has data in an anonymous volume");
         return Err(CliError::user(message).hint("add a named volume for its path to the file"));
     }
+    let behind = moved
+        .services
+        .iter()
+        .filter_map(|service| revision.deployment(service))
+        .flat_map(|one| &one.placement.per_host);
+    for path in behind.filter(|path| !is_host_path(path)).collect::<BTreeSet<_>>() {
+        context.printer.warn(&format!("`{path}` is excluded, and stays on host `{}`", from.name));
+    }
     if from.id == to.id {
         context.printer.say(&format!("`{}` is already on host `{}`", args.volume, to.name));
     } else {
         copy(&moved.volumes, (&app, from, to), args.replace, client, context).await?;
     }
     // The app may have changed during the copy, and the move must not undo that.
-    let revision = client.revision(&app).await?;
+    let revision = plan(&args.volume, &all, client).await?.revision;
     if MoveSet::for_volume(&revision, &args.volume)? != moved {
         return Err(CliError::user(format!("the volumes of app `{app}` changed during the copy"))
             .hint("run the command again"));
@@ -120,13 +135,47 @@ pub(crate) async fn move_volume(
                 .hint("the move is still running; check it with `muster volume ls`"),
         });
     }
-    if from.id != to.id {
+    for other in apps.iter().filter(|other| **other != app && from.id != to.id) {
+        let arrived = names.iter().map(|name| (name, &to.name));
+        WaitArgs::for_at_most(args.timeout)
+            .until_running(other, arrived, Some(&from.name), context)
+            .await?;
+    }
+    if from.id != to.id && is_path_name(&args.volume) {
+        // Hosts bring their folders up to date before they list them.
+        client.volumes().await?;
+        context.printer.say(&format!(
+            "host `{}` keeps the old copy as `{}.old-…` until you remove it",
+            from.name, args.volume
+        ));
+    } else if from.id != to.id {
         context.printer.say(&format!(
             "the old copy stays on host `{0}`; remove it with `muster volume rm --host {0} {1}`",
             from.name, args.volume
         ));
     }
     Ok((app, applied))
+}
+
+/// Returns what moves together with a volume or path.
+async fn plan(name: &str, all: &ClusterVolumes, client: &Client) -> Result<MovePlan, CliError> {
+    match client.plan_move(&PlanMove { name: name.to_owned() }).await {
+        Ok(Some(MovePlan { refusal: Some(Advice { message, hint }), .. })) => {
+            Err(CliError::user(format!("cannot move `{name}`: {message}"))
+                .hint(hint.unwrap_or_default()))
+        }
+        Ok(Some(plan)) => Ok(plan),
+        // Older agents only move the named volumes of one app.
+        Ok(None) | Err(_) => {
+            let (app, from) = owner(all, name)?;
+            Ok(MovePlan {
+                revision: client.revision(&app).await?,
+                apps: [app].into(),
+                from,
+                refusal: None,
+            })
+        }
+    }
 }
 
 /// Returns true if a host has the current copy of a volume, and all of it.
@@ -162,7 +211,9 @@ fn has_own_data(
         container_name == Some(container) || container.strip_prefix(&prefix).is_some_and(is_asked)
     };
     all.hosts.iter().flat_map(|host| &host.volumes).any(|view| {
-        let is_own = view.volume.app.as_ref() == Some(&revision.app) && view.apps.is_empty();
+        let is_own = view.volume.app.as_ref() == Some(&revision.app)
+            && view.apps.is_empty()
+            && !revision.data.managed.contains_key(&view.volume.name);
         is_own && view.volume.containers.iter().any(is_its)
     })
 }

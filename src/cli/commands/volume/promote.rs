@@ -23,7 +23,8 @@ pub(super) struct PromoteArgs {
     yes: bool,
     #[command(flatten)]
     wait: WaitArgs,
-    /// Name, as `muster volume ls` shows it
+    /// Name or path, as `muster volume ls` shows it
+    #[arg(value_parser = super::data_name)]
     volume: String,
     /// Host with the copy [default: the one with the newest copy]
     host: Option<String>,

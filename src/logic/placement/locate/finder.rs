@@ -166,7 +166,12 @@ impl<'a> Finder<'a> {
         let used = last.and_then(|last| copies.get(last).copied());
         let travels =
             self.is_project_file(data) && !used.is_some_and(|copy| self.has_changed(copy));
-        if let Some(here) = here.filter(|_| travels || !self.is_written(data)) {
+        let is_tracked = self.input.revision.data.managed.get(&data.name).is_some_and(|managed| {
+            managed.spec.standby.is_some() || view.relocated().contains(&data.name)
+        });
+        if let Some(here) =
+            here.filter(|_| !(is_tracked && last.is_some()) && (travels || !self.is_written(data)))
+        {
             return CurrentCopy::Equal(hosts(
                 &mut filled.keys().copied().filter(|host| same(here, host)),
             ));
@@ -247,6 +252,13 @@ impl<'a> Finder<'a> {
     fn is_written(&self, data: &LocalData) -> bool {
         data.path.as_ref() != Some(&data.name)
             || self.units.iter().any(|unit| unit.writes(&data.name))
+            || self
+                .input
+                .revision
+                .volumes
+                .values()
+                .filter_map(|spec| spec.bound_path())
+                .any(|path| is_within(&path, &data.name))
     }
 
     /// Returns true if it belongs to the project, so the copy where `up` is run is used.

@@ -7,6 +7,7 @@ use super::per_replica::replica_volumes;
 pub use crate::deprecated::volume_backup_restore::*;
 use crate::plan::targets::spec_of;
 use crate::view::ClusterView;
+use crate::volumes::folders;
 use crate::volumes::handover::is_in_transit;
 use muster_model::{
     AppName, HostId, Liveness, Plan, Replicas, SealedRevision, Snapshot, VolumeSpec, WallSeconds,
@@ -123,7 +124,19 @@ pub fn choose(
         .volumes
         .iter()
         .flat_map(|(key, spec)| locations(view, (revision, plan), key, spec));
-    let mut all: Vec<VolumeLocation<'_>> = all.collect();
+    let others = unnamed(view, (revision, plan));
+    let others = others.iter().map(|(key, spec, host)| VolumeLocation {
+        key,
+        spec,
+        name: spec.name.clone(),
+        host: Some(host.clone()),
+        is_per_host: false,
+    });
+    let is_folder = |location: &VolumeLocation<'_>| {
+        location.spec.bound_path().is_some_and(|path| revision.data.folder_of(&path).is_some())
+    };
+    let mut all: Vec<VolumeLocation<'_>> =
+        all.filter(|location| !is_folder(location)).chain(others).collect();
     let (lost, archive) = (images::lost(view, revision), images::snapshot_name(view, &app()));
     let wants_images =
         !lost.is_empty() && selector.volume.as_ref().is_none_or(|one| *one == archive);
@@ -193,7 +206,8 @@ pub fn spec_here(
     (key, name): (&str, &str),
 ) -> Option<VolumeSpec> {
     let own = replica_volumes(view, (revision, plan), key).into_iter().map(|(spec, _)| spec);
-    own.chain(revision.volumes.get(key).cloned()).find(|spec| spec.name == name)
+    let others = unnamed(view, (revision, plan)).into_iter().map(|(_, spec, _)| spec);
+    own.chain(revision.volumes.get(key).cloned()).chain(others).find(|spec| spec.name == name)
 }
 
 /// Returns true while a volume moves to or from this host, or its standby copy is about to take over here. That would
@@ -209,6 +223,12 @@ pub fn is_moving(
     if is_per_host(revision, key) {
         return false;
     }
+    if let Some((.., host)) =
+        unnamed(view, (revision, plan)).iter().find(|(_, spec, _)| spec.name == name)
+    {
+        let pinned = plan.pins.get(name).filter(|_| revision.data.managed.contains_key(name));
+        return pinned.unwrap_or(host) != view.me;
+    }
     let is_leaving = plan.pins.get(name).is_some_and(|host| host != view.me);
     let holders = view
         .hosts
@@ -217,6 +237,24 @@ pub fn is_moving(
     let holders: Vec<&HostId> = holders.map(|(host, _)| *host).collect();
     let is_arriving = !holders.is_empty() && !holders.contains(&view.me);
     is_leaving || is_arriving
+}
+
+/// Returns the managed folders and anonymous volumes of an app, each with its key and its host.
+fn unnamed(
+    view: &ClusterView<'_>,
+    (revision, plan): (&SealedRevision, &Plan),
+) -> Vec<(String, VolumeSpec, HostId)> {
+    let paths = folders::mounted(revision)
+        .into_iter()
+        .map(|path| (path, path, folders::host_of(revision, plan, path)));
+    let anonymous = folders::anonymous_volumes(view, revision)
+        .into_iter()
+        .map(|(name, (volume, host))| (&volume.key, name, host));
+    let spec = |name: &String| VolumeSpec { name: name.clone(), ..VolumeSpec::default() };
+    paths
+        .chain(anonymous)
+        .map(|(key, name, host)| (key.clone(), spec(name), host.clone()))
+        .collect()
 }
 
 /// Returns true if each host has its own volume under a key.

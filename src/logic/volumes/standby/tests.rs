@@ -37,7 +37,7 @@ fn data_without_copies_is_rejected_with_a_hint() {
     global.replicas = Replicas::Global;
     for (service, reason, hint) in [
         (mounting(&[volume("data"), volume("wal")]), "`shop_wal`", "volume `wal`"),
-        (mounting(&[volume("data"), bind("/srv")]), "`/srv`", "instead of the path"),
+        (mounting(&[volume("data"), bind("/srv")]), "`/srv`", "on each bind mount"),
         (global, "on each host", "remove"),
     ] {
         let all = SealedRevision::from(copied(&[("db", service)], &rules));

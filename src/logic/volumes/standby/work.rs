@@ -8,11 +8,12 @@ use std::time::Duration;
 use super::{Group, groups, keepers};
 use crate::host::operation::{Failure, StandbyPromotion};
 use crate::view::ClusterView;
+use crate::volumes::folders::anonymous_volumes;
 use crate::volumes::handover::{handover, is_taken_over};
-use crate::volumes::has_container;
+use crate::volumes::{has_container, planned_revision};
 use muster_model::{
     AppName, HostId, Intent, Liveness, SealedRevision, StandbyCopy, Takeover, VolumeSpec,
-    WallSeconds,
+    WallSeconds, is_path_name,
 };
 
 /// Volumes of another host to copy.
@@ -67,16 +68,20 @@ pub fn work(view: &ClusterView<'_>, now: WallSeconds) -> Work {
     let mut work = Work::default();
     let own = view.state.standbys_of(view.me).cloned().unwrap_or_default();
     let mut kept = BTreeSet::new();
-    let mut running: BTreeMap<&String, &SealedRevision> = BTreeMap::new();
+    let mut running = BTreeSet::new();
     for (app, plan) in &view.plans {
         // Most apps have no volumes, and their revisions are packed.
         let winner = view.state.winner(app).filter(|_| !plan.pins.is_empty());
         let winner = winner.filter(|revision| revision.intent == Intent::Run);
         let Some(revision) = winner else { continue };
-        running.extend(revision.volumes.values().map(|spec| (&spec.name, revision)));
+        running.extend(revision.volumes.values().map(|spec| spec.name.clone()));
+        running.extend(anonymous_volumes(view, revision).into_keys().cloned());
+        let mounts = revision.all_deployments().flat_map(|(_, deployment)| deployment.mounts());
+        running.extend(mounts.filter_map(|mount| revision.mounted_path(&mount.source)));
         for group in groups(revision) {
-            if group.host(&plan.pins) == Some(view.me) && !has_container(revision, &group.services)
-            {
+            let is_prompt = !has_container(revision, &group.services)
+                || group.volumes.keys().any(|name| revision.data.managed.contains_key(name));
+            if group.host(&plan.pins) == Some(view.me) && is_prompt {
                 let due = continues(view, revision, group.volumes.keys()).unwrap_or_default();
                 work.takeovers
                     .extend(due.into_iter().map(|promotion| (revision.app.clone(), promotion)));
@@ -88,12 +93,22 @@ pub fn work(view: &ClusterView<'_>, now: WallSeconds) -> Work {
             let is_copied = |host: &&&HostId| group.copy_on(view, host).is_some();
             let is_mine = hosts.contains(&view.me);
             // Until the others have a copy, an older one may be the only one.
-            if is_mine || hosts.iter().filter(is_copied).count() < hosts.len().max(1) {
-                kept.insert(group.name().to_owned());
+            if hosts.iter().filter(is_copied).count() < hosts.len().max(1) {
+                let older = own.copies.iter().filter(|(_, copy)| {
+                    group.volumes.keys().any(|name| copy.volumes.contains(name))
+                });
+                kept.extend(older.map(|(name, _)| name.clone()));
             }
+            kept.extend(is_mine.then(|| group.copy_name()));
+            // Its own old folders have to be set aside first.
+            let has_old = group
+                .volumes
+                .keys()
+                .any(|name| is_path_name(name) && view.has_volume(view.me, name));
+            let is_mine = is_mine && !has_old && group.leader.is_none();
             let found = view.hosts.get(from).filter(|found| found.liveness == Liveness::Alive);
             if let Some(found) = found.filter(|found| is_mine && found.facts.standbys) {
-                let number = group.number(&plan.takeovers);
+                let number = group.last_takeover(view);
                 work.orders.push(order(
                     view,
                     (revision, &group),
@@ -115,15 +130,18 @@ pub fn work(view: &ClusterView<'_>, now: WallSeconds) -> Work {
             let is_former = takeover.supersedes(view.me)
                 && plan.pins.get(volume) != Some(view.me)
                 && handover(view, volume, view.me).is_some();
-            let spec = revision.volumes.values().find(|spec| spec.name == *volume);
-            if let Some(spec) = spec.filter(|_| is_former) {
+            // Folders are set aside even if their app is down.
+            if let Some((_, spec)) =
+                revision.data_spec(volume).filter(|_| is_former && !is_path_name(volume))
+            {
                 let (number, at) = (takeover.number, takeover.at);
                 work.former.push(Former { spec: spec.clone(), number, at });
             }
         }
     }
     // The volumes of an app that does not run are kept, and so are their copies.
-    let is_unneeded = |name: &&String| running.contains_key(name) && !kept.contains(*name);
+    let is_unneeded =
+        |name: &&String| !own.copies[*name].volumes.is_disjoint(&running) && !kept.contains(*name);
     work.unneeded = own.copies.keys().filter(is_unneeded).cloned().collect();
     for (name, copy) in &own.copies {
         let is_at_risk =
@@ -173,8 +191,16 @@ pub fn continues<'n>(
         let (copy, info) = copies
             .find(|(_, copy)| copy.from == takeover.from && copy.number + 1 == number)
             .ok_or_else(|| format!("this host has lost its copy of volume `{name}`"))?;
-        let all = revision.volumes.iter().filter(|(_, spec)| info.volumes.contains(&spec.name));
-        let volumes = all.map(|(key, spec)| (key.clone(), spec.clone())).collect();
+        let planned = planned_revision(view, &revision.app)
+            .into_iter()
+            .flat_map(|planned| planned.data_specs());
+        let all = revision
+            .data_specs()
+            .chain(planned)
+            .filter(|(_, spec)| info.volumes.contains(&spec.name));
+        let all: BTreeMap<_, _> =
+            all.map(|(key, spec)| (&spec.name, (key.clone(), spec.clone()))).collect();
+        let volumes = all.into_values().collect();
         found.push(StandbyPromotion { copy: copy.clone(), volumes, number, at: takeover.at });
     }
     Ok(found)
@@ -196,10 +222,12 @@ fn order(
 ) -> Order {
     let users = revision.all_deployments().filter(|(name, _)| group.services.contains(*name));
     let platform = view.hosts.get(view.me).map_or("", |host| &host.facts.platform);
-    let images = users.map(|(_, deployment)| deployment.container.exact_image(platform));
+    let following = group.followers(view).flat_map(|other| other.all_deployments());
+    let images =
+        users.chain(following).map(|(_, deployment)| deployment.container.exact_image(platform));
     Order {
         app: group.app.clone(),
-        name: group.name().to_owned(),
+        name: group.copy_name(),
         volumes: group.volumes.keys().cloned().collect(),
         images: images.filter(|image| !view.image_sources(image).is_empty()).collect(),
         from: from.clone(),

@@ -1,0 +1,132 @@
+//! Keeps the list of managed folders up to date, and sets aside those that have left this host.
+//! [`muster_logic::volumes::folders`] decides.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::commit;
+use crate::cluster::Cluster;
+use muster_docker::Labelled;
+use muster_logic::core::{Core, StandbyEvent};
+use muster_logic::volumes::folders::work;
+use muster_model::{Failure, Liveness, Takeover};
+use muster_storage::aside::{Reason, set_folder_aside};
+use muster_storage::copies::part_of;
+use muster_storage::folders::{Folders, exists};
+use muster_storage::start_gate::await_release;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Runs until the agent stops.
+pub(crate) async fn run(cluster: Arc<Cluster>) {
+    loop {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        cluster.update_folders().await;
+    }
+}
+
+impl Cluster {
+    /// Brings the folders of this host in line with the plans. What fails is retried later.
+    pub(crate) async fn update_folders(&self) {
+        let Ok(work) = self.core.query(|core| work(&core.view())).await else { return };
+        let (storage, folders) = (&self.storage, self.storage.folders());
+        let before = (folders.all(), folders.blocked());
+        for path in work.moved.keys() {
+            log(path, self.retire_folder(path).await);
+        }
+        let mut blocked = BTreeMap::new();
+        for path in work.held.keys().chain(&work.reserved) {
+            let app = work.held.get(path).map(ToString::to_string);
+            let check = |folders: &Folders, path: &str| match app {
+                Some(app) => folders.adopt(path, app),
+                None => folders.conflict(path),
+            };
+            let reason = storage
+                .on_folder(path, check)
+                .await
+                .unwrap_or_else(|error| Some(format!("cannot be used ({error})")));
+            blocked.extend(reason.map(|reason| (path.clone(), reason)));
+        }
+        folders.set_blocked(blocked);
+        // Other hosts rely on the report of a folder that they have handed over.
+        for (path, has_moved) in
+            work.unused.into_iter().filter(|(path, _)| folders.is_original(path))
+        {
+            let release = move |folders: &Folders, path: &str| {
+                if has_moved && exists(path)? { Ok(()) } else { folders.release(path) }
+            };
+            log(&path, storage.on_folder(&path, release).await.map_err(Failure::from));
+        }
+        for folder in folders.all() {
+            log(&folder.name, self.remove_if_orphaned(&folder).await);
+        }
+        if before != (folders.all(), folders.blocked()) {
+            self.observer.observe().await;
+        }
+    }
+
+    /// Sets aside a folder that has moved, and leaves the name of its host in its place.
+    async fn retire_folder(&self, path: &str) -> Result<(), Failure> {
+        let (storage, Ok(_guard)) = (&self.storage, self.mover.try_lock(path)) else {
+            return Ok(());
+        };
+        // It may have come back before the lock was free.
+        let name = path.to_owned();
+        let moved = self.core.query(move |core| work(&core.view()).moved.remove(&name)).await;
+        let Ok(Some((host, takeover))) = moved else { return Ok(()) };
+        let is_ours = storage.folders().is_original(path);
+        if is_ours {
+            await_release(storage, path, Duration::ZERO).await?;
+            if storage.volume(path).await?.is_some() {
+                let (reason, at) = match &takeover {
+                    Some(Takeover { at, .. }) => (Reason::Superseded, *at),
+                    None => (Reason::Moved, self.core.now().wall),
+                };
+                set_folder_aside(storage, (path, path.into()), reason, at).await?;
+            }
+            storage.remove_volume(path).await?;
+        }
+        storage.on_folder(path, move |folders, path| folders.mark_moved(path, &host)).await?;
+        if let Some(takeover) = takeover {
+            commit(&self.core, StandbyEvent::TookOver([path.to_owned()].into(), takeover.number))
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Removes the standby copy of a folder once the volume of that copy is gone, as after `down -v`.
+    async fn remove_if_orphaned(&self, folder: &Labelled) -> Result<(), Failure> {
+        let Some((copy, path)) = part_of(folder) else { return Ok(()) };
+        let (volume, original) = (muster_storage::copies::volume_of(copy), path.to_owned());
+        let name = volume.clone();
+        let query = move |core: &Core| {
+            let view = (!core.facts().volumes.contains(&name)).then(|| core.view())?;
+            Some(
+                view.volume_host(&original)
+                    .is_some_and(|host| view.liveness(host) != Liveness::Alive),
+            )
+        };
+        let Ok(Some(may_be_last)) = self.core.query(query).await else { return Ok(()) };
+        let Ok(_guard) = self.mover.try_lock(copy) else { return Ok(()) };
+        if self.storage.volume(&volume).await?.is_some() {
+            return Ok(());
+        }
+        if may_be_last {
+            set_folder_aside(
+                &self.storage,
+                (path, folder.name.clone().into()),
+                Reason::HostLost,
+                self.core.now().wall,
+            )
+            .await?;
+        }
+        Ok(self.storage.remove_volume(&folder.name).await?)
+    }
+}
+
+fn log(path: &str, result: Result<(), Failure>) {
+    if let Err(Failure { reason, .. }) = result {
+        tracing::info!(path, reason, "cannot clean up a folder yet");
+    }
+}

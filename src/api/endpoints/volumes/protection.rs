@@ -1,0 +1,113 @@
+//! Standby copies for all apps, and moves that include folders.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::Advice;
+use muster_model::{AppName, SealedRevision};
+
+/// A change of the settings. What it omits stays as it is.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Protect {
+    /// Number of copies; 0 turns the default off.
+    pub copies: Option<u32>,
+    /// Seconds between updates.
+    pub every: Option<u64>,
+    /// Whether copies take over by themselves.
+    pub auto: Option<bool>,
+    /// Absolute paths and names of volumes, and whether to include each.
+    pub choices: BTreeMap<String, bool>,
+    /// Only return the effects.
+    pub dry_run: bool,
+    /// Also measure the data, which reads all folders.
+    pub sizes: bool,
+}
+
+/// The settings, and what they mean for the data of all running apps.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
+pub struct ProtectionPlan {
+    /// Number of copies for data without `x-standby`; 0 for none.
+    pub copies: u32,
+    /// Seconds between updates.
+    pub every: u64,
+    /// Whether copies take over by themselves.
+    pub auto: bool,
+    /// All paths and volumes that were included or excluded.
+    pub choices: BTreeMap<String, bool>,
+    /// Whether these differ from the previous settings.
+    pub changed: bool,
+    /// The data.
+    pub sets: Vec<ProtectedSet>,
+    /// Space for the copies that do not exist yet.
+    pub disks: Vec<DiskDemand>,
+    /// What else users should know.
+    pub notes: Vec<Advice>,
+}
+
+/// Volumes and folders that are copied together.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
+pub struct ProtectedSet {
+    /// The apps that use them.
+    pub apps: BTreeSet<AppName>,
+    /// Name of their host.
+    pub host: String,
+    /// The volumes and paths.
+    pub data: Vec<ProtectedData>,
+    /// Names of the hosts that keep copies.
+    pub copies_on: Vec<String>,
+    /// Why they get no copies.
+    pub left_out: Option<Advice>,
+    /// Why their copies cannot be made now.
+    pub problem: Option<Advice>,
+    /// Whether the settings apply, and all copies are complete.
+    pub done: bool,
+}
+
+/// A volume or path.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
+pub struct ProtectedData {
+    /// Docker name or path.
+    pub name: String,
+    /// Whether it is included; `None` if nobody has decided.
+    pub included: Option<bool>,
+    /// Size in bytes, if it was measured.
+    pub size: Option<u64>,
+    /// Whether it is larger than that, because measuring took too long.
+    pub partial: bool,
+}
+
+/// Space on one file system of a host.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
+pub struct DiskDemand {
+    /// Name of the host.
+    pub host: String,
+    /// The mount point.
+    pub mount: String,
+    /// Bytes that new copies need.
+    pub needed: u64,
+    /// Free bytes.
+    pub free: u64,
+}
+
+/// A question before a move.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
+pub struct PlanMove {
+    /// Docker name or path.
+    pub name: String,
+}
+
+/// What moves together with a volume or path.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct MovePlan {
+    /// The revision of the app that orders the move, with all data that moves.
+    pub revision: SealedRevision,
+    /// All apps that use the data.
+    pub apps: BTreeSet<AppName>,
+    /// Name of the host with the data.
+    pub from: String,
+    /// Why it cannot move.
+    pub refusal: Option<Advice>,
+}

@@ -1,0 +1,207 @@
+//! `muster volume protect`.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use super::data_name;
+use crate::errors::{CliError, CliResult, Outcome};
+use crate::ui::show::{self, Column};
+use crate::ui::{printer, terminal};
+use crate::{Context, args};
+use muster_api::{Advice, Protect, ProtectedData, ProtectedSet, ProtectionPlan};
+
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Keep standby copies of the data of all apps, present and future
+///
+/// Covers volumes and the folders in each project folder. Other paths are listed with their size, for you to include
+/// or exclude. `x-standby` in a file overrides these settings. Options that you omit keep their value.
+#[derive(Debug, clap::Args)]
+pub(super) struct ProtectArgs {
+    /// Time between updates, which is what a failure can lose [default: 5m]
+    #[arg(long, value_name = "TIME", value_parser = args::duration)]
+    every: Option<Duration>,
+    /// Whether a copy takes over by itself [default: manual]
+    #[arg(long, value_name = "MODE", value_parser = ["auto", "manual"])]
+    failover: Option<String>,
+    /// Number of other hosts with a copy [default: 1]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    copies: Option<u32>,
+    /// Keep no copies by default. Included paths are still backed up and moved
+    #[arg(long, conflicts_with_all = ["every", "failover", "copies"])]
+    off: bool,
+    /// Include the mounts at or below a path, or an external volume
+    #[arg(long, value_name = "PATH", value_parser = data_name)]
+    include: Vec<String>,
+    /// Leave them behind: on another host, services find whatever that has at the path
+    #[arg(long, value_name = "PATH", value_parser = data_name)]
+    exclude: Vec<String>,
+    #[command(flatten)]
+    witness: super::witness::WitnessArgs,
+    /// Only show the plan
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask for confirmation
+    #[arg(short = 'y', long)]
+    yes: bool,
+    /// Do not wait for the first copies
+    #[arg(short, long)]
+    detach: bool,
+    /// Maximum time to wait for them
+    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = args::duration)]
+    timeout: Duration,
+}
+
+pub(super) async fn run(args: ProtectArgs, context: &Context) -> CliResult {
+    context.set_interrupt_hint("nothing was changed");
+    if let Some(name) = args.include.iter().find(|name| args.exclude.contains(name)) {
+        return Err(CliError::user(format!("cannot both include and exclude `{name}`")));
+    }
+    let choices = args
+        .include
+        .iter()
+        .chain(&args.exclude)
+        .map(|name| (name.clone(), args.include.contains(name)));
+    let request = Protect {
+        copies: args.off.then_some(0).or(args.copies),
+        every: args.every.map(|every| every.as_secs()),
+        auto: args.failover.as_ref().map(|mode| mode == "auto"),
+        choices: choices.collect(),
+        ..Protect::default()
+    };
+    let client = context.client();
+    let plan = client.protect(&Protect { dry_run: true, sizes: true, ..request.clone() }).await?;
+    show_plan(&plan, context)?;
+    let witness = args.witness.describe().inspect(|change| context.printer.say(change));
+    if args.dry_run {
+        return context.finish_with_json(&plan);
+    }
+    if let Some(disk) = plan.disks.iter().find(|disk| disk.needed > disk.free) {
+        return Err(CliError::user(format!(
+            "the copies do not fit in `{}` on host `{}`",
+            disk.mount, disk.host
+        ))
+        .hint("free some space, or use `--exclude`"));
+    }
+    terminal::confirm(args.yes || !plan.changed && witness.is_none(), &context.printer).await?;
+    let witness = args.witness.apply(context).await?;
+    args.witness.report(&witness, context);
+    if plan.auto && witness.location.is_none() && client.nodes().await?.len() == 2 {
+        context.printer.warn("two hosts only fail over by themselves with `--witness`");
+    }
+    context.set_interrupt_hint("the hosts keep copying; run the command again to follow them");
+    let mut plan = client.protect(&request).await?;
+    if args.detach {
+        return context.finish_with_json(&plan);
+    }
+    let (deadline, mut reported) = (Instant::now() + args.timeout, BTreeSet::new());
+    loop {
+        for set in plan.sets.iter().filter(|set| !set.copies_on.is_empty()) {
+            let names =
+                set.data.iter().filter(|data| data.included == Some(true)).map(|data| &data.name);
+            let verb = if set.done { "copied" } else { "copying" };
+            let line = format!(
+                "{verb} {} to {}",
+                show::quoted_list(names),
+                show::quoted_list(&set.copies_on)
+            );
+            if reported.insert(line.clone()) {
+                context.printer.say(&line);
+            }
+        }
+        let Some(set) = plan.sets.iter().find(|set| !set.done && set.problem.is_none()) else {
+            break;
+        };
+        if Instant::now() > deadline {
+            return Err(CliError::user(format!(
+                "the settings are stored, but {} is not done yet",
+                show::quoted_list(&set.apps)
+            ))
+            .hint("run the command again to keep waiting, or check `muster doctor`"));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+        plan = client.protect(&Protect { dry_run: true, ..request.clone() }).await?;
+    }
+    finish(&plan, context)
+}
+
+fn show_plan(plan: &ProtectionPlan, context: &Context) -> Result<(), CliError> {
+    let row = |set: &ProtectedSet, data: &ProtectedData| {
+        let size = data.size.map(|size| {
+            format!("{}{}", if data.partial { "> " } else { "" }, show::decimal_bytes(size))
+        });
+        let copies = match data.included {
+            None => "none: include or exclude it".to_owned(),
+            Some(false) => "none: excluded".to_owned(),
+            Some(true) if set.copies_on.is_empty() => "none".to_owned(),
+            Some(true) => show::list(&set.copies_on),
+        };
+        vec![
+            printer::line(&data.name),
+            show::list(&set.apps),
+            show::or_dash(&set.host),
+            show::or_dash(&size.unwrap_or_default()),
+            copies,
+        ]
+    };
+    let rows: Vec<_> =
+        plan.sets.iter().flat_map(|set| set.data.iter().map(|data| row(set, data))).collect();
+    if !context.json && !rows.is_empty() {
+        let columns = ["DATA", "APPS", "HOST", "SIZE", "COPIES"].map(Column::new);
+        context.printer.data(&show::table(&columns, &rows, printer::stdout_width()))?;
+    }
+    for disk in &plan.disks {
+        let [needed, free] = [disk.needed, disk.free].map(show::decimal_bytes);
+        context.printer.say(&format!(
+            "host `{}` needs {needed} in `{}`, where {free} are free",
+            disk.host, disk.mount
+        ));
+    }
+    for Advice { message, hint } in plan
+        .sets
+        .iter()
+        .filter_map(|set| explain(set, set.problem.as_ref().or(set.left_out.as_ref())))
+        .chain(plan.notes.clone())
+    {
+        context.printer.warn(&format!("{message}; {}", hint.unwrap_or_default()));
+    }
+    let settings = match plan.copies {
+        0 => "no copies; those of data without `x-standby` are deleted".to_owned(),
+        n => format!(
+            "a copy on {}, updated every {}, with {} failover",
+            show::count(n as usize, "other host"),
+            show::age(plan.every),
+            if plan.auto { "automatic" } else { "manual" }
+        ),
+    };
+    context
+        .printer
+        .say(&format!("{} default: {settings}", if plan.changed { "new" } else { "current" }));
+    Ok(())
+}
+
+fn explain(set: &ProtectedSet, cause: Option<&Advice>) -> Option<Advice> {
+    let Advice { message, hint } = cause?.clone();
+    Some(Advice {
+        message: format!("data of {} gets no copy: {message}", show::quoted_list(&set.apps)),
+        hint,
+    })
+}
+
+fn finish(plan: &ProtectionPlan, context: &Context) -> CliResult {
+    context.print_if_json(plan)?;
+    let all = plan.sets.iter().flat_map(|set| {
+        set.data.iter().map(|data| data.included == Some(true) && !set.copies_on.is_empty())
+    });
+    let n_copied = all.clone().filter(|is_copied| *is_copied).count();
+    context.printer.say(&format!(
+        "the settings are stored; {n_copied} of {} volumes and paths have a standby copy",
+        all.count()
+    ));
+    match plan.sets.iter().find_map(|set| explain(set, set.problem.as_ref())) {
+        Some(Advice { message, hint }) => {
+            Err(CliError::user(message).hint(hint.unwrap_or_default()))
+        }
+        None => Ok(Outcome::Done),
+    }
+}

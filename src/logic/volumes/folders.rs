@@ -1,0 +1,118 @@
+//! Where managed folders and anonymous volumes are, and what this host has to do for its folders.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::handover::{is_in_transit, moved_to, new_takeovers};
+use super::last_run;
+use crate::state::State;
+use crate::view::ClusterView;
+use muster_model::{
+    AnonymousVolume, AppName, HostId, Intent, Liveness, Plan, ReplicaId, Replicas, Revision,
+    Takeover, is_path_name,
+};
+
+/// What this host has to do.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Work {
+    /// Paths that running apps use here.
+    pub held: BTreeMap<String, AppName>,
+    /// Paths that have to stay free, because this host may take them over.
+    pub reserved: BTreeSet<String>,
+    /// Paths that have left this host, with the name of their current one, and a takeover that it has yet to record.
+    pub moved: BTreeMap<String, (String, Option<Takeover>)>,
+    /// Paths that no app manages, and whether they have ever changed hosts. Includes copies.
+    pub unused: BTreeMap<String, bool>,
+}
+
+/// Returns what this host has to do.
+pub fn work(view: &ClusterView<'_>) -> Work {
+    let (mut work, mut managed) = (Work::default(), BTreeSet::new());
+    for (app, plan) in &view.plans {
+        // Revisions are packed.
+        if !view.state.revisions(app).any(|(_, revision)| revision.manages_data()) {
+            continue;
+        }
+        managed
+            .extend(last_run(view, app).into_iter().flat_map(|revision| revision.data.folders()));
+        let Some(revision) =
+            view.state.revision(app, &plan.revision).filter(|_| plan.intent == Intent::Run)
+        else {
+            continue;
+        };
+        for path in revision.data.folders() {
+            managed.insert(path);
+            if host_of(revision, plan, path) != view.me {
+                work.reserved
+                    .extend(revision.data.managed[path].spec.standby.map(|_| path.clone()));
+            } else if !is_in_transit(view, path) {
+                work.held.entry(path.clone()).or_insert_with(|| plan.app.clone());
+            }
+        }
+    }
+    let relocated = view.relocated();
+    for path in relocated.iter().filter(|name| is_path_name(name)) {
+        let Some(host) = moved_to(view, path, view.me) else { continue };
+        let takeovers = new_takeovers(view, path, view.me).map(|(_, takeover)| takeover);
+        let takeover = takeovers
+            .filter(|takeover| takeover.supersedes(view.me))
+            .max_by_key(|takeover| takeover.number);
+        work.moved.insert((*path).clone(), (view.host_name(host), takeover.cloned()));
+    }
+    let own = view.hosts.get(view.me).into_iter().flat_map(|host| &host.facts.volumes);
+    let unused = own.filter(|name| is_path_name(name) && !managed.contains(name));
+    work.unused = unused.map(|path| (path.clone(), relocated.contains(path))).collect();
+    work
+}
+
+/// Returns the host on which an app uses a path. It has no pin while it is where `up` was run.
+pub fn host_of<'a>(revision: &'a Revision, plan: &'a Plan, path: &str) -> &'a HostId {
+    plan.pins.get(path).unwrap_or(&revision.origin.host)
+}
+
+/// Returns the managed folders that the services of a revision mount. It may also list those of other apps.
+pub fn mounted(revision: &Revision) -> BTreeSet<&String> {
+    let mounts = revision.all_deployments().flat_map(|(_, deployment)| deployment.mounts());
+    mounts.filter_map(|mount| revision.mounted_folder(&mount.source)).collect()
+}
+
+/// Returns the folders of a replica of which a host has a standby copy. A one-off container may mount any of its app.
+pub fn with_copies(state: &State, replica: &ReplicaId) -> Vec<String> {
+    let Some(revision) = state.winner(&replica.app).filter(|winner| winner.manages_data()) else {
+        return Vec::new();
+    };
+    let own =
+        revision.deployment(&replica.service).map(|deployment| revision.local_data(deployment));
+    let paths = revision
+        .data
+        .folders()
+        .filter(|path| own.as_ref().is_none_or(|own| own.iter().any(|data| data.name == **path)));
+    let copies = || state.standbys().flat_map(|(_, report)| report.copies.values());
+    paths.filter(|path| copies().any(|copy| copy.volumes.contains(*path))).cloned().collect()
+}
+
+/// Returns the anonymous volumes of services with a single replica, by name and with their host.
+pub fn anonymous_volumes<'a>(
+    view: &ClusterView<'a>,
+    revision: &Revision,
+) -> BTreeMap<&'a String, (&'a AnonymousVolume, &'a HostId)> {
+    let Some((plan, winner)) = view.plans.get(&revision.app).zip(view.state.winner(&revision.app))
+    else {
+        return BTreeMap::new();
+    };
+    let all = view.hosts.iter().flat_map(|(id, host)| {
+        host.facts.anonymous_volumes.iter().map(move |(name, volume)| (name, (volume, *id)))
+    });
+    let own =
+        all.filter(|(_, (volume, _))| volume.app == revision.app && winner.intent == Intent::Run);
+    let current = own.filter(|(name, (volume, host))| {
+        let is_single = revision.deployments.get(&volume.service).is_some_and(|deployment| {
+            matches!(deployment.replicas, Replicas::Count(0 | 1)) && deployment.autoscale.is_none()
+        });
+        let runs_there = view.liveness(host) != Liveness::Dead
+            && plan.of_service(&volume.service).iter().map(|one| &one.host).eq([*host]);
+        is_single
+            && moved_to(view, name, host).is_none()
+            && (runs_there || winner.data.managed.contains_key(*name))
+    });
+    current.collect()
+}

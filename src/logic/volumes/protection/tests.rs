@@ -1,0 +1,155 @@
+//! Surveys of small clusters.
+
+use super::*;
+use crate::placement::locate::LocateInput;
+use crate::testing::{Cluster, bind, host, mounting, revision, volume};
+use crate::volumes::admission::{Admitted, admit};
+use crate::volumes::standby::{groups, written_groups};
+use muster_model::{DataChoice, DataCopy, HostStandbys, Mount, StandbyRules};
+
+const PROJECT: &str = "/srv/shop";
+const DATA: &str = "/srv/shop/data";
+
+fn shop(sequence: u64, mounts: &[Mount]) -> Revision {
+    let mut all = revision(sequence, &[("db", mounting(mounts))]);
+    all.data.folder = Some(PROJECT.to_owned());
+    all
+}
+
+fn survey(cluster: &Cluster, choices: &[(&str, bool)]) -> Survey {
+    let choices =
+        choices.iter().map(|(name, is_included)| ((*name).to_owned(), *is_included)).collect();
+    let settings = Protection { standby: Some(StandbyRules::default()), choices };
+    cluster.look(|view| {
+        Survey::of(view, Proposal { settings: Some(&settings), ..Proposal::default() })
+    })
+}
+
+/// Runs `up` on host 1, while these hosts have these paths, each with other content.
+fn up(cluster: &Cluster, revision: Revision, paths: &[(usize, &str)]) -> Admitted {
+    let mut found: BTreeMap<_, _> = (1..=2).map(|n| (host(n), DataCopies::new())).collect();
+    for (n, path) in paths {
+        found.get_mut(&host(*n)).unwrap().insert((*path).to_owned(), DataCopy::default());
+    }
+    let (sealed, here) = (SealedRevision::new(revision.clone()), host(1));
+    cluster.look(|view| {
+        admit(
+            LocateInput {
+                view,
+                revision: &sealed,
+                here: Some(&here),
+                folder: Some(PROJECT),
+                found: &found,
+            },
+            revision,
+        )
+    })
+}
+
+fn choosing(mut revision: Revision, path: &str, choice: DataChoice) -> Revision {
+    revision.data.choices.insert(path.to_owned(), choice);
+    revision
+}
+
+#[test]
+fn paths_are_copied_by_location_and_choice() {
+    let check = |paths: &[&str], choices: &[(&str, bool)], expected: &str| {
+        let file = shop(1, &Vec::from_iter(paths.iter().map(|path| bind(path))));
+        let annotated = survey(&Cluster::running(2, file.clone()), choices).annotated(&file);
+        let copied =
+            groups(&annotated.into()).into_iter().flat_map(|group| group.volumes.into_keys());
+        assert_eq!(Vec::from_iter(copied).join(" "), expected, "{paths:?} {choices:?}");
+    };
+    check(&[DATA, "/srv/shop/data/db"], &[], DATA);
+    check(&[DATA, "/var/log", "/dev/dri", "/srv/shop/app.sock", "/"], &[("/srv", true)], DATA);
+    check(&[PROJECT], &[], "");
+    check(&[DATA, "/media/films"], &[], "");
+    check(&[DATA, "/media/films"], &[("/media", false)], DATA);
+    check(&["/media/a", "/media/b"], &[("/media", true), ("/media/b", false)], "/media/a");
+    check(&[DATA, "/srv"], &[("/srv", false)], DATA);
+    check(&[DATA, "/srv/shop/cache"], &[("/srv/shop/cache", false)], DATA);
+}
+
+#[test]
+fn file_overrides_the_default() {
+    let rules = |file| survey(&Cluster::running(2, file), &[]).sets[0].rules;
+    let mut file = shop(1, &[volume("db"), bind(DATA)]);
+    assert_eq!(rules(choosing(file.clone(), "shop_db", DataChoice::Exclude)), None);
+    let own = Some(StandbyRules { copies: 2, every: 3600, auto: true });
+    file.volumes.get_mut("db").unwrap().standby = own;
+    assert_eq!(rules(file), own);
+}
+
+#[test]
+fn apps_share_a_path_only_on_the_same_host() {
+    for (n, expected) in [(1, vec![None]), (2, vec![Some(Blocker::Ambiguous(DATA.to_owned())); 2])]
+    {
+        let mut cluster = Cluster::running(2, shop(1, &[bind(DATA)]));
+        let mut plan = cluster.current();
+        plan.assignments[0].host = host(n);
+        cluster.planned_for("wiki", plan, |_| ());
+        assert_eq!(
+            Vec::from_iter(survey(&cluster, &[]).sets.into_iter().map(|set| set.blocker)),
+            expected
+        );
+    }
+}
+
+#[test]
+fn new_app_starts_beside_its_excluded_path() {
+    let mut cluster = Cluster::new(2);
+    let file = choosing(shop(1, &[bind(DATA), bind("/media")]), DATA, DataChoice::Include);
+    let admitted = up(&cluster, choosing(file, "/media", DataChoice::Exclude), &[(2, "/media")]);
+    assert_eq!(cluster.deploy(Revision::clone(&admitted.revision)).assignments[0].host, host(2));
+}
+
+#[test]
+fn new_mount_cannot_end_existing_copies() {
+    let mut cluster = Cluster::new(2);
+    let file = |mounts: &[Mount]| choosing(shop(1, mounts), DATA, DataChoice::Include);
+    cluster.deploy(Revision::clone(&up(&cluster, file(&[bind(DATA)]), &[]).revision));
+    let refused = up(&cluster, file(&[bind(DATA), bind("/media")]), &[]).conflicts;
+    assert!(refused[0].hint().contains("--include /media"), "{refused:?}");
+}
+
+#[test]
+fn stale_folder_is_not_used_even_through_another_path() {
+    let mut cluster = Cluster::new(2);
+    cluster.deploy(Revision::clone(&up(&cluster, shop(1, &[bind(DATA)]), &[]).revision));
+    (1..=2).for_each(|n| cluster.add_volume(n, DATA));
+    cluster.report_standbys(
+        1,
+        &HostStandbys {
+            handed_over: [(DATA.to_owned(), host(2))].into(),
+            ..HostStandbys::default()
+        },
+    );
+    let inner = "/srv/shop/data/db";
+    let found = [(1, DATA), (2, DATA), (1, inner), (2, inner), (1, PROJECT)];
+    for path in [DATA, inner] {
+        let located = up(&cluster, shop(2, &[bind(path)]), &found).located;
+        assert!(located.data.values().eq([&host(2)]), "{located:?}");
+    }
+    let outer =
+        up(&cluster, choosing(shop(2, &[bind(PROJECT)]), PROJECT, DataChoice::Include), &found);
+    assert!(outer.conflicts[0].to_string().contains("is incomplete"));
+}
+
+#[test]
+fn replica_with_an_earlier_revision_counts_as_a_writer() {
+    let file = shop(1, &[bind(DATA)]);
+    let mut cluster = Cluster::running(2, file.clone());
+    let old = cluster.current().assignments.remove(0);
+    cluster.deploy(survey(&cluster, &[]).annotated(&Revision { sequence: 2, ..file }));
+    assert_eq!(cluster.look(|view| written_groups(view, &old, &mounting(&[bind(DATA)]))).len(), 1);
+}
+
+#[test]
+fn volume_cannot_pass_for_a_folder() {
+    let mut file = shop(1, &[volume("db")]);
+    file.volumes.get_mut("db").unwrap().name = "/root".to_owned();
+    assert_eq!(
+        up(&Cluster::new(2), file, &[]).conflicts[0].to_string(),
+        "invalid volume name `/root`"
+    );
+}

@@ -1,0 +1,336 @@
+//! What `volume protect` does, what a move takes along, and notes about data that is left out. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use muster_api::{
+    Advice, ApiError, DiskDemand, MovePlan, Protect, ProtectedData, ProtectedSet, ProtectionPlan,
+};
+use muster_logic::view::ClusterView;
+use muster_logic::volumes::handover::moved_to;
+use muster_logic::volumes::moves;
+use muster_logic::volumes::protection::{self, Blocker, DataSet, Proposal, Survey, is_host_path};
+use muster_logic::volumes::standby::{groups, keepers};
+use muster_model::limits::STANDBY_COPIES;
+use muster_model::{
+    HostId, Intent, Protection, SealedRevision, StandbyRules, WallSeconds, clean_path,
+    is_path_name, is_within,
+};
+
+/// What a host has under the name of a volume or path.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Measurement {
+    /// Whether it exists.
+    pub exists: bool,
+    /// Size in bytes, if it was requested.
+    pub size: Option<u64>,
+    /// Whether measuring timed out.
+    pub partial: bool,
+    /// Why the host cannot send it, or receive it if it is elsewhere, such as `is a mount point`.
+    pub obstacle: Option<String>,
+    /// Mount point of the file system for a copy.
+    pub mount: String,
+    /// Free bytes there.
+    pub free: u64,
+}
+
+/// By the names of the host and of the data.
+pub type Measurements = BTreeMap<String, BTreeMap<String, Measurement>>;
+
+/// Returns the settings after a request.
+///
+/// # Errors
+///
+/// If it is invalid, or a host could not apply them.
+pub fn updated(view: &ClusterView<'_>, request: &Protect) -> Result<Protection, ApiError> {
+    if let Some(host) = protection::outdated_host(view) {
+        return Err(crate::too_old(host));
+    }
+    let mut settings = protection::settings(view.state);
+    let StandbyRules { copies, every, auto } = settings.standby.unwrap_or_default();
+    let rules = StandbyRules {
+        copies: request.copies.unwrap_or(copies),
+        every: request.every.unwrap_or(every),
+        auto: request.auto.unwrap_or(auto),
+    };
+    if u64::from(rules.copies) > *STANDBY_COPIES.end() {
+        return Err(ApiError::user(format!("cannot keep {} copies", rules.copies))
+            .hint(format!("use 1 to {}", STANDBY_COPIES.end())));
+    }
+    if !(10..=24 * 3600).contains(&rules.every) {
+        return Err(ApiError::user(format!("cannot update copies every {} s", rules.every))
+            .hint("use a duration from 10 s to a day"));
+    }
+    settings.standby = (rules.copies > 0).then_some(rules);
+    for (name, is_included) in &request.choices {
+        let name = clean_path(name);
+        if *is_included && is_host_path(&name) {
+            return Err(ApiError::user(format!("cannot include `{name}`: it belongs to the host"))
+                .hint("include the folders with the data of services"));
+        }
+        settings.choices.insert(name, *is_included);
+    }
+    Ok(settings)
+}
+
+/// Returns everything to measure, with the hosts that use it.
+pub fn to_measure(survey: &Survey) -> BTreeMap<String, BTreeSet<HostId>> {
+    let mut all = BTreeMap::<String, BTreeSet<HostId>>::new();
+    for set in &survey.sets {
+        for name in listed(set).into_keys() {
+            all.entry(name.clone()).or_default().extend(set.host.clone());
+        }
+    }
+    all
+}
+
+/// Returns the data of a set, and whether each is included.
+fn listed(set: &DataSet) -> BTreeMap<&String, Option<bool>> {
+    let excluded = set
+        .per_host()
+        .into_iter()
+        .filter(|path| !is_host_path(path))
+        .map(|path| (path, Some(false)));
+    let included = set.data.keys().map(|name| (name, Some(true)));
+    excluded.chain(included).chain(set.undecided.iter().map(|name| (name, None))).collect()
+}
+
+/// Describes the effects of settings.
+pub fn plan(
+    view: &ClusterView<'_>,
+    (settings, survey): (&Protection, &Survey),
+    measured: &Measurements,
+    now: WallSeconds,
+) -> ProtectionPlan {
+    let StandbyRules { copies, every, auto } =
+        settings.standby.unwrap_or(StandbyRules { copies: 0, ..StandbyRules::default() });
+    let before = protection::settings(view.state);
+    let mut plan = ProtectionPlan {
+        copies,
+        every,
+        auto,
+        choices: settings.choices.clone(),
+        changed: *settings != before,
+        ..ProtectionPlan::default()
+    };
+    for set in survey.sets.iter().filter(|set| !listed(set).is_empty()) {
+        let host = set.host.as_ref().map(|host| view.host_name(host)).unwrap_or_default();
+        let data = listed(set).into_iter().map(|(name, included)| {
+            let Measurement { size, partial, .. } =
+                measured.get(&host).and_then(|all| all.get(name)).cloned().unwrap_or_default();
+            ProtectedData { name: name.clone(), included, size, partial }
+        });
+        let mut shown = ProtectedSet {
+            apps: set.apps().into_iter().cloned().collect(),
+            data: data.collect(),
+            left_out: set
+                .blocker
+                .as_ref()
+                .map(|blocker| advise(blocker.to_string(), blocker.hint(settings))),
+            done: set.apps().iter().all(|app| survey.is_applied(view, app)),
+            host,
+            ..ProtectedSet::default()
+        };
+        let problem = match measured.get(&shown.host) {
+            None if set.is_active || !shown.done => Some(advise(
+                "its host is not responding".to_owned(),
+                "run `muster nodes`; the settings apply once it is back",
+            )),
+            Some(_) if set.is_active && set.rules.is_some() => {
+                add_copies((view, survey, set), measured, now, &mut shown, &mut plan.disks).err()
+            }
+            _ => None,
+        };
+        plan.sets.push(ProtectedSet { done: shown.done && problem.is_none(), problem, ..shown });
+    }
+    plan.sets.sort_by(|a, b| a.apps.cmp(&b.apps));
+    let mounted = to_measure(survey);
+    for (name, is_included) in
+        settings.choices.iter().filter(|(name, now)| before.choices.get(*name) != Some(now))
+    {
+        let mut folders = survey.sets.iter().flat_map(|set| set.data.keys());
+        if let Some(folder) =
+            folders.find(|folder| !is_included && is_path_name(folder) && is_within(name, folder))
+        {
+            plan.notes.push(advise(
+                format!("`{name}` is still copied, as part of `{folder}`"),
+                "exclude that folder, and check the files for `x-standby`",
+            ));
+        } else if !mounted.keys().any(|path| is_within(path, name)) {
+            plan.notes.push(advise(
+                format!("no running service mounts `{name}`"),
+                "check its spelling; the choice also applies to later apps",
+            ));
+        }
+    }
+    plan
+}
+
+/// Adds the hosts that keep the copies of a set, and the space that they need. Fails if there can be no copy.
+fn add_copies(
+    (view, survey, set): (&ClusterView<'_>, &Survey, &DataSet),
+    measured: &Measurements,
+    now: WallSeconds,
+    shown: &mut ProtectedSet,
+    disks: &mut Vec<DiskDemand>,
+) -> Result<(), Advice> {
+    let on = |host: &str| {
+        measured.get(host).into_iter().flatten().filter(|(name, _)| set.data.contains_key(*name))
+    };
+    // A host that has just returned is about to set its old folders aside.
+    let is_old = |host: &str, name: &str| {
+        view.hosts.iter().any(|(id, one)| {
+            one.facts.name == host
+                && one.facts.has_volume(name)
+                && moved_to(view, name, id).is_some()
+        })
+    };
+    let obstacle = |host: &str| {
+        on(host).filter(|(name, _)| !is_old(host, name)).find_map(|(name, found)| {
+            Some(format!("`{name}` {} on `{host}`", found.obstacle.as_ref()?))
+        })
+    };
+    if let Some(message) = obstacle(&shown.host) {
+        return Err(advise(
+            message,
+            "mount a regular folder or volume instead, or exclude it with `--exclude`",
+        ));
+    }
+    if let Some((name, _)) = on(&shown.host).find(|(_, found)| !found.exists) {
+        return Err(advise(
+            format!("`{name}` does not exist on `{}` yet", shown.host),
+            "start the service or job that mounts it",
+        ));
+    }
+    let unplanned = || advise("its app has not been placed yet".to_owned(), "run `muster ps`");
+    let (winner, from) =
+        view.state.winner(&set.leader).zip(set.host.as_ref()).ok_or_else(unplanned)?;
+    let revision = SealedRevision::new(survey.annotated(winner));
+    let mut group = groups(&revision)
+        .into_iter()
+        .find(|group| set.data.contains_key(group.name()))
+        .ok_or_else(unplanned)?;
+    // Hosts only report their obstacles once the settings apply.
+    let n_copies = std::mem::replace(&mut group.rules.copies, u32::MAX) as usize;
+    let hosts = keepers(view, (&revision, &group), from, now)
+        .into_iter()
+        .map(|host| (host, view.host_name(host)));
+    for (id, host) in hosts.filter(|(_, name)| obstacle(name).is_none()).take(n_copies) {
+        let is_copied = group
+            .copy_on(view, id)
+            .is_some_and(|copy| copy.from == *from && copy.number == group.last_takeover(view));
+        shown.done &= is_copied;
+        for ((_, target), (_, source)) in on(&host).zip(on(&shown.host)).filter(|_| !is_copied) {
+            let needed =
+                source.size.unwrap_or_default().saturating_sub(target.size.unwrap_or_default());
+            match disks.iter_mut().find(|disk| disk.host == host && disk.mount == target.mount) {
+                Some(disk) => disk.needed += needed,
+                None => disks.push(DiskDemand {
+                    host: host.clone(),
+                    mount: target.mount.clone(),
+                    needed,
+                    free: target.free,
+                }),
+            }
+        }
+        shown.copies_on.push(host);
+    }
+    if !shown.copies_on.is_empty() {
+        return Ok(());
+    }
+    if measured.keys().any(|host| on(host).any(|(name, _)| is_old(host, name))) {
+        shown.done = false;
+        return Ok(());
+    }
+    Err(match measured.keys().find_map(|host| obstacle(host)) {
+        Some(message) => {
+            advise(message, "free that path: muster never overwrites one that it did not create")
+        }
+        None => advise(
+            "no other host can run its services".to_owned(),
+            "add a host, or relax their constraints",
+        ),
+    })
+}
+
+/// Returns what moves with a volume or path, or `None` if the `volumes` of one app say all of it.
+pub fn move_plan(view: &ClusterView<'_>, name: &str) -> Option<MovePlan> {
+    if protection::outdated_host(view).is_some() {
+        return None;
+    }
+    let survey = Survey::of(view, Proposal { moving: Some(name), ..Proposal::default() });
+    let set = survey.with_data(name)?;
+    let revision = survey.annotated(view.state.winner(&set.leader)?);
+    let current = Survey::of(view, Proposal::default());
+    let refusal = match &set.blocker {
+        Some(Blocker::PerReplica(_) | Blocker::Global(_) | Blocker::Driver(_)) => return None,
+        Some(blocker) => {
+            Some(advise(blocker.to_string(), blocker.hint(&protection::settings(view.state))))
+        }
+        None => set
+            .apps()
+            .into_iter()
+            .find(|app| **app != set.leader && !current.is_applied(view, app))
+            .map(|app| {
+                advise(
+                    format!("app `{app}` also uses it, and is being updated"),
+                    "try again in a moment",
+                )
+            }),
+    };
+    let moving =
+        moves::in_progress(view).into_iter().find(|one| set.data.contains_key(&one.spec.name));
+    let from = view.host_name(&moving.map(|one| one.from).or_else(|| set.host.clone())?);
+    Some(MovePlan {
+        revision: revision.into(),
+        apps: set.apps().into_iter().cloned().collect(),
+        from,
+        refusal,
+    })
+}
+
+/// Returns notes for a submit: data that gets no copies, and folders of this host that have moved.
+pub fn advice(view: &ClusterView<'_>, revision: &SealedRevision) -> Vec<Advice> {
+    let moved = revision
+        .data
+        .folders()
+        .filter_map(|path| Some((path, view.host_name(moved_to(view, path, view.me)?))));
+    let here = view.host_name(view.me);
+    let mut notes: Vec<_> = moved
+        .map(|(path, host)| {
+            advise(
+                format!("the current `{path}` is on host `{host}`"),
+                format!("edit it there, or run `muster volume mv {path} {here}`"),
+            )
+        })
+        .collect();
+    let settings = protection::settings(view.state);
+    if revision.intent != Intent::Run
+        || settings.standby.is_none() && revision.data.choices.is_empty()
+    {
+        return notes;
+    }
+    let survey = Survey::of(view, Proposal { revision: Some(revision), ..Proposal::default() });
+    for set in
+        survey.of_app(&revision.app).filter(|set| set.rules.is_some() && !listed(set).is_empty())
+    {
+        let outdated = protection::outdated_host(view).filter(|_| !revision.manages_data());
+        let outdated = outdated
+            .map(|host| (format!("host `{host}` has an older version"), "upgrade it".to_owned()));
+        let cause = set
+            .blocker
+            .as_ref()
+            .map(|blocker| (blocker.to_string(), blocker.hint(&settings)))
+            .or(outdated);
+        notes.extend(cause.map(|(reason, hint)| {
+            advise(format!("some data gets no standby copy: {reason}"), hint)
+        }));
+    }
+    notes.dedup();
+    notes
+}
+
+fn advise(message: String, hint: impl Into<String>) -> Advice {
+    Advice { message, hint: Some(hint.into()) }
+}

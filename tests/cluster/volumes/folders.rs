@@ -1,0 +1,318 @@
+//! Bind-mounted folders and files and anonymous volumes in moves, drains, backups and failovers.
+
+use std::path::Path;
+use std::time::{Instant, SystemTime, UNIX_EPOCH};
+
+use crate::support::{
+    Cluster, CommandOutput, LONG_TIMEOUT, SHORT_TIMEOUT, repository_file, wait_for,
+};
+use crate::volumes::moves::DATABASE;
+use crate::volumes::snapshots::{RESTIC, weaken_key};
+
+/// Every kind of local data.
+const NOTES: &str = "services:
+  notes:
+    image: busybox:1
+    command: sleep 1d
+    stop_signal: SIGKILL
+    volumes: ['./my data:/d/folder', './my data/inner:/d/inner', './notes.db:/d/file/x', /d/anonymous, 'named:/d/named',
+              'bound:/d/bound', '/srv/uploads:/d/uploads', '/srv/media:/media', '/var/log:/log:ro']
+volumes:
+  named:
+  bound: {driver_opts: {type: none, o: bind, device: /srv/notes/bound}}
+";
+/// Shares a part of a folder with `notes`.
+const VIEWER: &str = "services:
+  viewer:
+    image: busybox:1
+    command: sleep 1d
+    stop_signal: SIGKILL
+    volumes: ['/srv/uploads/photos:/d/photos', 'own:/d/own', /d/anonymous, '/srv/media:/media:ro']
+volumes:
+  own:
+";
+const CACHE: &str = "services:
+  cache: {image: 'busybox:1', command: sleep 1d, stop_signal: SIGKILL, volumes: [/d/anonymous]}
+";
+const APPS: [&str; 3] = ["notes", "viewer", "cache"];
+const CHOICES: &str = "--include /srv/uploads --exclude /srv/media";
+
+/// Gives a host its own `/srv`, on another mount than Docker's volumes.
+fn mount_srv(cluster: &Cluster, host: &str) {
+    cluster.shell(host, &cluster.folder(&format!("srv-{host}")), "mount --bind . /srv").success();
+}
+
+fn boot(cluster: &Cluster, host: &str) {
+    cluster.control(&["boot", host]);
+    mount_srv(cluster, host);
+    cluster.start_agent(host);
+}
+
+fn sh(cluster: &Cluster, host: &str, line: &str) -> CommandOutput {
+    cluster.shell(host, Path::new("/srv"), line)
+}
+
+/// Starts apps from `/srv` on the first of two hosts.
+fn setup(images: &[&str], prepare: &str, apps: &[(&str, &str)]) -> Cluster {
+    let cluster = Cluster::with_images(2, images);
+    cluster.hosts().iter().for_each(|host| mount_srv(&cluster, host));
+    sh(&cluster, "h1", &format!("{prepare} && MUSTER node drain h2")).success();
+    for (app, text) in apps {
+        cluster.compose(&format!("srv-h1/{app}"), text);
+        sh(&cluster, "h1", &format!("cd {app} && MUSTER up")).success();
+    }
+    sh(&cluster, "h1", "MUSTER node activate h2").success();
+    cluster
+}
+
+fn setup_all_kinds(images: &[&str]) -> Cluster {
+    let prepare = "mkdir -p notes/bound media && touch notes/notes.db && echo film >media/film";
+    let cluster =
+        setup(images, prepare, &Vec::from_iter(APPS.into_iter().zip([NOTES, VIEWER, CACHE])));
+    write_all(&cluster, "h1", "first");
+    cluster
+}
+
+fn write_all(cluster: &Cluster, host: &str, text: &str) {
+    for app in APPS {
+        sh(
+            cluster,
+            host,
+            &format!(
+                "MUSTER exec -p {app} -T {app} sh -c 'for d in /d/*; do echo {text} >$d/x; done'"
+            ),
+        )
+        .success();
+    }
+}
+
+/// Checks the first containers that run on a host, so a start on incomplete data fails the test.
+#[track_caller]
+fn assert_all(cluster: &Cluster, host: &str, text: &str) {
+    for (app, n_mounts) in APPS.into_iter().zip([7, 3, 1]) {
+        let read = format!("MUSTER exec -p {app} -T {app} sh -c 'grep -lx {text} /d/*/x; true'");
+        let mut last = None;
+        wait_for(&format!("`{app}` runs on {host}"), LONG_TIMEOUT, || {
+            !cluster.containers(host, app).is_empty()
+                && last.insert(sh(cluster, host, &read)).code == 0
+        });
+        let found = last.expect("it was awaited").stdout;
+        assert_eq!(found.lines().count(), n_mounts, "`{app}` only has `{text}` in {found}");
+    }
+}
+
+#[track_caller]
+fn await_marker(cluster: &Cluster, host: &str, current: &str) {
+    let line = format!(
+        "test $(readlink uploads notes/notes.db 'notes/my data' notes/bound | grep -c moved-to-{current}) = 4"
+    );
+    wait_for("the old folders are set aside", SHORT_TIMEOUT, || sh(cluster, host, &line).code == 0);
+}
+
+#[test]
+fn shared_folders_move_together_and_are_restored() {
+    let cluster = &setup_all_kinds(&["busybox:1", RESTIC]);
+    let mv = "MUSTER volume mv './notes/my data' h2";
+    sh(cluster, "h1", mv).assert_exit(1, "--off --include /srv/media");
+    sh(cluster, "h1", &format!("MUSTER volume protect -y --off {CHOICES}")).success();
+    sh(cluster, "h2", "mkdir uploads && echo theirs >uploads/x").success();
+    sh(cluster, "h1", &format!("{mv} --replace")).assert_exit(1, "`/srv/uploads` already exists");
+    sh(cluster, "h2", "grep theirs uploads/x && rm uploads/x").success();
+
+    sh(cluster, "h1", "MUSTER node drain --with-volumes h1 && MUSTER node activate h1").success();
+    assert_all(cluster, "h2", "first");
+    await_marker(cluster, "h1", "h2");
+    sh(
+        cluster,
+        "h1",
+        "grep film media/film && grep first uploads.old-*/x && grep first notes/notes.db.old-*",
+    )
+    .success();
+    write_all(cluster, "h2", "second");
+    let stale = "cd notes && rm notes.db && echo stale >notes.db && MUSTER up && MUSTER restart && rm notes.db";
+    sh(cluster, "h1", stale).assert_exit(0, "`/srv/notes/notes.db` is on host `h2`");
+    assert_all(cluster, "h2", "second");
+
+    let shared = cluster.folder("backups");
+    let set = "mkdir nas && echo 'a b c' >pass && MUSTER backup set $PWD/nas --password-file pass --no-schedule";
+    cluster.shell("h1", &shared, set).success();
+    weaken_key(cluster, &shared, "nas");
+    sh(cluster, "h1", "MUSTER backup run").success();
+    assert_all(cluster, "h2", "second");
+    write_all(cluster, "h2", "third");
+    for app in APPS {
+        sh(cluster, "h1", &format!("MUSTER restore -y -p {app}")).success();
+    }
+    assert_all(cluster, "h2", "second");
+    sh(cluster, "h2", "MUSTER volume promote -y notes/notes.db.old-* && grep third notes/notes.db")
+        .success();
+
+    sh(cluster, "h2", "MUSTER volume mv /srv/uploads h1 --replace").success();
+    await_marker(cluster, "h2", "h1");
+    sh(
+        cluster,
+        "h1",
+        "MUSTER down -v -p viewer && MUSTER down -v -p notes && MUSTER volume prune -y",
+    )
+    .success();
+    sh(cluster, "h1", "MUSTER volume rm -y /srv/uploads")
+        .assert_exit(1, "does not delete mounted folders");
+    sh(cluster, "h1", "grep second uploads/photos/x && grep third notes/notes.db").success();
+}
+
+#[test]
+fn shared_folders_fail_over_together_in_both_directions() {
+    let cluster = &setup_all_kinds(&["busybox:1"]);
+    let plan = sh(cluster, "h1", "MUSTER volume protect --dry-run").success();
+    assert!(
+        plan.lines()
+            .any(|line| line.starts_with("/srv/media") && line.ends_with("include or exclude it")),
+        "{plan}"
+    );
+    let protect = format!("MUSTER volume protect -y --every 1h --timeout 2m {CHOICES}");
+    for (from, to, text) in [("h1", "h2", "first"), ("h2", "h1", "second")] {
+        sh(cluster, from, &protect).success();
+        write_all(cluster, from, "late");
+        cluster.control(&["kill", from]);
+        let promote = "MUSTER volume promote -y /srv/uploads";
+        wait_for("the host counts as dead", LONG_TIMEOUT, || {
+            sh(cluster, to, &format!("{promote} --dry-run")).code == 0
+        });
+        sh(cluster, to, promote).success();
+        sh(
+            cluster,
+            to,
+            "MUSTER volume promote -y $(docker volume ls -q | sed -n '/^cache/s/.standby$//p')",
+        )
+        .success();
+        assert_all(cluster, to, text);
+        write_all(cluster, to, "second");
+        boot(cluster, from);
+        await_marker(cluster, from, to);
+        sh(cluster, from, "grep late uploads.old-*/photos/x && grep late notes/notes.db.old-*")
+            .success();
+        sh(
+            cluster,
+            "h1",
+            "cd notes && MUSTER down -p viewer && MUSTER up && cd ../viewer && MUSTER up",
+        )
+        .success();
+        sh(cluster, to, "MUSTER exec -p viewer -T viewer sh -c 'echo second >/d/anonymous/x'")
+            .success();
+        assert_all(cluster, to, "second");
+    }
+    sh(cluster, "h1", &format!("{protect} && MUSTER stop -p viewer && mv uploads away")).success();
+    sh(cluster, "h1", "cd viewer && MUSTER up --wait-timeout 1; true").success();
+    wait_for("no empty folder takes its place", SHORT_TIMEOUT, || {
+        sh(cluster, "h1", "MUSTER ps -p viewer").stdout.contains("has disappeared")
+    });
+    sh(cluster, "h1", "mv -T away uploads && MUSTER volume protect -y --off").success();
+    let copies = "(docker volume ls -q; ls -A . notes) | grep standby";
+    wait_for("the copies are removed", SHORT_TIMEOUT, || sh(cluster, "h2", copies).code == 1);
+}
+
+const JOURNAL: &str = "services:
+  web:
+    image: python:3.11-slim
+    command: python3 /app.py
+    ports: ['8000:8000']
+    volumes: ['./journal_app.py:/app.py:ro', './data:/data', '/srv/uploads:/uploads']
+";
+const FLOATING: &str = "10.77.0.200";
+
+fn now_millis() -> u128 {
+    SystemTime::now().duration_since(UNIX_EPOCH).expect("the clock is set").as_millis()
+}
+
+/// Each write is its own time. Prints the downtime and the lost writes, which depend on the machine's load.
+#[test]
+fn two_hosts_with_a_witness_fail_over_in_turn() {
+    let prepare = format!(
+        "mkdir journal && cp {} journal",
+        repository_file("tests/cluster/support/journal_app.py").display()
+    );
+    let shop = DATABASE.replace("    volumes:", "    ports: ['5432:5432']\n    volumes:");
+    let cluster = &setup(
+        &["postgres:15", "python:3.11-slim"],
+        &prepare,
+        &[("shop", &shop), ("journal", JOURNAL)],
+    );
+    let nas = cluster.folder("nas");
+    sh(cluster, "h1", &format!("MUSTER network address add {FLOATING} --on h1")).success();
+    let protect = "MUSTER volume protect -y --timeout 3m";
+    sh(
+        cluster,
+        "h1",
+        &format!(
+            "{protect} --every 10s --failover auto --include /srv/uploads --witness {}",
+            nas.display()
+        ),
+    )
+    .success();
+    for (from, to) in [("h1", "h2"), ("h2", "h1")] {
+        cluster.docker(
+            to,
+            &[
+                "run",
+                "-d",
+                "--name",
+                "client",
+                "--network",
+                "host",
+                "-e",
+                "PGPASSWORD=secret",
+                "-e",
+                "PGCONNECT_TIMEOUT=2",
+                "--entrypoint",
+                "sleep",
+                "postgres:15",
+                "1d",
+            ],
+        );
+        let client = |program: &str| {
+            sh(cluster, to, &format!("docker exec client {program} -U postgres -h {FLOATING}"))
+        };
+        let sql = |text: &str| client(&format!("psql -Atqc '{text}'"));
+        let get = |path: &str| {
+            sh(
+                cluster,
+                "outside",
+                &format!("curl -fsm 12 --connect-timeout 1 {FLOATING}:8000/{path}"),
+            )
+        };
+        let answer = || {
+            get("").code == 0
+                && sql("CREATE TABLE IF NOT EXISTS log (n bigint PRIMARY KEY)").code == 0
+        };
+        wait_for("the apps answer", LONG_TIMEOUT, answer);
+        let n_updates = || cluster.output_of(to, "agent").matches("updated a standby copy").count();
+        let (before, mut confirmed) = (n_updates(), Vec::new());
+        wait_for("two updates of each copy", LONG_TIMEOUT, || {
+            let now = now_millis();
+            sql(&format!("INSERT INTO log VALUES ({now})")).success();
+            get(&format!("add/{now}")).success();
+            confirmed.push(now);
+            n_updates() >= before + 5
+        });
+        let start = Instant::now();
+        cluster.control(&["kill", from]);
+        wait_for("the apps answer again", LONG_TIMEOUT, answer);
+        let downtime = start.elapsed();
+        client("pg_amcheck --install-missing --heapallindexed").success();
+        let lost = [sql("SELECT n FROM log ORDER BY n"), get("")].map(|output| {
+            let rows = Vec::from_iter(
+                output.success().lines().map(|line| line.parse::<u128>().expect(line)),
+            );
+            assert_eq!(rows[0] < confirmed[0], from == "h2", "the first round is still there");
+            let kept = Vec::from_iter(rows.into_iter().filter(|row| *row >= confirmed[0]));
+            assert!(!kept.is_empty() && confirmed.starts_with(&kept), "{kept:?} of {confirmed:?}");
+            confirmed[confirmed.len() - 1] - kept[kept.len() - 1]
+        });
+        println!(
+            "{from} lost power: down for {downtime:.1?}; PostgreSQL and SQLite lost the last {lost:?} ms"
+        );
+        boot(cluster, from);
+        cluster.await_alive(to, 2);
+        sh(cluster, to, protect).success();
+    }
+}
