@@ -115,8 +115,8 @@ pub(crate) fn changes_in_a_partition(run: &mut Run) {
             0 => assert!(run.world.submit(from, shop_with_standby(false, "1"), "up")),
             1 => run.world.set_witness(from, None),
             _ => {
-                let third = run.world.admit(from, |_| {});
-                run.world.partition(&[third], &[1 - from]);
+                run.world.partition(&[2], &[1 - from]);
+                run.world.admit(from, |_| {});
             }
         }
         run.expect_failover("db", from);

@@ -133,6 +133,7 @@ fn writer_only_stops_without_both_its_peer_and_the_folder() {
     );
     await_output(&cluster, &to, &format!("{SET} none"), "cannot change the witness");
 
+    cluster.docker_exec(&from, "db", "touch /data/late");
     cluster.control(&["stop", &from, "nas", "STOP"]);
     wait_for("the other host takes over", LONG_TIMEOUT, || runs(&to));
     assert!(!runs(&from));

@@ -11,6 +11,7 @@ use muster::logic::placement::locate::{self, LocateInput, Note};
 use muster::logic::volumes::admission::{Admitted, admit};
 use muster::logic::volumes::standby::{groups, successor};
 use muster::logic::volumes::uses::{VolumeUsers, current_on, local_uses, other_user};
+use muster::logic::volumes::witness::RENEWAL_INTERVAL;
 use muster::logic::volumes::{last_run, moves};
 use muster::model::{
     AppName, Availability, DataCopy, Held, Hold, HostWanted, Intent, Job, Life, Liveness,
@@ -279,6 +280,11 @@ impl Model {
         self.confirmed.retain(|write| copy.contains(write));
         self.world.event(coordinator, Event::Promoted(VOLUME.to_owned(), host));
         self.advance(CONFIRMATION_DELAY);
+        if self.world.witness.is_used {
+            // Documented limit: the witness must record the promotion before the old host returns.
+            self.world.witness.cut.clear();
+            self.advance(2 * RENEWAL_INTERVAL);
+        }
         if self.responding(at).len() * 2 < self.members().count() {
             // Documented limit: a majority must learn of the promotion before the old host returns.
             self.world.network.cut.clear();
