@@ -11,6 +11,7 @@ readonly PROGRAM NET=10.88.1 MACHINES=(1 2 3)
 source "$HERE/files.sh"
 source "$HERE/homelab.sh"
 source "$HERE/lan.sh"
+source "$HERE/pair.sh"
 WORK=$(mktemp -d)
 export MUSTER_MACHINES_NAME=tour-$FIREWALL${MUSTER_MACHINES_VIRTUAL:+-virtual}
 
@@ -354,5 +355,5 @@ try_guards() {
 parts=("${@:3}")
 ((${#parts[@]} > 0)) || parts=(warnings firewall unit doctor data shutdown reboot pressure failover removal guards)
 set_up
-[[ ${parts[*]} =~ ^(homelab|lan|ipvlan)$ ]] || deploy_site
+[[ ${parts[*]} =~ ^(homelab|lan|ipvlan|pair)$ ]] || deploy_site
 for part in "${parts[@]}"; do "try_$part"; done

@@ -87,7 +87,7 @@ fn plan(view: &ClusterView<'_>, host: &str) -> Result<RebootPlan, ApiError> {
             Outcome::Stops => (Action::Stay, "stops with the host"),
             Outcome::MayFailOver => (
                 Action::Stay,
-                "stops with the host; after 60 s, its standby copy takes over without the latest changes",
+                "stops for a last update of its standby copy, which takes over unless the host is back first",
             ),
             Outcome::LeavesData => (
                 Action::Move,

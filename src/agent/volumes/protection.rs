@@ -65,7 +65,9 @@ fn fingerprint(core: &Core) -> Option<u64> {
     .then(DefaultHasher::new)?;
     settings.hash(&mut hasher);
     state.plans().for_each(|plan| (plan.revision.as_str(), plan.number).hash(&mut hasher));
-    for host in core.view().hosts.values() {
+    let view = core.view();
+    view.statuses().count().hash(&mut hasher);
+    for host in view.hosts.values() {
         let anonymous = Vec::from_iter(host.facts.anonymous_volumes.keys());
         (host.liveness as u8, host.facts.manages_folders, &host.facts.volumes, anonymous)
             .hash(&mut hasher);

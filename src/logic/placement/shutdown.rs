@@ -3,12 +3,16 @@
 //! Unlike a drained host, it is expected back. So it keeps its global replicas, its standby copies, and every replica
 //! with data, including data in anonymous volumes.
 
+use std::collections::BTreeMap;
+
 use super::drain::{DrainOutcome, drain_outcomes};
 use crate::plan::gang::gang_of;
 use crate::view::ClusterView;
+use crate::volumes::protection::running;
 use crate::volumes::standby;
 use muster_model::{
     Assignment, Availability, Deployment, HostId, HostWanted, Liveness, Phase, ReplicaId,
+    WallSeconds,
 };
 
 /// What happens to a replica when its host shuts down.
@@ -87,6 +91,28 @@ pub fn outcomes(view: &ClusterView<'_>, host: &HostId) -> Vec<(ReplicaId, Outcom
         Some((replica, outcome))
     };
     drain_outcomes(&view, host).into_iter().filter_map(outcome).collect()
+}
+
+/// Returns the volumes of this host that would fail over while it is off, each with the time of its newest copy.
+pub fn failing_over(view: &ClusterView<'_>) -> BTreeMap<String, WallSeconds> {
+    let mut all = BTreeMap::new();
+    for revision in running(view) {
+        let Some(plan) = view.plans.get(&revision.app) else { continue };
+        for group in standby::groups(revision)
+            .iter()
+            .filter(|group| group.rules.auto && group.host(&plan.pins) == Some(view.me))
+        {
+            if let Some((_, copy)) = standby::successor(
+                view,
+                (revision, group),
+                (view.me, group.last_takeover(view)),
+                None,
+            ) {
+                all.extend(group.volumes.keys().map(|name| (name.clone(), copy.at)));
+            }
+        }
+    }
+    all
 }
 
 /// Returns true once this host has nothing left that another one could take over.

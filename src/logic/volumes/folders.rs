@@ -110,9 +110,29 @@ pub fn anonymous_volumes<'a>(
         });
         let runs_there = view.liveness(host) != Liveness::Dead
             && plan.of_service(&volume.service).iter().map(|one| &one.host).eq([*host]);
-        is_single
-            && moved_to(view, name, host).is_none()
-            && (runs_there || winner.data.managed.contains_key(*name))
+        is_single && moved_to(view, name, host).is_none() && (runs_there || is_managed(view, name))
     });
     current.collect()
+}
+
+/// Returns true if the current revision of any app manages a volume.
+fn is_managed(view: &ClusterView<'_>, name: &str) -> bool {
+    let mut winners = view.state.apps().filter_map(|app| view.state.winner(app));
+    winners.any(|winner| winner.manages_data() && winner.data.managed.contains_key(name))
+}
+
+/// Returns true if an anonymous volume has reached a host before its replica. If it stopped being managed now, that
+/// host would set it aside, and the replica would start without it.
+pub(super) fn awaits_replica(view: &ClusterView<'_>, name: &str) -> bool {
+    let holder = view
+        .volume_host(name)
+        .and_then(|host| Some((host, view.hosts[host].facts.anonymous_volumes.get(name)?)));
+    holder.filter(|_| is_managed(view, name)).is_some_and(|(host, volume)| {
+        let mut assigned = view
+            .plans
+            .get(&volume.app)
+            .into_iter()
+            .flat_map(|plan| plan.of_service(&volume.service));
+        !assigned.any(|assignment| assignment.host == *host && view.status(assignment).is_some())
+    })
 }

@@ -238,7 +238,7 @@ fn two_hosts_with_a_witness_fail_over_in_turn() {
         &[("shop", &shop), ("journal", JOURNAL)],
     );
     let nas = cluster.folder("nas");
-    sh(cluster, "h1", &format!("MUSTER network address add {FLOATING} --on h1")).success();
+    sh(cluster, "h1", &format!("MUSTER network address add {FLOATING}")).success();
     let protect = "MUSTER volume protect -y --timeout 3m";
     sh(
         cluster,
@@ -298,7 +298,7 @@ fn two_hosts_with_a_witness_fail_over_in_turn() {
         cluster.control(&["kill", from]);
         wait_for("the apps answer again", LONG_TIMEOUT, answer);
         let downtime = start.elapsed();
-        client("pg_amcheck --install-missing --heapallindexed").success();
+        client("pg_amcheck --install-missing --heapallindexed -d postgres").success();
         let lost = [sql("SELECT n FROM log ORDER BY n"), get("")].map(|output| {
             let rows = Vec::from_iter(
                 output.success().lines().map(|line| line.parse::<u128>().expect(line)),

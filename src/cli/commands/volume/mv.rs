@@ -64,8 +64,6 @@ pub(crate) async fn move_volume(
     context: &Context,
 ) -> Result<(AppName, ApplyOutput), CliError> {
     let (all, nodes) = (client.volumes().await?, client.nodes().await?);
-    let MovePlan { revision, apps, from, .. } = plan(&args.volume, &all, client).await?;
-    let app = revision.app.clone();
     let find = |name: &str| nodes.iter().find(|node| node.name == name || node.id.as_str() == name);
     let to = find(&args.host).ok_or_else(|| {
         let known = nodes.iter().map(|node| node.name.as_str());
@@ -75,6 +73,8 @@ pub(crate) async fn move_volume(
             "run `muster nodes` to see all hosts",
         ))
     })?;
+    let MovePlan { revision, apps, from, .. } = plan(&args.volume, &all, client).await?;
+    let app = revision.app.clone();
     let from = find(&from).ok_or_else(|| CliError::user(format!("host `{from}` has left")))?;
 
     let moved = MoveSet::for_volume(&revision, &args.volume)?;

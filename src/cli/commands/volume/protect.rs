@@ -62,7 +62,7 @@ pub(super) async fn run(args: ProtectArgs, context: &Context) -> CliResult {
         .iter()
         .chain(&args.exclude)
         .map(|name| (name.clone(), args.include.contains(name)));
-    let request = Protect {
+    let mut request = Protect {
         copies: args.off.then_some(0).or(args.copies),
         every: args.every.map(|every| every.as_secs()),
         auto: args.failover.as_ref().map(|mode| mode == "auto"),
@@ -70,9 +70,16 @@ pub(super) async fn run(args: ProtectArgs, context: &Context) -> CliResult {
         ..Protect::default()
     };
     let client = context.client();
+    let witness = args.witness.describe();
+    if witness.is_some() && request == Protect::default() {
+        // On its own, `--witness` does not turn copies on.
+        let is_off =
+            client.protect(&Protect { dry_run: true, ..Protect::default() }).await?.changed;
+        request.copies = is_off.then_some(0);
+    }
     let plan = client.protect(&Protect { dry_run: true, sizes: true, ..request.clone() }).await?;
     show_plan(&plan, context)?;
-    let witness = args.witness.describe().inspect(|change| context.printer.say(change));
+    witness.iter().for_each(|change| context.printer.say(change));
     if args.dry_run {
         return context.finish_with_json(&plan);
     }

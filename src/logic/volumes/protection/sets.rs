@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::units::{Kind, Transfers, Unit, overlap};
 use crate::view::ClusterView;
 use crate::volumes::backups::skip_reason;
+use crate::volumes::folders::awaits_replica;
 use crate::volumes::standby::strictest;
 use muster_model::{
     AppName, DataChoice, HostId, Protection, ServiceName, StandbyRules, VolumeSpec,
@@ -144,8 +145,11 @@ pub(super) fn build(
         set.blocker = set.blocker.take().or(twice.cloned().map(Blocker::Ambiguous));
         set.is_moving = set.data.keys().any(|name| moving.contains(name.as_str()));
         set.has_moved = set.data.keys().any(|name| moved.contains(name));
-        set.is_active =
-            set.blocker.is_none() && !set.data.is_empty() && (set.rules.is_some() || set.is_moving);
+        set.is_active = set.blocker.is_none()
+            && !set.data.is_empty()
+            && (set.rules.is_some()
+                || set.is_moving
+                || set.data.keys().any(|name| awaits_replica(view, name)));
     }
     sets
 }

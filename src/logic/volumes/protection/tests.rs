@@ -2,10 +2,10 @@
 
 use super::*;
 use crate::placement::locate::LocateInput;
-use crate::testing::{Cluster, bind, host, mounting, revision, volume};
+use crate::testing::{Cluster, bind, host, host_number, mounting, revision, volume};
 use crate::volumes::admission::{Admitted, admit};
 use crate::volumes::standby::{groups, written_groups};
-use muster_model::{DataChoice, DataCopy, HostStandbys, Mount, StandbyRules};
+use muster_model::{AnonymousVolume, DataChoice, DataCopy, HostStandbys, Mount, StandbyRules};
 
 const PROJECT: &str = "/srv/shop";
 const DATA: &str = "/srv/shop/data";
@@ -152,4 +152,33 @@ fn volume_cannot_pass_for_a_folder() {
         up(&Cluster::new(2), file, &[]).conflicts[0].to_string(),
         "invalid volume name `/root`"
     );
+}
+
+#[test]
+fn anonymous_volume_stays_managed_until_its_replica_has_followed() {
+    let (file, name) = (shop(1, &[]), "shop_db-1_0123456789ab");
+    let mut cluster = Cluster::running(2, file.clone());
+    let from = host_number(&cluster.current().assignments[0].host);
+    let volume = AnonymousVolume {
+        app: file.app.clone(),
+        service: "db".into(),
+        key: "anonymous:db/1:/data".into(),
+    };
+    cluster
+        .change(from, |facts| facts.anonymous_volumes = [(name.to_owned(), volume.clone())].into());
+    cluster.deploy(survey(&cluster, &[]).annotated(&Revision { sequence: 2, ..file }));
+    cluster.change(3 - from, |facts| facts.anonymous_volumes = [(name.to_owned(), volume)].into());
+    cluster.report_standbys(
+        from,
+        &HostStandbys {
+            handed_over: [(name.to_owned(), host(3 - from))].into(),
+            ..HostStandbys::default()
+        },
+    );
+    let is_managed = |cluster: &Cluster| {
+        cluster.look(|view| Survey::of(view, Proposal::default())).sets[0].is_active
+    };
+    assert!(is_managed(&cluster));
+    assert_eq!(cluster.settle().assignments[0].host, host(3 - from));
+    assert!(!is_managed(&cluster));
 }

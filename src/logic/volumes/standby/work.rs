@@ -16,6 +16,9 @@ use muster_model::{
     WallSeconds, is_path_name,
 };
 
+/// Time between updates while a host shuts down. It waits for one that has its last writes.
+const SHUTDOWN_INTERVAL: Duration = Duration::from_secs(3);
+
 /// Volumes of another host to copy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Order {
@@ -221,6 +224,8 @@ fn order(
     number: u64,
 ) -> Order {
     let users = revision.all_deployments().filter(|(name, _)| group.services.contains(*name));
+    let is_leaving =
+        group.rules.auto && view.hosts.get(from).is_some_and(|host| host.facts.boot.shutting_down);
     let platform = view.hosts.get(view.me).map_or("", |host| &host.facts.platform);
     let following = group.followers(view).flat_map(|other| other.all_deployments());
     let images =
@@ -232,7 +237,7 @@ fn order(
         images: images.filter(|image| !view.image_sources(image).is_empty()).collect(),
         from: from.clone(),
         address,
-        every: Duration::from_secs(group.rules.every),
+        every: if is_leaving { SHUTDOWN_INTERVAL } else { Duration::from_secs(group.rules.every) },
         number,
     }
 }
