@@ -96,6 +96,12 @@ pub(crate) fn value(draft: &mut Draft<'_>, unit: &Unit, name: &str, text: &str) 
         draft.ignored(unit, &format!("environment.{name}"), reason, "let the program do this");
         return None;
     }
+    let added = FIELDS.iter().enumerate().filter(|(index, _)| filled.contains(&mark(*index)));
+    let added: String = added.map(|(_, (field, _))| format!("; it adds `{field}`")).collect();
+    let reason = format!(
+        "the template in `{name}` is filled in as in Docker Swarm, unlike in Docker Compose{added}"
+    );
+    draft.approximated(unit, "environment", &reason, "");
     let escaped = filled.replace('$', "$$");
     let fields = FIELDS.iter().enumerate();
     Some(
