@@ -54,7 +54,7 @@ pub(crate) async fn serve_changes(
     let (from, mut to) = (SyncIoBridge::new(from), SyncIoBridge::new(to));
     let serve = move || {
         let (peer, now) = (peer.to_string(), || cluster.core.now().wall.0);
-        match folders {
+        let served = match folders {
             Ok(folders) => {
                 muster_sync::serve(WATCHER.as_ref(), (&peer, &folders), now, (from, &mut to))
             }
@@ -62,7 +62,10 @@ pub(crate) async fn serve_changes(
                 &mut to,
                 format!("the other host cannot send a volume: {reason}"),
             ),
-        }
+        };
+        // Dropping the stream would discard an error message. The other host may be gone.
+        to.shutdown().ok();
+        served
     };
     if let Err(error) = blocking(serve).await {
         tracing::info!(%error, "cannot send changes to a standby copy");

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use super::messages::{Checked, Command, Reply, Status, encode_paths, write};
+use super::messages::{Checked, Command, Reply, Status, encode_paths, is_closed, write};
 use crate::files::{allocated_size, open_root};
 use crate::journal::Journal;
 use crate::pass::Pass;
@@ -65,7 +65,7 @@ impl<R: Read, W: Write> Session<R, W> {
         let (checked, touched) = Default::default();
         let mut session = Self { from, to, positions, received: 0, checked, touched };
         match session.read() {
-            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(None),
+            Err(error) if is_closed(&error) => Ok(None),
             reply => reply.map(|_| Some(session)),
         }
     }

@@ -64,6 +64,11 @@ pub(super) fn write(to: &mut impl Write, message: &impl Serialize, bytes: &[u8])
     to.flush()
 }
 
+/// Returns true if the other side has closed or dropped its stream.
+pub(super) fn is_closed(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset)
+}
+
 /// Encodes each path as a letter for its extent, its bytes, and a zero.
 pub(super) fn encode_paths(paths: &[(PathBuf, Extent)]) -> Vec<u8> {
     let encode = |(path, extent): &(PathBuf, Extent)| {

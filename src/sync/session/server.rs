@@ -4,7 +4,7 @@ use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use super::messages::{Checked, Command, Reply, Status, decode_paths, write};
+use super::messages::{Checked, Command, Reply, Status, decode_paths, is_closed, write};
 use crate::list::Source;
 use crate::pass::Pass;
 use crate::send::{fail, send_source};
@@ -27,7 +27,7 @@ pub fn serve(
     write(&mut to, &Reply::Ready, &[])?;
     loop {
         let (command, bytes) = match wire::read(&mut from) {
-            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(()),
+            Err(error) if is_closed(&error) => return Ok(()),
             message => message?,
         };
         match command {

@@ -11,6 +11,7 @@ const FILES: &str = "services:
     image: busybox:1
     command: sleep 1d
     stop_signal: SIGKILL
+    healthcheck: {test: [CMD, 'true'], interval: 4s}
     volumes: ['data:/data']
 volumes:
   data:
@@ -124,11 +125,14 @@ fn standby_stays_usable_after_an_interrupted_sync() {
     cluster.muster_in("h1", &folder, &["up"]).assert_exit(0, "muster volume promote");
     let [lost, here] = cluster.host_and_other("files");
     let run = |host: &str, line: &str| cluster.docker_exec(host, "files", line);
+    let start_time = || run(&lost, "cut -d ' ' -f 22 /proc/1/stat");
+    let started = start_time();
     run(&lost, "dd if=/dev/urandom of=/data/all bs=1M count=60");
     await_round(&cluster, &[&here]);
     measure(&cluster, &here, || {
         run(&lost, "dd if=/dev/urandom of=/data/all bs=1M count=10 seek=20 conv=notrunc");
     });
+    assert_eq!(start_time(), started, "Docker calls a paused container unhealthy");
     let sum = run(&lost, "md5sum /data/all");
     let promote = ["volume", "promote", "-y", "shop_data"];
     let refused = cluster.muster(&here, &promote);

@@ -54,6 +54,10 @@ impl Cluster {
         from: &mut RecvStream,
     ) -> Result<Instant, String> {
         let names = self.writers(volumes).await?;
+        let containers = self.engine.containers().await.map_err(|error| error.sentence())?;
+        if let Some(name) = self.pauses.postponed_by(&names, &containers) {
+            return Err(format!("container `{name}` has not passed its first health check yet"));
+        }
         self.pauses.set(names.clone()).await?;
         let start = Instant::now();
         let pause = names.iter().map(|name| self.engine.pause(name, true));

@@ -139,7 +139,8 @@ fn log(reason: &str) {
 /// Updates a copy. Returns its name and when it is due again.
 async fn round(cluster: Arc<Cluster>, order: Order, last: Schedule) -> (String, Schedule) {
     let (start, is_first) = (Instant::now(), last.baseline.is_none());
-    let update = async { (update::run(&cluster, &order, last.baseline).await, start.elapsed()) };
+    let update =
+        async { (update::run(&cluster, &order, last.baseline.clone()).await, start.elapsed()) };
     let ((updated, took), ()) = tokio::join!(update, cluster.fetch_images(&order));
     // The first one copies or compares everything.
     let usual = took.min(order.every / if is_first { 4 } else { 1 }).max(last.usual * 3 / 4);
@@ -147,7 +148,8 @@ async fn round(cluster: Arc<Cluster>, order: Order, last: Schedule) -> (String, 
         Ok((baseline, taken)) => (taken + delay(order.every, usual), Some(baseline)),
         Err(reason) => {
             tracing::warn!(copy = order.name, reason, "cannot update a standby copy");
-            (start + order.every.min(BACKOFF_MAX), None)
+            let baseline = last.baseline.filter(|_| reason.starts_with(update::PAUSE_FAILED));
+            (start + order.every.min(BACKOFF_MAX), baseline)
         }
     };
     (order.name, Schedule { is_running: false, due: Some(due), usual, baseline })

@@ -27,6 +27,8 @@ const FINAL_PASS_THRESHOLD: u64 = 16_000_000;
 const PASSES_MAX: usize = 5;
 /// Number of attempts to copy the last changes while services are paused.
 const ATTEMPTS: usize = 3;
+/// Start of the errors that cast no doubt on the copy.
+pub(super) const PAUSE_FAILED: &str = "cannot pause its services";
 
 type Session = muster_sync::Session<SyncIoBridge<RecvStream>, SyncIoBridge<SendStream>>;
 
@@ -265,7 +267,7 @@ async fn read_status(notes: &mut Lines<BufReader<RecvStream>>) -> Result<PauseSt
     let line = notes.next_line().await.map_err(|error| error.to_string())?;
     let line = line.ok_or("the connection was closed")?;
     match serde_json::from_str(&line).map_err(|error| error.to_string())? {
-        PauseStatus::Failed(reason) => Err(format!("cannot pause its services: {reason}")),
+        PauseStatus::Failed(reason) => Err(format!("{PAUSE_FAILED}: {reason}")),
         note => Ok(note),
     }
 }

@@ -15,6 +15,9 @@ use muster_model::{
     Container, ContainerState, Generation, Health, LanRoutes, Limits, PreStopHooks, ReplicaId,
 };
 
+/// Docker's default `retries`.
+const HEALTH_RETRIES: i64 = 3;
+
 /// State of a running container in a listing. While it is unchanged, the container need not be inspected again.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::api) struct ListedState {
@@ -33,6 +36,10 @@ pub(in crate::api) fn listed_state(summary: &ContainerSummary) -> Option<ListedS
     // In `Up 5 minutes (healthy)`, the part in parentheses is the health status, and the rest is only the uptime.
     let status = summary.status.as_deref().unwrap_or_default();
     let health = status.split_once('(').map_or("", |(_, health)| health).to_owned();
+    // After a pause, the listing does not show whether this is true.
+    if health.starts_with("unhealthy") {
+        return None;
+    }
     let networks = summary.network_settings.as_ref().and_then(|network| network.networks.as_ref());
     Some(ListedState {
         name: summary.names.clone().unwrap_or_default(),
@@ -59,7 +66,7 @@ pub(in crate::api) fn container(info: ContainerInspectResponse) -> Result<Contai
         generation: generation(&labels)?,
         spec_hash: text(&labels, label::SPEC)?.to_owned(),
         files: None,
-        health: health(&state),
+        health: health(&state, config.healthcheck.and_then(|check| check.retries)),
         state: container_state(&state),
         addresses: networks.as_ref().map(addresses).unwrap_or_default(),
         ipv6: networks.as_ref().map(ipv6_addresses).unwrap_or_default(),
@@ -188,11 +195,54 @@ fn container_state(state: &State) -> ContainerState {
     }
 }
 
-fn health(state: &State) -> Health {
+fn health(state: &State, retries: Option<i64>) -> Health {
     match state.health.as_ref().and_then(|health| health.status) {
         None | Some(HealthStatusEnum::EMPTY | HealthStatusEnum::NONE) => Health::None,
         Some(HealthStatusEnum::STARTING) => Health::Starting,
         Some(HealthStatusEnum::HEALTHY) => Health::Healthy,
-        Some(HealthStatusEnum::UNHEALTHY) => Health::Unhealthy,
+        Some(HealthStatusEnum::UNHEALTHY) => {
+            health_before_pause(state, retries).unwrap_or(Health::Unhealthy)
+        }
+    }
+}
+
+/// Docker calls a container unhealthy from the start of a pause until the next successful check. Returns its actual
+/// health, unless enough checks have failed.
+fn health_before_pause(state: &State, retries: Option<i64>) -> Option<Health> {
+    let health = state.health.as_ref().filter(|_| state.running == Some(true))?;
+    let retries = retries.filter(|retries| *retries > 0).unwrap_or(HEALTH_RETRIES);
+    let started = parse_nanos(state.started_at.as_deref());
+    let has_passed =
+        health.log.iter().flatten().any(|check| {
+            check.exit_code == Some(0) && parse_nanos(check.end.as_deref()) >= started
+        });
+    (health.failing_streak? < retries).then_some(if has_passed {
+        Health::Healthy
+    } else {
+        Health::Starting
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_failed_checks_make_a_container_unhealthy() {
+        for (n_failed, passed, expected) in [
+            (0, "12:01", Health::Healthy),
+            (2, "12:01", Health::Healthy),
+            (3, "12:01", Health::Unhealthy),
+            (0, "11:59", Health::Starting),
+        ] {
+            let log =
+                serde_json::json!([{"ExitCode": 0, "End": format!("2026-01-01T{passed}:00Z")}]);
+            let state = serde_json::json!({
+                "Running": true,
+                "StartedAt": "2026-01-01T12:00:00Z",
+                "Health": {"Status": "unhealthy", "FailingStreak": n_failed, "Log": log},
+            });
+            assert_eq!(health(&serde_json::from_value(state).unwrap(), None), expected);
+        }
     }
 }
