@@ -19,8 +19,9 @@ pub(super) fn writable_inodes() -> io::Result<HashSet<u64>> {
             continue;
         }
         let Err(error) = add_process(&entry.path(), &mut inodes) else { continue };
+        // In tests, only their own processes write.
         let is_foreign = error.kind() == io::ErrorKind::PermissionDenied
-            && !rustix::process::geteuid().is_root();
+            && (cfg!(test) || !rustix::process::geteuid().is_root());
         let has_ended = matches!(Errno::from_io_error(&error), Some(Errno::NOENT | Errno::SRCH));
         if !is_foreign && !has_ended && entry.path().exists() {
             return Err(crate::files::error_context("read", &entry.path())(error));

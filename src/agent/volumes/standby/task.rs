@@ -101,7 +101,9 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
         }
         for order in orders {
             let schedule = schedules.entry(order.name.clone()).or_default();
-            if !schedule.is_running && schedule.due.is_none_or(|due| due <= Instant::now()) {
+            // The interval may have become shorter.
+            let is_due = |due: Instant| due <= Instant::now() || due > Instant::now() + order.every;
+            if !schedule.is_running && schedule.due.is_none_or(is_due) {
                 let last = std::mem::replace(
                     schedule,
                     Schedule { is_running: true, ..Schedule::default() },
