@@ -19,6 +19,7 @@ source "$HERE/transfers.sh"
 source "$HERE/adopt.sh"
 source "$HERE/floating.sh"
 source "$HERE/moves.sh"
+source "$HERE/standby.sh"
 source "$HERE/web.sh"
 source "$HERE/visits.sh"
 source "$HERE/wan.sh"
@@ -35,6 +36,7 @@ usage() {
   cat >&2 <<'USAGE'
 usage: bench.sh [FIGURE…]       figures: start failover memory redeploy config large bombs dns
                                 overlay wan idle services leaving plans export images adopt moves floating
+                                standby pauses takeover
                                 examples web visits dashboard install deaths build updates (all of these; the
                                 last two take ten to fifteen minutes each), soak (half an hour),
                 previous (beside an earlier version)
@@ -44,6 +46,7 @@ environment:
   ROUNDS   of `start`, `dns` and `web`, the median is printed (3)
   REDEPLOY_ROUNDS  the same of `redeploy` (9)
   SOAK_S   seconds of `soak` (1800)
+  STANDBY_FILES  files of `standby` (1000000)
   UPDATES_S, UPDATES_RATE  seconds of `updates` (600), requests a second (1700)
   EXAMPLES_S, EXAMPLES_RATE  the same for each of the `examples` (60, 100)
   DEATHS_ROUNDS  hosts, and containers, that die in `deaths` (5)
@@ -477,9 +480,9 @@ run_group() { # NAME
 
 main() {
   local name wanted prepared=
-  if (($#)); then wanted=("$@"); else wanted=(start failover memory redeploy config large bombs dns overlay wan idle services leaving plans export images adopt moves floating examples web visits dashboard install deaths build updates); fi
+  if (($#)); then wanted=("$@"); else wanted=(start failover memory redeploy config large bombs dns overlay wan idle services leaving plans export images adopt moves standby pauses takeover floating examples web visits dashboard install deaths build updates); fi
   for name in "${wanted[@]}"; do
-    [[ $name =~ ^(start|failover|memory|redeploy|config|large|bombs|dns|overlay|wan|idle|services|leaving|plans|export|images|adopt|moves|floating|examples|web|visits|dashboard|install|deaths|build|updates|soak|previous)$ ]] || usage
+    [[ $name =~ ^(start|failover|memory|redeploy|config|large|bombs|dns|overlay|wan|idle|services|leaving|plans|export|images|adopt|moves|standby|pauses|takeover|floating|examples|web|visits|dashboard|install|deaths|build|updates|soak|previous)$ ]] || usage
   done
   if with_muster && [[ ! -x $MUSTER ]]; then fail "no $MUSTER; \`make bench\` builds it"; fi
   trap finish EXIT
