@@ -6,7 +6,7 @@ use indexmap::IndexMap;
 use serde_json::Value;
 
 use super::names::{self, Names};
-use super::service::{has_multiple_pods, namespace_owner};
+use super::service::{has_multiple_pods, namespace_owner, replicas};
 use crate::workloads::task::{Dependencies, Task};
 use muster_compose::project::{DependsOnCondition, Project, Service};
 use muster_model::{ScaleMetric, ScaleRule, ScaleTarget};
@@ -132,7 +132,9 @@ impl Units {
             }
         }
         let (mut inlined, mut also_standalone) = (BTreeSet::new(), BTreeSet::new());
-        for unit in all.values().filter(|unit| unit.task == Task::Once) {
+        for unit in
+            all.values().filter(|unit| unit.task == Task::Once && replicas(&unit.service) > 0)
+        {
             let is_alone = leaders.get(&unit.key).is_none_or(|leader| *leader == unit.key);
             if let Some(waiting) = waiting.get(&unit.key).filter(|_| is_alone) {
                 inlined.insert(unit.key.clone());

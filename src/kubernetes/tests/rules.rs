@@ -498,3 +498,22 @@ fn migration_page(project: &Project) -> String {
     let files = export(&loaded(project), &FakeDisk::default(), &Options::default()).files;
     files.into_iter().find(|file| file.path == "MIGRATION.md").unwrap().text
 }
+
+#[test]
+fn dependency_without_replicas_does_not_run() {
+    let awaited =
+        json!({"migrate": {"condition": "service_completed_successfully", "required": true}});
+    let (objects, _) = objects(&project(json!({"services": {
+        "web": {"image": "a", "depends_on": awaited},
+        "migrate": {"image": "a", "scale": 0},
+    }})));
+    assert!(objects.values().all(|one| one.pointer(&format!("{POD}/initContainers")).is_none()));
+    assert!(objects.values().any(|one| one["spec"]["parallelism"] == 0));
+}
+
+#[test]
+fn filled_template_is_reported() {
+    let web = json!({"image": "a", "environment": {"NAME": "{{.Task.Name}}"}});
+    let (_, notes) = objects(&project(json!({"services": {"web": web}})));
+    assert_reason(&notes, "services.web.environment", "unlike in Docker Compose");
+}

@@ -10,6 +10,7 @@ use super::{container, waits};
 use crate::draft::Draft;
 use crate::names;
 use crate::object::{Container, PodSpec};
+use crate::service::replicas;
 use crate::unit::{Unit, Units};
 use muster_compose::project::{DependsOnCondition, Deploy, MountType};
 use muster_model::is_within;
@@ -82,7 +83,10 @@ impl InitBuilder<'_> {
                 draft.ignored(unit, &path, reason, "");
                 continue;
             };
-            if wanted.condition == DependsOnCondition::CompletedSuccessfully {
+            // Docker Compose neither runs nor awaits a service without replicas.
+            if wanted.condition == DependsOnCondition::CompletedSuccessfully
+                && replicas(&other.service) > 0
+            {
                 if !wanted.required {
                     let reason = format!("the pod does not start unless `{key}` succeeds");
                     draft.approximated(unit, &format!("depends_on.{key}.required"), reason, "");

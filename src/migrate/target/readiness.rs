@@ -35,7 +35,11 @@ fn is_ready(workload: &Value) -> bool {
     let is_observed =
         Some(count("observedGeneration")) >= workload["metadata"]["generation"].as_u64();
     match kind(workload) {
-        "Job" => workload["spec"]["suspend"] == true || has_condition(workload, "Complete"),
+        "Job" => {
+            workload["spec"]["suspend"] == true
+                || workload["spec"]["parallelism"] == 0
+                || has_condition(workload, "Complete")
+        }
         "DaemonSet" => {
             is_observed && count("numberReady") >= count("desiredNumberScheduled").max(1)
         }

@@ -142,3 +142,10 @@ fn official_images_need_no_login() {
     assert_eq!(registries(&images), ["ghcr.io"].into());
     assert_eq!(registries(&["team/app".to_owned()]), [muster_model::DOCKER_HUB].into());
 }
+
+#[test]
+fn job_without_replicas_is_not_awaited() {
+    let mut job = workload("Job", "a", &[]);
+    job["spec"]["parallelism"] = json!(0);
+    assert_eq!(Readiness::of(&["a".to_owned()].into(), &[job]).describe(), "");
+}

@@ -201,7 +201,8 @@ class Export(Deployment):
         for kind in ("deployments", "statefulsets", "daemonsets"):
             yield from (one["metadata"]["name"] for one in self.items(kind, "apis/apps") if not is_rolled_out(one))
         for job in self.items("jobs", "apis/batch"):
-            if not (job["status"].get("ready") or job["status"].get("succeeded") or job["spec"].get("suspend")):
+            is_off = job["spec"].get("suspend") or job["spec"].get("parallelism") == 0
+            if not (job["status"].get("ready") or job["status"].get("succeeded") or is_off):
                 yield f"job {job['metadata']['name']}"
         if {pod["metadata"]["uid"] for pod in pods} != {pod["metadata"]["uid"] for pod in self.items("pods")}:
             yield "new pods"
