@@ -517,3 +517,9 @@ fn filled_template_is_reported() {
     let (_, notes) = objects(&project(json!({"services": {"web": web}})));
     assert_reason(&notes, "services.web.environment", "unlike in Docker Compose");
 }
+
+#[test]
+fn limit_without_reservation_is_reported() {
+    let (_, notes) = objects(&project(json!({"services": {"web": {"image": "a", "cpus": 3}}})));
+    assert_reason(&notes, "services.web", "reserves a limit");
+}

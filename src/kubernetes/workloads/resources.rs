@@ -5,6 +5,7 @@ use crate::object::{Map, Resources};
 use crate::quantity::{bytes, cpus};
 use crate::unit::Unit;
 use muster_compose::project::DeviceRequest;
+use muster_translate::Verdict;
 
 /// The default CPU request of a service with an autoscaler, which needs one.
 const DEFAULT_CPU_REQUEST: &str = "100m";
@@ -34,6 +35,15 @@ pub(crate) fn convert(draft: &mut Draft<'_>, unit: &Unit) -> Resources {
     put(&mut resources.limits, "memory", memory_limit.map(bytes));
     put(&mut resources.requests, "cpu", cpu_request.map(cpus));
     put(&mut resources.requests, "memory", memory_request.map(bytes));
+    if resources.limits.keys().any(|name| !resources.requests.contains_key(name)) {
+        let reason = "Kubernetes reserves a limit that has no reservation, so its pods only start on nodes with that much room";
+        draft.notes.add(
+            unit.path.clone(),
+            Verdict::Approximated,
+            reason,
+            "set `deploy.resources.reservations`",
+        );
+    }
     devices(draft, unit, &mut resources);
     if unit.is_autoscaled() && !resources.limits.contains_key("cpu") {
         let request = resources.requests.entry("cpu".to_owned());

@@ -55,6 +55,13 @@ KEYS = {
     "limits/*": "ulimits",
 }
 
+# Events of pods that need something of their node, each with the key and the reason of the note that says so.
+NODE_LACKS = {
+    "didn't match Pod's node affinity": (".deploy.placement.constraints", "only run on nodes with the label"),
+    "is not a socket file": (".volumes", "sock` is that of the node"),
+    "Insufficient cpu": ("", "reserves a limit"),
+}
+
 # A pattern for the path of a row in the export's report, and regular expressions that its reason must all match.
 Explanation = tuple[str, ...]
 
@@ -147,10 +154,10 @@ class Comparison:
         keys = next((keys for pattern, keys in KEYS.items() if fnmatchcase(one.property, pattern)), "")
         for key in keys.split():
             yield from ((f"{own}.{key}",), (f"{own}.{key}.*",))
-        if kind == "up" and "didn't match Pod's node affinity" in one.muster:
-            for name in self.model["services"]:
-                if f"pod {name}-" in one.muster:
-                    yield f"services.{name}.deploy.placement.constraints", "only run on nodes with the label"
+        if kind == "up":
+            stuck = [name for name in self.model["services"] if f"pod {name}-" in one.muster]
+            for event, (key, reason) in NODE_LACKS.items():
+                yield from ((f"services.{name}{key}", reason) for name in stuck if event in one.muster)
         if kind in ("replicas", "hostname", "labels"):
             yield own, "init container"
         if kind in ("is process 1", "resolver", "hostname", "hosts") or one.muster in self.model["services"]:

@@ -27,13 +27,13 @@ pub(super) struct ProtectArgs {
     /// Number of other hosts with a copy [default: 1]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     copies: Option<u32>,
-    /// Keep no copies by default. Included paths are still backed up and moved
+    /// Delete the copies of all data without `x-standby`. Included paths are still backed up and moved
     #[arg(long, conflicts_with_all = ["every", "failover", "copies"])]
     off: bool,
     /// Include the mounts at or below a path, or an external volume
     #[arg(long, value_name = "PATH", value_parser = data_name)]
     include: Vec<String>,
-    /// Leave them behind: on another host, services find whatever that has at the path
+    /// Neither back up, copy nor move them. For a volume, only turns off the copies of its services' data
     #[arg(long, value_name = "PATH", value_parser = data_name)]
     exclude: Vec<String>,
     #[command(flatten)]
