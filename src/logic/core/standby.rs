@@ -67,7 +67,10 @@ impl Core {
                 report.copies.retain(|_, copy| copy.volumes.is_disjoint(&volumes));
                 let view = self.view();
                 for volume in &volumes {
-                    let mut plans = self.state.plans();
+                    // The plan of an app that is down may only know earlier takeovers.
+                    let mut plans = self.state.plans().filter(|plan| {
+                        plan.takeovers.get(volume).is_some_and(|last| last.number >= number)
+                    });
                     match plans.find_map(|plan| taken_over_by(&view, plan, volume, &self.me)) {
                         Some(to) => _ = report.handed_over.insert(volume.clone(), to.clone()),
                         None => _ = report.handed_over.remove(volume),

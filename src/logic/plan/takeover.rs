@@ -43,15 +43,27 @@ impl<'a> Planner<'a> {
     pub(super) fn take_over(&mut self) {
         for group in groups(self.revision) {
             let Some(from) = group.host(&self.pins).cloned() else { continue };
-            // A prediction plans each app alone.
+            // A prediction has no handovers to follow, so the app that is planned first decides.
             let follows = group.leader.is_some() && self.view.outage.is_none();
             if follows || self.view.liveness(&from) != Liveness::Dead {
+                continue;
+            }
+            let mut known =
+                self.view.plans.values().filter_map(|plan| plan.takeovers.get(group.name()));
+            let is_new = |one: &&Takeover| {
+                one.from == from && !one.moved && !is_taken_over(self.view, group.name(), one)
+            };
+            if self.view.outage.is_some()
+                && let Some(takeover) = known.find(is_new)
+            {
+                self.fail_over(&group, takeover);
                 continue;
             }
             let promoted = self.view.promoted;
             let requested = group.volumes.keys().find_map(|volume| promoted?.get(volume));
             let requested = requested.map(|(host, _)| host);
-            if requested.is_none() && !(fails_over(self.view, &group, &from) && self.is_lost(&from)) {
+            if requested.is_none() && !(fails_over(self.view, &group, &from) && self.is_lost(&from))
+            {
                 continue;
             }
             let number = group.number(&self.takeovers).max(group.last_takeover(self.view));

@@ -301,6 +301,16 @@ pub fn successor<'a>(
     let hosts = hosts.filter(|(host, _)| group.fits(view, revision, host));
     let copies = hosts.filter_map(|(host, _)| Some((*host, group.copy_on(view, host)?)));
     let copies = copies.filter(|(_, copy)| copy.from == *from && copy.number == number);
+    // While its app was down, another one may have kept writing to a part of it, and has had a copy of its own.
+    let all = || view.state.standbys().flat_map(|(_, report)| report.copies.values());
+    let copies = copies.filter(|(_, copy)| {
+        !all().any(|other| {
+            other.from == copy.from
+                && other.at > copy.at
+                && other.volumes != copy.volumes
+                && !other.volumes.is_disjoint(&copy.volumes)
+        })
+    });
     copies.max_by_key(|(host, copy)| (copy.at, *host))
 }
 

@@ -316,3 +316,31 @@ fn two_hosts_with_a_witness_fail_over_in_turn() {
         sh(cluster, to, protect).success();
     }
 }
+
+#[test]
+fn remaining_app_fails_over_with_the_newest_copy_of_a_shared_folder() {
+    let cluster = &setup_all_kinds(&["busybox:1"]);
+    let (protect, nas) = ("MUSTER volume protect -y --timeout 2m", cluster.folder("nas"));
+    sh(
+        cluster,
+        "h1",
+        &format!("{protect} --every 1h --failover auto {CHOICES} --witness {}", nas.display()),
+    )
+    .success();
+    let predicted = sh(cluster, "h2", "MUSTER node whatif h1");
+    assert_eq!(predicted.stdout.matches("to `h2`").count(), APPS.len(), "{predicted:?}");
+    cluster.control(&["kill", "h1"]);
+    assert_all(cluster, "h2", "first");
+    boot(cluster, "h1");
+    await_marker(cluster, "h1", "h2");
+    sh(cluster, "h2", protect).success();
+
+    write_all(cluster, "h2", "second");
+    sh(cluster, "h2", &format!("MUSTER down -p notes && {protect}")).success();
+    cluster.control(&["kill", "h2"]);
+    wait_for("the other app takes over", LONG_TIMEOUT, || {
+        !cluster.containers("h1", "viewer").is_empty()
+    });
+    sh(cluster, "h1", "grep second uploads/photos/x && grep first notes/.bound.standby-*/x")
+        .success();
+}

@@ -81,7 +81,7 @@ pub(super) async fn run(args: ProtectArgs, context: &Context) -> CliResult {
     show_plan(&plan, context)?;
     witness.iter().for_each(|change| context.printer.say(change));
     if args.dry_run {
-        return context.finish_with_json(&plan);
+        return context.print_if_json(&plan).map(|()| Outcome::Done);
     }
     if let Some(disk) = plan.disks.iter().find(|disk| disk.needed > disk.free) {
         return Err(CliError::user(format!(
@@ -99,7 +99,7 @@ pub(super) async fn run(args: ProtectArgs, context: &Context) -> CliResult {
     context.set_interrupt_hint("the hosts keep copying; run the command again to follow them");
     let mut plan = client.protect(&request).await?;
     if args.detach {
-        return context.finish_with_json(&plan);
+        return context.print_if_json(&plan).map(|()| Outcome::Done);
     }
     let (deadline, mut reported) = (Instant::now() + args.timeout, BTreeSet::new());
     loop {

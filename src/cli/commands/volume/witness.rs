@@ -27,7 +27,10 @@ impl WitnessArgs {
     pub(super) fn describe(&self) -> Option<String> {
         Some(match self.witness.as_deref()? {
             SetWitness::NONE => "the witness will be removed".to_owned(),
-            location => format!("the witness will be `{}`", shown_repository(location)),
+            location => format!(
+                "the witness will be `{}`, if both hosts can use it",
+                shown_repository(location)
+            ),
         })
     }
 

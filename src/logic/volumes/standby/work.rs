@@ -10,7 +10,7 @@ use crate::host::operation::{Failure, StandbyPromotion};
 use crate::view::ClusterView;
 use crate::volumes::folders::anonymous_volumes;
 use crate::volumes::handover::{handover, is_taken_over};
-use crate::volumes::{has_container, planned_revision};
+use crate::volumes::{has_container, last_run, planned_revision};
 use muster_model::{
     AppName, HostId, Intent, Liveness, SealedRevision, StandbyCopy, Takeover, VolumeSpec,
     WallSeconds, is_path_name,
@@ -79,6 +79,7 @@ pub fn work(view: &ClusterView<'_>, now: WallSeconds) -> Work {
         let Some(revision) = winner else { continue };
         running.extend(revision.volumes.values().map(|spec| spec.name.clone()));
         running.extend(anonymous_volumes(view, revision).into_keys().cloned());
+        running.extend(revision.data.managed.keys().cloned());
         let mounts = revision.all_deployments().flat_map(|(_, deployment)| deployment.mounts());
         running.extend(mounts.filter_map(|mount| revision.mounted_path(&mount.source)));
         for group in groups(revision) {
@@ -143,8 +144,14 @@ pub fn work(view: &ClusterView<'_>, now: WallSeconds) -> Work {
         }
     }
     // The volumes of an app that does not run are kept, and so are their copies.
-    let is_unneeded =
-        |name: &&String| !own.copies[*name].volumes.is_disjoint(&running) && !kept.contains(*name);
+    let is_down = |volume: &String| {
+        let mut all = view.state.apps().filter_map(|app| last_run(view, app));
+        !running.contains(volume) && all.any(|last| last.data_spec(volume).is_some())
+    };
+    let is_unneeded = |name: &&String| {
+        let volumes = &own.copies[*name].volumes;
+        !kept.contains(*name) && !volumes.is_disjoint(&running) && !volumes.iter().any(is_down)
+    };
     work.unneeded = own.copies.keys().filter(is_unneeded).cloned().collect();
     for (name, copy) in &own.copies {
         let is_at_risk =
@@ -190,9 +197,19 @@ pub fn continues<'n>(
         }
         let number = takeover.number;
         let copies = own.into_iter().flat_map(|own| &own.copies);
-        let mut copies = copies.filter(|(_, copy)| copy.volumes.contains(name));
+        // An older copy of other volumes may have this one, too.
+        let copies = copies.filter(|(_, copy)| copy.volumes.contains(name));
         let (copy, info) = copies
-            .find(|(_, copy)| copy.from == takeover.from && copy.number + 1 == number)
+            .filter(|(_, copy)| copy.from == takeover.from && copy.number + 1 == number)
+            .max_by_key(|(_, copy)| {
+                (
+                    copy.volumes.iter().all(|volume| {
+                        incoming_takeover(view, &revision.app, volume)
+                            .is_some_and(|same| same.number == number)
+                    }),
+                    copy.at,
+                )
+            })
             .ok_or_else(|| format!("this host has lost its copy of volume `{name}`"))?;
         let planned = planned_revision(view, &revision.app)
             .into_iter()
@@ -209,12 +226,16 @@ pub fn continues<'n>(
     Ok(found)
 }
 
-/// Returns true if the host with the original of a copy is lost, and no other copy has taken over from it.
+/// Returns true if the host with the original of a copy is lost, and no other copy has taken over all of it.
 fn is_orphaned(view: &ClusterView<'_>, copy: &StandbyCopy) -> bool {
-    let takeovers = view.plans.values().flat_map(|plan| &plan.takeovers);
-    let mut takeovers = takeovers.filter(|(volume, _)| copy.volumes.contains(*volume));
     let is_lost = view.state.is_removed(&copy.from) || view.liveness(&copy.from) != Liveness::Alive;
-    is_lost && !takeovers.any(|(_, takeover)| takeover.number > copy.number)
+    let has_continued = |volume| {
+        view.plans
+            .values()
+            .filter_map(|plan| plan.takeovers.get(volume))
+            .any(|takeover| takeover.number > copy.number)
+    };
+    is_lost && !copy.volumes.iter().all(has_continued)
 }
 
 fn order(
