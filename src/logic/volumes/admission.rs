@@ -9,7 +9,8 @@ use super::removal::Removal;
 use crate::placement::locate::{self, LocateInput, Located, locate};
 use crate::view::ClusterView;
 use muster_model::{
-    Intent, Placement, Revision, SealedRevision, ServiceName, is_path_name, split_foreign_key,
+    Intent, Placement, Revision, SealedRevision, ServiceName, is_path_name, is_within,
+    split_foreign_key,
 };
 
 /// A revision as it will be stored, and its effects on data.
@@ -105,7 +106,11 @@ fn admit_run(input: LocateInput<'_>, mut opened: Revision) -> Admitted {
     }
     let mut conflicts = moves::conflicts(view, &revision, found);
     conflicts.extend(reserved_name(&revision).or_else(|| split_folder(view, &revision, &located)));
-    conflicts.extend(survey.of_app(&revision.app).filter_map(|set| lost_protection(view, set)));
+    conflicts.extend(
+        survey
+            .of_app(&revision.app)
+            .filter_map(|set| lost_protection(view, set).or_else(|| swallowed_folder(view, set))),
+    );
     Admitted { conflicts, revision: settled.into(), located, removal: Removal::default() }
 }
 
@@ -153,4 +158,24 @@ fn lost_protection(view: &ClusterView<'_>, set: &DataSet) -> Option<Conflict> {
         }
     };
     Some(Conflict::Unprotected { volume, reason: blocker.to_string(), hint })
+}
+
+/// The standby copy of a folder is in its parent on the other host, so that parent cannot be copied there.
+fn swallowed_folder(view: &ClusterView<'_>, set: &DataSet) -> Option<Conflict> {
+    set.rules?;
+    let managed = set
+        .apps()
+        .into_iter()
+        .filter_map(|app| view.state.winner(app))
+        .flat_map(|winner| &winner.data.managed);
+    managed.filter(|(_, data)| data.spec.standby.is_some()).find_map(|(inner, _)| {
+        let outer = set.data.keys().find(|outer| *outer != inner && is_within(inner, outer))?;
+        Some(Conflict::Unprotected {
+            volume: inner.clone(),
+            reason: format!("it would become a part of `{outer}`"),
+            hint: format!(
+                "set `x-standby: false` on the mount of `{outer}`, or turn the copies off first"
+            ),
+        })
+    })
 }

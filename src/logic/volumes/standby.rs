@@ -302,12 +302,16 @@ pub fn successor<'a>(
     let copies = hosts.filter_map(|(host, _)| Some((*host, group.copy_on(view, host)?)));
     let copies = copies.filter(|(_, copy)| copy.from == *from && copy.number == number);
     // While its app was down, another one may have kept writing to a part of it, and has had a copy of its own.
-    let all = || view.state.standbys().flat_map(|(_, report)| report.copies.values());
+    let all = || {
+        view.state
+            .standbys()
+            .flat_map(|(_, report)| &report.copies)
+            .filter(|(name, _)| **name != group.copy_name())
+    };
     let copies = copies.filter(|(_, copy)| {
-        !all().any(|other| {
+        !all().any(|(_, other)| {
             other.from == copy.from
                 && other.at > copy.at
-                && other.volumes != copy.volumes
                 && !other.volumes.is_disjoint(&copy.volumes)
         })
     });

@@ -62,8 +62,12 @@ fn database_answers_on_the_floating_address_after_each_host_loses_power() {
     let ask = format!(
         r"exec 3<>/dev/tcp/{address}/5432 && printf '\0\0\0\10\4\322\26\57' >&3 && head -c1 <&3"
     );
-    let answers =
-        || !cluster.exec("outside", &["timeout", "1", "bash", "-c", &ask]).stdout.is_empty();
+    let answers = || {
+        !cluster
+            .exec("outside", &["timeout", "--preserve-status", "1", "bash", "-c", &ask])
+            .stdout
+            .is_empty()
+    };
     let sql = |host: &str, text: &str| {
         cluster.docker_exec(host, "db", &format!("psql -AtqU postgres -c '{text}'"))
     };

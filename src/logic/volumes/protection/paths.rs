@@ -3,12 +3,13 @@
 //! 1. Paths of the operating system stay behind.
 //! 2. A path in a managed folder is part of that folder.
 //! 3. The Compose file decides, then `volume protect --include` and `--exclude`.
-//! 4. Paths in the project folder are managed, and so are those that muster has moved before.
+//! 4. Paths in the project folder are managed, and so are those that muster has managed or moved before.
 
 use std::collections::BTreeMap;
 
 use super::units::{Kind, Transfers, Unit};
 use crate::view::ClusterView;
+use crate::volumes::last_run;
 use muster_model::{DataChoice, Protection, Revision, is_os_path, is_path_name, is_within};
 
 /// Folders with sockets, devices and the state of Docker and muster.
@@ -45,11 +46,19 @@ pub(super) fn classify(
         .iter()
         .filter(|unit| !unit.is_global)
         .flat_map(|unit| unit.data.keys().map(move |path| (path, unit)));
-    let included: Vec<_> = included
+    let mut included: Vec<_> = included
         .filter(|(path, unit)| {
             is_path_name(path) && choice(settings, unit.revision, path) == Some(true)
         })
         .collect();
+    // The app in whose project folder they are may be down now.
+    for unit in units.iter().filter(|unit| !unit.is_global) {
+        let is_wanted = |path: &&String| choice(settings, unit.revision, path) != Some(false);
+        let before = last_run(view, &unit.revision.app);
+        let folders =
+            unit.data.keys().filter(is_wanted).filter_map(|path| before?.data.folder_of(path));
+        included.extend(folders.filter(is_wanted).map(|folder| (folder, unit)));
+    }
     let resolve = |unit: &Unit<'_>, path: &String| {
         let is_excluded = choice(settings, unit.revision, path) == Some(false);
         let chosen = included

@@ -110,6 +110,8 @@ fn new_mount_cannot_end_existing_copies() {
     cluster.deploy(Revision::clone(&up(&cluster, file(&[bind(DATA)]), &[]).revision));
     let refused = up(&cluster, file(&[bind(DATA), bind("/media")]), &[]).conflicts;
     assert!(refused[0].hint().contains("--include /media"), "{refused:?}");
+    let outer = choosing(file(&[bind(DATA), bind(PROJECT)]), PROJECT, DataChoice::Include);
+    assert!(up(&cluster, outer, &[]).conflicts[0].to_string().contains("would become a part of"));
 }
 
 #[test]
@@ -181,4 +183,14 @@ fn anonymous_volume_stays_managed_until_its_replica_has_followed() {
     assert!(is_managed(&cluster));
     assert_eq!(cluster.settle().assignments[0].host, host(3 - from));
     assert!(!is_managed(&cluster));
+}
+
+#[test]
+fn shared_folder_keeps_its_copies_when_its_project_is_down() {
+    let mut cluster = Cluster::new(2);
+    let plan = cluster.deploy(Revision::clone(&up(&cluster, shop(1, &[bind(DATA)]), &[]).revision));
+    cluster.planned_for("wiki", plan, |wiki| wiki.data.folder = None);
+    cluster.submit(Revision { intent: Intent::Remove, ..revision(2, &[]) });
+    assert!(survey(&cluster, &[]).sets[0].is_active);
+    assert!(!survey(&cluster, &[(DATA, false)]).sets[0].is_active);
 }
