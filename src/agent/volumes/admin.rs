@@ -22,7 +22,7 @@ use muster_logic::placement::schedule;
 use muster_logic::plan::load_of_others;
 use muster_logic::volumes::aside::SetAsideVolume;
 use muster_logic::volumes::moves;
-use muster_logic::volumes::protection::{Proposal, Survey};
+use muster_logic::volumes::protection::{EXTERNAL_OWNER, Proposal, Survey};
 use muster_logic::volumes::uses::{VolumeUsers, local_uses};
 use muster_model::{
     AppName, Deployment, HostId, Liveness, LocalVolume, ReplicaId, ServiceName, VolumeSpec,
@@ -181,7 +181,10 @@ impl Agent {
                 .needed()
                 .or(is_folder.then(|| "muster does not delete mounted folders".to_owned()));
             // Volumes that muster did not create may belong to Docker Compose or the user.
-            let is_ours = view.volume.app.is_some() && !view.spare && view.about.is_none();
+            let is_ours =
+                view.volume.app.as_ref().is_some_and(|app| app.as_str() != EXTERNAL_OWNER)
+                    && !view.spare
+                    && view.about.is_none();
             let is_at_risk = uses.get(&view.volume.name).is_some_and(|users| users.is_at_risk);
             let is_unused = request.unused && kept.is_none() && is_ours && !is_at_risk;
             // Docker Compose may have created it, before muster took over the app.

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use data_encoding::BASE64;
 
 pub use self::paths::is_host_path;
-pub use self::sets::{Blocker, DataSet};
+pub use self::sets::{Blocker, DataSet, EXTERNAL_OWNER};
 use super::{last_run, moves};
 use crate::state::State;
 use crate::view::ClusterView;

@@ -344,3 +344,27 @@ fn remaining_app_fails_over_with_the_newest_copy_of_a_shared_folder() {
     sh(cluster, "h1", "grep second uploads/photos/x && grep first notes/.bound.standby-*/x")
         .success();
 }
+
+#[test]
+fn external_volume_survives_down_and_prune_after_a_move() {
+    let file = CACHE.replace("/d/anonymous", "'photos:/d'") + "volumes: {photos: {external: true}}";
+    let photo = "/var/lib/docker/volumes/photos/_data/x";
+    let cluster = &setup(
+        &["busybox:1"],
+        &format!("docker volume create photos && echo mine >{photo}"),
+        &[("cache", &file)],
+    );
+    sh(cluster, "h1", "MUSTER volume mv photos h2").assert_exit(1, "--include photos");
+    sh(
+        cluster,
+        "h1",
+        "MUSTER volume protect -y --off --include photos && MUSTER volume mv photos h2",
+    )
+    .success();
+    sh(
+        cluster,
+        "h2",
+        &format!("MUSTER down -v -p cache && MUSTER volume prune -y && grep mine {photo}"),
+    )
+    .success();
+}

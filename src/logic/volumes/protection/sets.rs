@@ -11,8 +11,8 @@ use muster_model::{
     AppName, DataChoice, HostId, Protection, ServiceName, StandbyRules, VolumeSpec,
 };
 
-/// The app in the labels of a copy of an external volume, so that no `down -v` deletes it.
-const EXTERNAL_OWNER: &str = "muster.external";
+/// The app in the labels of a copy of an external volume, so that neither `down -v` nor `prune` deletes it.
+pub const EXTERNAL_OWNER: &str = "muster.external";
 
 /// Volumes and folders that are copied, moved and taken over together.
 #[derive(Debug, Clone)]
