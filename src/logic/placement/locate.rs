@@ -195,7 +195,9 @@ impl Located {
         for unit in units(input.revision) {
             let hosts = unit.data.iter().filter_map(|data| Some((data, self.data.get(data)?)));
             let hosts: Vec<(&LocalData, &HostId)> = hosts.collect();
-            let follows = hosts.iter().all(|(data, host)| is_implied(data, host));
+            // A move is only ordered by naming its host, even if all files will be there.
+            let follows = !self.arriving.contains_key(unit.name)
+                && hosts.iter().all(|(data, host)| is_implied(data, host));
             let host = hosts.first().map(|(_, host)| *host);
             let shared = unit.data.iter().filter_map(|data| self.shared.get_key_value(key(data)));
             let shared = shared.map(|(path, hosts)| (path.clone(), hosts.clone()));

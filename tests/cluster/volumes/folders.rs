@@ -368,3 +368,19 @@ fn external_volume_survives_down_and_prune_after_a_move() {
     )
     .success();
 }
+
+#[test]
+fn app_with_only_a_folder_moves_and_returns() {
+    let file = CACHE.replace("/d/anonymous", "'./data:/d'");
+    let cluster = &setup(
+        &["busybox:1"],
+        "mkdir -p cache/data && echo h1 >cache/data/log",
+        &[("cache", &file)],
+    );
+    for host in ["h2", "h1"] {
+        sh(cluster, "h1", &format!("cd cache && MUSTER volume mv ./data {host} && MUSTER up"))
+            .success();
+        cluster.docker_exec(host, "cache", &format!("echo {host} >>/d/log"));
+    }
+    assert_eq!(sh(cluster, "h1", "xargs <cache/data/log").success().trim(), "h1 h2 h1");
+}
