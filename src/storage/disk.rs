@@ -43,14 +43,6 @@ pub async fn rename(from: PathBuf, to: PathBuf) -> Result<(), Failure> {
     blocking(rename).await.map_err(|error| write_failure(&error))
 }
 
-/// Converts a missing file to `None`.
-pub(crate) fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {
-    match result {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        result => result.map(Some),
-    }
-}
-
 /// Writes the names of renamed folders to the disk, which must happen before a container writes to them.
 pub fn sync_parents(folders: [&Path; 2]) -> io::Result<()> {
     let mut parents = folders.into_iter().filter_map(Path::parent);

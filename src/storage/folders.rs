@@ -13,11 +13,11 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use serde::{Deserialize, Serialize};
 
-use crate::disk::if_exists;
 use crate::mounts::{MOUNT_TABLE, mount_points, share};
 use muster_docker::Labelled;
 use muster_model::{is_os_path, is_within};
 use muster_swarm::write_private;
+use muster_sync::if_exists;
 
 const FILE: &str = "folders.json";
 /// Target of the link, followed by the name of the host.

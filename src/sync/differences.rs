@@ -13,7 +13,7 @@ use crate::open_beneath::{open_beneath, path_of};
 use crate::selection::{Extent, PATHS_MAX};
 use crate::wire::{self, HASH_LEN, Item, ListedFile};
 
-/// The paths in which a copy differs from the original.
+/// Paths that differ between a copy and its source.
 #[derive(Debug, Default)]
 pub(crate) struct Differences {
     paths: Vec<(PathBuf, Extent)>,

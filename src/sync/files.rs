@@ -30,7 +30,7 @@ pub(crate) fn error_context(action: &str, path: &Path) -> impl FnOnce(io::Error)
 }
 
 /// Returns `None` if a file does not exist, also because a folder above it was replaced. No other error may be skipped.
-pub(crate) fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+pub fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     use io::ErrorKind::{NotADirectory, NotFound};
     match result {
         Err(error) if matches!(error.kind(), NotFound | NotADirectory) => Ok(None),

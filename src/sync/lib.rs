@@ -44,6 +44,7 @@ mod wire;
 pub use self::open_beneath::{open_beneath, path_of};
 pub use crate::deprecated::*;
 pub use copy::copy;
+pub use files::if_exists;
 pub use files::{empty_folder, is_docker_data};
 pub use journal::{Journal, Summary, apply, set_note, summary};
 pub use list::SINGLE_FILE;

@@ -20,7 +20,7 @@ use muster_model::{HostId, Liveness, StoredChange, StoredInfo};
 use muster_views::witness::overview;
 use muster_witness::{Settings, Witness, WitnessError};
 
-/// Time for the other host's step of a probe, and for both hosts to follow new settings.
+/// Timeout for the peer's probe step, and for both hosts to apply new settings.
 const PEER_TIMEOUT: Duration = Duration::from_secs(20);
 /// Polling interval for the latter.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);

@@ -27,7 +27,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
 }
 
 impl Cluster {
-    /// Brings the folders of this host in line with the plans. What fails is retried later.
+    /// Reconciles this host's folders with the plans. Failed steps are retried later.
     pub(crate) async fn update_folders(&self) {
         let Ok(work) = self.core.query(|core| work(&core.view())).await else { return };
         let (storage, folders) = (&self.storage, self.storage.folders());

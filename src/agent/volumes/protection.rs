@@ -86,7 +86,7 @@ fn outdated(core: &Core) -> Vec<SealedRevision> {
     let own =
         protection::running(&view).filter(|revision| core.coordinator(&revision.app) == core.me());
     own.filter(|revision| {
-        survey.is_quiet(&view, &revision.app) && !survey.is_applied(&view, &revision.app)
+        survey.is_settled(&view, &revision.app) && !survey.is_applied(&view, &revision.app)
     })
     .cloned()
     .collect()

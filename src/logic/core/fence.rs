@@ -326,7 +326,7 @@ fn guard(
     }
     let app = &item.assignment.replica.app;
     let written = written_groups(view, item.assignment, &item.deployment);
-    // The replica may belong to an app without these rules, or they may have just been removed.
+    // Also fence replicas whose app has no standby rules for this data, or has just dropped them.
     let is_unlisted = |name: &String| {
         let own = view.state.revision(app, &item.assignment.revision).into_iter();
         fenced.contains(name) && !own.flat_map(groups).any(|group| group.volumes.contains_key(name))

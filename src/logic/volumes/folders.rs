@@ -64,7 +64,7 @@ pub fn work(view: &ClusterView<'_>) -> Work {
     work
 }
 
-/// Returns the host on which an app uses a path. It has no pin while it is where `up` was run.
+/// Returns the host on which an app uses a path. Unpinned paths are on the host that ran `up`.
 pub fn host_of<'a>(revision: &'a Revision, plan: &'a Plan, path: &str) -> &'a HostId {
     plan.pins.get(path).unwrap_or(&revision.origin.host)
 }

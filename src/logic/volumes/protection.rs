@@ -161,7 +161,7 @@ impl Survey {
     }
 
     /// Returns true if an app can get a new revision without disturbing an update, a move or a failover.
-    pub fn is_quiet(&self, view: &ClusterView<'_>, app: &AppName) -> bool {
+    pub fn is_settled(&self, view: &ClusterView<'_>, app: &AppName) -> bool {
         let Some((plan, winner)) = view.plans.get(app).zip(view.state.winner(app)) else {
             return false;
         };

@@ -151,7 +151,7 @@ impl Leases {
         match self.seen.as_ref().filter(|(known, _)| *known == theirs) {
             None => (self.seen, self.problem) = (Some((theirs, now)), None),
             Some((_, since)) => {
-                // Renewals that do not arrive mean a cache, or two copies of the witness.
+                // Missing renewals from a live peer indicate stale reads, or a split witness.
                 let problem = report_of(state, peer).and_then(|report| report.problem.as_ref());
                 let renewing = membership
                     .present_since(peer)

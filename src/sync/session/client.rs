@@ -88,7 +88,7 @@ impl<R: Read, W: Write> Session<R, W> {
         self.checked.at
     }
 
-    /// Returns true if the last check has found no changes.
+    /// Returns true if the last check found no changes.
     pub fn is_unchanged(&self) -> bool {
         self.checked.folders.iter().all(|status| matches!(status, Status::Unchanged(_)))
     }
@@ -144,7 +144,7 @@ impl<R: Read, W: Write> Session<R, W> {
         Ok(is_same)
     }
 
-    /// Writes the changes that the last check has found to the journal.
+    /// Writes the changes that the last check found to the journal.
     pub fn last_pass(&mut self, journal: &mut Journal) -> io::Result<()> {
         self.touched.clear();
         for index in 0..self.positions.len() {

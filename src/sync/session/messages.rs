@@ -17,7 +17,7 @@ use crate::wire::{self, RelativePath};
 pub(super) enum Command {
     /// Determines the changes of all folders. If writers are paused, also tries to take a snapshot.
     Check { since: Vec<Option<Cursor>>, paused: bool },
-    /// Starts a pass over what the last check has found.
+    /// Starts a pass over what the last check found.
     Send(usize),
     /// Adds the paths after this message to the change log.
     Mark(usize),
