@@ -6,7 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::standby::SUFFIX;
+use super::protection::running;
+use super::standby::{SUFFIX, groups};
 use super::{last_run, mounted, running_revisions, used_by_other_apps};
 use crate::view::ClusterView;
 use muster_model::{AppName, Intent, Liveness, Revision, VolumeSpec, WallSeconds};
@@ -49,9 +50,15 @@ impl Removal {
         own.retain(|name| !external.contains(name));
         let others = used_by_other_apps(view, app);
         let is_shared = |name: &String| others.iter().any(|(_, theirs)| theirs.contains(name));
-        let (shared, mut deleted): (BTreeSet<_>, BTreeSet<_>) =
+        let (mut shared, mut deleted): (BTreeSet<_>, BTreeSet<_>) =
             own.into_iter().partition(is_shared);
         deleted.retain(|name| view.volume_host(name).is_some());
+        // The standby copy of a shared folder is labelled with only one of its apps.
+        let is_needed = |name: &String| {
+            running(view).any(|other| other.app != *app && other.data.folder_of(name).is_some())
+        };
+        let copies = groups(last).into_iter().filter(|group| group.volumes.keys().any(is_needed));
+        shared.extend(copies.map(|group| group.copy_name() + SUFFIX));
         Self { deleted, shared, external }
     }
 

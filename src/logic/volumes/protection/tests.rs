@@ -4,6 +4,7 @@ use super::*;
 use crate::placement::locate::LocateInput;
 use crate::testing::{Cluster, bind, host, host_number, mounting, revision, volume};
 use crate::volumes::admission::{Admitted, admit};
+use crate::volumes::removal::Removal;
 use crate::volumes::standby::{groups, written_groups};
 use muster_model::{AnonymousVolume, DataChoice, DataCopy, HostStandbys, Mount, StandbyRules};
 
@@ -193,4 +194,15 @@ fn shared_folder_keeps_its_copies_when_its_project_is_down() {
     cluster.submit(Revision { intent: Intent::Remove, ..revision(2, &[]) });
     assert!(survey(&cluster, &[]).sets[0].is_active);
     assert!(!survey(&cluster, &[(DATA, false)]).sets[0].is_active);
+}
+
+#[test]
+fn removal_keeps_the_copy_of_a_shared_folder() {
+    let (mut cluster, file) =
+        (Cluster::new(2), choosing(shop(1, &[bind(DATA)]), DATA, DataChoice::Include));
+    let plan = cluster.deploy(Revision::clone(&up(&cluster, file.clone(), &[]).revision));
+    let n_kept = |cluster: &Cluster| cluster.look(|view| Removal::of(view, &file.app)).kept().len();
+    assert_eq!(n_kept(&cluster), 0);
+    cluster.planned_for("wiki", plan, |_| ());
+    assert_eq!(n_kept(&cluster), 1);
 }
