@@ -1,18 +1,19 @@
 //! The agent's HTTP client, and deliveries of alerts and logs with it. Error messages contain no credentials.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use data_encoding::BASE64;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Body;
-use hyper::header::{AUTHORIZATION, CONTENT_TYPE, USER_AGENT};
+use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, RETRY_AFTER, USER_AGENT};
 use hyper::{Request, StatusCode};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
+use jiff::fmt::rfc2822::DateTimeParser;
 use percent_encoding::percent_decode_str;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, RootCertStore};
@@ -128,6 +129,16 @@ pub fn new<B: Body<Data: Send> + Send>(tls: TlsPolicy) -> Result<HttpClient<B>, 
     Ok(Client::builder(TokioExecutor::new()).build(connector.enable_http1().build()))
 }
 
+/// Reads `Retry-After`: a number of seconds, or a date.
+pub fn parse_retry_after(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
+    let value = headers.get(RETRY_AFTER)?.to_str().ok()?.trim();
+    if let Ok(seconds) = value.parse() {
+        return Some(Duration::from_secs(seconds));
+    }
+    let date = DateTimeParser::new().parse_timestamp(value).ok()?;
+    SystemTime::from(date).duration_since(now).ok()
+}
+
 /// Starts TLS on a connection to `host`.
 pub async fn start_tls(host: String, stream: TcpStream) -> Result<TlsStream<TcpStream>, SendError> {
     let name = ServerName::try_from(host).map_err(SendError::from_error)?;
@@ -195,6 +206,20 @@ fn response_error(status: StatusCode, body: &str, path: &str) -> SendError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn retry_after_accepts_seconds_or_a_date() {
+        let now = SystemTime::UNIX_EPOCH + Duration::from_secs(1_445_412_400);
+        let read = |value: &str| {
+            let headers = HeaderMap::from_iter([(RETRY_AFTER, value.parse().unwrap())]);
+            parse_retry_after(&headers, now).map(|pause| pause.as_secs())
+        };
+        assert_eq!(read("120"), Some(120));
+        assert_eq!(read("Wed, 21 Oct 2015 07:28:00 GMT"), Some(80));
+        for other in ["Wed, 21 Oct 2014 07:28:00 GMT", "soon", "-1", ""] {
+            assert_eq!(read(other), None, "{other}");
+        }
+    }
 
     #[test]
     fn only_the_url_origin_is_shown() {

@@ -1,19 +1,14 @@
 //! Certificates for sites. [`muster_logic::ingress::certificates`] decides which ones are used and when they are
 //! ordered.
 //!
-//! `rounds` follows the routes of all apps and gives the ingress of this host its certificates. They come from users
-//! (`own`), from the cluster's CA (`authority`, `constraints`, `local`), or from an ACME CA: `orders`
-//! carries out one order, `acme` speaks the protocol over `client`, `proofs` answers the CA's challenges on all
-//! hosts, and `account` registers the account. `stored` reads and writes what all hosts share, `held` has what this one
-//! keeps in memory, and `x509` reads certificates.
+//! `task` follows the routes of all apps and gives the ingress of this host its certificates. They come from users
+//! (`custom`), from the cluster's CA (`local`), or from an ACME CA: `orders` carries out one order, `challenges`
+//! answers the CA's challenges on all hosts, and `account` stores the account. `stored` reads what all hosts share, and
+//! `cache` has what this one keeps in memory. The protocol and the signing are in [`muster_certificates`].
 
 mod account;
-mod acme;
-mod ca;
 pub(crate) mod cache;
 mod challenges;
-mod client;
-mod constraints;
 mod custom;
 mod lego;
 pub(crate) mod local;
@@ -21,7 +16,6 @@ mod orders;
 mod stored;
 pub(crate) mod task;
 mod views;
-mod x509;
 
 pub(crate) use self::views::{expiries, view};
 
@@ -129,6 +123,3 @@ impl WebAddresses for Agent {
         self.audited(principal, what, result).await
     }
 }
-
-#[cfg(test)]
-mod tests;

@@ -6,11 +6,11 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures_util::future::join_all;
 
-use super::acme::{ChallengeResponse, ChallengeSolver};
 use crate::cluster::Cluster;
 use crate::handle::Agent;
 use crate::rpc::calls;
 use muster_api::ApiError;
+use muster_certificates::acme::{ChallengeResponse, ChallengeSolver};
 use muster_logic::core::Core;
 use muster_model::{Challenge, HostId, Liveness};
 use muster_runtime::subprocess::{call, check_executable};

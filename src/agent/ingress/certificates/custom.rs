@@ -1,6 +1,6 @@
 //! Certificates that users add themselves.
 
-use super::{stored, x509};
+use super::stored;
 use crate::cluster::Cluster;
 use crate::errors::not_found;
 use crate::handle::Agent;
@@ -8,6 +8,7 @@ use muster_api::{
     AddCertificate, ApiError, CertificateAdded, OwnCertificateView, RemoveCertificate,
     StoredChanged, did_you_mean,
 };
+use muster_certificates::x509;
 use muster_model::{Certificate, CertificateEntry, KeyPair, StoredKind, WallSeconds};
 
 impl Agent {

@@ -1,12 +1,12 @@
 //! Creates and rotates the cluster's own CA, and signs certificates with it for servers other than the ingress.
 
-use super::ca;
 use super::stored::{self, StoredCertificates};
 use crate::access::dashboard::stored::Settings;
 use crate::apps::stored::managed::decode;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
 use muster_api::{ApiError, RotateLocalAuthority, StoredChanged};
+use muster_certificates::ca;
 use muster_logic::core::Core;
 use muster_logic::ingress::certificates::{Scope, needed_with, relies_on_local};
 use muster_logic::state::State;

@@ -3,16 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use instant_acme::CertificateIdentifier;
-
-use super::acme::{error_message, obtain};
 use super::challenges::ClusterSolver;
-use super::client::AcmeHttpClient;
 use super::lego::Lego;
-use super::{account, stored, x509};
+use super::stored;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
 use muster_api::{ClusterEvent, ClusterEventKind};
+use muster_certificates::acme::obtain;
+use muster_certificates::client::AcmeHttpClient;
+use muster_certificates::renewal::{identifier, window};
+use muster_certificates::{account, x509};
 use muster_logic::ingress::certificates::{Order, Step, Window, failed};
 use muster_logic::state::State;
 use muster_model::{AcmeAccount, Certificate, CertificateEntry, Ordered, Proof, WallSeconds};
@@ -142,26 +142,4 @@ impl OrderWorker {
             .certificates
             .set_window(host, Window { of: certificate.ends, suggested, until });
     }
-}
-
-/// Returns start and end of the time in which the CA wants a certificate to be renewed, and when to ask again.
-pub(super) async fn window(
-    settings: &AcmeAccount,
-    certificate: &Certificate,
-) -> Result<(WallSeconds, WallSeconds, Duration), String> {
-    let http = AcmeHttpClient::new(settings.directory_ca.as_deref())?;
-    let account = account::open(settings, &http).await?;
-    let identifier = identifier(certificate).ok_or("the certificate has no identifier")?;
-    let response = account.renewal_info(&identifier).await;
-    let (info, pause) = response.map_err(|error| error_message(&error))?;
-    let seconds = |time: i64| WallSeconds(u64::try_from(time).unwrap_or(0));
-    let window = info.suggested_window;
-    let (start, end) = (window.start.unix_timestamp(), window.end.unix_timestamp());
-    Ok((seconds(start), seconds(end), pause))
-}
-
-/// Returns what identifies a certificate for its CA (RFC 9773).
-pub(super) fn identifier(certificate: &Certificate) -> Option<CertificateIdentifier<'static>> {
-    let first = x509::leaf(&certificate.pair.chain).ok()?;
-    CertificateIdentifier::try_from(&first).ok().map(CertificateIdentifier::into_owned)
 }

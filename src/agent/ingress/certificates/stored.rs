@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use super::ca::is_due;
 use crate::apps::stored::managed::decode;
 use crate::cluster::Cluster;
 use muster_api::ApiError;
+use muster_certificates::ca::is_due;
 use muster_logic::ingress::certificates::Entries;
 use muster_logic::state::State;
 use muster_model::{

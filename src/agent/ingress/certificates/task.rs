@@ -10,10 +10,11 @@ use tokio::time::MissedTickBehavior;
 
 use super::orders::OrderWorker;
 use super::stored::{self, EncodedObjects, StoredCertificates, encoded_objects};
-use super::{ca, lego, local};
+use super::{lego, local};
 use crate::cluster::Cluster;
 use crate::handle::Agent;
 use muster_api::ApiError;
+use muster_certificates::ca;
 use muster_logic::core::Core;
 use muster_logic::ingress::certificates::{
     Visibility, chosen, is_local_due, needed_with, obsolete, orderer, steps,

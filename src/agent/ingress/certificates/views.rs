@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::local::Subjects;
 use super::stored::StoredCertificates;
-use super::{account, constraints, custom};
+use super::{account, custom};
 use crate::cluster::Cluster;
 use crate::errors::not_found;
 use crate::ingress::with_reasons;
 use muster_api::{
     ApiError, CertificateOrigin, LocalAuthorityView, PermittedNames, SiteView, WebAddressesView,
 };
+use muster_certificates::constraints;
 use muster_logic::core::Core;
 use muster_logic::ingress::certificates::{
     Problem, Scope, Visibility, chosen, needed_with, problem, relies_on_local,

@@ -7,7 +7,7 @@ use rcgen::{
     Issuer, KeyPair, KeyUsagePurpose,
 };
 
-use super::{constraints, x509};
+use crate::{constraints, x509};
 use muster_logic::ingress::certificates::Scope;
 use muster_model::{Certificate, LocalAuthority, WallSeconds};
 
@@ -22,7 +22,7 @@ const CA_RENEWAL_WINDOW: Duration = Duration::from_secs(30 * 24 * 3600);
 const LEAF_LIFETIME: Duration = Duration::from_secs(8 * 24 * 3600);
 
 /// Returns true if there is no CA yet, or the current one expires soon.
-pub(super) fn is_due(authority: Option<&LocalAuthority>, now: WallSeconds) -> bool {
+pub fn is_due(authority: Option<&LocalAuthority>, now: WallSeconds) -> bool {
     authority.is_none_or(|authority| authority.ends.0 < now.0 + CA_RENEWAL_WINDOW.as_secs())
 }
 
@@ -31,7 +31,7 @@ pub(super) fn is_due(authority: Option<&LocalAuthority>, now: WallSeconds) -> bo
 /// # Errors
 ///
 /// If the system has no randomness.
-pub(super) fn create(
+pub fn create(
     cluster: &str,
     scope: &Scope,
     now: WallSeconds,
@@ -53,7 +53,7 @@ pub(super) fn create(
 /// # Errors
 ///
 /// The error message if it is no valid name.
-pub(super) fn sign(
+pub fn sign(
     authority: &LocalAuthority,
     host: &str,
     now: WallSeconds,
@@ -64,7 +64,7 @@ pub(super) fn sign(
 
 /// Signs one certificate for those of several host names or addresses that the CA is valid for. If there are
 /// none, the certificate is self-signed: browsers let users accept that, but not a violation of name constraints.
-pub(super) fn sign_pair(
+pub fn sign_pair(
     authority: &LocalAuthority,
     hosts: &[String],
     now: WallSeconds,

@@ -7,13 +7,13 @@ use ipnet::IpNet;
 use rcgen::{CidrSubnet, GeneralSubtree, NameConstraints};
 use x509_parser::extensions::{self, GeneralName};
 
-use super::x509;
+use crate::x509;
 use muster_ingress::certificate;
 use muster_logic::ingress::certificates::Scope;
 use muster_model::LocalAuthority;
 
 /// Returns the extension for a new CA.
-pub(super) fn encode(scope: &Scope) -> NameConstraints {
+pub fn encode(scope: &Scope) -> NameConstraints {
     let Scope { domains, names, networks } = scope;
     let dns = domains.iter().chain(names).cloned().map(GeneralSubtree::DnsName);
     let subnet = |net: &IpNet| CidrSubnet::from_addr_prefix(net.addr(), net.prefix_len());
@@ -27,7 +27,7 @@ pub(super) fn encode(scope: &Scope) -> NameConstraints {
 }
 
 /// Returns the scope of a CA, or `None` if it has no constraints.
-pub(super) fn decode(authority: &LocalAuthority) -> Option<Scope> {
+pub fn decode(authority: &LocalAuthority) -> Option<Scope> {
     let der = x509::leaf(&authority.pair.chain).ok()?;
     let fields = certificate::fields(&der).ok()?;
     let extensions::NameConstraints { permitted_subtrees, excluded_subtrees } =

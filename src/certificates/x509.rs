@@ -11,7 +11,7 @@ use muster_model::{Certificate, KeyPair, Ordered, WallSeconds};
 /// # Errors
 ///
 /// An error message if there is none.
-pub(super) fn leaf(chain: &str) -> Result<CertificateDer<'static>, String> {
+pub fn leaf(chain: &str) -> Result<CertificateDer<'static>, String> {
     certificate::chain(chain).map(|mut all| all.swap_remove(0))
 }
 
@@ -20,7 +20,7 @@ pub(super) fn leaf(chain: &str) -> Result<CertificateDer<'static>, String> {
 /// # Errors
 ///
 /// An error message for users.
-pub(super) fn parse(pair: KeyPair, ordered: Option<Ordered>) -> Result<Certificate, String> {
+pub fn parse(pair: KeyPair, ordered: Option<Ordered>) -> Result<Certificate, String> {
     let chain = certificate::chain(&pair.chain)?;
     let fields = certificate::fields(&chain[0])?;
     let names = certificate::names(&fields);

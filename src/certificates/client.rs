@@ -7,16 +7,14 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use hyper::header::{HeaderMap, RETRY_AFTER};
 use hyper::{Request, StatusCode};
 use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient};
-use jiff::fmt::rfc2822::DateTimeParser;
 use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use tokio::time::timeout;
 
-use muster_runtime::http_client::{self, TlsPolicy};
+use muster_runtime::http_client::{self, TlsPolicy, parse_retry_after};
 use muster_runtime::telemetry::chain;
 
 /// Timeout for the headers of a response.
@@ -24,7 +22,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A client for one CA.
 #[derive(Clone)]
-pub(super) struct AcmeHttpClient {
+pub struct AcmeHttpClient {
     client: http_client::HttpClient<BodyWrapper<Bytes>>,
     retry_after: Arc<Mutex<Option<Duration>>>,
 }
@@ -35,7 +33,7 @@ impl AcmeHttpClient {
     /// # Errors
     ///
     /// The error message for users.
-    pub(super) fn new(roots: Option<&str>) -> Result<Self, String> {
+    pub fn new(roots: Option<&str>) -> Result<Self, String> {
         let tls =
             roots.map(parse_roots).transpose()?.map_or(TlsPolicy::SystemRoots, TlsPolicy::Roots);
         let client = http_client::new(tls).map_err(|error| {
@@ -45,7 +43,7 @@ impl AcmeHttpClient {
     }
 
     /// Returns how long the server wanted to be left alone in its last refusal.
-    pub(super) fn retry_after(&self) -> Option<Duration> {
+    pub fn retry_after(&self) -> Option<Duration> {
         *self.retry_after.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -83,33 +81,9 @@ impl HttpClient for AcmeHttpClient {
     }
 }
 
-/// Reads `Retry-After`: a number of seconds, or a date.
-fn parse_retry_after(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
-    let value = headers.get(RETRY_AFTER)?.to_str().ok()?.trim();
-    if let Ok(seconds) = value.parse() {
-        return Some(Duration::from_secs(seconds));
-    }
-    let date = DateTimeParser::new().parse_timestamp(value).ok()?;
-    SystemTime::from(date).duration_since(now).ok()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn retry_after_accepts_seconds_or_a_date() {
-        let now = SystemTime::UNIX_EPOCH + Duration::from_secs(1_445_412_400);
-        let read = |value: &str| {
-            let headers = HeaderMap::from_iter([(RETRY_AFTER, value.parse().unwrap())]);
-            parse_retry_after(&headers, now).map(|pause| pause.as_secs())
-        };
-        assert_eq!(read("120"), Some(120));
-        assert_eq!(read("Wed, 21 Oct 2015 07:28:00 GMT"), Some(80));
-        for other in ["Wed, 21 Oct 2014 07:28:00 GMT", "soon", "-1", ""] {
-            assert_eq!(read(other), None, "{other}");
-        }
-    }
 
     #[test]
     fn only_certificates_are_trusted() {

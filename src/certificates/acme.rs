@@ -24,11 +24,12 @@ const RATE_LIMITED: &str = "urn:ietf:params:acme:error:rateLimited";
 
 /// What shows that the cluster controls a name.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum ChallengeResponse {
+pub enum ChallengeResponse {
     /// An answer of the ingress.
     Served(Challenge),
     /// A TXT record in the DNS.
     Record {
+        /// Its name.
         name: String,
         /// Its text.
         value: String,
@@ -37,7 +38,7 @@ pub(super) enum ChallengeResponse {
 
 /// Shows the CA that the cluster controls a name.
 #[async_trait]
-pub(super) trait ChallengeSolver: Sync {
+pub trait ChallengeSolver: Sync {
     /// Returns once the CA can see the evidence. The text says what may prevent that.
     async fn present(&self, evidence: &ChallengeResponse) -> Result<Option<String>, String>;
     /// Removes the evidence.
@@ -49,7 +50,7 @@ pub(super) trait ChallengeSolver: Sync {
 /// # Errors
 ///
 /// The error message for users.
-pub(super) async fn obtain(
+pub async fn obtain(
     account: &Account,
     order: &Order,
     replaces: Option<CertificateIdentifier<'static>>,
@@ -157,7 +158,7 @@ fn is_rate_limit(error: &Error) -> bool {
 }
 
 /// Returns an error message for users.
-pub(super) fn error_message(error: &Error) -> String {
+pub fn error_message(error: &Error) -> String {
     match error {
         Error::Api(problem) => explain(problem),
         Error::Timeout(_) => "the CA did not finish in time".to_owned(),

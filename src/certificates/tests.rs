@@ -13,10 +13,10 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use sha2::{Digest, Sha256};
 
-use super::acme::{ChallengeResponse, ChallengeSolver, obtain};
-use super::client::AcmeHttpClient;
-use super::orders::{identifier, window};
-use super::{account, ca, constraints, x509};
+use crate::acme::{ChallengeResponse, ChallengeSolver, obtain};
+use crate::client::AcmeHttpClient;
+use crate::renewal::{identifier, window};
+use crate::{account, ca, constraints, x509};
 use muster_api::{ApiError, ExternalAccount};
 use muster_logic::ingress::certificates::{Order, Scope};
 use muster_model::{
@@ -24,7 +24,7 @@ use muster_model::{
 };
 use pebble::{Checks, Pebble, serve_names};
 
-#[path = "../../../../tests/cluster/support/pebble.rs"]
+#[path = "../../tests/cluster/support/pebble.rs"]
 mod pebble;
 
 const HOST: &str = "photos.example.org";
