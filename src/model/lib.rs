@@ -69,6 +69,8 @@ pub use self::images::login::*;
 pub use self::images::pin::*;
 pub use self::images::platform::*;
 pub use self::images::reference::*;
+pub use self::images::update_window::*;
+pub use self::images::updates::*;
 pub use self::ingress::certificate::*;
 pub use self::ingress::proxy_rule::*;
 pub use self::ingress::route::*;

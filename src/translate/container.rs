@@ -7,14 +7,15 @@ pub(crate) mod mounts;
 pub(crate) mod resources;
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use self::devices as requested;
 use super::scope::{Scope, millis};
 use super::service::local_network_mode;
 use super::{build, files};
 use crate::files::contents;
-use muster_compose::project::{Service, Ulimit};
-use muster_model::{ContainerSpec, Hooks, PullPolicy};
+use muster_compose::project::{Service, Ulimit, parse_duration};
+use muster_model::{ContainerSpec, Hooks, PULL_INTERVAL_LABEL, PullPolicy};
 
 /// Reason for refusing a shared namespace.
 const SHARED_NAMESPACE_REASON: &str = "two services cannot share a namespace yet";
@@ -38,7 +39,7 @@ pub(super) fn convert(scope: &mut Scope<'_>) -> ContainerSpec {
         command: service.command.clone(),
         entrypoint: service.entrypoint.clone(),
         environment,
-        labels: service.labels.clone(),
+        labels: labels(service),
         user: service.user.clone(),
         group_add: service.group_add.clone(),
         working_dir: service.working_dir.clone(),
@@ -100,12 +101,29 @@ fn pull_policy(scope: &mut Scope<'_>) -> PullPolicy {
         None | Some("missing" | "if_not_present" | "build") => PullPolicy::Missing,
         Some("always") => PullPolicy::Always,
         Some("never") => PullPolicy::Never,
+        Some(_) if pull_interval(scope.service).is_some() => PullPolicy::Missing,
         Some(age) => {
             let reason = format!("`{age}`: the registry is checked whenever a replica is created");
             scope.approximated("pull_policy", reason, "");
             PullPolicy::Always
         }
     }
+}
+
+/// Returns the time between checks for a new digest, if `pull_policy` names one.
+fn pull_interval(service: &Service) -> Option<Duration> {
+    parse_duration(match service.pull_policy.as_deref()? {
+        "daily" => "1d",
+        "weekly" => "1w",
+        other => other.strip_prefix("every_")?,
+    })
+}
+
+fn labels(service: &Service) -> BTreeMap<String, String> {
+    let interval = pull_interval(service).map(|interval| interval.as_secs().to_string());
+    let mut labels = service.labels.clone();
+    labels.extend(interval.map(|seconds| (PULL_INTERVAL_LABEL.to_owned(), seconds)));
+    labels
 }
 
 fn ulimits(service: &Service) -> BTreeMap<String, (i64, i64)> {

@@ -102,6 +102,9 @@ pub struct HostFacts {
     /// Whether it runs the image that a tag is [pinned](crate::ImagePin) to. Older agents run whichever has the tag.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub pins_images: bool,
+    /// Whether it keeps [automatically updated](crate::ImageSource) images when a Compose file is deployed again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub updates_images: bool,
     /// Whether it treats folders and anonymous volumes like named volumes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub manages_folders: bool,
@@ -207,6 +210,7 @@ impl HostFacts {
             docker_api: true,
             lan_networks: true,
             pins_images: true,
+            updates_images: true,
             manages_folders: true,
             anonymous_volumes: BTreeMap::new(),
             blocked_paths: BTreeMap::new(),

@@ -5,3 +5,5 @@ pub(crate) mod login;
 pub(crate) mod pin;
 pub(crate) mod platform;
 pub(crate) mod reference;
+pub(crate) mod update_window;
+pub(crate) mod updates;

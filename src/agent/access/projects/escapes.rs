@@ -4,7 +4,8 @@
 
 use muster_model::{
     ContainerSpec, DOCKER_API_LABEL, Deployment, DockerSocket, Extras, FileSpec, Hook,
-    IMAGE_PIN_LABEL, Mount, MountSource, Revision, Tuning, clean_path, leaves_volume,
+    IMAGE_PIN_LABEL, IMAGE_SOURCE_LABEL, Mount, MountSource, PULL_INTERVAL_LABEL, Revision, Tuning,
+    clean_path, leaves_volume,
 };
 
 /// Log drivers that only write to Docker's own folder. Others connect to servers from the host.
@@ -89,6 +90,8 @@ fn in_container(revision: &Revision, container: &ContainerSpec) -> Vec<String> {
     let is_harmless = |key: &str| match key {
         // The agent has checked it. The options of a run have no image.
         IMAGE_PIN_LABEL => !container.image.is_empty(),
+        // They only affect which image of the same repository the service gets.
+        IMAGE_SOURCE_LABEL | PULL_INTERVAL_LABEL => true,
         DOCKER_API_LABEL => container.docker_socket(&revision.app).is_some(),
         _ => false,
     };
