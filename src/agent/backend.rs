@@ -16,13 +16,13 @@ use crate::access::{operators, tokens};
 use crate::hosts::setup;
 use muster_api::{
     ApiError, AppDetail, AppStats, AppSummary, AuditLog, Authority, AutoscaleView, Backend,
-    ClusterEvent, Difference, EventsQuery, FollowItem, HostChange, HostChanged, HostDetail,
-    HostPlan, ImageKnown, InitRequest, JoinRequest, LeaveRequest, LeaveResponse, LogLine,
-    LogsQuery, NetworkReport, NetworkView, Node, OperatorRemoved, OperatorRequest, OperatorToken,
-    OperatorView, PeerReport, PlanPreview, PlanQuery, Prediction, Principal, RebootPlan,
-    RebootRequest, Removal, RemoveOperatorRequest, RemoveRequest, RenewRequest, Renewal,
-    ResolverReport, RevisionView, SetWitness, Status, SubmitRequest, Submitted, Token,
-    TokenRequest, WitnessView,
+    CheckImages, ClusterEvent, Difference, EventsQuery, FollowItem, HostChange, HostChanged,
+    HostDetail, HostPlan, ImageKnown, ImagePolicy, InitRequest, JoinRequest, LeaveRequest,
+    LeaveResponse, LogLine, LogsQuery, NetworkReport, NetworkView, Node, OperatorRemoved,
+    OperatorRequest, OperatorToken, OperatorView, OutdatedImages, PeerReport, PlanPreview,
+    PlanQuery, Prediction, Principal, RebootPlan, RebootRequest, Removal, RemoveOperatorRequest,
+    RemoveRequest, RenewRequest, Renewal, ResolverReport, RevisionView, SetWitness, Status,
+    SubmitRequest, Submitted, Token, TokenRequest, WitnessView,
 };
 use muster_docker::{BoxStream, BuildEvent, BuildImage};
 use muster_logic::core::Core;
@@ -322,6 +322,22 @@ impl Backend for Agent {
             return self.build_remote(&cluster, host, build, context).await;
         }
         self.build_local(build, context).await
+    }
+
+    async fn outdated_images(&self) -> Result<OutdatedImages, ApiError> {
+        self.cluster()?.outdated_images().await
+    }
+
+    async fn check_images(&self, request: CheckImages) -> Result<(), ApiError> {
+        self.check_registries(&*self.cluster()?, Some(request.apps)).await.map(drop)
+    }
+
+    async fn set_image_policy(
+        &self,
+        principal: &Principal,
+        request: ImagePolicy,
+    ) -> Result<ImagePolicy, ApiError> {
+        self.change_image_policy(principal, request).await
     }
 
     async fn image_known(&self, reference: &str) -> Result<ImageKnown, ApiError> {

@@ -11,6 +11,7 @@ pub(crate) mod rate_limit;
 pub(super) mod registry;
 pub(crate) mod replication;
 mod transfer;
+pub(crate) mod updates;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

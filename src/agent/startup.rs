@@ -30,7 +30,7 @@ use crate::hosts::admission::reserved_subnets::ReservedSubnets;
 use crate::hosts::renewal::Keys;
 use crate::hosts::{boot, ca_rotation, location, provider, removal, renewal, renumber};
 use crate::images::rate_limit::RateLimit;
-use crate::images::replication;
+use crate::images::{replication, updates};
 use crate::ingress::certificates;
 use crate::ingress::certificates::cache::CertificateCache;
 use crate::monitoring::trends::sampler;
@@ -220,6 +220,7 @@ pub(super) fn start(agent: &Agent, member: Member) -> Result<Arc<Cluster>, ApiEr
         certificates,
         floating,
         backup_lock: Semaphore::new(1),
+        image_checks: Semaphore::new(1),
         backup_coordinator: BackupCoordinator::default(),
         path_test_permits: Semaphore::new(paths::REQUESTS_MAX),
         transport,
@@ -249,6 +250,7 @@ fn start_background_tasks(agent: &Agent, cluster: &Arc<Cluster>) {
     agent.keep_running(cluster, "backups", backups::task::run);
     agent.keep_running(cluster, "witness", |_, cluster| crate::hosts::witness::run(cluster));
     agent.keep_running(cluster, "spare images", replication::run);
+    agent.keep_running(cluster, "image updates", updates::task::run);
     agent.keep_running(cluster, "certificates", certificates::task::run);
     agent.keep_running(cluster, "volume moves", |_, cluster| incoming_moves::run(cluster));
     agent.keep_running(cluster, "old data", |_, cluster| expiry::run(cluster));

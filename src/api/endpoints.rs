@@ -46,6 +46,7 @@ pub use self::hosts::membership::*;
 pub use self::hosts::provider::*;
 pub use self::hosts::whatif::*;
 pub use self::hosts::*;
+pub use self::images::updates::*;
 pub use self::images::*;
 pub use self::ingress::*;
 pub use self::monitoring::alerts::*;

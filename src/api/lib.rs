@@ -66,7 +66,7 @@ backend! {
         exec,
         git,
         hosts, hosts::authority, hosts::backup, hosts::membership, hosts::provider, hosts::whatif,
-        images, images::builds,
+        images, images::builds, images::updates,
         ingress,
         monitoring::alerts, monitoring::events, monitoring::log_sinks, monitoring::logs, monitoring::metrics,
         monitoring::stats, monitoring::trends,

@@ -28,6 +28,7 @@ pub(super) const FILES: &[(&str, &[u8])] = files![
     "parts/graphs.js",
     "parts/plan.js",
     "parts/replicas.js",
+    "parts/updates.js",
     "parts/whatif.js",
     "vendor/htm.js",
     "vendor/preact-hooks.js",

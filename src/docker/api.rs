@@ -208,6 +208,10 @@ impl Engine for DockerApi {
         lans::list_unmanaged(&self.daemon).await
     }
 
+    async fn registries(&self) -> Result<crate::Registries, EngineError> {
+        registries::settings(&self.daemon).await
+    }
+
     async fn pull(
         &self,
         reference: &str,

@@ -47,6 +47,15 @@ pub struct Offers {
     pub unsupported: Option<Unsupported>,
 }
 
+/// How an engine connects to registries.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Registries {
+    /// Whether it pulls from other machines. A fake does not.
+    pub reaches_remote: bool,
+    /// Registries that may use plain HTTP (`insecure-registries`): `HOST:PORT`, or networks.
+    pub insecure: BTreeSet<String>,
+}
+
 /// An installation of Docker that cannot be a host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Unsupported {

@@ -29,7 +29,7 @@ pub use self::timestamps::leading_time;
 pub use builds::*;
 pub use compose::*;
 pub use error::*;
-pub use installation::{EngineInfo, Offers, Unsupported};
+pub use installation::{EngineInfo, Offers, Registries, Unsupported};
 pub use objects::*;
 pub use store::{ImageOutline, Layer};
 pub use stream::{generate, stream_of};
@@ -237,6 +237,9 @@ engine_trait! {
 
         /// Returns the `macvlan` and `ipvlan` networks that muster did not create, by name.
         async fn lan_networks(&self) -> Result<BTreeMap<String, LanNetwork>, EngineError>;
+
+        /// Returns how it connects to registries.
+        async fn registries(&self) -> Result<Registries, EngineError>;
     }
     provided {
         /// Asks a container to stop, and kills it after its grace period. Succeeds if it was removed or has exited.

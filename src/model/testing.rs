@@ -53,6 +53,7 @@ pub fn deployment(image: &str, replicas: u32) -> Deployment {
         gang: None,
         reload: None,
         backup: Default::default(),
+        auto_update: Default::default(),
         held: None,
         request: None,
         container_name: None,

@@ -6,7 +6,9 @@ use super::scope::{Scope, millis};
 use super::service::{is_global, is_job, replica_count};
 use super::{container, networks, placement, pods, templates};
 use crate::container::hooks;
-use crate::extensions::{affinity, autoscale, backup, docker_api, gang, health, reload, rollout};
+use crate::extensions::{
+    affinity, autoscale, backup, docker_api, gang, health, reload, rollout, update,
+};
 use crate::networks::{addresses, lan, ports};
 use muster_compose::project::{DependsOnCondition, Deploy, Project, Service, UpdateConfig};
 use muster_model::{
@@ -47,6 +49,7 @@ pub(super) fn convert(scope: &mut Scope<'_>) -> Deployment {
         gang: gang::convert(scope),
         reload: None,
         backup: Default::default(),
+        auto_update: update::convert(scope),
         held: None,
         request: None,
         container_name: scope.service.container_name.clone(),

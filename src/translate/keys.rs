@@ -10,6 +10,7 @@ use muster_compose::project::Project;
 /// Adds a note for every key with a verdict other than "done".
 pub(super) fn add_notes(project: &Project, notes: &mut Notes) {
     visit(project, &mut |path, row| add_note(path, &row.cluster, notes));
+    crate::extensions::update::add_notes(project, notes);
 }
 
 fn add_note(path: &str, cell: &Cell, notes: &mut Notes) {

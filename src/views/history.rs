@@ -8,8 +8,9 @@ use muster_api::{ApiError, Difference, ErrorKind, RevisionView};
 use muster_logic::core::Core;
 use muster_logic::state::State;
 use muster_model::{
-    AppName, DOCKER_API_LABEL, Deployment, IMAGE_PIN_LABEL, Intent, Job, PortMode, PortRange,
-    Revision, RevisionId, SealedRevision, ServiceName, sha256_hex,
+    AppName, ContainerSpec, DOCKER_API_LABEL, Deployment, IMAGE_PIN_LABEL, IMAGE_SOURCE_LABEL,
+    Intent, Job, PULL_INTERVAL_LABEL, PortMode, PortRange, Revision, RevisionId, SealedRevision,
+    ServiceName, sha256_hex,
 };
 
 /// Name of the revision that `muster rollback` restores.
@@ -153,11 +154,17 @@ fn objects(revision: &Revision) -> KeyValues {
     flat
 }
 
-/// Hashes a revision's content. Two revisions have the same hash if [`differences`] finds none.
+/// Hashes a revision's content. Two revisions have the same hash if [`differences`] finds none, apart from automatic
+/// image updates.
 pub fn fingerprint(revision: &Revision) -> String {
+    let as_deployed = |deployment: &Deployment| {
+        let mut deployment = deployment.clone();
+        deployment.for_each_container(ContainerSpec::undo_auto_updates);
+        flatten_deployment(&deployment)
+    };
     let services: BTreeMap<_, _> = revision
         .all_deployments()
-        .map(|(name, deployment)| (name, flatten_deployment(deployment)))
+        .map(|(name, deployment)| (name, as_deployed(deployment)))
         .collect();
     let all = serde_json::json!([revision.intent, objects(revision), services]);
     sha256_hex(all.to_string().as_bytes())
@@ -261,6 +268,7 @@ fn flatten_deployment(deployment: &Deployment) -> KeyValues {
             ("checks", "x-health"),
             ("reload", "x-reload"),
             ("backup", "x-backup"),
+            ("auto_update", "x-update"),
         ] {
             if let Some(part) = all.remove(ours) {
                 all.insert(theirs.to_owned(), part);
@@ -279,7 +287,13 @@ fn flatten_deployment(deployment: &Deployment) -> KeyValues {
     }
     let mut flat = BTreeMap::new();
     flatten(String::new(), &value, &mut flat);
-    flat.retain(|key, _| !key.ends_with(IMAGE_PIN_LABEL));
+    for (_, value) in flat.iter_mut().filter(|(key, _)| key.contains("secret_variables.")) {
+        value.insert_str(0, SECRET_MARKER);
+    }
+    flat.retain(|key, _| !key.ends_with(IMAGE_PIN_LABEL) && !key.ends_with(IMAGE_SOURCE_LABEL));
+    if let Some(seconds) = flat.remove(&format!("labels.{PULL_INTERVAL_LABEL}")) {
+        flat.insert("pull_policy".to_owned(), format!("every_{seconds}s"));
+    }
     let pins = deployment.containers().filter_map(|it| it.image_pin()?.references().next());
     let pins: Vec<String> = pins.collect();
     flat.extend((!pins.is_empty()).then(|| (IMAGE_VERSION_KEY.to_owned(), pins.join(", "))));

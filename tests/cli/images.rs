@@ -1,5 +1,7 @@
 //! Building images with `up`, and the commands that manage images.
 
+mod updates;
+
 use muster::api::Refusal;
 use muster::docker::Answer;
 

@@ -64,6 +64,7 @@ mod images {
     mod pins;
     mod registries;
     mod transfers;
+    mod updates;
 }
 
 mod monitoring {

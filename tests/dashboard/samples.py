@@ -82,6 +82,7 @@ def healthy(n_hosts: int, apps: dict[str, dict[str, int]]) -> Json:
         "/v1/volumes/backups": {"settings": None, "hosts": []},
         "/v1/alerts": {"channels": [], "open": []},
         "/v1/git": [],
+        "/v1/images/outdated": {"policy": {}, "services": []},
         "/v1/trends": trends([one["name"] for one in hosts]),
         **{f"/v1/apps/{name}": detail for name, detail in details.items()},
         **{f"/v1/apps/{name}/trends": trends(list(sizes)) for name, sizes in apps.items()},
@@ -116,6 +117,12 @@ def troubled(text: str) -> Json:
     volume = {"name": "shop_data", "size": 3 * GIB, "containers": ["shop-db-1"], "apps": ["shop"]}
     settings = {"repository": "sftp:nas:/backups", "schedule": {"cron": "0 3 * * *"}, "keep": {"daily": 7}}
     backups = [{"volume": "shop_data", "last": now - 90000, "failure": text}]
+    image = {"app": "shop", "digest": "sha256:" + "d" * 64, "level": "patch", "checked": now - 3600}
+    images = [
+        {**image, "service": "db", "image": "postgres:16.3", "newer_digest": "sha256:" + "e" * 64, "major": "17.1"},
+        {**image, "service": "web", "image": "shop-web:1.4.0", "patch": "1.4.2", "status": text},
+        {**image, "app": "wiki", "service": "web", "image": "wiki:2", "checked": None, "problem": text},
+    ]
     return {
         **responses,
         "/v1/apps/shop/history": [
@@ -124,6 +131,8 @@ def troubled(text: str) -> Json:
         "/v1/apps/shop/preview": {"problems": [{"severity": "warning", "message": text, "line": 2}], "plan": plan},
         "/v1/apps/shop/apply": {"sequence": 3, "changed": True, "stored": 2, "alive": 2},
         "/v1/git": [git],
+        "/v1/images/outdated": {"policy": {}, "services": images},
+        "/v1/images/check": {},
         "/v1/apps/shop/git": git,
         "/v1/apps/shop/git/approve": {"request": 1},
         "/v1/projects/shop": {

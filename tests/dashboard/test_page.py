@@ -91,6 +91,16 @@ class WithFakeAgent(BrowserTest):
         expect(page.get_by_text(re.compile(r"Last updated \d+ s ago: the agent is busy"))).to_be_visible()
         expect(link(page, "h3")).to_be_visible()
 
+    def test_newer_images_are_listed_and_checked_on_request(self) -> None:
+        responses = samples.troubled("broken")
+        page = self.start(responses, "apps")
+        images = card(page, "Newer images")
+        expect(images.get_by_role("row", name="shop/db")).to_contain_text("new digest, 17.1 (major)")
+        expect(images).to_contain_text("1 service has not been checked")
+        responses["/v1/images/outdated"] = {"policy": {}, "services": []}
+        button(page, "Check now").click()
+        expect(images).to_contain_text("No newer images are known")
+
     def test_a_service_is_scaled_with_the_keyboard_alone(self) -> None:
         page = self.start(samples.troubled("broken"), "apps/shop")
         expect(heading(page, "shop")).to_be_focused()

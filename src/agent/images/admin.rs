@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
+use super::ImageRequest;
 use super::cleanup::needed;
 use super::logins::login;
 use super::transfer::{Counter, Receiver, Source};
-use super::{ImageRequest, digests};
 use crate::access::audit::AuditChange;
 use crate::access::projects::confine::check_pull;
 use crate::apps::submit::not_in_registry;
@@ -24,6 +24,7 @@ use muster_docker::EngineError;
 use muster_logic::core::Core;
 use muster_logic::host::operation::OperationId;
 use muster_model::{AppName, LocalImage, PullPolicy, normal_reference};
+use muster_updates::pulled;
 
 /// Timeout for requests to other hosts. Docker is slow to compute the sizes of images and to remove large ones.
 const RPC_TIMEOUT: Duration = Duration::from_secs(60);
@@ -170,8 +171,8 @@ impl Agent {
         let (now, name, newest) = (cluster.core.now().wall, reference.clone(), digest.clone());
         let change = move |core: &Core| {
             let state = core.state();
-            let is_new = digests::digest(state, &name).as_ref() != Some(&newest);
-            is_new.then(|| digests::changes(state, (&name, &newest), now))
+            let is_new = pulled::digest(state, &name).as_ref() != Some(&newest);
+            is_new.then(|| pulled::changes(state, (&name, &newest), now))
         };
         let changes = cluster.core.query(change).await?;
         let changed = changes.is_some();

@@ -1,6 +1,7 @@
 //! Images on all hosts.
 
 pub(crate) mod builds;
+pub(crate) mod updates;
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,5 +1,8 @@
 //! `muster image`.
 
+mod outdated;
+mod policy;
+
 use std::collections::BTreeMap;
 
 use crate::Context;
@@ -24,6 +27,8 @@ pub(crate) struct ImageArgs {
 enum ImageCommand {
     /// List images and the apps that need them
     Ls,
+    Outdated(outdated::OutdatedArgs),
+    Policy(policy::PolicyArgs),
     /// Remove images from all hosts
     Rm {
         /// Also remove images that an app needs for a rollback
@@ -50,6 +55,8 @@ enum ImageCommand {
 pub(crate) async fn run(args: ImageArgs, context: &Context) -> CliResult {
     match args.command {
         ImageCommand::Ls => ls(context).await,
+        ImageCommand::Outdated(args) => outdated::run(args, context).await,
+        ImageCommand::Policy(args) => policy::run(args, context).await,
         ImageCommand::Rm { force, images } => rm(images, force, context).await,
         ImageCommand::Prune { all, dry_run, yes } => prune(all, dry_run, yes, context).await,
     }

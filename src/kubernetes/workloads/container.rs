@@ -18,7 +18,7 @@ use crate::storage::{mounts, prepare};
 use crate::unit::Unit;
 use muster_compose::project::Healthcheck;
 use muster_model::{Checks, ProbeAction};
-use muster_translate::extensions::{backup, docker_api, reload};
+use muster_translate::extensions::{backup, docker_api, reload, update};
 
 /// The container of a unit.
 pub(crate) fn convert(draft: &mut Draft<'_>, unit: &Unit, pod: &mut Pod) -> Container {
@@ -92,6 +92,10 @@ pub(crate) fn convert(draft: &mut Draft<'_>, unit: &Unit, pod: &mut Pod) -> Cont
             .map(|(name, value)| format!("{}={value}", name.rsplit('.').next().unwrap_or(name)))
             .collect();
         report_secret(draft, unit, key, &lines.join("\n"));
+    }
+    if service.other.contains_key(update::KEY) {
+        let remedy = "use a tool such as Renovate";
+        draft.ignored(unit, update::KEY, "Kubernetes does not look for newer images", remedy);
     }
     if service.other.contains_key(reload::KEY) {
         let reason = "Kubernetes sends no signal: a program reads changed secrets and configs \

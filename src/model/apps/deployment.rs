@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use crate::{
     Affinity, Attachment, Autoscale, Checks, ContainerRequest, ContainerSpec, EndpointMode,
     FileSpec, Gang, Hold, HostId, LanPlacement, Mount, MountSource, NetworkName, PublishedPort,
-    RolloutOrder, Route, ServiceName, ServiceRules, UpdatePolicy, Vertical, is_system_path,
-    sha256_hex,
+    RolloutOrder, Route, ServiceName, ServiceRules, UpdatePolicy, UpdateRules, Vertical,
+    is_system_path, sha256_hex,
 };
 
 /// A Compose service with its replicas.
@@ -79,6 +79,9 @@ pub struct Deployment {
     /// How its volumes are backed up (`x-backup`).
     #[serde(default, skip_serializing_if = "ServiceRules::is_default")]
     pub backup: ServiceRules,
+    /// Which newer images are rolled out automatically (`x-update`).
+    #[serde(default, skip_serializing_if = "UpdateRules::is_empty")]
+    pub auto_update: UpdateRules,
     /// Whether a user has stopped or paused its containers (`muster stop`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held: Option<Hold>,

@@ -51,6 +51,8 @@ pub enum AlertKind {
     BackupFailing,
     /// A user is testing a channel.
     Test,
+    /// The weekly report lists a newer image. It is never stored, as older versions could not read it.
+    ImageOutdated,
 }
 
 impl AlertKind {
@@ -65,6 +67,7 @@ impl AlertKind {
             Self::CertificateFailing => "certificate_failing",
             Self::BackupFailing => "backup_failing",
             Self::Test => "test",
+            Self::ImageOutdated => "image_outdated",
         }
     }
 }

@@ -47,6 +47,7 @@ impl Message {
         let lines: Vec<String> = notices.iter().map(|notice| line(notice, str::to_owned)).collect();
         let n_resolved = notices.iter().filter(|notice| notice.is_resolved).count();
         let title = match (lines.as_slice(), notices.len() - n_resolved) {
+            _ if is_report(notices) => "newer images are available".to_owned(),
             ([only], _) => only.chars().take(TITLE_MAX).collect(),
             (_, 0) => format!("{n_resolved} problems resolved"),
             (_, n_new) if n_resolved == 0 => format!("{n_new} problems"),
@@ -57,14 +58,18 @@ impl Message {
             alert: notice.alert.clone(),
             since: notice.since,
         };
+        let command = if is_report(notices) { "image outdated" } else { "notify ls" };
         let escaped = |escape: fn(&str) -> String| {
-            join_lines(&notices.iter().map(|notice| line(notice, escape)).collect::<Vec<_>>())
+            join_lines(
+                &notices.iter().map(|notice| line(notice, escape)).collect::<Vec<_>>(),
+                command,
+            )
         };
         Self {
             cluster: cluster.to_owned(),
             host: host.to_owned(),
             title: format!("muster: {title}"),
-            plain: join_lines(&lines),
+            plain: join_lines(&lines, command),
             text: escaped(markup::slack),
             content: escaped(markup::markdown),
             alerts: notices.iter().map(item).collect(),
@@ -73,7 +78,8 @@ impl Message {
 
     /// Returns true if it reports a new problem.
     pub(super) fn is_urgent(&self) -> bool {
-        self.alerts.iter().any(|item| item.status == "firing" && item.alert.kind != AlertKind::Test)
+        let is_problem = |kind| ![AlertKind::Test, AlertKind::ImageOutdated].contains(&kind);
+        self.alerts.iter().any(|item| item.status == "firing" && is_problem(item.alert.kind))
     }
 
     /// Returns the JSON, with the options that turn off mentions and previews in Discord and Slack.
@@ -87,13 +93,17 @@ impl Message {
     }
 }
 
+fn is_report(notices: &[Notice]) -> bool {
+    notices.iter().any(|notice| notice.alert.kind == AlertKind::ImageOutdated)
+}
+
 fn line(notice: &Notice, escape: fn(&str) -> String) -> String {
     let resolved = if notice.is_resolved { "resolved: " } else { "" };
     format!("{resolved}{}", escape(&notice.alert.message))
 }
 
-/// Joins as many lines as fit.
-fn join_lines(lines: &[String]) -> String {
+/// Joins as many lines as fit. `command` shows all of them.
+fn join_lines(lines: &[String], command: &str) -> String {
     let mut length = 0;
     let fits = |line: &&String| {
         length += line.len() + 1;
@@ -101,7 +111,7 @@ fn join_lines(lines: &[String]) -> String {
     };
     let mut shown: Vec<String> = lines.iter().take_while(fits).cloned().collect();
     if shown.len() < lines.len() {
-        shown.push(format!("and {} more: see `muster notify ls`", lines.len() - shown.len()));
+        shown.push(format!("and {} more: see `muster {command}`", lines.len() - shown.len()));
     }
     shown.join("\n")
 }

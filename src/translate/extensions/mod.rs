@@ -13,6 +13,7 @@ pub mod ingress;
 pub mod reload;
 pub(crate) mod rollout;
 pub mod standby;
+pub mod update;
 pub mod workload;
 
 mod format;

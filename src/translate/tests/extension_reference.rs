@@ -6,7 +6,7 @@ use super::reference_pages::check;
 use crate::extensions::*;
 
 /// Returns each key with its schema.
-fn keys() -> [(&'static str, &'static Value); 11] {
+fn keys() -> [(&'static str, &'static Value); 12] {
     [
         (affinity::KEY, &affinity::FORMAT.schema),
         (autoscale::KEY, &autoscale::FORMAT.schema),
@@ -18,6 +18,7 @@ fn keys() -> [(&'static str, &'static Value); 11] {
         (reload::KEY, &reload::FORMAT.schema),
         (rollout::KEY, &rollout::FORMAT.schema),
         (standby::KEY, &standby::FORMAT.schema),
+        (update::KEY, &update::FORMAT.schema),
         (workload::KEY, &workload::FORMAT.schema),
     ]
 }
@@ -37,6 +38,7 @@ fn schema() -> Value {
             "services": section(&of_service),
             "jobs": section(&of_service),
             "volumes": section(&[backup::KEY, standby::KEY]),
+            update::KEY: {"$ref": format!("#/definitions/{}", update::KEY)},
         },
         "definitions": Value::from_iter(keys().map(|(key, schema)| (key, schema.clone()))),
     })

@@ -50,6 +50,29 @@ fn foreground_settings_are_translated() {
 }
 
 #[test]
+fn timed_pull_policy_sets_an_interval() {
+    for (policy, seconds) in [("daily", 86_400), ("weekly", 604_800), ("every_1d12h", 129_600)] {
+        let container = deployment(json!({"pull_policy": policy})).container;
+        assert_eq!(container.pull_interval().map(|it| it.as_secs()), Some(seconds));
+        assert_eq!(container.pull_policy, PullPolicy::Missing);
+    }
+}
+
+#[test]
+fn service_inherits_the_update_rules_of_its_app() {
+    let rules = |of_app: Value| {
+        let mut project = web(json!({"x-update": {"after": "1h"}}));
+        project.extensions.insert("x-update".to_owned(), of_app);
+        let translation = translate(&project, &context());
+        assert_eq!(translation.refusals, []);
+        let rules = &deployment_of(&translation, "web").auto_update;
+        (rules.level.map(|level| level.as_str()), rules.after_seconds, translation.notes.len())
+    };
+    assert_eq!(rules(json!({"level": "patch", "after": "3d"})), (Some("patch"), Some(3600), 0));
+    assert_eq!(rules(json!({"parallelism": 2})), (None, Some(3600), 1), "it holds an anchor");
+}
+
+#[test]
 fn restart_policy_sets_the_retry_limit() {
     let policy = |policy: Value| json!({"deploy": {"restart_policy": policy}});
     let no_limit = RestartPolicy::OnFailure { max_attempts: None };

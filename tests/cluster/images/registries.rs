@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use crate::support::{Cluster, SHORT_TIMEOUT, wait_for};
 
 /// The address is the same on each host, where Docker needs no certificate for it.
-const REGISTRY: &str = "127.0.0.1:5000";
+pub(super) const REGISTRY: &str = "127.0.0.1:5000";
 /// The password is `open sesame`.
 const USERS: &str = "anna:$2b$05$lOhWiEYuWCnBnwFy8V0u1uJGfC2hSq0CzAaPl38jBZHBO3o3dtv9K\n";
 const SETTINGS: &str = "version: 0.1
@@ -23,10 +23,10 @@ const SHOP: &str = "services:
     stop_signal: SIGKILL
 ";
 
-const LOGIN: &str = "registry login -u anna --password-stdin 127.0.0.1:5000";
+pub(super) const LOGIN: &str = "registry login -u anna --password-stdin 127.0.0.1:5000";
 
 /// Starts a registry on each of two hosts, with the same content.
-fn with_registry(cluster: &Cluster) -> PathBuf {
+pub(super) fn with_registry(cluster: &Cluster) -> PathBuf {
     let folder = cluster.compose("shop", SHOP);
     std::fs::write(folder.join("users"), USERS).expect("the folder is ours");
     std::fs::write(folder.join("registry.yml"), SETTINGS).expect("the folder is ours");

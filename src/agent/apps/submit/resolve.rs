@@ -17,6 +17,7 @@ use muster_logic::placement::{hardware, image_pins, lans};
 use muster_logic::view::ClusterView;
 use muster_logic::volumes::standby;
 use muster_model::{DockerSocket, Intent, Liveness, Revision, SealedRevision, normal_reference};
+use muster_updates::databases;
 use muster_views::preview::unseal;
 
 impl Agent {
@@ -106,7 +107,7 @@ fn unsupported_socket(view: &ClusterView<'_>, revision: &Revision) -> Option<Ref
     Some(refusal(message, "upgrade muster on all hosts and try again"))
 }
 
-/// Names the devices that no host has, and says how services join the LAN.
+/// Names the devices that no host has, says how services join the LAN, and warns of risky image changes.
 pub(super) fn advice(view: &ClusterView<'_>, revision: &Revision) -> Vec<Advice> {
     let notes = revision.all_deployments().filter_map(|(service, deployment)| {
         let hint = format!(
@@ -143,6 +144,7 @@ pub(super) fn advice(view: &ClusterView<'_>, revision: &Revision) -> Vec<Advice>
             ),
         }
     }));
+    notes.extend(databases::advice(view.state, revision));
     notes
 }
 

@@ -16,9 +16,10 @@ use muster_api::ApiError;
 use muster_logic::alerts::crashes::Crashes;
 use muster_logic::alerts::{self, Notice, OpenAlerts, Tracker};
 use muster_logic::core::Core;
-use muster_model::{Channel, HostId, Moment, StoredKind, StoredName};
+use muster_model::{Alert, AlertKind, Channel, HostId, Moment, StoredKind, StoredName};
 use muster_monitoring::alerts::message::Message;
 use muster_monitoring::alerts::send;
+use muster_updates::report::{self, Finding};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -38,6 +39,18 @@ pub(super) fn sender(core: &Core) -> HostId {
 
 pub(super) fn message(cluster: &Cluster, notices: &[Notice]) -> Message {
     Message::new(cluster.identity.cluster(), &cluster.settings.name, notices)
+}
+
+/// Returns the weekly report of outdated images.
+pub(crate) fn report_message(cluster: &Cluster, findings: &[Finding]) -> Message {
+    let since = cluster.core.now().wall;
+    let notice =
+        |it| Notice { alert: alert(AlertKind::ImageOutdated, it), since, is_resolved: false };
+    message(cluster, &findings.iter().map(notice).collect::<Vec<_>>())
+}
+
+fn alert(kind: AlertKind, (subject, text): &Finding) -> Alert {
+    problems::alert(kind, subject, text)
 }
 
 /// Runs until the agent stops, or this host is removed from the cluster.
@@ -73,7 +86,9 @@ impl AlertSender {
             let (channels, open) = load(core);
             let has_work = !(channels.is_empty() && open.is_empty()) && sender(core) == *core.me();
             has_work.then(|| {
-                let current = problems::cluster_alerts(core, now.wall);
+                let mut current = problems::cluster_alerts(core, now.wall);
+                let failures = report::failures(core.state());
+                current.extend(failures.iter().map(|it| alert(AlertKind::UpdateFailed, it)));
                 (channels, open, current, problems::restarted(core))
             })
         };

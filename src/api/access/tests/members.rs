@@ -16,6 +16,7 @@ const OPEN_ROUTES: &[&str] = &[
     "/v1/networks",
     "/v1/apps",
     "/v1/images",
+    "/v1/images/outdated",
     "/v1/volumes",
     "/v1/ingress",
     "/v1/ingress/ca",
@@ -60,7 +61,7 @@ const PROJECT_ROUTES: &[(&str, ProjectRole)] = &[
 ];
 
 /// Routes for the deployers of any project. The agent checks the name of the image.
-const IMAGE_ROUTES: [&str; 3] = ["/v1/build", "/v1/builds", "/v1/images/pull"];
+const IMAGE_ROUTES: [&str; 4] = ["/v1/build", "/v1/builds", "/v1/images/check", "/v1/images/pull"];
 
 /// Routes for the admins of any project. The agent checks the app.
 const GIT_ROUTES: [&str; 3] = ["/v1/git/confined/plan", "/v1/git/confined/set", "/v1/git/remove"];

@@ -6,6 +6,7 @@ import { usePoll } from "../lib/poll.js";
 import { href } from "../lib/route.js";
 import { html, useState } from "../lib/ui.js";
 import { Badge, Card, Loaded, Meter, Page, Search, Table } from "../parts/basics.js";
+import { Updates } from "../parts/updates.js";
 import { DeployLink } from "./overview.js";
 
 export function Apps({ me }) {
@@ -29,5 +30,6 @@ export function Apps({ me }) {
           empty=${data.length ? "No app has this name." : "No apps yet. They appear here after `muster up`."} />`}
       <//>
     <//>
+    ${apps.data?.length > 0 && html`<${Updates} me=${me} />`}
   <//>`;
 }

@@ -5,10 +5,10 @@ use std::collections::HashMap;
 use bollard::auth::DockerCredentials;
 use bytes::Bytes;
 
-use crate::EngineError;
 use crate::api::hijack::post;
-use crate::api::session::Daemon;
+use crate::api::session::{Daemon, system_info};
 use crate::logins::{self, HUB_ADDRESS};
+use crate::{EngineError, Registries};
 use muster_model::{DOCKER_HUB, RegistryLogin, registry_of_image};
 
 /// Returns the credentials for the registry of an image: `login`, or else that of `docker login` on this host.
@@ -34,6 +34,14 @@ pub(in crate::api) async fn for_build(
 ) -> HashMap<String, DockerCredentials> {
     let all = logins::inline_logins().await.into_iter().chain(logins);
     all.map(|login| (address(&login.registry).to_owned(), to_docker(login))).collect()
+}
+
+pub(in crate::api) async fn settings(daemon: &Daemon) -> Result<Registries, EngineError> {
+    let config = system_info(daemon).await?.registry_config.unwrap_or_default();
+    let named = config.index_configs.into_iter().flatten();
+    let named = named.filter(|(_, index)| index.secure == Some(false)).map(|(name, _)| name);
+    let insecure = named.chain(config.insecure_registry_cidrs.into_iter().flatten()).collect();
+    Ok(Registries { reaches_remote: true, insecure })
 }
 
 /// Returns the address by which Docker knows a registry.

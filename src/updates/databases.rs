@@ -1,0 +1,194 @@
+//! Recognizes databases whose files only one major version can read. Only names and tags are known, not images.
+
+use crate::lineage::last_good;
+use crate::services::ImageName;
+use crate::version::{Version, step};
+use muster_api::Advice;
+use muster_logic::state::State;
+use muster_model::{Deployment, Intent, Revision, ServiceName};
+
+/// A database server.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Database {
+    Postgres,
+    /// PostgreSQL with an extension, whose tags name the server's version as `pg17`.
+    PostgresExtension,
+    MySql,
+    MariaDb,
+    MongoDb,
+}
+
+impl Database {
+    fn of(image: &ImageName) -> Option<Self> {
+        Some(match image.repository.rsplit('/').next()? {
+            "postgres" | "postgresql" | "postgis" => Self::Postgres,
+            "pgvector" | "pgvecto-rs" | "timescaledb" | "timescaledb-ha" | "vchord-postgres" => {
+                Self::PostgresExtension
+            }
+            "mysql" | "mysql-server" | "percona" | "percona-server" => Self::MySql,
+            "mariadb" => Self::MariaDb,
+            "mongo" | "mongodb" | "mongodb-community-server" => Self::MongoDb,
+            _ => return None,
+        })
+    }
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::Postgres | Self::PostgresExtension => "PostgreSQL",
+            Self::MySql => "MySQL",
+            Self::MariaDb => "MariaDB",
+            Self::MongoDb => "MongoDB",
+        }
+    }
+
+    /// Returns the major version, unless the tag leaves it open. Except in PostgreSQL since 10, it has two numbers.
+    fn major(self, tag: &str) -> Option<String> {
+        let numbers = |text| Some(Version::parse(text)?.numbers);
+        let numbers = match self {
+            Self::PostgresExtension => {
+                tag.split('-').find_map(|it| numbers(it.strip_prefix("pg")?))
+            }
+            // In `alpine3.20`, the number is not the server's.
+            Self::Postgres | Self::MySql | Self::MariaDb | Self::MongoDb => {
+                numbers(Some(tag).filter(|tag| tag.starts_with(|c: char| c.is_ascii_digit()))?)
+            }
+        }?;
+        match (self, &numbers[..]) {
+            (Self::Postgres | Self::PostgresExtension, [first, ..]) if *first >= 10 => {
+                Some(first.to_string())
+            }
+            (_, [first, second, ..]) => Some(format!("{first}.{second}")),
+            (_, _) => None,
+        }
+    }
+}
+
+/// Returns why no policy may replace `image` with the newest image of `tag`.
+pub fn objection(image: &ImageName, tag: &str) -> Option<String> {
+    let database = Database::of(image)?;
+    let name = database.name();
+    match (database.major(&image.tag), database.major(tag)) {
+        (Some(old), Some(new)) if old == new => None,
+        (Some(_), Some(_)) => Some(format!("`{tag}` is another major version of {name}")),
+        (None, _) | (_, None) => Some(format!("the tag does not fix the major version of {name}")),
+    }
+}
+
+/// Warns of databases that get another major version on their data, and of automatic updates that are reverted.
+pub fn advice(state: &State, revision: &Revision) -> Vec<Advice> {
+    let keeps_data = |deployment: &Deployment| match state.winner(&revision.app).map(|it| it.intent)
+    {
+        // These images declare an anonymous volume.
+        Some(Intent::Run) => true,
+        Some(Intent::Remove) => deployment.has_binds() || !deployment.volumes().is_empty(),
+        Some(Intent::RemoveWithVolumes) | None => deployment.has_binds(),
+    };
+    let advice = revision.deployments.iter().filter_map(|(service, new)| {
+        let old = last_good(state, &revision.app, service)?;
+        let sources = |it: &Deployment| Vec::from_iter(it.mounts().map(|it| it.source.clone()));
+        let (before, now) = (sources(old), sources(new));
+        let is_same_data = before.is_empty() || before.iter().any(|source| now.contains(source));
+        let major = (keeps_data(old) && is_same_data).then(|| major_change(service, old, new));
+        major.flatten().or_else(|| downgrade(service, old, new).filter(|_| !is_rollback(revision)))
+    });
+    advice.collect()
+}
+
+fn is_rollback(revision: &Revision) -> bool {
+    revision.origin.command.starts_with("rollback")
+}
+
+fn major_change(service: &ServiceName, old: &Deployment, new: &Deployment) -> Option<Advice> {
+    let (before, now) = (ImageName::of(&old.container), ImageName::of(&new.container));
+    let (from, to) = (Database::of(&before)?, Database::of(&now)?);
+    let version =
+        |it: &Deployment| it.container.image_pin().and_then(|pin| pin.local).map(|it| it.version);
+    let is_rebuilt = version(old).zip(version(new)).is_some_and(|(old, new)| old != new);
+    let has_moved = now.digest.is_some() && before.digest != now.digest;
+    if from.name() != to.name() || before.tag == now.tag && !has_moved && !is_rebuilt {
+        return None;
+    }
+    let name = to.name();
+    let message = match (from.major(&before.tag), to.major(&now.tag)) {
+        (Some(old), Some(new)) if old == new => return None,
+        (Some(old), Some(new)) => format!(
+            "`{service}` changes from {name} {old} to {new}, which may refuse its data or convert it irreversibly"
+        ),
+        (None, _) | (_, None) => format!(
+            "`{service}` gets another image of {name} on its data, and the tags do not show whether the major version changes"
+        ),
+    };
+    let hint = format!("dump the database first, and follow the upgrade guide of {name}");
+    Some(Advice { message, hint: Some(hint) })
+}
+
+fn downgrade(service: &ServiceName, old: &Deployment, new: &Deployment) -> Option<Advice> {
+    let (before, now) = (ImageName::of(&old.container), ImageName::of(&new.container));
+    let is_older = before.repository == now.repository && step(&now.tag, &before.tag).is_some();
+    (is_older && old.container.is_auto_updated()).then(|| Advice {
+        message: format!(
+            "`{service}` goes back to `{now}`; an automatic update had installed `{before}`"
+        ),
+        hint: Some(format!("set `image: {before}` to keep it")),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use muster_logic::testing::{Cluster, deployment, mounting, revision, volume};
+
+    #[test]
+    fn policy_only_stays_within_a_known_major_version() {
+        for (image, tag, expected) in [
+            ("postgres:15.4", "15.5", ""),
+            ("docker.io/library/postgres:16-alpine", "16-alpine", ""),
+            ("postgres:9.5", "9.6", "another major version of PostgreSQL"),
+            ("postgres", "latest", "does not fix"),
+            ("postgres:alpine3.20", "alpine3.20", "does not fix"),
+            ("postgis/postgis:16-3.4", "16-3.4", ""),
+            ("timescale/timescaledb:2.14.1-pg16", "2.15.0-pg16", ""),
+            ("pgvector/pgvector:0.8.0", "0.8.1", "does not fix"),
+            ("mysql:8.0.36", "8.0.37", ""),
+            ("mysql:8.0.36", "8.4.0", "another major version of MySQL"),
+            ("mysql:8", "8", "does not fix"),
+            ("mariadb:10.6", "10.11", "another major version of MariaDB"),
+            ("mongo:4.2.1", "4.4.0", "another major version of MongoDB"),
+            ("mongo-express", "latest", ""),
+        ] {
+            let image = ImageName::of(&deployment(image, 1).container);
+            let found = objection(&image, tag).unwrap_or_default();
+            assert!(
+                found.contains(expected) && found.is_empty() == expected.is_empty(),
+                "{image}: {found}"
+            );
+        }
+    }
+
+    #[test]
+    fn plan_warns_of_a_major_version_only_on_the_same_data() {
+        let app = |sequence, image: &str, data| {
+            let mut db = mounting(&[volume(data)]);
+            db.container.image = image.to_owned();
+            revision(sequence, &[("db", db)])
+        };
+        for (old, new, data, expected) in [
+            ("postgres:15", "postgres:16", "data", "from PostgreSQL 15 to 16"),
+            ("postgres:16", "pgvector/pgvector:pg15", "data", "from PostgreSQL 16 to 15"),
+            ("mariadb:10.11", "mariadb:11.4", "data", "from MariaDB 10.11 to 11.4"),
+            ("mongo@sha256:01", "mongo@sha256:02", "data", "the tags do not show"),
+            ("postgres:15", "postgres:16", "fresh", ""),
+            ("postgres:15", "postgres:15.6-alpine", "data", ""),
+            ("postgres", "postgres", "data", ""),
+            ("redis:6", "redis:7", "data", ""),
+        ] {
+            let cluster = Cluster::running(1, app(1, old, "data"));
+            let found = advice(&cluster.state, &app(2, new, data)).pop();
+            let found = found.map(|advice| advice.message).unwrap_or_default();
+            assert!(
+                found.contains(expected) && found.is_empty() == expected.is_empty(),
+                "{new}: {found}"
+            );
+        }
+    }
+}

@@ -1,0 +1,22 @@
+//! Finds newer images in registries, and decides which ones to roll out. Only [`registry`] has I/O.
+//!
+//! Reading order: what runs ([`services`], [`lineage`]); what registries offer ([`checks`], [`version`]); what a policy
+//! makes of that ([`policy`], [`databases`]) and when ([`rollout`]); what users see ([`report`]). [`source`] keeps the
+//! result when a Compose file is deployed again, and [`store`] has what the cluster remembers.
+
+pub mod checks;
+pub mod databases;
+pub mod lineage;
+pub mod policy;
+pub mod pulled;
+pub mod registry;
+pub mod report;
+pub mod rollout;
+pub mod services;
+pub mod settings;
+pub mod source;
+pub mod store;
+pub mod version;
+
+#[cfg(test)]
+mod tests;

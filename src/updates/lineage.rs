@@ -1,0 +1,49 @@
+//! Reads from the history of an app which spec of a service has worked last, and which ones were rolled back.
+
+use std::cmp::Reverse;
+
+use muster_logic::state::State;
+use muster_model::{AUTO_UPDATE_COMMAND, AppName, Deployment, SealedRevision, ServiceName};
+
+/// Returns the stored revisions of an app, newest first.
+pub fn history<'s>(state: &'s State, app: &AppName) -> Vec<&'s SealedRevision> {
+    let mut all: Vec<_> = state.revisions(app).map(|(_, revision)| revision).collect();
+    all.sort_by_key(|revision| Reverse((revision.sequence(), revision.id())));
+    all
+}
+
+/// Returns true if a policy has submitted a revision.
+pub fn is_automatic(revision: &SealedRevision) -> bool {
+    revision.origin.command.starts_with(AUTO_UPDATE_COMMAND)
+}
+
+/// Returns why the cluster has rolled back the spec that a service has in a revision.
+pub fn failure<'s>(
+    state: &'s State,
+    revision: &SealedRevision,
+    service: &ServiceName,
+) -> Option<&'s str> {
+    let (plan, leader) = (state.plan(&revision.app)?, revision.leader(service));
+    let attempt = revision.deployment(leader)?.attempt;
+    let rollout = plan.rollouts.get(leader).filter(|rollout| {
+        rollout.stage.is_back()
+            && revision.container_hash(leader) == Some(&rollout.spec_hash)
+            && rollout.attempt == attempt
+    });
+    if let Some(rollout) = rollout {
+        return Some(rollout.reason.as_deref().unwrap_or("it failed"));
+    }
+    // Once the rollout is gone, only this summary of all services is left.
+    let (_, reason) = plan.undone.get(revision.id())?.split_once(&format!("`{leader}`: "))?;
+    reason.split("; `").next()
+}
+
+/// Returns the newest spec of a service that was not rolled back. That is the one that runs, or ran before `down`.
+pub fn last_good<'s>(
+    state: &'s State,
+    app: &AppName,
+    service: &ServiceName,
+) -> Option<&'s Deployment> {
+    let good = history(state, app).into_iter().filter(|it| failure(state, it, service).is_none());
+    good.into_iter().find_map(|revision| revision.deployment(service))
+}

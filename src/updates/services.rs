@@ -1,0 +1,143 @@
+//! The image and the policy of each service that runs.
+
+use std::fmt;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::lineage::last_good;
+use crate::store;
+use muster_logic::state::State;
+use muster_model::{
+    AppName, ContainerSpec, Intent, ServiceName, StoredKind, UpdateLevel, UpdateRules,
+    normal_reference, split_tag,
+};
+
+/// An image in a registry. It is displayed without its digest.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImageName {
+    /// Its name in the form in which Docker lists it.
+    pub repository: String,
+    /// Its tag.
+    pub tag: String,
+    /// Its digest, if it is known.
+    pub digest: Option<String>,
+}
+
+impl ImageName {
+    /// Returns the image of a container, with the digest in its reference or its pin.
+    pub fn of(container: &ContainerSpec) -> Self {
+        let (name, digest) = match container.image.split_once('@') {
+            Some((name, digest)) => (name, Some(digest.to_owned())),
+            None => (container.image.as_str(), container.image_pin().and_then(|pin| pin.digest)),
+        };
+        let name = normal_reference(name);
+        let (repository, tag) = split_tag(&name);
+        Self { repository: repository.to_owned(), tag: tag.to_owned(), digest }
+    }
+
+    /// Returns its reference with tag and digest.
+    pub fn exact(&self) -> String {
+        self.digest.as_ref().map_or_else(|| self.to_string(), |digest| format!("{self}@{digest}"))
+    }
+
+    /// Returns its key in [`Check::compared`](crate::store::Check::compared).
+    pub(crate) fn key(&self) -> Option<String> {
+        Some(format!("{}@{}", self.tag, self.digest.as_ref()?))
+    }
+}
+
+impl fmt::Display for ImageName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}", self.repository, self.tag)
+    }
+}
+
+/// A service or job of a running app.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Service {
+    /// Its app.
+    pub app: AppName,
+    /// Its name.
+    pub name: ServiceName,
+    /// The image that runs. Without a digest, it was built or loaded locally, and no registry is asked about it.
+    pub image: ImageName,
+    /// The reference in its Compose file.
+    pub file: String,
+    /// How far it is updated.
+    pub level: UpdateLevel,
+    /// Its rules, including inherited ones.
+    pub rules: UpdateRules,
+    /// The time between checks that its `pull_policy` asks for.
+    pub interval: Option<Duration>,
+    /// Whether its app follows a Git branch.
+    pub follows_git: bool,
+}
+
+/// Returns true if any service may need a check without a user asking for one. This is cheap.
+pub fn is_watching(state: &State) -> bool {
+    let policy = store::policy(state);
+    let winners = state.apps().filter_map(|app| state.winner(app));
+    let mut all = winners.flat_map(|winner| winner.all_deployments()).map(|(_, it)| it);
+    policy.weekly_report == Some(true)
+        || policy.rules.level > Some(UpdateLevel::Off)
+        || all.any(|it| {
+            it.auto_update.level > Some(UpdateLevel::Off) || it.container.pull_interval().is_some()
+        })
+}
+
+/// Returns the services of all running apps, sorted by app.
+pub fn all(state: &State) -> Vec<Service> {
+    state.apps().flat_map(|app| of_app(state, app)).collect()
+}
+
+/// Returns the services of an app, if it runs.
+pub fn of_app(state: &State, app: &AppName) -> Vec<Service> {
+    let Some(winner) = state.winner(app).filter(|winner| winner.intent == Intent::Run) else {
+        return Vec::new();
+    };
+    let defaults = store::policy(state).rules;
+    let follows_git = state.stored().any(|(name, _)| {
+        name.kind == StoredKind::Git && name.name.split('.').next() == Some(app.as_str())
+    });
+    let services = winner.all_deployments().map(|(name, wanted)| {
+        let running = &last_good(state, app, name).unwrap_or(wanted).container;
+        let mut image = ImageName::of(running);
+        if image.digest.is_none() && running.image_pin().is_none() {
+            image.digest = digest_on_host(state, app, name, &image);
+        }
+        let interval = wanted.container.pull_interval();
+        let of_pull_policy = interval.map(|_| UpdateLevel::Digest);
+        Service {
+            app: app.clone(),
+            name: name.clone(),
+            image,
+            file: running
+                .image_source()
+                .map_or_else(|| normal_reference(&running.image), |it| it.file),
+            level: wanted
+                .auto_update
+                .level
+                .or(defaults.level.max(of_pull_policy))
+                .unwrap_or_default(),
+            rules: wanted.auto_update.or(&defaults),
+            interval,
+            follows_git,
+        }
+    });
+    services.collect()
+}
+
+/// Returns the digest that the host of a service has for its tag. Services from before pins have no other.
+fn digest_on_host(
+    state: &State,
+    app: &AppName,
+    service: &ServiceName,
+    image: &ImageName,
+) -> Option<String> {
+    let host = &state.plan(app)?.of_service(service).first()?.host;
+    let (_, facts) = state.hosts().find(|(id, _)| *id == host)?;
+    let (tag, prefix) = (image.to_string(), format!("{}@", image.repository));
+    let references = facts.image_versions.values().find(|references| references.contains(&tag))?;
+    references.iter().find_map(|reference| reference.strip_prefix(&prefix)).map(str::to_owned)
+}

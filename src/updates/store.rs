@@ -1,0 +1,132 @@
+//! What the cluster stores about updates, as objects of the kind `image`. Older versions only forward them.
+
+use std::collections::BTreeMap;
+
+use data_encoding::BASE64;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::services::ImageName;
+use muster_api::ImagePolicy;
+use muster_logic::state::State;
+use muster_model::{AppName, ServiceName, StoredKind, StoredName, WallSeconds, stable_hash};
+
+const CHECK_PREFIX: &str = "check.";
+const JOURNAL_PREFIX: &str = "journal.";
+
+/// What a registry has offered for one repository.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Check {
+    /// Name of the repository.
+    pub repository: String,
+    /// Time of the last attempt.
+    pub at: WallSeconds,
+    /// Why it failed. The other fields then keep earlier results.
+    pub problem: Option<String>,
+    /// Until when the registry wants no requests.
+    pub retry_at: Option<WallSeconds>,
+    /// The images that were compared, as `TAG@DIGEST`, and whether the registry has ever had each.
+    pub compared: BTreeMap<String, bool>,
+    /// The digest of each tag in use, and since when it is known.
+    pub digests: BTreeMap<String, (String, WallSeconds)>,
+    /// Newer versions, and since when each is known.
+    pub versions: BTreeMap<String, WallSeconds>,
+}
+
+/// What a policy has to remember about an app for longer than its history does.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Journal {
+    /// Images that its services were taken off, newest first.
+    pub abandoned: Vec<Abandoned>,
+    /// Updates that could not be started.
+    pub postponed: BTreeMap<ServiceName, Postponed>,
+}
+
+/// An image that a service had in an earlier revision.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Abandoned {
+    /// The service.
+    pub service: ServiceName,
+    /// The image.
+    pub image: ImageName,
+    /// When it was first submitted.
+    pub at: WallSeconds,
+}
+
+/// An update that is tried again later.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Postponed {
+    /// The image that it would install.
+    pub target: ImageName,
+    /// Why it could not be started.
+    pub reason: String,
+    /// Time of the next attempt.
+    pub until: WallSeconds,
+    /// Whether the cluster has refused it, which needs a person. Problems of registries pass by themselves.
+    pub is_refused: bool,
+}
+
+/// When each channel got its last report.
+pub type Reported = BTreeMap<String, WallSeconds>;
+
+fn name(name: &str) -> StoredName {
+    StoredName::new(StoredKind::Image, name)
+}
+
+/// Returns the name of the cluster's [`ImagePolicy`].
+pub fn policy_name() -> StoredName {
+    name("updates.policy")
+}
+
+/// Returns the name of [`Reported`].
+pub fn reported_name() -> StoredName {
+    name("updates.reported")
+}
+
+/// Returns the name of the [`Check`] of a repository.
+pub fn check_name(repository: &str) -> StoredName {
+    name(&format!("{CHECK_PREFIX}{:016x}", stable_hash(&[repository])))
+}
+
+/// Returns the name of the [`Journal`] of an app.
+pub fn journal_name(app: &AppName) -> StoredName {
+    name(&format!("{JOURNAL_PREFIX}{:016x}", stable_hash(&[app.as_str()])))
+}
+
+/// Returns an object, unless it is missing or from a newer version.
+pub fn read<T: DeserializeOwned>(state: &State, name: &StoredName) -> Option<T> {
+    serde_json::from_slice(&BASE64.decode(state.stored_text(name)?.as_bytes()).ok()?).ok()
+}
+
+/// Returns the cluster's policy.
+pub fn policy(state: &State) -> ImagePolicy {
+    read(state, &policy_name()).unwrap_or_default()
+}
+
+/// Returns the last check of a repository.
+pub fn check(state: &State, repository: &str) -> Option<Check> {
+    read(state, &check_name(repository)).filter(|check: &Check| check.repository == repository)
+}
+
+/// Returns the journal of an app.
+pub fn journal(state: &State, app: &AppName) -> Journal {
+    read(state, &journal_name(app)).unwrap_or_default()
+}
+
+/// Returns the last checks of all repositories.
+pub fn checks(state: &State) -> impl Iterator<Item = Check> {
+    with_prefix(state, CHECK_PREFIX).filter_map(|name| read(state, name))
+}
+
+/// Returns the journals of apps whose history is deleted.
+pub fn orphaned_journals(state: &State) -> Vec<StoredName> {
+    let known: Vec<_> = state.apps().map(journal_name).collect();
+    with_prefix(state, JOURNAL_PREFIX).filter(|name| !known.contains(name)).cloned().collect()
+}
+
+fn with_prefix<'s>(state: &'s State, prefix: &'s str) -> impl Iterator<Item = &'s StoredName> {
+    let names = state.stored().map(|(name, _)| name);
+    names.filter(move |name| name.kind == StoredKind::Image && name.name.starts_with(prefix))
+}

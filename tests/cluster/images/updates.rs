@@ -1,0 +1,77 @@
+//! Automatic updates from a private registry, with nobody at the keyboard.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+
+use serde_json::Value;
+
+use super::registries::{LOGIN, REGISTRY, with_registry};
+use crate::support::{Cluster, LONG_TIMEOUT, wait_for};
+
+const SHOP: &str = "x-update: minor
+services:
+  web:
+    image: 127.0.0.1:5000/shop/web:1.0.0
+    pull_policy: every_3s
+    stop_signal: SIGKILL
+    deploy: { update_config: { monitor: 2s } }
+";
+const WORKS: &str = "exec sleep 100000";
+const CRASHES: &str = "exit 1";
+
+#[test]
+fn good_version_is_applied_bad_one_undone_and_major_one_reported() {
+    let cluster = Cluster::form(2);
+    let folder = with_registry(&cluster);
+    let shell = |line: &str| cluster.shell("h1", &folder, line).success();
+    let json =
+        |line: &str| cluster.shell("h2", &folder, &format!("MUSTER {line} --json")).json::<Value>();
+    cluster.load("h1", &["busybox:1"]);
+    shell(&format!("echo open sesame | MUSTER {LOGIN}"));
+    shell(&format!(
+        "echo open sesame | docker --config docker login -u anna --password-stdin {REGISTRY}"
+    ));
+    let publish = |version: &str, script: &str| {
+        let dockerfile = format!("FROM busybox:1\nENV VERSION={version}\nCMD {script}\n");
+        fs::write(folder.join("Dockerfile"), dockerfile).expect("the folder is ours");
+        let image = format!("{REGISTRY}/shop/web:{version}");
+        shell(&format!(
+            "docker build -qt {image} - <Dockerfile && docker --config docker push -q {image} && docker rmi {image}"
+        ));
+    };
+    let version = || {
+        cluster.muster_in("h1", &folder, &["exec", "-T", "web", "sh", "-c", "echo $VERSION"]).stdout
+    };
+    let program = folder.join("tell");
+    fs::write(&program, "#!/bin/sh\ncat >>\"$0.json\"\n").expect("the folder is ours");
+    fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).expect("the file is ours");
+    let alerts = || fs::read_to_string(program.with_extension("json")).unwrap_or_default();
+    shell(&format!("MUSTER notify add own --no-test --after 20s --command {}", program.display()));
+    publish("1.0.0", WORKS);
+    fs::write(folder.join("compose.yaml"), SHOP).expect("the folder is ours");
+    shell("MUSTER up --wait");
+
+    publish("1.0.1", WORKS);
+    wait_for("the good version runs", LONG_TIMEOUT, || version() == "1.0.1\n");
+    publish("1.1.0", CRASHES);
+    wait_for("the alert", LONG_TIMEOUT, || !alerts().is_empty());
+    publish("2.0.0", WORKS);
+    let listed = || json("image outdated --cached")[0].clone();
+    wait_for("the major version is listed", LONG_TIMEOUT, || listed()["major"] == "2.0.0");
+
+    assert_eq!(version(), "1.0.1\n");
+    let status = listed()["status"].to_string();
+    assert!(status.contains("`1.1.0` was rolled back"), "{status}");
+    let history = json("history");
+    let commands: Vec<_> =
+        history.as_array().into_iter().flatten().map(|it| &it["command"]).collect();
+    assert_eq!(
+        commands,
+        ["auto-update web 1.0.1 -> 1.1.0", "auto-update web 1.0.0 -> 1.0.1", "up"]
+    );
+    let alerts = alerts();
+    assert_eq!(alerts.matches(r#""status":"#).count(), 1, "{alerts}");
+    assert!(alerts.contains("shop/web:1.1.0` was rolled back"), "{alerts}");
+    shell("MUSTER up --wait");
+    assert_eq!(version(), "1.0.1\n", "the file neither downgrades nor retries");
+}
