@@ -1,21 +1,12 @@
 //! Apps that follow a Git branch: accepts settings, approvals and requests to sync.
 //!
-//! Reading order: what the cluster stores ([`records`]); what follows from it ([`steps`]) and how it is shown
-//! ([`view`]); which host polls ([`task`]), and what it does each time ([`sync`]); how it runs Git ([`remote`],
-//! [`server`], [`repository`]) and `muster up` ([`checkout`], [`confined`]).
+//! [`muster_git`] has the records and the decisions. [`task`] decides when this host polls, and [`sync`] what it does
+//! each time. [`checkout`] and [`confined`] run `muster up`.
 
 mod checkout;
 mod confined;
-pub(crate) mod poller_state;
-mod records;
-mod remote;
-mod repository;
-mod server;
-mod settings;
-mod steps;
 mod sync;
 mod task;
-pub(super) mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,8 +16,6 @@ use async_trait::async_trait;
 use futures_util::future::join_all;
 
 use self::checkout::Checkout;
-use self::records::{Approval, Part, Requests, Source, TrackedApp};
-use self::repository::Repository;
 use super::cluster::Cluster;
 use super::handle::Agent;
 use super::rpc::calls;
@@ -36,6 +25,9 @@ use muster_api::{
     ApiError, ApproveCommit, ErrorKind, GitAccepted, GitDeploys, GitPreview, GitRequest, GitView,
     Principal, StoredChanged, short_commit,
 };
+use muster_git::records::{self, Approval, Part, Requests, Source, TrackedApp};
+use muster_git::repository::{self, Repository};
+use muster_git::{settings, steps, view};
 use muster_logic::core::Core;
 use muster_logic::state::State;
 use muster_model::{AppName, HostId, StoredName};

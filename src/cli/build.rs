@@ -1,11 +1,8 @@
 //! Builds the images of a Compose file on the agent's host. Other hosts copy them from there.
 
 mod builders;
-pub(crate) mod digest;
 mod git;
-pub(crate) mod ignore;
 mod inputs;
-pub(crate) mod pack;
 mod progress;
 mod ssh_agent;
 
@@ -19,13 +16,13 @@ use futures_util::stream::FuturesUnordered;
 
 use self::builders::{Builder, Builders};
 use self::inputs::{BuildInputs, file_stream};
-use self::pack::{PackedContext, Source, pack, tag};
 use self::progress::Progress;
 use super::Context;
 use super::errors::{CliError, Kind};
 use crate::ui::show;
 use muster_api::client::{Client, ClientError};
 use muster_docker::{BuildEvent, BuildImage, BuildKitOptions};
+use muster_files::context::pack::{PackedContext, Source, pack, tag};
 use muster_model::platform_fits;
 use muster_translate::{Build, BuildContext, Translation};
 

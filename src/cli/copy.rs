@@ -1,14 +1,10 @@
 //! Copies files between this machine and containers or volumes, for `cp`, `watch` and `up`.
 //!
-//! [`rules`] determines the destination paths. [`download`] copies files out of a container, and [`upload`] copies them
-//! into one. [`unpack`] and [`pack`] read and write local files, and [`wire`] handles the connection. [`batch`] copies
-//! individual files for `muster watch`, and [`volume`] whole folders to new volumes.
+//! [`download`] copies files out of a container, and [`upload`] copies them into one. [`wire`] handles the connection.
+//! [`batch`] copies individual files for `muster watch`, and [`volume`] whole folders to new volumes.
 
 mod batch;
 pub(crate) mod download;
-mod pack;
-pub(crate) mod rules;
-mod unpack;
 pub(crate) mod upload;
 mod volume;
 pub(crate) mod wire;
@@ -19,35 +15,16 @@ pub(crate) use self::batch::write_each;
 pub(crate) use self::volume::fill;
 use crate::Context;
 use crate::errors::CliError;
+use muster_files::copy::{CopyStats, Ownership};
 
 /// Maximum number of skipped files to list.
 const SKIPPED_LISTED_MAX: usize = 5;
-
-/// Owner of copied files.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Ownership {
-    /// The same numeric ids as at the source.
-    Kept,
-    /// Root in a container, or the user of this command on this machine.
-    OfTheOtherSide,
-}
 
 /// Options for copying files.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CopyOptions {
     pub(crate) owners: Ownership,
     pub(crate) follows: bool,
-}
-
-/// Result of a copy.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct CopyStats {
-    /// Number of files and links.
-    pub(crate) files: usize,
-    /// Size of the files in bytes.
-    pub(crate) bytes: u64,
-    /// Paths that are neither files, folders nor links.
-    left_out: Vec<String>,
 }
 
 pub(crate) fn warn_of_skipped(done: &CopyStats, context: &Context) {

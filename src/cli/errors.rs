@@ -6,6 +6,7 @@ use std::process::ExitCode;
 pub use crate::deprecated::errors::*;
 use muster_api::client::ClientError;
 use muster_api::{ApiError, ErrorKind};
+use muster_files::{FileError, FileErrorKind};
 
 /// What a command returns.
 pub(crate) type CliResult = Result<Outcome, CliError>;
@@ -190,6 +191,17 @@ impl From<ClientError> for CliError {
             }
             ClientError::Refused(error) => error.into(),
         }
+    }
+}
+
+impl From<FileError> for CliError {
+    fn from(FileError { kind, message, hint }: FileError) -> Self {
+        let kind = match kind {
+            FileErrorKind::User => Kind::User,
+            FileErrorKind::System => Kind::Cluster,
+            FileErrorKind::Closed => Kind::BrokenPipe,
+        };
+        Self::new(kind, message).hint_if(hint)
     }
 }
 

@@ -2,7 +2,7 @@
 //! and the last /16 for services. Pure.
 
 use std::collections::BTreeSet;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::Ipv4Net;
 
@@ -17,6 +17,14 @@ const HOST_PREFIX: u8 = 26;
 const BLOCK_PREFIXES: (u8, u8) = (23, 29);
 /// Prefix length of the part for services, at the end of the pool.
 const SERVICE_PREFIX: u8 = 16;
+
+/// Returns true for the loopback, and for link-local addresses such as that of a cloud's metadata service.
+pub fn is_host_only(address: IpAddr) -> bool {
+    match address.to_canonical() {
+        IpAddr::V4(v4) => v4.is_loopback() || v4.is_unspecified() || v4.is_link_local(),
+        IpAddr::V6(v6) => v6.is_loopback() || v6.is_unspecified() || v6.is_unicast_link_local(),
+    }
+}
 
 /// Returns the `index`-th subnet of the pool, or `None` if it is beyond the end or in the services' part.
 pub fn nth_subnet(pool: Ipv4Net, index: u32) -> Option<Ipv4Net> {

@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::confined;
-use super::remote::folder_name;
-use super::repository::{Repository, with_clean_environment};
 use crate::handle::Agent;
 use muster_api::{ApiError, CheckoutJob, CheckoutResult, GitRequest};
+use muster_git::remote::folder_name;
+use muster_git::repository::{Repository, with_clean_environment};
 use muster_model::AppName;
 use muster_runtime::subprocess;
 

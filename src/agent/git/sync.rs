@@ -1,12 +1,12 @@
 //! One check of a repository: looks up the branch, applies or plans its commit, and stores the result if it is new.
 
 use super::checkout::Checkout;
-use super::records::{self, Deployed, Failure, Part, Pending, Status, TrackedApp};
-use super::repository::Repository;
-use super::{steps, view};
 use crate::cluster::Cluster;
 use crate::handle::Agent;
 use muster_api::{ApiError, short_commit};
+use muster_git::records::{self, Deployed, Failure, Part, Pending, Status, TrackedApp};
+use muster_git::repository::Repository;
+use muster_git::{steps, view};
 use muster_logic::core::Core;
 use muster_logic::state::State;
 use muster_views::history::fingerprint;

@@ -8,11 +8,12 @@ use std::time::{Duration, Instant};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
-use super::records::{self, TrackedApp};
+use super::checkout;
 use super::sync::SyncRound;
-use super::{checkout, settings, steps};
 use crate::cluster::Cluster;
 use crate::handle::Agent;
+use muster_git::records::{self, TrackedApp};
+use muster_git::{settings, steps};
 use muster_logic::core::Core;
 use muster_model::AppName;
 

@@ -6,13 +6,14 @@ use serde::Serialize;
 
 use crate::Context;
 use crate::args::ProjectArgs;
-use crate::copy::rules::Direction;
 use crate::copy::wire::Replicas;
-use crate::copy::{CopyOptions, CopyStats, Ownership, download, upload, warn_of_skipped};
+use crate::copy::{CopyOptions, download, upload, warn_of_skipped};
 use crate::deploy::load;
 use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::show;
 use muster_api::StatResponse;
+use muster_files::copy::rules::Direction;
+use muster_files::copy::{CopyStats, Ownership};
 use muster_model::{Phase, ServiceName};
 
 /// Copy files between this machine and a container of a service

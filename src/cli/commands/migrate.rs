@@ -19,12 +19,12 @@ use super::export::options::{CheckArgs, ExportFormat, ManifestArgs};
 use super::export::{self, folder};
 use crate::Context;
 use crate::args::{self, ProjectArgs};
-use crate::build::digest;
 use crate::deploy::load;
 use crate::errors::{CliError, CliResult, Kind, Outcome};
 use crate::ui::terminal;
 use muster_compose::Loaded;
 use muster_compose::project::MountType;
+use muster_files::context::digest;
 use muster_kubernetes::{DataSource, Disk, Format, Migration, RealDisk, Secrets, convert};
 use muster_migrate::{
     Action, Apply, Cutover, Error, Event, Frontend, Journal, Kubectl, Phase, Problem, PullSecret,

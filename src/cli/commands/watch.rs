@@ -1,26 +1,22 @@
 //! `muster watch`, and `muster up --watch`: keeps containers up to date while somebody edits the source.
 //!
-//! [`observer`] reports that files have changed, and [`tree`] finds out which. [`rules`] decides what to do about it.
-//! [`sync_state`] tracks which container needs which changes, and [`sync`] copies them. [`session`] is the main
-//! loop, and [`report`] prints the messages.
+//! [`muster_files::watch`] finds the changes. [`sync_state`] tracks which container needs which of them, and [`sync`]
+//! copies them. [`session`] is the main loop, and [`report`] prints the messages.
 
 mod load;
-mod observer;
 mod report;
-mod rules;
 mod session;
 mod sync;
 mod sync_state;
-mod tree;
 
 use std::sync::Arc;
 
-use self::rules::Rule;
 use self::session::Session;
 use super::up;
 use crate::Context;
 use crate::args::ProjectArgs;
 use crate::errors::{CliError, CliResult};
+use muster_files::watch::rules::Rule;
 use muster_model::AppName;
 
 /// Update containers when source files change

@@ -4,11 +4,11 @@ use std::path::PathBuf;
 
 use indicatif::ProgressBar;
 
-use super::pack::pack_each;
 use super::upload::from_disk;
 use super::wire::Replicas;
 use crate::errors::CliError;
 use muster_api::client::Client;
+use muster_files::copy::pack::pack_each;
 use muster_model::{AppName, ServiceName};
 
 /// Writes files, links and folders into a replica. Each item has the path on this machine and the absolute path in the
@@ -28,5 +28,7 @@ pub(crate) async fn write_each(
         .into_iter()
         .map(|(full, target)| (full, target.trim_start_matches('/').to_owned()))
         .collect();
-    from_disk(upload, move |sent| pack_each(&items, sent), &ProgressBar::hidden()).await
+    let skipped =
+        from_disk(upload, move |sent| pack_each(&items, sent), &ProgressBar::hidden()).await?;
+    Ok(skipped.into_iter().map(CliError::from).collect())
 }

@@ -5,14 +5,15 @@ use std::io::{self, IsTerminal};
 use tokio::fs::File;
 use tokio::io::AsyncWriteExt;
 
-use super::rules::{CopyPath, Destination, LocalEnd, destination, split};
-use super::unpack::{UnpackOptions, resolve_path, unpack};
 use super::wire::{Replicas, chunk_channel, is_receiver_closed, receive};
-use super::{CopyOptions, CopyStats, bar, incomplete};
+use super::{CopyOptions, bar, incomplete};
 use crate::Context;
 use crate::errors::CliError;
 use crate::ui::interactive::dup_stdio;
 use muster_api::{Frames, StatResponse};
+use muster_files::copy::CopyStats;
+use muster_files::copy::rules::{CopyPath, Destination, LocalEnd, destination, split};
+use muster_files::copy::unpack::{UnpackOptions, resolve_path, unpack};
 use muster_model::{PathKind, PathStat};
 
 /// Source path with links resolved, and whether it is a folder.
@@ -110,7 +111,7 @@ async fn to_disk(
 ) -> Result<CopyStats, CliError> {
     let (to, chunks) = chunk_channel();
     let unpacked = async move {
-        let work = move || unpack(&unpacking, chunks);
+        let work = move || Ok(unpack(&unpacking, chunks)?);
         let result = tokio::task::spawn_blocking(work).await;
         result.unwrap_or_else(|error| Err(CliError::cluster(format!("bug: {error}"))))
     };

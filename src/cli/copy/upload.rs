@@ -8,14 +8,16 @@ use indicatif::ProgressBar;
 use tokio::io::AsyncReadExt;
 use tokio::sync::mpsc;
 
-use super::pack::{PackOptions, pack};
-use super::rules::{CopyPath, Destination, LocalEnd, Target, destination, split};
 use super::wire::{FrameWriter, Replicas, await_completion, is_receiver_closed};
-use super::{CopyOptions, CopyStats, bar, incomplete};
+use super::{CopyOptions, bar, incomplete};
 use crate::Context;
 use crate::errors::CliError;
 use crate::ui::interactive::dup_stdio;
 use muster_api::{Frame, Frames, StatResponse};
+use muster_files::FileError;
+use muster_files::copy::CopyStats;
+use muster_files::copy::pack::{PackOptions, pack};
+use muster_files::copy::rules::{CopyPath, Destination, LocalEnd, Target, destination, split};
 use muster_model::{PathKind, PathStat};
 
 /// Size of a read from standard input in bytes.
@@ -161,16 +163,15 @@ type Channel = (mpsc::Sender<Frame>, Frames);
 /// Sends what `pack` writes, and waits until it is extracted.
 pub(crate) async fn from_disk<T: Send + 'static>(
     (sender, frames): Channel,
-    pack: impl FnOnce(FrameWriter) -> Result<(T, FrameWriter), CliError> + Send + 'static,
+    pack: impl FnOnce(FrameWriter) -> Result<(T, FrameWriter), FileError> + Send + 'static,
     bar: &ProgressBar,
 ) -> Result<T, CliError> {
     let sent = FrameWriter::new(sender.clone(), bar.clone());
     let packed = async move {
         let work = move || {
-            pack(sent).map(|(done, sent)| {
-                sent.finish();
-                done
-            })
+            let (done, sent) = pack(sent)?;
+            sent.finish();
+            Ok(done)
         };
         let result = tokio::task::spawn_blocking(work).await;
         result.unwrap_or_else(|error| Err(CliError::cluster(format!("bug: {error}"))))

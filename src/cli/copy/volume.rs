@@ -4,14 +4,15 @@ use std::path::Path;
 
 use tokio::sync::mpsc;
 
-use super::pack::{PackOptions, pack};
 use super::upload::from_disk;
-use super::{Ownership, bar, warn_of_skipped};
+use super::{bar, warn_of_skipped};
 use crate::Context;
 use crate::errors::CliError;
 use muster_api::FillVolume;
 use muster_api::client::Client;
 use muster_docker::stream_of;
+use muster_files::copy::Ownership;
+use muster_files::copy::pack::{PackOptions, pack};
 
 /// Maximum number of buffered chunks.
 const CHUNK_QUEUE_CAPACITY: usize = 4;

@@ -4,8 +4,9 @@
 use std::collections::BTreeSet;
 
 use super::entries::entries;
-use super::loopback::{fixed_address, is_host_only};
+use super::loopback::fixed_address;
 use muster_logic::state::State;
+use muster_model::addresses::is_host_only;
 use muster_model::{
     AppName, Deployment, HttpUrl, Intent, PathMatch, ProbeAction, ProjectEntry, PublishedPort,
     Revision, Route, ScaleMetric, ServiceName, VolumeSpec, normal_reference, registry_of_image,

@@ -4,14 +4,6 @@ use std::net::IpAddr;
 
 use url::Host;
 
-/// Returns true for the loopback, and for link-local addresses such as that of a cloud's metadata service.
-pub(crate) fn is_host_only(address: IpAddr) -> bool {
-    match address.to_canonical() {
-        IpAddr::V4(v4) => v4.is_loopback() || v4.is_unspecified() || v4.is_link_local(),
-        IpAddr::V6(v6) => v6.is_loopback() || v6.is_unspecified() || v6.is_unicast_link_local(),
-    }
-}
-
 /// Returns the address that a host name stands for without any lookup: it is a literal in any notation, or a name of
 /// the loopback.
 pub(super) fn fixed_address(host: &str) -> Option<IpAddr> {
@@ -30,6 +22,7 @@ pub(super) fn fixed_address(host: &str) -> Option<IpAddr> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use muster_model::addresses::is_host_only;
 
     #[test]
     fn all_loopback_notations_are_recognized() {

@@ -1,8 +1,8 @@
 //! Detects cluster problems that need attention. Pure.
 
-use crate::git::view::blocked;
 use crate::volumes::backups;
 use muster_api::{AppDetail, HostBackupsView, Node, ReplicaView, ServiceView, WebAddressesView};
+use muster_git::view::blocked;
 use muster_logic::alerts::standbys::{Overdue, overdue};
 use muster_logic::core::Core;
 use muster_model::{

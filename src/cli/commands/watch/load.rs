@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use super::rules::{BuildFolder, Rule};
 use crate::Context;
-use crate::build::pack::{Source, read_ignore};
 use crate::errors::CliError;
 use muster_compose::project::{Project, Service};
+use muster_files::context::pack::{Source, read_ignore};
+use muster_files::watch::rules::{BuildFolder, Rule};
 use muster_model::{ServiceName, is_within};
 
 /// Returns the rules of the given services, or of all services if none are given.

@@ -13,12 +13,9 @@ use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep_until};
 
 use super::WatchConfig;
-use super::observer::{Inbox, Observer};
 use super::report::{Update, report_copied};
-use super::rules::{Action, Work, initial_sync, plan_work};
 use super::sync::Replica;
 use super::sync_state::{ContainerKey, Deliveries, Delivery};
-use super::tree::{DirtyPaths, Tree, TreeDiff};
 use crate::Context;
 use crate::commands::up;
 use crate::deploy::lifecycle::Change;
@@ -26,6 +23,9 @@ use crate::errors::{CliError, Kind};
 use crate::ui::show;
 use muster_api::AppDetail;
 use muster_api::client::Client;
+use muster_files::watch::observer::{Inbox, Observer};
+use muster_files::watch::rules::{Action, Work, initial_sync, plan_work};
+use muster_files::watch::tree::{DirtyPaths, Tree, TreeDiff};
 use muster_model::{Phase, ServiceName};
 
 /// Interval between checks for new containers.
@@ -98,7 +98,7 @@ impl<'c> Session<'c> {
         let tree = Tree::new(Arc::clone(&config.rules), Observer::new(inbox.clone())?);
         let all = DirtyPaths { all: true, ..DirtyPaths::default() };
         let (tree, TreeDiff { changes: _, errors }) = compare(Box::new(tree), all).await?;
-        for error in errors {
+        for error in errors.into_iter().map(CliError::from) {
             if error.kind == Kind::Cluster {
                 return Err(error);
             }
@@ -246,7 +246,7 @@ impl<'c> Session<'c> {
         match done {
             JobResult::Compared(tree, TreeDiff { changes, errors }) => {
                 self.tree = Some(tree);
-                errors.iter().for_each(|error| self.context.printer.error(error));
+                errors.into_iter().for_each(|error| self.context.printer.error(&error.into()));
                 self.enqueue(plan_work(&self.config.rules, &changes));
             }
             JobResult::Polled(start, detail) => {

@@ -4,9 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use muster_files::watch::rules::{Change, EntryKind, FileCopy};
 use tokio::time::Instant;
-
-use super::rules::{Change, EntryKind, FileCopy};
 
 /// Delay before the second attempt to reach a replica. It doubles up to [`RETRY_BACKOFF_MAX`].
 const RETRY_BACKOFF_MIN: Duration = Duration::from_millis(500);

@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::build::ignore::Ignore;
-use crate::errors::CliError;
+use crate::FileError;
+use crate::context::ignore::Ignore;
 use muster_model::{Hook, ServiceName, clean_path, is_within, relative_to};
 use muster_translate::ComposeHook;
 
 /// What a rule does after a change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
-pub(super) enum Action {
+pub enum Action {
     /// Builds the image and replaces the containers.
     #[serde(rename = "rebuild")]
     Rebuild,
@@ -32,7 +32,7 @@ pub(super) enum Action {
 
 impl Action {
     /// Returns true if changed files are copied into the containers.
-    pub(super) fn syncs(self) -> bool {
+    pub fn syncs(self) -> bool {
         match self {
             Self::Sync | Self::SyncRestart | Self::SyncExec => true,
             Self::Rebuild | Self::Restart => false,
@@ -77,11 +77,11 @@ impl Patterns {
 
 /// The build context of a service.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct BuildFolder {
+pub struct BuildFolder {
     /// Its absolute path; `None` for a remote context.
-    pub(super) path: Option<String>,
+    pub path: Option<String>,
     /// The patterns in its `.dockerignore`.
-    pub(super) ignore: Ignore,
+    pub ignore: Ignore,
 }
 
 impl BuildFolder {
@@ -96,17 +96,19 @@ impl BuildFolder {
 
 /// One item of `develop.watch`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Rule {
-    pub(super) service: ServiceName,
+pub struct Rule {
+    /// The service that it belongs to.
+    pub service: ServiceName,
     /// Absolute path of the watched file or folder.
-    pub(super) path: String,
-    pub(super) action: Action,
+    pub path: String,
+    /// What to do after a change.
+    pub action: Action,
     /// Absolute path in the containers. Only for rules that copy files.
-    pub(super) target: String,
+    pub target: String,
     /// The command of [`Action::SyncExec`].
-    pub(super) hook: Option<Hook>,
+    pub hook: Option<Hook>,
     /// Whether to copy all files at the start.
-    pub(super) initial_sync: bool,
+    pub initial_sync: bool,
     /// Only these paths, if there are any.
     include: Option<Ignore>,
     ignore: Ignore,
@@ -119,11 +121,11 @@ impl Rule {
     /// # Errors
     ///
     /// If a rule is invalid.
-    pub(super) fn read_all(
+    pub fn read_all(
         service: &ServiceName,
         develop: &Value,
         build: Option<&BuildFolder>,
-    ) -> Result<Vec<Self>, CliError> {
+    ) -> Result<Vec<Self>, FileError> {
         let rules = develop.get("watch").and_then(Value::as_array);
         rules.into_iter().flatten().map(|rule| Self::read(service, rule, build)).collect()
     }
@@ -132,9 +134,9 @@ impl Rule {
         service: &ServiceName,
         rule: &Value,
         build: Option<&BuildFolder>,
-    ) -> Result<Self, CliError> {
+    ) -> Result<Self, FileError> {
         let invalid = |reason: &str| {
-            CliError::user(format!("invalid rule in `services.{service}.develop.watch`: {reason}"))
+            FileError::user(format!("invalid rule in `services.{service}.develop.watch`: {reason}"))
         };
         let raw: RawRule =
             serde_json::from_value(rule.clone()).map_err(|error| invalid(&error.to_string()))?;
@@ -170,7 +172,7 @@ impl Rule {
     }
 
     /// Returns true if the rule applies to this file or folder.
-    pub(super) fn applies_to(&self, path: &str) -> bool {
+    pub fn applies_to(&self, path: &str) -> bool {
         let Some(inner) = relative_to(path, &self.path) else { return false };
         // If the rule names a single file, patterns do not apply to it.
         let included = self.include.as_ref().is_none_or(|include| include.ignores(inner));
@@ -178,7 +180,7 @@ impl Rule {
     }
 
     /// Returns true if the rule applies to nothing in this folder.
-    pub(super) fn skips(&self, folder: &str) -> bool {
+    pub fn skips(&self, folder: &str) -> bool {
         let Some(inner) = relative_to(folder, &self.path) else {
             // The watched path may be inside this folder.
             return !is_within(&self.path, folder);
@@ -199,7 +201,7 @@ impl Rule {
     }
 
     /// Returns true if a build of the image reads this path.
-    pub(super) fn is_built(&self, path: &str) -> bool {
+    pub fn is_built(&self, path: &str) -> bool {
         self.build.as_ref().is_some_and(|build| build.relative_path(path).is_some())
     }
 
@@ -227,44 +229,51 @@ fn is_temporary(name: &str) -> bool {
 
 /// Type of an entry. Links count as files, because they are not followed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum EntryKind {
+pub enum EntryKind {
+    /// A file or link.
     File,
+    /// A folder.
     Folder,
 }
 
 /// A changed path: what was there, and what is there now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Change {
-    pub(super) before: Option<EntryKind>,
-    pub(super) after: Option<EntryKind>,
+pub struct Change {
+    /// `None` if it is new.
+    pub before: Option<EntryKind>,
+    /// `None` if it was removed.
+    pub after: Option<EntryKind>,
 }
 
 /// Changes by path on this machine.
-pub(super) type Changes = BTreeMap<String, Change>;
+pub type Changes = BTreeMap<String, Change>;
 
 /// A change to copy into the containers of a service.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct FileCopy {
+pub struct FileCopy {
     /// Path on this machine.
-    pub(super) source: String,
+    pub source: String,
     /// Path in the containers.
-    pub(super) target: String,
-    pub(super) change: Change,
+    pub target: String,
+    /// What has happened to it.
+    pub change: Change,
     /// Index of the rule.
-    pub(super) rule: usize,
+    pub rule: usize,
 }
 
 /// The work to do for one service.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Work {
-    pub(super) copies: Vec<FileCopy>,
+pub struct Work {
+    /// Files to copy or remove.
+    pub copies: Vec<FileCopy>,
     /// Whether to restart its containers, regardless of copies.
-    pub(super) restart: bool,
-    pub(super) rebuild: bool,
+    pub restart: bool,
+    /// Whether to rebuild the image.
+    pub rebuild: bool,
 }
 
 /// Returns the work that changes require, by service.
-pub(super) fn plan_work(rules: &[Rule], changes: &Changes) -> BTreeMap<ServiceName, Work> {
+pub fn plan_work(rules: &[Rule], changes: &Changes) -> BTreeMap<ServiceName, Work> {
     let mut all: BTreeMap<ServiceName, Work> = BTreeMap::new();
     for (source, change) in changes {
         let is_file = [change.before, change.after].contains(&Some(EntryKind::File));
@@ -290,7 +299,7 @@ pub(super) fn plan_work(rules: &[Rule], changes: &Changes) -> BTreeMap<ServiceNa
 }
 
 /// Returns the copies of all `files` for the rules with `initial_sync`.
-pub(super) fn initial_sync<'f>(
+pub fn initial_sync<'f>(
     rules: &[Rule],
     files: impl Iterator<Item = &'f str>,
 ) -> BTreeMap<ServiceName, Work> {
@@ -307,7 +316,7 @@ pub(super) fn initial_sync<'f>(
 }
 
 /// Returns the paths to watch, without those inside others.
-pub(super) fn roots(rules: &[Rule]) -> Vec<String> {
+pub fn roots(rules: &[Rule]) -> Vec<String> {
     let all: BTreeSet<&str> = rules.iter().map(|rule| rule.path.as_str()).collect();
     let inside = |path: &str| all.iter().any(|one| *one != path && is_within(path, one));
     all.iter().filter(|path| !inside(path)).map(|path| (*path).to_owned()).collect()

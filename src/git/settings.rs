@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use super::records::{Part, TrackedApp};
-use super::remote::Remote;
-use crate::monitoring::destinations::check_local;
+use crate::records::{Part, TrackedApp};
+use crate::remote::Remote;
 use muster_api::{
     ApiError, GitCredential, GitProject, GitRequest, Permissions, Principal, forbidden,
 };
@@ -15,7 +14,8 @@ const DEFAULT_POLL_INTERVAL: Duration = Duration::from_secs(60);
 const POLL_INTERVAL_MIN: Duration = Duration::from_secs(5);
 const POLL_INTERVAL_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
 
-pub(super) fn poll_interval(settings: &GitRequest) -> Duration {
+/// Returns the time between two checks.
+pub fn poll_interval(settings: &GitRequest) -> Duration {
     settings.every_seconds.map_or(DEFAULT_POLL_INTERVAL, Duration::from_secs)
 }
 
@@ -24,14 +24,17 @@ pub(super) fn poll_interval(settings: &GitRequest) -> Duration {
 /// # Errors
 ///
 /// If a setting is invalid, or not available to this client.
-pub(super) fn validate(
+pub fn validate(
     (principal, me): (&Principal, &Permissions),
     mut request: GitRequest,
     known: &[TrackedApp],
 ) -> Result<GitRequest, ApiError> {
     let remote = Remote::parse(&request.url)?;
     if remote == Remote::Path {
-        check_local(principal, "a repository on a host's disk")?;
+        let message = "a repository on a host's disk can only be chosen on a host of the cluster";
+        principal
+            .require_local()
+            .map_err(|error| ApiError { message: message.to_owned(), ..error })?;
     }
     if me.is_member() && !request.confined {
         return Err(forbidden("members may only set up confined sources").hint("add `--confined`"));
@@ -68,7 +71,7 @@ pub(super) fn validate(
 /// # Errors
 ///
 /// For a member who is not an admin of the project, or if the source has the rights of an operator.
-pub(super) fn check_manager(
+pub fn check_manager(
     me: &Permissions,
     app: &AppName,
     known: &[TrackedApp],
@@ -87,7 +90,7 @@ pub(super) fn check_manager(
 /// # Errors
 ///
 /// If something is missing that a plan determines.
-pub(super) fn app_and_branch(settings: &GitRequest) -> Result<(AppName, String), ApiError> {
+pub fn app_and_branch(settings: &GitRequest) -> Result<(AppName, String), ApiError> {
     let missing = |field: &str| {
         ApiError::user(format!("the request has no `{field}`"))
             .hint("copy it from the response of `/v1/git/plan`")

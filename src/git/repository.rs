@@ -11,8 +11,8 @@ use std::time::Duration;
 use rustix::fs::{MemfdFlags, memfd_create};
 use tokio::process::Command;
 
-use super::remote::Remote;
-use super::server::Server;
+use crate::remote::Remote;
+use crate::server::Server;
 use muster_api::{ApiError, GitCredential, GitRequest};
 use muster_runtime::subprocess::{self, Secret};
 
@@ -41,7 +41,7 @@ const INHERITED_ENV: [&str; 9] = [
 const CREDENTIAL_HELPER: &str = r#"!f() { test "$1" != get || printf 'username=%s\npassword=%s\n' "$MUSTER_GIT_USER" "$MUSTER_GIT_TOKEN"; }; f"#;
 
 /// A repository and the access to it.
-pub(super) struct Repository<'s> {
+pub struct Repository<'s> {
     settings: &'s GitRequest,
     remote: Remote,
     /// The private key and the known hosts, for SSH.
@@ -51,10 +51,12 @@ pub(super) struct Repository<'s> {
 }
 
 impl<'s> Repository<'s> {
+    /// Prepares the access, without contacting the repository.
+    ///
     /// # Errors
     ///
     /// If the URL is invalid or not allowed for a member who chose it, or the key cannot be prepared.
-    pub(super) async fn open(settings: &'s GitRequest, by_member: bool) -> Result<Self, ApiError> {
+    pub async fn open(settings: &'s GitRequest, by_member: bool) -> Result<Self, ApiError> {
         let ssh = match &settings.credential {
             Some(GitCredential::SshKey(key)) => {
                 let hosts = settings.known_hosts.as_deref().unwrap_or_default();
@@ -77,7 +79,7 @@ impl<'s> Repository<'s> {
     /// # Errors
     ///
     /// If the repository cannot be read or has no such branch.
-    pub(super) async fn head(&self, branch: Option<&str>) -> Result<(String, String), ApiError> {
+    pub async fn head(&self, branch: Option<&str>) -> Result<(String, String), ApiError> {
         let url = self.settings.url.as_str();
         let wanted = branch.map_or_else(|| "HEAD".to_owned(), |name| format!("refs/heads/{name}"));
         let arguments = ["ls-remote", "--symref", "--", url, &wanted];
@@ -103,7 +105,7 @@ impl<'s> Repository<'s> {
     /// # Errors
     ///
     /// If the repository cannot be read or no longer has the commit.
-    pub(super) async fn download(
+    pub async fn download(
         &self,
         branch: &str,
         commit: &str,
@@ -133,7 +135,7 @@ impl<'s> Repository<'s> {
     }
 
     /// Returns the keys that the SSH server has presented, if none were known before.
-    pub(super) fn new_host_keys(&self) -> Option<String> {
+    pub fn new_host_keys(&self) -> Option<String> {
         let (_, hosts) = self.ssh.as_ref().filter(|_| self.settings.known_hosts.is_none())?;
         fs::read_to_string(&hosts.path).ok().map(|keys| keys.trim().to_owned())
     }
@@ -206,7 +208,7 @@ impl<'s> Repository<'s> {
 /// # Errors
 ///
 /// If it cannot be started.
-pub(super) async fn check_installed() -> Result<(), ApiError> {
+pub async fn check_installed() -> Result<(), ApiError> {
     let mut command = git_command();
     command.arg("--version").current_dir("/");
     subprocess::run(command, "git", "", LOOKUP_TIMEOUT).await.map(|_| ()).map_err(|reason| {
@@ -223,7 +225,7 @@ fn git_command() -> Command {
 }
 
 /// Returns a command that has only the [`INHERITED_ENV`] variables and no home folder.
-pub(super) fn with_clean_environment(program: &Path) -> Command {
+pub fn with_clean_environment(program: &Path) -> Command {
     let inherited = INHERITED_ENV.iter().filter_map(|name| Some((name, std::env::var_os(name)?)));
     let mut command = Command::new(program);
     command.env_clear().envs(inherited).env("HOME", "/nonexistent");

@@ -5,12 +5,12 @@ use std::net::IpAddr;
 
 use url::Url;
 
-use super::remote::Remote;
-use crate::access::projects::loopback::is_host_only;
+use crate::remote::Remote;
 use muster_api::{ApiError, forbidden};
+use muster_model::addresses::is_host_only;
 
 /// A server with its checked addresses.
-pub(super) struct Server {
+pub(crate) struct Server {
     host: String,
     port: u16,
     addresses: Vec<IpAddr>,
@@ -20,7 +20,7 @@ impl Server {
     /// # Errors
     ///
     /// If the URL is not for HTTP or SSH, cannot be resolved, or has an address that only the host reaches.
-    pub(super) async fn for_member(url: &str, remote: &Remote) -> Result<Self, ApiError> {
+    pub(crate) async fn for_member(url: &str, remote: &Remote) -> Result<Self, ApiError> {
         let (parsed, port) = match remote {
             Remote::Http(origin) => (Url::parse(origin).ok(), None),
             Remote::Ssh if url.starts_with("ssh://") => (Url::parse(url).ok(), Some(22)),
@@ -53,7 +53,7 @@ impl Server {
     }
 
     /// Returns the setting that keeps Git from resolving the name again, possibly with another result.
-    pub(super) fn curl_setting(&self) -> String {
+    pub(crate) fn curl_setting(&self) -> String {
         let addresses = self.addresses.iter().map(|address| match address {
             IpAddr::V4(_) => address.to_string(),
             IpAddr::V6(_) => format!("[{address}]"),

@@ -60,7 +60,7 @@ impl Sandbox {
         &self,
         (root, base, is_folder): (&str, Option<&str>, bool),
         entries: &[(EntryType, u32, &str, &str)],
-    ) -> Result<CopyStats, CliError> {
+    ) -> Result<CopyStats, FileError> {
         unpack(&self.options(root, base, is_folder), archive(entries).as_slice())
     }
 

@@ -1,21 +1,36 @@
 //! Decides what to copy where, with the rules of `docker cp`. Pure.
 
-use crate::errors::CliError;
+use crate::FileError;
 use muster_api::PATH_MAX;
 use muster_model::clean_path;
 
 /// Direction of a copy.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Direction {
+pub enum Direction {
     /// From a container.
-    Download { service: String, from: CopyPath, to: LocalEnd },
+    Download {
+        /// The service.
+        service: String,
+        /// The path in its container.
+        from: CopyPath,
+        /// The local destination.
+        to: LocalEnd,
+    },
     /// To a container.
-    Upload { from: LocalEnd, service: String, to: CopyPath },
+    Upload {
+        /// The local source.
+        from: LocalEnd,
+        /// The service.
+        service: String,
+        /// The path in its containers.
+        to: CopyPath,
+    },
 }
 
 /// The local path or stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum LocalEnd {
+pub enum LocalEnd {
+    /// A file or folder.
     Path(CopyPath),
     /// A tar stream on standard input or output.
     Stream,
@@ -23,26 +38,29 @@ pub(crate) enum LocalEnd {
 
 /// A path, and what its notation implies.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct CopyPath {
+pub struct CopyPath {
     /// Absolute path without `.`, `..` and empty names.
-    pub(crate) path: String,
+    pub path: String,
     /// Whether it ends in `/` or `/.`, and so must be a folder.
-    pub(crate) must_be_folder: bool,
+    pub must_be_folder: bool,
     /// Whether it ends in `/.` or is the root, and so refers to the content of the folder.
-    pub(crate) is_content: bool,
+    pub is_content: bool,
 }
 
 /// What exists at the target, after following links.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Target {
+pub enum Target {
+    /// Nothing.
     Missing,
+    /// A folder.
     Folder,
+    /// A file, or anything else.
     Other,
 }
 
 /// Destination of a copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Destination {
+pub enum Destination {
     /// The content goes into the existing folder.
     Content,
     /// It goes into the existing folder under its own name.
@@ -62,7 +80,7 @@ impl Direction {
     /// # Errors
     ///
     /// Unless exactly one of them is in a service.
-    pub(crate) fn parse(from: &str, to: &str, folder: &str) -> Result<Self, CliError> {
+    pub fn parse(from: &str, to: &str, folder: &str) -> Result<Self, FileError> {
         match (Endpoint::parse(from, folder)?, Endpoint::parse(to, folder)?) {
             (Endpoint::Container(service, from), Endpoint::Local(to)) => {
                 Ok(Self::Download { service, from, to })
@@ -74,18 +92,18 @@ impl Direction {
                 let message = format!("both `{from}` and `{to}` are in services");
                 let hint =
                     format!("use two steps: `muster cp {from} - | muster cp - SERVICE:FOLDER`");
-                Err(CliError::user(message).hint(hint))
+                Err(FileError::user(message).hint(hint))
             }
             (Endpoint::Local(_), Endpoint::Local(_)) => {
                 let message = format!("neither `{from}` nor `{to}` is in a service");
-                Err(CliError::user(message).hint("use `SERVICE:PATH` for a path in a service"))
+                Err(FileError::user(message).hint("use `SERVICE:PATH` for a path in a service"))
             }
         }
     }
 }
 
 impl Endpoint {
-    fn parse(text: &str, folder: &str) -> Result<Self, CliError> {
+    fn parse(text: &str, folder: &str) -> Result<Self, FileError> {
         if text == "-" {
             return Ok(Self::Local(LocalEnd::Stream));
         }
@@ -97,7 +115,7 @@ impl Endpoint {
                 if path.is_empty() {
                     let message = format!("`{text}` has no path in service `{name}`");
                     return Err(
-                        CliError::user(message).hint(format!("use `{name}:/` for all files"))
+                        FileError::user(message).hint(format!("use `{name}:/` for all files"))
                     );
                 }
                 // Like in Docker, paths in a container are relative to the root.
@@ -114,13 +132,13 @@ impl CopyPath {
     /// # Errors
     ///
     /// If the path is invalid.
-    pub(crate) fn new(text: &str, folder: &str) -> Result<Self, CliError> {
+    pub fn new(text: &str, folder: &str) -> Result<Self, FileError> {
         if text.is_empty() {
-            return Err(CliError::user("a path is empty").hint("use `.` for this folder"));
+            return Err(FileError::user("a path is empty").hint("use `.` for this folder"));
         }
         if text.len() > PATH_MAX || text.contains('\0') {
             let message = format!("a path can have at most {PATH_MAX} bytes, and no NUL bytes");
-            return Err(CliError::user(message));
+            return Err(FileError::user(message));
         }
         let path = if text.starts_with('/') {
             clean_path(text)
@@ -134,13 +152,13 @@ impl CopyPath {
     }
 
     /// Returns the parent folder and the name. The name of the root is empty.
-    pub(crate) fn split(&self) -> (&str, &str) {
+    pub fn split(&self) -> (&str, &str) {
         split(&self.path)
     }
 }
 
 /// Returns the parent folder and the name of a normalised path. The name of the root is empty.
-pub(crate) fn split(path: &str) -> (&str, &str) {
+pub fn split(path: &str) -> (&str, &str) {
     match path.rsplit_once('/') {
         Some(("", name)) => ("/", name),
         Some(parts) => parts,
@@ -153,13 +171,13 @@ pub(crate) fn split(path: &str) -> (&str, &str) {
 /// # Errors
 ///
 /// If the source cannot be copied there.
-pub(crate) fn destination(
+pub fn destination(
     (source, is_folder): (&CopyPath, bool),
     (spot, target): (&CopyPath, Target),
-) -> Result<Destination, CliError> {
+) -> Result<Destination, FileError> {
     let (from, to) = (&source.path, &spot.path);
     if source.must_be_folder && !is_folder {
-        return Err(CliError::user(format!("`{from}` is not a folder"))
+        return Err(FileError::user(format!("`{from}` is not a folder"))
             .hint("remove the trailing `/` to copy it"));
     }
     match (target, is_folder) {
@@ -167,14 +185,14 @@ pub(crate) fn destination(
         (Target::Folder, _) => Ok(Destination::Child),
         (Target::Other, true) => {
             let message = format!("cannot copy folder `{from}` to `{to}`, which is not a folder");
-            Err(CliError::user(message).hint("choose a folder or a new name"))
+            Err(FileError::user(message).hint("choose a folder or a new name"))
         }
         (Target::Other, false) if spot.must_be_folder => {
-            Err(CliError::user(format!("`{to}` is not a folder"))
+            Err(FileError::user(format!("`{to}` is not a folder"))
                 .hint("remove the trailing `/` to overwrite it"))
         }
         (Target::Missing, false) if spot.must_be_folder => {
-            Err(CliError::user(format!("folder `{to}` does not exist"))
+            Err(FileError::user(format!("folder `{to}` does not exist"))
                 .hint("create the folder, or remove the `/` to use this name for the file"))
         }
         (Target::Missing, _) | (Target::Other, false) => Ok(Destination::Exact),
@@ -207,7 +225,7 @@ mod tests {
                 format!("{} into {service} {}", describe_local(&from), show(&to))
             }
             Err(error) => {
-                assert!(error.complaints[0].hint.is_some(), "{error}");
+                assert!(error.hint.is_some(), "{error}");
                 error.to_string()
             }
         };

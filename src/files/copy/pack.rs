@@ -8,27 +8,27 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use super::{CopyStats, Ownership};
-use crate::errors::{CliError, Kind};
+use crate::{FileError, FileErrorKind};
 
 /// What to pack.
 #[derive(Debug, Clone)]
-pub(super) struct PackOptions {
+pub struct PackOptions {
     /// Source path.
-    pub(super) from: PathBuf,
+    pub from: PathBuf,
     /// Name in the archive. `None` packs only the content of the folder.
-    pub(super) name: Option<String>,
+    pub name: Option<String>,
     /// Owner of the files: root, or the same ids as here.
-    pub(super) owners: Ownership,
+    pub owners: Ownership,
     /// Whether files with holes become sparse entries, which agents can extract. They always keep their owner.
-    pub(super) sparse: bool,
+    pub sparse: bool,
 }
 
 /// Writes the archive.
 ///
 /// # Errors
 ///
-/// If a file cannot be read, or `out` is closed: see [`super::wire::is_receiver_closed`].
-pub(super) fn pack<W: Write>(packing: &PackOptions, out: W) -> Result<(CopyStats, W), CliError> {
+/// If a file cannot be read, or `out` is closed: see [`FileErrorKind::Closed`].
+pub fn pack<W: Write>(packing: &PackOptions, out: W) -> Result<(CopyStats, W), FileError> {
     let PackOptions { from, name, owners, sparse } = packing;
     let mut packer = Packer {
         tar: tar::Builder::new(out),
@@ -62,10 +62,10 @@ pub(super) fn pack<W: Write>(packing: &PackOptions, out: W) -> Result<(CopyStats
 /// # Errors
 ///
 /// If a file changes at the same time, or `out` is closed.
-pub(super) fn pack_each<W: Write>(
+pub fn pack_each<W: Write>(
     items: &[(PathBuf, String)],
     out: W,
-) -> Result<(Vec<CliError>, W), CliError> {
+) -> Result<(Vec<FileError>, W), FileError> {
     let mut packer = Packer {
         tar: tar::Builder::new(out),
         owners: Ownership::OfTheOtherSide,
@@ -97,13 +97,13 @@ pub(super) fn pack_each<W: Write>(
     Ok((skipped, out.map_err(|error| read_error(Path::new("/"), &error))?))
 }
 
-fn read_error(path: &Path, error: &io::Error) -> CliError {
+fn read_error(path: &Path, error: &io::Error) -> FileError {
     let message = format!("cannot read `{}`: {error}", path.display());
     match error.kind() {
         // Only the connection to the container is a pipe, so this is its error.
-        io::ErrorKind::BrokenPipe => CliError::new(Kind::BrokenPipe, message),
+        io::ErrorKind::BrokenPipe => FileError::new(FileErrorKind::Closed, message),
         // `ErrorKind` is non-exhaustive.
-        _ => CliError::user(message),
+        _ => FileError::user(message),
     }
 }
 

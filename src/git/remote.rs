@@ -6,7 +6,7 @@ use muster_api::ApiError;
 
 /// How a repository is reached.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Remote {
+pub(crate) enum Remote {
     /// HTTP or HTTPS, with the scheme, host and port to which a token may be sent.
     Http(String),
     Ssh,
@@ -20,7 +20,7 @@ impl Remote {
     /// # Errors
     ///
     /// If the URL is invalid or contains credentials. The error does not repeat the URL.
-    pub(super) fn parse(text: &str) -> Result<Self, ApiError> {
+    pub(crate) fn parse(text: &str) -> Result<Self, ApiError> {
         let invalid = || {
             ApiError::user("invalid repository URL").hint(
                 "use `https://HOST/PATH`, `ssh://USER@HOST/PATH`, `USER@HOST:PATH` or an absolute \
@@ -63,7 +63,7 @@ impl Remote {
     }
 
     /// Returns the transports that the repository and its submodules may use.
-    pub(super) fn protocols(&self) -> &'static str {
+    pub(crate) fn protocols(&self) -> &'static str {
         match self {
             Self::Http(origin) if origin.starts_with("http:") => "https:http",
             Self::Http(_) => "https",
@@ -75,7 +75,7 @@ impl Remote {
 }
 
 /// Returns the name of the folder that `git clone` would create, which is the default name of a project.
-pub(super) fn folder_name(url: &str) -> &str {
+pub fn folder_name(url: &str) -> &str {
     let path = url.trim_end_matches('/').trim_end_matches(".git").trim_end_matches('/');
     let name = path.rsplit(['/', ':']).next().unwrap_or_default();
     if name.contains(|c: char| c.is_ascii_alphanumeric()) { name } else { "repository" }

@@ -10,44 +10,48 @@ use muster_model::{AppName, WallSeconds};
 
 /// Shared by requests and the polling task.
 #[derive(Debug)]
-pub(crate) struct PollerState {
+pub struct PollerState {
     /// The `muster` program that applies checkouts.
-    pub(super) program: PathBuf,
+    pub program: PathBuf,
     checks: watch::Sender<BTreeMap<AppName, WallSeconds>>,
     requests: Notify,
     n_plans: AtomicU64,
 }
 
 impl PollerState {
-    pub(crate) fn new(program: PathBuf) -> Self {
+    /// Creates the state of an agent that has just started.
+    pub fn new(program: PathBuf) -> Self {
         let checks = watch::channel(BTreeMap::new()).0;
         Self { program, checks, requests: Notify::new(), n_plans: AtomicU64::new(0) }
     }
 
     /// Returns when this host last checked the repository of each app.
-    pub(crate) fn checks(&self) -> BTreeMap<AppName, WallSeconds> {
+    pub fn checks(&self) -> BTreeMap<AppName, WallSeconds> {
         self.checks.borrow().clone()
     }
 
-    pub(super) fn record_check(&self, app: &AppName, at: WallSeconds) {
+    /// Notes the time of a check.
+    pub fn record_check(&self, app: &AppName, at: WallSeconds) {
         self.checks.send_modify(|checks| _ = checks.insert(app.clone(), at));
     }
 
-    pub(super) fn retain_checks(&self, is_followed: impl Fn(&AppName) -> bool) {
+    /// Forgets the checks of other apps.
+    pub fn retain_checks(&self, is_followed: impl Fn(&AppName) -> bool) {
         self.checks.send_modify(|checks| checks.retain(|app, _| is_followed(app)));
     }
 
-    pub(super) fn wake(&self) {
+    /// Makes the polling task look for requests now.
+    pub fn wake(&self) {
         self.requests.notify_one();
     }
 
     /// Waits for [`Self::wake`].
-    pub(super) async fn woken(&self) {
+    pub async fn woken(&self) {
         self.requests.notified().await;
     }
 
     /// Returns a folder name for a plan, which differs from all others and from the names of apps.
-    pub(super) fn plan_folder(&self) -> String {
+    pub fn plan_folder(&self) -> String {
         format!("plan.{}", self.n_plans.fetch_add(1, Ordering::Relaxed))
     }
 }

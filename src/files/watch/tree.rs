@@ -9,15 +9,16 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::rules::{Change, Changes, EntryKind, Rule, roots};
-use crate::errors::CliError;
+use crate::FileError;
 use muster_model::is_within;
 
 /// Paths that may have changed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct DirtyPaths {
-    pub(super) paths: BTreeSet<PathBuf>,
+pub struct DirtyPaths {
+    /// The paths that notifications have named.
+    pub paths: BTreeSet<PathBuf>,
     /// Whether notifications were lost, so that any path may have changed.
-    pub(super) all: bool,
+    pub all: bool,
 }
 
 /// Identifies the content of an entry without reading it.
@@ -45,17 +46,19 @@ impl Fingerprint {
 /// Maximum number of errors to report. If the system runs out of watches, thousands of folders can be affected.
 const ERRORS_MAX: usize = 3;
 
-/// Starts to watch a folder. Called again if the folder may have been replaced.
-pub(super) trait Observe {
+/// Watches folders.
+pub trait Observe {
+    /// Starts to watch a folder. Called again if the folder may have been replaced.
+    ///
     /// # Errors
     ///
     /// If the system cannot watch the folder.
-    fn observe(&mut self, folder: &Path) -> Result<(), CliError>;
+    fn observe(&mut self, folder: &Path) -> Result<(), FileError>;
 }
 
 /// The files and folders to which a rule applies.
 #[derive(Debug)]
-pub(super) struct Tree<O> {
+pub struct Tree<O> {
     observer: O,
     rules: Arc<Vec<Rule>>,
     roots: Vec<String>,
@@ -64,27 +67,28 @@ pub(super) struct Tree<O> {
 
 /// The result of a comparison.
 #[derive(Debug, Default)]
-pub(super) struct TreeDiff {
-    pub(super) changes: Changes,
+pub struct TreeDiff {
+    /// What has changed.
+    pub changes: Changes,
     /// Folders that cannot be read or watched.
-    pub(super) errors: Vec<CliError>,
+    pub errors: Vec<FileError>,
 }
 
 impl<O: Observe> Tree<O> {
     /// Creates an empty tree. The first comparison finds everything.
-    pub(super) fn new(rules: Arc<Vec<Rule>>, observer: O) -> Self {
+    pub fn new(rules: Arc<Vec<Rule>>, observer: O) -> Self {
         let roots = roots(&rules);
         Self { observer, rules, roots, entries: BTreeMap::new() }
     }
 
     /// Returns the paths of all files.
-    pub(super) fn files(&self) -> impl Iterator<Item = &str> {
+    pub fn files(&self) -> impl Iterator<Item = &str> {
         let files = self.entries.iter().filter(|(_, print)| print.kind == EntryKind::File);
         files.map(|(path, _)| path.as_str())
     }
 
     /// Returns what has changed since the last comparison.
-    pub(super) fn compare(&mut self, touched: &DirtyPaths) -> TreeDiff {
+    pub fn compare(&mut self, touched: &DirtyPaths) -> TreeDiff {
         let mut found = TreeDiff::default();
         let mut last: Option<String> = None;
         for top in self.scan_roots(touched) {
@@ -167,9 +171,9 @@ impl<O: Observe> Tree<O> {
     }
 
     /// Watches a folder and returns the paths in it. Watching it first ensures that no new file is missed.
-    fn open(&mut self, folder: &str) -> Result<Vec<String>, CliError> {
+    fn open(&mut self, folder: &str) -> Result<Vec<String>, FileError> {
         let failed = |error: io::Error| {
-            CliError::user(format!("cannot read folder `{folder}`: {error}"))
+            FileError::user(format!("cannot read folder `{folder}`: {error}"))
                 .hint("exclude it with `ignore` in `develop.watch`, or in `.dockerignore`")
         };
         match self.observer.observe(Path::new(folder)) {
@@ -218,7 +222,7 @@ mod tests {
     struct RecordingObserver(BTreeSet<PathBuf>);
 
     impl Observe for RecordingObserver {
-        fn observe(&mut self, folder: &Path) -> Result<(), CliError> {
+        fn observe(&mut self, folder: &Path) -> Result<(), FileError> {
             self.0.insert(folder.to_owned());
             Ok(())
         }

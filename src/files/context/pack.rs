@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use sha2::{Digest, Sha256};
 
 use super::ignore::Ignore;
-use crate::errors::CliError;
+use crate::FileError;
 use muster_docker::BuildImage;
 use muster_model::sha256_hex;
 
@@ -22,36 +22,32 @@ const EXTERNAL_DOCKERFILE: &str = ".muster.Dockerfile";
 
 /// Build context and Dockerfile.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Source {
+pub struct Source {
     /// Folder of the context.
-    pub(crate) context: PathBuf,
+    pub context: PathBuf,
     /// Path of the Dockerfile: relative to the context, or absolute. An additional context has none.
-    pub(crate) dockerfile: Option<PathBuf>,
+    pub dockerfile: Option<PathBuf>,
     /// Content of the Dockerfile, instead of a file.
-    pub(crate) inline: Option<String>,
+    pub inline: Option<String>,
 }
 
 /// A packed build context.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct PackedContext {
+pub struct PackedContext {
     /// Path of the Dockerfile in the tar.
-    pub(crate) dockerfile: String,
+    pub dockerfile: String,
     /// Number of files.
-    pub(crate) files: usize,
+    pub files: usize,
     /// Size of the files in bytes.
-    pub(crate) bytes: u64,
+    pub bytes: u64,
     /// Hash of names, types, permissions and content. Times and owners are not included, so that a
     /// new checkout has the same hash.
-    pub(crate) hash: String,
+    pub hash: String,
 }
 
 /// Returns the tag of an image: `muster-` and part of a hash of everything that affects the image. `context` is the
 /// hash or address of the build context, and `contexts` has those of the additional contexts by name.
-pub(crate) fn tag(
-    build: &BuildImage,
-    context: &str,
-    contexts: &BTreeMap<String, String>,
-) -> String {
+pub fn tag(build: &BuildImage, context: &str, contexts: &BTreeMap<String, String>) -> String {
     let BuildImage {
         reference: _,
         dockerfile,
@@ -79,12 +75,12 @@ pub(crate) fn tag(
 /// # Errors
 ///
 /// If a file cannot be read, `.dockerignore` is invalid, or `out` fails.
-pub(crate) async fn pack(source: &Source, out: impl Write) -> Result<PackedContext, CliError> {
+pub async fn pack(source: &Source, out: impl Write) -> Result<PackedContext, FileError> {
     let context = &source.context;
     if !context.is_dir() {
         let message = format!("build context `{}` is not a folder", context.display());
         return Err(
-            CliError::user(message).hint("use a path relative to the folder of the Compose file")
+            FileError::user(message).hint("use a path relative to the folder of the Compose file")
         );
     }
     let (dockerfile, outside) = dockerfile(source)?;
@@ -118,14 +114,14 @@ pub(crate) async fn pack(source: &Source, out: impl Write) -> Result<PackedConte
 }
 
 /// Returns the path of the Dockerfile in the tar, and its content if it is outside the context.
-fn dockerfile(source: &Source) -> Result<(String, Option<Vec<u8>>), CliError> {
+fn dockerfile(source: &Source) -> Result<(String, Option<Vec<u8>>), FileError> {
     let Some(dockerfile) = &source.dockerfile else { return Ok((String::new(), None)) };
     if let Some(text) = &source.inline {
         return Ok((EXTERNAL_DOCKERFILE.to_owned(), Some(text.clone().into_bytes())));
     }
     let full = source.context.join(dockerfile);
     let missing = |error: io::Error| {
-        CliError::user(format!("cannot read Dockerfile `{}`: {error}", full.display()))
+        FileError::user(format!("cannot read Dockerfile `{}`: {error}", full.display()))
             .hint("use a path relative to `build.context`")
     };
     let real = full.canonicalize().map_err(missing)?;
@@ -142,7 +138,7 @@ fn dockerfile(source: &Source) -> Result<(String, Option<Vec<u8>>), CliError> {
 /// # Errors
 ///
 /// If the file is invalid or cannot be read.
-pub(crate) fn read_ignore(source: &Source) -> Result<Ignore, CliError> {
+pub fn read_ignore(source: &Source) -> Result<Ignore, FileError> {
     let own = source.dockerfile.as_ref().map(|dockerfile| {
         let mut path = source.context.join(dockerfile).into_os_string();
         path.push(".dockerignore");
@@ -152,7 +148,7 @@ pub(crate) fn read_ignore(source: &Source) -> Result<Ignore, CliError> {
         match fs::read_to_string(&path) {
             Ok(text) => {
                 return Ignore::parse(&text).map_err(|(line, reason)| {
-                    CliError::user(format!("{}:{line}: {reason}", path.display()))
+                    FileError::user(format!("{}:{line}: {reason}", path.display()))
                 });
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -162,7 +158,7 @@ pub(crate) fn read_ignore(source: &Source) -> Result<Ignore, CliError> {
     Ok(Ignore::default())
 }
 
-fn names(folder: &Path) -> Result<Vec<String>, CliError> {
+fn names(folder: &Path) -> Result<Vec<String>, FileError> {
     let invalid = |name| io::Error::other(format!("the name {name:?} is not UTF-8"));
     let read = || -> io::Result<Vec<String>> {
         fs::read_dir(folder)?
@@ -172,8 +168,8 @@ fn names(folder: &Path) -> Result<Vec<String>, CliError> {
     read().map_err(|error| read_error(folder, &error))
 }
 
-fn read_error(path: &Path, error: &io::Error) -> CliError {
-    CliError::user(format!("cannot pack `{}` for the build: {error}", path.display()))
+fn read_error(path: &Path, error: &io::Error) -> FileError {
+    FileError::user(format!("cannot pack `{}` for the build: {error}", path.display()))
         .hint("exclude files with `.dockerignore`")
 }
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use super::records::TrackedApp;
-use super::settings;
+use crate::records::TrackedApp;
+use crate::settings;
 use muster_api::{ApiError, ErrorKind, short_commit};
 use muster_logic::core::Core;
 use muster_logic::membership::coordinator::weight;
@@ -22,7 +22,7 @@ const DIGITS_MIN: usize = 7;
 /// Returns the commit to apply. `may_retry` is true once the pause after a failure is over.
 ///
 /// A commit that was submitted is only applied again on request, even if it was rolled back.
-pub(super) fn to_apply(followed: &TrackedApp, latest: &str, may_retry: bool) -> Option<String> {
+pub fn to_apply(followed: &TrackedApp, latest: &str, may_retry: bool) -> Option<String> {
     let TrackedApp { source, requests, status, .. } = followed;
     let is_forced = requests.sync > status.handled;
     let commit = match source.settings.approve {
@@ -40,14 +40,14 @@ pub(super) fn to_apply(followed: &TrackedApp, latest: &str, may_retry: bool) -> 
 }
 
 /// Returns true if the newest commit needs an approval that it does not have.
-pub(super) fn awaits_approval(followed: &TrackedApp, latest: &str) -> bool {
+pub fn awaits_approval(followed: &TrackedApp, latest: &str) -> bool {
     let is_approved =
         followed.requests.approval.as_ref().is_some_and(|approval| approval.commit == latest);
     followed.source.settings.approve && !is_approved && deployed(followed) != Some(latest)
 }
 
 /// Returns true if a commit that awaits approval has to be planned. `current` is the app's revision.
-pub(super) fn needs_plan(
+pub fn needs_plan(
     followed: &TrackedApp,
     latest: &str,
     current: Option<&RevisionId>,
@@ -73,7 +73,7 @@ fn is_paused(followed: &TrackedApp, commit: &str, may_retry: bool) -> bool {
 
 /// Returns the pause after a number of consecutive failures. A retry succeeds if, for example, an image was not pushed
 /// yet.
-pub(super) fn backoff(every: Duration, n_failures: u32) -> Duration {
+pub fn backoff(every: Duration, n_failures: u32) -> Duration {
     every.saturating_mul(2_u32.saturating_pow(n_failures.saturating_sub(1))).min(BACKOFF_MAX)
 }
 
@@ -82,7 +82,7 @@ pub(super) fn backoff(every: Duration, n_failures: u32) -> Duration {
 /// # Errors
 ///
 /// If `commit` is not the start of it.
-pub(super) fn approvable(followed: &TrackedApp, commit: &str) -> Result<String, ApiError> {
+pub fn approvable(followed: &TrackedApp, commit: &str) -> Result<String, ApiError> {
     let app = &followed.app;
     if commit.len() < DIGITS_MIN || !commit.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         return Err(ApiError::user(format!("invalid commit id `{commit}`"))
@@ -103,13 +103,13 @@ pub(super) fn approvable(followed: &TrackedApp, commit: &str) -> Result<String, 
 }
 
 /// Returns true unless a host is dead or no longer a member.
-pub(super) fn is_alive(core: &Core, host: &HostId) -> bool {
+pub fn is_alive(core: &Core, host: &HostId) -> bool {
     let member = core.membership().members().get(host);
     host == core.me() || member.is_some_and(|member| member.liveness != Liveness::Dead)
 }
 
 /// Returns how long this host waits before it tries to replace the polling host, or `None` if it should not.
-pub(super) fn takeover_delay(core: &Core, followed: &TrackedApp) -> Option<Duration> {
+pub fn takeover_delay(core: &Core, followed: &TrackedApp) -> Option<Duration> {
     let (poller, app) = (followed.poller(), followed.app.as_str());
     let is_down = !is_alive(core, poller);
     if poller == core.me() || !is_down && followed.status.unreadable.is_none() {
@@ -129,8 +129,8 @@ pub(super) fn takeover_delay(core: &Core, followed: &TrackedApp) -> Option<Durat
 
 #[cfg(test)]
 mod tests {
-    use super::super::records::{Approval, Deployed, Failure, Pending, Requests, Source, Status};
     use super::*;
+    use crate::records::{Approval, Deployed, Failure, Pending, Requests, Source, Status};
     use muster_api::GitPlan;
 
     const OLD: &str = "aaaaaaaaaa";

@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
 use super::tree::{DirtyPaths, Observe};
-use crate::errors::CliError;
+use crate::FileError;
 
 /// How long to wait for further changes. Editors and other tools often write several files at once.
 const DEBOUNCE_DELAY: Duration = Duration::from_millis(40);
@@ -30,7 +30,7 @@ struct PendingPaths {
 
 /// Receives the notifications.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Inbox {
+pub struct Inbox {
     pending: Arc<Mutex<PendingPaths>>,
     notify: Arc<Notify>,
 }
@@ -65,7 +65,7 @@ impl Inbox {
     }
 
     /// Waits for changes, and returns them once they are complete. Cancel-safe.
-    pub(super) async fn next(&self) -> DirtyPaths {
+    pub async fn next(&self) -> DirtyPaths {
         loop {
             let times = self.lock().times;
             let Some((first, last)) = times else {
@@ -96,16 +96,16 @@ fn is_modification(kind: EventKind) -> bool {
 
 /// Watches each folder separately, to leave out ignored ones.
 #[derive(Debug)]
-pub(super) struct Observer(RecommendedWatcher);
+pub struct Observer(RecommendedWatcher);
 
 impl Observer {
     /// # Errors
     ///
     /// If the system provides no more notifications.
-    pub(super) fn new(inbox: Inbox) -> Result<Self, CliError> {
+    pub fn new(inbox: Inbox) -> Result<Self, FileError> {
         let watcher = notify::recommended_watcher(move |event| inbox.receive(event));
         let watcher = watcher.map_err(|error| {
-            CliError::cluster(format!("cannot watch files: {error}"))
+            FileError::system(format!("cannot watch files: {error}"))
                 .hint("raise the limit with `sudo sysctl fs.inotify.max_user_instances=1024`")
         })?;
         Ok(Self(watcher))
@@ -113,17 +113,17 @@ impl Observer {
 }
 
 impl Observe for Observer {
-    fn observe(&mut self, folder: &Path) -> Result<(), CliError> {
+    fn observe(&mut self, folder: &Path) -> Result<(), FileError> {
         self.0
             .watch(folder, RecursiveMode::NonRecursive)
             .map_err(|error| watch_error(folder, &error))
     }
 }
 
-fn watch_error(folder: &Path, error: &notify::Error) -> CliError {
+fn watch_error(folder: &Path, error: &notify::Error) -> FileError {
     let folder = folder.display();
     match &error.kind {
-        ErrorKind::MaxFilesWatch => CliError::cluster(format!(
+        ErrorKind::MaxFilesWatch => FileError::system(format!(
             "cannot watch `{folder}`: this machine is watching too many folders"
         ))
         .hint(
@@ -135,7 +135,7 @@ fn watch_error(folder: &Path, error: &notify::Error) -> CliError {
         | ErrorKind::PathNotFound
         | ErrorKind::WatchNotFound
         | ErrorKind::InvalidConfig(_) => {
-            CliError::user(format!("cannot watch `{folder}`: {error}"))
+            FileError::user(format!("cannot watch `{folder}`: {error}"))
                 .hint("exclude it with `ignore` in `develop.watch`, or in `.dockerignore`")
         }
     }
@@ -194,6 +194,6 @@ mod tests {
     fn watch_limit_error_is_explained() {
         let error = notify::Error::new(ErrorKind::MaxFilesWatch);
         let error = watch_error(Path::new("/shop"), &error);
-        assert!(error.complaints[0].hint.as_ref().unwrap().contains("max_user_watches"));
+        assert!(error.hint.as_ref().unwrap().contains("max_user_watches"));
     }
 }

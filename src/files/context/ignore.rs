@@ -5,7 +5,7 @@ use muster_model::clean_path;
 
 /// The patterns of a file, in order.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Ignore {
+pub struct Ignore {
     patterns: Vec<Pattern>,
 }
 
@@ -41,7 +41,7 @@ impl Ignore {
     /// # Errors
     ///
     /// Returns the line number, from 1, and the reason.
-    pub(crate) fn parse(text: &str) -> Result<Self, (usize, String)> {
+    pub fn parse(text: &str) -> Result<Self, (usize, String)> {
         let mut patterns = Vec::new();
         for (index, line) in text.trim_start_matches('\u{feff}').lines().enumerate() {
             // Only a `#` at the start of a line begins a comment.
@@ -70,7 +70,7 @@ impl Ignore {
     }
 
     /// Returns true if the file or folder at this path is ignored. Names are separated by `/`.
-    pub(crate) fn ignores(&self, path: &str) -> bool {
+    pub fn ignores(&self, path: &str) -> bool {
         let mut ignored = false;
         for pattern in &self.patterns {
             // Skip patterns that would not change the result.
@@ -82,7 +82,7 @@ impl Ignore {
     }
 
     /// Returns true if an ignored folder can contain files that are not ignored.
-    pub(crate) fn has_exceptions(&self) -> bool {
+    pub fn has_exceptions(&self) -> bool {
         self.patterns.iter().any(|pattern| pattern.negated)
     }
 }

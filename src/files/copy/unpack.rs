@@ -14,7 +14,7 @@ use tar::{Archive, Builder, Entry, EntryType, Header};
 
 use super::rules::Target;
 use super::{CopyStats, Ownership};
-use crate::errors::CliError;
+use crate::FileError;
 use muster_runtime::telemetry::chain;
 
 /// Maximum number of links to follow; more are a loop.
@@ -26,15 +26,15 @@ const WRITABLE: u32 = 0o700;
 
 /// What to unpack, and where.
 #[derive(Debug, Clone)]
-pub(super) struct UnpackOptions {
+pub struct UnpackOptions {
     /// Target path.
-    pub(super) root: PathBuf,
+    pub root: PathBuf,
     /// First name of all paths in the archive. `None` for the content of a folder.
-    pub(super) base: Option<String>,
+    pub base: Option<String>,
     /// Whether the source is a folder.
-    pub(super) is_folder: bool,
+    pub is_folder: bool,
     /// Owner of the files: the current user, or the same ids as in the container.
-    pub(super) owners: Ownership,
+    pub owners: Ownership,
 }
 
 /// Resolves the links of a path, and returns what is there.
@@ -42,8 +42,8 @@ pub(super) struct UnpackOptions {
 /// # Errors
 ///
 /// If it cannot be read, or its parent folder does not exist.
-pub(super) fn resolve_path(path: &str) -> Result<(PathBuf, Target), CliError> {
-    let failed = |error: io::Error| CliError::user(format!("cannot access `{path}`: {error}"));
+pub fn resolve_path(path: &str) -> Result<(PathBuf, Target), FileError> {
+    let failed = |error: io::Error| FileError::user(format!("cannot access `{path}`: {error}"));
     let mut full_path = PathBuf::from(path);
     for _ in 0..LINKS_MAX {
         match fs::symlink_metadata(&full_path) {
@@ -58,7 +58,7 @@ pub(super) fn resolve_path(path: &str) -> Result<(PathBuf, Target), CliError> {
                 if fs::metadata(folder).is_ok_and(|found| found.is_dir()) {
                     return Ok((full_path, Target::Missing));
                 }
-                return Err(CliError::user(format!(
+                return Err(FileError::user(format!(
                     "folder `{}` does not exist",
                     folder.display()
                 ))
@@ -67,7 +67,7 @@ pub(super) fn resolve_path(path: &str) -> Result<(PathBuf, Target), CliError> {
             Err(error) => return Err(failed(error)),
         }
     }
-    Err(CliError::user(format!("the links at `{path}` form a loop")))
+    Err(FileError::user(format!("the links at `{path}` form a loop")))
 }
 
 /// Unpacks the archive.
@@ -76,11 +76,11 @@ pub(super) fn resolve_path(path: &str) -> Result<(PathBuf, Target), CliError> {
 ///
 /// If the archive is invalid, contains forbidden paths, or cannot be written. Files before the
 /// error remain.
-pub(super) fn unpack(unpacking: &UnpackOptions, from: impl Read) -> Result<CopyStats, CliError> {
+pub fn unpack(unpacking: &UnpackOptions, from: impl Read) -> Result<CopyStats, FileError> {
     let mut unpacker = Unpacker::new(unpacking)?;
     let mut archive = Archive::new(from);
     let unread =
-        |error: io::Error| CliError::cluster(format!("invalid archive: {}", chain(&error)));
+        |error: io::Error| FileError::system(format!("invalid archive: {}", chain(&error)));
     for entry in archive.entries().map_err(unread)? {
         let mut entry = entry.map_err(unread)?;
         unpacker.handle_entry(&mut entry)?;
@@ -100,7 +100,7 @@ struct Unpacker<'u> {
 }
 
 impl<'u> Unpacker<'u> {
-    fn new(options: &'u UnpackOptions) -> Result<Self, CliError> {
+    fn new(options: &'u UnpackOptions) -> Result<Self, FileError> {
         let root = &options.root;
         let failed = |error: io::Error| write_error(root, &error);
         let found = match fs::symlink_metadata(root) {
@@ -110,7 +110,7 @@ impl<'u> Unpacker<'u> {
         };
         let in_the_place = |what: &str, of: &str| {
             let message = format!("cannot replace `{}`, {of}, with a {what}", root.display());
-            CliError::user(message).hint("remove it first, or choose another target")
+            FileError::user(message).hint("remove it first, or choose another target")
         };
         let mut keep_permissions = false;
         let folder = match (options.is_folder, found) {
@@ -138,14 +138,14 @@ impl<'u> Unpacker<'u> {
         })
     }
 
-    fn handle_entry(&mut self, entry: &mut Entry<'_, impl Read>) -> Result<(), CliError> {
+    fn handle_entry(&mut self, entry: &mut Entry<'_, impl Read>) -> Result<(), FileError> {
         let kind = entry.header().entry_type();
         if kind.is_pax_global_extensions() || kind.is_pax_local_extensions() {
             return Ok(());
         }
         let name = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
         let strange = || {
-            CliError::cluster(format!(
+            FileError::system(format!(
                 "the archive contains `{}`, which is not allowed",
                 printable(&name)
             ))
@@ -188,7 +188,7 @@ impl<'u> Unpacker<'u> {
     }
 
     /// Applies the entry of the folder itself, which exists already.
-    fn apply_root(&mut self, entry: &Entry<'_, impl Read>) -> Result<(), CliError> {
+    fn apply_root(&mut self, entry: &Entry<'_, impl Read>) -> Result<(), FileError> {
         if self.keep_permissions {
             return Ok(());
         }
@@ -207,7 +207,7 @@ impl<'u> Unpacker<'u> {
     }
 
     /// Unpacks an entry to a path below the folder.
-    fn extract(&mut self, entry: &mut Entry<'_, impl Read>, path: &Path) -> Result<(), CliError> {
+    fn extract(&mut self, entry: &mut Entry<'_, impl Read>, path: &Path) -> Result<(), FileError> {
         let full_path = self.folder.join(path);
         let failed = |error: io::Error| write_error(&full_path, &error);
         let kind = entry.header().entry_type();
@@ -303,7 +303,7 @@ impl<'u> Unpacker<'u> {
         Ok(head.get_ref().clone())
     }
 
-    fn finish(self) -> Result<CopyStats, CliError> {
+    fn finish(self) -> Result<CopyStats, FileError> {
         let is_exact = self.options.owners == Ownership::Kept;
         // The innermost folder first, because its parents can become inaccessible.
         for (path, mode, at) in self.folders.iter().rev() {
@@ -343,7 +343,7 @@ fn unpack_one(
     }
 }
 
-fn write_error(path: &Path, error: &io::Error) -> CliError {
+fn write_error(path: &Path, error: &io::Error) -> FileError {
     let mut first: &dyn std::error::Error = error;
     while let Some(cause) = first.source() {
         first = cause;
@@ -355,7 +355,7 @@ fn write_error(path: &Path, error: &io::Error) -> CliError {
         Some(_) | None => chain(error),
     };
     let message = format!("cannot write `{}`: {detail}", path.display());
-    CliError::user(printable(&message))
+    FileError::user(printable(&message))
 }
 
 /// Escapes a name from the archive.

@@ -1,7 +1,7 @@
 //! Compares an app with the commit that was deployed: which commit runs, what has drifted, and what has failed. Pure.
 
-use super::records::{self, Deployed, TrackedApp};
-use super::{settings, steps};
+use crate::records::{self, Deployed, TrackedApp};
+use crate::{settings, steps};
 use muster_api::{AppDetail, GitState, GitView, short_commit};
 use muster_logic::core::Core;
 use muster_logic::state::State;
@@ -13,7 +13,7 @@ use muster_views::history::{differences, fingerprint};
 const DRIFT_MAX: usize = 50;
 
 /// Returns the view of an app, without the time of the last check.
-pub(super) fn view(core: &Core, followed: &TrackedApp, wall: WallSeconds) -> GitView {
+pub fn view(core: &Core, followed: &TrackedApp, wall: WallSeconds) -> GitView {
     let TrackedApp { app, source, status, .. } = followed;
     let state = core.state();
     let deployed = status.deployed.as_ref();
@@ -74,7 +74,7 @@ pub(super) fn view(core: &Core, followed: &TrackedApp, wall: WallSeconds) -> Git
 }
 
 /// Returns the apps that cannot follow their branch, each with the reason. Failed rollouts have alerts of their own.
-pub(crate) fn blocked(core: &Core) -> Vec<(AppName, String)> {
+pub fn blocked(core: &Core) -> Vec<(AppName, String)> {
     let all = records::all(core.state()).into_iter();
     // Viewers can read alerts, and an excerpt of a file can contain credentials.
     let is_excerpt = |line: &&str| {
@@ -114,10 +114,7 @@ fn running_commit<'f>(state: &State, followed: &'f TrackedApp) -> Option<&'f Dep
 }
 
 /// Returns the last deployed commit that the cluster has not rolled back.
-pub(super) fn last_good_commit<'f>(
-    state: &State,
-    followed: &'f TrackedApp,
-) -> Option<&'f Deployed> {
+pub fn last_good_commit<'f>(state: &State, followed: &'f TrackedApp) -> Option<&'f Deployed> {
     let deployed = followed.status.deployed.as_ref();
     let deployed = deployed.filter(|one| rollback_reason(state, &followed.app, one).is_none());
     deployed.or(followed.status.previous.as_ref())

@@ -3,12 +3,11 @@
 
 use std::collections::BTreeSet;
 
+use data_encoding::BASE64;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::apps::stored::managed::decode;
-use crate::errors::not_found;
-use muster_api::{ApiError, GitPlan, GitRequest};
+use muster_api::{ApiError, ErrorKind, GitPlan, GitRequest};
 use muster_logic::state::State;
 use muster_model::{AppName, HostId, RevisionId, StoredKind, StoredName, sha256_hex};
 
@@ -17,20 +16,23 @@ const CONFINED_SUFFIX: &str = ".jail";
 
 /// One of the stored objects of an app.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Part {
+pub enum Part {
+    /// A [`Source`].
     Source,
     /// Instead of `Source`. Older versions do not look for it, so they cannot run it with their own rights.
     ConfinedSource,
+    /// The [`Requests`].
     Requests,
+    /// The [`Status`].
     Status,
 }
 
 impl Part {
-    pub(super) const ALL: [Self; 4] =
-        [Self::Source, Self::ConfinedSource, Self::Requests, Self::Status];
+    /// All parts.
+    pub const ALL: [Self; 4] = [Self::Source, Self::ConfinedSource, Self::Requests, Self::Status];
 
     /// Returns the name of the object. Names of apps contain no dots.
-    pub(super) fn stored_name(self, app: &AppName) -> StoredName {
+    pub fn stored_name(self, app: &AppName) -> StoredName {
         let suffix = match self {
             Self::Source => "",
             Self::ConfinedSource => CONFINED_SUFFIX,
@@ -41,33 +43,35 @@ impl Part {
     }
 
     fn read<T: DeserializeOwned>(self, state: &State, app: &AppName) -> Option<T> {
-        decode(&state.stored_text(&self.stored_name(app))?)
+        read_object(state, &self.stored_name(app))
     }
 }
 
 /// The settings, written by operators, or if they are confined also by admins.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct Source {
+pub struct Source {
     /// Number of the request that set them.
-    pub(super) number: u64,
+    pub number: u64,
     /// The host that received that request. It polls until another one takes over.
-    pub(super) host: HostId,
-    pub(super) branch: String,
-    pub(super) settings: GitRequest,
+    pub host: HostId,
+    /// The branch to follow.
+    pub branch: String,
+    /// The request.
+    pub settings: GitRequest,
     /// Whether a member chose the URL, which then must not lead to the polling host itself.
     #[serde(default)]
-    pub(super) by_member: bool,
+    pub by_member: bool,
 }
 
 impl Source {
     /// Returns a hash of the settings that affect what a commit deploys.
-    pub(super) fn project_hash(&self) -> String {
+    pub fn project_hash(&self) -> String {
         let json = serde_json::to_vec(&self.settings.project).expect("it contains only strings");
         sha256_hex(&json)
     }
 
     /// Describes the source for the audit log.
-    pub(super) fn describe(&self) -> String {
+    pub fn describe(&self) -> String {
         format!("{}#{}:{}", self.settings.url, self.branch, self.settings.project.path)
     }
 }
@@ -75,89 +79,107 @@ impl Source {
 /// Requests of deployers.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Requests {
+pub struct Requests {
     /// Number of the last request to sync.
-    pub(super) sync: u64,
-    pub(super) approval: Option<Approval>,
+    pub sync: u64,
+    /// The last approval.
+    pub approval: Option<Approval>,
 }
 
 /// The last approval.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct Approval {
+pub struct Approval {
     /// Number of the request.
-    pub(super) number: u64,
-    pub(super) commit: String,
+    pub number: u64,
+    /// Id of the commit.
+    pub commit: String,
     /// `None` for a user of a host's socket.
-    pub(super) by: Option<String>,
+    pub by: Option<String>,
 }
 
 /// Results of the polling host. Contains nothing that changes while the branch and the app stay the same.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Status {
+pub struct Status {
     /// [`Source::number`] of the settings that it refers to.
-    pub(super) source: u64,
+    pub source: u64,
     /// The polling host.
-    pub(super) host: Option<HostId>,
+    pub host: Option<HostId>,
     /// Number of the last request that is done.
-    pub(super) handled: u64,
+    pub handled: u64,
     /// The newest commit of the branch.
-    pub(super) latest: Option<String>,
+    pub latest: Option<String>,
     /// Why the repository cannot be read.
-    pub(super) unreadable: Option<String>,
+    pub unreadable: Option<String>,
     /// Whether a commit is being fetched, built and submitted.
-    pub(super) is_busy: bool,
+    pub is_busy: bool,
     /// The last commit that was submitted.
-    pub(super) deployed: Option<Deployed>,
+    pub deployed: Option<Deployed>,
     /// The commit that ran before it.
-    pub(super) previous: Option<Deployed>,
+    pub previous: Option<Deployed>,
     /// Warnings and notes about the Compose file of `deployed`.
-    pub(super) notes: Vec<String>,
-    pub(super) pending: Option<Pending>,
-    pub(super) failure: Option<Failure>,
+    pub notes: Vec<String>,
+    /// The commit that waits for approval.
+    pub pending: Option<Pending>,
+    /// The last commit that has failed.
+    pub failure: Option<Failure>,
 }
 
 /// A commit that was submitted.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct Deployed {
-    pub(super) commit: String,
-    pub(super) subject: String,
+pub struct Deployed {
+    /// Id of the commit.
+    pub commit: String,
+    /// First line of its message.
+    pub subject: String,
     /// See [`Source::project_hash`].
-    pub(super) project: String,
-    pub(super) revision: RevisionId,
-    pub(super) sequence: u64,
+    pub project: String,
+    /// The revision that it became.
+    pub revision: RevisionId,
+    /// The sequence number of that revision.
+    pub sequence: u64,
     /// Identifies the content of the revision, even after it has left the history.
-    pub(super) fingerprint: String,
-    pub(super) approved_by: Option<String>,
+    pub fingerprint: String,
+    /// See [`Approval::by`].
+    pub approved_by: Option<String>,
 }
 
 /// A commit that waits for approval.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct Pending {
-    pub(super) commit: String,
-    pub(super) subject: String,
-    pub(super) plan: GitPlan,
+pub struct Pending {
+    /// Id of the commit.
+    pub commit: String,
+    /// First line of its message.
+    pub subject: String,
+    /// What it would change.
+    pub plan: GitPlan,
 }
 
 /// A commit that could not be planned or submitted.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct Failure {
-    pub(super) commit: String,
-    pub(super) reason: String,
+pub struct Failure {
+    /// Id of the commit.
+    pub commit: String,
+    /// The error with its hint.
+    pub reason: String,
 }
 
 /// An app that follows a branch.
 #[derive(Debug, Clone)]
-pub(super) struct TrackedApp {
-    pub(super) app: AppName,
-    pub(super) source: Source,
-    pub(super) requests: Requests,
-    pub(super) status: Status,
+pub struct TrackedApp {
+    /// The app.
+    pub app: AppName,
+    /// Its settings.
+    pub source: Source,
+    /// Its requests.
+    pub requests: Requests,
+    /// Its results.
+    pub status: Status,
 }
 
 impl TrackedApp {
     /// Combines the objects. Drops approvals and results that refer to other settings.
-    pub(super) fn new(app: AppName, source: Source, requests: Requests, status: Status) -> Self {
+    pub fn new(app: AppName, source: Source, requests: Requests, status: Status) -> Self {
         let approval = requests.approval.filter(|approval| approval.number > source.number);
         let sync = if requests.sync > source.number { requests.sync } else { 0 };
         let status = match status.source == source.number {
@@ -174,22 +196,32 @@ impl TrackedApp {
     }
 
     /// Returns the host that polls the repository.
-    pub(super) fn poller(&self) -> &HostId {
+    pub fn poller(&self) -> &HostId {
         self.status.host.as_ref().unwrap_or(&self.source.host)
     }
 
-    pub(super) fn last_request(&self) -> u64 {
+    /// Returns the number of the newest request.
+    pub fn last_request(&self) -> u64 {
         let approval = self.requests.approval.as_ref().map_or(0, |approval| approval.number);
         self.source.number.max(self.requests.sync).max(approval)
     }
 
-    pub(super) fn has_request(&self) -> bool {
+    /// Returns true if a request is not done yet.
+    pub fn has_request(&self) -> bool {
         self.last_request() > self.status.handled
     }
 
-    pub(super) fn next_number(&self) -> u64 {
+    /// Returns the number for a new request.
+    pub fn next_number(&self) -> u64 {
         self.last_request().max(self.status.handled).saturating_add(1)
     }
+}
+
+/// Returns the content of a stored object. `None` if it is missing, or from a newer version.
+pub(crate) fn read_object<T: DeserializeOwned>(state: &State, name: &StoredName) -> Option<T> {
+    let json = BASE64.decode(state.stored_text(name)?.as_bytes()).ok()?;
+    let content = serde_json::from_slice(&json);
+    content.inspect_err(|error| tracing::warn!(%error, "cannot read the {name}")).ok()
 }
 
 fn read(state: &State, app: AppName) -> Option<TrackedApp> {
@@ -211,7 +243,7 @@ fn names(state: &State) -> BTreeSet<&str> {
 }
 
 /// Returns all apps that follow a branch, by name.
-pub(super) fn all(state: &State) -> Vec<TrackedApp> {
+pub fn all(state: &State) -> Vec<TrackedApp> {
     names(state).into_iter().filter_map(|name| read(state, AppName::new(name))).collect()
 }
 
@@ -220,10 +252,11 @@ pub(super) fn all(state: &State) -> Vec<TrackedApp> {
 /// # Errors
 ///
 /// If the app follows no branch.
-pub(super) fn find(state: &State, app: &AppName) -> Result<TrackedApp, ApiError> {
+pub fn find(state: &State, app: &AppName) -> Result<TrackedApp, ApiError> {
     let found = (!app.as_str().contains('.')).then(|| read(state, app.clone())).flatten();
     found.ok_or_else(|| {
-        let hint = "run `muster deploy ls` to see the apps that do";
-        not_found(format!("app `{app}` does not follow a Git branch"), hint)
+        let error = ApiError::user(format!("app `{app}` does not follow a Git branch"));
+        let error = error.hint("run `muster deploy ls` to see the apps that do");
+        ApiError { kind: ErrorKind::NotFound, ..error }
     })
 }

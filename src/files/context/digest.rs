@@ -23,25 +23,21 @@ const CHAIN_MAX: usize = 8;
 const MODE_MASK: u32 = 0o755;
 
 /// Returns the hash in hexadecimal digits. Skips the folders for which `is_export` is true.
-pub(crate) fn digest(
-    project: &Project,
-    build: &Build,
-    is_export: &dyn Fn(&Path) -> bool,
-) -> String {
+pub fn digest(project: &Project, build: &Build, is_export: &dyn Fn(&Path) -> bool) -> String {
     let mut hasher = Hasher { state: Sha256::new(), is_export };
     hasher.add_build(project, build, 0);
     HEXLOWER.encode(&hasher.state.finalize())
 }
 
 /// Returns the text of the Dockerfile, or nothing if it is not on this machine.
-pub(crate) fn dockerfile(build: &Build) -> String {
+pub fn dockerfile(build: &Build) -> String {
     let Source { context, dockerfile, inline } = source(build);
     let read = || fs::read(context.join(dockerfile.unwrap_or_default())).unwrap_or_default();
     inline.unwrap_or_else(|| String::from_utf8_lossy(&read()).into_owned())
 }
 
 /// Returns true if a build can read a path, which is canonical as far as it exists.
-pub(crate) fn reads(build: &Build, path: &Path) -> bool {
+pub fn reads(build: &Build, path: &Path) -> bool {
     let source = source(build);
     let inside =
         source.context.canonicalize().ok().and_then(|context| path.strip_prefix(context).ok());

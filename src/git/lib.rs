@@ -1,0 +1,13 @@
+//! Deployment from Git, without the parts that need an agent.
+//!
+//! Reading order: what the cluster stores ([`records`], [`settings`]); what follows from it ([`steps`]) and how it is
+//! shown ([`view`]); how Git is run ([`remote`], `server`, [`repository`]).
+
+pub mod poller_state;
+pub mod records;
+pub mod remote;
+pub mod repository;
+mod server;
+pub mod settings;
+pub mod steps;
+pub mod view;
