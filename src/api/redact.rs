@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use crate::Permissions;
 use muster_model::{
     AppName, ContainerSpec, Deployment, FileSpec, ProjectRole, Revision, RevisionId,
-    SealedRevision, ServiceName, sha256_hex,
+    SealedRevision, ServiceName, is_stored_id, sha256_hex,
 };
 
 /// Stands for a hidden text.
@@ -47,6 +47,8 @@ fn redacted(revision: &Revision) -> Revision {
 
 fn redact_container(container: &mut ContainerSpec) {
     container.files.iter_mut().filter(|file| file.secret).for_each(|file| file.content.clear());
+    let secrets = &mut container.secret_variables;
+    secrets.values.values_mut().chain(secrets.files.values_mut()).for_each(String::clear);
     credentials::redact_labels(&mut container.labels);
     container
         .templates
@@ -86,6 +88,14 @@ fn restore(container: &mut ContainerSpec, known: &ContainerSpec) {
         // Only once, so that repeating a target cannot multiply the size.
         file.content = contents.remove(&file.target).cloned().unwrap_or_default();
     }
+    // It also adds the values of stored variables.
+    let (secrets, known_secrets) = (&mut container.secret_variables, &known.secret_variables);
+    for (id, value) in secrets.values.iter_mut().filter(|(id, _)| !is_stored_id(id)) {
+        *value = known_secrets.values.get(id).cloned().unwrap_or_default();
+    }
+    for (target, text) in &mut secrets.files {
+        *text = known_secrets.files.get(target).cloned().unwrap_or_default();
+    }
     for (key, value) in container.labels.iter_mut().filter(|(_, value)| *value == REDACTED) {
         value.clone_from(known.labels.get(key).unwrap_or(&REDACTED.to_owned()));
     }
@@ -113,6 +123,8 @@ mod tests {
         let file = json!({"target": "/key", "content": token, "mode": 0, "secret": true});
         web.container.files.push(serde_json::from_value(file).unwrap());
         web.container.labels.insert("caddy.basic_auth.anna".to_owned(), token.to_owned());
+        web.container.secret_variables.values.insert("db.env/KEY".to_owned(), token.to_owned());
+        web.container.secret_variables.files.insert("/key".to_owned(), token.to_owned());
         let step = json!({"container": web.container});
         web.container.hooks.pre_start.push(serde_json::from_value(step).unwrap());
         let route = json!({"hosts": ["a.test"], "filters": {

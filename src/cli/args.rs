@@ -88,6 +88,8 @@ pub(super) struct CheckoutArgs {
     pub(super) root: PathBuf,
     /// Variables to use instead of the environment.
     pub(super) variables: BTreeMap<String, String>,
+    /// Keys for encrypted env files, one per line.
+    pub(super) age_keys: String,
 }
 
 impl From<ProjectArgsLong> for ProjectArgs {

@@ -176,7 +176,7 @@ pub(super) async fn dispatch(
         Command::Diff(args) => diff::run(args, project, context).await,
         Command::Rollback(args) => rollback::run(args, project, context).await,
         Command::Rollout(args) => rollout::run(args, project, context).await,
-        Command::Secret(args) => secret::run(args, context).await,
+        Command::Secret(args) => secret::run(args, project, context).await,
         Command::Registry(args) => registry::run(args, context).await,
         Command::Build(args) => build::run(args, project, context).await,
         Command::Image(args) => image::run(args, context).await,

@@ -12,6 +12,7 @@ use super::paths::display_name;
 use super::project::{EnvFile, Project, Service};
 use super::read::SpanIndex;
 use super::source::{Report, Span};
+use crate::secrets::{first_or, read_if_encrypted};
 use crate::syntax::dotenv::{self, DotenvError, UnsetVariable};
 use crate::syntax::paste_artifacts::fence;
 
@@ -54,7 +55,7 @@ impl Reader<'_> {
         }
         let own = service.environment.clone();
         let known = |key: &str| own.get(key).cloned().flatten();
-        let lookup = |key: &str| project.get(key).cloned().or_else(|| known(key));
+        let lookup = |key: &str| first_or(key, project.get(key).cloned(), known(key));
         let mut variables: BTreeMap<String, String> =
             own.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))).collect();
         for (index, file) in files.iter().enumerate() {
@@ -122,9 +123,9 @@ impl Reader<'_> {
             drop(self.report.error(at, message).hint(hint));
             return;
         }
-        let is_raw = match file.format.as_deref() {
-            None | Some("") => false,
-            Some("raw") => true,
+        let format = match file.format.as_deref() {
+            None | Some("") => Format::Dotenv,
+            Some("raw") => Format::Raw,
             Some(format) => {
                 let error = self
                     .report
@@ -134,27 +135,35 @@ impl Reader<'_> {
             }
         };
         let mark = self.report.mark();
-        match is_raw {
-            true => {
-                let result = dotenv::read_raw(&text, variables, lookup);
-                report_result(source, &text, result, &[], self.report);
-            }
-            false => read_text(source, &text, variables, lookup, self.report),
-        }
+        read_text((path, &shown), (source, &text), format, variables, lookup, self.report);
         self.report.add_origin(mark, at, "named here");
     }
 }
 
-/// Parses a source into `variables`. Errors go to the report.
+/// Syntax of a file of variables.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Format {
+    Dotenv,
+    /// Without quotes and interpolation.
+    Raw,
+}
+
+/// Parses a source into `variables`. `file` is its path and its name in messages. Errors go to the report.
 pub(crate) fn read_text(
-    source: u32,
-    text: &str,
+    file: (&Path, &str),
+    (source, text): (u32, &str),
+    format: Format,
     variables: &mut BTreeMap<String, String>,
     lookup: &dyn Fn(&str) -> Option<String>,
     report: &mut Report,
 ) {
-    let mut unset = Vec::new();
-    let result = dotenv::read(text, variables, lookup, &mut unset);
+    let parse = |text: &str, variables: &mut BTreeMap<_, _>, unset: &mut Vec<_>| match format {
+        Format::Dotenv => dotenv::read(text, variables, lookup, unset),
+        Format::Raw => dotenv::read_raw(text, variables, lookup),
+    };
+    let unencrypted = read_if_encrypted(file, text, variables, &parse, report);
+    let (text, mut unset) = (unencrypted.as_deref().unwrap_or(text), Vec::new());
+    let result = parse(text, variables, &mut unset);
     report_result(source, text, result, &unset, report);
 }
 

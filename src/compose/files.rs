@@ -1,13 +1,14 @@
 //! Finds the files of a project, its name and its variables. Takes the environment as an argument.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path, PathBuf};
 
 use super::LoadOptions;
 use super::diagnostic::Diagnostic;
 use super::paths::{Base, display_name};
 use super::source::{Report, Span};
-use crate::env_files::read_text;
+use crate::env_files::{Format, read_text};
+use crate::secrets::{add_missing, reference};
 use crate::syntax::tree::Node;
 
 const FILE_NAMES: [&str; 4] =
@@ -47,11 +48,19 @@ pub(crate) struct ProjectSources {
     pub(crate) environment: BTreeMap<String, String>,
 }
 
-/// Finds the files. Errors go to the report.
-pub(crate) fn find(options: &LoadOptions, report: &mut Report) -> Option<ProjectSources> {
+/// Finds the files. `stored` has the names of stored variables. Errors go to the report.
+pub(crate) fn find(
+    options: &LoadOptions,
+    stored: &BTreeSet<String>,
+    report: &mut Report,
+) -> Option<ProjectSources> {
     let working = &options.working_directory;
     let mut environment = options.environment.clone();
     environment.insert("PWD".to_owned(), working.display().to_string());
+    add_missing(
+        &mut environment,
+        stored.iter().map(|name| (name.clone(), reference(name))).collect(),
+    );
     let base = |environment: &BTreeMap<String, String>, path: &Path| {
         let home = environment.get("HOME").map(String::as_str);
         Base { directory: working, home }.path(&path.to_string_lossy())
@@ -135,6 +144,7 @@ fn add_env_files(
     read: &mut Vec<PathBuf>,
     report: &mut Report,
 ) {
+    directory.clone_into(&mut report.secrets.directory);
     let home = environment.get("HOME").cloned();
     let working = Base { directory: &options.working_directory, home: home.as_deref() };
     let mut files: Vec<PathBuf> =
@@ -155,9 +165,7 @@ fn add_env_files(
     files.retain(|file| !read.contains(file));
     let variables = read_env_files(&files, environment, &options.working_directory, report);
     read.extend(files);
-    for (key, value) in variables {
-        environment.entry(key).or_insert(value);
-    }
+    add_missing(environment, variables);
 }
 
 fn is_true(text: &str) -> bool {
@@ -176,7 +184,7 @@ pub(crate) fn read_env_files(
         let name = display_name(file, working);
         let Some((source, text)) = report.read_source(file, &name) else { continue };
         let lookup = |name: &str| environment.get(name).cloned();
-        read_text(source, &text, &mut variables, &lookup, report);
+        read_text((file, &name), (source, &text), Format::Dotenv, &mut variables, &lookup, report);
     }
     variables
 }
@@ -260,7 +268,7 @@ mod tests {
 
     fn run(options: &LoadOptions) -> (Option<ProjectSources>, Vec<Diagnostic>) {
         let mut report = Report::default();
-        let found = find(options, &mut report);
+        let found = find(options, &BTreeSet::new(), &mut report);
         (found, report.finish())
     }
 

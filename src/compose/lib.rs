@@ -7,6 +7,8 @@
 //! missing keys, and `normalise` adds defaults. `read` creates the typed project. `profiles`
 //! selects services, `check` finds contradictions, and `env_files` reads files of variables.
 //!
+//! `secrets` keeps the values of stored and encrypted variables out of all that.
+//!
 //! `print` and `hash` implement `config`. `raw` handles files without interpolation, and `list_variables`
 //! lists their variables.
 
@@ -29,6 +31,7 @@ pub mod project;
 mod raw;
 mod read;
 mod schema;
+pub mod secrets;
 mod source;
 mod suggest;
 mod syntax;
@@ -53,6 +56,7 @@ use load::Loader;
 pub use profiles::{NoService, select};
 use project::Project;
 pub use schema::key_paths;
+use secrets::SecretSources;
 
 /// Parses the text of a file of variables, such as an `env_file`. Values can use variables from `lookup`.
 ///
@@ -145,7 +149,30 @@ pub struct Failed {
 /// # Errors
 /// Returns all errors, not only the first.
 pub fn load(options: &LoadOptions) -> Result<Loaded, Failed> {
-    load_with(options, Loader::new(options))
+    load_with_secrets(options, &SecretSources::default())
+}
+
+/// Loads a project that can use stored variables and encrypted env files.
+///
+/// # Errors
+/// As [`load()`].
+pub fn load_with_secrets(options: &LoadOptions, secrets: &SecretSources) -> Result<Loaded, Failed> {
+    load_with(options, Loader::new(options, Some(secrets)))
+}
+
+/// Returns the name of a project that only fails to load because required variables are missing. A cluster may store
+/// them.
+pub fn name_despite(
+    failed: &Failed,
+    options: &LoadOptions,
+    secrets: &SecretSources,
+) -> Option<String> {
+    let mut errors = failed.diagnostics.iter().filter(|one| one.severity == Severity::Error);
+    if !errors.all(|error| error.message.starts_with(interpolate::REQUIRED_PREFIX)) {
+        return None;
+    }
+    let (_, _, name) = find_project(options, &mut Loader::new(options, Some(secrets)))?;
+    Some(name)
 }
 
 /// Why a sealed project cannot read a file.
@@ -157,7 +184,18 @@ pub const SEALED: &str = "only the Compose file itself is available here";
 /// # Errors
 /// As [`load()`]. Every reference to a required file is an error.
 pub fn load_sealed(options: &LoadOptions) -> Result<Loaded, Failed> {
-    let mut loader = Loader::new(options);
+    load_sealed_with_secrets(options, &SecretSources::default())
+}
+
+/// Like [`load_sealed`], for a project that can use stored variables.
+///
+/// # Errors
+/// As [`load_sealed`].
+pub fn load_sealed_with_secrets(
+    options: &LoadOptions,
+    secrets: &SecretSources,
+) -> Result<Loaded, Failed> {
+    let mut loader = Loader::new(options, Some(secrets));
     loader.report.seal();
     load_with(options, loader)
 }
@@ -198,7 +236,7 @@ pub fn load_uninterpolated(
     options: &LoadOptions,
     any_value: bool,
 ) -> Result<Uninterpolated, Failed> {
-    let mut loader = Loader::new(options);
+    let mut loader = Loader::new(options, None);
     loader.raw = true;
     loader.check_raw = !any_value;
     let value = merge_files(options, &mut loader).map(|merged| {
@@ -237,10 +275,13 @@ struct MergedTree {
     tree: tree::Node,
 }
 
-/// Runs the steps up to the merged tree. Returns `None` or leaves errors in the report if one
-/// fails.
-fn merge_files(options: &LoadOptions, loader: &mut Loader<'_>) -> Option<MergedTree> {
-    let mut sources = files::find(options, &mut loader.report)?;
+/// Finds and parses the files, and determines the name. Returns `None` after an error.
+fn find_project(
+    options: &LoadOptions,
+    loader: &mut Loader<'_>,
+) -> Option<(files::ProjectSources, Vec<load::ParsedFile>, String)> {
+    // The name can depend on env files, which can use stored variables, which depend on the name.
+    let sources = files::find(options, &loader.stored(None), &mut loader.report)?;
     let mut parsed = Vec::with_capacity(sources.inputs.len());
     for input in &sources.inputs {
         parsed.extend(loader.parse(input));
@@ -258,9 +299,28 @@ fn merge_files(options: &LoadOptions, loader: &mut Loader<'_>) -> Option<MergedT
     let mut discarded = source::Report::default();
     let report = if loader.check_raw { &mut loader.report } else { &mut discarded };
     let name = files::project_name(options, &sources, named, report);
-    if loader.report.has_errors() {
-        return None;
+    (!loader.report.has_errors()).then_some((sources, parsed, name))
+}
+
+/// Runs the steps up to the merged tree. Returns `None` or leaves errors in the report if one
+/// fails.
+fn merge_files(options: &LoadOptions, loader: &mut Loader<'_>) -> Option<MergedTree> {
+    let (mut sources, parsed, name) = find_project(options, loader)?;
+    let stored = loader.stored(Some(&name));
+    let foreign: Vec<String> = loader.stored(None).difference(&stored).cloned().collect();
+    sources
+        .environment
+        .retain(|key, value| !(foreign.contains(key) && secrets::is_stored(key, value)));
+    let is_used = |key: &String| {
+        let reference = secrets::reference(key);
+        sources.environment.values().any(|value| value.contains(&reference))
+    };
+    // Only then, because a pipe cannot be read twice.
+    if foreign.iter().any(is_used) {
+        sources = files::find(options, &stored, &mut loader.report)?;
     }
+    let own = loader.secrets.and_then(|secrets| secrets.of_projects.get(&name));
+    secrets::check_environment(&sources.environment, own, &mut loader.report);
     sources.environment.insert("COMPOSE_PROJECT_NAME".to_owned(), name.clone());
 
     let chain = sources.inputs.first().map(|input| input.path.clone()).into_iter().collect();
@@ -303,6 +363,9 @@ fn run(options: &LoadOptions, loader: &mut Loader<'_>) -> Option<(Project, read:
     if !options.skip.normalisation {
         normalise::normalise(&mut tree, &name, &sources.environment);
     }
+    if !secrets::check_placement(&tree, &mut loader.report) {
+        return None;
+    }
     let errors_before = loader.report.n_errors();
     let mut project = read::read(tree, &spans, &mut loader.report);
     if loader.report.n_errors() > errors_before {
@@ -320,5 +383,6 @@ fn run(options: &LoadOptions, loader: &mut Loader<'_>) -> Option<(Project, read:
     let working = &options.working_directory;
     let files = !options.skip.env_files;
     env_files::resolve(&mut project, working, &spans, files, &mut loader.report);
+    project.secret_values = std::mem::take(&mut loader.report.secrets.values);
     Some((project, spans))
 }

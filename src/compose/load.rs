@@ -10,7 +10,7 @@ pub(crate) mod normalise;
 pub(crate) mod unique;
 pub(crate) mod validate;
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -22,6 +22,7 @@ use super::read::{check_service_count, check_values};
 use super::schema::{Merge, PROJECT, Shape};
 use super::source::{Report, Span, read_stream};
 use super::{LoadOptions, raw};
+use crate::secrets::{SecretSources, check_placement};
 use crate::syntax::interpolate::Interpolator;
 use crate::syntax::parse::parse;
 use crate::syntax::tree::{Entry, KeyPath, Node, Value};
@@ -61,6 +62,8 @@ pub(crate) struct Loader<'o> {
     pub(crate) report: Report,
     pub(crate) working_directory: &'o Path,
     stdin: Option<&'o [u8]>,
+    /// `None` if the values of variables do not matter.
+    pub(crate) secrets: Option<&'o SecretSources>,
     skip_paths: bool,
     /// Whether to keep variables, and values as they are written.
     pub(crate) raw: bool,
@@ -79,9 +82,12 @@ pub(crate) struct Loader<'o> {
 }
 
 impl<'o> Loader<'o> {
-    pub(crate) fn new(options: &'o LoadOptions) -> Self {
+    pub(crate) fn new(options: &'o LoadOptions, secrets: Option<&'o SecretSources>) -> Self {
+        let mut report = Report::default();
+        report.secrets.keys = secrets.map(|secrets| secrets.keys.clone());
         Self {
-            report: Report::default(),
+            report,
+            secrets,
             working_directory: &options.working_directory,
             stdin: options.stdin.as_deref(),
             skip_paths: options.skip.paths,
@@ -94,6 +100,11 @@ impl<'o> Loader<'o> {
             cycles: HashSet::new(),
             consumed: Vec::new(),
         }
+    }
+
+    /// See [`SecretSources::stored`].
+    pub(crate) fn stored(&self, project: Option<&str>) -> BTreeSet<String> {
+        self.secrets.map(|secrets| secrets.stored(project)).unwrap_or_default()
     }
 
     /// Reads and parses a file. An empty file is an error.
@@ -198,6 +209,10 @@ impl<'o> Loader<'o> {
             canonical_raw(document, !self.check_raw, &mut self.report);
         } else {
             interpolator.apply(document, &mut self.report);
+            // Before a reference is reported as an invalid port or size.
+            if !check_placement(document, &mut self.report) {
+                return false;
+            }
             canonical(document, &PROJECT, &mut KeyPath::default(), &mut self.report);
         }
         if let Some(entry) = document.as_map_mut().and_then(|map| map.shift_remove("version")) {

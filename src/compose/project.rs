@@ -97,6 +97,9 @@ pub struct Project {
     /// configs and secrets with `environment:`.
     #[serde(skip)]
     pub environment: BTreeMap<String, String>,
+    /// Values of the encrypted variables that the project may refer to.
+    #[serde(skip)]
+    pub secret_values: crate::secrets::SecretValues,
     /// Whether it was loaded with [`crate::load_sealed`], so that the files that it names must not be read.
     #[serde(skip)]
     pub is_sealed: bool,

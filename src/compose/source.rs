@@ -59,6 +59,8 @@ pub(crate) struct Report {
     no_file_access: bool,
     /// Remaining budgets of the load.
     pub(crate) budgets: Budgets,
+    /// What the encrypted sources contain.
+    pub(crate) secrets: crate::secrets::Secrets,
 }
 
 impl Report {

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use serde_json::{Map, Value, json};
 
 use muster_model::catalog::{EngineLocation, Entry, EntryState};
-use muster_model::{Health, WallSeconds, sha256_hex};
+use muster_model::{Health, SECRET_COMMAND_LABEL, WallSeconds, sha256_hex};
 
 pub(crate) fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
@@ -128,7 +128,8 @@ pub(crate) fn summary(entry: &Entry, all: &Value, now: Timestamp) -> Value {
         }));
         ports.extend(bindings.is_null().then_some(private));
     }
-    let command = Vec::from_iter([&all["Path"]].into_iter().chain(items(&all["Args"])).map(text));
+    let words = [&all["Path"]].into_iter().chain(items(&all["Args"]));
+    let command = Vec::from_iter(words.filter(|_| !has_secret_command(all)).map(text));
     json!({
         "Id": all["Id"], "Names": [all["Name"]], "Image": entry.image, "ImageID": all["Image"],
         "Command": command.join(" "), "Created": entry.created.unwrap_or_default().0, "Ports": ports,
@@ -170,10 +171,20 @@ pub(crate) fn network(name: &str) -> Value {
     })
 }
 
+fn has_secret_command(all: &Value) -> bool {
+    all["Config"]["Labels"].get(SECRET_COMMAND_LABEL).is_some()
+}
+
 /// Removes the environment values of an inspected container, and other places where they tend to show.
 pub(crate) fn redact(all: &mut Value) {
     let names = items(&all["Config"]["Env"]).filter_map(|line| text(line).split('=').next());
     all["Config"]["Env"] = names.map(|name| format!("{name}=")).collect();
+    if has_secret_command(all) {
+        (all["Path"], all["Args"]) = (json!(""), json!([]));
+        for key in ["Cmd", "Entrypoint", "Healthcheck"] {
+            all["Config"][key] = Value::Null;
+        }
+    }
     for (pointer, empty) in
         [("/State/Health/Log", json!([])), ("/HostConfig/LogConfig/Config", json!({}))]
     {

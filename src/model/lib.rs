@@ -62,6 +62,7 @@ pub use self::containers::hooks::*;
 pub use self::containers::lan::*;
 pub use self::containers::observed::*;
 pub use self::containers::reload::*;
+pub use self::containers::secret_variables::*;
 pub use self::containers::tuning::*;
 pub use self::containers::usage::*;
 pub use self::images::local_image::*;

@@ -85,6 +85,7 @@ pub(super) fn convert(scope: &mut Scope<'_>) -> ContainerSpec {
         hooks: Hooks::default(),
         templates: None,
         lans: BTreeMap::new(),
+        secret_variables: Default::default(),
     }
 }
 

@@ -24,6 +24,7 @@ mod networks;
 mod placement;
 mod pods;
 mod scope;
+mod secret_variables;
 mod service;
 mod templates;
 mod volumes;
@@ -217,6 +218,7 @@ fn translate_within_limits(
     };
     revision.data.choices = extensions::standby::choices(project, &revision.volumes, &mut notes);
     limits::check_revision(&revision)?;
+    secret_variables::attach(project, &mut revision, &builds, &mut notes);
     names::add_notes(project, &revision, &mut notes);
     files::add_notes(project, &mut notes);
     addresses::check(project, &mut notes);

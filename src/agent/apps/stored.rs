@@ -2,6 +2,7 @@
 //! revisions. Never shows the content of a secret.
 
 pub(crate) mod managed;
+pub(crate) mod variables;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +14,7 @@ use crate::errors::{self, refusal};
 use crate::handle::Agent;
 use muster_api::{
     ApiError, ConfigContent, ErrorKind, Principal, Refusal, StoreRequest, StoredChanged,
-    StoredFiles, StoredView, UnstoreRequest, did_you_mean,
+    StoredFiles, StoredView, UnstoreRequest, VariableView, did_you_mean,
 };
 use muster_logic::Delta;
 use muster_logic::core::{Core, Event};
@@ -29,6 +30,10 @@ use muster_views::preview::unseal;
 impl StoredFiles for Agent {
     async fn stored(&self) -> Result<Vec<StoredView>, ApiError> {
         self.cluster()?.core.query(|core| views(core.state())).await
+    }
+
+    async fn variables(&self) -> Result<Vec<VariableView>, ApiError> {
+        self.cluster()?.core.on_snapshot(|core| variables::views(core.state())).await
     }
 
     async fn config_content(&self, name: &str) -> Result<ConfigContent, ApiError> {
@@ -130,7 +135,11 @@ fn next_change(
     check_kind(name.kind)?;
     check_name(&name)?;
     let bytes = BASE64.decode(content.as_bytes());
-    let size = bytes.map_err(|_| ApiError::user("the content is not valid base64"))?.len();
+    let bytes = bytes.map_err(|_| ApiError::user("the content is not valid base64"))?;
+    if name.kind == StoredKind::Variable {
+        variables::check_value(&name, &bytes)?;
+    }
+    let size = bytes.len();
     if size == 0 {
         return Err(ApiError::user(format!("the content of {name} is empty"))
             .hint("specify a non-empty file, or write the content to standard input"));
@@ -143,8 +152,11 @@ fn next_change(
     let known = state.stored_info(&name);
     let info = match (known, replace) {
         (Some(_), false) => {
-            let hint =
-                format!("run `{} rotate {} FILE` to change it", name.kind.command(), name.name);
+            let hint = format!(
+                "run `{} rotate {} FILE` to change it",
+                name.kind.command(),
+                arguments(&name)
+            );
             return Err(ApiError::user(format!("{name} already exists")).hint(hint));
         }
         (None, true) => return Err(not_found(state, &name)),
@@ -188,6 +200,10 @@ pub(crate) fn check_name(name: &StoredName) -> Result<(), ApiError> {
     if name.is_valid() {
         return Ok(());
     }
+    if name.kind == StoredKind::Variable {
+        return Err(ApiError::user(format!("{name} has an invalid name"))
+            .hint("use letters, digits and `_`, and do not start with a digit"));
+    }
     let message = format!("`{}` is not a valid name for a {}", name.name, name.kind);
     Err(ApiError::user(message).hint(
         "use up to 64 letters, digits, `-`, `_` and `.`, starting and ending with a letter or \
@@ -199,9 +215,24 @@ pub(crate) fn check_name(name: &StoredName) -> Result<(), ApiError> {
 pub(crate) fn not_found(state: &State, name: &StoredName) -> ApiError {
     let known = state.stored().filter(|(one, _)| one.kind == name.kind);
     let known = known.map(|(one, _)| one.name.as_str());
-    let otherwise = format!("run `{} ls` to see all", name.kind.command());
-    let hint = did_you_mean(&name.name, known, &otherwise);
+    let hint = match name.kind == StoredKind::Variable {
+        true => "run `muster secret ls --variable` to see all, and choose a project with `-p`"
+            .to_owned(),
+        false => {
+            let otherwise = format!("run `{} ls` to see all", name.kind.command());
+            did_you_mean(&name.name, known, &otherwise)
+        }
+    };
     errors::not_found(format!("the cluster has no {name}"), hint)
+}
+
+/// Returns the arguments that select an object on the command line.
+fn arguments(name: &StoredName) -> String {
+    match (name.kind == StoredKind::Variable, name.as_variable()) {
+        (true, (Some(project), name)) => format!("--variable -p {project} {name}"),
+        (true, (None, name)) => format!("--variable {name}"),
+        (false, _) => name.name.clone(),
+    }
 }
 
 fn views(state: &State) -> Vec<StoredView> {
@@ -217,14 +248,17 @@ fn views(state: &State) -> Vec<StoredView> {
             apps: users.get(name).into_iter().flatten().cloned().collect(),
         }
     };
-    state.stored().filter(|(name, _)| !is_managed(name.kind)).map(view).collect()
+    // Older clients cannot read the kind of variables.
+    let is_listed = |kind| !is_managed(kind) && kind != StoredKind::Variable;
+    state.stored().filter(|(name, _)| is_listed(name.kind)).map(view).collect()
 }
 
 /// Returns true for kinds that agents manage themselves.
 fn is_managed(kind: StoredKind) -> bool {
     match kind {
-        StoredKind::Config | StoredKind::Secret | StoredKind::Login => false,
+        StoredKind::Config | StoredKind::Secret | StoredKind::Login | StoredKind::Variable => false,
         StoredKind::Image
+        | StoredKind::Token
         | StoredKind::Backup
         | StoredKind::Ingress
         | StoredKind::Certificate
@@ -252,7 +286,8 @@ fn users(state: &State) -> BTreeMap<StoredName, BTreeSet<AppName>> {
     let mut users: BTreeMap<StoredName, BTreeSet<AppName>> = BTreeMap::new();
     let running = state.apps().filter_map(|app| Some((app, state.winner(app)?)));
     for (app, revision) in running.filter(|(_, revision)| revision.intent == Intent::Run) {
-        for (name, _) in files(revision) {
+        let variables = variables::used(state, revision).map(|(name, _)| name);
+        for name in files(revision).map(|(name, _)| name).chain(variables) {
             users.entry(name).or_default().insert(app.clone());
         }
     }

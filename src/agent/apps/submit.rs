@@ -189,6 +189,7 @@ impl Agent {
     ) -> Result<Validation, ApiError> {
         let revision = self.with_digests(cluster, revision).await?;
         let (revision, missing) = self.with_stored(cluster, revision).await?;
+        let (revision, unset) = cluster.with_variables(principal, revision, from.clone()).await?;
         let (revision, unusable) = self.resolve(cluster, principal, revision).await?;
         // A refusal must not tell a viewer how long the secrets are.
         check_size(cluster, &principal.me(self).await?.redact(revision.clone())).await?;
@@ -203,8 +204,11 @@ impl Agent {
             self.find_data(cluster, &revision, origin),
             self.refusals(cluster, &revision),
         )?;
-        let refusals =
-            missing.into_iter().chain(unusable).chain(refusals).chain(data.refusals()).collect();
+        let refusals = [missing, unset, unusable, refusals]
+            .into_iter()
+            .flatten()
+            .chain(data.refusals())
+            .collect();
         Ok(Validation::Checked(Box::new(data), refusals))
     }
 

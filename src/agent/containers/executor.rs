@@ -228,6 +228,9 @@ impl Executor {
             self.engine.ensure_volume(&volume).await?;
         }
         let mut container = container(&run, &self.cluster);
+        if !container.spec.reveal_secrets() {
+            return Err("its secret variables are too large".to_owned().into());
+        }
         self.docker_sockets.mount(&mut container).await?;
         let own = match run.keeps_data {
             true => self.keep_anonymous(&mut container).await?,

@@ -8,10 +8,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::confined;
+use crate::apps::stored::variables::age_keys;
 use crate::handle::Agent;
 use muster_api::{ApiError, CheckoutJob, CheckoutResult, GitRequest};
 use muster_git::remote::folder_name;
 use muster_git::repository::{Repository, with_clean_environment};
+use muster_logic::core::Core;
 use muster_model::AppName;
 use muster_runtime::subprocess;
 
@@ -91,7 +93,10 @@ impl<'a> Checkout<'a> {
         command: Option<String>,
     ) -> Result<CheckoutResult, ApiError> {
         let (root, project) = (self.folder.join(self.inner_root()), self.settings.project.clone());
-        let job = CheckoutJob { root, jail: None, project, app, command };
+        let (confined, name) = (self.settings.confined, app.clone());
+        let keys = move |core: &Core| age_keys(core.state(), confined, name.as_ref());
+        let age_keys = self.agent.cluster()?.core.query(keys).await?;
+        let job = CheckoutJob { root, jail: None, project, app, command, age_keys };
         if !self.settings.confined {
             return self.run_program(&job, &self.agent.config.socket).await;
         }

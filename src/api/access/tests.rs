@@ -55,6 +55,7 @@ const PERMISSIONS: &[(&str, u8)] = &[
     ("/v1/provider", ALL),
     ("/v1/provider/set", SOCKET),
     ("/v1/stored", ALL),
+    ("/v1/stored/variables", ALL),
     ("/v1/stored/configs/{name}", ALL),
     ("/v1/stored/store", WRITERS),
     ("/v1/stored/remove", WRITERS),

@@ -265,7 +265,7 @@ pub fn short_commit(commit: &str) -> &str {
 }
 
 /// Input of `muster deploy checkout`, which an agent runs to plan or apply a commit.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub struct CheckoutJob {
     /// Folder with the files of the commit.
     pub root: PathBuf,
@@ -278,6 +278,16 @@ pub struct CheckoutJob {
     pub app: Option<AppName>,
     /// The command for the app's history; `None` only plans.
     pub command: Option<String>,
+    /// Keys for encrypted env files, one per line.
+    #[serde(default)]
+    pub age_keys: String,
+}
+
+impl fmt::Debug for CheckoutJob {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // Keep the keys out of logs.
+        f.debug_struct("CheckoutJob").field("app", &self.app).finish_non_exhaustive()
+    }
 }
 
 /// Its output, unless it fails.

@@ -5,7 +5,7 @@ use async_trait::async_trait;
 use super::{FakeBackend, HOSTS};
 use crate::{
     ApiError, ConfigContent, Principal, StoreRequest, StoredChanged, StoredFiles, StoredView,
-    UnstoreRequest,
+    UnstoreRequest, VariableView,
 };
 use muster_model::{StoredKind, StoredName};
 
@@ -34,6 +34,10 @@ impl StoredFiles for FakeBackend {
             }
         };
         Ok(state.stored.values().map(view).collect())
+    }
+
+    async fn variables(&self) -> Result<Vec<VariableView>, ApiError> {
+        Ok(Vec::new())
     }
 
     async fn config_content(&self, name: &str) -> Result<ConfigContent, ApiError> {

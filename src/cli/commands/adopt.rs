@@ -133,9 +133,9 @@ impl Takeover<'_> {
         let Self { app, client, context, .. } = &self;
         let running = containers.iter().filter(|container| container.running);
         let services: Vec<String> = running.map(|container| container.service.clone()).collect();
-        // The project stays on the host where it runs.
+        // Compose has started it without stored variables. The project stays on the host where it runs.
         let TranslatedProject { mut translation, folder, host: _, monitored } =
-            load::translate_project(&files, &services, "adopt", context)
+            load::translate_project(&files, &services, Default::default(), "adopt", context)
                 .map_err(|error| error.hint("if the files have moved, specify them with `-f`"))?;
         let loaded = load::load(&files, &services, None)?;
         let hashes = muster_compose::service_hash(&loaded.project).unwrap_or_default();

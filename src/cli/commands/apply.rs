@@ -227,7 +227,7 @@ async fn load(
     let rest =
         CommonProjectArgs { folder: Some(folder.to_owned()), ..CommonProjectArgs::default() };
     let project = ProjectArgs { files: Vec::new(), rest };
-    let mut desired = DesiredApp::load(Selection::default(), project, command, context)?;
+    let mut desired = DesiredApp::load(Selection::default(), project, command, context).await?;
     let (preview, missing) = desired.preview(client, &ApplyOptions::default()).await?;
     check_refusals(&preview)?;
     Ok(Stack { folder: folder.to_owned(), desired, preview, missing })

@@ -43,7 +43,7 @@ pub(crate) struct BuildArgs {
 pub(crate) async fn run(args: BuildArgs, global: ProjectArgs, context: &Context) -> CliResult {
     context.set_interrupt_hint("running containers were not changed");
     let selection = Selection::new(args.project, args.services, !args.with_dependencies);
-    let mut wanted = DesiredApp::load(selection, global, "build", context)?;
+    let mut wanted = DesiredApp::load(selection, global, "build", context).await?;
     let build_args: BTreeMap<String, String> = args.build_args.into_iter().collect();
     for build in &mut wanted.translation.builds {
         build.args.extend(build_args.clone());

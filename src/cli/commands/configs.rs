@@ -37,11 +37,11 @@ enum ConfigsCommand {
 pub(crate) async fn run(args: ConfigsArgs, context: &Context) -> CliResult {
     let kind = StoredKind::Config;
     match args.command {
-        ConfigsCommand::Create(args) => stored::create(kind, args, context).await,
+        ConfigsCommand::Create(args) => stored::create(&kind.into(), args, context).await,
         ConfigsCommand::Ls => stored::ls(kind, context).await,
         ConfigsCommand::Show { name } => show(&name, context).await,
-        ConfigsCommand::Rm(args) => stored::rm(kind, args, context).await,
-        ConfigsCommand::Rotate(args) => rotate::run(kind, args, context).await,
+        ConfigsCommand::Rm(args) => stored::rm(&kind.into(), args, context).await,
+        ConfigsCommand::Rotate(args) => rotate::run(&kind.into(), args, context).await,
     }
 }
 

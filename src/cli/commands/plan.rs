@@ -17,7 +17,7 @@ pub(crate) struct PlanArgs {
 }
 
 pub(crate) async fn run(args: PlanArgs, global: ProjectArgs, context: &Context) -> CliResult {
-    let mut wanted = DesiredApp::load(args.selection, global, "plan", context)?;
+    let mut wanted = DesiredApp::load(args.selection, global, "plan", context).await?;
     let (preview, missing) = wanted.preview(&context.client(), &ApplyOptions::default()).await?;
     for image in missing {
         context.printer.say(&format!("`muster up` would build {image} first"));

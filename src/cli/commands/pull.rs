@@ -41,7 +41,7 @@ pub(crate) struct PullArgs {
 pub(crate) async fn run(args: PullArgs, global: ProjectArgs, context: &Context) -> CliResult {
     context.set_interrupt_hint("running containers were not changed");
     let selection = Selection::new(args.project, args.services, !args.include_deps);
-    let wanted = DesiredApp::load(selection, global, "pull", context)?;
+    let wanted = DesiredApp::load(selection, global, "pull", context).await?;
     let images = images(&wanted.translation, |_| true);
     if images.is_empty() {
         context.printer.say("there are no images to pull");

@@ -28,7 +28,7 @@ pub(crate) struct PushArgs {
 
 pub(crate) async fn run(args: PushArgs, global: ProjectArgs, context: &Context) -> CliResult {
     let selection = Selection::new(args.project, args.services, !args.include_deps);
-    let mut wanted = DesiredApp::load(selection, global, "push", context)?;
+    let mut wanted = DesiredApp::load(selection, global, "push", context).await?;
     let client = context.client();
     if wanted.translation.builds.is_empty() {
         context.printer.say("no service has `build`, so there is nothing to push");

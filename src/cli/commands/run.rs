@@ -195,7 +195,7 @@ async fn build(
     context: &Context,
 ) -> Result<Option<String>, CliError> {
     let selection = Selection::new(ProjectArgs::default(), vec![service.to_string()], true);
-    let mut wanted = DesiredApp::load(selection, project, "run", context)?;
+    let mut wanted = DesiredApp::load(selection, project, "run", context).await?;
     build_images(context, &context.client(), &mut wanted.translation, Mode::Always).await?;
     Ok(built(&wanted, service))
 }
@@ -222,7 +222,7 @@ async fn deploy(
         return Ok(None);
     }
     let selection = Selection::new(ProjectArgs::default(), vec![service.to_string()], no_deps);
-    let mut wanted = DesiredApp::load(selection, project, "run", context)?;
+    let mut wanted = DesiredApp::load(selection, project, "run", context).await?;
     let mode = if builds { Mode::Always } else { Mode::Missing };
     build_images(context, &client, &mut wanted.translation, mode).await?;
     let image = built(&wanted, service);

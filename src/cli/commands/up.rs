@@ -185,7 +185,7 @@ pub(crate) async fn run(args: UpArgs, global: ProjectArgs, context: &Context) ->
         return bring_up(args, global, context).await;
     }
     let (project, services) = args.what.selection.parts(&global);
-    let watching = WatchConfig::load(project, services, args.what.scale.clone(), context)?;
+    let watching = WatchConfig::load(project, services, args.what.scale.clone(), context).await?;
     let args = UpArgs { detach: true, ..args };
     let up = async { bring_up(args, global, context).await.map(|_| true) };
     watching.run(up, context).await
@@ -223,7 +223,7 @@ async fn bring_up(args: UpArgs, global: ProjectArgs, context: &Context) -> CliRe
         may_complete: context.dialect == Dialect::Compose,
         ..ApplyOptions::default()
     };
-    let mut wanted = DesiredApp::load(selection, global, command, context)?;
+    let mut wanted = DesiredApp::load(selection, global, command, context).await?;
     let client = context.client();
     if args.dry_run {
         let (preview, _) = wanted.preview(&client, &options).await?;

@@ -15,6 +15,7 @@ use self::session::Session;
 use super::up;
 use crate::Context;
 use crate::args::ProjectArgs;
+use crate::deploy::load::{load_with_stored, stored_variables};
 use crate::errors::{CliError, CliResult};
 use muster_files::watch::rules::Rule;
 use muster_model::AppName;
@@ -52,13 +53,14 @@ impl WatchConfig {
     /// # Errors
     ///
     /// If the Compose file is invalid or has no rules for them.
-    pub(crate) fn load(
+    pub(crate) async fn load(
         project: ProjectArgs,
         services: &[String],
         scale: Vec<(String, u32)>,
         context: &Context,
     ) -> Result<Self, CliError> {
-        let loaded = crate::deploy::load::load(&project, services, None)?.project;
+        let stored = stored_variables(&context.client()).await?.unwrap_or_default();
+        let loaded = load_with_stored(&project, services, stored, None)?.project;
         let rules = load::rules(&loaded, &services.iter().cloned().collect(), context)?;
         Ok(Self { app: AppName::new(loaded.name), project, scale, rules: Arc::new(rules) })
     }
@@ -87,7 +89,7 @@ impl WatchConfig {
 pub(crate) async fn run(args: WatchArgs, global: ProjectArgs, context: &Context) -> CliResult {
     let WatchArgs { project, no_up, services } = args;
     let project = global.merge(project);
-    let watching = WatchConfig::load(project.clone(), &services, Vec::new(), context)?;
+    let watching = WatchConfig::load(project.clone(), &services, Vec::new(), context).await?;
     let app = watching.app.clone();
     let up = async {
         if no_up {

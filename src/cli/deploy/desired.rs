@@ -49,6 +49,8 @@ pub(crate) struct DesiredApp {
     pub(crate) host: Option<String>,
     /// See [`TranslatedProject::monitored`].
     pub(crate) monitored: BTreeSet<ServiceName>,
+    /// Whether it was loaded while no agent was running, and so without stored variables.
+    is_offline: bool,
 }
 
 impl DesiredApp {
@@ -57,15 +59,17 @@ impl DesiredApp {
     /// # Errors
     ///
     /// If the file is invalid, or has no such service.
-    pub(crate) fn load(
+    pub(crate) async fn load(
         selection: Selection,
         global: ProjectArgs,
         command: &str,
         context: &Context,
     ) -> Result<Self, CliError> {
         let Selection { project, no_deps, services } = selection;
+        let stored = load::stored_variables(&context.client()).await?;
+        let (is_offline, stored) = (stored.is_none(), stored.unwrap_or_default());
         let TranslatedProject { mut translation, folder, host, monitored } =
-            load::translate_project(&global.merge(project), &services, command, context)?;
+            load::translate_project(&global.merge(project), &services, stored, command, context)?;
         if let Some(host) = &host {
             single_host::pin_to(host, &mut translation.revision);
         }
@@ -76,7 +80,7 @@ impl DesiredApp {
             translation.revision.jobs.clear();
             translation.builds.retain(|build| names.contains(&ServiceName::new(&build.service)));
         }
-        Ok(Self { translation, folder, selected: services, host, monitored })
+        Ok(Self { translation, folder, selected: services, host, monitored, is_offline })
     }
 
     /// Returns the plan without building images, and the images that `up` would build.
@@ -110,6 +114,11 @@ impl DesiredApp {
         client: &Client,
         options: &ApplyOptions,
     ) -> Result<SealedRevision, CliError> {
+        if self.is_offline && load::stored_variables(client).await?.is_some_and(|it| !it.is_empty())
+        {
+            return Err(CliError::user("the agent was not running when the variables were read")
+                .hint("run the command again, so that it uses the stored variables"));
+        }
         if let Some(host) = &self.host {
             single_host::check(host, client).await?;
         }

@@ -7,7 +7,9 @@ use crate::Context;
 use crate::args::{ProjectArgs, now};
 use crate::errors::{CliError, ErrorMessage, Kind};
 use crate::ui::printer::{self, Paint, coloured, line};
-use muster_api::edits;
+use muster_api::client::{Client, ClientError};
+use muster_api::{ErrorKind, edits, secret_sources};
+use muster_compose::secrets::{Keys, SecretSources, first_secret};
 use muster_compose::{Diagnostic, LoadOptions, Loaded, Location, Related, Skip, Uninterpolated};
 use muster_model::{
     AppName, HostId, MountSource, Revision, SealedRevision, ServiceName, is_os_path,
@@ -27,12 +29,50 @@ pub(crate) fn app_name(args: &ProjectArgs) -> Result<AppName, CliError> {
         Some(name) if AppName::new(&name).is_valid() => Ok(AppName::new(name)),
         Some(name) => Err(CliError::user(format!("invalid project name `{name}`"))
             .hint("use lower-case letters, digits, `-` and `_`, starting with a letter or digit")),
-        None => {
-            let loaded = load(args, &[], None)
-                .map_err(|error| error.hint("without a Compose file, choose the app with `-p`"))?;
-            Ok(AppName::new(loaded.project.name))
-        }
+        None => project_name(args)
+            .map_err(|error| error.hint("without a Compose file, choose the app with `-p`")),
     }
+}
+
+/// Returns the name of the project, even if it requires variables that only the cluster has.
+///
+/// # Errors
+///
+/// If it cannot be loaded for another reason.
+pub(crate) fn project_name(args: &ProjectArgs) -> Result<AppName, CliError> {
+    let options = options(args)?;
+    let secrets = with_keys(SecretSources::default(), args, &options);
+    let name = match muster_compose::load_with_secrets(&options, &secrets) {
+        Ok(loaded) => loaded.project.name,
+        Err(failed) => muster_compose::name_despite(&failed, &options, &secrets)
+            .ok_or_else(|| load_error(&failed))?,
+    };
+    Ok(AppName::new(name))
+}
+
+/// Asks the cluster for the names of its stored variables. Returns `None` if no agent is running.
+///
+/// # Errors
+///
+/// If the agent does not answer: a password must not silently become empty.
+pub(crate) async fn stored_variables(client: &Client) -> Result<Option<SecretSources>, CliError> {
+    match client.variables().await {
+        Ok(variables) => Ok(Some(secret_sources(variables))),
+        Err(ClientError::NoAgent { .. } | ClientError::Denied { .. }) => Ok(None),
+        // An older version, or a host without a cluster.
+        Err(ClientError::Refused(error)) if error.kind != ErrorKind::Cluster => {
+            Ok(Some(SecretSources::default()))
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+fn with_keys(stored: SecretSources, args: &ProjectArgs, options: &LoadOptions) -> SecretSources {
+    let keys = match &args.rest.checkout {
+        Some(checkout) => Keys::from_text(checkout.age_keys.clone()),
+        None => Keys::from_environment(&options.environment),
+    };
+    SecretSources { keys, ..stored }
 }
 
 /// Loads the Compose file. Named services are enabled regardless of their profiles. Prints warnings
@@ -46,8 +86,26 @@ pub(crate) fn load(
     services: &[String],
     context: Option<&Context>,
 ) -> Result<Loaded, CliError> {
+    load_with_stored(args, services, SecretSources::default(), context)
+}
+
+/// Like [`load`], with the result of [`stored_variables`].
+///
+/// # Errors
+///
+/// See [`load`].
+pub(crate) fn load_with_stored(
+    args: &ProjectArgs,
+    services: &[String],
+    stored: SecretSources,
+    context: Option<&Context>,
+) -> Result<Loaded, CliError> {
     let mut options = options(args)?;
-    let mut loaded = muster_compose::load(&options).map_err(|failed| load_error(&failed))?;
+    let secrets = with_keys(stored, args, &options);
+    let load = |options: &LoadOptions| {
+        muster_compose::load_with_secrets(options, &secrets).map_err(|failed| load_error(&failed))
+    };
+    let mut loaded = load(&options)?;
     let disabled = loaded.project.disabled_services.iter();
     let profiles: Vec<String> = disabled
         .filter(|(name, _)| services.contains(name))
@@ -60,7 +118,7 @@ pub(crate) fn load(
             options.profiles = active.iter().flat_map(|all| all.split(',')).map(trimmed).collect();
         }
         options.profiles.extend(profiles);
-        loaded = muster_compose::load(&options).map_err(|failed| load_error(&failed))?;
+        loaded = load(&options)?;
     }
     if let Some(context) = context {
         print_diagnostics(&loaded.warnings, context);
@@ -79,7 +137,9 @@ pub(crate) fn load_without(
     context: &Context,
 ) -> Result<Loaded, CliError> {
     let options = LoadOptions { skip, ..options(args)? };
-    let loaded = muster_compose::load(&options).map_err(|failed| load_error(&failed))?;
+    let secrets = with_keys(SecretSources::default(), args, &options);
+    let loaded = muster_compose::load_with_secrets(&options, &secrets)
+        .map_err(|failed| load_error(&failed))?;
     print_diagnostics(&loaded.warnings, context);
     Ok(loaded)
 }
@@ -191,10 +251,11 @@ pub(crate) struct TranslatedProject {
 pub(crate) fn translate_project(
     args: &ProjectArgs,
     services: &[String],
+    stored: SecretSources,
     command: &str,
     context: &Context,
 ) -> Result<TranslatedProject, CliError> {
-    let loaded = load(args, services, Some(context))?;
+    let loaded = load_with_stored(args, services, stored, Some(context))?;
     // The agent sets the host.
     let origin = muster_translate::Context {
         host: HostId::new(""),
@@ -309,6 +370,23 @@ fn print_note(note: &Note, places: &LocationIndex<'_>, context: &Context) {
 fn location_suffix(places: &LocationIndex<'_>, path: &str) -> String {
     let location = places.find(path);
     location.map_or_else(String::new, |at| format!(" at {}:{}", at.file, at.line))
+}
+
+/// Refuses a project whose services use encrypted variables, for commands that write it to files.
+///
+/// # Errors
+///
+/// If there is such a variable.
+pub(crate) fn reject_secret_variables(loaded: &Loaded) -> Result<(), CliError> {
+    let project = &loaded.project;
+    let files = project.configs.values().chain(project.secrets.values());
+    let contents = files.filter_map(|file| project.environment.get(file.environment.as_ref()?));
+    let json = serde_json::to_string(project).unwrap_or_default();
+    let Some(name) = contents.chain([&json]).find_map(|text| first_secret(text)) else {
+        return Ok(());
+    };
+    Err(CliError::user(format!("cannot export the secret variable `{name}`"))
+        .hint("to write its value to the export, decrypt the env file with `sops decrypt` first"))
 }
 
 /// Returns the current revision for changes.

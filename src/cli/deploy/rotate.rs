@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use data_encoding::BASE64;
 use serde::Serialize;
 
 use super::load;
-use super::stored::{InputArgs, of_kind, report};
+use super::stored::{InputArgs, Scope, of_kind, report, report_outdated, variable};
 use super::submit::{self, ApplyOutput, Wait, apply};
 use crate::errors::{CliResult, Outcome};
-use crate::ui::show;
 use crate::{Context, args};
 use muster_api::{StoreRequest, StoredChanged, SubmitRequest};
 use muster_model::{AppName, Revision, RevisionId, SealedRevision, StoredKind, StoredName};
@@ -47,14 +47,15 @@ struct RotateOutput {
     apps: Vec<ApplyOutput>,
 }
 
-pub(crate) async fn run(kind: StoredKind, args: RotateArgs, context: &Context) -> CliResult {
+pub(crate) async fn run(scope: &Scope, args: RotateArgs, context: &Context) -> CliResult {
     context.set_interrupt_hint("nothing was changed");
     let RotateArgs { name, input, no_update, detach, timeout } = args;
-    let name = StoredName { kind, name };
+    let (kind, name) = (scope.kind, scope.name(&name)?);
     let content = input.read(&name, context).await?;
     let client = context.client();
     let mut all = of_kind(kind, context).await?.into_iter();
-    let apps = all.find(|file| file.name == name).map(|file| file.apps).unwrap_or_default();
+    let of_file = all.find(|file| file.name == name).map(|file| file.apps);
+    let apps = of_file.or(variable(&name, context).await?.map(|one| one.apps)).unwrap_or_default();
     let command = format!("{kind} rotate {}", name.name);
     let mut updates = Vec::new();
     for app in apps.iter().filter(|_| !no_update) {
@@ -78,7 +79,7 @@ pub(crate) async fn run(kind: StoredKind, args: RotateArgs, context: &Context) -
         false => context.printer.say(&format!("{name} already has this content")),
     }
     if no_update {
-        report_skipped(&apps, kind, context);
+        report_outdated(&apps, kind, context);
     }
     let wait = Wait::from_flags(detach, timeout);
     let mut applied = Vec::new();
@@ -87,7 +88,7 @@ pub(crate) async fn run(kind: StoredKind, args: RotateArgs, context: &Context) -
         let result = apply(context, &client, request, wait).await;
         if result.is_err() {
             // Content that breaks one app would probably break the others.
-            report_skipped(&apps[applied.len() + 1..], kind, context);
+            report_outdated(&apps[applied.len() + 1..], kind, context);
         }
         let output = result?;
         submit::report(&output, app.as_str(), context);
@@ -97,18 +98,26 @@ pub(crate) async fn run(kind: StoredKind, args: RotateArgs, context: &Context) -
     Ok(Outcome::Done)
 }
 
-/// Reports the apps that were not updated.
-fn report_skipped(apps: &[AppName], kind: StoredKind, context: &Context) {
-    if !apps.is_empty() {
-        let names = show::quoted_list(apps);
-        let message = format!("not updated to the new {kind}: {names}; run `muster up` to update");
-        context.printer.say(&format!("{message} {}", if apps.len() == 1 { "it" } else { "them" }));
+/// Replaces the content of a config, secret or variable in a revision.
+fn replace(revision: &mut Revision, name: &StoredName, content: &str) {
+    if name.kind == StoredKind::Variable {
+        return replace_variable(revision, name, content);
+    }
+    for file in revision.files_mut().filter(|file| file.stored_name().as_ref() == Some(name)) {
+        content.clone_into(&mut file.content);
     }
 }
 
-/// Replaces the content of a config or secret in a revision.
-fn replace(revision: &mut Revision, name: &StoredName, content: &str) {
-    for file in revision.files_mut().filter(|file| file.stored_name().as_ref() == Some(name)) {
-        content.clone_into(&mut file.content);
+fn replace_variable(revision: &mut Revision, name: &StoredName, content: &str) {
+    let (project, name) = name.as_variable();
+    let new = BASE64.decode(content.as_bytes()).unwrap_or_default();
+    for (_, deployment) in revision.all_deployments_mut() {
+        deployment.for_each_container(|container| {
+            let secrets = &mut container.secret_variables;
+            if let Some(value) = secrets.values.get_mut(name) {
+                *value = String::from_utf8_lossy(&new).into_owned();
+                secrets.of_cluster.retain(|other| project.is_none() || other != name);
+            }
+        });
     }
 }

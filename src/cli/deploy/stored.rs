@@ -10,8 +10,41 @@ use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::show::Column;
 use crate::ui::{show, terminal};
 use crate::{Context, args};
-use muster_api::{StoreRequest, StoredChanged, StoredView, UnstoreRequest};
-use muster_model::{StoredKind, StoredName};
+use muster_api::{StoreRequest, StoredChanged, StoredView, UnstoreRequest, VariableView};
+use muster_model::{AppName, StoredKind, StoredName, is_variable_name, variable_name};
+
+/// The objects that a command is about.
+#[derive(Debug)]
+pub(crate) struct Scope {
+    pub(crate) kind: StoredKind,
+    /// Only variables can belong to a project.
+    pub(crate) project: Option<AppName>,
+}
+
+impl From<StoredKind> for Scope {
+    fn from(kind: StoredKind) -> Self {
+        Self { kind, project: None }
+    }
+}
+
+impl Scope {
+    /// Returns the name under which an object is stored.
+    ///
+    /// # Errors
+    ///
+    /// If it is not the name of a variable. The error does not repeat it, since it may be `NAME=VALUE`.
+    pub(crate) fn name(&self, name: &str) -> Result<StoredName, CliError> {
+        if self.kind != StoredKind::Variable {
+            return Ok(StoredName::new(self.kind, name));
+        }
+        if !is_variable_name(name) {
+            return Err(CliError::user("invalid name for a variable").hint(
+                "use letters, digits and `_`, and pass the value in a file or on standard input",
+            ));
+        }
+        Ok(variable_name(self.project.as_ref(), name))
+    }
+}
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct CreateArgs {
@@ -52,7 +85,7 @@ impl InputArgs {
     ) -> Result<String, CliError> {
         let max = name.kind.kib_max() * 1024;
         let is_input = self.file.as_os_str() == "-";
-        if is_input && name.kind == StoredKind::Secret && terminal::can_prompt() {
+        if is_input && name.kind != StoredKind::Config && terminal::can_prompt() {
             let secret = terminal::prompt(&context.printer, &format!("{name}: "), true).await?;
             return Ok(BASE64.encode(secret.as_bytes()));
         }
@@ -83,21 +116,62 @@ impl InputArgs {
             return Err(CliError::user(format!("{source} is larger than {max} KiB"))
                 .hint(format!("split it into several {kind}s, or use a volume")));
         }
-        Ok(BASE64.encode(&bytes))
+        Ok(BASE64.encode(if name.kind == StoredKind::Variable { value_of(&bytes) } else { &bytes }))
     }
 }
 
-pub(crate) async fn create(kind: StoredKind, args: CreateArgs, context: &Context) -> CliResult {
+/// Removes what editors and `echo` add to a value: a byte order mark, and line breaks at the end.
+fn value_of(file: &[u8]) -> &[u8] {
+    let mut value = file.strip_prefix("\u{feff}".as_bytes()).unwrap_or(file);
+    while let [rest @ .., b'\r' | b'\n'] = value {
+        value = rest;
+    }
+    value
+}
+
+/// Returns a stored variable, or `None` for other names.
+///
+/// # Errors
+///
+/// If the agent does not answer, or is too old for variables.
+pub(crate) async fn variable(
+    name: &StoredName,
+    context: &Context,
+) -> Result<Option<VariableView>, CliError> {
+    if name.kind != StoredKind::Variable {
+        return Ok(None);
+    }
+    let mut all = context.client().variables().await?.into_iter();
+    Ok(all.find(|one| variable_name(one.project.as_ref(), &one.name) == *name))
+}
+
+/// Reports the apps that do not have the new content.
+pub(crate) fn report_outdated(apps: &[AppName], kind: StoredKind, context: &Context) {
+    if !apps.is_empty() {
+        let names = show::quoted_list(apps);
+        let message = format!("not updated to the new {kind}: {names}; run `muster up` to update");
+        context.printer.say(&format!("{message} {}", if apps.len() == 1 { "it" } else { "them" }));
+    }
+}
+
+pub(crate) async fn create(scope: &Scope, args: CreateArgs, context: &Context) -> CliResult {
     context.set_interrupt_hint("nothing was changed");
     let CreateArgs { name, input, labels } = args;
-    let name = StoredName { kind, name };
+    let (kind, name) = (scope.kind, scope.name(&name)?);
+    // An older agent names the remedy here, and only reports an invalid request below.
+    variable(&name, context).await?;
     let content = input.read(&name, context).await?;
     context
         .set_interrupt_hint(format!("it may have been stored; check with `{} ls`", kind.command()));
     let labels = args::labels(labels);
     let request = StoreRequest { name: name.clone(), content, labels, replace: false };
     let changed = context.client().store(&request).await?;
-    finish(changed, &format!("{name} is stored"), context)
+    let outcome = finish(changed, &format!("{name} is stored"), context);
+    // It may replace a variable of the cluster.
+    if let Some(variable) = variable(&name, context).await? {
+        report_outdated(&variable.outdated, kind, context);
+    }
+    outcome
 }
 
 pub(crate) async fn ls(kind: StoredKind, context: &Context) -> CliResult {
@@ -145,11 +219,13 @@ fn row(file: &StoredView) -> Vec<String> {
     ]
 }
 
-pub(crate) async fn rm(kind: StoredKind, args: RmArgs, context: &Context) -> CliResult {
+pub(crate) async fn rm(scope: &Scope, args: RmArgs, context: &Context) -> CliResult {
+    let kind = scope.kind;
     let ls = format!("{} ls", kind.command());
     context.set_interrupt_hint(format!("some may have been removed; check with `{ls}`"));
     let names: Vec<String> = args.names.iter().map(|name| format!("`{name}`")).collect();
-    let request = UnstoreRequest { kind, names: args.names };
+    let stored = args.names.iter().map(|name| Ok(scope.name(name)?.name));
+    let request = UnstoreRequest { kind, names: stored.collect::<Result<_, CliError>>()? };
     let changed = context.client().unstore(&request).await?;
     let (noun, verb) = if names.len() == 1 { ("", "is") } else { ("s", "are") };
     finish(changed, &format!("{kind}{noun} {} {verb} removed", names.join(", ")), context)

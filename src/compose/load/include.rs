@@ -6,6 +6,7 @@ use super::{Loader, Scope};
 use crate::files::{Input, read_env_files};
 use crate::paths::display_name;
 use crate::schema::{Merge, PROJECT};
+use crate::secrets::add_missing;
 use crate::source::Span;
 use crate::syntax::tree::{Entry, Map, Node, Value};
 
@@ -73,9 +74,7 @@ impl Loader<'_> {
         let working = self.working_directory;
         let more = read_env_files(&env_files, &scope.environment, working, &mut self.report);
         let mut environment = (*scope.environment).clone();
-        for (key, value) in more {
-            environment.entry(key).or_insert(value);
-        }
+        add_missing(&mut environment, more);
         let mut parsed = Vec::with_capacity(paths.len());
         for path in paths {
             let name = display_name(&path, working);

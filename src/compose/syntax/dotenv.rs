@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::interpolate::{self, InterpolationError};
+use crate::secrets::first_or;
 
 /// Maximum size of all values of a file, in bytes.
 const VALUES_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -190,7 +191,7 @@ impl Reader<'_> {
     ) -> Result<String, DotenvError> {
         let line = self.line;
         let mut expand = |text: &str| {
-            let both = |name: &str| lookup(name).or_else(|| variables.get(name).cloned());
+            let both = |name: &str| first_or(name, lookup(name), variables.get(name).cloned());
             let mut add = |name: &str| unset.push(UnsetVariable { line, name: name.to_owned() });
             interpolate::substitute(text, &both, &mut add)
                 .map_err(|cause| DotenvError::Interpolation { line, cause })

@@ -12,6 +12,9 @@ pub(crate) const VALUE_BYTES_MAX: usize = 1024 * 1024;
 /// Maximum nesting of `${A:-${B:-…}}`; bounds the recursion.
 const NESTING_MAX: usize = 64;
 
+/// Start of the message for a required variable that is missing.
+pub(crate) const REQUIRED_PREFIX: &str = "required variable ";
+
 /// Why a template cannot be interpolated.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum InterpolationError {
@@ -19,7 +22,7 @@ pub(crate) enum InterpolationError {
     #[error("invalid interpolation format in `{0}`")]
     Invalid(String),
     /// `${VAR:?reason}` with an unset variable.
-    #[error("required variable {name} is missing a value{}{reason}", if reason.is_empty() { "" } else { ": " })]
+    #[error("{REQUIRED_PREFIX}{name} is missing a value{}{reason}", if reason.is_empty() { "" } else { ": " })]
     Required {
         /// Name of the variable.
         name: String,

@@ -8,7 +8,7 @@ use std::str::FromStr;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::WallSeconds;
+use crate::{WallSeconds, is_variable_name};
 
 /// Maximum length of a name in characters, as in Docker Swarm.
 const NAME_MAX: usize = 64;
@@ -37,6 +37,10 @@ pub enum StoredKind {
     Config,
     /// Only containers and operators can read its content.
     Secret,
+    /// A secret for interpolation, see [`variable_name`](crate::variable_name).
+    Variable,
+    /// The project and expiry of a deploy token, named after the id of its key. Managed by agents.
+    Token,
     /// A [`RegistryLogin`](crate::RegistryLogin), named after the registry. Only agents can read it.
     Login,
     /// The digest to which a tag is pinned. Managed by agents.
@@ -70,6 +74,8 @@ impl StoredKind {
         match self {
             Self::Config => "config",
             Self::Secret => "secret",
+            Self::Variable => "variable",
+            Self::Token => "token",
             Self::Login => "login",
             Self::Image => "image",
             Self::Backup => "backup",
@@ -89,7 +95,8 @@ impl StoredKind {
     pub fn command(self) -> &'static str {
         match self {
             Self::Config => "muster configs",
-            Self::Secret => "muster secret",
+            Self::Secret | Self::Variable => "muster secret",
+            Self::Token => "muster token",
             Self::Login => "muster registry",
             Self::Image => "muster pull",
             Self::Backup => "muster backup",
@@ -108,7 +115,9 @@ impl StoredKind {
         match self {
             Self::Config => 1000,
             Self::Secret => 500,
-            Self::Login
+            Self::Variable
+            | Self::Token
+            | Self::Login
             | Self::Image
             | Self::Backup
             | Self::Ingress
@@ -153,6 +162,7 @@ impl StoredName {
         let (more, max) = match self.kind {
             StoredKind::Config
             | StoredKind::Secret
+            | StoredKind::Token
             | StoredKind::Image
             | StoredKind::Backup
             | StoredKind::Ingress
@@ -163,6 +173,11 @@ impl StoredName {
             | StoredKind::Git
             | StoredKind::Dashboard => (&b"-_."[..], NAME_MAX),
             StoredKind::Address => return self.name.parse::<std::net::IpAddr>().is_ok(),
+            StoredKind::Variable => {
+                let (project, name) = self.as_variable();
+                let fits = self.name.len() <= REGISTRY_MAX;
+                return fits && is_variable_name(name) && project.is_none_or(|app| app.is_valid());
+            }
             StoredKind::Login => (&b"-_.:"[..], REGISTRY_MAX),
             StoredKind::Certificate => {
                 bytes = bytes.strip_prefix(b"*.").unwrap_or(bytes);
@@ -182,11 +197,16 @@ impl fmt::Display for StoredName {
         match self.kind {
             StoredKind::Config
             | StoredKind::Secret
+            | StoredKind::Token
             | StoredKind::Channel
             | StoredKind::Alert
             | StoredKind::Project => {
                 write!(f, "{} `{}`", self.kind, self.name)
             }
+            StoredKind::Variable => match self.as_variable() {
+                (Some(project), name) => write!(f, "variable `{name}` of project `{project}`"),
+                (None, name) => write!(f, "variable `{name}`"),
+            },
             StoredKind::Address => write!(f, "floating address `{}`", self.name),
             StoredKind::Sink => write!(f, "log sink `{}`", self.name),
             StoredKind::Git => write!(f, "Git source of `{}`", self.name),
@@ -232,6 +252,8 @@ impl TryFrom<String> for PieceKey {
         let kind = match kind {
             Some("config") => StoredKind::Config,
             Some("secret") => StoredKind::Secret,
+            Some("variable") => StoredKind::Variable,
+            Some("token") => StoredKind::Token,
             Some("login") => StoredKind::Login,
             Some("image") => StoredKind::Image,
             Some("backup") => StoredKind::Backup,

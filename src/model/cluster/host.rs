@@ -84,6 +84,9 @@ pub struct HostFacts {
     /// Whether it fills in templates such as `{{.Task.Slot}}`. Older agents use the text as it is.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub templates: bool,
+    /// Whether it fills in [secret variables](crate::SecretVariables). Older agents pass the references on.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub secret_variables: bool,
     /// Whether it can keep standby copies of volumes (`x-standby`), and continue from them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub standbys: bool,
@@ -204,6 +207,7 @@ impl HostFacts {
             holds: true,
             runs_extras: true,
             templates: true,
+            secret_variables: true,
             standbys: true,
             completes_moves: true,
             sets_aside: true,

@@ -7,8 +7,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    DeviceRequest, Hooks, LanAttachment, NetworkName, StandbyRules, StoredKind, StoredName,
-    Templates, Tuning, VolumeRules, clean_path,
+    DeviceRequest, Hooks, LanAttachment, NetworkName, SecretVariables, StandbyRules, StoredKind,
+    StoredName, Templates, Tuning, VolumeRules, clean_path,
 };
 
 /// A named volume of an app.
@@ -181,6 +181,9 @@ pub struct ContainerSpec {
     /// Its interfaces on the LAN, by network.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub lans: BTreeMap<NetworkName, LanAttachment>,
+    /// The values of the secret variables that it refers to.
+    #[serde(default, skip_serializing_if = "SecretVariables::is_empty")]
+    pub secret_variables: SecretVariables,
 }
 
 impl ContainerSpec {

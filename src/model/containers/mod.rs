@@ -10,5 +10,6 @@ pub(crate) mod hooks;
 pub(crate) mod lan;
 pub(crate) mod observed;
 pub(crate) mod reload;
+pub(crate) mod secret_variables;
 pub(crate) mod tuning;
 pub(crate) mod usage;

@@ -84,6 +84,8 @@ fn in_container(revision: &Revision, container: &ContainerSpec) -> Vec<String> {
         stdin_once: _,
         expose: _,
         templates: _,
+        // Checked when their values are added.
+        secret_variables: _,
     } = container;
     let options = security_opt.iter().filter(|one| !SAFE_OPTIONS.contains(&one.as_str()));
     let priorities = ulimits.keys().filter(|name| PRIORITY_ULIMITS.contains(&name.as_str()));

@@ -8,6 +8,7 @@ use axum::response::Response;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::stored::{secret_sources, visible_variables};
 use crate::handler::RequestContext;
 use crate::handler::bodies::with_body;
 use crate::{
@@ -118,11 +119,14 @@ struct Draft {
 
 impl AppAction {
     /// Builds the revision. Changes nothing.
-    async fn draft(self, backend: &dyn Backend, app: &AppName) -> Result<Draft, ApiError> {
+    async fn draft(self, cx: &RequestContext, app: &AppName) -> Result<Draft, ApiError> {
+        let backend: &dyn Backend = &*cx.backend;
         let mut restarts = Vec::new();
         let request = match self {
             Self::Deploy { compose, env } => {
-                let (problems, revision) = editor::translate(app, compose, env).await?;
+                let variables = visible_variables(&cx.permissions, backend.variables().await?);
+                let secrets = secret_sources(variables);
+                let (problems, revision) = editor::translate(app, compose, env, secrets).await?;
                 let request = revision.map(|revision| request(revision, None, "up").retrying());
                 return Ok(Draft { problems, request, restarts });
             }
@@ -180,7 +184,7 @@ fn request(revision: Revision, base: Option<&SealedRevision>, command: &str) -> 
 
 async fn preview(cx: RequestContext, Path(app): Path<String>, body: Body) -> Response {
     with_body(body, async |action: AppAction| {
-        let draft = action.draft(&*cx.backend, &AppName::new(app)).await?;
+        let draft = action.draft(&cx, &AppName::new(app)).await?;
         let Draft { problems, request, restarts } = draft;
         let Some(SubmitRequest { revision, retry, .. }) = request else {
             return Ok(ActionPreview { problems, plan: None });
@@ -196,7 +200,7 @@ async fn preview(cx: RequestContext, Path(app): Path<String>, body: Body) -> Res
 async fn apply(cx: RequestContext, Path(app): Path<String>, body: Body) -> Response {
     with_body(body, async |ApplyAction { action, expected }| {
         let app = AppName::new(app);
-        let request = action.draft(&*cx.backend, &app).await?.into_request()?;
+        let request = action.draft(&cx, &app).await?.into_request()?;
         cx.permissions.require_submit(&request.revision)?;
         // A submit without `expected` replaces any revision, but this plan was for a new app.
         let exists =

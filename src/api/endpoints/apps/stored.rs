@@ -12,6 +12,7 @@ use crate::client::{CLUSTER_TIMEOUT, LOCAL_TIMEOUT};
 use crate::handler::RequestContext;
 use crate::handler::bodies::json;
 use crate::{Permissions, Principal};
+use muster_compose::secrets::SecretSources;
 use muster_model::{AppName, Role, StoredKind, StoredName};
 
 endpoints! {
@@ -23,6 +24,12 @@ endpoints! {
             /// that have a login.
             GET "/v1/stored", Look, timeout: LOCAL_TIMEOUT, query: "?all=true", handler: stored,
                 request: [Query(StoredQuery)];
+        }
+        /// Returns all stored variables, without their values.
+        fn variables() -> Vec<VariableView>, unsupported: "store variables" {
+            /// Returns the stored variables that the client can use, without their values. They are stored and removed
+            /// like secrets, with the kind `variable` and the name `NAME` or `PROJECT.NAME`.
+            GET "/v1/stored/variables", Any, timeout: LOCAL_TIMEOUT, handler: variables;
         }
         /// Returns the content of a config.
         fn config_content(name: &str) -> ConfigContent {
@@ -55,6 +62,38 @@ pub struct StoredView {
     pub labels: BTreeMap<String, String>,
     /// Apps that use it.
     pub apps: Vec<AppName>,
+}
+
+/// A secret for interpolation, without its value.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct VariableView {
+    /// Name in Compose files.
+    pub name: String,
+    /// The only project that can use it; `None` for a variable of the cluster.
+    pub project: Option<AppName>,
+    /// Time of the last change of the value in seconds since 1970.
+    pub updated: u64,
+    /// Apps that use it.
+    pub apps: Vec<AppName>,
+    /// Those of them that run with another value.
+    pub outdated: Vec<AppName>,
+    /// Whether the client can only use it in `apps`. Members keep a variable of the cluster, but cannot add one.
+    pub restricted: bool,
+}
+
+/// Returns the names that Compose files can interpolate.
+pub fn secret_sources(variables: Vec<VariableView>) -> SecretSources {
+    let mut sources = SecretSources::default();
+    for VariableView { name, project, apps, restricted, .. } in variables {
+        if project.is_none() && !restricted {
+            sources.of_cluster.insert(name);
+            continue;
+        }
+        for project in project.map_or(apps, |project| vec![project]) {
+            sources.of_projects.entry(project.to_string()).or_default().insert(name.clone());
+        }
+    }
+    sources
 }
 
 /// Request of `create` and `rotate`.
@@ -114,6 +153,24 @@ async fn stored(cx: RequestContext, Query(which): Query<StoredQuery>) -> Respons
         stored.iter_mut().for_each(|file| redact_stored(&cx.permissions, file));
         stored
     }))
+}
+
+async fn variables(cx: RequestContext) -> Response {
+    json(cx.backend.variables().await.map(|all| visible_variables(&cx.permissions, all)))
+}
+
+/// Members only learn of the variables of their projects, and of those that their apps use.
+pub(crate) fn visible_variables(me: &Permissions, mut all: Vec<VariableView>) -> Vec<VariableView> {
+    all.retain_mut(|variable| {
+        variable.apps.retain(|app| me.sees(app));
+        variable.outdated.retain(|app| me.sees(app));
+        variable.restricted = me.is_member() && variable.project.is_none();
+        match &variable.project {
+            Some(project) => me.sees(project),
+            None => !variable.restricted || !variable.apps.is_empty(),
+        }
+    });
+    all
 }
 
 #[derive(Deserialize, JsonSchema)]

@@ -43,7 +43,7 @@ async fn execute(job: CheckoutJob, context: &Context) -> Result<CheckoutResult, 
     }
     let client = context.client();
     // Warnings go to standard error, where the agent collects them.
-    let mut wanted = DesiredApp::load(Selection::default(), project(&job)?, "up", context)?;
+    let mut wanted = DesiredApp::load(Selection::default(), project(&job)?, "up", context).await?;
     check_mounts(&wanted.translation.revision, &job.root)?;
     if job.jail.is_some() {
         check_builds(&wanted.translation.builds)?;
@@ -79,7 +79,7 @@ fn enter_jail(jail: &Path) -> Result<(), CliError> {
 
 /// Returns an empty plan with the name of the Compose project.
 fn empty_plan(job: &CheckoutJob) -> Result<CheckoutResult, CliError> {
-    let app = AppName::new(load::load(&project(job)?, &[], None)?.project.name);
+    let app = load::project_name(&project(job)?)?;
     let plan = GitPlan { app, from: None, changes: Vec::new(), more_changes: 0, notes: Vec::new() };
     Ok(CheckoutResult { plan, submitted: None })
 }
@@ -118,7 +118,11 @@ fn project(job: &CheckoutJob) -> Result<ProjectArgs, CliError> {
         profiles,
         env_files: env_files.into_iter().map(PathBuf::from).collect(),
         folder: Some(folder),
-        checkout: Some(CheckoutArgs { root: job.root.clone(), variables }),
+        checkout: Some(CheckoutArgs {
+            root: job.root.clone(),
+            variables,
+            age_keys: job.age_keys.clone(),
+        }),
     };
     Ok(ProjectArgs { files, rest })
 }

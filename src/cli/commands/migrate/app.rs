@@ -120,7 +120,8 @@ impl Source for App<'_> {
     async fn publish(&self, image: &BuiltImage) -> Result<()> {
         let (context, client) = (&self.context, self.context.client());
         let mut translation =
-            DesiredApp::load(Selection::default(), self.args.clone(), "migrate", context)?
+            DesiredApp::load(Selection::default(), self.args.clone(), "migrate", context)
+                .await?
                 .translation;
         build_images(context, &client, &mut translation, Mode::Missing).await?;
         let built = translation.revision.deployment(&ServiceName::new(&image.service));

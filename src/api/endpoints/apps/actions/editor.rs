@@ -7,6 +7,7 @@ use tokio::sync::Semaphore;
 
 use super::{FileProblem, ProblemSeverity};
 use crate::ApiError;
+use muster_compose::secrets::SecretSources;
 use muster_compose::{Diagnostic, LoadOptions, Loaded, Location, Severity};
 use muster_model::{AppName, HostId, MountSource, Revision, WallSeconds, is_within};
 use muster_translate::{LocationIndex, Note, Translation, Verdict};
@@ -27,6 +28,7 @@ pub(super) async fn translate(
     app: &AppName,
     compose: String,
     env: String,
+    secrets: SecretSources,
 ) -> Result<CheckResult, ApiError> {
     if compose.len() + env.len() > TEXT_MAX {
         return Err(ApiError::user("the Compose file and its variables are larger than 1 MiB")
@@ -35,13 +37,13 @@ pub(super) async fn translate(
     let (app, permit) = (app.clone(), TRANSLATION_LOCK.acquire().await);
     let work = move || {
         let _turn = permit;
-        check(&app, compose, &env)
+        check(&app, compose, &env, &secrets)
     };
     let checked = tokio::task::spawn_blocking(work).await;
     checked.map_err(|error| ApiError::cluster(format!("bug: cannot load the file: {error}")))
 }
 
-fn check(app: &AppName, text: String, env: &str) -> CheckResult {
+fn check(app: &AppName, text: String, env: &str, secrets: &SecretSources) -> CheckResult {
     let environment = match muster_compose::read_variables(env, &|_| None) {
         Ok(variables) => variables,
         Err(reason) => {
@@ -57,7 +59,8 @@ fn check(app: &AppName, text: String, env: &str) -> CheckResult {
         stdin: Some(text.into_bytes()),
         ..LoadOptions::default()
     };
-    let (mut problems, revision) = match muster_compose::load_sealed(&options) {
+    let (mut problems, revision) = match muster_compose::load_sealed_with_secrets(&options, secrets)
+    {
         Ok(loaded) => translate_loaded(&loaded),
         Err(failed) => (failed.diagnostics.iter().map(from_diagnostic).collect(), None),
     };

@@ -1,0 +1,79 @@
+//! SOPS 3.13 wrote the files in `fixtures/` from `plain.env`:
+//!
+//! | file | options of `sops encrypt` |
+//! |---|---|
+//! | `dotenv.env` | two recipients |
+//! | `partial.env` | `--mac-only-encrypted --encrypted-regex 'PASSWORD\|DOLLAR'` |
+//! | `binary.enc` | `--input-type binary --output-type binary`, the default for unknown extensions |
+//! | `other.yaml` | `--output-type yaml` |
+//! | `groups.env` | two `key_groups` |
+
+use super::*;
+
+const KEY: &str = include_str!("fixtures/key.txt");
+const PLAIN: &str = include_str!("fixtures/plain.env");
+const DOTENV: &str = include_str!("fixtures/dotenv.env");
+const PARTIAL: &str = include_str!("fixtures/partial.env");
+const BINARY: &str = include_str!("fixtures/binary.enc");
+
+fn decrypt_with(text: &str, key: &str) -> Result<String, SopsError> {
+    EncryptedFile::parse(text)?.expect("it is encrypted").decrypt(&Keys::from_text(key.to_owned()))
+}
+
+fn entries(text: &str) -> Vec<&str> {
+    text.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).collect()
+}
+
+fn line_of<'t>(text: &'t str, start: &str) -> &'t str {
+    text.lines().find(|line| line.starts_with(start)).unwrap()
+}
+
+#[test]
+fn files_of_the_real_sops_decrypt() {
+    for text in [DOTENV, PARTIAL, BINARY] {
+        for text in [text.to_owned(), text.replace('\n', "\r\n")] {
+            assert_eq!(entries(&decrypt_with(&text, KEY).unwrap()), entries(PLAIN), "{text}");
+        }
+    }
+}
+
+#[test]
+fn plain_file_is_not_encrypted() {
+    for text in [PLAIN, "sops_version=3\n", "# ENC[AES256_GCM,…] is a value of SOPS\nA=1\n"] {
+        assert!(EncryptedFile::parse(text).unwrap().is_none(), "{text}");
+    }
+}
+
+#[test]
+fn changes_without_sops_are_detected() {
+    let (password, dollar) = (line_of(DOTENV, "DB_PASSWORD"), line_of(DOTENV, "DOLLAR"));
+    for (text, part) in [
+        (DOTENV.replace("=1.2", "=1.3"), "the MAC"),
+        (DOTENV.replace(password, ""), "the MAC"),
+        (DOTENV.replace(password, "DB_PASSWORD=guess"), "the MAC"),
+        (format!("NEW=1\n{DOTENV}"), "the MAC"),
+        (format!("{dollar}\n{}", DOTENV.replace(dollar, "")), "the MAC"),
+        (format!("{DOTENV}sops_mac_only_encrypted=true\n"), "the MAC"),
+        (DOTENV.replace("lastmodified=2", "lastmodified=1"), "the MAC"),
+        (PARTIAL.replace(line_of(PARTIAL, "DOLLAR"), ""), "the MAC"),
+        (DOTENV.replace("DB_PASSWORD=", "OTHER="), "the value of `OTHER`"),
+        (DOTENV.replace(line_of(DOTENV, "sops_mac"), ""), "its metadata"),
+        (password.to_owned(), "its metadata"),
+        (BINARY[..BINARY.len() / 2].to_owned(), "its JSON"),
+    ] {
+        let error = decrypt_with(&text, KEY).unwrap_err();
+        assert!(error.to_string().starts_with(part) && !error.lacks_key(), "{error}: {text}");
+    }
+    assert!(decrypt_with(&PARTIAL.replace("=1.2", "=1.3"), KEY).is_ok(), "its MAC leaves that out");
+}
+
+#[test]
+fn unsupported_files_and_missing_keys_name_the_cause() {
+    let other = decrypt_with(include_str!("fixtures/other.yaml"), KEY);
+    assert_eq!(other, Err(SopsError::OtherFormat));
+    assert_eq!(decrypt_with(include_str!("fixtures/groups.env"), KEY), Err(SopsError::OtherKeys));
+    let error = decrypt_with(DOTENV, "").unwrap_err().to_string();
+    assert!(error.starts_with("found no age key for `age1") && error.contains("` or `age1"));
+    let error = decrypt_with(DOTENV, "AGE-SECRET-KEY-1TYPO").unwrap_err().to_string();
+    assert!(error.contains("`SOPS_AGE_KEY`") && !error.contains("TYPO"), "{error}");
+}
