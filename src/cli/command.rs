@@ -122,7 +122,7 @@ pub(super) async fn dispatch(
         Command::Init(args) => init::run(args, context).await,
         Command::Join(args) => join::run(args, context).await,
         Command::Leave(args) => leave::run(args, context).await,
-        Command::Token(args) => token::run(args, context).await,
+        Command::Token(args) => token::run(args, project, context).await,
         Command::Nodes(args) => nodes::run(args, context).await,
         Command::Node(args) => node::run(args, context).await,
         Command::Host(args) => host::run(args, context).await,

@@ -49,6 +49,12 @@ pub fn check_executable(program: &str) -> Result<(), String> {
 /// A value to remove from output; empty if there is none.
 pub struct Secret(pub String);
 
+impl std::fmt::Debug for Secret {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Secret")
+    }
+}
+
 impl Secret {
     /// Returns the output without the secret. Applied before the output is truncated or logged.
     pub fn redact(&self, ended: ProgramOutput) -> ProgramOutput {

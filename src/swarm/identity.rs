@@ -25,11 +25,13 @@ use muster_model::{HostId, WallSeconds, sha256_hex};
 mod authority;
 mod backup;
 mod credentials;
+mod deploy_token;
 mod file;
 mod rotation;
 
 pub(super) use self::backup::FormerHost;
 pub use self::backup::SavedKeys;
+pub use self::deploy_token::DeployToken;
 pub use self::rotation::Succession;
 use authority::{Authority, BACKDATE_PERIOD, PublicKey, Subject};
 pub use credentials::{Credentials, Grant};

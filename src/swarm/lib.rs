@@ -57,7 +57,9 @@ pub use audit::{Actor, Audit, Entry, Mutation, VerifiedLog};
 pub use clock::WallClock;
 pub use codes::MESSAGE_MAX;
 pub use deprecated::*;
-pub use identity::{Credentials, Grant, Identity, IdentityError, SavedKeys, Succession};
+pub use identity::{
+    Credentials, DeployToken, Grant, Identity, IdentityError, SavedKeys, Succession,
+};
 pub use incoming::{Caller, Incoming};
 pub use join::{Enrolled, JoinError, JoinHello, JoinParams, JoinRefused, Joined, enrol, join};
 pub use key_files::write_private;

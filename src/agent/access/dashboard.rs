@@ -71,6 +71,7 @@ impl Dashboard for Agent {
         request: LinkRequest,
     ) -> Result<Link, ApiError> {
         let cluster = self.cluster()?;
+        super::tokens::deploy::refuse(&cluster, principal).await?;
         let result = links::create(self, &cluster, principal, request).await;
         let what = "dashboard link".to_owned();
         match &result {

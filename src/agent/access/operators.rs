@@ -72,7 +72,7 @@ pub(crate) fn check_name(name: &str) -> Result<(), ApiError> {
 }
 
 /// Returns the operator with this name.
-fn find_by_name(core: &Core, name: &str) -> Option<HostId> {
+pub(super) fn find_by_name(core: &Core, name: &str) -> Option<HostId> {
     let operators = core.state().operators();
     operators.iter().find(|(_, (_, operator))| operator.name == name).map(|(id, _)| (*id).clone())
 }
@@ -84,7 +84,7 @@ fn name_taken(name: &str, id: &HostId) -> ApiError {
 }
 
 /// Returns the members' addresses, live ones first.
-fn members(core: &Core) -> Vec<(HostId, SocketAddr)> {
+pub(super) fn members(core: &Core) -> Vec<(HostId, SocketAddr)> {
     let membership = core.membership();
     let mut others: Vec<(Liveness, HostId)> =
         membership.members().iter().map(|(id, member)| (member.liveness, id.clone())).collect();
@@ -180,6 +180,7 @@ impl Agent {
         self.revoke_roles(cluster, &name).await?;
         end_sessions(self, cluster, &name).await?;
         let (stored, alive) = self.revoke_key(cluster, id.clone()).await?;
+        tokens::deploy::forget(self, cluster, &id).await?;
         tracing::warn!(%id, name, "removed an operator from the cluster");
         Ok(OperatorRemoved { id, name, stored, alive })
     }
@@ -199,6 +200,7 @@ impl Agent {
         if !request.certificate {
             return Ok(Renewal { grant: None, members });
         }
+        tokens::deploy::refuse(cluster, &Principal::Operator(caller.clone())).await?;
         let Caller { id: _, public_key, name, role, address: _ } = caller;
         let (identity, now) = (cluster.transport.identity(), cluster.core.now().wall);
         let grant = identity.grant(*public_key, name, *role, now);

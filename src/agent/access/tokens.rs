@@ -1,6 +1,8 @@
 //! Creates, lists and revokes join tokens and invitations, and checks them when they are used. Only the host that
-//! issued a token stores it. `validity` decides whether its creator still has access.
+//! issued a token stores it. `validity` decides whether its creator still has access. `deploy` has the tokens for
+//! CI jobs, which all hosts accept.
 
+pub(crate) mod deploy;
 pub(crate) mod validity;
 
 use std::time::Duration;
@@ -14,7 +16,8 @@ use crate::rpc::calls;
 use crate::rpc::client::{RPC_TIMEOUT, RpcError, live_members};
 use crate::rpc::peer_call::PeerCall;
 use muster_api::{
-    ApiError, ClusterTokens, ErrorKind, IssuedTokens, Principal, TokenKind, TokenView,
+    ApiError, ClusterTokens, DeployTokenRequest, ErrorKind, IssuedDeployToken, IssuedTokens,
+    Principal, TokenKind, TokenView,
 };
 use muster_logic::core::Core;
 use muster_model::HostId;
@@ -31,11 +34,31 @@ impl IssuedTokens for Agent {
     async fn tokens(&self) -> Result<ClusterTokens, ApiError> {
         let cluster = self.cluster()?;
         cluster.await_members().await;
-        self.collect_tokens(&cluster, list_local(&cluster), &calls::Tokens).await
+        let mut all = self.collect_tokens(&cluster, list_local(&cluster), &calls::Tokens).await?;
+        all.tokens.extend(cluster.core.query(deploy::views).await?);
+        Ok(all)
+    }
+
+    async fn create_deploy_token(
+        &self,
+        principal: &Principal,
+        request: DeployTokenRequest,
+    ) -> Result<IssuedDeployToken, ApiError> {
+        let what = format!("token create {} for project {}", request.name, request.app);
+        let result = deploy::create(self, &*self.cluster()?, principal, request).await;
+        self.audited(principal, what, result).await
     }
 
     async fn remove_token(&self, principal: &Principal, id: &str) -> Result<TokenView, ApiError> {
         let cluster = self.cluster()?;
+        let mut deploy_tokens = cluster.core.query(deploy::views).await?.into_iter();
+        if let Some(token) = deploy_tokens.find(|it| it.id == id || it.name.as_deref() == Some(id))
+        {
+            return self
+                .handle_remove_operator(&cluster, principal, &token.id)
+                .await
+                .map(|_| token);
+        }
         // Checked first, so that a secret that was sent by mistake stays out of the audit log.
         if !Token::is_id(id) {
             return Err(ApiError::user("invalid token id")
@@ -205,5 +228,5 @@ fn view(token: IssuedToken, host: &str) -> TokenView {
         Purpose::Operator(person) => (TokenKind::Person, Some(person.name), Some(person.role)),
     };
     let (expires, host) = (expires.0, host.to_owned());
-    TokenView { id, kind, name, role, uses_left, expires, created_by, host }
+    TokenView { id, kind, name, role, project: None, uses_left, expires, created_by, host }
 }

@@ -33,6 +33,7 @@ const PERMISSIONS: &[(&str, u8)] = &[
     ("/v1/restore", SOCKET),
     ("/v1/tokens", WRITERS),
     ("/v1/tokens/all", ALL),
+    ("/v1/tokens/deploy", WRITERS),
     ("/v1/tokens/remove", WRITERS),
     ("/v1/operators", ALL),
     ("/v1/operators/create", WRITERS),

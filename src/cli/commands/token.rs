@@ -2,15 +2,21 @@
 
 use std::time::Duration;
 
+use crate::args::ProjectArgs;
+use crate::connection::remote::TOKEN_VARIABLE;
 use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::reconnect::warn_unresponsive;
 use crate::ui::show;
 use crate::ui::show::Column;
 use crate::{Context, args};
-use muster_api::{RemoveToken, TokenRequest, TokenView};
-use muster_swarm::{Token, TokenError};
+use muster_api::{DeployTokenRequest, RemoveToken, TokenRequest, TokenView};
+use muster_model::AppName;
+use muster_swarm::{DeployToken, Token, TokenError};
 
-/// Create tokens for new hosts; list and revoke tokens and invitations
+const HOST_TTL: Duration = Duration::from_secs(15 * 60);
+const DEPLOY_TTL: Duration = Duration::from_secs(365 * 24 * 3600);
+
+/// Create tokens for new hosts and CI jobs; list and revoke tokens and invitations
 #[derive(Debug, clap::Args)]
 pub(crate) struct TokenArgs {
     #[command(subcommand)]
@@ -19,32 +25,52 @@ pub(crate) struct TokenArgs {
 
 #[derive(Debug, clap::Subcommand)]
 enum TokenCommand {
-    /// Print a token for a new host
+    /// Print a token for a new host, or with `-p` for a CI job
+    ///
+    /// With a deploy token in `MUSTER_DEPLOY_TOKEN`, commands have the role `deployer` in that project,
+    /// and need no context.
     Create {
+        /// Create a deploy token for this project
+        #[arg(short = 'p', long, value_name = "NAME", conflicts_with = "reusable")]
+        project_name: Option<String>,
+        /// Name of the deploy token in the history and the audit log [default: PROJECT-ci]
+        #[arg(long, value_name = "NAME", requires = "project_name")]
+        name: Option<String>,
         /// Number of hosts that can join with it
         #[arg(long, value_name = "N", default_value_t = 1,
               value_parser = clap::value_parser!(u32).range(1..=1000))]
         reusable: u32,
-        /// How long it is valid
-        #[arg(long, value_name = "TIME", default_value = "15m", value_parser = args::duration)]
-        ttl: Duration,
+        /// How long it is valid [default: 15m, or 365d for a deploy token]
+        #[arg(long, value_name = "TIME", value_parser = args::duration)]
+        ttl: Option<Duration>,
     },
-    /// List the tokens for hosts and the invitations for people that can still be used
+    /// List the tokens for hosts, the invitations for people, and the deploy tokens
     ///
     /// It asks all hosts, and never shows a secret.
     Ls,
     /// Revoke a token or an invitation
     ///
-    /// Hosts and people that have already used it keep their access.
+    /// Hosts and people that have already used it keep their access. A deploy token stops working on all
+    /// hosts.
     Rm {
-        /// An id from `muster token ls`, or the token itself
+        /// An id from `muster token ls`, the name of a deploy token, or the token itself
         token: String,
     },
 }
 
-pub(crate) async fn run(args: TokenArgs, context: &Context) -> CliResult {
+pub(crate) async fn run(args: TokenArgs, global: ProjectArgs, context: &Context) -> CliResult {
     match args.command {
-        TokenCommand::Create { reusable, ttl } => create(reusable, ttl, context).await,
+        TokenCommand::Create { project_name: Some(app), name, ttl, reusable: _ } => {
+            create_for_ci(AppName::new(app), name, ttl.unwrap_or(DEPLOY_TTL), context).await
+        }
+        TokenCommand::Create { project_name: None, name: _, ttl, reusable } => {
+            if global.rest.project_name.is_some() {
+                context
+                    .printer
+                    .warn("this token admits a host; for a deploy token, put `-p` after `create`");
+            }
+            create(reusable, ttl.unwrap_or(HOST_TTL), context).await
+        }
         TokenCommand::Ls => list(context).await,
         TokenCommand::Rm { token } => remove(token, context).await,
     }
@@ -71,6 +97,28 @@ async fn create(uses: u32, ttl: Duration, context: &Context) -> CliResult {
     Ok(Outcome::Done)
 }
 
+async fn create_for_ci(
+    app: AppName,
+    name: Option<String>,
+    ttl: Duration,
+    context: &Context,
+) -> CliResult {
+    context.set_interrupt_hint("it may have been created; check with `muster token ls`");
+    let name = name.unwrap_or_else(|| format!("{app}-ci"));
+    let request = DeployTokenRequest { app, name, ttl_seconds: ttl.as_secs() };
+    let issued = context.client().create_deploy_token(&request).await?;
+    if context.json {
+        return context.finish_with_json(&issued);
+    }
+    context.printer.data(&issued.token)?;
+    let (app, name, expires) = (request.app, request.name, show::time(issued.expires));
+    context.printer.say(&format!(
+        "can deploy project `{app}` until {expires}; set it as `{TOKEN_VARIABLE}` in the CI job, and \
+         revoke it with `muster token rm {name}`"
+    ));
+    Ok(Outcome::Done)
+}
+
 async fn list(context: &Context) -> CliResult {
     let all = context.client().tokens().await?;
     let columns = ["ID", "FOR", "EXPIRES", "CREATED BY", "HOST"].map(Column::new);
@@ -80,9 +128,10 @@ async fn list(context: &Context) -> CliResult {
 }
 
 fn row(token: &TokenView) -> Vec<String> {
-    let admits = match (&token.name, token.role) {
-        (Some(name), Some(role)) => format!("{name} ({role})"),
-        (_, _) => show::count(token.uses_left as usize, "host"),
+    let admits = match (&token.name, token.role, &token.project) {
+        (Some(name), _, Some(project)) => format!("{name} (deploys {project})"),
+        (Some(name), Some(role), None) => format!("{name} ({role})"),
+        (_, _, _) => show::count(token.uses_left as usize, "host"),
     };
     let (expires, created_by) = (show::time(token.expires), show::or_dash(&token.created_by));
     vec![token.id.clone(), admits, expires, created_by, token.host.clone()]
@@ -91,14 +140,20 @@ fn row(token: &TokenView) -> Vec<String> {
 async fn remove(token: String, context: &Context) -> CliResult {
     let id = match token.parse::<Token>() {
         Ok(token) => token.id(),
+        Err(TokenError::NotAToken) if DeployToken::is_one(&token) => {
+            let damaged = CliError::user("the deploy token is damaged")
+                .hint("use its id from `muster token ls`");
+            DeployToken::parse(&token).ok_or(damaged)?.credentials.id().to_string()
+        }
         Err(TokenError::NotAToken) => token,
         Err(error) => return Err(CliError::user(error.to_string()).hint(error.hint())),
     };
     context.set_interrupt_hint("it may have been revoked; check with `muster token ls`");
     let removed = context.client().remove_token(&RemoveToken { id }).await?;
     context.print_if_json(&removed)?;
-    let TokenView { id, name, host, .. } = removed;
+    let TokenView { id, name, project, host, .. } = removed;
     context.printer.say(&match name {
+        Some(name) if project.is_some() => format!("revoked deploy token `{name}`"),
         Some(name) => format!("revoked invitation `{id}` for `{name}` on host `{host}`"),
         None => format!("revoked token `{id}` on host `{host}`"),
     });

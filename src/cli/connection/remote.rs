@@ -1,4 +1,4 @@
-//! Connects to a remote cluster through a context, and selects the context.
+//! Connects to a remote cluster through a context or a deploy token, and selects the context.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -13,9 +13,13 @@ use muster_api::RenewRequest;
 use muster_api::client::{Client, ClientError, Connect, Duplex};
 use muster_model::HostId;
 use muster_runtime::config::DEFAULT_SOCKET;
+use muster_runtime::subprocess::Secret;
 use muster_runtime::telemetry::chain;
-use muster_swarm::{Remote, RemoteError};
+use muster_swarm::{DeployToken, Remote, RemoteError};
 
+/// The variable with a deploy token.
+pub(crate) const TOKEN_VARIABLE: &str = "MUSTER_DEPLOY_TOKEN";
+const NEW_TOKEN_HINT: &str = "ask an operator for a new one from `muster token create -p PROJECT`";
 /// Age at which the list of members is updated.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(3600);
 /// Maximum time that a finished command waits for the update.
@@ -71,10 +75,16 @@ impl AgentTarget {
 pub(crate) fn select_agent(
     options: ConnectionOptions,
 ) -> Result<(PathBuf, Option<Arc<RemoteCluster>>), CliError> {
-    let contexts = ContextStore::for_user();
-    let in_use = contexts.as_ref().map_or(Ok(None), ContextStore::current)?;
     let environment = ConnectionOptions::from_env();
     let socket = environment.socket.clone().unwrap_or_else(|| DEFAULT_SOCKET.into());
+    // Even an empty token counts. A CI job whose secret is missing must not deploy somewhere else.
+    if let Some(token) = std::env::var_os(TOKEN_VARIABLE)
+        && AgentTarget::resolve(options.clone(), environment.clone(), None).is_none()
+    {
+        return Ok((socket, Some(RemoteCluster::with_token(token.to_string_lossy().into_owned()))));
+    }
+    let contexts = ContextStore::for_user();
+    let in_use = contexts.as_ref().map_or(Ok(None), ContextStore::current)?;
     Ok(match AgentTarget::resolve(options, environment, in_use) {
         None => (socket, None),
         Some(AgentTarget::Socket(socket)) => (socket, None),
@@ -87,13 +97,23 @@ pub(crate) fn select_agent(
 pub(crate) struct RemoteCluster {
     contexts: Option<ContextStore>,
     name: String,
+    /// Replaces the stored context.
+    token: Option<Secret>,
     stored: OnceLock<StoredContext>,
     remote: Mutex<Option<Remote>>,
 }
 
 impl RemoteCluster {
     pub(crate) fn new(contexts: Option<ContextStore>, name: String) -> Arc<Self> {
-        Arc::new(Self { contexts, name, stored: OnceLock::new(), remote: Mutex::new(None) })
+        Self::open(contexts, name, None)
+    }
+
+    fn with_token(token: String) -> Arc<Self> {
+        Self::open(None, TOKEN_VARIABLE.to_owned(), Some(Secret(token)))
+    }
+
+    fn open(contexts: Option<ContextStore>, name: String, token: Option<Secret>) -> Arc<Self> {
+        Arc::new(Self { contexts, name, token, stored: OnceLock::new(), remote: Mutex::new(None) })
     }
 
     /// Returns the name of the context.
@@ -138,7 +158,10 @@ impl RemoteCluster {
         if let Some(kept) = self.stored.get() {
             return Ok(kept);
         }
-        let kept = self.contexts()?.read(&self.name)?;
+        let kept = match &self.token {
+            Some(Secret(token)) => parse_token(token)?,
+            None => self.contexts()?.read(&self.name)?,
+        };
         Ok(self.stored.get_or_init(|| kept))
     }
 
@@ -154,6 +177,18 @@ impl RemoteCluster {
              context rm {name}` and `muster context add {name} TOKEN`"
         );
         let (hint, is_ours) = match error {
+            RemoteError::Unreachable(_) if self.token.is_some() => {
+                let message =
+                    "check that the UDP port is open; if all hosts have moved, create a new token";
+                (Some(message.to_owned()), false)
+            }
+            RemoteError::Expired | RemoteError::Removed if self.token.is_some() => {
+                let is_expired = matches!(error, RemoteError::Expired);
+                let detail =
+                    format!("the token {}", if is_expired { "has expired" } else { "was revoked" });
+                let hint = Some(NEW_TOKEN_HINT.to_owned());
+                return ClientError::Away { way: self.describe(), detail, hint, is_ours: true };
+            }
             RemoteError::Unreachable(_) => {
                 let message = format!(
                     "check that agents are running there, and that the UDP port is open; list the \
@@ -179,7 +214,7 @@ impl RemoteCluster {
     }
 
     fn describe(&self) -> String {
-        format!("context `{}`", self.name)
+        format!("{}`{}`", if self.token.is_some() { "" } else { "context " }, self.name)
     }
 
     /// Updates the certificate and the list of members if they are due and a member has responded.
@@ -190,7 +225,9 @@ impl RemoteCluster {
 
     /// The same with another maximum age of the list.
     pub(crate) async fn refresh_after(self: &Arc<Self>, age: Duration) -> Result<(), CliError> {
-        let Some(remote) = self.remote().clone() else { return Ok(()) };
+        let Some(remote) = self.remote().clone().filter(|_| self.token.is_none()) else {
+            return Ok(());
+        };
         let kept = self.stored()?;
         let now = args::now();
         let certificate =
@@ -212,6 +249,23 @@ impl RemoteCluster {
         };
         self.contexts()?.write(&self.name, &StoredContext::new(credentials, renewal.members, now.0))
     }
+}
+
+fn parse_token(text: &str) -> Result<StoredContext, CliError> {
+    let DeployToken { credentials, members } = DeployToken::parse(text).ok_or_else(|| {
+        let (message, hint) = match text.trim() {
+            "" => (
+                "the variable is empty",
+                "give the job access to the secret, or unset the variable",
+            ),
+            text if DeployToken::is_one(text) => {
+                ("the token is damaged", "copy the whole line again")
+            }
+            _ => ("this is not a deploy token", NEW_TOKEN_HINT),
+        };
+        CliError::user(message).hint(hint)
+    })?;
+    Ok(StoredContext::new(credentials, members, 0))
 }
 
 #[async_trait]

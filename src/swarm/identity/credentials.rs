@@ -42,9 +42,18 @@ impl Identity {
         role: Role,
         now: WallSeconds,
     ) -> Result<Grant, IdentityError> {
+        self.grant_for(public_key, name, role, (now, CERTIFICATE_TTL))
+    }
+
+    pub(super) fn grant_for(
+        &self,
+        public_key: [u8; 32],
+        name: &str,
+        role: Role,
+        (now, lifetime): (WallSeconds, Duration),
+    ) -> Result<Grant, IdentityError> {
         let cluster = self.cluster();
-        let subject =
-            Subject { cluster, role: unit_of(role), name: Some(name), lifetime: CERTIFICATE_TTL };
+        let subject = Subject { cluster, role: unit_of(role), name: Some(name), lifetime };
         let authority = &self.inner.authority;
         let certificate = authority.sign(&PublicKey(public_key), &subject, now)?;
         Ok(Grant {

@@ -1,20 +1,27 @@
-//! API for join tokens and invitations, used by `muster token`.
+//! API for join tokens, invitations and deploy tokens, used by `muster token`.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::client::{CLUSTER_TIMEOUT, LOCAL_TIMEOUT};
 use crate::{Principal, SilentHost};
-use muster_model::Role;
+use muster_model::{AppName, Role};
 
 endpoints! {
     /// Join tokens and invitations that can still be used.
     pub trait IssuedTokens {
-        /// Returns the usable join tokens and invitations of all hosts that respond, without their secrets.
+        /// Returns the usable join tokens and invitations of all hosts that respond, and all deploy tokens, without
+        /// their secrets.
         fn tokens() -> ClusterTokens {
             GET "/v1/tokens/all", Look, timeout: CLUSTER_TIMEOUT;
         }
-        /// Revokes a join token or an invitation, on the disk of the host that issued it.
+        /// Creates a token with the role `deployer` in one project.
+        fn create_deploy_token(
+            principal: &Principal, request: DeployTokenRequest
+        ) -> IssuedDeployToken, unsupported: "create deploy tokens" {
+            POST "/v1/tokens/deploy", Change, timeout: CLUSTER_TIMEOUT;
+        }
+        /// Revokes a join token or an invitation on the host that issued it, or a deploy token on all hosts.
         fn remove_token(principal: &Principal, id: &str) -> TokenView {
             POST "/v1/tokens/remove", Change, timeout: CLUSTER_TIMEOUT, body: RemoveToken;
         }
@@ -54,6 +61,28 @@ pub struct Token {
     pub uses: u32,
 }
 
+/// `muster token create --project-name`.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct DeployTokenRequest {
+    /// The project that it can deploy.
+    pub app: AppName,
+    /// Its name in the history and the audit log.
+    pub name: String,
+    /// Lifetime in seconds.
+    pub ttl_seconds: u64,
+}
+
+/// A new deploy token.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct IssuedDeployToken {
+    /// The text for `MUSTER_DEPLOY_TOKEN`.
+    pub token: String,
+    /// Its id.
+    pub id: String,
+    /// When it expires, in seconds since 1970.
+    pub expires: u64,
+}
+
 /// `muster token ls`.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct ClusterTokens {
@@ -63,7 +92,7 @@ pub struct ClusterTokens {
     pub silent: Vec<SilentHost>,
 }
 
-/// A join token or an invitation, without its secret.
+/// A join token, an invitation or a deploy token, without its secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TokenView {
     /// Its id, which also appears in the audit log.
@@ -74,13 +103,16 @@ pub struct TokenView {
     pub name: Option<String>,
     /// Role of the invited person; `None` in a token for hosts.
     pub role: Option<Role>,
-    /// How many more times it can be used.
+    /// The project of a deploy token.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub project: Option<AppName>,
+    /// How many more times it can be used; 0 for a deploy token, which has no such limit.
     pub uses_left: u32,
     /// When it expires, in seconds since 1970.
     pub expires: u64,
     /// Who created it, as in the audit log.
     pub created_by: String,
-    /// Name of the host that issued it. No other host accepts it.
+    /// Name of the host that issued it. Only deploy tokens work on other hosts.
     pub host: String,
 }
 
@@ -90,7 +122,7 @@ pub struct TokenView {
 pub enum TokenKind {
     /// Hosts, with `muster join`.
     Host,
-    /// A person, with `muster context add`.
+    /// A person, with `muster context add`, or a CI job with a deploy token.
     Person,
 }
 
