@@ -1,12 +1,15 @@
 //! Apps that follow a Git branch: accepts settings, approvals and requests to sync.
 //!
 //! [`muster_git`] has the records and the decisions. [`task`] decides when this host polls, and [`sync`] what it does
-//! each time. [`checkout`] and [`confined`] run `muster up`.
+//! each time. [`checkout`] and [`confined`] run `muster up`. [`monorepo`] has the parts for `--all`, and
+//! [`webhooks`] the listener.
 
 mod checkout;
 mod confined;
+mod monorepo;
 mod sync;
 mod task;
+mod webhooks;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,7 +18,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures_util::future::join_all;
 
-use self::checkout::Checkout;
+use self::checkout::{Checkout, Job};
 use super::cluster::Cluster;
 use super::handle::Agent;
 use super::rpc::calls;
@@ -23,7 +26,8 @@ use crate::access::audit::AuditChange;
 use crate::event_loop::clock::wall_millis;
 use muster_api::{
     ApiError, ApproveCommit, ErrorKind, GitAccepted, GitDeploys, GitPreview, GitRequest, GitView,
-    Principal, StoredChanged, short_commit,
+    MonorepoAccepted, MonorepoPreview, MonorepoRequest, MonorepoView, NewWebhook, Principal,
+    StoredChanged, WebhookRequest, WebhookView, short_commit,
 };
 use muster_git::records::{self, Approval, Part, Requests, Source, TrackedApp};
 use muster_git::repository::{self, Repository};
@@ -38,6 +42,7 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 /// Starts polling.
 pub(super) fn start(agent: &Agent, cluster: &Arc<Cluster>) {
     agent.keep_running(cluster, "git", task::run);
+    agent.keep_running(cluster, "webhooks", webhooks::run);
 }
 
 #[async_trait]
@@ -58,25 +63,28 @@ impl GitDeploys for Agent {
         request: GitRequest,
     ) -> Result<GitPreview, ApiError> {
         let cluster = self.cluster()?;
-        let known = cluster.core.query(|core| records::all(core.state())).await?;
+        let known = cluster.core.query(|core| records::sources(core.state())).await?;
         let me = principal.me(self).await?;
         let request = settings::validate((principal, &me), request, &known)?;
         let repository = Repository::open(&request, me.is_member()).await?;
         let (branch, commit) = repository.head(request.branch.as_deref()).await?;
-        let checkout = Checkout::new(self, &request, None);
+        let checkout = Checkout::new(self, &repository, (&branch, &commit), None);
         let planned = async {
-            let subject = checkout.download(&repository, (&branch, &commit)).await?;
-            let mut app = request.app.clone();
-            if request.confined && app.is_none() {
+            let mut selected = request.clone();
+            if request.confined && request.app.is_none() {
                 // The rights of the plan depend on the name in the Compose file.
-                let named = checkout.run_job(None, None).await?.plan.app;
+                let named = checkout.run(&request, Job::Plan).await?.plan.app;
                 settings::check_manager(&me, &named, &known)?;
-                app = Some(named);
+                selected.app = Some(named);
             }
-            Ok::<_, ApiError>((subject, checkout.run_job(app, None).await?))
+            Ok::<_, ApiError>((
+                checkout.subject().await?,
+                checkout.run(&selected, Job::Plan).await?,
+            ))
         };
         let planned = planned.await;
         checkout.remove().await;
+        drop(checkout);
         let (subject, done) = planned?;
         let known_hosts = repository.new_host_keys();
         Ok(GitPreview { branch, commit, subject, plan: done.plan, known_hosts })
@@ -87,39 +95,7 @@ impl GitDeploys for Agent {
         principal: &Principal,
         request: GitRequest,
     ) -> Result<GitAccepted, ApiError> {
-        let cluster = self.cluster()?;
-        let what = format!("deploy git {}", request.app.as_ref().map_or("", AppName::as_str));
-        let mut changed = AuditChange::of(what);
-        let set = async {
-            let known = cluster.core.query(|core| records::all(core.state())).await?;
-            let me = principal.me(self).await?;
-            let settings = settings::validate((principal, &me), request, &known)?;
-            let (app, branch) = settings::app_and_branch(&settings)?;
-            // This host polls first.
-            repository::check_installed().await?;
-            let old = known.iter().find(|one| one.app == app);
-            changed.old = old.map(|old| old.source.describe()).unwrap_or_default();
-            // Seeding from the clock keeps numbers increasing when a source is removed and re-added. Each request
-            // increments the number, so a burst could outrun a clock in seconds.
-            let number = old.map_or(0, TrackedApp::next_number).max(wall_millis());
-            let (host, by_member) = (cluster.host.clone(), me.is_member());
-            Repository::open(&settings, by_member).await?;
-            let source = Source { number, host, branch, settings, by_member };
-            changed.new = source.describe();
-            let (part, other) = match source.settings.confined {
-                true => (Part::ConfinedSource, Part::Source),
-                false => (Part::Source, Part::ConfinedSource),
-            };
-            // First, so that older hosts stop deploying with their own rights.
-            self.remove_part(&cluster, other.stored_name(&app)).await?;
-            let name = part.stored_name(&app);
-            let stored = self.write_stored(&cluster, name, Some(&source), |_| true).await?;
-            self.git.wake();
-            Ok(GitAccepted { request: number, stored })
-        };
-        let result = set.await;
-        self.audit_change(&principal.by(), changed, &result).await;
-        result
+        self.set_source(principal, request, None).await.map(|(_, accepted)| accepted)
     }
 
     async fn remove_git(
@@ -129,16 +105,14 @@ impl GitDeploys for Agent {
     ) -> Result<StoredChanged, ApiError> {
         let cluster = self.cluster()?;
         let remove = async {
-            let known = cluster.core.query(|core| records::all(core.state())).await?;
+            let known = cluster.core.query(|core| records::sources(core.state())).await?;
             settings::check_manager(&principal.me(self).await?, app, &known)?;
             let app_name = app.clone();
-            cluster.core.query(move |core| records::find(core.state(), &app_name)).await??;
-            let mut stored = StoredChanged { changed: false, stored: 0, alive: 0 };
-            for part in Part::ALL {
-                let removed = self.remove_part(&cluster, part.stored_name(app)).await?;
-                stored = if stored.changed { stored } else { removed };
-            }
-            Ok(stored)
+            cluster
+                .core
+                .query(move |core| records::check_removable(core.state(), &app_name))
+                .await??;
+            self.remove_parts(&cluster, app).await
         };
         let result = remove.await;
         let what = format!("deploy rm {app}");
@@ -169,9 +143,142 @@ impl GitDeploys for Agent {
         let sync = |followed: &TrackedApp, sync| Ok(Requests { sync, ..followed.requests.clone() });
         self.request_git(principal, app, format!("deploy sync {app}"), sync).await
     }
+
+    async fn monorepos(&self) -> Result<Vec<MonorepoView>, ApiError> {
+        let views = |core: &Core| {
+            let all =
+                records::polled(core.state()).into_iter().filter(|it| it.tracked.is_monorepo());
+            all.map(|monorepo| view::monorepo(core, &monorepo)).collect()
+        };
+        self.cluster()?.core.query(views).await
+    }
+
+    async fn plan_monorepo(
+        &self,
+        principal: &Principal,
+        request: GitRequest,
+    ) -> Result<MonorepoPreview, ApiError> {
+        let cluster = self.cluster()?;
+        let known = cluster.core.query(|core| records::sources(core.state())).await?;
+        let settings =
+            settings::validate_monorepo((principal, &principal.me(self).await?), request, &known)?;
+        monorepo::plan(self, &cluster, &settings).await
+    }
+
+    async fn set_monorepo(
+        &self,
+        principal: &Principal,
+        request: MonorepoRequest,
+    ) -> Result<MonorepoAccepted, ApiError> {
+        let (name, accepted) =
+            self.set_source(principal, request.settings, Some(request.take_over)).await?;
+        Ok(MonorepoAccepted { id: name.to_string(), accepted })
+    }
+
+    async fn remove_monorepo(
+        &self,
+        principal: &Principal,
+        url: &str,
+    ) -> Result<StoredChanged, ApiError> {
+        let result = self.remove_monorepos(&*self.cluster()?, url).await;
+        self.audited(principal, with_url("deploy rm", url, result.is_ok()), result).await
+    }
+
+    async fn webhooks(&self) -> Result<Vec<WebhookView>, ApiError> {
+        self.cluster()?.core.query(webhooks::views).await
+    }
+
+    async fn create_webhook(
+        &self,
+        principal: &Principal,
+        request: WebhookRequest,
+    ) -> Result<NewWebhook, ApiError> {
+        let result = webhooks::create(self, &*self.cluster()?, request.clone()).await;
+        self.audited(
+            principal,
+            with_url("deploy webhook create", &request.url, result.is_ok()),
+            result,
+        )
+        .await
+    }
+
+    async fn remove_webhook(
+        &self,
+        principal: &Principal,
+        url: &str,
+    ) -> Result<StoredChanged, ApiError> {
+        let result = webhooks::remove(self, &*self.cluster()?, url).await;
+        self.audited(principal, with_url("deploy webhook rm", url, result.is_ok()), result).await
+    }
+}
+
+/// Returns a command for the audit log. A URL that the cluster does not know may contain credentials.
+fn with_url(command: &str, url: &str, is_known: bool) -> String {
+    if is_known { format!("{command} {url}") } else { command.to_owned() }
 }
 
 impl Agent {
+    /// Stores the settings of an app, or of a monorepo with the apps that it may take over. Also returns their name.
+    async fn set_source(
+        &self,
+        principal: &Principal,
+        request: GitRequest,
+        take_over: Option<BTreeSet<AppName>>,
+    ) -> Result<(AppName, GitAccepted), ApiError> {
+        let cluster = self.cluster()?;
+        let is_monorepo = take_over.is_some();
+        let target =
+            if is_monorepo { "--all" } else { request.app.as_ref().map_or("", AppName::as_str) };
+        let mut changed = AuditChange::of(format!("deploy git {target}"));
+        let set = async {
+            let known = cluster.core.query(|core| records::sources(core.state())).await?;
+            let me = principal.me(self).await?;
+            let validate =
+                if is_monorepo { settings::validate_monorepo } else { settings::validate };
+            let settings = validate((principal, &me), request, &known)?;
+            let (app, branch) = settings::app_and_branch(&settings, is_monorepo)?;
+            // This host polls first.
+            repository::check_installed().await?;
+            let old = known.iter().find(|one| one.app == app);
+            changed.old = old.map(|old| old.source.describe()).unwrap_or_default();
+            // Seeding from the clock keeps numbers increasing when a source is removed and re-added. Each request
+            // increments the number, so a burst could outrun a clock in seconds.
+            let number = old.map_or(0, TrackedApp::next_number).max(wall_millis());
+            let (host, by_member) = (cluster.host.clone(), me.is_member());
+            Repository::open(&settings, by_member).await?;
+            let take_over = take_over.unwrap_or_default();
+            let source = Source { number, host, branch, settings, by_member, take_over };
+            changed.new = source.describe();
+            let (part, other) = match source.settings.confined {
+                true => (Part::ConfinedSource, Part::Source),
+                false => (Part::Source, Part::ConfinedSource),
+            };
+            // First, so that older hosts stop deploying with their own rights.
+            self.remove_part(&cluster, other.stored_name(&app)).await?;
+            let name = part.stored_name(&app);
+            let stored = self.write_stored(&cluster, name, Some(&source), |_| true).await?;
+            self.git.wake();
+            Ok((app, GitAccepted { request: number, stored }))
+        };
+        let result = set.await;
+        self.audit_change(&principal.by(), changed, &result).await;
+        result
+    }
+
+    /// Removes all objects of an app or a monorepo, its source first.
+    async fn remove_parts(
+        &self,
+        cluster: &Cluster,
+        name: &AppName,
+    ) -> Result<StoredChanged, ApiError> {
+        let mut stored = StoredChanged { changed: false, stored: 0, alive: 0 };
+        for part in Part::ALL {
+            let removed = self.remove_part(cluster, part.stored_name(name)).await?;
+            stored = if stored.changed { stored } else { removed };
+        }
+        Ok(stored)
+    }
+
     /// Removes a stored object, if it exists.
     async fn remove_part(
         &self,

@@ -1,8 +1,10 @@
 //! Deployment from Git, without the parts that need an agent.
 //!
 //! Reading order: what the cluster stores ([`records`], [`settings`]); what follows from it ([`steps`]) and how it is
-//! shown ([`view`]); how Git is run ([`remote`], `server`, [`repository`]).
+//! shown ([`view`]); how Git is run ([`remote`], `server`, [`repository`]). [`monorepo`] turns folders into
+//! apps, and [`webhooks`] receives the news of a push.
 
+pub mod monorepo;
 pub mod poller_state;
 pub mod records;
 pub mod remote;
@@ -11,3 +13,4 @@ mod server;
 pub mod settings;
 pub mod steps;
 pub mod view;
+pub mod webhooks;

@@ -1,7 +1,9 @@
 //! What the cluster stores about an app that follows a branch. Operators, deployers and the polling host each write an
 //! object of their own, so that none of them overwrites a concurrent change of the others.
+//!
+//! A monorepo is stored like an app named `ID.all`. Its apps have no source of their own, so older hosts ignore them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use data_encoding::BASE64;
 use serde::de::DeserializeOwned;
@@ -13,6 +15,8 @@ use muster_model::{AppName, HostId, RevisionId, StoredKind, StoredName, sha256_h
 
 /// Suffix of [`Part::ConfinedSource`], no longer than the others.
 const CONFINED_SUFFIX: &str = ".jail";
+/// End of the names of monorepos.
+const MONOREPO_SUFFIX: &str = ".all";
 
 /// One of the stored objects of an app.
 #[derive(Debug, Clone, Copy)]
@@ -61,6 +65,9 @@ pub struct Source {
     /// Whether a member chose the URL, which then must not lead to the polling host itself.
     #[serde(default)]
     pub by_member: bool,
+    /// The running apps that the folders of a monorepo may take over.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub take_over: BTreeSet<AppName>,
 }
 
 impl Source {
@@ -123,6 +130,36 @@ pub struct Status {
     pub pending: Option<Pending>,
     /// The last commit that has failed.
     pub failure: Option<Failure>,
+    /// The folders of a monorepo.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub listing: Option<Listing>,
+}
+
+/// What the folders of a monorepo are.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Listing {
+    /// The commit that it describes. `None` after the settings have changed.
+    pub commit: Option<String>,
+    /// The folders that are apps, by name.
+    pub folders: BTreeMap<String, Folder>,
+    /// Why other folders are not, by name.
+    pub problems: BTreeMap<String, String>,
+    /// The folders whose app has another source, by name.
+    pub skipped: BTreeMap<String, AppName>,
+    /// Apps whose folder is gone. They keep running, and a new folder may take them over.
+    pub orphans: BTreeSet<AppName>,
+}
+
+/// A folder of a monorepo that is an app.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Folder {
+    /// The app.
+    pub app: AppName,
+    /// See [`muster_api::CheckoutResult::digest`]. `None` if the folder cannot be loaded.
+    pub digest: Option<String>,
+    /// Apps with lower numbers are deployed first.
+    pub stage: usize,
 }
 
 /// A commit that was submitted.
@@ -142,6 +179,12 @@ pub struct Deployed {
     pub fingerprint: String,
     /// See [`Approval::by`].
     pub approved_by: Option<String>,
+    /// See [`muster_api::CheckoutResult::digest`].
+    #[serde(default)]
+    pub digest: String,
+    /// The newest commit of a monorepo that would deploy the same.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unchanged_at: Option<String>,
 }
 
 /// A commit that waits for approval.
@@ -189,10 +232,16 @@ impl TrackedApp {
                 deployed: status.deployed,
                 previous: status.previous,
                 notes: status.notes,
+                listing: status.listing.map(|listing| Listing { commit: None, ..listing }),
                 ..Status::default()
             },
         };
         Self { app, source, requests: Requests { sync, approval }, status }
+    }
+
+    /// Returns true if this stands for a monorepo, and not for an app.
+    pub fn is_monorepo(&self) -> bool {
+        self.app.as_str().ends_with(MONOREPO_SUFFIX)
     }
 
     /// Returns the host that polls the repository.
@@ -230,33 +279,144 @@ fn read(state: &State, app: AppName) -> Option<TrackedApp> {
     let source: Source = sources
         .filter_map(|part| part.read(state, &app))
         .max_by_key(|source: &Source| source.number)?;
-    let requests = Part::Requests.read(state, &app).unwrap_or_default();
-    let status = Part::Status.read(state, &app).unwrap_or_default();
-    Some(TrackedApp::new(app, source, requests, status))
+    Some(with_source(state, app, source))
 }
 
-fn names(state: &State) -> BTreeSet<&str> {
+fn with_source(state: &State, app: AppName, source: Source) -> TrackedApp {
+    let requests = Part::Requests.read(state, &app).unwrap_or_default();
+    let status = Part::Status.read(state, &app).unwrap_or_default();
+    TrackedApp::new(app, source, requests, status)
+}
+
+/// Something that a host polls.
+#[derive(Debug, Clone)]
+pub struct Polled {
+    /// An app with a source of its own, or a monorepo.
+    pub tracked: TrackedApp,
+    /// The apps of a monorepo.
+    pub apps: Vec<(Folder, TrackedApp)>,
+}
+
+impl Polled {
+    /// Returns the source and the apps of a monorepo.
+    pub fn parts(&self) -> impl Iterator<Item = &TrackedApp> {
+        std::iter::once(&self.tracked).chain(self.apps.iter().map(|(_, app)| app))
+    }
+
+    /// Returns true if something has to be retried.
+    pub fn has_failure(&self) -> bool {
+        let listing = self.tracked.status.listing.as_ref();
+        listing.is_some_and(|listing| !listing.problems.is_empty())
+            || self.parts().any(|part| part.status.failure.is_some())
+    }
+
+    /// Returns the apps. Those of a monorepo get what only it records.
+    pub fn into_apps(self) -> Vec<TrackedApp> {
+        if !self.tracked.is_monorepo() {
+            return vec![self.tracked];
+        }
+        let shared = &self.tracked.status;
+        let complete = |(_, mut app): (Folder, TrackedApp)| {
+            let status = &mut app.status;
+            status.host = Some(self.tracked.poller().clone());
+            status.unreadable.clone_from(&shared.unreadable);
+            status.failure = shared.failure.clone().or(status.failure.take());
+            status.is_busy = shared.is_busy && status.latest != shared.latest;
+            status.latest.clone_from(&shared.latest);
+            app
+        };
+        self.apps.into_iter().map(complete).collect()
+    }
+}
+
+/// Returns the name under which the monorepo with these settings is stored.
+pub fn monorepo_name(settings: &GitRequest) -> AppName {
+    let hash = sha256_hex(format!("{}\n{}", settings.url, settings.project.path).as_bytes());
+    AppName::new(format!("{}{MONOREPO_SUFFIX}", &hash[..16]))
+}
+
+/// Returns the apps with a source of their own, then the monorepos. Each app belongs to the first that has it.
+pub fn polled(state: &State) -> Vec<Polled> {
     let names = state.stored().filter(|(name, _)| name.kind == StoredKind::Git);
-    let names =
-        names.map(|(name, _)| name.name.strip_suffix(CONFINED_SUFFIX).unwrap_or(&name.name));
-    names.filter(|name| !name.contains('.')).collect()
+    let names: BTreeSet<&str> = names
+        .map(|(name, _)| name.name.strip_suffix(CONFINED_SUFFIX).unwrap_or(&name.name))
+        .collect();
+    let own = names.iter().filter(|name| !name.contains('.'));
+    let mut taken: BTreeSet<AppName> = own.clone().map(|name| AppName::new(*name)).collect();
+    let monorepos = names.iter().filter(|name| name.ends_with(MONOREPO_SUFFIX));
+    let with_apps = |tracked: TrackedApp| {
+        let folders = tracked.status.listing.iter().flat_map(|listing| &listing.folders);
+        let apps =
+            folders.filter(|(_, folder)| taken.insert(folder.app.clone())).map(|(name, folder)| {
+                let settings =
+                    folder_settings(&tracked.source.settings, name, Some(folder.app.clone()));
+                let source =
+                    Source { settings, take_over: BTreeSet::new(), ..tracked.source.clone() };
+                (folder.clone(), with_source(state, folder.app.clone(), source))
+            });
+        Polled { apps: apps.collect(), tracked }
+    };
+    own.chain(monorepos)
+        .filter_map(|name| read(state, AppName::new(*name)))
+        .map(with_apps)
+        .collect()
+}
+
+/// Returns the settings for a folder of a monorepo.
+pub fn folder_settings(shared: &GitRequest, folder: &str, app: Option<AppName>) -> GitRequest {
+    let mut settings = GitRequest { app, ..shared.clone() };
+    let parent = &shared.project.path;
+    settings.project.path =
+        if parent.is_empty() { folder.to_owned() } else { format!("{parent}/{folder}") };
+    settings
 }
 
 /// Returns all apps that follow a branch, by name.
 pub fn all(state: &State) -> Vec<TrackedApp> {
-    names(state).into_iter().filter_map(|name| read(state, AppName::new(name))).collect()
+    let mut all: Vec<_> = polled(state).into_iter().flat_map(Polled::into_apps).collect();
+    all.sort_by(|a, b| a.app.cmp(&b.app));
+    all
 }
 
-/// Returns one of them.
+/// Returns all apps that follow a branch, and all monorepos.
+pub fn sources(state: &State) -> Vec<TrackedApp> {
+    let parts = |polled: Polled| polled.parts().cloned().collect::<Vec<_>>();
+    polled(state).into_iter().flat_map(parts).collect()
+}
+
+/// Returns an app or a monorepo.
+pub fn current(state: &State, name: &AppName) -> Option<TrackedApp> {
+    read(state, name.clone()).or_else(|| all(state).into_iter().find(|one| one.app == *name))
+}
+
+/// Returns an app that follows a branch.
 ///
 /// # Errors
 ///
 /// If the app follows no branch.
 pub fn find(state: &State, app: &AppName) -> Result<TrackedApp, ApiError> {
-    let found = (!app.as_str().contains('.')).then(|| read(state, app.clone())).flatten();
+    let found = (!app.as_str().contains('.')).then(|| current(state, app)).flatten();
     found.ok_or_else(|| {
         let error = ApiError::user(format!("app `{app}` does not follow a Git branch"));
         let error = error.hint("run `muster deploy ls` to see the apps that do");
         ApiError { kind: ErrorKind::NotFound, ..error }
     })
+}
+
+/// Checks that an app has a source of its own.
+///
+/// # Errors
+///
+/// If it follows no branch, or is a folder of a monorepo.
+pub fn check_removable(state: &State, app: &AppName) -> Result<(), ApiError> {
+    let GitRequest { url, project, .. } = find(state, app)?.source.settings;
+    if read(state, app.clone()).is_some() {
+        return Ok(());
+    }
+    Err(ApiError::user(format!("app `{app}` is followed with all folders of its repository")).hint(
+        format!(
+            "delete `{}` there, or stop following them with `muster deploy rm {url}`",
+            project.path
+        ),
+    ))
 }

@@ -74,6 +74,11 @@ impl<'s> Repository<'s> {
         Ok(Self { settings, remote, ssh, pinned })
     }
 
+    /// Returns the settings that it was opened with.
+    pub fn settings(&self) -> &'s GitRequest {
+        self.settings
+    }
+
     /// Returns the name and the newest commit of a branch, or of the default branch.
     ///
     /// # Errors

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::records::{Part, TrackedApp};
+use crate::records::{Part, TrackedApp, folder_settings, monorepo_name};
 use crate::remote::Remote;
 use muster_api::{
     ApiError, GitCredential, GitProject, GitRequest, Permissions, Principal, forbidden,
@@ -66,6 +66,28 @@ pub fn validate(
     Ok(request)
 }
 
+/// Like [`validate`], for a monorepo.
+///
+/// # Errors
+///
+/// Also for settings that only fit a single app.
+pub fn validate_monorepo(
+    client: (&Principal, &Permissions),
+    request: GitRequest,
+    known: &[TrackedApp],
+) -> Result<GitRequest, ApiError> {
+    if request.app.is_some() || !request.project.files.is_empty() || request.confined {
+        return Err(ApiError::user("`-p`, `-f` and `--confined` do not apply to `--all`")
+            .hint("remove them, or follow that app on its own with `--path FOLDER`"));
+    }
+    let parent = GitProject { path: request.project.path.clone(), ..GitProject::default() };
+    let path = validate_project(parent)?.path;
+    // Env files are relative to the folder of each app.
+    let mut settings = validate(client, folder_settings(&request, "app", None), known)?;
+    settings.project.path = path;
+    Ok(settings)
+}
+
 /// Checks that a client may set or remove the source of an app.
 ///
 /// # Errors
@@ -85,12 +107,15 @@ pub fn check_manager(
     Ok(())
 }
 
-/// Returns the app and the branch of settings that are to be stored.
+/// Returns the name and the branch of settings that are to be stored.
 ///
 /// # Errors
 ///
 /// If something is missing that a plan determines.
-pub fn app_and_branch(settings: &GitRequest) -> Result<(AppName, String), ApiError> {
+pub fn app_and_branch(
+    settings: &GitRequest,
+    is_monorepo: bool,
+) -> Result<(AppName, String), ApiError> {
     let missing = |field: &str| {
         ApiError::user(format!("the request has no `{field}`"))
             .hint("copy it from the response of `/v1/git/plan`")
@@ -98,7 +123,8 @@ pub fn app_and_branch(settings: &GitRequest) -> Result<(AppName, String), ApiErr
     if Remote::parse(&settings.url)? == Remote::Ssh && settings.known_hosts.is_none() {
         return Err(missing("known_hosts"));
     }
-    let app = settings.app.clone().ok_or_else(|| missing("app"))?;
+    let app = if is_monorepo { Some(monorepo_name(settings)) } else { settings.app.clone() };
+    let app = app.ok_or_else(|| missing("app"))?;
     Ok((app, settings.branch.clone().ok_or_else(|| missing("branch"))?))
 }
 
@@ -131,7 +157,7 @@ fn check_credential(remote: &Remote, credential: Option<&GitCredential>) -> Resu
     Err(ApiError::user(message).hint(hint))
 }
 
-fn check_app(app: &AppName) -> Result<(), ApiError> {
+pub(crate) fn check_app(app: &AppName) -> Result<(), ApiError> {
     let fits = Part::ALL.iter().all(|part| part.stored_name(app).is_valid());
     if fits && app.is_valid() {
         return Ok(());

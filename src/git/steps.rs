@@ -16,6 +16,8 @@ const TAKEOVER_DELAY: Duration = Duration::from_secs(5);
 const FALLBACK_HOSTS: u32 = 2;
 /// Maximum pause before a commit that could not be submitted is tried again.
 const BACKOFF_MAX: Duration = Duration::from_secs(3600);
+/// Maximum length of a stored error in characters.
+const REASON_MAX: usize = 4000;
 /// Minimum number of digits that identify a commit.
 const DIGITS_MIN: usize = 7;
 
@@ -59,16 +61,45 @@ pub fn needs_plan(
     followed.has_request() || !is_planned && !is_paused(followed, latest, may_retry)
 }
 
-/// Returns the commit that was last submitted with the current settings.
+/// Returns the commit that was last submitted with the current settings, or a later one that changes nothing.
 fn deployed(followed: &TrackedApp) -> Option<&str> {
     let deployed = followed.status.deployed.as_ref()?;
-    (deployed.project == followed.source.project_hash()).then_some(deployed.commit.as_str())
+    let commit = deployed.unchanged_at.as_ref().unwrap_or(&deployed.commit);
+    (deployed.project == followed.source.project_hash()).then_some(commit.as_str())
+}
+
+/// Marks a commit as deployed if it has the digest of the one that is. Manual changes and rollbacks then stay.
+pub fn skip_if_unchanged(followed: &mut TrackedApp, commit: &str, digest: Option<&str>) {
+    let Some(deployed) = &mut followed.status.deployed else { return };
+    if digest == Some(deployed.digest.as_str()) {
+        deployed.project = followed.source.project_hash();
+        deployed.unchanged_at = (deployed.commit != commit).then(|| commit.to_owned());
+    }
+}
+
+/// Returns true if the folders of a monorepo have to be loaded.
+pub fn needs_listing(monorepo: &TrackedApp, latest: &str, may_retry: bool) -> bool {
+    let listing =
+        monorepo.status.listing.as_ref().filter(|it| it.commit.as_deref() == Some(latest));
+    match listing {
+        Some(listing) => may_retry && !listing.problems.is_empty(),
+        None => !is_paused(monorepo, latest, may_retry),
+    }
 }
 
 fn is_paused(followed: &TrackedApp, commit: &str, may_retry: bool) -> bool {
     let has_failed =
         followed.status.failure.as_ref().is_some_and(|failure| failure.commit == commit);
     has_failed && !may_retry && !followed.has_request()
+}
+
+/// Returns the text to store for an error. Keeps the old text if only numbers such as durations differ.
+pub fn reason(error: &ApiError, old: Option<String>) -> String {
+    let message = error.message.chars().take(REASON_MAX);
+    let hint = error.hint.as_ref().map(|hint| format!("\n  hint: {hint}")).unwrap_or_default();
+    let new: String = message.chain(hint.chars()).collect();
+    let without_digits = |text: &str| text.replace(|c: char| c.is_ascii_digit(), "");
+    old.filter(|old| without_digits(old) == without_digits(&new)).unwrap_or(new)
 }
 
 /// Returns the pause after a number of consecutive failures. A retry succeeds if, for example, an image was not pushed
@@ -146,6 +177,7 @@ mod tests {
             branch: "main".to_owned(),
             settings,
             by_member: false,
+            take_over: Default::default(),
         };
         let deployed = Deployed {
             commit: OLD.to_owned(),
@@ -155,6 +187,8 @@ mod tests {
             sequence: 1,
             fingerprint: String::new(),
             approved_by: None,
+            digest: "old".to_owned(),
+            unchanged_at: None,
         };
         let status =
             Status { source: 5, handled: 5, deployed: Some(deployed), ..Status::default() };
@@ -183,6 +217,20 @@ mod tests {
         app.status.handled = 6;
         app.source.settings.project.profiles.push("debug".to_owned());
         assert_eq!(to_apply(&app, OLD, false).as_deref(), Some(OLD));
+    }
+
+    #[test]
+    fn commit_with_the_same_digest_is_neither_applied_nor_pending() {
+        for approve in [false, true] {
+            let mut app = tracked_app(approve);
+            let is_due = |app: &_| to_apply(app, NEW, true).is_some() || awaits_approval(app, NEW);
+            for digest in [None, Some("new")] {
+                skip_if_unchanged(&mut app, NEW, digest);
+                assert!(is_due(&app));
+            }
+            skip_if_unchanged(&mut app, NEW, Some("old"));
+            assert!(!is_due(&app));
+        }
     }
 
     #[test]

@@ -1,8 +1,10 @@
 //! Compares an app with the commit that was deployed: which commit runs, what has drifted, and what has failed. Pure.
 
-use crate::records::{self, Deployed, TrackedApp};
+use crate::monorepo::{is_running, skipped_notes};
+use crate::records::{self, Deployed, Polled, TrackedApp};
+use crate::remote::folder_name;
 use crate::{settings, steps};
-use muster_api::{AppDetail, GitState, GitView, short_commit};
+use muster_api::{AppDetail, GitState, GitView, MonorepoView, short_commit};
 use muster_logic::core::Core;
 use muster_logic::state::State;
 use muster_model::{AppName, Intent, Phase, SealedRevision, Stage, WallSeconds};
@@ -73,17 +75,53 @@ pub fn view(core: &Core, followed: &TrackedApp, wall: WallSeconds) -> GitView {
     }
 }
 
-/// Returns the apps that cannot follow their branch, each with the reason. Failed rollouts have alerts of their own.
-pub fn blocked(core: &Core) -> Vec<(AppName, String)> {
-    let all = records::all(core.state()).into_iter();
-    // Viewers can read alerts, and an excerpt of a file can contain credentials.
-    let is_excerpt = |line: &&str| {
-        line.trim_start_matches(|c: char| c == ' ' || c.is_ascii_digit()).starts_with('|')
+/// Returns the view of a monorepo.
+pub fn monorepo(core: &Core, polled: &Polled) -> MonorepoView {
+    let TrackedApp { app, source, status, .. } = &polled.tracked;
+    let listing = status.listing.clone().unwrap_or_default();
+    let orphans = listing.orphans.iter().filter(|app| is_running(core.state(), app)).map(|app| {
+        format!("app `{app}` keeps running without a folder; `muster down -p {app}` removes it")
+    });
+    MonorepoView {
+        id: app.to_string(),
+        url: source.settings.url.clone(),
+        branch: source.branch.clone(),
+        path: source.settings.project.path.clone(),
+        notes: skipped_notes(&listing).chain(orphans).collect(),
+        apps: listing.folders.into_iter().map(|(name, folder)| (name, folder.app)).collect(),
+        problems: listing.problems,
+        error: blocker(core, &polled.tracked),
+        handled: status.handled,
+    }
+}
+
+/// Returns the subject and the message for each app, monorepo and folder that cannot follow its branch. Failed rollouts
+/// have alerts of their own.
+pub fn blocked(core: &Core) -> Vec<(String, String)> {
+    let mut all = Vec::new();
+    // Viewers can read alerts, and the further lines are excerpts of files, which can contain credentials.
+    let mut add = |kind: &str, subject: &str, reason: &str| {
+        let reason = reason.lines().next().unwrap_or_default();
+        all.push((
+            subject.to_owned(),
+            format!("{kind} `{subject}` is not following its branch: {reason}"),
+        ));
     };
-    let short = |reason: String| {
-        reason.lines().filter(|line| !is_excerpt(line)).collect::<Vec<_>>().join("\n")
-    };
-    all.filter_map(|app| Some((app.app.clone(), short(blocker(core, &app)?)))).collect()
+    for Polled { tracked, apps } in records::polled(core.state()) {
+        let repository = folder_name(&tracked.source.settings.url);
+        match blocker(core, &tracked) {
+            Some(reason) if tracked.is_monorepo() => add("repository", repository, &reason),
+            Some(reason) => add("app", tracked.app.as_str(), &reason),
+            None => {}
+        }
+        for (folder, reason) in tracked.status.listing.iter().flat_map(|it| &it.problems) {
+            add("folder", &format!("{repository}/{folder}"), reason);
+        }
+        for (_, app) in apps {
+            failure(&app).inspect(|reason| add("app", app.app.as_str(), reason));
+        }
+    }
+    all
 }
 
 /// Returns why new commits are not submitted.
@@ -95,10 +133,12 @@ fn blocker(core: &Core, followed: &TrackedApp) -> Option<String> {
              another host has Git and can reach it"
         ));
     }
-    followed.status.unreadable.clone().or_else(|| {
-        let failure = followed.status.failure.as_ref()?;
-        Some(format!("cannot deploy commit {}: {}", short_commit(&failure.commit), failure.reason))
-    })
+    followed.status.unreadable.clone().or_else(|| failure(followed))
+}
+
+fn failure(followed: &TrackedApp) -> Option<String> {
+    let failure = followed.status.failure.as_ref()?;
+    Some(format!("cannot deploy commit {}: {}", short_commit(&failure.commit), failure.reason))
 }
 
 /// Returns the commit that runs, apart from manual changes.

@@ -10,7 +10,7 @@ pub(crate) mod stored;
 
 use async_trait::async_trait;
 
-pub(crate) use self::server::start;
+pub(crate) use self::server::{await_port, listen, start};
 use self::stored::{Session, Settings};
 use super::audit::AuditChange;
 use crate::cluster::Cluster;

@@ -7,10 +7,13 @@ use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use tokio::sync::OnceCell;
+
 use super::confined;
 use crate::apps::stored::variables::age_keys;
 use crate::handle::Agent;
 use muster_api::{ApiError, CheckoutJob, CheckoutResult, GitRequest};
+use muster_git::monorepo;
 use muster_git::remote::folder_name;
 use muster_git::repository::{Repository, with_clean_environment};
 use muster_logic::core::Core;
@@ -35,33 +38,57 @@ pub(super) fn folder(data_dir: &Path) -> PathBuf {
     std::path::absolute(&folder).unwrap_or(folder)
 }
 
-/// A temporary folder for the commits of a repository.
+/// What to do with a project in a checkout.
+#[derive(Debug, Clone)]
+pub(super) enum Job {
+    /// Only load it.
+    Inspect,
+    Plan,
+    /// With the command for the history.
+    Apply(String),
+}
+
+/// One commit in a temporary folder. It is downloaded when it is first needed.
 pub(super) struct Checkout<'a> {
     folder: PathBuf,
     agent: &'a Agent,
+    repository: &'a Repository<'a>,
     settings: &'a GitRequest,
+    branch: &'a str,
+    pub(super) commit: &'a str,
+    subject: OnceCell<Result<String, ApiError>>,
 }
 
 impl<'a> Checkout<'a> {
-    /// Uses the folder of `app`, or one of its own. Creates nothing yet.
-    pub(super) fn new(agent: &'a Agent, settings: &'a GitRequest, app: Option<&AppName>) -> Self {
-        let name = app.map_or_else(|| agent.git.plan_folder(), AppName::to_string);
-        Self { folder: folder(&agent.config.data_dir).join(name), agent, settings }
+    /// Uses the folder with this name, or one of its own. Creates nothing yet.
+    pub(super) fn new(
+        agent: &'a Agent,
+        repository: &'a Repository<'a>,
+        (branch, commit): (&'a str, &'a str),
+        name: Option<&AppName>,
+    ) -> Self {
+        let name = name.map_or_else(|| agent.git.plan_folder(), AppName::to_string);
+        let (folder, settings) = (folder(&agent.config.data_dir).join(name), repository.settings());
+        Self { folder, agent, repository, settings, branch, commit, subject: OnceCell::new() }
     }
 
-    /// Plans a commit of a branch, and applies it if there is a `command` for the history. Also returns its subject.
-    ///
-    /// # Errors
-    ///
-    /// If it cannot be downloaded, loaded or built, or the cluster refuses it.
-    pub(super) async fn run(
-        &self,
-        repository: &Repository<'_>,
-        commit: (&str, &str),
-        command: Option<String>,
-    ) -> Result<(String, CheckoutResult), ApiError> {
-        let subject = self.download(repository, commit).await?;
-        Ok((subject, self.run_job(self.settings.app.clone(), command).await?))
+    /// Returns the checkout of another commit of the same branch.
+    pub(super) fn of(&self, commit: &'a str) -> Self {
+        Self::new(self.agent, self.repository, (self.branch, commit), None)
+    }
+
+    /// Downloads the commit unless that is done, and returns its subject.
+    pub(super) async fn subject(&self) -> Result<String, ApiError> {
+        self.subject.get_or_init(|| self.download()).await.clone()
+    }
+
+    /// Returns the folders of a monorepo.
+    pub(super) async fn folders(&self) -> Result<Vec<String>, ApiError> {
+        self.subject().await?;
+        let (root, path) =
+            (self.folder.join(self.inner_root()), self.settings.project.path.clone());
+        let found = tokio::task::spawn_blocking(move || monorepo::folders(&root, &path)).await;
+        found.map_err(|error| ApiError::cluster(format!("bug: {error}")))?
     }
 
     /// Returns the path of the repository's files below the folder. In a jail, a repository named `bin` or `etc` must
@@ -71,32 +98,38 @@ impl<'a> Checkout<'a> {
             .join(folder_name(&self.settings.url))
     }
 
-    /// Downloads a commit of a branch, and returns its subject.
-    pub(super) async fn download(
-        &self,
-        repository: &Repository<'_>,
-        (branch, commit): (&str, &str),
-    ) -> Result<String, ApiError> {
+    async fn download(&self) -> Result<String, ApiError> {
         self.remove().await;
         let root = self.folder.join(self.inner_root());
         run_blocking(&root, |root| fs::DirBuilder::new().recursive(true).mode(0o700).create(root))
             .await?;
-        let subject = repository.download(branch, commit, &root).await?;
+        let subject = self.repository.download(self.branch, self.commit, &root).await?;
         run_blocking(&root, normalise).await?;
         Ok(subject)
     }
 
-    /// Plans or applies the downloaded commit.
-    pub(super) async fn run_job(
+    /// Runs a job for the app and the project in `selected`.
+    ///
+    /// # Errors
+    ///
+    /// If the commit cannot be downloaded, loaded or built, or the cluster refuses it.
+    pub(super) async fn run(
         &self,
-        app: Option<AppName>,
-        command: Option<String>,
+        selected: &GitRequest,
+        job: Job,
     ) -> Result<CheckoutResult, ApiError> {
-        let (root, project) = (self.folder.join(self.inner_root()), self.settings.project.clone());
+        self.subject().await?;
+        let root = self.folder.join(self.inner_root());
+        let (app, project) = (selected.app.clone(), selected.project.clone());
+        let (inspect, command) = match job {
+            Job::Inspect => (true, None),
+            Job::Plan => (false, None),
+            Job::Apply(command) => (false, Some(command)),
+        };
         let (confined, name) = (self.settings.confined, app.clone());
         let keys = move |core: &Core| age_keys(core.state(), confined, name.as_ref());
         let age_keys = self.agent.cluster()?.core.query(keys).await?;
-        let job = CheckoutJob { root, jail: None, project, app, command, age_keys };
+        let job = CheckoutJob { root, jail: None, project, app, command, inspect, age_keys };
         if !self.settings.confined {
             return self.run_program(&job, &self.agent.config.socket).await;
         }

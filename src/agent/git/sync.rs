@@ -1,18 +1,20 @@
 //! One check of a repository: looks up the branch, applies or plans its commit, and stores the result if it is new.
 
-use super::checkout::Checkout;
+use std::collections::BTreeSet;
+
+use futures_util::{StreamExt, stream};
+
+use super::checkout::{Checkout, Job};
+use super::monorepo::{self, JOBS_MAX};
 use crate::cluster::Cluster;
 use crate::handle::Agent;
 use muster_api::{ApiError, short_commit};
-use muster_git::records::{self, Deployed, Failure, Part, Pending, Status, TrackedApp};
+use muster_git::records::{self, Deployed, Failure, Listing, Part, Pending, Status, TrackedApp};
 use muster_git::repository::Repository;
 use muster_git::{steps, view};
 use muster_logic::core::Core;
 use muster_logic::state::State;
 use muster_views::history::fingerprint;
-
-/// Maximum length of a stored error in characters.
-const REASON_MAX: usize = 4000;
 
 /// A check in progress.
 pub(super) struct SyncRound<'a> {
@@ -52,23 +54,36 @@ impl<'a> SyncRound<'a> {
             Ok::<_, ApiError>((repository, latest))
         };
         let looked_up = looked_up.await;
-        self.agent.git.record_check(&self.tracked.app, self.cluster.core.now().wall);
+        let folders =
+            self.tracked.status.listing.iter().flat_map(|listing| listing.folders.values());
+        for app in folders.map(|folder| &folder.app).chain([&self.tracked.app]) {
+            self.agent.git.record_check(app, self.cluster.core.now().wall);
+        }
         match looked_up {
             Ok((repository, latest)) => {
                 let status = &mut self.tracked.status;
                 (status.host, status.unreadable) = (Some(self.cluster.host.clone()), None);
                 status.latest = Some(latest.clone());
-                let checkout = Checkout::new(self.agent, &source.settings, Some(&self.tracked.app));
-                let result = self.follow(&repository, &checkout, &latest).await;
+                let commit = (source.branch.as_str(), latest.as_str());
+                let checkout =
+                    Checkout::new(self.agent, &repository, commit, Some(&self.tracked.app));
+                let result = match self.tracked.is_monorepo() {
+                    true => self.follow_folders(&checkout).await,
+                    false => self.follow(&checkout, true).await,
+                };
                 checkout.remove().await;
                 result?;
             }
             Err(_) if *self.tracked.poller() != self.cluster.host => return Ok(false),
             Err(error) => {
                 let old = self.tracked.status.unreadable.take();
-                self.tracked.status.unreadable = Some(reason(&error, old));
+                self.tracked.status.unreadable = Some(steps::reason(&error, old));
             }
         }
+        self.finish().await
+    }
+
+    async fn finish(mut self) -> Result<bool, ApiError> {
         let requested = self.tracked.last_request();
         let status = &mut self.tracked.status;
         (status.is_busy, status.handled) = (false, status.handled.max(requested));
@@ -76,25 +91,92 @@ impl<'a> SyncRound<'a> {
         Ok(self.has_failed)
     }
 
-    async fn follow(
-        &mut self,
-        repository: &Repository<'_>,
-        checkout: &Checkout<'_>,
-        latest: &str,
-    ) -> Result<(), ApiError> {
-        // The failure of an approved commit stays visible until the branch moves again.
+    /// Lists the folders of a monorepo, and runs a round for each of its apps.
+    async fn follow_folders(&mut self, checkout: &Checkout<'_>) -> Result<(), ApiError> {
+        self.forget_old_failure(checkout.commit);
+        if steps::needs_listing(&self.tracked, checkout.commit, self.may_retry) {
+            self.list_folders(checkout).await?;
+        }
+        if self.tracked.status.failure.is_some() {
+            return Ok(());
+        }
+        let name = self.tracked.app.clone();
+        let apps = move |core: &Core| {
+            let mut all = records::polled(core.state()).into_iter();
+            all.find(|one| one.tracked.app == name).map(|one| one.apps).unwrap_or_default()
+        };
+        let mut apps = self.cluster.core.query(apps).await?;
+        for stage in apps.iter().map(|(folder, _)| folder.stage).collect::<BTreeSet<_>>() {
+            let mut rounds = Vec::new();
+            for (folder, app) in apps.extract_if(.., |(folder, _)| folder.stage == stage) {
+                let round = Self::new(self.agent, self.cluster, app, self.may_retry);
+                rounds.push(round.run_as_folder(checkout, folder.digest));
+            }
+            let failures: Vec<bool> =
+                stream::iter(rounds).buffer_unordered(JOBS_MAX).collect().await;
+            self.has_failed |= failures.contains(&true);
+        }
+        Ok(())
+    }
+
+    /// Stores which folder is which app, before any of them is deployed.
+    async fn list_folders(&mut self, checkout: &Checkout<'_>) -> Result<(), ApiError> {
+        let old = self.tracked.status.listing.clone().unwrap_or_default();
+        let is_new = old.commit.as_deref() != Some(checkout.commit);
+        if is_new && self.tracked.status.failure.is_none() {
+            self.tracked.status.is_busy = true;
+            self.save().await?;
+        }
+        let listed = monorepo::list(self.cluster, checkout, &self.tracked, &old).await;
+        let listed = listed.map(|new| Listing { commit: Some(checkout.commit.to_owned()), ..new });
+        if let Ok(new) = &listed {
+            self.has_failed |= !new.problems.is_empty();
+            self.tracked.status.listing = Some(new.clone());
+        }
+        self.record(checkout.commit, listed.map(drop));
+        self.save().await?;
+        self.agent
+            .forget_unfollowed(self.cluster, old.folders.into_values().map(|it| it.app).collect())
+            .await
+    }
+
+    /// Follows the commit of a monorepo, in which the app's folder has this digest. Returns true if it has failed.
+    async fn run_as_folder(mut self, checkout: &Checkout<'_>, digest: Option<String>) -> bool {
+        self.tracked.status.latest = Some(checkout.commit.to_owned());
+        steps::skip_if_unchanged(&mut self.tracked, checkout.commit, digest.as_deref());
+        let app = self.tracked.app.clone();
+        let result = async move {
+            self.follow(checkout, false).await?;
+            self.finish().await
+        };
+        result.await.unwrap_or_else(|error| {
+            tracing::warn!(%app, %error, "cannot store the status of a Git source");
+            true
+        })
+    }
+
+    /// The failure of an approved commit stays visible until the branch moves again.
+    fn forget_old_failure(&mut self, latest: &str) {
         if self.saved.latest.as_deref() != Some(latest) {
             self.tracked.status.failure = None;
         }
+    }
+
+    /// Applies or plans the newest commit. An app of a monorepo leaves it to that to store that it is busy.
+    async fn follow(&mut self, checkout: &Checkout<'_>, stores_busy: bool) -> Result<(), ApiError> {
+        let latest = checkout.commit;
+        self.forget_old_failure(latest);
         let waits = steps::awaits_approval(&self.tracked, latest);
         self.tracked.status.pending.take_if(|pending| !waits || pending.commit != latest);
         if let Some(commit) = steps::to_apply(&self.tracked, latest, self.may_retry) {
             // Retries stay quiet, so that they cause no gossip.
-            if self.tracked.status.failure.is_none() {
+            if stores_busy && self.tracked.status.failure.is_none() {
                 self.tracked.status.is_busy = true;
                 self.save().await?;
             }
-            let result = self.apply(repository, checkout, &commit).await;
+            let older = checkout.of(&commit);
+            let result = self.apply(if commit == latest { checkout } else { &older }).await;
+            older.remove().await;
             self.record(&commit, result);
         }
         let app = self.tracked.app.clone();
@@ -102,10 +184,10 @@ impl<'a> SyncRound<'a> {
             move |core: &Core| core.state().winner(&app).map(|revision| revision.id().clone());
         let current = self.cluster.core.query(current).await?;
         if waits && steps::needs_plan(&self.tracked, latest, current.as_ref(), self.may_retry) {
-            let planned =
-                checkout.run(repository, (&self.tracked.source.branch, latest), None).await;
+            let planned = checkout.run(&self.tracked.source.settings, Job::Plan).await;
+            let subject = checkout.subject().await.unwrap_or_default();
             self.tracked.status.pending = None;
-            let result = planned.map(|(subject, done)| {
+            let result = planned.map(|done| {
                 let pending = Pending { commit: latest.to_owned(), subject, plan: done.plan };
                 self.tracked.status.pending = Some(pending);
             });
@@ -114,15 +196,11 @@ impl<'a> SyncRound<'a> {
         Ok(())
     }
 
-    async fn apply(
-        &mut self,
-        repository: &Repository<'_>,
-        checkout: &Checkout<'_>,
-        commit: &str,
-    ) -> Result<(), ApiError> {
-        let TrackedApp { app, source, requests, .. } = &self.tracked;
-        let command = Some(format!("deploy git {}", short_commit(commit)));
-        let (subject, done) = checkout.run(repository, (&source.branch, commit), command).await?;
+    async fn apply(&mut self, checkout: &Checkout<'_>) -> Result<(), ApiError> {
+        let (TrackedApp { app, source, requests, .. }, commit) = (&self.tracked, checkout.commit);
+        let job = Job::Apply(format!("deploy git {}", short_commit(commit)));
+        let (done, subject) =
+            (checkout.run(&source.settings, job).await?, checkout.subject().await?);
         let submitted =
             done.submitted.ok_or_else(|| ApiError::cluster("bug: nothing was submitted"))?;
         tracing::info!(%app, commit, sequence = submitted.sequence, "deployed a commit");
@@ -140,6 +218,8 @@ impl<'a> SyncRound<'a> {
             // Empty in the rare case that the coordinator's copy has not arrived yet.
             fingerprint: self.cluster.core.query(content).await?.unwrap_or_default(),
             approved_by: approval.and_then(|approval| approval.by.clone()),
+            digest: done.digest,
+            unchanged_at: None,
         };
         let old = self.tracked.clone();
         let ran = move |core: &Core| view::last_good_commit(core.state(), &old).cloned();
@@ -159,7 +239,8 @@ impl<'a> SyncRound<'a> {
         let old = failure.take_if(|failure| failure.commit == commit).map(|old| old.reason);
         if let Err(error) = result {
             tracing::warn!(app = %self.tracked.app, commit, %error, "cannot deploy a commit");
-            *failure = Some(Failure { commit: commit.to_owned(), reason: reason(&error, old) });
+            *failure =
+                Some(Failure { commit: commit.to_owned(), reason: steps::reason(&error, old) });
             self.has_failed = true;
         }
     }
@@ -172,7 +253,7 @@ impl<'a> SyncRound<'a> {
         }
         let (app_name, number) = (app.clone(), status.source);
         let is_current = move |state: &State| {
-            records::find(state, &app_name).is_ok_and(|now| now.source.number == number)
+            records::current(state, &app_name).is_some_and(|now| now.source.number == number)
         };
         self.agent
             .write_stored(self.cluster, Part::Status.stored_name(app), Some(status), is_current)
@@ -180,13 +261,4 @@ impl<'a> SyncRound<'a> {
         self.saved = status.clone();
         Ok(())
     }
-}
-
-/// Returns the text to store for an error. Keeps the old text if only numbers such as durations differ.
-fn reason(error: &ApiError, old: Option<String>) -> String {
-    let message = error.message.chars().take(REASON_MAX);
-    let hint = error.hint.as_ref().map(|hint| format!("\n  hint: {hint}")).unwrap_or_default();
-    let new: String = message.chain(hint.chars()).collect();
-    let without_digits = |text: &str| text.replace(|c: char| c.is_ascii_digit(), "");
-    old.filter(|old| without_digits(old) == without_digits(&new)).unwrap_or(new)
 }

@@ -12,7 +12,8 @@ use super::checkout;
 use super::sync::SyncRound;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
-use muster_git::records::{self, TrackedApp};
+use muster_git::records::{self, Polled, TrackedApp};
+use muster_git::webhooks::Push;
 use muster_git::{settings, steps};
 use muster_logic::core::Core;
 use muster_model::AppName;
@@ -22,14 +23,17 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum number of concurrent rounds. Each may build images.
 const ROUNDS_MAX: usize = 4;
 
-/// The timers of one app on this host.
+/// What starts a round when it changes: the numbers of the last requests, and the last webhook.
+type Triggers = (Vec<u64>, Option<Push>);
+
+/// The timers of one app or monorepo on this host.
 #[derive(Debug, Default)]
 struct Schedule {
     is_running: bool,
     /// When the last round ended.
     ended: Option<Instant>,
-    /// Number of the last request that a round has seen.
-    request: u64,
+    /// What the last round has seen.
+    triggers: Triggers,
     /// Since when the polling host needs a replacement.
     vacant_since: Option<Instant>,
     /// Number of consecutive attempts that failed, and when the last one ended.
@@ -40,7 +44,7 @@ impl Schedule {
     /// Returns true if a round should start. `takeover` is the result of [`steps::takeover_delay`].
     fn is_due(
         &mut self,
-        followed: &TrackedApp,
+        (followed, triggers): (&TrackedApp, &Triggers),
         is_poller: bool,
         takeover: Option<Duration>,
     ) -> bool {
@@ -49,16 +53,17 @@ impl Schedule {
         self.vacant_since = takeover.and(self.vacant_since.or_else(|| Some(Instant::now())));
         let is_due = match self.vacant_since.zip(takeover) {
             Some((since, delay)) => since.elapsed() >= delay && has_rested(every.max(delay)),
-            None => is_poller && (followed.last_request() != self.request || has_rested(every)),
+            None => is_poller && (*triggers != self.triggers || has_rested(every)),
         };
         is_due && !self.is_running
     }
 
     /// Starts a round. Returns whether it may retry a commit that has failed.
-    fn start(&mut self, followed: &TrackedApp) -> bool {
-        (self.is_running, self.request) = (true, followed.last_request());
-        self.failures.take_if(|_| followed.status.failure.is_none() || followed.has_request());
-        let every = settings::poll_interval(&followed.source.settings);
+    fn start(&mut self, polled: &Polled, triggers: Triggers) -> bool {
+        (self.is_running, self.triggers) = (true, triggers);
+        self.failures
+            .take_if(|_| !polled.has_failure() || polled.parts().any(TrackedApp::has_request));
+        let every = settings::poll_interval(&polled.tracked.source.settings);
         self.failures.is_none_or(|(n, at)| at.elapsed() >= steps::backoff(every, n))
     }
 
@@ -80,21 +85,32 @@ pub(super) async fn run(agent: Agent, cluster: Arc<Cluster>) {
     // To a host that was removed, all others seem to be down.
     while !is_removed(&cluster) {
         let query = |core: &Core| {
-            let all = records::all(core.state()).into_iter();
-            all.map(|app| (steps::takeover_delay(core, &app), app)).collect::<Vec<_>>()
+            let with_triggers = |polled: Polled| {
+                let push = Push::last(core.state(), &polled.tracked.source.settings.url);
+                let triggers = (polled.parts().map(TrackedApp::last_request).collect(), push);
+                (steps::takeover_delay(core, &polled.tracked), triggers, polled)
+            };
+            records::polled(core.state()).into_iter().map(with_triggers).collect::<Vec<_>>()
         };
         let Ok(mut all) = cluster.core.query(query).await else { return };
-        let is_followed = |app: &AppName| all.iter().any(|(_, one)| one.app == *app);
+        let is_followed = |app: &AppName| all.iter().any(|(_, _, one)| one.tracked.app == *app);
         schedules.retain(|app, schedule| schedule.is_running || is_followed(app));
-        agent.git.retain_checks(is_followed);
+        agent.git.retain_checks(|app| {
+            all.iter().flat_map(|(_, _, one)| one.parts()).any(|it| it.app == *app)
+        });
         // Those that have waited longest go first.
-        all.sort_by_key(|(_, one)| schedules.get(&one.app).and_then(|schedule| schedule.ended));
-        for (takeover, followed) in all {
+        all.sort_by_key(|(_, _, one)| {
+            schedules.get(&one.tracked.app).and_then(|schedule| schedule.ended)
+        });
+        for (takeover, triggers, polled) in all {
+            let followed = &polled.tracked;
             let schedule = schedules.entry(followed.app.clone()).or_default();
             let is_poller = *followed.poller() == cluster.host;
-            if schedule.is_due(&followed, is_poller, takeover) && rounds.len() < ROUNDS_MAX {
-                let may_retry = schedule.start(&followed);
-                rounds.push(Box::pin(run_round(&agent, &cluster, followed, may_retry)));
+            if schedule.is_due((followed, &triggers), is_poller, takeover)
+                && rounds.len() < ROUNDS_MAX
+            {
+                let may_retry = schedule.start(&polled, triggers);
+                rounds.push(Box::pin(run_round(&agent, &cluster, polled.tracked, may_retry)));
             }
         }
         // All branches are cancel-safe: the rounds stay in their set.
@@ -138,7 +154,8 @@ async fn until_obsolete(cluster: &Cluster, followed: &TrackedApp) {
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         let app = followed.app.clone();
-        let Ok(Ok(now)) = cluster.core.query(move |core| records::find(core.state(), &app)).await
+        let Ok(Some(now)) =
+            cluster.core.query(move |core| records::current(core.state(), &app)).await
         else {
             return;
         };

@@ -1,8 +1,11 @@
 //! API for apps that follow a Git branch, used by `muster deploy`.
 
+mod checkout;
+mod monorepos;
+mod webhooks;
+
 use std::collections::BTreeMap;
 use std::fmt;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -11,6 +14,9 @@ use axum::response::Response;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+pub use self::checkout::*;
+pub use self::monorepos::*;
+pub use self::webhooks::*;
 use crate::client::{CLUSTER_TIMEOUT, Client, ClientError, LOCAL_TIMEOUT};
 use crate::handler::RequestContext;
 use crate::handler::bodies::{json, with_body};
@@ -58,6 +64,40 @@ endpoints! {
         /// commit.
         fn sync_git(principal: &Principal, app: &AppName) -> GitAccepted, unsupported: "deploy from Git" {
             POST "/v1/apps/{app}/git/sync", ChangeApp, timeout: CLUSTER_TIMEOUT;
+        }
+        /// Returns the repositories whose folders are followed as apps.
+        fn monorepos() -> Vec<MonorepoView>, unsupported: "follow all folders of a repository" {
+            GET "/v1/git/all", Look, timeout: LOCAL_TIMEOUT, handler: monorepos::monorepos;
+        }
+        /// Fetches the branch and plans each of its folders. Changes nothing.
+        fn plan_monorepo(
+            principal: &Principal, request: GitRequest
+        ) -> MonorepoPreview, unsupported: "follow all folders of a repository" {
+            POST "/v1/git/all/plan", Change, timeout: FETCH_TIMEOUT;
+        }
+        /// Follows each folder of a branch as an app, or replaces the settings for this URL and path.
+        fn set_monorepo(
+            principal: &Principal, request: MonorepoRequest
+        ) -> MonorepoAccepted, unsupported: "follow all folders of a repository" {
+            POST "/v1/git/all/set", Change, timeout: CLUSTER_TIMEOUT;
+        }
+        /// Stops following the folders of a repository. The apps keep running.
+        fn remove_monorepo(
+            principal: &Principal, url: &str
+        ) -> StoredChanged, unsupported: "follow all folders of a repository" {
+            POST "/v1/git/all/remove", Change, timeout: CLUSTER_TIMEOUT, body: RepositoryUrl;
+        }
+        /// Returns the webhooks, without their secrets.
+        fn webhooks() -> Vec<WebhookView>, unsupported: "receive webhooks" {
+            GET "/v1/git/webhooks", Look, timeout: LOCAL_TIMEOUT;
+        }
+        /// Creates the webhook of a repository that is followed. Only this response has its secret.
+        fn create_webhook(principal: &Principal, request: WebhookRequest) -> NewWebhook, unsupported: "receive webhooks" {
+            POST "/v1/git/webhooks/create", Change, timeout: CLUSTER_TIMEOUT;
+        }
+        /// Removes the webhook of a repository.
+        fn remove_webhook(principal: &Principal, url: &str) -> StoredChanged, unsupported: "receive webhooks" {
+            POST "/v1/git/webhooks/remove", Change, timeout: CLUSTER_TIMEOUT, body: RepositoryUrl;
         }
     }
 }
@@ -138,6 +178,13 @@ impl fmt::Debug for GitCredential {
         // Keep credentials out of logs.
         f.write_str("GitCredential")
     }
+}
+
+/// A request about a repository.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RepositoryUrl {
+    /// Its URL, as in the settings.
+    pub url: String,
 }
 
 /// Request of `muster deploy approve`.
@@ -262,41 +309,6 @@ pub enum GitState {
 /// Returns the abbreviated id of a commit.
 pub fn short_commit(commit: &str) -> &str {
     commit.get(..7).unwrap_or(commit)
-}
-
-/// Input of `muster deploy checkout`, which an agent runs to plan or apply a commit.
-#[derive(Clone, Serialize, Deserialize)]
-pub struct CheckoutJob {
-    /// Folder with the files of the commit.
-    pub root: PathBuf,
-    /// For a confined source, the folder that becomes the root of the file system before anything is read. `root` and
-    /// the socket are paths in it.
-    pub jail: Option<PathBuf>,
-    /// Compose files and options.
-    pub project: GitProject,
-    /// `None` uses the name of the Compose project. In a jail, the result then only has that name.
-    pub app: Option<AppName>,
-    /// The command for the app's history; `None` only plans.
-    pub command: Option<String>,
-    /// Keys for encrypted env files, one per line.
-    #[serde(default)]
-    pub age_keys: String,
-}
-
-impl fmt::Debug for CheckoutJob {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Keep the keys out of logs.
-        f.debug_struct("CheckoutJob").field("app", &self.app).finish_non_exhaustive()
-    }
-}
-
-/// Its output, unless it fails.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct CheckoutResult {
-    /// What the commit changes.
-    pub plan: GitPlan,
-    /// The new revision, unless the job only planned.
-    pub submitted: Option<super::Submitted>,
 }
 
 async fn git_sources(cx: RequestContext) -> Response {

@@ -1,7 +1,5 @@
 //! `muster apply`: makes the cluster match a folder of apps.
 
-mod order;
-
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -24,7 +22,7 @@ use muster_api::PlanPreview;
 use muster_api::client::Client;
 use muster_api::edits::ApplyOptions;
 use muster_compose::has_project;
-use muster_model::{AppName, Intent, ServiceName};
+use muster_model::{AppName, Intent, ServiceName, SharedNetworks, start_order};
 
 /// Interval between checks for changed files with `--watch`.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
@@ -286,9 +284,11 @@ async fn update(
     args: &ApplyArgs,
     context: &Context,
 ) -> Vec<(AppName, Result<(), CliError>)> {
-    let revisions: Vec<_> =
-        stacks.iter().map(|stack| &stack.desired.translation.revision).collect();
-    let groups = order::groups(&revisions);
+    let networks: Vec<_> = stacks
+        .iter()
+        .map(|stack| SharedNetworks::of(&stack.desired.translation.revision))
+        .collect();
+    let groups = start_order(&networks);
     let mut stacks: Vec<Option<Stack>> = stacks.into_iter().map(Some).collect();
     let mut results = Vec::new();
     for group in groups {

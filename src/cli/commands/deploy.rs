@@ -2,15 +2,17 @@
 
 mod checkout;
 mod git;
+mod monorepo;
 mod status;
 mod wait;
+mod webhook;
 
 use crate::Context;
 use crate::args::ProjectArgs;
 use crate::deploy::stored;
 use crate::errors::{CliError, CliResult};
 use crate::ui::terminal;
-use muster_api::{ApproveCommit, short_commit};
+use muster_api::{ApproveCommit, RepositoryUrl, short_commit};
 use muster_model::AppName;
 use wait::WaitArgs;
 
@@ -58,9 +60,10 @@ enum DeployCommand {
     },
     /// Stop following the branch; the app keeps running
     Rm {
-        /// Name of the app
+        /// Name of the app, or the URL of a repository that is followed with `--all`
         app: String,
     },
+    Webhook(webhook::WebhookArgs),
     /// Plan or apply a checkout for an agent
     #[command(hide = true)]
     Checkout,
@@ -85,6 +88,13 @@ pub(crate) async fn run(args: DeployArgs, global: ProjectArgs, context: &Context
             stored::report(accepted.stored, "the request is stored", context);
             wait.until_done(&app, accepted, context).await
         }
+        DeployCommand::Rm { app: url } if url.contains(['/', ':']) => {
+            let removed = client.remove_monorepo(&RepositoryUrl { url }).await?;
+            let outcome = stored::finish(removed, "the Git source was removed", context);
+            context.printer.say("its apps are unchanged; `muster down -p APP` removes one");
+            outcome
+        }
+        DeployCommand::Webhook(args) => webhook::run(args, context).await,
         DeployCommand::Rm { app } => {
             let removed = client.remove_git(&AppName::new(&app)).await?;
             let message = format!("the Git source for `{app}` was removed");

@@ -41,8 +41,8 @@ pub(crate) fn start(agent: &Agent, cluster: &Arc<Cluster>) {
     });
 }
 
-/// Checks that a port is free. This host's own server may still hold it if the dashboard was just disabled.
-pub(super) async fn await_port(port: u16) -> Result<(), ApiError> {
+/// Checks that a port is free. This host's own server may still hold it if it was just disabled.
+pub(crate) async fn await_port(port: u16) -> Result<(), ApiError> {
     for _ in 0..PORT_RETRIES {
         if listen(port).is_ok() {
             return Ok(());
@@ -53,7 +53,7 @@ pub(super) async fn await_port(port: u16) -> Result<(), ApiError> {
 }
 
 /// Opens a port on all addresses.
-fn listen(port: u16) -> Result<TcpListener, ApiError> {
+pub(crate) fn listen(port: u16) -> Result<TcpListener, ApiError> {
     let open = || {
         let listener = std::net::TcpListener::from(ingress::socket(port)?);
         listener.set_nonblocking(true)?;

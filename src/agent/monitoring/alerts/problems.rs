@@ -28,11 +28,8 @@ pub(super) fn cluster_alerts(core: &Core, wall: WallSeconds) -> Vec<Alert> {
             all.extend(service_alerts(&detail, &nodes));
         }
     }
-    all.extend(blocked(core).into_iter().map(|(app, reason)| {
-        let reason = reason.lines().next().unwrap_or_default();
-        let message = format!("app `{app}` is not following its branch: {reason}");
-        alert(AlertKind::UpdateFailed, app.as_str(), &message)
-    }));
+    let git = blocked(core).into_iter();
+    all.extend(git.map(|(subject, message)| alert(AlertKind::UpdateFailed, &subject, &message)));
     let backups = backups::overview(core);
     if backups.settings.is_some() {
         all.extend(backups.hosts.iter().flat_map(backup_alerts));

@@ -5,18 +5,21 @@ use std::path::{Path, PathBuf};
 
 use rustix::process::{Signal, chdir, chroot, set_parent_process_death_signal};
 
-use crate::Context;
 use crate::args::{CheckoutArgs, CommonProjectArgs, ProjectArgs};
 use crate::commands::up;
 use crate::deploy::desired::{DesiredApp, Selection};
 use crate::deploy::{load, submit};
 use crate::errors::{CliError, CliResult, Kind, Outcome};
 use crate::ui::printer;
+use crate::{Context, build};
 use muster_api::client::Client;
 use muster_api::edits::ApplyOptions;
 use muster_api::{Advice, ApiError, CheckoutJob, CheckoutResult, GitPlan, GitProject};
 use muster_compose::has_project;
-use muster_model::{AppName, MountSource, Revision, clean_path, relative_to};
+use muster_model::{
+    AppName, HostId, MountSource, Origin, Revision, SealedRevision, SharedNetworks, WallSeconds,
+    clean_path, relative_to,
+};
 use muster_translate::{Build, BuildContext};
 
 /// Maximum number of changes or notes in the result. The agent stores it on every host.
@@ -38,7 +41,7 @@ async fn execute(job: CheckoutJob, context: &Context) -> Result<CheckoutResult, 
     if let Some(jail) = &job.jail {
         enter_jail(jail)?;
         if job.app.is_none() {
-            return empty_plan(&job);
+            return Ok(without_changes(load::project_name(&project(&job)?)?));
         }
     }
     let client = context.client();
@@ -49,6 +52,16 @@ async fn execute(job: CheckoutJob, context: &Context) -> Result<CheckoutResult, 
         check_builds(&wanted.translation.builds)?;
     }
     hide_local_files(&mut wanted, &client).await?;
+    let networks = SharedNetworks::of(&wanted.translation.revision);
+    if job.inspect {
+        build::name_images(&client, &mut wanted.translation).await?;
+        let revision = wanted.translation.revision;
+        return Ok(CheckoutResult {
+            digest: digest(&revision),
+            networks,
+            ..without_changes(revision.app)
+        });
+    }
     let (preview, _) = wanted.preview(&client, &ApplyOptions::default()).await?;
     submit::check_refusals(&preview)?;
     let note = |Advice { message, hint }: Advice| match hint {
@@ -62,10 +75,22 @@ async fn execute(job: CheckoutJob, context: &Context) -> Result<CheckoutResult, 
         changes: preview.changes.into_iter().take(LISTED_MAX).collect(),
         notes: preview.notes.into_iter().take(LISTED_MAX).map(note).collect(),
     };
-    let Some(command) = job.command else { return Ok(CheckoutResult { plan, submitted: None }) };
+    let planned = CheckoutResult {
+        plan,
+        digest: digest(&wanted.translation.revision),
+        networks,
+        submitted: None,
+    };
+    let Some(command) = job.command else { return Ok(planned) };
     // Without progress, the error of a failed build contains its last lines.
     let applied = up::apply_project(wanted, &command, None, &context.silent()).await?;
-    Ok(CheckoutResult { plan, submitted: Some(applied.submitted) })
+    Ok(CheckoutResult { submitted: Some(applied.submitted), ..planned })
+}
+
+/// Hashes a revision without its origin. The names of its built images are hashes of their contexts.
+fn digest(revision: &Revision) -> String {
+    let origin = Origin { host: HostId::new(""), at: WallSeconds(0), ..revision.origin.clone() };
+    SealedRevision::new(Revision { origin, ..revision.clone() }).id().as_str()[..32].to_owned()
 }
 
 /// Makes a folder the root of the file system. No path or link in the repository can then lead to a file of the host,
@@ -77,11 +102,14 @@ fn enter_jail(jail: &Path) -> Result<(), CliError> {
     })
 }
 
-/// Returns an empty plan with the name of the Compose project.
-fn empty_plan(job: &CheckoutJob) -> Result<CheckoutResult, CliError> {
-    let app = load::project_name(&project(job)?)?;
+fn without_changes(app: AppName) -> CheckoutResult {
     let plan = GitPlan { app, from: None, changes: Vec::new(), more_changes: 0, notes: Vec::new() };
-    Ok(CheckoutResult { plan, submitted: None })
+    CheckoutResult {
+        plan,
+        digest: String::new(),
+        networks: SharedNetworks::default(),
+        submitted: None,
+    }
 }
 
 /// Refuses builds that need Git or OpenSSH, which a jail does not have.

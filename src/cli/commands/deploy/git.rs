@@ -3,23 +3,18 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use data_encoding::{BASE64, BASE64_NOPAD};
-use sha2::{Digest, Sha256};
-
-use super::status;
 use super::wait::{WaitArgs, failure, status_hint};
+use super::{monorepo, status};
 use crate::Context;
 use crate::args::{self, CommonProjectArgs, ProjectArgs};
 use crate::deploy::stored;
 use crate::errors::{CliError, CliResult, Kind, Outcome};
 use crate::ui::{terminal, text_file};
-use muster_api::client::{Client, ClientError};
-use muster_api::{
-    ErrorKind, GitCredential, GitPlan, GitPreview, GitProject, GitRequest, short_commit,
-};
+use muster_api::client::ClientError;
+use muster_api::{ErrorKind, GitCredential, GitPreview, GitProject, GitRequest};
 use muster_model::AppName;
 
-/// Let an app follow a branch, or replace its settings
+/// Let an app or all folders follow a branch, or replace the settings
 ///
 /// Shows the plan of the newest commit, stores the settings, and waits until the commit runs. Paths
 /// of Compose files and env files are relative to `--path`. Everybody who can push to the branch
@@ -34,6 +29,9 @@ pub(super) struct GitArgs {
     /// Folder or Compose file in the repository [default: its top]
     #[arg(long, value_name = "PATH")]
     path: Option<String>,
+    /// Follow each folder in `--path` that has a Compose file, like `muster apply`
+    #[arg(long, conflicts_with = "confined")]
+    all: bool,
     /// Time between checks for new commits
     #[arg(long, value_name = "TIME", default_value = "1m", value_parser = args::duration)]
     every: Duration,
@@ -75,6 +73,10 @@ pub(super) async fn run(args: GitArgs, global: ProjectArgs, context: &Context) -
     let client = context.client();
     let request = args.request(global, context).await?;
     context.printer.say("fetching the latest commit");
+    if args.all {
+        let options = monorepo::Options { dry_run: args.dry_run, yes: args.yes, wait: args.wait };
+        return monorepo::follow(request, &options, context).await;
+    }
     let preview = client.plan_git(&request).await.map_err(|error| match error {
         ClientError::Refused(error) if error.message.contains('\n') => failure(&error.message),
         ClientError::Refused(error)
@@ -88,15 +90,12 @@ pub(super) async fn run(args: GitArgs, global: ProjectArgs, context: &Context) -
         context.printer.json(&preview)?;
     }
     let GitPreview { branch, commit, subject, plan, known_hosts } = preview;
-    for key in known_hosts.iter().flat_map(|keys| keys.lines()).filter_map(fingerprint) {
-        context.printer.say(&format!("trusting the key of the SSH server: {key}"));
-    }
-    context.printer.say(&format!("branch `{branch}` is at {}: {subject}", short_commit(&commit)));
+    status::print_commit((&branch, &commit, &subject), known_hosts.as_deref(), context);
     status::print_plan(&plan, context);
     if args.dry_run {
         return Ok(Outcome::Done);
     }
-    if !args.approve && takes_over(&plan, &client).await? {
+    if !args.approve && status::takes_over(&plan, &client).await? {
         context.printer.say(&format!("this will change app `{}`, which is running", plan.app));
         terminal::confirm(args.yes, &context.printer).await?;
     }
@@ -166,15 +165,6 @@ impl GitArgs {
     }
 }
 
-/// Returns true if the plan changes a running app that follows no branch yet.
-async fn takes_over(plan: &GitPlan, client: &Client) -> Result<bool, CliError> {
-    if plan.from.is_none() || plan.changes.is_empty() {
-        return Ok(false);
-    }
-    let is_running = client.apps().await?.iter().any(|app| app.app == plan.app);
-    Ok(is_running && !client.git_sources().await?.iter().any(|git| git.app == plan.app))
-}
-
 /// Returns true for a repository on a host's disk, which no role may choose from elsewhere.
 fn is_path(url: &str) -> bool {
     url.starts_with('/') || url.starts_with("file:")
@@ -190,11 +180,4 @@ fn parse_variable(text: &str) -> Result<(String, String), String> {
             Err(_) => Err(format!("`{text}` is not set: export it, or use `{text}=VALUE`")),
         },
     }
-}
-
-/// Returns the type and fingerprint of a line of `known_hosts`, as `ssh-keygen -l` prints it.
-fn fingerprint(line: &str) -> Option<String> {
-    let mut words = line.split_whitespace().skip(1);
-    let (kind, key) = (words.next()?, BASE64.decode(words.next()?.as_bytes()).ok()?);
-    Some(format!("{kind} SHA256:{}", BASE64_NOPAD.encode(&Sha256::digest(key))))
 }

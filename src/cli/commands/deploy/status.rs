@@ -1,10 +1,14 @@
 //! `muster deploy ls` and `muster deploy status`.
 
+use data_encoding::{BASE64, BASE64_NOPAD};
+use sha2::{Digest, Sha256};
+
 use crate::deploy::submit;
-use crate::errors::{CliResult, Outcome};
+use crate::errors::{CliError, CliResult, Outcome, if_found};
 use crate::ui::show::Column;
 use crate::ui::{printer, show};
 use crate::{Context, args};
+use muster_api::client::Client;
 use muster_api::{GitPlan, GitState, GitView, short_commit};
 use muster_model::AppName;
 
@@ -28,7 +32,28 @@ pub(super) async fn list(context: &Context) -> CliResult {
             context.printer.warn(&format!("app `{}`: {error}", git.app));
         }
     }
-    if all.is_empty() {
+    // Members may not ask, and older agents have none.
+    let is_member =
+        context.remote().is_some() && context.client().me().await.is_ok_and(|me| me.is_member());
+    let monorepos = if is_member { None } else { if_found(context.client().monorepos().await)? };
+    let monorepos = monorepos.unwrap_or_default();
+    for monorepo in &monorepos {
+        let url = &monorepo.url;
+        // Otherwise, its apps have it.
+        if let Some(error) = monorepo.error.as_ref().filter(|_| monorepo.apps.is_empty()) {
+            context.printer.warn(&format!("`{url}`: {}", error.lines().next().unwrap_or_default()));
+        }
+        for (folder, problem) in &monorepo.problems {
+            let mut lines = problem.lines();
+            context.printer.warn(&format!(
+                "folder `{folder}` of `{url}`: {}",
+                lines.next().unwrap_or_default()
+            ));
+            lines.for_each(|line| context.printer.say(line));
+        }
+        print_notes(&monorepo.notes, context);
+    }
+    if all.is_empty() && monorepos.is_empty() {
         context.printer.say("no app follows a branch; add one with `muster deploy git URL`");
     }
     Ok(Outcome::Done)
@@ -136,7 +161,40 @@ fn print_summary(plan: &GitPlan, context: &Context) {
         (summary, n_more) => format!("{summary}, and {n_more} more"),
     };
     context.printer.say(&format!("app `{}`: {summary}", plan.app));
-    for note in &plan.notes {
+    print_notes(&plan.notes, context);
+}
+
+/// Returns true if the plan changes a running app that follows no branch yet.
+pub(super) async fn takes_over(plan: &GitPlan, client: &Client) -> Result<bool, CliError> {
+    if plan.from.is_none() || plan.changes.is_empty() {
+        return Ok(false);
+    }
+    let is_running = client.apps().await?.iter().any(|app| app.app == plan.app);
+    Ok(is_running && !client.git_sources().await?.iter().any(|git| git.app == plan.app))
+}
+
+/// Prints the newest commit of a branch with its subject, and the keys of an SSH server that are trusted from now on.
+pub(super) fn print_commit(
+    (branch, commit, subject): (&str, &str, &str),
+    known_hosts: Option<&str>,
+    context: &Context,
+) {
+    for key in known_hosts.iter().flat_map(|keys| keys.lines()).filter_map(fingerprint) {
+        context.printer.say(&format!("trusting the key of the SSH server: {key}"));
+    }
+    context.printer.say(&format!("branch `{branch}` is at {}: {subject}", short_commit(commit)));
+}
+
+/// Prints notes to standard error.
+pub(super) fn print_notes(notes: &[String], context: &Context) {
+    for note in notes {
         context.printer.say(&format!("{} {note}", printer::Paint::Cyan.on("note:")));
     }
+}
+
+/// Returns the type and fingerprint of a line of `known_hosts`, as `ssh-keygen -l` prints it.
+fn fingerprint(line: &str) -> Option<String> {
+    let mut words = line.split_whitespace().skip(1);
+    let (kind, key) = (words.next()?, BASE64.decode(words.next()?.as_bytes()).ok()?);
+    Some(format!("{kind} SHA256:{}", BASE64_NOPAD.encode(&Sha256::digest(key))))
 }

@@ -9,7 +9,7 @@ use crate::deploy::follow::{
 use crate::errors::{CliError, CliResult, Kind, Outcome};
 use crate::ui::{printer, show};
 use crate::{Context, args};
-use muster_api::client::Client;
+use muster_api::client::{Client, ClientError};
 use muster_api::{GitAccepted, GitState, GitView, Submitted, short_commit};
 use muster_model::AppName;
 
@@ -18,10 +18,10 @@ use muster_model::AppName;
 pub(super) struct WaitArgs {
     /// Do not wait until the commit runs
     #[arg(short, long)]
-    detach: bool,
+    pub(super) detach: bool,
     /// Maximum time to wait
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = args::duration)]
-    timeout: Duration,
+    pub(super) timeout: Duration,
 }
 
 /// Returns how to check a source later.
@@ -85,21 +85,33 @@ impl WaitArgs {
         request: u64,
         client: &Client,
     ) -> Result<GitView, CliError> {
+        let handled = async || {
+            let view = client.git_source(app).await?;
+            Ok((view.handled >= request && view.state != GitState::Syncing).then_some(view))
+        };
+        self.poll(handled).await?.ok_or_else(|| {
+            let message =
+                format!("app `{app}` is still not deployed after {}", show::elapsed(self.timeout));
+            CliError::cluster(message).hint(status_hint(app))
+        })
+    }
+
+    /// Repeats a request until it has a result. Returns `None` if the time is over.
+    pub(super) async fn poll<T>(
+        &self,
+        request: impl AsyncFn() -> Result<Option<T>, ClientError>,
+    ) -> Result<Option<T>, CliError> {
         let (start, mut heard) = (Instant::now(), Instant::now());
         while start.elapsed() < self.timeout {
-            match client.git_source(app).await {
-                Ok(view) if view.handled >= request && view.state != GitState::Syncing => {
-                    return Ok(view);
-                }
-                Ok(_) => heard = Instant::now(),
+            match request().await {
+                Ok(Some(result)) => return Ok(Some(result)),
+                Ok(None) => heard = Instant::now(),
                 Err(error) if is_transient(&error) && heard.elapsed() < RESPONSE_TIMEOUT => {}
                 Err(error) => return Err(error.into()),
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
-        let message =
-            format!("app `{app}` is still not deployed after {}", show::elapsed(self.timeout));
-        Err(CliError::cluster(message).hint(status_hint(app)))
+        Ok(None)
     }
 }
 

@@ -2,19 +2,38 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use muster_model::Revision;
+use serde::{Deserialize, Serialize};
 
-/// Returns the apps in groups: each app comes after those that create a network that it joins as `external`. Apps that
+use crate::Revision;
+
+/// The networks that decide when an app starts.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct SharedNetworks {
+    created: BTreeSet<String>,
+    /// Those that it joins as `external`.
+    joined: BTreeSet<String>,
+}
+
+impl SharedNetworks {
+    /// Returns the networks of an app.
+    pub fn of(revision: &Revision) -> Self {
+        let names = |is_joined: bool| {
+            let networks = revision.networks.values().filter(|it| it.shared.is_some() == is_joined);
+            networks.map(|network| network.common_name().to_owned()).collect()
+        };
+        Self { created: names(false), joined: names(true) }
+    }
+}
+
+/// Returns the indexes of apps in groups: each app comes after those that create a network that it joins. Apps that
 /// need one another are in the last group.
-pub(super) fn groups(apps: &[&Revision]) -> Vec<Vec<usize>> {
-    let mut creators: BTreeMap<&str, usize> = BTreeMap::new();
+pub fn start_order(apps: &[SharedNetworks]) -> Vec<Vec<usize>> {
+    let mut creators: BTreeMap<&String, usize> = BTreeMap::new();
     for (index, app) in apps.iter().enumerate() {
-        let own = app.networks.values().filter(|network| network.shared.is_none());
-        own.for_each(|network| _ = creators.insert(network.common_name(), index));
+        creators.extend(app.created.iter().map(|network| (network, index)));
     }
     let needs = |index: usize| {
-        let shared = apps[index].networks.values().filter(|network| network.shared.is_some());
-        let needed = shared.filter_map(|network| creators.get(network.common_name()).copied());
+        let needed = apps[index].joined.iter().filter_map(|network| creators.get(network).copied());
         needed.filter(|other| *other != index).collect::<BTreeSet<_>>()
     };
     let mut left: BTreeMap<usize, BTreeSet<usize>> =
@@ -35,10 +54,10 @@ pub(super) fn groups(apps: &[&Revision]) -> Vec<Vec<usize>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use muster_model::{NetworkName, NetworkSpec};
+    use crate::{NetworkName, NetworkSpec};
 
-    fn app(own: &[&str], external: &[&str]) -> Revision {
-        let mut revision: Revision = muster_model::testing::revision(1, &[]);
+    fn app(own: &[&str], external: &[&str]) -> SharedNetworks {
+        let mut revision: Revision = crate::testing::revision(1, &[]);
         revision.networks.clear();
         for name in own.iter().chain(external) {
             let shared = external.contains(name).then(|| (*name).to_owned());
@@ -46,7 +65,7 @@ mod tests {
                 NetworkSpec { name: (*name).to_owned(), shared, ..NetworkSpec::default() };
             revision.networks.insert(NetworkName::from(*name), network);
         }
-        revision
+        SharedNetworks::of(&revision)
     }
 
     #[test]
@@ -55,9 +74,9 @@ mod tests {
         let database = app(&["data"], &["web"]);
         let photos = app(&["default"], &["web", "data", "elsewhere"]);
         let standalone = app(&["default"], &[]);
-        let apps = [&photos, &database, &proxy, &standalone];
-        assert_eq!(groups(&apps), [vec![2, 3], vec![1], vec![0]]);
+        let apps = [photos, database, proxy, standalone.clone()];
+        assert_eq!(start_order(&apps), [vec![2, 3], vec![1], vec![0]]);
         let (revision, other) = (app(&["a"], &["b"]), app(&["b"], &["a"]));
-        assert_eq!(groups(&[&revision, &other, &standalone]), [vec![2], vec![0, 1]]);
+        assert_eq!(start_order(&[revision, other, standalone]), [vec![2], vec![0, 1]]);
     }
 }

@@ -1,0 +1,54 @@
+//! What an agent exchanges with the process that deploys a checkout. No route has these types.
+
+use std::fmt;
+use std::path::PathBuf;
+
+use serde::{Deserialize, Serialize};
+
+use super::{GitPlan, GitProject};
+use crate::Submitted;
+use muster_model::{AppName, SharedNetworks};
+
+/// Input of `muster deploy checkout`, which an agent runs to plan or apply a commit.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct CheckoutJob {
+    /// Folder with the files of the commit.
+    pub root: PathBuf,
+    /// For a confined source, the folder that becomes the root of the file system before anything is read. `root` and
+    /// the socket are paths in it.
+    pub jail: Option<PathBuf>,
+    /// Compose files and options.
+    pub project: GitProject,
+    /// `None` uses the name of the Compose project. In a jail, the result then only has that name.
+    pub app: Option<AppName>,
+    /// The command for the app's history; `None` only plans.
+    pub command: Option<String>,
+    /// Whether to only load the project. The plan then has no changes.
+    #[serde(default)]
+    pub inspect: bool,
+    /// Keys for encrypted env files, one per line.
+    #[serde(default)]
+    pub age_keys: String,
+}
+
+impl fmt::Debug for CheckoutJob {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // Keep the keys out of logs.
+        f.debug_struct("CheckoutJob").field("app", &self.app).finish_non_exhaustive()
+    }
+}
+
+/// Its output, unless it fails.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct CheckoutResult {
+    /// What the commit changes.
+    pub plan: GitPlan,
+    /// Hash of everything that the commit deploys. Secrets affect it, so it is never shown.
+    #[serde(default)]
+    pub digest: String,
+    /// The networks of the app.
+    #[serde(default)]
+    pub networks: SharedNetworks,
+    /// The new revision, unless the job only planned.
+    pub submitted: Option<Submitted>,
+}

@@ -1,0 +1,86 @@
+//! Types for repositories with a folder for each app: `muster deploy git --all`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use axum::response::Response;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::{GitAccepted, GitPlan, GitRequest};
+use crate::handler::RequestContext;
+use crate::handler::bodies::json;
+use crate::redact::credentials::redacted_message;
+use muster_model::{AppName, Role};
+
+/// `muster deploy git --all`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct MonorepoRequest {
+    /// The settings of all apps, with a branch. Their path is the folder that contains the folders of the apps.
+    pub settings: GitRequest,
+    /// The running apps that folders may take over. They leave all others alone.
+    #[serde(default)]
+    pub take_over: BTreeSet<AppName>,
+}
+
+/// Response to a [`MonorepoRequest`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct MonorepoAccepted {
+    /// See [`MonorepoView::id`].
+    pub id: String,
+    /// The request, which [`MonorepoView::handled`] refers to.
+    #[serde(flatten)]
+    pub accepted: GitAccepted,
+}
+
+/// What following the folders of a repository would change.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct MonorepoPreview {
+    /// The branch.
+    pub branch: String,
+    /// Its newest commit.
+    pub commit: String,
+    /// First line of the commit's message.
+    pub subject: String,
+    /// What the commit would change, by folder.
+    pub plans: BTreeMap<String, GitPlan>,
+    /// Why other folders cannot be deployed, by folder.
+    pub problems: BTreeMap<String, String>,
+    /// Folders that are left out on purpose.
+    pub notes: Vec<String>,
+    /// The key of an SSH server that was not known yet.
+    pub known_hosts: Option<String>,
+}
+
+/// A repository whose folders are followed as apps. Each app is also listed like any other that follows a branch.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct MonorepoView {
+    /// Identifies the URL and the path.
+    pub id: String,
+    /// URL of the repository.
+    pub url: String,
+    /// The branch.
+    pub branch: String,
+    /// The folder that contains those of the apps; empty for the top.
+    pub path: String,
+    /// The apps, by folder.
+    pub apps: BTreeMap<String, AppName>,
+    /// Why other folders have not become apps, by folder.
+    pub problems: BTreeMap<String, String>,
+    /// Folders that are left out on purpose, and running apps whose folder is gone.
+    pub notes: Vec<String>,
+    /// Why no folder is deployed.
+    pub error: Option<String>,
+    /// Number of the last request that is done.
+    pub handled: u64,
+}
+
+pub(super) async fn monorepos(cx: RequestContext) -> Response {
+    json(cx.backend.monorepos().await.map(|mut all| {
+        for view in all.iter_mut().filter(|_| cx.permissions.role != Role::Operator) {
+            // They quote the files.
+            let errors = view.problems.values_mut().chain(&mut view.error);
+            errors.for_each(|text| *text = redacted_message(text));
+        }
+        all
+    }))
+}

@@ -1,0 +1,72 @@
+//! `muster deploy webhook`.
+
+use crate::Context;
+use crate::deploy::stored;
+use crate::errors::{CliResult, Outcome};
+use crate::ui::show::{self, Column};
+use muster_api::{RepositoryUrl, WebhookRequest, WebhookView};
+
+/// Let a Git server report pushes, so that they are deployed at once
+///
+/// Works with GitHub, GitLab, Gitea and Forgejo. A webhook only makes the cluster poll the repository.
+#[derive(Debug, clap::Args)]
+pub(super) struct WebhookArgs {
+    #[command(subcommand)]
+    command: WebhookCommand,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum WebhookCommand {
+    /// Create the webhook of a repository, and print its address and secret
+    Create {
+        /// The repository, as in `muster deploy ls`
+        url: String,
+        /// TCP port on which every host receives it
+        #[arg(long, default_value_t = 7402)]
+        port: u16,
+    },
+    /// List the webhooks, and when each was last received
+    Ls,
+    /// Remove the webhook of a repository; polling continues
+    Rm {
+        /// The repository
+        url: String,
+    },
+}
+
+pub(super) async fn run(args: WebhookArgs, context: &Context) -> CliResult {
+    let client = context.client();
+    match args.command {
+        WebhookCommand::Create { url, port } => {
+            let new = client.create_webhook(&WebhookRequest { url, port }).await?;
+            stored::report(new.stored, "the webhook is stored", context);
+            if context.json {
+                return context.finish_with_json(&new);
+            }
+            context.printer.data(&format!("address  {}", new.webhook.endpoint))?;
+            context.printer.data(&format!("secret   {}", new.secret))?;
+            context.printer.say("add both as a push webhook in the repository's settings; the secret is not shown again");
+            Ok(Outcome::Done)
+        }
+        WebhookCommand::Ls => {
+            let all = client.webhooks().await?;
+            let columns = ["REPOSITORY", "ADDRESS", "RECEIVED"].map(Column::new);
+            context.print_list(&all, |hook| &hook.url, &columns, row)?;
+            if all.is_empty() {
+                context
+                    .printer
+                    .say("no webhooks; create one with `muster deploy webhook create URL`");
+            }
+            Ok(Outcome::Done)
+        }
+        WebhookCommand::Rm { url } => {
+            let removed = client.remove_webhook(&RepositoryUrl { url }).await?;
+            stored::finish(removed, "the webhook was removed", context)
+        }
+    }
+}
+
+fn row(hook: &WebhookView) -> Vec<String> {
+    let received = hook.received.map(show::time).unwrap_or_default();
+    vec![hook.url.clone(), hook.endpoint.clone(), show::or_dash(&received)]
+}
