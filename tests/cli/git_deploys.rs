@@ -28,7 +28,7 @@ impl Repository {
         self.0.project().display().to_string()
     }
 
-    fn git(&self, args: &str) -> String {
+    pub(crate) fn git(&self, args: &str) -> String {
         let mut git = Command::new("git");
         git.args(["-c", "user.name=Test", "-c", "user.email=test@example.org"]);
         git.env("GIT_CONFIG_GLOBAL", "/dev/null").current_dir(self.0.project());
@@ -82,12 +82,12 @@ pub(crate) fn web(image: &str, more: &str) -> String {
     )
 }
 
-fn version(number: u32) -> String {
+pub(crate) fn version(number: u32) -> String {
     web("nginx:1.27", &format!("environment: {{VERSION: '{number}'}}"))
 }
 
 /// Returns the output of a command without placeholders for ids.
-fn output(host: &Host, args: &str) -> String {
+pub(crate) fn output(host: &Host, args: &str) -> String {
     String::from_utf8(host.sandbox.command(args).output().unwrap().stdout).unwrap()
 }
 

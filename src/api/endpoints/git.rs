@@ -65,9 +65,9 @@ endpoints! {
         fn sync_git(principal: &Principal, app: &AppName) -> GitAccepted, unsupported: "deploy from Git" {
             POST "/v1/apps/{app}/git/sync", ChangeApp, timeout: CLUSTER_TIMEOUT;
         }
-        /// Returns the repositories whose folders are followed as apps.
+        /// Returns the repositories whose folders are followed as apps. Members get none.
         fn monorepos() -> Vec<MonorepoView>, unsupported: "follow all folders of a repository" {
-            GET "/v1/git/all", Look, timeout: LOCAL_TIMEOUT, handler: monorepos::monorepos;
+            GET "/v1/git/all", Any, timeout: LOCAL_TIMEOUT, handler: monorepos::monorepos;
         }
         /// Fetches the branch and plans each of its folders. Changes nothing.
         fn plan_monorepo(

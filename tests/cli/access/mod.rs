@@ -2,6 +2,7 @@
 
 mod bad_requests;
 mod confined_git;
+mod deploy_tokens;
 pub(crate) mod operators;
 pub(crate) mod projects;
 mod state_key;

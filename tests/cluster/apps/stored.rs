@@ -1,4 +1,4 @@
-//! A secret and a large config that the cluster stores, and their rotation.
+//! A secret and a large config that the cluster stores, and their rotation. Also stored and encrypted variables.
 
 use std::path::Path;
 
@@ -57,4 +57,32 @@ fn stored_secret_reaches_containers_and_is_rotated() {
     expect_page(&cluster, "second");
     run(&cluster, "h1", &folder, "MUSTER rollback -p vault");
     expect_page(&cluster, "first");
+}
+
+#[test]
+fn secret_variables_reach_containers_on_all_hosts() {
+    let file = r#"services:
+  page:
+    image: busybox:1
+    command: [sh, -c, "mkdir /www; echo -n $$DB_PASSWORD ${PW} $$(cat /site) > /www/index.html; exec httpd -f -h /www"]
+    env_file: db.env
+    healthcheck: { test: [CMD, test, "${PW}", "=", stored], interval: 1s }
+    configs: [site]
+    stop_signal: SIGKILL
+    ports: [{ published: 8089, target: 80, mode: host }]
+    deploy: { mode: global }
+configs:
+  site: { content: "key=${PW}" }
+"#;
+    let cluster = Cluster::with_images(2, &["busybox:1"]);
+    let folder = cluster.compose("vault", file);
+    for (name, text) in [
+        ("db.env", include_str!("../../../src/sops/fixtures/dotenv.env")),
+        ("key.txt", include_str!("../../../src/sops/fixtures/key.txt")),
+    ] {
+        std::fs::write(folder.join(name), text).expect("the folder is ours");
+    }
+    run(&cluster, "h1", &folder, "echo stored | MUSTER secret create --variable -p vault PW");
+    run(&cluster, "h1", &folder, "SOPS_AGE_KEY_FILE=key.txt MUSTER up --wait");
+    expect_page(&cluster, "correct-horse stored key=stored");
 }

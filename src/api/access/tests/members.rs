@@ -23,6 +23,7 @@ const OPEN_ROUTES: &[&str] = &[
     "/v1/me",
     "/v1/projects",
     "/v1/git",
+    "/v1/git/all",
     "/v1/stored/variables",
     "/v1/openapi.json",
     "/v1/dashboard/link",

@@ -76,6 +76,7 @@ pub struct MonorepoView {
 
 pub(super) async fn monorepos(cx: RequestContext) -> Response {
     json(cx.backend.monorepos().await.map(|mut all| {
+        all.retain(|_| !cx.permissions.is_member());
         for view in all.iter_mut().filter(|_| cx.permissions.role != Role::Operator) {
             // They quote the files.
             let errors = view.problems.values_mut().chain(&mut view.error);

@@ -32,11 +32,8 @@ pub(super) async fn list(context: &Context) -> CliResult {
             context.printer.warn(&format!("app `{}`: {error}", git.app));
         }
     }
-    // Members may not ask, and older agents have none.
-    let is_member =
-        context.remote().is_some() && context.client().me().await.is_ok_and(|me| me.is_member());
-    let monorepos = if is_member { None } else { if_found(context.client().monorepos().await)? };
-    let monorepos = monorepos.unwrap_or_default();
+    // Older agents do not know the request.
+    let monorepos = if_found(context.client().monorepos().await)?.unwrap_or_default();
     for monorepo in &monorepos {
         let url = &monorepo.url;
         // Otherwise, its apps have it.
