@@ -2,6 +2,7 @@
 
 use data_encoding::BASE64;
 use muster::api::client::Client;
+use muster::docker::fake::{Behaviour, FakeImage};
 use muster::model::ContainerSpec;
 
 use crate::access::operators::{Host, assert_ok};
@@ -46,7 +47,8 @@ fn invite(host: &Host, name_and_role: &str, file: &str) -> Sandbox {
 /// Runs each command that shows an app, and checks that none prints the text.
 #[track_caller]
 fn assert_hidden(machine: &Sandbox, secret: &str) {
-    for command in ["plan", "history", "diff 1 2", "ps", "config", "audit", "secret ls --variable"]
+    for command in
+        ["plan", "history", "diff 1 2", "ps", "logs", "config", "audit", "secret ls --variable"]
     {
         for options in ["", "--json"] {
             let ended = machine.run(&format!("{options} {command}"));
@@ -65,6 +67,9 @@ fn stored_variable_reaches_only_the_container_and_is_rotated() {
                         configs: [site]\nconfigs:\n  site: {content: 'key ${PW};'}";
         let file = web("nginx:1.27", settings);
         host.write("compose.yaml", &file);
+        let output = ("login with hidden $one failed\n".to_owned(), String::new());
+        let image = FakeImage::new(Behaviour { output, ..Behaviour::default() });
+        host.engine.with(|engine| engine.add_image("nginx:1.27", image));
         host.run("up").assert_exit(1, "required variable PW");
         store(&host, "create PW", "hidden $one\n");
         host.succeeds("up");
@@ -75,6 +80,8 @@ fn stored_variable_reaches_only_the_container_and_is_rotated() {
             spec.files[0].secret && spec.files[0].content == BASE64.encode(b"key hidden $one;")
         );
         host.succeeds("plan");
+        assert!(host.succeeds("logs").stdout.contains("login with (secret) failed"));
+        assert_eq!(host.succeeds("logs --grep hidden").stdout, "");
         host.refuses("secret rm --variable PW", "variable `PW` is used by app `shop`");
 
         let skipped = store(&host, "rotate PW --no-update", "hidden-two");

@@ -1,12 +1,15 @@
 //! Streams the output of this host's containers line by line, across restarts of containers and Docker. The
 //! [`Archive`] keeps that of removed containers.
 
+mod mask;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::sync::{mpsc, watch};
 
+use self::mask::Masks;
 use crate::cluster::Cluster;
 use crate::event_loop::core_handle::CoreHandle;
 use crate::rpc::write_line;
@@ -30,7 +33,7 @@ pub(crate) fn local(
     query: LogsQuery,
 ) -> Result<mpsc::Receiver<LogLine>, ApiError> {
     let grep = Grep::of(&query).map_err(ApiError::user)?;
-    let mut all = match query.access {
+    let all = match query.access {
         None => stream_apps(cluster, [query.app.clone()].into(), query),
         Some(form) => {
             let (lines, inbox) = mpsc::channel(QUEUE_SIZE);
@@ -41,19 +44,7 @@ pub(crate) fn local(
         }
     };
     let Some(grep) = grep else { return Ok(all) };
-    let (matching, inbox) = mpsc::channel(QUEUE_SIZE);
-    cluster.supervisor.spawn_until_stop("grep", async move {
-        // Both branches are cancel-safe.
-        while let Some(line) = tokio::select! {
-            line = all.recv() => line,
-            () = matching.closed() => None,
-        } {
-            if grep.matches(&line) && matching.send(line).await.is_err() {
-                return;
-            }
-        }
-    });
-    Ok(inbox)
+    Ok(filter(cluster, "grep", all, move |line| grep.matches(line)))
 }
 
 /// Streams the logs of `apps`, or of all apps if it is empty. Ignores `query.app`.
@@ -62,8 +53,10 @@ pub(crate) fn stream_apps(
     apps: BTreeSet<AppName>,
     query: LogsQuery,
 ) -> mpsc::Receiver<LogLine> {
-    let (lines, inbox) = mpsc::channel(QUEUE_SIZE);
+    let ((lines, unmasked), (masks, current)) =
+        (mpsc::channel(QUEUE_SIZE), watch::channel(Masks::default()));
     let follower = Follower {
+        masks,
         engine: Arc::clone(&cluster.engine),
         core: cluster.core.clone(),
         archive: cluster.archive.clone(),
@@ -74,6 +67,31 @@ pub(crate) fn stream_apps(
         supervisor: cluster.supervisor.clone(),
     };
     cluster.supervisor.spawn_until_stop("logs", follower.run());
+    filter(cluster, "log masks", unmasked, move |line| {
+        current.borrow().apply(line);
+        true
+    })
+}
+
+/// Passes on the lines for which `keep` returns true. It may change them.
+fn filter(
+    cluster: &Cluster,
+    name: &'static str,
+    mut all: mpsc::Receiver<LogLine>,
+    keep: impl Fn(&mut LogLine) -> bool + Send + 'static,
+) -> mpsc::Receiver<LogLine> {
+    let (kept, inbox) = mpsc::channel(QUEUE_SIZE);
+    cluster.supervisor.spawn_until_stop(name, async move {
+        // Both branches are cancel-safe.
+        while let Some(mut line) = tokio::select! {
+            line = all.recv() => line,
+            () = kept.closed() => None,
+        } {
+            if keep(&mut line) && kept.send(line).await.is_err() {
+                return;
+            }
+        }
+    });
     inbox
 }
 
@@ -102,6 +120,7 @@ struct Follower {
     apps: BTreeSet<AppName>,
     query: LogsQuery,
     lines: mpsc::Sender<LogLine>,
+    masks: watch::Sender<Masks>,
     supervisor: Supervisor,
 }
 
@@ -114,6 +133,11 @@ impl Follower {
         loop {
             let Ok(mut containers) = self.core.query(existing).await else { return };
             containers.retain(|container| self.matches_query(&container.replica));
+            let new = containers.iter().filter(|container| !reading.contains(&container.id));
+            if !self.learn_masks(new.map(|container| container.replica.app.clone()).collect()).await
+            {
+                return;
+            }
             if first && !self.read_previous(&containers).await {
                 return;
             }
@@ -147,7 +171,18 @@ impl Follower {
         parts.retain(|part| {
             self.matches_query(&part.replica) && !(is_also && exists(&part.container))
         });
-        previous::read(parts, &self.query, &self.host, &self.lines).await.is_ok() && is_also
+        self.learn_masks(parts.iter().map(|part| part.replica.app.clone()).collect()).await
+            && previous::read(parts, &self.query, &self.host, &self.lines).await.is_ok()
+            && is_also
+    }
+
+    /// Looks up the secrets of apps before their output is read. Returns false if the agent is stopping.
+    async fn learn_masks(&self, apps: BTreeSet<AppName>) -> bool {
+        if apps.is_empty() {
+            return true;
+        }
+        let found = self.core.query(move |core| Masks::of(core.state(), apps)).await;
+        found.map(|found| self.masks.send_modify(|masks| masks.update(found))).is_ok()
     }
 
     fn matches_query(&self, replica: &ReplicaId) -> bool {

@@ -1,0 +1,53 @@
+//! Hides the values of secret variables in the output of containers, before it is searched, shown or forwarded.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use muster_api::LogLine;
+use muster_logic::state::State;
+use muster_model::{AppName, SealedRevision};
+
+const MASK: &str = "(secret)";
+/// Minimum length of a hidden text in bytes. Shorter ones, such as `true` or `5432`, also occur by chance.
+const LENGTH_MIN: usize = 6;
+
+/// The texts to hide for each app, longest first.
+#[derive(Default)]
+pub(super) struct Masks(BTreeMap<AppName, Vec<String>>);
+
+impl Masks {
+    /// Returns the values that the containers of these apps have or had.
+    pub(super) fn of(state: &State, apps: BTreeSet<AppName>) -> Self {
+        let of_app = |app: AppName| {
+            let planned = state.plan(&app).into_iter().flat_map(|plan| plan.revisions());
+            let planned: BTreeSet<_> = planned.collect();
+            let planned = planned.into_iter().filter_map(|id| state.revision(&app, id));
+            // Reading older revisions unpacks them, which most apps need not pay for.
+            planned.chain(state.winner(&app)).flat_map(texts).next()?;
+            let all: BTreeSet<&str> = state.revisions(&app).flat_map(|(_, it)| texts(it)).collect();
+            let mut all: Vec<String> = all.into_iter().map(str::to_owned).collect();
+            all.sort_by_key(|text| Reverse(text.len()));
+            Some((app, all))
+        };
+        Self(apps.into_iter().filter_map(of_app).collect())
+    }
+
+    /// Adds apps, or replaces their texts.
+    pub(super) fn update(&mut self, newer: Self) {
+        self.0.extend(newer.0);
+    }
+
+    pub(super) fn apply(&self, line: &mut LogLine) {
+        for text in self.0.get(&line.replica.app).into_iter().flatten() {
+            if line.line.contains(text) {
+                line.line = line.line.replace(text, MASK);
+            }
+        }
+    }
+}
+
+fn texts(revision: &SealedRevision) -> impl Iterator<Item = &str> {
+    let containers = revision.all_deployments().flat_map(|(_, deployment)| deployment.containers());
+    let values = containers.flat_map(|container| container.secret_variables.values.values());
+    values.flat_map(|value| value.lines()).map(str::trim).filter(|text| text.len() >= LENGTH_MIN)
+}
