@@ -60,7 +60,7 @@ pub(crate) struct Report {
     /// Remaining budgets of the load.
     pub(crate) budgets: Budgets,
     /// What the encrypted sources contain.
-    pub(crate) secrets: crate::secrets::Secrets,
+    pub(crate) secrets: crate::secrets::values::Secrets,
 }
 
 impl Report {

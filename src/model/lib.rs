@@ -63,6 +63,7 @@ pub use self::containers::hooks::*;
 pub use self::containers::lan::*;
 pub use self::containers::observed::*;
 pub use self::containers::reload::*;
+pub use self::containers::secret_references::*;
 pub use self::containers::secret_variables::*;
 pub use self::containers::tuning::*;
 pub use self::containers::usage::*;

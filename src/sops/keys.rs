@@ -6,7 +6,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use age::x25519::Identity;
+use age::{Decryptor, Identity, pq, x25519};
 use data_encoding::BASE64;
 
 use crate::SopsError;
@@ -89,20 +89,29 @@ fn read(path: &Path) -> io::Result<String> {
 }
 
 /// Skips other kinds of keys, unless there are only those.
-fn parse(text: &str) -> Result<Vec<Identity>, String> {
+fn parse(text: &str) -> Result<Vec<Box<dyn Identity>>, String> {
     let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
     let words: Vec<&str> =
         lines.filter(|line| !line.starts_with('#')).flat_map(str::split_whitespace).collect();
-    let identities: Vec<Identity> = words.iter().filter_map(|word| word.parse().ok()).collect();
+    let identity = |word: &&str| -> Option<Box<dyn Identity>> {
+        match word.parse::<x25519::Identity>() {
+            Ok(identity) => Some(Box::new(identity)),
+            Err(_) => Some(Box::new(word.parse::<pq::Identity>().ok()?)),
+        }
+    };
+    let identities: Vec<_> = words.iter().filter_map(identity).collect();
     match identities.is_empty() && !words.is_empty() {
         true => Err("no line is a valid `AGE-SECRET-KEY-1…`".to_owned()),
         false => Ok(identities),
     }
 }
 
-fn unwrap(armored: &str, identities: &[Identity]) -> Option<Vec<u8>> {
+fn unwrap(armored: &str, identities: &[Box<dyn Identity>]) -> Option<Vec<u8>> {
     let base64: String =
         armored.lines().map(str::trim).filter(|line| !line.starts_with('-')).collect();
     let encrypted = BASE64.decode(base64.as_bytes()).ok()?;
-    identities.iter().find_map(|identity| age::decrypt(identity, &encrypted).ok())
+    let decryptor = Decryptor::new(encrypted.as_slice()).ok()?;
+    let mut key = Vec::new();
+    decryptor.decrypt(identities.iter().map(AsRef::as_ref)).ok()?.read_to_end(&mut key).ok()?;
+    Some(key)
 }

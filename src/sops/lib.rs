@@ -96,7 +96,7 @@ impl EncryptedFile {
     ///
     /// If SOPS wrote it, but it is damaged or not an env file.
     pub fn parse(text: &str) -> Result<Option<Self>, SopsError> {
-        let lines = || text.lines().map(str::trim_start);
+        let lines = || text.split(['\n', '\r']).map(str::trim_start);
         let is_field =
             |line: &str, name: &str| line.starts_with(name) && line.contains(ENCRYPTED_PREFIX);
         if !text.contains(ENCRYPTED_PREFIX) {
@@ -125,6 +125,10 @@ impl EncryptedFile {
                 continue;
             }
             let (name, value) = line.split_once('=').ok_or(SopsError::InvalidLine(index + 1))?;
+            // Such as a value that somebody has put in quotes.
+            if value.contains(ENCRYPTED_PREFIX) && !is_encrypted(value) {
+                return Err(SopsError::Damaged(format!("the value of `{name}`")));
+            }
             let (field, value) = (name.strip_prefix(METADATA_PREFIX), value.replace("\\n", "\n"));
             entries.push(field.is_none().then(|| (name.to_owned(), value.clone())));
             metadata.extend(field.map(|field| (field.to_owned(), value)));

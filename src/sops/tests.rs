@@ -59,6 +59,8 @@ fn changes_without_sops_are_detected() {
         (DOTENV.replace("DB_PASSWORD=", "OTHER="), "the value of `OTHER`"),
         (DOTENV.replace(line_of(DOTENV, "sops_mac"), ""), "its metadata"),
         (password.to_owned(), "its metadata"),
+        (DOTENV.replace('\n', "\r"), "its metadata"),
+        (DOTENV.replace("=ENC", "=\"ENC").replace("]\n", "]\"\n"), "the value of `DB_PASSWORD`"),
         (BINARY[..BINARY.len() / 2].to_owned(), "its JSON"),
     ] {
         let error = decrypt_with(&text, KEY).unwrap_err();

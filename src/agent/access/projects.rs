@@ -212,7 +212,7 @@ fn format_limits(limits: ProjectAmounts) -> String {
 }
 
 /// Rejects a name that Compose does not accept for a project.
-pub(crate) fn check_app(app: &AppName) -> Result<(), ApiError> {
+fn check_app(app: &AppName) -> Result<(), ApiError> {
     if app.is_valid() {
         return Ok(());
     }

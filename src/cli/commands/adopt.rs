@@ -146,8 +146,14 @@ impl Takeover<'_> {
         pin_to_host(&host, &mut translation);
         let options = ApplyOptions { scale: survey.scale, ..ApplyOptions::default() };
         if self.is_dry_run {
-            let mut wanted =
-                DesiredApp { translation, folder, selected: Vec::new(), host: None, monitored };
+            let mut wanted = DesiredApp {
+                translation,
+                folder,
+                selected: Vec::new(),
+                host: None,
+                monitored,
+                is_offline: false,
+            };
             let (mut preview, _) = wanted.preview(client, &options).await?;
             preflight::explain(containers, &mut preview);
             preflight::ignore_own_ports(containers, &status.name, &mut preview);
@@ -159,8 +165,14 @@ impl Takeover<'_> {
         preflight::keep_images(containers, &images, &mut translation);
         build::build_images(context, client, &mut translation, Mode::Missing).await?;
 
-        let wanted =
-            DesiredApp { translation, folder, selected: Vec::new(), host: None, monitored };
+        let wanted = DesiredApp {
+            translation,
+            folder,
+            selected: Vec::new(),
+            host: None,
+            monitored,
+            is_offline: false,
+        };
         let (submit, mut preview) =
             up::plan_request(wanted, (&options, false), "adopt", client, context).await?;
         preflight::explain(containers, &mut preview);

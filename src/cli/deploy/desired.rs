@@ -50,7 +50,7 @@ pub(crate) struct DesiredApp {
     /// See [`TranslatedProject::monitored`].
     pub(crate) monitored: BTreeSet<ServiceName>,
     /// Whether it was loaded while no agent was running, and so without stored variables.
-    is_offline: bool,
+    pub(crate) is_offline: bool,
 }
 
 impl DesiredApp {

@@ -96,6 +96,6 @@ async fn authenticate(
         verifier.iter_mut().for_each(|verifier| verifier.update(data));
     }
     // The same response for both, since the path would tell which repositories are followed.
-    let hook = hook.filter(|_| verifier.is_some_and(Verifier::is_authentic));
+    let hook = hook.filter(|_| verifier.is_some_and(Verifier::verify));
     hook.ok_or((StatusCode::FORBIDDEN, "wrong path or secret\n"))
 }

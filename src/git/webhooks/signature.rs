@@ -50,7 +50,7 @@ impl Verifier {
         }
     }
 
-    pub(super) fn is_authentic(self) -> bool {
+    pub(super) fn verify(self) -> bool {
         self.signed.is_none_or(|(hmac, claimed)| {
             let expected = hmac.sign();
             claimed.iter().any(|one| is_equal(one, expected.as_ref()))
@@ -71,7 +71,7 @@ mod tests {
             headers.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()));
         Verifier::new(secret, &headers.collect()).is_some_and(|mut verifier| {
             body.as_bytes().chunks(5).for_each(|chunk| verifier.update(chunk));
-            verifier.is_authentic()
+            verifier.verify()
         })
     }
 

@@ -8,7 +8,7 @@ use std::str::FromStr;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{WallSeconds, is_variable_name};
+use crate::{AppName, WallSeconds};
 
 /// Maximum length of a name in characters, as in Docker Swarm.
 const NAME_MAX: usize = 64;
@@ -37,7 +37,7 @@ pub enum StoredKind {
     Config,
     /// Only containers and operators can read its content.
     Secret,
-    /// A secret for interpolation, see [`variable_name`](crate::variable_name).
+    /// A secret for interpolation, see [`variable_name`].
     Variable,
     /// The project and expiry of a deploy token, named after the id of its key. Managed by agents.
     Token,
@@ -190,6 +190,28 @@ impl StoredName {
             && bytes.iter().all(is_inner)
             && ends.iter().all(|end| end.is_some_and(u8::is_ascii_alphanumeric))
     }
+}
+
+/// Returns the name under which a variable of a project, or else of the cluster, is stored.
+pub fn variable_name(project: Option<&AppName>, name: &str) -> StoredName {
+    let prefix = project.map(|project| format!("{project}.")).unwrap_or_default();
+    StoredName { kind: StoredKind::Variable, name: prefix + name }
+}
+
+impl StoredName {
+    /// Returns the project and the name of a variable. The reverse of [`variable_name`].
+    pub fn as_variable(&self) -> (Option<AppName>, &str) {
+        match self.name.split_once('.') {
+            Some((project, name)) => (Some(AppName::new(project)), name),
+            None => (None, &self.name),
+        }
+    }
+}
+
+/// Returns true for a name that Compose can interpolate.
+pub fn is_variable_name(name: &str) -> bool {
+    name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
 }
 
 impl fmt::Display for StoredName {

@@ -10,6 +10,7 @@ pub(crate) mod hooks;
 pub(crate) mod lan;
 pub(crate) mod observed;
 pub(crate) mod reload;
+pub(crate) mod secret_references;
 pub(crate) mod secret_variables;
 pub(crate) mod tuning;
 pub(crate) mod usage;

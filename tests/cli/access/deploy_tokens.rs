@@ -22,7 +22,7 @@ fn token_deploys_one_project_until_it_is_revoked_on_any_host() {
         ci.succeeds("up");
         assert!(one.run("history -p shop").stdout.contains("shop-ci"));
         assert!(!ci.project().join("../.config").exists(), "nothing is stored");
-        for command in ["up -p blog", "down -v -y", "nodes", "token create -p shop --name more"] {
+        for command in ["up -p blog", "down -v", "nodes", "token create -p shop --name more"] {
             ci.run(command).assert_exit(1, "permission denied");
         }
         ci.refuses("dashboard link", "a deploy token cannot get other credentials");

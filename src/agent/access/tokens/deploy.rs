@@ -6,7 +6,6 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::access::operators::{self, check_name};
-use crate::access::projects::check_app;
 use crate::apps::stored::managed::read_all;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
@@ -39,7 +38,11 @@ pub(super) async fn create(
     principal: &Principal,
     DeployTokenRequest { app, name, ttl_seconds }: DeployTokenRequest,
 ) -> Result<IssuedDeployToken, ApiError> {
-    check_app(&app)?;
+    if !app.is_valid() {
+        return Err(
+            ApiError::user(format!("invalid project name `{app}`")).hint("use the name of the app")
+        );
+    }
     check_name(&name)?;
     if !(1..=TTL_MAX.as_secs()).contains(&ttl_seconds) {
         return Err(ApiError::user("a deploy token must be valid for one second to ten years")

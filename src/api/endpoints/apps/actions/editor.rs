@@ -161,7 +161,7 @@ mod tests {
     const WEB: &str = "services:\n  web:\n    image: nginx\n";
 
     fn check_text(more: &str, env: &str) -> CheckResult {
-        check(&AppName::new("shop"), format!("{WEB}{more}"), env)
+        check(&AppName::new("shop"), format!("{WEB}{more}"), env, &SecretSources::default())
     }
 
     #[test]
