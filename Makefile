@@ -149,7 +149,7 @@ conform: setup build ## Run HTTP conformance suites on a web address: H1SPEC=com
 
 # Optimised, with every assertion on; what it is linked with is as the other tests have it.
 OPTIMISED := $(foreach crate,muster muster-agent muster-model muster-logic muster-gossip muster-reconcile \
-	muster-views muster-docker muster-swarm, \
+	muster-views muster-docker muster-scaling muster-swarm, \
 	--config 'profile.dev.package.$(crate).opt-level=3' --config 'profile.dev.package.$(crate).codegen-units=4')
 
 sim: ## Simulate hosts in virtual time: SEEDS=200 SEED=1 HOSTS=5

@@ -189,3 +189,6 @@ impl MetricReader<'_, '_> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -20,7 +20,7 @@ const SAMPLES_MIN: f64 = 6.0;
 /// Factor for the memory limit of a container that ran out of memory.
 const OOM_FACTOR: f64 = 1.2;
 /// Safety margin as a factor.
-pub(crate) const SAFETY_FACTOR: f64 = 1.15;
+pub const SAFETY_FACTOR: f64 = 1.15;
 
 /// Resource usage of a service's replicas on one host.
 #[derive(Debug, Clone, Default)]

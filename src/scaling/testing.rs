@@ -1,0 +1,44 @@
+//! Rules and readings for tests.
+
+use crate::Reading;
+use muster_model::{Autoscale, ScaleBehavior, ScaleMetric, ScaleRule, ScaleTarget};
+
+/// Returns a metric that is fetched from a queue.
+pub fn jobs() -> ScaleMetric {
+    let (url, path) = ("http://queue/".to_owned(), "jobs".to_owned());
+    ScaleMetric::Json { url, path }
+}
+
+/// Returns a rule.
+pub fn rule(metric: ScaleMetric, target: ScaleTarget) -> ScaleRule {
+    ScaleRule { metric, target }
+}
+
+/// Returns a rule for CPU utilization.
+pub fn cpu(percent: f64) -> ScaleRule {
+    rule(ScaleMetric::Cpu, ScaleTarget::Utilization(percent))
+}
+
+/// Returns a rule for this many [`jobs`] per replica.
+pub fn queue(each: f64) -> ScaleRule {
+    rule(jobs(), ScaleTarget::PerReplica(each))
+}
+
+/// Returns rules with the default behavior.
+pub fn rules(min: u32, max: u32, rules: &[ScaleRule]) -> Autoscale {
+    Autoscale {
+        min,
+        max,
+        rules: rules.to_vec(),
+        interval_ms: 15_000,
+        tolerance: Autoscale::TOLERANCE,
+        up: ScaleBehavior::up(),
+        down: ScaleBehavior::down(),
+        asked: None,
+    }
+}
+
+/// Returns a reading with one value per ready replica.
+pub fn each(values: &[f64], unready: u32, missing: u32) -> Reading {
+    Reading::Each { values: values.to_vec(), unready, missing }
+}
