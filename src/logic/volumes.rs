@@ -38,6 +38,23 @@ pub fn last_run<'a>(view: &ClusterView<'a>, app: &AppName) -> Option<&'a SealedR
     }
 }
 
+/// Returns the current revisions of all running apps.
+pub fn running<'a>(view: &ClusterView<'a>) -> impl Iterator<Item = &'a SealedRevision> {
+    let state = view.state;
+    state
+        .apps()
+        .filter_map(move |app| state.winner(app))
+        .filter(|winner| winner.intent == Intent::Run)
+}
+
+/// Returns the last revision of each app that is down, and has kept its data.
+fn down_apps<'a>(view: &ClusterView<'a>) -> impl Iterator<Item = &'a SealedRevision> {
+    let state = view.state;
+    let winners = state.apps().filter_map(move |app| state.winner(app));
+    let down = winners.filter(|winner| winner.intent == Intent::Remove);
+    down.filter_map(|winner| last_run(view, &winner.app))
+}
+
 /// Returns true if a revision runs a container of any of these services.
 pub fn has_container(revision: &Revision, services: &BTreeSet<ServiceName>) -> bool {
     let mut all = services.iter().filter_map(|name| revision.deployments.get(name));

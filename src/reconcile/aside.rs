@@ -34,6 +34,8 @@ pub enum Reason {
     Restored,
     /// It is a standby copy, and the host of the original is lost.
     HostLost,
+    /// It is a standby copy, and the original belongs to an app that is down and is no longer copied.
+    AppDown,
     /// It is the start of a move from a host that was then removed.
     Incomplete,
     /// It is an anonymous volume, and its replica has left the host.
@@ -43,7 +45,8 @@ pub enum Reason {
 }
 
 impl Reason {
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 9] = [
+        Self::AppDown,
         Self::Moved,
         Self::Superseded,
         Self::Replaced,
@@ -62,6 +65,7 @@ impl Reason {
             Self::Moved => "muster:moved",
             Self::Restored => "muster:restored",
             Self::HostLost => "muster:host-lost",
+            Self::AppDown => "muster:app-down",
             Self::Incomplete => "muster:incomplete",
             Self::ReplicaLeft => "muster:replica-left",
             Self::Removed => "muster:removed",
@@ -76,6 +80,7 @@ impl Reason {
             Self::Moved => "old copy of a folder that has moved",
             Self::Restored => "old data, replaced by a restore",
             Self::HostLost => "standby copy from a lost host",
+            Self::AppDown => "last standby copy for an app that is down",
             Self::Incomplete => "incomplete copy from a lost host",
             Self::ReplicaLeft => "data of a replica that left this host",
             Self::Removed => "data of an app that was removed while this host was away",
@@ -85,7 +90,9 @@ impl Reason {
     /// Returns true if this may be the newest remaining copy.
     fn may_be_newest(self) -> bool {
         match self {
-            Self::Moved | Self::Superseded | Self::HostLost | Self::Incomplete => true,
+            Self::Moved | Self::Superseded | Self::HostLost | Self::AppDown | Self::Incomplete => {
+                true
+            }
             Self::Replaced | Self::Restored | Self::ReplicaLeft | Self::Removed => false,
         }
     }

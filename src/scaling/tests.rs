@@ -431,4 +431,3 @@ fn fetched_metric_key_covers_all_fields() {
     .collect();
     assert_eq!(keys.len(), 4);
 }
-

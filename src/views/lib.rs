@@ -29,7 +29,7 @@ use self::completion::{
     rollout_progress, stuck_networks,
 };
 pub use self::nodes::nodes;
-use self::replicas::{image, parse_replica, set_lan_addresses};
+use self::replicas::{image, parse_replica, set_lan_addresses, waiting_reason};
 use self::rollouts::{current_targets, rollout};
 use self::standbys::annotate_standbys;
 pub use crate::deprecated::views::*;
@@ -293,7 +293,7 @@ fn replicas(
     for (name, reason) in plan.iter().flat_map(|plan| &plan.waiting) {
         let replica = parse_replica(name).filter(|replica| !shown.contains(replica));
         if let Some(replica) = replica {
-            let mut shown = waiting_view(view, revision, replica, reason.to_string());
+            let mut shown = waiting_view(view, revision, replica, waiting_reason(view, reason));
             shown.stuck = reason.needs_somebody();
             all.push(shown);
         }
@@ -331,7 +331,7 @@ fn assigned_view(
             Waiting::RollingUpdate if is_canary => {
                 "waiting for `muster rollout promote`".to_owned()
             }
-            waits => waits.to_string(),
+            waits => waiting_reason(view, waits),
         });
         shown.stuck = waits.needs_somebody();
     } else if let Some(message) = plan.and_then(|plan| failed_move(view, plan, assignment)) {

@@ -122,7 +122,7 @@ pub fn plan(
             ProtectedData { name: name.clone(), included, size, partial }
         });
         let mut shown = ProtectedSet {
-            apps: set.apps().into_iter().cloned().collect(),
+            apps: set.apps().into_iter().chain(&set.down).cloned().collect(),
             data: data.collect(),
             left_out: set
                 .blocker

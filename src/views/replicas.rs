@@ -2,7 +2,7 @@
 
 use muster_api::ReplicaView;
 use muster_logic::view::ClusterView;
-use muster_model::{Assignment, ReplicaId, SealedRevision, ServiceName};
+use muster_model::{Assignment, ReplicaId, SealedRevision, ServiceName, Waiting};
 
 /// Returns the image of a replica: that of its own revision, or else of the current one.
 pub(super) fn image(
@@ -41,4 +41,16 @@ pub(super) fn parse_replica(text: &str) -> Option<ReplicaId> {
     let mut parts = text.split('/');
     let (app, service, index) = (parts.next()?, parts.next()?, parts.next()?);
     Some(ReplicaId { app: app.into(), service: service.into(), index: index.parse().ok()? })
+}
+
+/// Returns why a replica waits. The plan only has the id of a host that was removed.
+pub(super) fn waiting_reason(view: &ClusterView<'_>, waiting: &Waiting) -> String {
+    match waiting {
+        Waiting::DataOnDeadHost { data, host } if view.state.is_removed(&host.as_str().into()) => {
+            format!(
+                "`{data}` was on a host that has been removed; `muster up` starts over without it"
+            )
+        }
+        other => other.to_string(),
+    }
 }

@@ -27,4 +27,8 @@ try_pair() {
   step "it gets a copy" muster volume protect --timeout 3m
   step "m2 loses its power" machines kill 2
   check "m1 takes over" has_notes 1 'late stopped'
+  step "m2 boots" machines boot 2
+  step "it gets a copy" muster volume protect --timeout 3m
+  step "the folder moves to m2" muster volume mv /root/notes/data m2
+  check "the app has followed" has_notes 2 'late stopped stopped'
 }

@@ -1,8 +1,8 @@
-//! Random sequences of commands and faults on two apps that mount the same volume. Their containers append numbered
-//! writes, and these invariants must hold throughout:
+//! Random sequences of commands and faults on two apps that mount the same volume, or the same folder beside a volume
+//! each. Their containers append numbered writes, and these invariants must hold throughout:
 //!
 //! 1. Every confirmed write stays on disk and visible to containers, unless a command announced its loss.
-//! 2. The volume is written on one host at a time ([`crate::simulator::invariants`]).
+//! 2. Each volume and folder is written on one host at a time ([`crate::simulator::invariants`]).
 //! 3. A move or removal that was accepted completes, a backup has the last write, services get restored data, and the
 //!    app runs again once all faults are over.
 //!
@@ -13,6 +13,7 @@
 mod backups;
 mod commands;
 pub(crate) mod contents;
+mod folders;
 mod regressions;
 
 use std::collections::BTreeMap;
@@ -21,7 +22,7 @@ use std::panic::catch_unwind;
 use std::time::Duration;
 
 use muster::logic::Rng;
-use muster::model::{Availability, ContainerState, Held, Intent, Moment};
+use muster::model::{Availability, Held, Intent, Moment};
 
 use self::backups::Backups;
 use self::contents::Writes;
@@ -30,6 +31,9 @@ use crate::simulator::world::World;
 /// Seeds in `make test`.
 pub(crate) const SEEDS: u64 = 40;
 const VOLUME: &str = "shop_data";
+/// The volume of `Blog` if it shares [`FOLDER`] instead of [`VOLUME`].
+const BLOG_VOLUME: &str = "blog_data";
+pub(crate) const FOLDER: &str = "/srv/photos";
 /// The Compose file version that renames the app's volume.
 const RENAMED: u32 = 3;
 const N_HOSTS: usize = 3;
@@ -43,23 +47,45 @@ const HANG_DURATION: Duration = Duration::from_secs(30);
 const TICKS_PER_COPY: u32 = 10;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Setup {
+pub(crate) struct Setup {
+    pub(crate) hosts: Hosts,
+    pub(crate) shared: Shared,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Hosts {
     /// Failover is manual.
-    ThreeHosts,
+    Three,
     /// Two hosts with a witness and automatic failover.
     Witness,
 }
 
+/// What both apps mount.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Shared {
+    /// `Shop` creates the volume, with `x-standby`. For `Blog`, it is external.
+    Volume,
+    /// Each app also has its own volume, and `volume protect` covers all three.
+    Folder,
+}
+
 impl Setup {
     fn n_hosts(self) -> usize {
-        match self {
-            Self::ThreeHosts => N_HOSTS,
-            Self::Witness => 2,
+        match self.hosts {
+            Hosts::Three => N_HOSTS,
+            Hosts::Witness => 2,
+        }
+    }
+
+    /// Returns all data, beginning with the shared one.
+    fn data(self) -> &'static [&'static str] {
+        match self.shared {
+            Shared::Volume => &[VOLUME],
+            Shared::Folder => &[FOLDER, VOLUME, BLOG_VOLUME],
         }
     }
 }
 
-/// `Shop` creates the volume, with a standby copy. `Blog` mounts it as an external one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum App {
     Shop,
@@ -107,21 +133,29 @@ enum Action {
 /// The host on which a command runs, the command or fault, and the milliseconds until the next step.
 type Step = (usize, Action, u64);
 
-/// The cluster, and the writes that it has confirmed.
-struct Model {
-    world: World,
+/// What was promised about a volume or folder.
+#[derive(Debug, Default)]
+struct Ledger {
     /// Writes that must not be lost.
     confirmed: Writes,
     /// The last write in a standby copy whose source was removed. It must stay on some disk.
     rescued: Option<u32>,
-    /// Whether a command is deleting the volume.
+    /// Whether a command is deleting it.
     is_deleting: bool,
+    /// The number of the last takeover.
+    n_takeovers: u64,
+}
+
+/// The cluster, and the writes that it has confirmed.
+struct Model {
+    world: World,
+    setup: Setup,
+    /// By the name of the volume or folder.
+    ledgers: BTreeMap<&'static str, Ledger>,
     removed: Option<usize>,
     backups: Backups,
     /// When the last fault ended.
     settled_since: Moment,
-    /// The number of the last takeover.
-    n_takeovers: u64,
     n_ticks: u32,
     n_writes: u32,
     /// The last trace output for each host, or `None` if tracing is off.
@@ -134,7 +168,8 @@ fn sequence(setup: Setup, seed: u64) -> Vec<Step> {
     let step = |_| {
         let mut below = |n: usize| rng.below(n as u64) as usize;
         let (at, host, number) = (below(setup.n_hosts()), below(setup.n_hosts()), below(3) as u32);
-        let app = if below(4) == 0 { App::Blog } else { App::Shop };
+        let blog_share = if setup.shared == Shared::Folder { 2 } else { 4 };
+        let app = if below(blog_share) == 0 { App::Blog } else { App::Shop };
         let weighted = [
             (5, Action::Up(app, number)),
             (1, Action::Up(app, RENAMED)),
@@ -168,7 +203,7 @@ fn sequence(setup: Setup, seed: u64) -> Vec<Step> {
             (3, Action::PowerOn(host)),
             (4, Action::Heal),
         ];
-        let of_witness = of_witness.into_iter().filter(|_| setup == Setup::Witness);
+        let of_witness = of_witness.into_iter().filter(|_| setup.hosts == Hosts::Witness);
         let all: Vec<Action> = weighted
             .into_iter()
             .chain(of_witness)
@@ -180,6 +215,15 @@ fn sequence(setup: Setup, seed: u64) -> Vec<Step> {
 }
 
 impl Model {
+    fn ledger(&mut self, name: &str) -> &mut Ledger {
+        self.ledgers.get_mut(name).expect("it is part of the setup")
+    }
+
+    /// Returns the data that both apps mount, which moves and promotions name.
+    fn shared(&self) -> &'static str {
+        self.setup.data()[0]
+    }
+
     fn members(&self) -> impl Iterator<Item = usize> + use<> {
         let removed = self.removed;
         (0..self.world.hosts.len()).filter(move |host| Some(*host) != removed)
@@ -205,8 +249,10 @@ impl Model {
             self.n_ticks += 1;
             self.follow_takeovers();
             for host in self.members() {
-                self.write(host);
+                self.setup.data().iter().for_each(|name| self.write(host, name));
+                self.world.reconcile_folders(host);
                 self.world.reconcile_volumes(host, self.n_ticks.is_multiple_of(TICKS_PER_COPY));
+                self.apply_protection(host);
             }
             self.continue_restore();
             if !self.is_healthy() {
@@ -214,28 +260,30 @@ impl Model {
             }
             self.trace();
         }
-        let promised = self.confirmed.last().into_iter().chain(&self.rescued);
-        for write in promised.filter(|_| !self.is_deleting) {
-            let volumes =
-                self.world.contents.volumes.iter().map(|((host, _), writes)| (host, writes));
-            let mut all = volumes
-                .chain(self.world.contents.aside.iter().map(|(host, writes)| (host, writes)));
-            let is_kept =
-                all.any(|(host, writes)| Some(*host) != self.removed && writes.contains(write));
-            assert!(is_kept, "no disk has write {write}");
+        for (name, ledger) in self.ledgers.iter().filter(|(_, ledger)| !ledger.is_deleting) {
+            for write in ledger.confirmed.last().into_iter().chain(&ledger.rescued) {
+                let mut all = self.world.contents.all();
+                let is_kept =
+                    all.any(|(host, writes)| Some(host) != self.removed && writes.contains(write));
+                assert!(is_kept, "no disk has write {write} to `{name}`");
+            }
         }
     }
 
     /// Gives up the writes that the copy of a new automatic takeover lacks.
     fn follow_takeovers(&mut self) {
-        let plans = self.world.cores().flat_map(|core| core.state().plans());
-        let mut takeovers = plans.filter_map(|plan| plan.takeovers.get(VOLUME));
-        let new = takeovers.find(|takeover| takeover.number > self.n_takeovers);
-        let Some(new) = new.filter(|_| self.world.witness.is_used) else { return };
-        let copies = [VOLUME.to_owned(), contents::standby(VOLUME)]
-            .map(|name| self.world.contents.of(self.world.index[&new.host], &name));
-        self.confirmed.retain(|write| copies.iter().any(|copy| copy.contains(write)));
-        self.n_takeovers = new.number;
+        let World { contents, index, witness, .. } = &self.world;
+        for (name, ledger) in self.ledgers.iter_mut().filter(|_| witness.is_used) {
+            let plans = self.world.cores().flat_map(|core| core.state().plans());
+            let mut takeovers = plans.filter_map(|plan| plan.takeovers.get(*name));
+            let Some(new) = takeovers.find(|takeover| takeover.number > ledger.n_takeovers) else {
+                continue;
+            };
+            let host = index[&new.host];
+            let copies = [contents.of(host, name), contents.copied(host, name)];
+            ledger.confirmed.retain(|write| copies.iter().any(|copy| copy.contains(write)));
+            ledger.n_takeovers = new.number;
+        }
     }
 
     /// Prints what has changed on the hosts, if this is the replay of a failure.
@@ -268,24 +316,19 @@ impl Model {
         }
     }
 
-    fn write(&mut self, host: usize) {
-        let machine = &self.world.hosts[host];
-        let mut containers = machine.engine.truth(self.world.now).into_iter();
-        let is_written = containers.any(|container| {
-            let request = machine.engine.made(&container.id).expect("it was listed");
-            container.state == ContainerState::Running
-                && request.volumes.values().any(|name| name == VOLUME)
-        });
-        if !machine.powered || !is_written {
+    fn write(&mut self, host: usize, name: &str) {
+        if !self.world.hosts[host].powered || !self.world.is_mounted(host, name) {
             return;
         }
-        let writes = self.world.contents.volumes.entry((host, VOLUME.to_owned())).or_default();
+        let writes = self.world.contents.volumes.entry((host, name.to_owned())).or_default();
+        let Ledger { confirmed, is_deleting, .. } =
+            self.ledgers.get_mut(name).expect("it is part of the setup");
         // A copy with the last write has all earlier ones, since this check precedes each write.
-        let lost = self.confirmed.last().filter(|last| !self.is_deleting && !writes.contains(last));
-        assert_eq!(lost, None, "a container on host {host} lacks a confirmed write");
+        let lost = confirmed.last().filter(|last| !*is_deleting && !writes.contains(last));
+        assert_eq!(lost, None, "a container on host {host} lacks a confirmed write to `{name}`");
         self.n_writes += 1;
         writes.insert(self.n_writes);
-        self.confirmed.insert(self.n_writes);
+        confirmed.insert(self.n_writes);
     }
 
     fn set_disk_full(&mut self, host: usize, is_full: bool) {
@@ -328,7 +371,8 @@ impl Model {
             Action::CutWitness(host) => self.world.witness.cut = [host].into(),
             Action::PowerOn(host) => self.revive(host),
             Action::PowerOffOwner => {
-                let newest = |host: &usize| self.world.contents.of(*host, VOLUME).last().copied();
+                let newest =
+                    |host: &usize| self.world.contents.of(*host, self.shared()).last().copied();
                 self.world.power_off(is_on(self.members().max_by_key(newest)?)?);
             }
             Action::PowerOff(host) => self.world.power_off(is_on(host)?),
@@ -389,27 +433,31 @@ impl Model {
 /// an invariant does not hold.
 fn run(setup: Setup, seed: u64, steps: &[Step], is_traced: bool) -> (Vec<Action>, u64) {
     let mut world = World::new(seed, setup.n_hosts());
-    if setup == Setup::Witness {
+    if setup.hosts == Hosts::Witness {
         world.set_witness(0, Some("first"));
     }
     // Commands on both sides of a partition may give a generation to two hosts.
     world.diverged = true;
-    let confirmed = Writes::new();
     let mut model = Model {
         world,
-        confirmed,
-        rescued: None,
-        is_deleting: false,
+        setup,
+        ledgers: setup.data().iter().map(|name| (*name, Ledger::default())).collect(),
         removed: None,
         backups: Backups::default(),
         settled_since: Moment(0),
-        n_takeovers: 0,
         n_ticks: 0,
         n_writes: 0,
         traced: is_traced.then(Default::default),
     };
+    if setup.shared == Shared::Folder {
+        model.protect();
+    }
     model.advance(Duration::from_secs(5));
     model.up(0, App::Shop, 0).expect("nothing is in the way");
+    if setup.shared == Shared::Folder {
+        model.advance(Duration::from_secs(5));
+        model.up(1, App::Blog, 0).expect("it joins the folder");
+    }
     model.advance(Duration::from_secs(15));
     let mut accepted = Vec::new();
     for (at, action, millis) in steps.iter().copied() {
@@ -428,7 +476,7 @@ fn run(setup: Setup, seed: u64, steps: &[Step], is_traced: bool) -> (Vec<Action>
     // If it started just as a move began, it blocks the move.
     model.act(0, Action::Down(App::Blog));
     let runs_again = (0..6).any(|attempt| {
-        if attempt == 4 && model.confirmed.is_empty() {
+        if attempt == 4 && model.ledger(VOLUME).confirmed.is_empty() {
             // Hosts that missed a `down -v` may have different copies, of which `up` chooses none.
             model.act(0, Action::DownWithVolumes(App::Shop));
         }
@@ -437,7 +485,7 @@ fn run(setup: Setup, seed: u64, steps: &[Step], is_traced: bool) -> (Vec<Action>
         is_up && model.n_writes > before
     });
     assert!(runs_again, "the app does not run although all faults are over");
-    (accepted, model.n_takeovers)
+    (accepted, model.ledgers[model.shared()].n_takeovers)
 }
 
 /// Returns the failure message if the steps fail.
@@ -486,7 +534,7 @@ pub(crate) fn explore(setup: Setup, seeds: Range<u64>) {
     println!("data: seeds {seeds:?}, accepted {counts:?}");
     if seeds.end - seeds.start >= SEEDS {
         assert!(
-            setup != Setup::Witness || counts["Takeover"] > counts["Promote"],
+            setup.hosts != Hosts::Witness || counts["Takeover"] > counts["Promote"],
             "no takeover was automatic"
         );
         for kind in ["Move", "Promote", "Prune", "Rollback", "DownWithVolumes", "Restore", "RunJob"]
@@ -500,6 +548,6 @@ pub(crate) fn explore(setup: Setup, seeds: Range<u64>) {
 pub(crate) fn replay_regressions() {
     for (name, seed, steps) in regressions::ALL {
         println!("{name}");
-        run(Setup::ThreeHosts, *seed, steps, true);
+        run(Setup { hosts: Hosts::Three, shared: Shared::Volume }, *seed, steps, true);
     }
 }

@@ -168,13 +168,20 @@ fn volume_with_standbys_never_has_two_writers() {
     run_sampled(ALL_SEEDS, SEEDS, "standby_chaos", standby::chaos, &[3, 4, 5]);
 }
 
+fn explore_data(hosts: data::Hosts, shared: data::Shared) {
+    let first = env_number("MUSTER_SIM_SEED").unwrap_or(1);
+    let seeds = first..first + env_number("MUSTER_SIM_SEEDS").unwrap_or(data::SEEDS);
+    data::explore(data::Setup { hosts, shared }, seeds);
+}
+
 #[test]
 fn no_sequence_of_commands_and_faults_loses_a_confirmed_write() {
-    let first = env_number("MUSTER_SIM_SEED").unwrap_or(1);
-    data::explore(
-        data::Setup::ThreeHosts,
-        first..first + env_number("MUSTER_SIM_SEEDS").unwrap_or(data::SEEDS),
-    );
+    explore_data(data::Hosts::Three, data::Shared::Volume);
+}
+
+#[test]
+fn no_sequence_loses_a_write_to_a_shared_folder() {
+    explore_data(data::Hosts::Three, data::Shared::Folder);
 }
 
 #[test]
@@ -220,11 +227,12 @@ fn witness_that_hides_writes_violates_the_invariant() {
 
 #[test]
 fn witness_takeovers_only_lose_writes_since_the_last_copy() {
-    let first = env_number("MUSTER_SIM_SEED").unwrap_or(1);
-    data::explore(
-        data::Setup::Witness,
-        first..first + env_number("MUSTER_SIM_SEEDS").unwrap_or(data::SEEDS),
-    );
+    explore_data(data::Hosts::Witness, data::Shared::Volume);
+}
+
+#[test]
+fn witness_takeovers_keep_a_shared_folder_with_its_volumes() {
+    explore_data(data::Hosts::Witness, data::Shared::Folder);
 }
 
 #[test]

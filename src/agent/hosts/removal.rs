@@ -15,8 +15,8 @@ use muster_api::{ApiError, Change, Liveness, Removal, RemoveRequest};
 use muster_logic::core::{Core, Event};
 use muster_logic::view::ClusterView;
 use muster_logic::volumes::handover::moved_to;
-use muster_logic::volumes::uses::current_on;
-use muster_model::{HostId, Plan};
+use muster_logic::volumes::uses::{current_on, needs_up_without};
+use muster_model::{HostId, Plan, is_path_name};
 use muster_views::hosts::unknown_host_hint;
 use muster_views::preview;
 
@@ -72,6 +72,35 @@ struct LostVolume {
     copy_on: Option<String>,
     /// The host with the newest standby copy, if there is one.
     standby_on: Option<String>,
+    /// Whether its services wait for `muster up`.
+    needs_up: bool,
+}
+
+impl LostVolume {
+    /// Describes the effects of its loss.
+    fn change(&self, host: &str) -> Change {
+        let kind = if is_path_name(&self.name) { "folder" } else { "volume" };
+        let data = match &self.copy_on {
+            Some(host) => format!(
+                "uses the {kind} of the same name on `{host}`, which has older or different data"
+            ),
+            None => format!("starts with an empty {kind}"),
+        };
+        let (when, then) = if self.needs_up { ("after `muster up`, ", "then ") } else { ("", "") };
+        let standby = self.standby_on.as_ref();
+        let standby =
+            standby.map(|host| format!("; the standby copy on `{host}` is {then}set aside"));
+        Change {
+            action: muster_api::Action::Remove,
+            subject: format!("{kind} {}", self.name),
+            host: host.to_owned(),
+            reason: format!(
+                "its data stays on that host's disk; {when}the new replica {data}{}",
+                standby.unwrap_or_default()
+            ),
+            reload: false,
+        }
+    }
 }
 
 /// Returns the effects of removing a host, and the volumes that apps use there.
@@ -87,28 +116,9 @@ fn plan_removal(core: &Core, wanted: &str) -> Result<(Removal, Vec<LostVolume>),
         volumes.extend(plan.into_iter().flat_map(|plan| lost_volumes(&view_after, plan, &id)));
     }
     // Several apps may mount a volume.
-    volumes.sort_by(|a, b| a.name.cmp(&b.name));
-    volumes.dedup();
-    changes.extend(volumes.iter().map(|volume| {
-        let next = match &volume.copy_on {
-            Some(host) => format!(
-                "uses the volume of the same name on `{host}`, which has older or different data"
-            ),
-            None => "starts with an empty volume".to_owned(),
-        };
-        let standby = volume.standby_on.as_ref();
-        let standby = standby.map(|host| format!("; the standby copy on `{host}` is set aside"));
-        Change {
-            action: muster_api::Action::Remove,
-            subject: format!("volume {}", volume.name),
-            host: name.clone(),
-            reason: format!(
-                "its data stays on that host's disk; the new replica {next}{}",
-                standby.unwrap_or_default()
-            ),
-            reload: false,
-        }
-    }));
+    volumes.sort_by(|a, b| (&a.name, b.needs_up).cmp(&(&b.name, a.needs_up)));
+    volumes.dedup_by(|a, b| a.name == b.name);
+    changes.extend(volumes.iter().map(|volume| volume.change(&name)));
     let removal = Removal {
         liveness: core.membership().liveness(&id),
         id,
@@ -133,7 +143,8 @@ fn lost_volumes(after: &ClusterView<'_>, plan: &Plan, host: &HostId) -> Vec<Lost
             copies.map(move |copy| (copy.at, keeper))
         });
         let standby_on = copies.max().map(|(_, keeper)| after.host_name(keeper));
-        LostVolume { name, copy_on: other.map(|host| after.host_name(host)), standby_on }
+        let needs_up = needs_up_without(after, &plan.app, &name, host);
+        LostVolume { name, copy_on: other.map(|host| after.host_name(host)), standby_on, needs_up }
     });
     volumes.collect()
 }
@@ -192,10 +203,8 @@ fn check_removable(removal: &Removal, volumes: &[LostVolume]) -> Result<(), ApiE
     match volume {
         None => Ok(()),
         Some(LostVolume { name: volume, copy_on: None, .. }) => {
-            Err(ApiError::user(format!("host `{name}` has the only copy of `{volume}`")).hint(
-                "bring the host back to save the data, or use `--force` to start with empty \
-                 volumes",
-            ))
+            Err(ApiError::user(format!("host `{name}` has the only copy of `{volume}`"))
+                .hint("bring the host back to save the data, or use `--force` to start without it"))
         }
         Some(LostVolume { name: volume, copy_on: Some(host), .. }) => {
             let message = format!(
@@ -262,7 +271,9 @@ mod tests {
         let (name, on) = plan.pins.first_key_value().expect("it has a volume");
         let other = if *on == host(1) { 2 } else { 1 };
         let found = |cluster: &Cluster| cluster.look(|view| lost_volumes(view, &plan, on));
-        let lost = |copy_on| [LostVolume { name: name.clone(), copy_on, standby_on: None }];
+        let lost = |copy_on| {
+            [LostVolume { name: name.clone(), copy_on, standby_on: None, needs_up: false }]
+        };
         assert_eq!(found(&cluster), lost(None));
         cluster.change(other, |facts| _ = facts.volumes.insert(name.clone()));
         let copy_on = Some(cluster.look(|view| view.host_name(&host(other))));

@@ -48,6 +48,11 @@ impl Cluster {
                 .unwrap_or_else(|error| Some(format!("cannot be used ({error})")));
             blocked.extend(reason.map(|reason| (path.clone(), reason)));
         }
+        for path in &work.idle {
+            if !storage.on_folder(path, Folders::has).await.unwrap_or(false) {
+                blocked.entry(path.clone()).or_insert_with(|| "has disappeared".to_owned());
+            }
+        }
         folders.set_blocked(blocked);
         // Other hosts rely on the report of a folder that they have handed over.
         for (path, has_moved) in

@@ -18,7 +18,7 @@ use muster_doctor::space_of;
 use muster_logic::core::Core;
 use muster_logic::state::State;
 use muster_logic::volumes::protection::{self, Proposal, Survey};
-use muster_model::{Liveness, PROTECT_COMMAND, SealedRevision, is_path_name};
+use muster_model::{PROTECT_COMMAND, SealedRevision, is_path_name};
 use muster_storage::copies::{CopyLocation, part_of};
 use muster_storage::folders::{Folders, exists};
 use muster_storage::mounts::{MOUNT_TABLE, mount_points};
@@ -69,27 +69,15 @@ fn fingerprint(core: &Core) -> Option<u64> {
     view.statuses().count().hash(&mut hasher);
     for host in view.hosts.values() {
         let anonymous = Vec::from_iter(host.facts.anonymous_volumes.keys());
-        (host.liveness as u8, host.facts.manages_folders, &host.facts.volumes, anonymous)
-            .hash(&mut hasher);
+        (host.liveness as u8, host.facts.manages_folders, anonymous).hash(&mut hasher);
+        (&host.facts.volumes, &host.facts.blocked_paths).hash(&mut hasher);
     }
     Some(hasher.finish())
 }
 
 fn outdated(core: &Core) -> Vec<SealedRevision> {
-    let view = core.view();
-    // On the smaller side of a partition, a new revision could win over one that a user submits on the other.
-    let n_alive = view.hosts.values().filter(|host| host.liveness == Liveness::Alive).count();
-    if 2 * n_alive <= view.hosts.len() || protection::outdated_host(&view).is_some() {
-        return Vec::new();
-    }
-    let survey = Survey::of(&view, Proposal::default());
-    let own =
-        protection::running(&view).filter(|revision| core.coordinator(&revision.app) == core.me());
-    own.filter(|revision| {
-        survey.is_settled(&view, &revision.app) && !survey.is_applied(&view, &revision.app)
-    })
-    .cloned()
-    .collect()
+    let all = protection::outdated(&core.view()).into_iter();
+    all.filter(|revision| core.coordinator(&revision.app) == core.me()).cloned().collect()
 }
 
 impl Agent {

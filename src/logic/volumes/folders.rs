@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::handover::{is_in_transit, moved_to, new_takeovers};
-use super::last_run;
+use super::{down_apps, last_run, running};
 use crate::state::State;
 use crate::view::ClusterView;
 use muster_model::{
@@ -18,6 +18,8 @@ pub struct Work {
     pub held: BTreeMap<String, AppName>,
     /// Paths that have to stay free, because this host may take them over.
     pub reserved: BTreeSet<String>,
+    /// Paths of this host that only apps that are down mount. Users may have deleted them.
+    pub idle: BTreeSet<String>,
     /// Paths that have left this host, with the name of their current one, and a takeover that it has yet to record.
     pub moved: BTreeMap<String, (String, Option<Takeover>)>,
     /// Paths that no app manages, and whether they have ever changed hosts. Includes copies.
@@ -59,7 +61,13 @@ pub fn work(view: &ClusterView<'_>) -> Work {
         work.moved.insert((*path).clone(), (view.host_name(host), takeover.cloned()));
     }
     let own = view.hosts.get(view.me).into_iter().flat_map(|host| &host.facts.volumes);
-    let unused = own.filter(|name| is_path_name(name) && !managed.contains(name));
+    let own: BTreeSet<&String> = own.filter(|name| is_path_name(name)).collect();
+    if !own.is_empty() {
+        let idle: BTreeSet<&String> = down_apps(view).flat_map(|last| mounted(last)).collect();
+        let used = running(view).filter(|_| !idle.is_empty()).flat_map(|winner| mounted(winner));
+        work.idle = (&(&idle & &own) - &used.collect()).into_iter().cloned().collect();
+    }
+    let unused = own.into_iter().filter(|name| !managed.contains(name));
     work.unused = unused.map(|path| (path.clone(), relocated.contains(path))).collect();
     work
 }

@@ -3,8 +3,9 @@
 //!
 //! The result is written into each revision ([`Survey::annotate`]), so plans and hosts only follow revisions. If apps
 //! share data, each of them lists all of it. One is the leader, which plans moves and takeovers; the others follow the
-//! handovers.
+//! handovers. The data of an app that is `down` stays part of what it shares.
 
+mod down;
 mod paths;
 mod sets;
 #[cfg(test)]
@@ -17,11 +18,12 @@ use data_encoding::BASE64;
 
 pub use self::paths::is_host_path;
 pub use self::sets::{Blocker, DataSet, EXTERNAL_OWNER};
-use super::{last_run, moves};
+pub use super::running;
+use super::{down_apps, last_run, moves};
 use crate::state::State;
 use crate::view::ClusterView;
 use muster_model::{
-    AppName, DataCopies, HostId, Intent, Liveness, ManagedData, Protection, ReplicaId, Revision,
+    AppName, DataCopies, HostId, Liveness, ManagedData, Protection, ReplicaId, Revision,
     SealedRevision, Stage, StoredKind, StoredName, VolumeSpec, foreign_key, is_path_name,
     is_within,
 };
@@ -80,6 +82,9 @@ impl Survey {
             apps.values().flat_map(|revision| units::of(view, revision, proposal.found)).collect();
         let transfers = units::Transfers::of(view, &moves);
         paths::classify(view, &settings, &transfers, &mut units);
+        let down = down_apps(view).filter(|last| !apps.contains_key(&last.app));
+        let down = down.take_while(|_| !units.is_empty()).collect();
+        down::join(view, (&settings, &transfers), down, &mut units);
         Self { sets: sets::build(view, (&settings, &moving), &transfers, &units) }
     }
 
@@ -130,7 +135,7 @@ impl Survey {
                 continue;
             }
             // Within one app, the mounts keep services together.
-            let needs_links = set.apps().len() > 1 || !set.per_host().is_empty();
+            let needs_links = set.apps().len() + set.down.len() > 1 || !set.per_host().is_empty();
             for (service, deployment) in revision.all_deployments_mut() {
                 let Some(member) = members().find(|member| member.services.contains(service))
                 else {
@@ -181,6 +186,20 @@ impl Survey {
     }
 }
 
+/// Returns the revisions that have to be submitted again, because their data or its rules have changed.
+pub fn outdated<'a>(view: &ClusterView<'a>) -> Vec<&'a SealedRevision> {
+    // On the smaller side of a partition, a new revision could win over one that a user submits on the other.
+    let n_alive = view.hosts.values().filter(|host| host.liveness == Liveness::Alive).count();
+    if 2 * n_alive <= view.hosts.len() || outdated_host(view).is_some() {
+        return Vec::new();
+    }
+    let survey = Survey::of(view, Proposal::default());
+    let is_due = |revision: &&SealedRevision| {
+        survey.is_settled(view, &revision.app) && !survey.is_applied(view, &revision.app)
+    };
+    running(view).filter(is_due).collect()
+}
+
 /// Annotates a submitted revision. `folder` is its project folder, if the client has named one.
 pub(super) fn prepare(
     view: &ClusterView<'_>,
@@ -209,15 +228,6 @@ pub(super) fn prepare(
     let survey = Survey::of(view, Proposal { revision: Some(&sealed), ..proposal });
     survey.annotate(revision);
     survey
-}
-
-/// Returns the current revisions of all running apps.
-pub fn running<'a>(view: &ClusterView<'a>) -> impl Iterator<Item = &'a SealedRevision> {
-    let state = view.state;
-    state
-        .apps()
-        .filter_map(move |app| state.winner(app))
-        .filter(|winner| winner.intent == Intent::Run)
 }
 
 fn clear(revision: &mut Revision) {

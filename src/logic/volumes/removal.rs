@@ -6,8 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::protection::running;
-use super::standby::{SUFFIX, groups};
+use super::standby::SUFFIX;
 use super::{last_run, mounted, running_revisions, used_by_other_apps};
 use crate::view::ClusterView;
 use muster_model::{AppName, Intent, Liveness, Revision, VolumeSpec, WallSeconds};
@@ -25,6 +24,8 @@ pub struct Removal {
     pub shared: BTreeSet<String>,
     /// Volumes that stay because the app marks them as external, although muster may have created them.
     pub external: BTreeSet<String>,
+    /// Standby copies that stay because they also protect another app.
+    pub copies: BTreeSet<String>,
 }
 
 impl Removal {
@@ -50,16 +51,10 @@ impl Removal {
         own.retain(|name| !external.contains(name));
         let others = used_by_other_apps(view, app);
         let is_shared = |name: &String| others.iter().any(|(_, theirs)| theirs.contains(name));
-        let (mut shared, mut deleted): (BTreeSet<_>, BTreeSet<_>) =
+        let (shared, mut deleted): (BTreeSet<_>, BTreeSet<_>) =
             own.into_iter().partition(is_shared);
         deleted.retain(|name| view.volume_host(name).is_some());
-        // The standby copy of a shared folder is labelled with only one of its apps.
-        let is_needed = |name: &String| {
-            running(view).any(|other| other.app != *app && other.data.folder_of(name).is_some())
-        };
-        let copies = groups(last).into_iter().filter(|group| group.volumes.keys().any(is_needed));
-        shared.extend(copies.map(|group| group.copy_name() + SUFFIX));
-        Self { deleted, shared, external }
+        Self { deleted, shared, external, copies: shared_copies(view, app) }
     }
 
     /// Returns the `volumes` of the revision that removes the app: those that stay, marked as external.
@@ -69,8 +64,23 @@ impl Removal {
             external: true,
             ..VolumeSpec::default()
         };
-        self.shared.iter().chain(&self.external).map(|name| (name.clone(), spec(name))).collect()
+        let all = self.shared.iter().chain(&self.external).chain(&self.copies);
+        all.map(|name| (name.clone(), spec(name))).collect()
     }
+}
+
+/// Returns the volumes with standby copies that an app shares with another one. Each has the label of only one of them.
+fn shared_copies(view: &ClusterView<'_>, app: &AppName) -> BTreeSet<String> {
+    let others = view.state.apps().filter(|other| *other != app);
+    let others: Vec<_> = others.filter_map(|other| last_run(view, other)).collect();
+    let is_shared = |name: &String| {
+        let mut theirs = others.iter().filter_map(|other| other.data_spec(name));
+        theirs.any(|(_, spec)| spec.standby.is_some())
+            && running_revisions(view, app).any(|own| own.data_spec(name).is_some())
+    };
+    let all = view.state.standbys().flat_map(|(_, report)| &report.copies);
+    let shared = all.filter(|(_, copy)| copy.volumes.iter().any(is_shared));
+    shared.map(|(name, _)| format!("{name}{SUFFIX}")).collect()
 }
 
 /// Returns the volumes of this host that `down -v` has spared, each with the sequence of that removal. `volumes` are

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::handover::moved_to;
 use super::moves::{self, Move};
 use crate::membership::coordinator::weight;
+use crate::placement::locate::sharing;
 use crate::placement::schedule::unfit;
 use crate::view::ClusterView;
 use muster_model::{AppName, DataOrigin, HostId, Intent, Liveness, Plan, Replicas, is_path_name};
@@ -112,15 +113,24 @@ pub fn current_on(view: &ClusterView<'_>, plan: &Plan, host: &HostId) -> BTreeSe
     // The plan already has these on their new host.
     let leaving = moves::in_progress(view).into_iter();
     let leaving = leaving.filter(|one| one.app == plan.app && one.from == *host);
-    // An external volume has no pin while it is where `up` was run.
+    // An external volume or a folder has no pin while it is where `up` was run.
     let last = super::last_run(view, &plan.app).filter(|last| last.origin.host == *host);
     let external = last.into_iter().flat_map(|last| {
         let data = last.all_deployments().flat_map(|(_, deployment)| last.local_data(deployment));
-        data.filter(|data| data.begins == DataOrigin::Before && data.path.is_none())
+        let data = data.filter(|data| data.begins == DataOrigin::Before);
+        data.filter(|data| data.path.is_none() || last.data.managed.contains_key(&data.name))
     });
     let external = external.map(|data| data.name).filter(|name| !plan.pins.contains_key(name));
     let pinned = pinned.map(|(name, _)| name.clone());
     pinned.chain(leaving.map(|one| one.spec.name)).chain(external).collect()
+}
+
+/// Returns true if the services that use some data cannot start over without a host until `up` has chosen another one.
+/// Only `up` can create paths, or find external volumes.
+pub fn needs_up_without(view: &ClusterView<'_>, app: &AppName, name: &str, host: &HostId) -> bool {
+    let last = super::last_run(view, app).filter(|last| last.origin.host == *host);
+    let group = last.and_then(|last| sharing(last, name));
+    group.is_some_and(|group| group.data.iter().any(|data| data.begins == DataOrigin::Before))
 }
 
 /// Returns another running app that mounts one of these volumes, and does not follow them.

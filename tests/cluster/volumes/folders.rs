@@ -336,13 +336,67 @@ fn remaining_app_fails_over_with_the_newest_copy_of_a_shared_folder() {
     sh(cluster, "h2", protect).success();
 
     write_all(cluster, "h2", "second");
-    sh(cluster, "h2", &format!("MUSTER down -p notes && {protect}")).success();
+    sh(cluster, "h2", &format!("{protect} --every 10s && MUSTER down -p notes")).success();
+    wait_for("the other app has the data copied", LONG_TIMEOUT, || {
+        sh(cluster, "h1", "grep second notes/.bound.standby-*/x").code == 0
+            && sh(
+                cluster,
+                "h2",
+                &format!("{protect} && MUSTER history viewer | grep '[*].*protect'"),
+            )
+            .code
+                == 0
+    });
     cluster.control(&["kill", "h2"]);
     wait_for("the other app takes over", LONG_TIMEOUT, || {
         !cluster.containers("h1", "viewer").is_empty()
     });
-    sh(cluster, "h1", "grep second uploads/photos/x && grep first notes/.bound.standby-*/x")
+    sh(cluster, "h1", "cd notes && MUSTER up").success();
+    // `down` has deleted the anonymous volume.
+    sh(cluster, "h1", "MUSTER exec -p notes -T notes sh -c 'echo second >/d/anonymous/x'")
         .success();
+    assert_all(cluster, "h1", "second");
+}
+
+#[test]
+fn app_that_is_down_follows_a_shared_folder_until_its_own_are_deleted() {
+    let viewer = CACHE.replace("/d/anonymous", "'/srv/uploads:/d', 'a:/a'") + "volumes: {a: }";
+    let notes = CACHE.replace("/d/anonymous", "'/srv/uploads:/d', './data:/data', 'b:/b'")
+        + "volumes: {b: }";
+    let prepare = "mkdir -p uploads notes/data && echo mine >notes/data/x";
+    let cluster = &setup(&["busybox:1"], prepare, &[("gallery", &viewer), ("notes", &notes)]);
+    let run = |host, line: &str| sh(cluster, host, line).success();
+    let protect = "MUSTER volume protect -y --timeout 2m --include /srv/uploads";
+    run(
+        "h1",
+        &format!(
+            "{protect} --off && MUSTER exec -p notes -T cache touch /b/x && MUSTER down -p notes"
+        ),
+    );
+    run(
+        "h1",
+        "MUSTER volume mv /srv/uploads h2 && cd notes && MUSTER up && MUSTER exec -T cache cat /b/x /data/x",
+    );
+    assert!(run("h1", "MUSTER ps -p notes").contains("h2"));
+
+    run("h2", &format!("{protect} && MUSTER down -p notes && rm -r notes/data"));
+    wait_for("its copy is set aside", LONG_TIMEOUT, || {
+        run("h1", "MUSTER volume ls").contains("last standby copy for an app that is down")
+    });
+    run("h1", &format!("MUSTER restart -p gallery && {protect}"));
+
+    cluster.control(&["kill", "h2"]);
+    wait_for("the host counts as dead", LONG_TIMEOUT, || {
+        sh(cluster, "h1", "MUSTER node rm h2").stderr.contains("promote the copy first")
+    });
+    sh(cluster, "h1", "MUSTER node rm --force h2").assert_exit(0, "after `muster up`");
+    wait_for("the service says what it waits for", SHORT_TIMEOUT, || {
+        run("h1", "MUSTER ps -p gallery").contains("`muster up` starts over")
+    });
+    run("h1", "ls -d .uploads.standby-* && cd gallery && MUSTER up");
+    wait_for("the copy is set aside", SHORT_TIMEOUT, || {
+        run("h1", "MUSTER volume ls").contains("standby copy from a lost host")
+    });
 }
 
 #[test]

@@ -48,7 +48,8 @@ impl Model {
             has_failed |= source.in_transit;
             if !source.in_transit && self.world.has_volume(host, VOLUME) {
                 let writes = self.world.contents.of(host, VOLUME);
-                is_complete |= self.confirmed.last().is_none_or(|last| writes.contains(last));
+                let last = self.ledgers[VOLUME].confirmed.last();
+                is_complete |= last.is_none_or(|last| writes.contains(last));
                 self.backups.last = Some((self.snapshot(host), writes));
             }
         }
@@ -57,7 +58,7 @@ impl Model {
             && hosts.iter().copied().eq(self.members())
             && self.settled_since + GOSSIP_DELAY * 15 < self.world.now
             && self.mounting(at, App::Shop).is_some()
-            && !self.confirmed.is_empty();
+            && !self.ledgers[VOLUME].confirmed.is_empty();
         assert!(is_complete || !is_due, "a backup has succeeded without the last write");
         is_complete.then_some(())
     }
@@ -125,7 +126,7 @@ impl Model {
             // A marker write shows whether services see the restored data.
             self.n_writes += 1;
             restore.writes.insert(self.n_writes);
-            self.confirmed.clone_from(&restore.writes);
+            self.ledger(VOLUME).confirmed.clone_from(&restore.writes);
             let contents = &mut self.world.contents;
             let replaced = contents.volumes.insert((host, VOLUME.to_owned()), restore.writes);
             contents.aside.extend(replaced.map(|writes| (host, writes)));

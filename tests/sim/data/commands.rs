@@ -4,22 +4,25 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use muster::agent::apps::history;
-use muster::api::edits;
+use muster::agent::apps::views::protection::move_plan;
+use muster::api::{MovePlan, edits};
 use muster::docker::CreateVolume;
 use muster::logic::core::{Core, Event};
-use muster::logic::placement::locate::{self, LocateInput, Note};
-use muster::logic::volumes::admission::{Admitted, admit};
+use muster::logic::placement::locate::{LocateInput, Note, sharing};
+use muster::logic::testing::bind;
+use muster::logic::volumes::admission::{self, Admitted, admit};
 use muster::logic::volumes::standby::{groups, successor};
 use muster::logic::volumes::uses::{VolumeUsers, current_on, local_uses, other_user};
 use muster::logic::volumes::witness::RENEWAL_INTERVAL;
-use muster::logic::volumes::{last_run, moves};
+use muster::logic::volumes::{folders, last_run, moves};
 use muster::model::{
     AppName, Availability, DataCopy, Held, Hold, HostWanted, Intent, Job, Life, Liveness,
-    RestartPolicy, Revision, RunAction, RunRequest, SealedRevision, StandbyRules, Variant,
+    PROTECT_COMMAND, RestartPolicy, Revision, RunAction, RunRequest, SealedRevision, StandbyRules,
+    Variant,
 };
 
-use super::contents::standby;
-use super::{App, Model, RENAMED, VOLUME};
+use super::contents::request;
+use super::{App, BLOG_VOLUME, FOLDER, Hosts, Ledger, Model, RENAMED, Setup, Shared, VOLUME};
 use crate::simulator::apps::{removed, shop, shop_name};
 use crate::simulator::world::SubmitOutcome;
 
@@ -37,18 +40,31 @@ impl App {
         }
     }
 
+    /// Returns the volume that `down -v` may delete.
+    fn own_volume(self, shared: Shared) -> Option<&'static str> {
+        match self {
+            Self::Shop => Some(VOLUME),
+            Self::Blog => (shared == Shared::Folder).then_some(BLOG_VOLUME),
+        }
+    }
+
     /// Returns the given version of the app's Compose file.
-    fn file(self, version: u32, auto: bool) -> Revision {
+    fn file(self, version: u32, Setup { hosts, shared }: Setup) -> Revision {
         let mut file = Revision { app: self.name(), ..shop(0, "") };
         file.deployments.retain(|name, _| name.as_str() == "db");
         for db in file.deployments.values_mut() {
             db.container.environment.insert("VERSION".to_owned(), version.to_string());
+            db.container.mounts.extend((shared == Shared::Folder).then(|| bind(FOLDER)));
         }
         file.networks.values_mut().for_each(|spec| spec.name = format!("{}_default", self.name()));
         for volume in file.volumes.values_mut() {
+            if shared == Shared::Folder {
+                volume.name = format!("{}_data", self.name());
+                continue;
+            }
             volume.external = self == Self::Blog;
-            volume.standby =
-                (self == Self::Shop).then(|| StandbyRules { auto, ..StandbyRules::default() });
+            let rules = StandbyRules { auto: hosts == Hosts::Witness, ..StandbyRules::default() };
+            volume.standby = (self == Self::Shop).then_some(rules);
             if version == RENAMED {
                 (volume.name, volume.external) = (format!("{}_other", self.name()), false);
             }
@@ -61,8 +77,10 @@ impl App {
     }
 }
 
-fn has_volume(revision: &SealedRevision) -> bool {
-    revision.volumes.values().any(|spec| spec.name == VOLUME)
+/// Returns true if the services of a revision mount a volume or folder.
+fn mounts(revision: &SealedRevision, name: &str) -> bool {
+    revision.volumes.values().any(|spec| spec.name == name)
+        || folders::mounted(revision).iter().any(|path| *path == name)
 }
 
 impl Model {
@@ -85,18 +103,25 @@ impl Model {
         winner.filter(|winner| winner.intent == Intent::Run).cloned()
     }
 
-    /// Returns the current revision of a running app if it mounts the volume.
+    /// Returns the current revision of a running app if it mounts [`VOLUME`].
     pub(super) fn mounting(&self, at: usize, app: App) -> Option<SealedRevision> {
-        self.running(at, app).filter(has_volume)
+        self.running(at, app).filter(|revision| mounts(revision, VOLUME))
     }
 
     /// Handles a submit as the agent does. The user aborts if warned about other copies of the data.
-    fn submit(&mut self, at: usize, revision: Revision, command: &str) -> Option<Admitted> {
+    pub(super) fn submit(
+        &mut self,
+        at: usize,
+        revision: Revision,
+        command: &str,
+    ) -> Option<Admitted> {
         let opened = edits::with_origin(revision, command, self.world.wall(at));
         let (revision, view) = (SealedRevision::new(opened.clone()), self.core(at).view());
-        let names = locate::names(&view, &revision);
+        let names = admission::names(&view, &revision, None);
         let copies = |host: usize| {
-            let existing = names.iter().filter(|name| self.world.has_volume(host, name));
+            let existing = names.iter().filter(|name| {
+                self.world.has_volume(host, name) || !self.world.contents.of(host, name).is_empty()
+            });
             let copies = existing.map(|name| {
                 let writes = self.world.contents.of(host, name);
                 let fingerprint = writes.last().map(u32::to_string);
@@ -111,7 +136,7 @@ impl Model {
         let input = LocateInput {
             view: &view,
             revision: &revision,
-            here: None,
+            here: Some(view.me).filter(|_| command == "up" && self.setup.shared == Shared::Folder),
             folder: None,
             found: &found,
         };
@@ -119,7 +144,9 @@ impl Model {
         let is_warning =
             |note: &Note| matches!(note, Note::MayBeElsewhere { .. } | Note::OtherCopy { .. });
         let is_refused = !admitted.conflicts.is_empty() || !admitted.located.unplaced.is_empty();
-        if is_refused || admitted.located.notes.iter().any(is_warning) {
+        let is_aborted =
+            command != PROTECT_COMMAND && admitted.located.notes.iter().any(is_warning);
+        if is_refused || is_aborted {
             return None;
         }
         let seen = view.state.winner(&revision.app).map(|winner| winner.id().clone());
@@ -129,7 +156,7 @@ impl Model {
     }
 
     pub(super) fn up(&mut self, at: usize, app: App, version: u32) -> Option<()> {
-        self.submit(at, app.file(version, self.world.witness.is_used), "up").map(drop)
+        self.submit(at, app.file(version, self.setup), "up").map(drop)
     }
 
     /// Submits a changed copy of the current revision.
@@ -193,24 +220,24 @@ impl Model {
     }
 
     pub(super) fn down(&mut self, at: usize, app: App, intent: Intent) -> Option<()> {
-        let had_volume = last_run(&self.core(at).view(), &app.name()).is_some_and(has_volume);
+        let own = app.own_volume(self.setup.shared).filter(|_| intent == Intent::RemoveWithVolumes);
+        let last = last_run(&self.core(at).view(), &app.name());
+        let had_volume = last.zip(own).is_some_and(|(last, own)| mounts(last, own));
         let admitted = self.submit(at, Revision { app: app.name(), ..removed(intent) }, "down")?;
         // `down` skips connection draining. If an `up` followed at once, the draining check would fail.
         self.world.run_for(Duration::from_millis(100));
-        if intent == Intent::Remove || app == App::Blog {
-            return Some(());
-        }
-        let is_kept = admitted.removal.kept().contains_key(VOLUME);
-        self.rescued = self.rescued.filter(|_| is_kept);
-        if had_volume && !is_kept || admitted.removal.deleted.contains(VOLUME) {
+        let Some(own) = own else { return Some(()) };
+        let is_kept = admitted.removal.kept().contains_key(own);
+        self.ledger(own).rescued.take_if(|_| !is_kept);
+        if had_volume && !is_kept || admitted.removal.deleted.contains(own) {
             // The plan announced the deletion, and the command waits for it.
-            self.is_deleting = true;
+            self.ledger(own).is_deleting = true;
             let hosts = self.responding(at);
             self.await_result("`down -v`", |model| {
-                hosts.iter().all(|host| !model.world.has_volume(*host, VOLUME))
+                hosts.iter().all(|host| !model.world.has_volume(*host, own))
             });
-            self.is_deleting = false;
-            self.confirmed.clear();
+            self.ledger(own).is_deleting = false;
+            self.ledger(own).confirmed.clear();
         }
         Some(())
     }
@@ -229,8 +256,37 @@ impl Model {
         local_uses(&self.core(host).view()).remove(name).unwrap_or_default()
     }
 
-    /// Moves the volume. If no host has a fault, it has to arrive.
+    /// Moves the folder with both volumes. If no host has a fault, all of them have to arrive.
+    fn move_folder(&mut self, at: usize, to: usize, waits: bool) -> Option<()> {
+        let MovePlan { revision, from, refusal, .. } = move_plan(&self.core(at).view(), FOLDER)?;
+        let from = self.world.hosts.iter().position(|host| host.name == from)?;
+        let hosts = self.responding(at);
+        (refusal.is_none() && hosts.contains(&from) && hosts.contains(&to)).then_some(())?;
+        let [source, target] = [from, to].map(|host| self.world.hosts[host].id.clone());
+        let moved = sharing(&revision, FOLDER)?.data;
+        for data in moved.iter().filter(|_| from != to) {
+            let (key, spec) = revision.data_spec(&data.name).expect("it is managed");
+            self.world.begin_move(to, &request(&revision.app, key, spec.clone()), &source).ok()?;
+        }
+        let command = format!("{}{FOLDER} h{}", moves::COMMAND_PREFIX, to + 1);
+        let mut ordered = revision.open().expect("it has this version");
+        moves::order(&mut ordered, &revision, FOLDER, &source, &target);
+        self.submit(at, ordered, &command)?;
+        if waits && from != to && self.is_healthy() {
+            self.await_result("`volume mv`", |model| {
+                let current = model.core(at).state().winner(&revision.app);
+                moved.iter().all(|data| model.world.has_volume(to, &data.name))
+                    || current.is_none_or(|now| now.origin.command != command)
+            });
+        }
+        Some(())
+    }
+
+    /// Moves the shared data. If no host has a fault, it has to arrive.
     pub(super) fn move_volume(&mut self, at: usize, to: usize, waits: bool) -> Option<()> {
+        if self.setup.shared == Shared::Folder {
+            return self.move_folder(at, to, waits);
+        }
         let hosts = self.responding(at);
         let is_owner = |model: &Self, host: usize| {
             let VolumeUsers { apps, host: used_on, .. } = model.use_on(host, VOLUME);
@@ -263,22 +319,29 @@ impl Model {
 
     /// Promotes the standby copy. The user has made sure that the old host is off.
     pub(super) fn promote(&mut self, at: usize) -> Option<()> {
-        let (revision, view) = (self.mounting(at, App::Shop)?, self.core(at).view());
-        let (plan, group) = (view.plans.get(&revision.app)?, groups(&revision).pop()?);
-        let from = group.host(&plan.pins).filter(|from| view.liveness(from) == Liveness::Dead)?;
-        let is_shared = other_user(&view, &revision.app, &[VOLUME.to_owned()].into()).is_some();
+        let (name, view) = (self.shared(), self.core(at).view());
+        let (revision, group) = [App::Shop, App::Blog].into_iter().find_map(|app| {
+            let revision = self.running(at, app)?;
+            let mut led = groups(&revision).into_iter().filter(|group| group.leader.is_none());
+            Some((revision.clone(), led.find(|group| group.volumes.contains_key(name))?))
+        })?;
+        let from = group.host(&view.plans.get(&revision.app)?.pins);
+        let from = from.filter(|from| view.liveness(from) == Liveness::Dead)?;
+        let volumes = group.volumes.keys().cloned().collect();
         let old = self.world.index[from];
-        if is_shared || self.world.hosts[old].powered {
+        if other_user(&view, &revision.app, &volumes).is_some() || self.world.hosts[old].powered {
             return None;
         }
         let (host, _) =
-            successor(&view, (&revision, &group), (from, group.number(&plan.takeovers)), None)?;
+            successor(&view, (&revision, &group), (from, group.last_takeover(&view)), None)?;
         let (host, coordinator) =
             (host.clone(), self.world.index[self.core(at).coordinator(&revision.app)]);
         self.world.can_reach(at, coordinator).then_some(())?;
-        let copy = self.world.contents.of(self.world.index[&host], &standby(VOLUME));
-        self.confirmed.retain(|write| copy.contains(write));
-        self.world.event(coordinator, Event::Promoted(VOLUME.to_owned(), host));
+        for (name, ledger) in self.ledgers.iter_mut().filter(|(name, _)| volumes.contains(**name)) {
+            let copy = self.world.contents.copied(self.world.index[&host], name);
+            ledger.confirmed.retain(|write| copy.contains(write));
+        }
+        self.world.event(coordinator, Event::Promoted(name.to_owned(), host));
         self.advance(CONFIRMATION_DELAY);
         if self.world.witness.is_used {
             // Documented limit: the witness must record the promotion before the old host returns.
@@ -296,13 +359,20 @@ impl Model {
 
     /// Removes unused volumes. The list that the user confirms only announces a loss if no app mounts the volume.
     pub(super) fn prune(&mut self, at: usize) -> Option<()> {
+        let volumes = self.setup.data().iter().filter(|name| **name != FOLDER);
+        volumes.fold(None, |pruned, volume| self.prune_volume(at, volume).or(pruned))
+    }
+
+    fn prune_volume(&mut self, at: usize, volume: &str) -> Option<()> {
         let is_idle = |host: &usize| {
-            [App::Shop, App::Blog].iter().all(|app| self.mounting(*host, *app).is_none())
+            let mut running =
+                [App::Shop, App::Blog].into_iter().filter_map(|app| self.running(*host, app));
+            !running.any(|revision| mounts(&revision, volume))
         };
         let idle: Vec<usize> = self.responding(at).into_iter().filter(is_idle).collect();
         let mut pruned = None;
         for host in self.responding(at) {
-            for name in [VOLUME.to_owned(), moves::incoming(VOLUME)] {
+            for name in [volume.to_owned(), moves::incoming(volume)] {
                 let VolumeUsers { apps, host: used_on, is_at_risk, .. } = self.use_on(host, &name);
                 let is_old = used_on.is_some_and(|used_on| used_on != self.world.hosts[host].id);
                 let is_unused = (apps.is_empty() || is_old) && !is_at_risk;
@@ -313,8 +383,8 @@ impl Model {
                     self.world.observe(host);
                     pruned = Some(());
                     if idle.contains(&host) {
-                        self.confirmed.clear();
-                        self.rescued = None;
+                        self.ledger(volume).confirmed.clear();
+                        self.ledger(volume).rescued = None;
                     }
                 }
             }
@@ -332,15 +402,19 @@ impl Model {
             return None;
         }
         let view = self.core(at).view();
-        let is_announced =
-            view.plans.values().any(|plan| current_on(&view, plan, &id).contains(VOLUME));
-        let mut apps = [App::Shop, App::Blog].into_iter();
-        let is_unused = !apps.any(|app| last_run(&view, &app.name()).is_some_and(has_volume));
-        if is_announced || is_unused {
+        let is_given_up = |name: &&&str| {
+            let mut apps = [App::Shop, App::Blog].into_iter();
+            view.plans.values().any(|plan| current_on(&view, plan, &id).contains(**name))
+                || !apps
+                    .any(|app| last_run(&view, &app.name()).is_some_and(|last| mounts(last, name)))
+        };
+        for name in self.setup.data().iter().filter(is_given_up).collect::<Vec<_>>() {
             let others = (0..self.world.hosts.len()).filter(|other| *other != host);
-            let copies = others.flat_map(|other| self.world.contents.of(other, &standby(VOLUME)));
-            self.rescued = copies.filter(|write| self.confirmed.contains(write)).max();
-            self.confirmed.clear();
+            let copied: Vec<u32> =
+                others.flat_map(|other| self.world.contents.copied(other, name)).collect();
+            let Ledger { confirmed, rescued, .. } = self.ledger(name);
+            *rescued = copied.into_iter().filter(|write| confirmed.contains(write)).max();
+            confirmed.clear();
         }
         self.removed = Some(host);
         self.world.event(at, Event::Removed(id.clone()));

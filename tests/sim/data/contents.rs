@@ -3,14 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use muster::agent::containers::requests::volumes;
-use muster::docker::{CreateVolume, EngineError};
+use muster::docker::{CreateContainer, CreateVolume, EngineError};
 use muster::logic::core::{Event, StandbyEvent};
 use muster::logic::host::operation::{Failure, RunReplica, StandbyPromotion};
 use muster::logic::volumes::handover;
 use muster::logic::volumes::moves::{self, Move};
+use muster::logic::volumes::standby::SUFFIX;
 use muster::logic::volumes::standby::work::{Former, Order, work};
-use muster::model::{AppName, HostId, StandbyCopy, VolumeSpec};
+use muster::model::{
+    AppName, ContainerState, HostId, MountSource, StandbyCopy, VolumeSpec, is_path_name,
+    split_foreign_key,
+};
 
+use super::FOLDER;
 use crate::simulator::world::World;
 
 /// The numbers that services have appended.
@@ -19,21 +24,55 @@ pub(crate) type Writes = BTreeSet<u32>;
 /// The data on all disks.
 #[derive(Debug, Default)]
 pub(crate) struct Contents {
-    /// By host and Docker name. An empty volume may have no entry.
+    /// By host, and Docker name or path. An empty volume may have no entry.
     pub(crate) volumes: BTreeMap<(usize, String), Writes>,
+    /// The parts of each standby copy, by host and the name of its volume.
+    copies: BTreeMap<(usize, String), BTreeMap<String, Writes>>,
     /// What was set aside, with its host.
     pub(crate) aside: Vec<(usize, Writes)>,
+    /// The paths that each host cannot use, with the reasons.
+    pub(crate) blocked: BTreeMap<usize, BTreeMap<String, String>>,
 }
 
 impl Contents {
     pub(crate) fn of(&self, host: usize, name: &str) -> Writes {
         self.volumes.get(&(host, name.to_owned())).cloned().unwrap_or_default()
     }
+
+    /// Returns what the standby copies of a host have of a volume or folder.
+    pub(crate) fn copied(&self, host: usize, name: &str) -> Writes {
+        let own = self.copies.iter().filter(|((on, _), _)| *on == host);
+        own.filter_map(|(_, parts)| parts.get(name)).flatten().copied().collect()
+    }
+
+    /// Returns everything on all disks, with its host.
+    pub(crate) fn all(&self) -> impl Iterator<Item = (usize, &Writes)> {
+        let volumes = self.volumes.iter().map(|((host, _), writes)| (*host, writes));
+        let copies = self.copies.iter();
+        let copies = copies.flat_map(|((host, _), parts)| parts.values().map(|part| (*host, part)));
+        volumes.chain(copies).chain(self.aside.iter().map(|(host, writes)| (*host, writes)))
+    }
+}
+
+/// Returns the volumes that a container mounts, and the managed folder.
+pub(crate) fn data_of(request: &CreateContainer) -> impl Iterator<Item = &str> {
+    let has_folder = request
+        .spec
+        .mounts
+        .iter()
+        .any(|mount| matches!(&mount.source, MountSource::Bind { path, .. } if path == FOLDER));
+    request.volumes.values().map(String::as_str).chain(has_folder.then_some(FOLDER))
 }
 
 /// Returns the name of the volume with a standby copy.
-pub(crate) fn standby(name: &str) -> String {
-    format!("{name}.standby")
+fn standby(name: &str) -> String {
+    format!("{name}{SUFFIX}")
+}
+
+/// Returns the request for a volume or folder of a revision.
+pub(super) fn request(app: &AppName, key: &str, spec: VolumeSpec) -> CreateVolume {
+    let (app, key) = split_foreign_key(key).unwrap_or((app.as_str(), key));
+    CreateVolume { app: app.to_owned(), key: key.to_owned(), spec }
 }
 
 fn renamed(volume: &CreateVolume, name: String) -> CreateVolume {
@@ -55,15 +94,34 @@ impl World {
         self.hosts[other].core.is_some() && is_awake && (host == other || self.reaches(host, other))
     }
 
+    /// Returns true if a running container mounts a volume or folder.
+    pub(crate) fn is_mounted(&self, host: usize, name: &str) -> bool {
+        let engine = &self.hosts[host].engine;
+        engine.truth(self.now).into_iter().any(|container| {
+            let request = engine.made(&container.id).expect("it was listed");
+            container.state == ContainerState::Running && data_of(request).any(|own| own == name)
+        })
+    }
+
     pub(crate) fn delete_volume(&mut self, host: usize, name: &str) -> Result<Writes, EngineError> {
         self.hosts[host].engine.remove_volume(name)?;
-        Ok(self.contents.volumes.remove(&(host, name.to_owned())).unwrap_or_default())
+        let place = (host, name.to_owned());
+        let parts = self.contents.copies.remove(&place).unwrap_or_default().into_values();
+        Ok(parts.chain(self.contents.volumes.remove(&place)).flatten().collect())
     }
 
     pub(crate) fn set_aside(&mut self, host: usize, name: &str) -> Result<(), EngineError> {
         let writes = self.delete_volume(host, name)?;
         self.contents.aside.push((host, writes));
         Ok(())
+    }
+
+    /// Makes room for data of another host. Nothing is ever put in the place of a folder with files.
+    fn clear(&mut self, host: usize, name: &str) -> Result<(), Failure> {
+        if is_path_name(name) && !self.contents.of(host, name).is_empty() {
+            return Err(format!("`{name}` already exists").into());
+        }
+        self.set_aside(host, name).map_err(|error| failed(&error))
     }
 
     fn fill(&mut self, host: usize, volume: &CreateVolume, writes: Writes) -> Result<(), Failure> {
@@ -82,12 +140,13 @@ impl World {
     ) -> Result<Writes, Failure> {
         let source = self.index[from];
         self.hosts[source].engine.tick(self.now);
-        let users = self.hosts[source].engine.volume_users(name).unwrap_or_default();
         match self.can_reach(host, source)
             && !self.hosts[host].is_disk_full
             && self.has_volume(source, name)
         {
-            true if !is_last || users.is_empty() => Ok(self.contents.of(source, name)),
+            true if !is_last || !self.is_mounted(source, name) => {
+                Ok(self.contents.of(source, name))
+            }
             true | false => Err(format!("cannot copy volume `{name}`").into()),
         }
     }
@@ -100,7 +159,7 @@ impl World {
         from: &HostId,
     ) -> Result<(), Failure> {
         let name = &volume.spec.name;
-        self.set_aside(host, name).map_err(|error| failed(&error))?;
+        self.clear(host, name)?;
         let writes = self.read(host, from, name, false);
         let filled = self.fill(
             host,
@@ -151,15 +210,18 @@ impl World {
         let StandbyPromotion { copy, volumes, number, .. } = promotion;
         self.flush(host)?;
         // Other scenarios report copies without creating their volumes.
-        if self.has_volume(host, &standby(copy)) {
-            let (key, spec) = volumes.first_key_value().expect("a copy has a volume");
-            self.set_aside(host, &spec.name).map_err(|error| failed(&error))?;
-            let writes =
-                self.delete_volume(host, &standby(copy)).map_err(|error| failed(&error))?;
-            let volume =
-                CreateVolume { app: app.to_string(), key: key.clone(), spec: spec.clone() };
-            self.fill(host, &volume, writes)?;
+        let place = (host, standby(copy));
+        let is_real = self.contents.copies.contains_key(&place);
+        for (key, spec) in volumes.iter().filter(|_| is_real) {
+            // An earlier attempt may have moved it.
+            let Some(writes) = self.contents.copies[&place].get(&spec.name).cloned() else {
+                continue;
+            };
+            self.clear(host, &spec.name)?;
+            self.fill(host, &request(app, key, spec.clone()), writes)?;
+            self.contents.copies.entry(place.clone()).or_default().remove(&spec.name);
         }
+        self.delete_volume(host, &standby(copy)).map_err(|error| failed(&error))?;
         self.observe(host);
         let names = volumes.values().map(|volume| volume.name.clone()).collect();
         self.commit_standby(host, StandbyEvent::TookOver(names, *number))
@@ -178,7 +240,11 @@ impl World {
     }
 
     /// Sends an event to a host's core. Fails if the result cannot be persisted.
-    fn commit_standby(&mut self, host: usize, event: StandbyEvent) -> Result<(), Failure> {
+    pub(super) fn commit_standby(
+        &mut self,
+        host: usize,
+        event: StandbyEvent,
+    ) -> Result<(), Failure> {
         self.event(host, Event::Standby(Box::new(event)));
         self.flush(host)
     }
@@ -204,7 +270,7 @@ impl World {
             self.delete_volume(host, &moves::incoming(&name)).expect("no container mounts a copy");
         }
         for (Move { app, key, spec, from, .. }, address) in arrivals {
-            let volume = CreateVolume { app: app.to_string(), key, spec };
+            let volume = request(&app, &key, spec);
             // The next round tries again.
             let _ = match address {
                 Some(_) => self.complete_move(host, &volume, &from).is_ok(),
@@ -237,11 +303,16 @@ impl World {
     }
 
     fn update_copy(&mut self, host: usize, order: Order) {
-        let Order { app, name, volumes, from, number, .. } = order;
-        let Ok(writes) = self.read(host, &from, &name, false) else { return };
+        let Order { app, name, volumes, leftovers, from, number, .. } = order;
+        let read =
+            |volume: &String| Some((volume.clone(), self.read(host, &from, volume, false).ok()?));
+        let Some(parts) = volumes.iter().map(read).collect() else { return };
         let spec = VolumeSpec { name: standby(&name), ..VolumeSpec::default() };
         let volume = CreateVolume { app: app.to_string(), key: "muster:standby".to_owned(), spec };
-        self.fill(host, &volume, writes).expect("the engine runs");
+        self.hosts[host].engine.ensure_volume(&volume).expect("the engine runs");
+        let before = self.contents.copies.insert((host, standby(&name)), parts).unwrap_or_default();
+        let leftovers = before.into_iter().filter(|(volume, _)| leftovers.contains(volume));
+        self.contents.aside.extend(leftovers.map(|(_, writes)| (host, writes)));
         let at = self.wall(self.index[&from]);
         let copy = StandbyCopy { volumes, from, at, number, size: 0, sent: 0, paused_ms: 0 };
         _ = self.commit_standby(host, StandbyEvent::Copied(name, copy));

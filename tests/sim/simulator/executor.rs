@@ -9,7 +9,7 @@ use muster::logic::autoscale::vertical::fits;
 use muster::logic::core::Event;
 use muster::logic::host::health::{Probe, ProbeResult};
 use muster::logic::host::operation::{Failure, Observation, Operation, OperationId, RunReplica};
-use muster::model::{AppName, ContainerState, Hook, HostFacts, Phase, PreStopHooks};
+use muster::model::{AppName, ContainerState, Hook, HostFacts, Phase, PreStopHooks, is_path_name};
 
 use super::world::{AgentEvent, SimHost, World};
 
@@ -239,11 +239,14 @@ impl World {
         };
         let names: BTreeSet<String> = volumes.iter().map(|volume| volume.name.clone()).collect();
         let images = engine.images().unwrap_or_default();
-        let facts = HostFacts { volumes: names, images, ..host.facts() };
+        let blocked_paths = self.contents.blocked.get(&index).cloned().unwrap_or_default();
+        let facts = HostFacts { volumes: names, images, blocked_paths, ..host.facts() };
+        // `down -v` leaves folders alone.
+        let volumes = volumes.into_iter().filter(|v| !is_path_name(&v.name) || v.key != v.name);
         let app = |name: &str| AppName::from(name);
         let mut observation = Observation {
             networks: networks.into_iter().map(|n| (n.name, app(&n.app))).collect(),
-            volumes: volumes.into_iter().map(|v| (v.name, app(&v.app))).collect(),
+            volumes: volumes.map(|v| (v.name, app(&v.app))).collect(),
             ..Observation::default()
         };
         observation.set_containers(containers);

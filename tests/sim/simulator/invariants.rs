@@ -13,6 +13,7 @@ use muster::model::{
 use super::apps::shop_name;
 use super::fault_counts::FaultCounts;
 use super::world::World;
+use crate::data::contents::data_of;
 
 /// Checks all running containers after every event, whether or not their agents are up.
 pub(crate) fn check_invariants(world: &mut World) {
@@ -44,8 +45,8 @@ pub(crate) fn check_invariants(world: &mut World) {
             if container.replica.service.as_str() == "notes" {
                 on_share.push(host.name.as_str());
             }
-            for volume in request.volumes.values() {
-                writers.entry(volume.clone()).or_default().insert(&host.name);
+            for name in data_of(request) {
+                writers.entry(name.to_owned()).or_default().insert(&host.name);
             }
         }
     }

@@ -18,6 +18,7 @@ use crate::volumes::commit;
 use muster_logic::core::StandbyEvent;
 use muster_logic::volumes::standby::work::Order;
 use muster_model::{Liveness, StandbyCopy, WallSeconds};
+use muster_storage::aside::{Reason, set_folder_aside};
 use muster_storage::copies::{CopyLocation, blocking};
 use muster_swarm::{RecvStream, SendStream};
 
@@ -57,7 +58,13 @@ pub(super) async fn run(
     let (storage, start) = (&cluster.storage, Instant::now());
     let _guard = cluster.mover.try_lock(&order.name).map_err(|failure| failure.reason)?;
     let location = CopyLocation::create(storage, order.app.as_str(), &order.name).await?;
-    let stored = location.prepare().await?;
+    let mut stored = location.prepare().await?;
+    for volume in &order.leftovers {
+        let (part, now) = ((volume.as_str(), location.part(volume)), cluster.core.now().wall);
+        let aside = set_folder_aside(storage, part, Reason::AppDown, now).await;
+        aside.map_err(|failure| failure.reason)?;
+        stored = location.prepare().await?;
+    }
     cluster.report_copy(&order.name, stored.clone()).await?;
     let Order { volumes, from, number, .. } = order.clone();
     let copy =

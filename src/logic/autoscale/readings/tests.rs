@@ -3,8 +3,8 @@
 use super::{Basis, Reading, readings, rounded};
 use crate::testing::{Cluster, app, deployment, host, host_number, revision};
 use muster_model::{
-    Autoscale, Fetched, Liveness, Measured, MeasuredReplica, RecordBody, RecordKey,
-    ScaleMetric, ScaleTarget, ServiceName,
+    Autoscale, Fetched, Liveness, Measured, MeasuredReplica, RecordBody, RecordKey, ScaleMetric,
+    ScaleTarget, ServiceName,
 };
 use muster_scaling::testing::{cpu, each, jobs, queue, rule, rules};
 
@@ -67,10 +67,8 @@ fn measurements_of_other_generations_are_ignored() {
 fn connection_metric_needs_reports_from_all_hosts() {
     let mut cluster = cluster([None, None, None]);
     let connections = rule(ScaleMetric::Connections, ScaleTarget::PerReplica(10.0));
-    let counted = |rate: f64| Measured {
-        connections: [("web".into(), rate)].into(),
-        ..Measured::default()
-    };
+    let counted =
+        |rate: f64| Measured { connections: [("web".into(), rate)].into(), ..Measured::default() };
     cluster.measured(1, &counted(5.0));
     cluster.measured(2, &counted(7.5));
     let missing = Reading::Missing("`name3` has not reported connections yet".to_owned());
@@ -101,8 +99,7 @@ fn fetched_metric_prefers_the_coordinators_value() {
 
 #[test]
 fn measurement_record_serializes_compactly() {
-    let measured =
-        Measured { connections: [("web".into(), 5.0)].into(), ..Measured::default() };
+    let measured = Measured { connections: [("web".into(), 5.0)].into(), ..Measured::default() };
     let text = serde_json::to_string(&RecordBody::of(&measured)).unwrap();
     assert_eq!(text, r#"{"connections":{"web":5.0}}"#);
     let key = serde_json::to_string(&RecordKey::Measured(app())).unwrap();

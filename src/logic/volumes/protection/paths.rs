@@ -96,7 +96,7 @@ pub(super) fn classify(
 }
 
 /// Returns whether an app includes a path, or `None` if nobody has decided.
-fn choice(settings: &Protection, revision: &Revision, path: &str) -> Option<bool> {
+pub(super) fn choice(settings: &Protection, revision: &Revision, path: &str) -> Option<bool> {
     if is_host_path(path) {
         return Some(false);
     }

@@ -21,8 +21,10 @@ pub struct DataSet {
     pub data: BTreeMap<String, Item>,
     /// Paths and external volumes that users have yet to include or exclude.
     pub undecided: BTreeSet<String>,
-    /// The pods and jobs that use them.
+    /// The pods and jobs of running apps that use them.
     pub members: Vec<Member>,
+    /// The apps that are down, and whose data is part of it.
+    pub down: BTreeSet<AppName>,
     /// The app that plans moves and takeovers.
     pub leader: AppName,
     /// `None` if no member has run yet.
@@ -208,13 +210,15 @@ fn describe(view: &ClusterView<'_>, settings: &Protection, units: &[&Unit<'_>]) 
             unit.revision.volumes.values().any(|spec| spec.name == *name && !spec.external)
         })
     };
-    let leader = units.iter().min_by_key(|unit| {
+    let (down, running): (Vec<&Unit<'_>>, Vec<_>) = units.iter().partition(|unit| unit.is_down);
+    let leader = running.iter().min_by_key(|unit| {
         (!leads(unit), unit.host.is_none(), !declares(unit), &unit.revision.app)
     })?;
     Some(DataSet {
         leader: leader.revision.app.clone(),
         host: leader.host.clone(),
-        members: units.iter().map(|unit| member(unit)).collect(),
+        members: running.iter().map(|unit| member(unit)).collect(),
+        down: down.iter().map(|unit| unit.revision.app.clone()).collect(),
         rules: rules(settings, units),
         blocker: blockers.into_iter().flatten().next(),
         undecided: &undecided | &external,

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::placement::locate::LocateInput;
-use crate::testing::{Cluster, bind, host, host_number, mounting, revision, volume};
+use crate::testing::{Cluster, bind, host, host_number, mounting, revision, standby_copy, volume};
 use crate::volumes::admission::{Admitted, admit};
 use crate::volumes::removal::Removal;
 use crate::volumes::standby::{groups, written_groups};
@@ -197,12 +197,61 @@ fn shared_folder_keeps_its_copies_when_its_project_is_down() {
 }
 
 #[test]
-fn removal_keeps_the_copy_of_a_shared_folder() {
-    let (mut cluster, file) =
-        (Cluster::new(2), choosing(shop(1, &[bind(DATA)]), DATA, DataChoice::Include));
-    let plan = cluster.deploy(Revision::clone(&up(&cluster, file.clone(), &[]).revision));
-    let n_kept = |cluster: &Cluster| cluster.look(|view| Removal::of(view, &file.app)).kept().len();
-    assert_eq!(n_kept(&cluster), 0);
-    cluster.planned_for("wiki", plan, |_| ());
-    assert_eq!(n_kept(&cluster), 1);
+fn removal_keeps_the_copy_of_shared_data() {
+    for (mount, name) in [(bind(DATA), DATA), (volume("data"), "shop_data")] {
+        let file = shop(1, &[mount]);
+        let protected = survey(&Cluster::running(2, file.clone()), &[]).annotated(&file);
+        let mut cluster = Cluster::running(2, protected);
+        let mut report = standby_copy(1, 100);
+        report.copies.values_mut().for_each(|copy| copy.volumes = [name.to_owned()].into());
+        cluster.report_standbys(2, &report);
+        let kept = |cluster: &Cluster| cluster.look(|view| Removal::of(view, &file.app)).copies;
+        assert!(kept(&cluster).is_empty());
+        cluster.planned_for("wiki", cluster.current(), |_| ());
+        assert_eq!(kept(&cluster), ["shop_data.standby".to_owned()].into());
+    }
+}
+
+/// Returns a cluster in which `wiki` mounts a folder of `shop`, which had these other mounts and is down.
+fn with_shop_down(mounts: &[Mount]) -> Cluster {
+    let mut cluster = Cluster::new(2);
+    let file = shop(1, &[&[bind(DATA)], mounts].concat());
+    let plan = cluster.deploy(Revision::clone(&up(&cluster, file, &[]).revision));
+    [DATA, "/srv/shop/own", "shop_db"].iter().for_each(|name| cluster.add_volume(1, name));
+    cluster.planned_for("wiki", plan, |wiki| {
+        wiki.deployments.values_mut().for_each(|one| one.container.mounts.truncate(1));
+        wiki.volumes.clear();
+    });
+    cluster.submit(Revision { intent: Intent::Remove, ..revision(2, &[]) });
+    cluster
+}
+
+/// Returns the data of the only set, which has to be copied.
+fn copied(cluster: &Cluster, choices: &[(&str, bool)]) -> String {
+    let Survey { sets } = survey(cluster, choices);
+    assert!(
+        matches!(&sets[..], [set] if set.is_active && set.leader.as_str() == "wiki"),
+        "{sets:?}"
+    );
+    Vec::from_iter(sets[0].data.keys().cloned()).join(" ")
+}
+
+#[test]
+fn data_of_an_app_that_is_down_stays_with_a_shared_folder() {
+    let mut cluster = with_shop_down(&[volume("db"), bind("/srv/shop/own")]);
+    assert_eq!(copied(&cluster, &[]), "/srv/shop/data /srv/shop/own shop_db");
+    let missing = [("/srv/shop/own".to_owned(), "has disappeared".to_owned())];
+    cluster.change(1, |facts| facts.blocked_paths = missing.into());
+    assert_eq!(copied(&cluster, &[]), "/srv/shop/data shop_db");
+    cluster.change(1, |facts| _ = facts.volumes.remove("shop_db"));
+    cluster.add_volume(2, "shop_db");
+    assert_eq!(copied(&cluster, &[]), DATA, "its volume is already elsewhere");
+}
+
+#[test]
+fn app_that_is_down_never_blocks_a_running_one() {
+    let cluster = with_shop_down(&[volume("db"), bind("/media")]);
+    assert_eq!(copied(&cluster, &[]), DATA);
+    assert_eq!(copied(&cluster, &[("/media", false)]), "/srv/shop/data shop_db");
+    assert_eq!(copied(&cluster, &[("/media", false), ("shop_db", false)]), DATA);
 }

@@ -24,8 +24,18 @@ pub(super) struct Unit<'a> {
     pub(super) host: Option<HostId>,
     pub(super) is_global: bool,
     pub(super) has_replica_data: bool,
+    /// Whether its app is down, so that only its data counts.
+    pub(super) is_down: bool,
     /// By Docker name or path.
     pub(super) data: BTreeMap<String, Kind>,
+}
+
+impl Unit<'_> {
+    /// Returns its managed folder that is or contains a path.
+    pub(super) fn folder_of(&self, path: &str) -> Option<&String> {
+        let folders = self.data.iter().filter(|(_, kind)| **kind == Kind::Folder);
+        folders.map(|(folder, _)| folder).find(|folder| is_within(path, folder))
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -51,6 +61,12 @@ impl Transfers {
             .filter(|(name, takeover)| !takeover.moved && !is_taken_over(view, name, takeover));
         let pending = pending.map(|(_, takeover)| (takeover.from.clone(), takeover.host.clone()));
         Self(moves.iter().map(|one| (one.from.clone(), one.to.clone())).chain(pending).collect())
+    }
+
+    /// Returns a host, and those to or from which it transfers data.
+    pub(super) fn peers<'t>(&'t self, host: &'t HostId) -> BTreeSet<&'t HostId> {
+        let own = self.0.iter().filter(|(from, to)| from == host || to == host);
+        own.flat_map(|(from, to)| [from, to]).chain([host]).collect()
     }
 
     /// Returns true if the same name means the same data to both.
@@ -116,7 +132,16 @@ pub(super) fn of<'a>(
             .cloned();
         let (is_global, has_replica_data) =
             (deployment.replicas == Replicas::Global, revision.has_replica_data(&deployment));
-        Some(Unit { revision, name, services, host, is_global, has_replica_data, data })
+        Some(Unit {
+            revision,
+            name,
+            services,
+            host,
+            is_global,
+            has_replica_data,
+            is_down: false,
+            data,
+        })
     });
     units.collect()
 }

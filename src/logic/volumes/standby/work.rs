@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::{Group, groups, keepers};
+use super::{Group, SUFFIX, groups, keepers};
 use crate::host::operation::{Failure, StandbyPromotion};
 use crate::view::ClusterView;
 use crate::volumes::folders::anonymous_volumes;
@@ -28,6 +28,8 @@ pub struct Order {
     pub name: String,
     /// The volumes, by Docker name.
     pub volumes: BTreeSet<String>,
+    /// Parts of the existing copy to set aside first. Their app is down, and they may be all that is left of its data.
+    pub leftovers: BTreeSet<String>,
     /// Images of the services that use these volumes. Only includes images available on a live host.
     pub images: BTreeSet<String>,
     /// The host that has them.
@@ -90,18 +92,25 @@ pub fn work(view: &ClusterView<'_>, now: WallSeconds) -> Work {
                 work.takeovers
                     .extend(due.into_iter().map(|promotion| (revision.app.clone(), promotion)));
             }
-            let Some(from) = group.host(&plan.pins).filter(|from| *from != view.me) else {
+            let older = own
+                .copies
+                .iter()
+                .filter(|(_, copy)| group.volumes.keys().any(|name| copy.volumes.contains(name)));
+            let older = older.map(|(name, _)| name.clone());
+            let Some(from) = group.host(&plan.pins) else {
+                // Its host was removed, and its services wait for `up`.
+                kept.extend(older);
                 continue;
             };
+            if from == view.me {
+                continue;
+            }
             let hosts = keepers(view, (revision, &group), from, now);
             let is_copied = |host: &&&HostId| group.copy_on(view, host).is_some();
             let is_mine = hosts.contains(&view.me);
             // Until the others have a copy, an older one may be the only one.
             if hosts.iter().filter(is_copied).count() < hosts.len().max(1) {
-                let older = own.copies.iter().filter(|(_, copy)| {
-                    group.volumes.keys().any(|name| copy.volumes.contains(name))
-                });
-                kept.extend(older.map(|(name, _)| name.clone()));
+                kept.extend(older);
             }
             kept.extend(is_mine.then(|| group.copy_name()));
             // Its own old folders have to be set aside first.
@@ -148,9 +157,18 @@ pub fn work(view: &ClusterView<'_>, now: WallSeconds) -> Work {
         let mut all = view.state.apps().filter_map(|app| last_run(view, app));
         !running.contains(volume) && all.any(|last| last.data_spec(volume).is_some())
     };
+    for order in &mut work.orders {
+        let before = own.copies.get(&order.name).into_iter().flat_map(|copy| &copy.volumes);
+        order.leftovers = before.filter(|volume| is_down(volume)).cloned().collect();
+    }
     let is_unneeded = |name: &&String| {
-        let volumes = &own.copies[*name].volumes;
-        !kept.contains(*name) && !volumes.is_disjoint(&running) && !volumes.iter().any(is_down)
+        let StandbyCopy { volumes, from, .. } = &own.copies[*name];
+        // `down -v` has left it for another app, which has since been removed with its volumes too.
+        let is_abandoned = own.spared.contains_key(&format!("{name}{SUFFIX}"))
+            && view.liveness(from) == Liveness::Alive;
+        !kept.contains(*name)
+            && (is_abandoned || !volumes.is_disjoint(&running))
+            && !volumes.iter().any(is_down)
     };
     work.unneeded = own.copies.keys().filter(is_unneeded).cloned().collect();
     for (name, copy) in &own.copies {
@@ -255,6 +273,7 @@ fn order(
         app: group.app.clone(),
         name: group.copy_name(),
         volumes: group.volumes.keys().cloned().collect(),
+        leftovers: BTreeSet::new(),
         images: images.filter(|image| !view.image_sources(image).is_empty()).collect(),
         from: from.clone(),
         address,

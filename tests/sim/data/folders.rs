@@ -1,0 +1,88 @@
+//! The tasks of an agent that look after managed folders. A folder that a host has on its list is a volume of the fake
+//! engine, whose name and key are its path.
+
+use std::collections::BTreeMap;
+
+use data_encoding::BASE64;
+use muster::logic::core::{Event, StandbyEvent};
+use muster::logic::volumes::folders::work;
+use muster::logic::volumes::protection;
+use muster::model::{
+    PROTECT_COMMAND, Protection, StandbyRules, StoredChange, StoredInfo, VolumeSpec,
+};
+
+use super::contents::request;
+use super::{FOLDER, Model};
+use crate::simulator::world::World;
+
+/// Ticks between two surveys.
+const TICKS_PER_SURVEY: u32 = 4;
+
+impl Model {
+    /// Runs `volume protect --include FOLDER`.
+    pub(super) fn protect(&mut self) {
+        let rules = StandbyRules { auto: self.world.witness.is_used, ..StandbyRules::default() };
+        let choices = [(FOLDER.to_owned(), true)].into();
+        let json = serde_json::to_vec(&Protection { standby: Some(rules), choices });
+        let file = Some((StoredInfo::default(), BASE64.encode(&json.expect("it is plain data"))));
+        let change = StoredChange { name: protection::stored_name(), file };
+        self.world.event(0, Event::Stored(Box::new(change)));
+    }
+
+    /// Gives the apps that a host coordinates a new revision if their data or its rules have changed.
+    pub(super) fn apply_protection(&mut self, host: usize) {
+        if !self.n_ticks.is_multiple_of(TICKS_PER_SURVEY) || !self.world.can_reach(host, host) {
+            return;
+        }
+        let core = self.core(host);
+        let due = protection::outdated(&core.view()).into_iter();
+        let due = due.filter(|revision| core.coordinator(&revision.app) == core.me());
+        for revision in due.cloned().collect::<Vec<_>>() {
+            self.submit(host, revision.open().expect("it has this version"), PROTECT_COMMAND);
+        }
+    }
+}
+
+impl World {
+    /// Runs one round of the folder task.
+    pub(super) fn reconcile_folders(&mut self, host: usize) {
+        if !self.can_reach(host, host) {
+            return;
+        }
+        let found = work(&self.hosts[host].core().view());
+        let before = self.hosts[host].engine.volumes().unwrap_or_default();
+        for (path, (_, takeover)) in found.moved {
+            if self.has_volume(host, &path) {
+                if self.is_mounted(host, &path) {
+                    continue;
+                }
+                self.set_aside(host, &path).expect("the engine runs");
+            }
+            if let Some(takeover) = takeover {
+                _ = self
+                    .commit_standby(host, StandbyEvent::TookOver([path].into(), takeover.number));
+            }
+        }
+        let World { contents, hosts, .. } = self;
+        let exists = |path: &String| contents.volumes.contains_key(&(host, path.clone()));
+        let engine = &mut hosts[host].engine;
+        for (path, app) in found.held.iter().filter(|(path, _)| exists(path)) {
+            let spec = VolumeSpec { name: path.clone(), ..VolumeSpec::default() };
+            engine.ensure_volume(&request(app, path, spec)).expect("the engine runs");
+        }
+        // Other hosts rely on the report of a folder that they have handed over.
+        if found.unused.get(FOLDER).is_some_and(|has_moved| !has_moved) {
+            engine.remove_volume(FOLDER).expect("the engine runs");
+        }
+        let taken = found
+            .reserved
+            .into_iter()
+            .filter(|path| !found.held.contains_key(path) && !contents.of(host, path).is_empty());
+        let blocked: BTreeMap<_, _> =
+            taken.map(|path| (path, "already exists".to_owned())).collect();
+        let was_blocked = contents.blocked.insert(host, blocked.clone()).unwrap_or_default();
+        if was_blocked != blocked || engine.volumes().unwrap_or_default() != before {
+            self.observe(host);
+        }
+    }
+}
