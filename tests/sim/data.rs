@@ -248,6 +248,7 @@ impl Model {
             self.world.run_for(TICK_INTERVAL.min(until.since(self.world.now)));
             self.n_ticks += 1;
             self.follow_takeovers();
+            self.trace();
             for host in self.members() {
                 self.setup.data().iter().for_each(|name| self.write(host, name));
                 self.world.reconcile_folders(host);
@@ -258,7 +259,6 @@ impl Model {
             if !self.is_healthy() {
                 self.settled_since = self.world.now;
             }
-            self.trace();
         }
         for (name, ledger) in self.ledgers.iter().filter(|(_, ledger)| !ledger.is_deleting) {
             for write in ledger.confirmed.last().into_iter().chain(&ledger.rescued) {
@@ -298,7 +298,8 @@ impl Model {
                 let plans = core.state().plans().map(|plan| {
                     let hosts: Vec<_> =
                         plan.assignments.iter().map(|assignment| &assignment.host).collect();
-                    format!("{} {:?} on {hosts:?} {:?}", plan.app, plan.pins, plan.waiting)
+                    let Plan { app, pins, waiting, takeovers, .. } = plan;
+                    format!("{app} {pins:?} on {hosts:?} {waiting:?} {:?}", takeovers.keys())
                 });
                 let own = core.state().standbys_of(&host.id).map(|own| &own.handed_over);
                 let view = core.view();

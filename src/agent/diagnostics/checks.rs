@@ -156,7 +156,7 @@ fn check_tasks(tasks: &BTreeMap<&str, TaskState>) -> Vec<Finding> {
 fn unprotected(overdue: &Overdue) -> Finding {
     let remedy = match overdue.hosts.first() {
         Some(host) => format!("check the free disk space and the agent's log on `{host}`"),
-        None => "add a host that can run its services, or remove `x-standby`".to_owned(),
+        None => "run `muster volume protect --dry-run` to see why, or add a host that can run its services".to_owned(),
     };
     Finding::problem("standby", describe(overdue), remedy)
 }

@@ -15,6 +15,7 @@ use muster_api::{ApiError, Change, Liveness, Removal, RemoveRequest};
 use muster_logic::core::{Core, Event};
 use muster_logic::view::ClusterView;
 use muster_logic::volumes::handover::moved_to;
+use muster_logic::volumes::last_run;
 use muster_logic::volumes::uses::{current_on, needs_up_without};
 use muster_model::{HostId, Plan, is_path_name};
 use muster_views::hosts::unknown_host_hint;
@@ -109,12 +110,14 @@ fn plan_removal(core: &Core, wanted: &str) -> Result<(Removal, Vec<LostVolume>),
     let after = core.without(&id);
     let mut changes = Vec::new();
     let mut volumes = Vec::new();
-    let view_after = after.view();
+    let (view, view_after) = (core.view(), after.view());
     for app in core.state().apps() {
         changes.extend(preview::moves(core, &after, app));
-        let plan = core.state().plan(app);
+        let plan = core.state().plan(app).filter(|_| last_run(&view, app).is_some());
         volumes.extend(plan.into_iter().flat_map(|plan| lost_volumes(&view_after, plan, &id)));
     }
+    // The plan of an app that is down does not follow its data.
+    volumes.retain(|volume| moved_to(&view, &volume.name, &id).is_none());
     // Several apps may mount a volume.
     volumes.sort_by(|a, b| (&a.name, b.needs_up).cmp(&(&b.name, a.needs_up)));
     volumes.dedup_by(|a, b| a.name == b.name);

@@ -9,7 +9,7 @@ use super::commit;
 use crate::cluster::Cluster;
 use muster_docker::Labelled;
 use muster_logic::core::{Core, StandbyEvent};
-use muster_logic::volumes::folders::work;
+use muster_logic::volumes::folders::{DISAPPEARED, work};
 use muster_model::{Failure, Liveness, Takeover};
 use muster_storage::aside::{Reason, set_folder_aside};
 use muster_storage::copies::part_of;
@@ -50,14 +50,14 @@ impl Cluster {
         }
         for path in &work.idle {
             if !storage.on_folder(path, Folders::has).await.unwrap_or(false) {
-                blocked.entry(path.clone()).or_insert_with(|| "has disappeared".to_owned());
+                blocked.entry(path.clone()).or_insert_with(|| DISAPPEARED.to_owned());
             }
         }
         folders.set_blocked(blocked);
         // Other hosts rely on the report of a folder that they have handed over.
-        for (path, has_moved) in
-            work.unused.into_iter().filter(|(path, _)| folders.is_original(path))
-        {
+        let unused =
+            work.unused.into_iter().chain(work.elsewhere.into_iter().map(|path| (path, true)));
+        for (path, has_moved) in unused.filter(|(path, _)| folders.is_original(path)) {
             let release = move |folders: &Folders, path: &str| {
                 if has_moved && exists(path)? { Ok(()) } else { folders.release(path) }
             };

@@ -152,8 +152,11 @@ async fn remove(request: RemoveVolumes, yes: bool, context: &Context) -> CliResu
     if let Some(kept) = plan.volumes.iter().find(|volume| volume.kept.is_some()) {
         let reason = kept.kept.as_deref().unwrap_or_default();
         let message = format!("`{}` stays on host `{}`: {reason}", kept.volume, kept.host);
-        return Err(CliError::user(message)
-            .hint("`muster down -v` removes an app together with its volumes"));
+        let hint = match muster_model::is_path_name(&kept.volume) {
+            true => "if no service needs it, rename or delete it yourself on that host",
+            false => "`muster down -v` removes an app together with its volumes",
+        };
+        return Err(CliError::user(message).hint(hint));
     }
     if plan.volumes.is_empty() {
         warn_unresponsive(&context.printer, &plan.silent);

@@ -10,7 +10,9 @@ use crate::plan::targets::spec_of;
 use crate::view::ClusterView;
 use crate::volumes::shares::{SingleWriter, holder, host_path, time_until_fenced, writer_of};
 use crate::volumes::standby::written_groups;
-use muster_model::{ContainerState, Generation, Liveness, Moment, ReplicaId, RestartPolicy};
+use muster_model::{
+    AppName, ContainerState, Generation, Liveness, Moment, ReplicaId, RestartPolicy,
+};
 
 /// Returns what only this replica may write to, unless it has ended for good.
 pub(super) fn writer(
@@ -66,6 +68,11 @@ pub(super) fn hold_writers(
 }
 
 impl Core {
+    /// Returns true if replicas of an app may not start here, because another host may be writing to their data.
+    pub fn is_fenced(&self, app: &AppName) -> bool {
+        self.fence.fenced.iter().any(|replica| replica.app == *app)
+    }
+
     /// Returns the paths that have to be on a file server before a container of a replica starts.
     ///
     /// # Errors

@@ -11,6 +11,9 @@ use muster_model::{
     Takeover, is_path_name,
 };
 
+/// Why a path is blocked if it was deleted while its apps were down.
+pub const DISAPPEARED: &str = "has disappeared";
+
 /// What this host has to do.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Work {
@@ -20,6 +23,9 @@ pub struct Work {
     pub reserved: BTreeSet<String>,
     /// Paths of this host that only apps that are down mount. Users may have deleted them.
     pub idle: BTreeSet<String>,
+    /// Paths that running apps use on another host, which has them. A host that was removed and has joined again still
+    /// lists them.
+    pub elsewhere: BTreeSet<String>,
     /// Paths that have left this host, with the name of their current one, and a takeover that it has yet to record.
     pub moved: BTreeMap<String, (String, Option<Takeover>)>,
     /// Paths that no app manages, and whether they have ever changed hosts. Includes copies.
@@ -43,7 +49,11 @@ pub fn work(view: &ClusterView<'_>) -> Work {
         };
         for path in revision.data.folders() {
             managed.insert(path);
-            if host_of(revision, plan, path) != view.me {
+            let host = host_of(revision, plan, path);
+            if host != view.me {
+                if view.has_volume(view.me, path) && view.has_volume(host, path) {
+                    work.elsewhere.insert(path.clone());
+                }
                 work.reserved
                     .extend(revision.data.managed[path].spec.standby.map(|_| path.clone()));
             } else if !is_in_transit(view, path) {
@@ -51,6 +61,7 @@ pub fn work(view: &ClusterView<'_>) -> Work {
             }
         }
     }
+    work.elsewhere.retain(|path| !work.held.contains_key(path) && !is_in_transit(view, path));
     let relocated = view.relocated();
     for path in relocated.iter().filter(|name| is_path_name(name)) {
         let Some(host) = moved_to(view, path, view.me) else { continue };

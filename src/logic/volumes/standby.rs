@@ -117,6 +117,17 @@ impl Group {
         copy.volumes.iter().eq(self.volumes.keys()).then_some(copy)
     }
 
+    /// Returns true if the volumes can continue from a copy. It may date from when they were copied with more data,
+    /// provided that no running app uses that.
+    fn is_covered_by(&self, view: &ClusterView<'_>, name: &str, copy: &StandbyCopy) -> bool {
+        if copy.volumes.iter().eq(self.volumes.keys()) {
+            return name == self.copy_name();
+        }
+        let is_used = |name: &String| super::running(view).any(|app| app.data_spec(name).is_some());
+        let mut rest = copy.volumes.iter().filter(|name| !self.volumes.contains_key(*name));
+        self.volumes.keys().all(|name| copy.volumes.contains(name)) && !rest.any(is_used)
+    }
+
     /// Returns true if the cluster has the hosts for an automatic takeover from this one.
     pub(crate) fn can_fail_over(
         &self,
@@ -299,22 +310,25 @@ pub fn successor<'a>(
         found.liveness == Liveness::Alive && on.is_none_or(|on| on == **host)
     });
     let hosts = hosts.filter(|(host, _)| group.fits(view, revision, host));
-    let copies = hosts.filter_map(|(host, _)| Some((*host, group.copy_on(view, host)?)));
-    let copies = copies.filter(|(_, copy)| copy.from == *from && copy.number == number);
+    let copies = hosts.flat_map(|(host, _)| {
+        let own = view.state.standbys_of(host).into_iter().flat_map(|report| &report.copies);
+        own.map(move |(name, copy)| (*host, name, copy))
+    });
+    let copies = copies.filter(|(_, name, copy)| {
+        copy.from == *from && copy.number == number && group.is_covered_by(view, name, copy)
+    });
     // While its app was down, another one may have kept writing to a part of it, and has had a copy of its own.
-    let all = || {
-        view.state
-            .standbys()
-            .flat_map(|(_, report)| &report.copies)
-            .filter(|(name, _)| **name != group.copy_name())
-    };
-    let copies = copies.filter(|(_, copy)| {
-        !all().any(|(_, other)| {
-            other.from == copy.from
+    let is_outdated = |name: &String, copy: &StandbyCopy| {
+        let mut all = view.state.standbys().flat_map(|(_, report)| &report.copies);
+        all.any(|(other_name, other)| {
+            other_name != name
+                && other.from == copy.from
                 && other.at > copy.at
                 && !other.volumes.is_disjoint(&copy.volumes)
         })
-    });
+    };
+    let copies = copies.filter(|(_, name, copy)| !is_outdated(name, copy));
+    let copies = copies.map(|(host, _, copy)| (host, copy));
     copies.max_by_key(|(host, copy)| (copy.at, *host))
 }
 

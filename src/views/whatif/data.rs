@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::outage::{Outage, minor, severe};
 use crate::format_age;
 use muster_api::{Impact, ImpactKind};
-use muster_logic::volumes::folders::anonymous_volumes;
+use muster_logic::volumes::folders::{DISAPPEARED, anonymous_volumes};
 use muster_logic::volumes::standby::groups;
 use muster_logic::volumes::uses::current_on;
 use muster_model::{DataOrigin, Liveness, Reach, WallSeconds};
@@ -92,6 +92,10 @@ fn on_host(outage: &Outage<'_>) -> BTreeSet<String> {
         names.extend(
             mounted.filter(|data| data.begins != DataOrigin::InMemory).map(|data| data.name),
         );
+    }
+    let blocked = view.hosts.get(host).into_iter().flat_map(|host| &host.facts.blocked_paths);
+    for (path, _) in blocked.filter(|(_, reason)| *reason == DISAPPEARED) {
+        names.remove(path);
     }
     names
 }

@@ -360,9 +360,9 @@ fn remaining_app_fails_over_with_the_newest_copy_of_a_shared_folder() {
 
 #[test]
 fn app_that_is_down_follows_a_shared_folder_until_its_own_are_deleted() {
-    let viewer = CACHE.replace("/d/anonymous", "'/srv/uploads:/d', 'a:/a'") + "volumes: {a: }";
-    let notes = CACHE.replace("/d/anonymous", "'/srv/uploads:/d', './data:/data', 'b:/b'")
-        + "volumes: {b: }";
+    let viewer = CACHE.replace("/d/anonymous", "'/srv/uploads:/d', 'aa:/a'") + "volumes: {aa: }";
+    let notes = CACHE.replace("/d/anonymous", "'/srv/uploads:/d', './data:/data', 'bb:/b'")
+        + "volumes: {bb: }";
     let prepare = "mkdir -p uploads notes/data && echo mine >notes/data/x";
     let cluster = &setup(&["busybox:1"], prepare, &[("gallery", &viewer), ("notes", &notes)]);
     let run = |host, line: &str| sh(cluster, host, line).success();
@@ -397,6 +397,32 @@ fn app_that_is_down_follows_a_shared_folder_until_its_own_are_deleted() {
     wait_for("the copy is set aside", SHORT_TIMEOUT, || {
         run("h1", "MUSTER volume ls").contains("standby copy from a lost host")
     });
+}
+
+#[test]
+fn copy_that_two_apps_shared_takes_over_for_the_one_that_is_left() {
+    let app = CACHE.replace("/d/anonymous", "'/srv/uploads:/d', './data:/data', 'own:/own'")
+        + "volumes: {own: }";
+    let prepare =
+        "mkdir -p uploads gallery/data notes/data && touch uploads/x gallery/data/x notes/data/x";
+    let cluster = &setup(&["busybox:1"], prepare, &[("gallery", &app), ("notes", &app)]);
+    let run = |host, line: &str| sh(cluster, host, line).success();
+    let protect = "MUSTER volume protect -y --timeout 2m --include /srv/uploads";
+    run("h1", &format!("MUSTER exec -p notes -T cache touch /own/x && {protect}"));
+    run("h1", "MUSTER down -p notes && MUSTER down -v -p gallery");
+    cluster.control(&["kill", "h1"]);
+    cluster.compose("srv-h2/notes", &app);
+    wait_for("the copy is promoted", LONG_TIMEOUT, || {
+        sh(cluster, "h2", "cd notes && MUSTER up --detach && MUSTER volume promote -y notes_own")
+            .code
+            == 0
+    });
+    wait_for("the app runs with all of its data", LONG_TIMEOUT, || {
+        sh(cluster, "h2", "MUSTER exec -p notes -T cache cat /d/x /data/x /own/x").code == 0
+    });
+    run("h2", "ls gallery/data.old-*/x");
+    let plan = run("h2", "MUSTER node rm --dry-run h1");
+    assert!(!plan.contains("its data stays"), "{plan:?}");
 }
 
 #[test]

@@ -100,6 +100,7 @@ impl Model {
         let (revision, view) = (self.running(host, App::Shop)?, self.core(host).view());
         let (app, volume) = ((&revision, *view.plans.get(&revision.app)?), ("data", VOLUME));
         let spec = spec_here(&view, app, volume).filter(|_| !is_moving(&view, app, volume))?;
+        (!self.core(host).is_fenced(&revision.app)).then_some(())?;
         Some(CreateVolume { app: revision.app.to_string(), key: "data".to_owned(), spec })
     }
 

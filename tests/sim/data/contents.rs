@@ -221,7 +221,7 @@ impl World {
             self.fill(host, &request(app, key, spec.clone()), writes)?;
             self.contents.copies.entry(place.clone()).or_default().remove(&spec.name);
         }
-        self.delete_volume(host, &standby(copy)).map_err(|error| failed(&error))?;
+        self.set_aside(host, &standby(copy)).map_err(|error| failed(&error))?;
         self.observe(host);
         let names = volumes.values().map(|volume| volume.name.clone()).collect();
         self.commit_standby(host, StandbyEvent::TookOver(names, *number))

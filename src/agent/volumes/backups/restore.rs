@@ -247,6 +247,14 @@ fn volumes_of(core: &Core, order: &HostRestore) -> Result<Vec<(CreateVolume, Sna
                 "run `muster volume ls` to see where it is, and try again once it has arrived",
             ));
         }
+        if core.is_fenced(&order.app) {
+            return Err(ApiError::user(format!(
+                "another host may have taken over volume `{name}`"
+            ))
+            .hint(
+                "run `muster ps` to see what its services wait for, and try again once they run",
+            ));
+        }
         let (app, key) = (order.app.to_string(), key.clone());
         Ok((CreateVolume { app, key, spec }, snapshot.clone()))
     };

@@ -9,7 +9,7 @@ use muster_logic::core::{Event, StandbyEvent};
 use muster_logic::host::operation::{Failure, StandbyPromotion};
 use muster_model::{AppName, is_path_name};
 use muster_storage::Storage;
-use muster_storage::aside::{Reason, set_aside};
+use muster_storage::aside::{Reason, set_aside, set_folder_aside};
 use muster_storage::copies::{CopyLocation, volume_of};
 use muster_storage::{content, find, rename, request};
 
@@ -76,6 +76,13 @@ async fn execute(
         storage.ensure_volume(&volume).await?;
         rename(copy, find(storage, &spec.name).await?.folder).await?;
         tracing::info!(volume = spec.name, "the volume failed over to its copy on this host");
+    }
+    // The rest may be all that is left of an app that does not run.
+    for name in
+        present.iter().filter(|name| promotion.volumes.values().all(|spec| spec.name != **name))
+    {
+        set_folder_aside(storage, (name, location.part(name)), Reason::HostLost, promotion.at)
+            .await?;
     }
     Ok(())
 }

@@ -124,3 +124,27 @@ fn copy_from_a_removed_host_is_neither_deleted_nor_overwritten() {
         assert_eq!(found, Work { orphaned, ..Work::default() }, "on host {next}");
     }
 }
+
+#[test]
+fn copy_with_more_data_takes_over_unless_an_app_uses_the_rest() {
+    let rules = [("data", StandbyRules::default())];
+    let services = [("db", mounting(&[volume("data")])), ("web", mounting(&[volume("static")]))];
+    let mut cluster = Cluster::running(2, copied(&services, &rules));
+    for (parts, expected) in [
+        (["blog_data", "shop_data"], Some(host(2))),
+        (["shop_static", "shop_data"], None),
+        (["blog_data", "wiki_data"], None),
+    ] {
+        let mut report = standby_copy(1, 100);
+        let (_, mut copy) = report.copies.pop_first().unwrap();
+        copy.volumes = parts.map(str::to_owned).into();
+        report.copies.insert(parts[0].to_owned(), copy);
+        cluster.report_standbys(2, &report);
+        let found = cluster.look(|view| {
+            let revision = view.state.winner(&crate::testing::app()).unwrap();
+            let found = successor(view, (revision, &groups(revision)[0]), (&host(1), 0), None);
+            found.map(|(keeper, _)| keeper.clone())
+        });
+        assert_eq!(found, expected, "{parts:?}");
+    }
+}
