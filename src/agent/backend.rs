@@ -170,6 +170,22 @@ impl Backend for Agent {
         self.cluster()?.core.on_snapshot(move |core| hosts::host_plan(core, &change)).await?
     }
 
+    async fn prepare_snapshot(
+        &self,
+        app: &AppName,
+        request: muster_api::PrepareSnapshot,
+    ) -> Result<muster_api::SnapshotPlan, ApiError> {
+        self.begin_snapshot(&*self.cluster()?, app, request.dry_run).await
+    }
+
+    async fn rehearse(
+        &self,
+        principal: &Principal,
+        request: muster_api::Rehearse,
+    ) -> Result<muster_api::Rehearsal, ApiError> {
+        self.handle_rehearse(&*self.cluster()?, principal, request).await
+    }
+
     async fn witness(&self) -> Result<WitnessView, ApiError> {
         self.cluster()?.core.query(|core| views::witness::overview(&core.view())).await
     }

@@ -255,6 +255,8 @@ fn start_background_tasks(agent: &Agent, cluster: &Arc<Cluster>) {
     agent.keep_running(cluster, "volume moves", |_, cluster| incoming_moves::run(cluster));
     agent.keep_running(cluster, "old data", |_, cluster| expiry::run(cluster));
     agent.keep_running(cluster, "folders", |_, cluster| folders::run(cluster));
+    agent.keep_running(cluster, "snapshots", crate::volumes::snapshots::run);
+    agent.keep_running(cluster, "rehearsals", crate::apps::submit::rehearsal::expire);
     agent.keep_running(cluster, "protection", protection::run);
     agent.keep_running(cluster, "floating addresses", crate::floating::task::run);
     agent.keep_running(cluster, "alerts", alerts::task::run);

@@ -4,6 +4,7 @@
 
 mod admin;
 pub(crate) mod backups;
+mod clones;
 pub(super) mod expiry;
 pub(crate) mod folders;
 pub(crate) mod incoming_moves;
@@ -12,6 +13,7 @@ pub(crate) mod protection;
 mod recovery;
 pub(crate) mod send;
 pub(crate) mod shares;
+pub(crate) mod snapshots;
 pub(crate) mod standby;
 
 use std::collections::BTreeSet;
@@ -43,7 +45,7 @@ use muster_storage::start_gate::StartGate;
 use muster_storage::{Storage, aside, blocking, content, find, rename, write_failure};
 use muster_swarm::{RecvStream, SendStream, Transport};
 
-const COPY_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+pub(crate) const COPY_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// Maximum wait for an interrupted copy of a volume. A connection to a failed host times out sooner.
 pub(super) const LOCK_TIMEOUT: Duration = Duration::from_secs(30);
 

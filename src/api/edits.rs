@@ -27,7 +27,10 @@ pub fn open(sealed: &SealedRevision) -> Result<Revision, ApiError> {
 /// Records the command that changed a revision, and when.
 pub fn with_origin(revision: Revision, command: &str, at: WallSeconds) -> Revision {
     let (host, command) = (revision.origin.host.clone(), command.to_owned());
-    Revision { origin: Origin { host, command, at, by: None, asked: None }, ..revision }
+    Revision {
+        origin: Origin { host, command, at, by: None, asked: None, snapshot: None },
+        ..revision
+    }
 }
 
 /// # Errors

@@ -57,6 +57,7 @@ pub use self::monitoring::stats::*;
 pub use self::monitoring::trends::*;
 pub use self::networks::*;
 pub use self::volumes::backups::*;
+pub use self::volumes::snapshots::*;
 pub use self::volumes::witness::*;
 pub use self::volumes::*;
 

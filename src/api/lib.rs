@@ -72,7 +72,7 @@ backend! {
         monitoring::stats, monitoring::trends,
         networks,
         openapi,
-        volumes, volumes::backups, volumes::witness,
+        volumes, volumes::backups, volumes::snapshots, volumes::witness,
     ]
 
     /// API of an agent. Implemented by the agent's handle, and by a fake for tests.

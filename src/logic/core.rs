@@ -9,7 +9,7 @@
 //! hosts have applied them. `scale` handles autoscaling, and `host_autoscaler` adds and removes hosts. `subnets`
 //! resolves conflicts between subnets, and `stored` keeps configs and secrets. `freeze` stops services while their
 //! volumes are copied, `fence` those whose volumes another host may have taken over, and `standby` notes what this host
-//! does for copies. `shares` keeps data on file servers to one writer.
+//! does for copies. `shares` keeps data on file servers to one writer, and `snapshots` stops apps for their snapshots.
 
 mod acknowledgements;
 mod anti_entropy;
@@ -29,6 +29,7 @@ mod removal;
 mod requests;
 mod scale;
 mod shares;
+mod snapshots;
 mod standby;
 mod start;
 mod stored;

@@ -10,6 +10,7 @@ mod deprecated;
 pub mod ingress;
 pub mod network;
 pub mod placement;
+pub mod rehearsal;
 
 pub mod state;
 pub mod view;

@@ -14,6 +14,7 @@
 //! - Projects: [`limits`] holds back replicas that would exceed a project's limits.
 //! - Requests of users: [`requests`] stops, starts and restarts containers in order.
 //! - Failed hosts with data: [`takeover`] continues with standby copies.
+//! - Updates that can be undone with their data: [`snapshot`].
 //! - Others: [`gang`] scheduling, [`runs`] of jobs, service [`addresses`], and [`rebalance`], which moves running
 //!   replicas.
 
@@ -37,6 +38,7 @@ mod requests;
 mod rollout;
 mod rollout_health;
 pub mod runs;
+mod snapshot;
 pub(crate) mod successors;
 mod takeover;
 pub mod targets;
@@ -56,9 +58,10 @@ use crate::autoscale::vertical::{carried_on, reserve};
 use crate::ingress::proxies::behind_proxy;
 use crate::placement::schedule::{Load, Ranking};
 use muster_model::{
-    AppName, Assignment, GangState, Generation, Hold, HostId, Intent, Moment, MoveBackoff, Plan,
-    ReplicaId, RequestProgress, RevisionId, Rollout, Runs, Scaling, SealedRevision, ServiceAddress,
-    ServiceName, Sizing, Stage, Takeover, Waiting, WallSeconds, is_path_name,
+    AppName, Assignment, DataSnapshot, GangState, Generation, Hold, HostId, Intent, Moment,
+    MoveBackoff, Plan, ReplicaId, RequestProgress, RevisionId, Rollout, Runs, Scaling,
+    SealedRevision, ServiceAddress, ServiceName, Sizing, SnapshotProgress, SnapshotStage, Stage,
+    Takeover, Waiting, WallSeconds, is_path_name,
 };
 
 /// Result of planning an app.
@@ -108,7 +111,14 @@ pub fn decide(
             planner.init_quota_usage(&sizes);
             planner.set_preferences();
             planner.pin_volumes();
-            planner.update();
+            planner.advance_snapshot();
+            // Replicas are replaced once they have stopped, so that old and new ones never run side by side.
+            if !matches!(
+                planner.snapshot_stage(),
+                SnapshotStage::Stopping | SnapshotStage::Failing | SnapshotStage::StoppingToRestore
+            ) {
+                planner.update();
+            }
             planner.fill();
             planner.reconcile_runs();
             planner.apply_holds();
@@ -117,10 +127,12 @@ pub fn decide(
             planner.rebalance();
         }
         Intent::Remove => {
+            planner.advance_snapshot();
             planner.wind_down();
             planner.clear_runs();
         }
         Intent::RemoveWithVolumes => {
+            planner.advance_snapshot();
             planner.wind_down();
             planner.clear_runs();
             // Folders stay, and a host that has missed their takeover has yet to learn where they are.
@@ -164,6 +176,8 @@ fn same_content(a: &Plan, b: &Plan) -> bool {
         away,
         held,
         requests,
+        snapshot,
+        snapshots,
         behind_proxy,
         closed: _,
     } = a;
@@ -191,6 +205,8 @@ fn same_content(a: &Plan, b: &Plan) -> bool {
         && *away == b.away
         && *held == b.held
         && *requests == b.requests
+        && *snapshot == b.snapshot
+        && *snapshots == b.snapshots
         && *behind_proxy == b.behind_proxy
 }
 
@@ -316,6 +332,10 @@ struct Planner<'a> {
     held: BTreeMap<ServiceName, Hold>,
     /// See [`Plan::requests`].
     requests: BTreeMap<ServiceName, RequestProgress>,
+    /// See [`Plan::snapshot`].
+    snapshot: Option<SnapshotProgress>,
+    /// See [`Plan::snapshots`].
+    snapshots: Vec<DataSnapshot>,
     /// Cache by service and two revisions of whether containers only differ in their files, as thousands of replicas
     /// may need it.
     reloadable: BTreeMap<(ServiceName, RevisionId, RevisionId), bool>,
@@ -361,6 +381,8 @@ impl<'a> Planner<'a> {
             stranded: Vec::new(),
             held: BTreeMap::new(),
             requests: BTreeMap::new(),
+            snapshot: None,
+            snapshots: Vec::new(),
             reloadable: BTreeMap::new(),
         }
     }
@@ -439,7 +461,9 @@ impl<'a> Planner<'a> {
         let left = before.filter(|a| !is_there(a));
         let left = left.map(|a| a.generation.max(self.cancelled_generation(&a.replica)));
         let retired = plans().map(|plan| plan.retired).chain(left).max().unwrap_or_default();
-        let undone = rollbacks((self.view, self.app), self.revision, self.previous, &self.rollouts);
+        let mut undone =
+            rollbacks((self.view, self.app), self.revision, self.previous, &self.rollouts);
+        undone.extend(self.snapshot.as_ref().and_then(snapshot::undone));
         let mut assignments: Vec<Assignment> = self.assignments.into_values().collect();
         assignments.extend(self.outgoing);
         assignments.extend(companions);
@@ -470,6 +494,8 @@ impl<'a> Planner<'a> {
             away,
             held: self.held,
             requests: self.requests,
+            snapshot: self.snapshot,
+            snapshots: self.snapshots,
             behind_proxy: behind_proxy(
                 self.view,
                 self.revision,

@@ -11,6 +11,7 @@ pub mod moves;
 pub mod protection;
 pub mod removal;
 pub mod shares;
+pub mod snapshots;
 pub mod standby;
 #[cfg(test)]
 mod tests;

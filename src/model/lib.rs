@@ -90,6 +90,7 @@ pub use self::volumes::data::*;
 pub use self::volumes::local_data::*;
 pub use self::volumes::local_volume::LocalVolume;
 pub use self::volumes::managed::*;
+pub use self::volumes::snapshots::*;
 pub use self::volumes::standby::*;
 pub use failure::Failure;
 pub use ids::*;

@@ -139,6 +139,7 @@ pub fn revision(sequence: u64, deployments: &[(&str, Deployment)]) -> Revision {
             at: WallSeconds(0),
             by: None,
             asked: None,
+            snapshot: None,
         },
     }
 }

@@ -14,6 +14,10 @@ use muster_model::WallSeconds;
 pub const APP: &str = "muster.former";
 /// How long data is kept.
 pub const RETENTION_PERIOD: Duration = Duration::from_secs(7 * 24 * 3600);
+/// How long an incomplete snapshot is kept for the next attempt.
+const PARTIAL_RETENTION_PERIOD: Duration = Duration::from_secs(24 * 3600);
+/// Number of snapshots that are kept of each volume.
+pub const SNAPSHOTS_MAX: usize = 3;
 /// Separates the name of the original from the time.
 const INFIX: &str = ".old-";
 /// Format of the time, in UTC.
@@ -40,12 +44,18 @@ pub enum Reason {
     Incomplete,
     /// It is an anonymous volume, and its replica has left the host.
     ReplicaLeft,
+    /// It is a snapshot from before an update.
+    Snapshot,
+    /// It is the start of a snapshot.
+    PartialSnapshot,
     /// The host learned of `down -v` too late to act on it.
     Removed,
 }
 
 impl Reason {
-    const ALL: [Self; 9] = [
+    const ALL: [Self; 11] = [
+        Self::Snapshot,
+        Self::PartialSnapshot,
         Self::AppDown,
         Self::Moved,
         Self::Superseded,
@@ -68,6 +78,8 @@ impl Reason {
             Self::AppDown => "muster:app-down",
             Self::Incomplete => "muster:incomplete",
             Self::ReplicaLeft => "muster:replica-left",
+            Self::Snapshot => "muster:snapshot",
+            Self::PartialSnapshot => "muster:partial-snapshot",
             Self::Removed => "muster:removed",
         }
     }
@@ -83,6 +95,8 @@ impl Reason {
             Self::AppDown => "last standby copy for an app that is down",
             Self::Incomplete => "incomplete copy from a lost host",
             Self::ReplicaLeft => "data of a replica that left this host",
+            Self::Snapshot => "snapshot from before an update",
+            Self::PartialSnapshot => "incomplete snapshot",
             Self::Removed => "data of an app that was removed while this host was away",
         }
     }
@@ -93,7 +107,12 @@ impl Reason {
             Self::Moved | Self::Superseded | Self::HostLost | Self::AppDown | Self::Incomplete => {
                 true
             }
-            Self::Replaced | Self::Restored | Self::ReplicaLeft | Self::Removed => false,
+            Self::Replaced
+            | Self::Restored
+            | Self::ReplicaLeft
+            | Self::Snapshot
+            | Self::PartialSnapshot
+            | Self::Removed => false,
         }
     }
 }
@@ -127,7 +146,9 @@ impl SetAsideVolume {
     pub fn expires(&self) -> Option<WallSeconds> {
         let expires = !matches!(self.reason, Reason::Superseded | Reason::Moved)
             && self.at >= PLAUSIBLE_TIME_MIN;
-        expires.then(|| WallSeconds(self.at.0.saturating_add(RETENTION_PERIOD.as_secs())))
+        let is_partial = self.reason == Reason::PartialSnapshot;
+        let retention = if is_partial { PARTIAL_RETENTION_PERIOD } else { RETENTION_PERIOD };
+        expires.then(|| WallSeconds(self.at.0.saturating_add(retention.as_secs())))
     }
 }
 
@@ -138,9 +159,17 @@ pub fn split(name: &str) -> Option<(&str, WallSeconds)> {
     Some((original, WallSeconds(u64::try_from(at.timestamp().as_second()).ok()?)))
 }
 
-/// Returns the volumes to delete now: those that have expired, or else the oldest one if the disk is full.
+/// Returns the volumes to delete now: those that have expired and surplus snapshots, or else the oldest one if the disk
+/// is full.
 pub fn due(all: &[SetAsideVolume], now: WallSeconds, is_disk_full: bool) -> Vec<&SetAsideVolume> {
-    let expired = all.iter().filter(|volume| volume.expires().is_some_and(|at| at <= now));
+    let snapshots = || all.iter().filter(|volume| volume.reason == Reason::Snapshot);
+    let is_surplus = |volume: &SetAsideVolume| {
+        let newer = snapshots().filter(|one| one.original == volume.original && one.at > volume.at);
+        volume.reason == Reason::Snapshot && newer.count() >= SNAPSHOTS_MAX
+    };
+    let expired = all
+        .iter()
+        .filter(|volume| volume.expires().is_some_and(|at| at <= now) || is_surplus(volume));
     let expired: Vec<&SetAsideVolume> = expired.collect();
     if !expired.is_empty() || !is_disk_full {
         return expired;

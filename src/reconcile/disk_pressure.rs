@@ -15,7 +15,8 @@ pub struct Space {
 }
 
 impl Space {
-    fn low_watermark(self) -> u64 {
+    /// Returns the free bytes below which it counts as full.
+    pub fn low_watermark(self) -> u64 {
         FREE_BYTES_MIN.min(self.size / 20)
     }
 }

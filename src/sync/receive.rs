@@ -19,6 +19,7 @@ use crate::files::{
 use crate::index::{Index, Stamp};
 use crate::open_beneath::path_of;
 use crate::pass::Pass;
+use crate::reflink;
 use crate::special::{ensure_special, ensure_symlink};
 use crate::wire::{self, BLOCK_SIZE, HASH_LEN, Item, ListedFile, RelativePath, invalid};
 
@@ -49,9 +50,21 @@ pub fn receive(
     (from, to): (impl Read, impl Write),
     progress: &Progress,
 ) -> io::Result<()> {
+    receive_from(None, folder, pass, (from, to), progress)
+}
+
+/// Like [`receive`], but clones files instead of requesting them if `original` is the sender's folder.
+pub(crate) fn receive_from(
+    original: Option<File>,
+    folder: &Path,
+    pass: Pass,
+    (from, to): (impl Read, impl Write),
+    progress: &Progress,
+) -> io::Result<()> {
     let mut from = BufReader::new(from);
     let mut bytes = Vec::new();
     let mut receiver = Receiver::new(folder.to_owned(), Index::load(folder)?, pass, to, progress)?;
+    receiver.original = original;
     loop {
         if from.buffer().is_empty() {
             receiver.writer.flush()?;
@@ -89,6 +102,8 @@ pub(crate) struct Receiver<'r, W: Write> {
     /// Path of the copy, for errors.
     root_path: PathBuf,
     root: File,
+    /// The sender's folder, if its files can be cloned.
+    original: Option<File>,
     pass: Pass,
     /// Whether the messages are from a journal, which has all the content that is needed.
     is_replay: bool,
@@ -125,6 +140,7 @@ impl<'r, W: Write> Receiver<'r, W> {
         Ok(Self {
             // Opened first, because `syncfs` reports the write errors since then.
             root: open_root(&root_path).map_err(error_context("open", &root_path))?,
+            original: None,
             index,
             root_path,
             pass,
@@ -265,7 +281,7 @@ impl<'r, W: Write> Receiver<'r, W> {
             }
             return match size {
                 0 => self.set_attributes(path, about, *stamp).map(|()| None),
-                _ => Ok(Some(Hashes::default())),
+                _ => self.clone_file(path, listed),
             };
         };
         match (has_size_and_time(&found, listed), stamp) {
@@ -277,6 +293,7 @@ impl<'r, W: Write> Receiver<'r, W> {
             // If the content differs all the same, it follows in the journal.
             (true, Some(_)) if self.is_replay => self.set_attributes(path, about, *stamp)?,
             _ if self.is_replay => return Ok(Some(Hashes::default())),
+            _ if self.original.is_some() => return self.clone_file(path, listed),
             _ => {
                 let file = open_regular(path, File::options().read(true))?;
                 return Hashes::compute(&file, BLOCK_SIZE).map(Some);
@@ -284,6 +301,19 @@ impl<'r, W: Write> Receiver<'r, W> {
         }
         self.progress.done.fetch_add(listed.allocated_size(), Ordering::Relaxed);
         Ok(None)
+    }
+
+    /// Replaces the content of a file with a reflink. If that is not possible, requests all of it.
+    fn clone_file(&mut self, path: &Path, listed: &ListedFile) -> io::Result<Option<Hashes>> {
+        let (Some(original), Some(folder)) = (&self.original, &self.current) else {
+            return Ok(Some(Hashes::default()));
+        };
+        if !reflink::replace(path, original, &folder.path.join(&listed.name.0))? {
+            return Ok(Some(Hashes::default()));
+        }
+        self.progress.done.fetch_add(listed.allocated_size(), Ordering::Relaxed);
+        // The stamp is older than the clone, so the next pass notices any change in between.
+        self.set_attributes(path, &listed.about, listed.stamp).map(|()| None)
     }
 
     /// Makes `path` a hard link to `first`.

@@ -171,6 +171,7 @@ fn empty(project: &Project, context: &Context) -> Revision {
             at: context.at,
             by: None,
             asked: None,
+            snapshot: None,
         },
     }
 }

@@ -13,9 +13,10 @@ use crate::store::{Journal, Postponed};
 use muster_logic::state::State;
 use muster_logic::view::ClusterView;
 use muster_logic::volumes::protection::{Proposal, Survey};
+use muster_logic::volumes::snapshots::sources::Sources;
 use muster_model::{
-    AUTO_UPDATE_COMMAND, AppName, ImageSource, Liveness, MountSource, OriginalImage, Revision,
-    RevisionId, SealedRevision, ServiceName, Stage, WallSeconds,
+    AUTO_UPDATE_COMMAND, AppName, ImageSource, Liveness, OriginalImage, Revision, RevisionId,
+    SealedRevision, ServiceName, Stage, WallSeconds,
 };
 
 /// Pause after an update could not be started.
@@ -195,8 +196,13 @@ fn blocker(view: &ClusterView<'_>, winner: &SealedRevision, now: WallSeconds) ->
     if let Some(replica) = unready.chain(plan.waiting.keys().filter(is_replica).cloned()).next() {
         return Some(format!("replica `{replica}` is not ready"));
     }
-    if has_local_data(view, winner) {
-        return Some("the app has local data, and muster cannot take a snapshot of it".to_owned());
+    // Other obstacles to a snapshot fail the submit, which raises an alert.
+    let sources = Sources::of(view, winner, plan).unwrap_or_default();
+    if let Some((name, reason)) = sources.unprotected() {
+        return Some(format!("a snapshot cannot include `{name}`: {reason}"));
+    }
+    if !sources.data.is_empty() && plan.open_runs().next().is_some() {
+        return Some("a job is running".to_owned());
     }
     let mut others = state.plans().filter(|other| other.app != *app);
     let busy = others.find(|other| {
@@ -218,16 +224,4 @@ fn has_failed_update(state: &State, winner: &SealedRevision, leader: &ServiceNam
             && wanted.container.is_auto_updated()
             && running.is_some_and(|running| running.container.image != wanted.container.image)
     })
-}
-
-/// Returns true if a new version of an app could change data on a host.
-pub fn has_local_data(view: &ClusterView<'_>, revision: &Revision) -> bool {
-    let mut mounts = revision.all_deployments().flat_map(|(_, deployment)| deployment.mounts());
-    let is_data = |source: &MountSource| match source {
-        MountSource::Volume { .. } | MountSource::Anonymous => true,
-        MountSource::Bind { path, .. } => !muster_model::is_system_path(path),
-        MountSource::Tmpfs { .. } => false,
-    };
-    mounts.any(|mount| !mount.read_only && is_data(&mount.source))
-        || view.statuses().any(|(_, status)| status.own_data && status.replica.app == revision.app)
 }

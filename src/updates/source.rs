@@ -52,7 +52,8 @@ pub fn resolve(state: &State, revision: &mut Revision) {
 fn supersedes(running: &ContainerSpec, file: &str, pulled: Option<&String>) -> bool {
     let image = ImageName::of(running);
     running.image_source().is_some_and(|source| {
-        let is_pulled_since = pulled.is_some() && ![source.pulled.as_ref(), image.digest.as_ref()].contains(&pulled);
+        let is_pulled_since =
+            pulled.is_some() && ![source.pulled.as_ref(), image.digest.as_ref()].contains(&pulled);
         source.original.is_some()
             && source.file == file
             && (!is_pulled_since || image.to_string() != file)

@@ -458,12 +458,12 @@ fn some_images_are_only_reported() {
 }
 
 #[test]
-fn app_with_local_data_is_not_updated() {
+fn app_with_a_volume_is_updated() {
     let mut world = World::with("app:1.0.0", UpdateLevel::Patch, |file| {
         file[0].1.container.mounts.push(volume("data"))
     });
     world.publish(&["1.0.1"]);
-    world.expect("the app has local data");
+    world.expect("web 1.0.0 -> 1.0.1");
 }
 
 #[test]
@@ -513,7 +513,7 @@ fn refused_update_raises_an_alert_and_is_retried_later() {
     decisions.postpone(None, "no room", world.now);
     store(&mut world.cluster.state, store::journal_name(&app()), &decisions.journal);
     world.expect("`1.0.1` was skipped: no room");
-    assert!(report::failures(&world.cluster.state)[0].1.ends_with("skipped: no room"));
+    assert!(report::failures(&world.cluster.state)[0].1.ends_with("was skipped: no room"));
     world.now.0 += 3600;
     world.expect("-> 1.0.1");
     world.expect("");

@@ -53,6 +53,7 @@ pub(super) fn rollout_progress(
     let is_held = |service: &ServiceName| revision.hold(service).is_some();
     let mut rollouts = plan.rollouts.iter().filter(|(service, _)| !is_held(service));
     if rollouts.any(|(_, rollout)| rollout.stage.is_moving())
+        || plan.active_snapshot().is_some()
         || !plan.requests.values().all(|progress| progress.done)
     {
         return RolloutProgress::InProgress;
@@ -84,6 +85,7 @@ pub(super) fn monitored_services(
     let is_run = |replica: &ReplicaId| plan.runs.contains_key(&replica.service);
     let mut waiting = plan.waiting.keys().map(|name| parse_replica(name));
     if revision.intent != Intent::Run
+        || plan.active_snapshot().is_some()
         || !plan.requests.values().all(|progress| progress.done)
         || !waiting.all(|replica| replica.is_some_and(|id| is_ignored(revision, plan, &id)))
     {
@@ -177,6 +179,7 @@ pub(super) fn all_started(
     plan: Option<&Plan>,
 ) -> bool {
     let plan = plan.filter(|plan| plan.revision == *revision.id());
+    let plan = plan.filter(|plan| plan.active_snapshot().is_none());
     let Some(plan) = plan.filter(|_| revision.intent == Intent::Run) else { return false };
     // Otherwise, the containers have the spec from before the update.
     let mut rollouts = plan.rollouts.iter();
@@ -314,6 +317,7 @@ pub(super) fn has_failed(
     const RESTART_THRESHOLD: u32 = 3;
     // The first attempts may fail because the hosts with the image are not known yet.
     const FAILURE_THRESHOLD: u32 = 4;
+    let plan = plan.filter(|plan| plan.active_snapshot().is_none());
     let Some(plan) = plan.filter(|plan| plan.revision == *revision.id()) else { return false };
     let targets = current_targets(view, revision, Some(plan));
     let counts = |a: &&Assignment| {

@@ -43,6 +43,7 @@ pub fn history(core: &Core, app: &AppName) -> Result<Vec<RevisionView>, ApiError
             by: origin.by.clone(),
             command: origin.command.clone(),
             undone: plan.and_then(|plan| plan.undone.get(revision.id()).cloned()),
+            snapshot: crate::snapshots::of_revision(&view, revision),
             changes: differences(parent, revision),
         }
     };

@@ -15,6 +15,7 @@ pub mod protection;
 mod reachability;
 mod replicas;
 mod rollouts;
+pub mod snapshots;
 mod standbys;
 pub mod whatif;
 pub mod witness;
@@ -96,12 +97,11 @@ pub fn app(core: &Core, app: &AppName, wall: WallSeconds) -> Result<AppDetail, A
     let watched = if settled { None } else { monitored_services(&view, revision, plan) };
     let watched = watched.into_iter().flatten().collect();
     let failed = has_failed(&view, revision, plan);
-    let warnings = match revision.intent {
-        Intent::Run => {
-            plan.map(|plan| reachability::warnings(&view, revision, plan)).unwrap_or_default()
-        }
+    let mut warnings = match revision.intent {
+        Intent::Run => plan.map_or(Vec::new(), |it| reachability::warnings(&view, revision, it)),
         Intent::Remove | Intent::RemoveWithVolumes => stuck_networks(&view, app),
     };
+    warnings.extend(snapshots::automatic_rollback(&view, app));
     Ok(AppDetail {
         summary,
         replicas,
@@ -112,6 +112,7 @@ pub fn app(core: &Core, app: &AppName, wall: WallSeconds) -> Result<AppDetail, A
         watched,
         failed,
         warnings,
+        snapshot: snapshots::status(revision, plan),
     })
 }
 

@@ -100,5 +100,6 @@ mod volumes {
     mod shares;
     pub(crate) mod snapshots;
     mod standby;
+    mod updates;
     mod witness;
 }

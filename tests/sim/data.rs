@@ -15,17 +15,20 @@ mod commands;
 pub(crate) mod contents;
 mod folders;
 mod regressions;
+mod snapshots;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::panic::catch_unwind;
 use std::time::Duration;
 
 use muster::logic::Rng;
-use muster::model::{Availability, Held, Intent, Moment};
+use muster::logic::core::Core;
+use muster::model::{Availability, Held, Intent, Moment, Plan, REHEARSAL_SUFFIX};
 
 use self::backups::Backups;
 use self::contents::Writes;
+use self::snapshots::BROKEN_IMAGE;
 use crate::simulator::world::World;
 
 /// Seeds in `make test`.
@@ -104,6 +107,10 @@ enum Action {
     Restart(App),
     Scale(App, u32),
     Rollback(App),
+    /// `up --snapshot`, and whether the new version is broken.
+    Update(App, bool),
+    RollbackWithData(App),
+    Rehearse(App),
     /// `volume mv` to a host, and whether the user waits for its end.
     Move(usize, bool),
     Promote,
@@ -154,6 +161,9 @@ struct Model {
     ledgers: BTreeMap<&'static str, Ledger>,
     removed: Option<usize>,
     backups: Backups,
+    /// Hosts that keep other apps away from the data of a snapshot.
+    frozen_for_snapshot: BTreeSet<usize>,
+    n_automatic_restores: usize,
     /// When the last fault ended.
     settled_since: Moment,
     n_ticks: u32,
@@ -181,6 +191,9 @@ fn sequence(setup: Setup, seed: u64) -> Vec<Step> {
             (3, Action::Restart(app)),
             (1, Action::Scale(app, number)),
             (2, Action::Rollback(app)),
+            (5, Action::Update(app, number == 0)),
+            (3, Action::RollbackWithData(app)),
+            (1, Action::Rehearse(app)),
             (6, Action::Move(host, number == 0)),
             (5, Action::Promote),
             (2, Action::Prune),
@@ -254,6 +267,7 @@ impl Model {
                 self.world.reconcile_folders(host);
                 self.world.reconcile_volumes(host, self.n_ticks.is_multiple_of(TICKS_PER_COPY));
                 self.apply_protection(host);
+                self.continue_snapshots(host);
             }
             self.continue_restore();
             if !self.is_healthy() {
@@ -318,9 +332,29 @@ impl Model {
     }
 
     fn write(&mut self, host: usize, name: &str) {
-        if !self.world.hosts[host].powered || !self.world.is_mounted(host, name) {
+        let writers = self.world.users(host, name);
+        if !self.world.hosts[host].powered || writers.is_empty() {
             return;
         }
+        // Nobody relies on a write unless a client can reach a healthy container. Runs need no client.
+        let state = self.world.hosts[host].core.as_ref().map(Core::state);
+        let is_confirmed = writers.iter().any(|writer| {
+            assert!(
+                !writer.replica.app.as_str().ends_with(REHEARSAL_SUFFIX),
+                "a rehearsal mounts `{name}`"
+            );
+            let plan = state.and_then(|state| state.plan(&writer.replica.app));
+            let is_blocked = plan.map_or_else(
+                || {
+                    self.world.cores().any(|core| {
+                        core.state().plan(&writer.replica.app).is_some_and(Plan::blocks_traffic)
+                    })
+                },
+                Plan::blocks_traffic,
+            );
+            writer.replica.service.as_str() != "db"
+                || writer.spec.image != BROKEN_IMAGE && !is_blocked
+        });
         let writes = self.world.contents.volumes.entry((host, name.to_owned())).or_default();
         let Ledger { confirmed, is_deleting, .. } =
             self.ledgers.get_mut(name).expect("it is part of the setup");
@@ -329,7 +363,7 @@ impl Model {
         assert_eq!(lost, None, "a container on host {host} lacks a confirmed write to `{name}`");
         self.n_writes += 1;
         writes.insert(self.n_writes);
-        confirmed.insert(self.n_writes);
+        confirmed.extend(is_confirmed.then_some(self.n_writes));
     }
 
     fn set_disk_full(&mut self, host: usize, is_full: bool) {
@@ -408,6 +442,9 @@ impl Model {
             Action::Restart(app) => self.restart(at, app),
             Action::Scale(app, count) => self.scale(at, app, count),
             Action::Rollback(app) => self.rollback(at, app),
+            Action::Update(app, is_broken) => self.update(at, app, is_broken),
+            Action::RollbackWithData(app) => self.roll_back_with_data(at, app),
+            Action::Rehearse(app) => self.rehearse(at, app),
             Action::Move(to, waits) => self.move_volume(at, to, waits),
             Action::Promote => self.promote(at),
             Action::Prune => self.prune(at),
@@ -430,9 +467,9 @@ impl Model {
     }
 }
 
-/// Runs steps, and returns those that were accepted and the number of takeovers with a witness. Panics if
-/// an invariant does not hold.
-fn run(setup: Setup, seed: u64, steps: &[Step], is_traced: bool) -> (Vec<Action>, u64) {
+/// Runs steps, and returns the kinds of those that were accepted, and of the takeovers with a witness and the automatic
+/// restores that they caused. Panics if an invariant does not hold.
+fn run(setup: Setup, seed: u64, steps: &[Step], is_traced: bool) -> Vec<String> {
     let mut world = World::new(seed, setup.n_hosts());
     if setup.hosts == Hosts::Witness {
         world.set_witness(0, Some("first"));
@@ -445,6 +482,8 @@ fn run(setup: Setup, seed: u64, steps: &[Step], is_traced: bool) -> (Vec<Action>
         ledgers: setup.data().iter().map(|name| (*name, Ledger::default())).collect(),
         removed: None,
         backups: Backups::default(),
+        frozen_for_snapshot: BTreeSet::new(),
+        n_automatic_restores: 0,
         settled_since: Moment(0),
         n_ticks: 0,
         n_writes: 0,
@@ -465,7 +504,8 @@ fn run(setup: Setup, seed: u64, steps: &[Step], is_traced: bool) -> (Vec<Action>
         if is_traced {
             println!("{:>7} step {action:?}", model.world.now.0);
         }
-        accepted.extend(model.act(at, action).map(|()| action));
+        let kind = format!("{action:?}").split('(').next().unwrap_or_default().to_owned();
+        accepted.extend(model.act(at, action).map(|()| kind));
         model.advance(Duration::from_millis(millis));
     }
     model.clear_faults(true);
@@ -486,7 +526,10 @@ fn run(setup: Setup, seed: u64, steps: &[Step], is_traced: bool) -> (Vec<Action>
         is_up && model.n_writes > before
     });
     assert!(runs_again, "the app does not run although all faults are over");
-    (accepted, model.ledgers[model.shared()].n_takeovers)
+    let n_takeovers = model.ledgers[model.shared()].n_takeovers as usize;
+    accepted.extend(vec!["Takeover".to_owned(); n_takeovers]);
+    accepted.extend(vec!["AutomaticRestore".to_owned(); model.n_automatic_restores]);
+    accepted
 }
 
 /// Returns the failure message if the steps fail.
@@ -516,9 +559,7 @@ fn shrink(setup: Setup, seed: u64, mut steps: Vec<Step>) -> Vec<Step> {
 pub(crate) fn explore(setup: Setup, seeds: Range<u64>) {
     let mut counts: BTreeMap<String, usize> = BTreeMap::new();
     for seed in seeds.clone() {
-        let Ok((accepted, n_takeovers)) =
-            catch_unwind(|| run(setup, seed, &sequence(setup, seed), false))
-        else {
+        let Ok(accepted) = catch_unwind(|| run(setup, seed, &sequence(setup, seed), false)) else {
             let steps = shrink(setup, seed, sequence(setup, seed));
             let _ = catch_unwind(|| run(setup, seed, &steps, true));
             panic!(
@@ -526,9 +567,7 @@ pub(crate) fn explore(setup: Setup, seeds: Range<u64>) {
                 failure(setup, seed, &steps).unwrap_or_default()
             );
         };
-        *counts.entry("Takeover".to_owned()).or_default() += n_takeovers as usize;
-        for action in accepted {
-            let kind = format!("{action:?}").split('(').next().unwrap_or_default().to_owned();
+        for kind in accepted {
             *counts.entry(kind).or_default() += 1;
         }
     }
@@ -538,7 +577,9 @@ pub(crate) fn explore(setup: Setup, seeds: Range<u64>) {
             setup.hosts != Hosts::Witness || counts["Takeover"] > counts["Promote"],
             "no takeover was automatic"
         );
-        for kind in ["Move", "Promote", "Prune", "Rollback", "DownWithVolumes", "Restore", "RunJob"]
+        let kinds = "Move Promote Prune Rollback DownWithVolumes Restore RunJob Update RollbackWithData Rehearse";
+        for kind in
+            kinds.split(' ').chain((setup.shared == Shared::Volume).then_some("AutomaticRestore"))
         {
             assert!(counts.contains_key(kind), "no `{kind}` took effect");
         }
@@ -550,5 +591,9 @@ pub(crate) fn replay_regressions() {
     for (name, seed, steps) in regressions::ALL {
         println!("{name}");
         run(Setup { hosts: Hosts::Three, shared: Shared::Volume }, *seed, steps, true);
+    }
+    for (name, hosts, seed, steps) in regressions::WITH_FOLDER {
+        println!("{name}");
+        run(Setup { hosts: *hosts, shared: Shared::Folder }, *seed, steps, true);
     }
 }

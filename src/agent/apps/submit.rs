@@ -8,6 +8,7 @@ mod images;
 mod port_availability;
 mod ports;
 mod proxies;
+pub(crate) mod rehearsal;
 mod resolve;
 mod runs;
 mod static_addresses;
@@ -29,7 +30,7 @@ use crate::handle::{Agent, with_short_timeout};
 use crate::rpc::calls;
 use crate::rpc::client::{RPC_TIMEOUT, RpcError, live_members};
 use crate::volumes::locate::{LocatedData, PathOrigin};
-use crate::volumes::standby;
+use crate::volumes::{snapshots, standby};
 use muster_api::{
     ApiError, PlanPreview, PlanQuery, Principal, Refusal, SubmitRequest, Submitted, forbidden,
 };
@@ -78,6 +79,9 @@ impl Agent {
             return Err(ApiError::user(format!("`command` is longer than {COMMAND_MAX} bytes")));
         }
         if principal.member().is_some() {
+            if request.snapshot.is_some() {
+                return Err(forbidden("only operators can take or restore snapshots"));
+            }
             principal.me(self).await?.require_submit(&request.revision)?;
             // What a member may keep depends on the revision that is replaced, so it must not change in between.
             let current = self.current_id(cluster, &request.revision).await?;
@@ -396,8 +400,10 @@ fn build_revision(
     wall: WallSeconds,
 ) -> Result<Draft<bool>, ApiError> {
     let requested = unseal(&request.revision)?;
+    let snapshot = snapshots::order(core, request, wall)?;
     let options = SubmitOptions {
         expected: request.expected.as_ref(),
+        snapshot: snapshot.as_ref(),
         retry: request.retry,
         order: request.order.as_ref(),
         by: request.by.as_deref(),

@@ -68,6 +68,10 @@ peer_calls! {
     INFO "remove_volumes" RemoveVolumes(muster_api::RemoveVolumes) => "volumes_removed" Vec<RemovedVolume>;
     /// Copies a volume to the host while containers use it.
     INFO "copy_volume" CopyVolume(Box<muster_api::CopyVolume>) => "volume_copied" VolumeCopied;
+    /// Copies most of these volumes and folders for a snapshot, while containers use them.
+    INFO "prepare_snapshot" PrepareSnapshot(BTreeSet<String>) => "stored" ();
+    /// Clones volumes and folders into the named volumes of a rehearsal. Returns where each folder or file is.
+    INFO "clone_data" CloneData { app: AppName, names: BTreeMap<String, String> } => "cloned" BTreeMap<String, String>;
     /// Backs up the host's volumes.
     INFO "back_up" BackUp(muster_api::BackUp) => "backed_up" HostBackedUp;
     /// Checks that the host can use the repository for backups.

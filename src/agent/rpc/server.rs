@@ -85,6 +85,10 @@ impl Agent {
                 reply(self.remove_local_volumes(cluster, &call.0).await)
             }
             Request::CopyVolume(call, reply) => reply(self.fetch_volume(cluster, &call.0).await),
+            Request::PrepareSnapshot(call, reply) => reply(cluster.copy_early(&call.0).await),
+            Request::CloneData(call, reply) => {
+                reply(async { self.cluster()?.clone_data(call).await }.await)
+            }
             Request::BackUp(call, reply) => {
                 reply(self.back_up_local(cluster, &call.0, false).await)
             }

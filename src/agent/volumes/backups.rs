@@ -13,7 +13,7 @@ mod restic;
 mod restore;
 mod save;
 mod settings;
-mod staging;
+pub(super) mod staging;
 pub(crate) mod swap;
 pub(crate) mod task;
 
@@ -118,7 +118,7 @@ impl VolumeBackups for Agent {
 }
 
 /// Runs work in a task of its own, so that it is completed even if the client disconnects.
-async fn run_detached<T, F>(
+pub(super) async fn run_detached<T, F>(
     cluster: &Arc<Cluster>,
     work: impl FnOnce(Arc<Cluster>) -> F,
 ) -> Result<T, ApiError>

@@ -13,6 +13,7 @@ use muster_logic::core::Core;
 use muster_logic::host::disk_pressure::{DiskPressure, Space};
 use muster_logic::host::operation::Failure;
 use muster_logic::volumes::aside::{APP, due};
+use muster_logic::volumes::snapshots;
 use muster_storage::aside::list;
 
 /// How often this host looks for data that is due.
@@ -61,13 +62,17 @@ impl Cluster {
         let volumes = self.storage.local_volumes(false).await?;
         let mounted = volumes.iter().filter(|volume| !volume.containers.is_empty());
         all.retain(|aside| mounted.clone().all(|volume| volume.name != aside.name()));
+        let needed = self.core.query(|core| snapshots::needed(&core.view())).await;
+        let needed = needed.map_err(|error| Failure::from(error.message))?;
+        all.retain(|aside| !needed.contains(&aside.name()));
         for aside in due(&all, now, is_disk_full) {
             let name = aside.name();
             let _guard = self.mover.try_lock(&name)?;
             self.storage.remove_volume(&name).await?;
             let cause = match aside.expires().is_some_and(|at| at <= now) {
                 true => "it has expired",
-                false => "the disk is full",
+                false if is_disk_full => "the disk is full",
+                false => "there are newer ones",
             };
             let message = format!("deleted `{name}` ({}): {cause}", aside.reason.describe());
             tracing::warn!("{message}");

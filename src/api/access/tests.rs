@@ -105,6 +105,8 @@ const PERMISSIONS: &[(&str, u8)] = &[
     ("/v1/volumes/backups/snapshots", ALL),
     ("/v1/volumes/backups/set", WRITERS),
     ("/v1/volumes/backups/unset", WRITERS),
+    ("/v1/apps/{app}/snapshot", WRITERS),
+    ("/v1/rehearse", WRITERS),
     ("/v1/volumes/witness", ALL),
     ("/v1/volumes/witness/set", WRITERS),
     ("/v1/volumes/backups/run", WRITERS),

@@ -19,7 +19,7 @@ use crate::client::LOCAL_TIMEOUT;
 use crate::handler::RequestContext;
 use crate::handler::bodies::json;
 use crate::redact::{alias, are_hidden_from};
-use crate::{Permissions, RolloutView, ScalingView};
+use crate::{Permissions, RolloutView, ScalingView, SnapshotStatus};
 use muster_model::{
     AppName, Health, Held, HostId, Intent, NetworkName, Past, Phase, PublishedPort, ReplicaId,
     RevisionId, ServiceName,
@@ -86,9 +86,13 @@ pub struct AppDetail {
     pub watched: Vec<ServiceName>,
     /// True if something failed that requires action by a user.
     pub failed: bool,
-    /// Why services that share a network cannot reach each other as the Compose file says.
+    /// Why services that share a network cannot reach each other as the Compose file says, and why an update with a
+    /// snapshot was rolled back.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// The snapshot that the current revision takes or restores.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub snapshot: Option<SnapshotStatus>,
 }
 
 /// A replica.

@@ -2,6 +2,7 @@
 
 pub(crate) mod backups;
 mod protection;
+pub(crate) mod snapshots;
 pub(crate) mod witness;
 
 use std::collections::BTreeSet;

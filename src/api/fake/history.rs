@@ -42,6 +42,7 @@ fn revision_view(revision: &SealedRevision, counts: bool) -> RevisionView {
         by: None,
         command: revision.origin.command.clone(),
         undone: None,
+        snapshot: None,
         changes: Vec::new(),
     }
 }

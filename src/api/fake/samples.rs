@@ -65,5 +65,6 @@ pub fn detail(replicas: Vec<ReplicaView>, services: Vec<ServiceView>) -> AppDeta
         watched: Vec::new(),
         failed,
         warnings: Vec::new(),
+        snapshot: None,
     }
 }

@@ -20,7 +20,7 @@ enum CaCommand {
     /// Every host has the CA's key. Somebody who was root on a host, or has a copy of its
     /// disk, can admit hosts, even after that host was removed. So remove the host first, then
     /// rotate. The old key remains valid only for hosts and operators that exist now. Hosts that
-    /// are offline get the new key when they are back. Existing tokens become invalid.
+    /// are offline get the new key when they are back. Join tokens become invalid.
     Rotate {
         /// Accepted for scripts; this command never asks
         #[arg(short = 'y', long)]

@@ -53,6 +53,14 @@ pub(crate) async fn run(args: HistoryArgs, global: ProjectArgs, context: &Contex
         let why = revision.undone.as_deref().unwrap_or_default();
         context.printer.say(&format!("revision {} was rolled back: {why}", revision.sequence));
     }
+    for RevisionView { sequence, snapshot, .. } in &all {
+        if let Some(snapshot) = snapshot.as_ref().filter(|one| one.problem.is_none()) {
+            let time = show::time(snapshot.at);
+            context
+                .printer
+                .say(&format!("revision {sequence} has a snapshot of its data from {time}"));
+        }
+    }
     Ok(Outcome::Done)
 }
 

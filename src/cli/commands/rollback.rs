@@ -3,24 +3,32 @@
 use std::time::Duration;
 
 use crate::args::ProjectArgs;
-use crate::deploy::load;
 use crate::deploy::submit::{self, Wait, apply};
+use crate::deploy::{load, snapshot};
 use crate::errors::{CliResult, Outcome};
 use crate::{Context, args};
 use muster_api::{SubmitRequest, edits};
 
+const PREVIOUS: &str = "previous";
+
 /// Restore an older revision of an app
 ///
 /// Shows the changes, applies them, and waits until all replicas are running, as `up --wait` does.
-/// The default is the previous revision, except for those that were rolled back automatically. Data in
-/// volumes is not restored.
+/// The default is the previous revision, except for those that were rolled back automatically. Data
+/// stays as it is, unless you pass `--with-data`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct RollbackArgs {
     #[command(flatten)]
     project: ProjectArgs,
     /// Number in `muster history`, or the start of its id
-    #[arg(value_name = "REV", default_value = "previous", hide_default_value = true)]
+    #[arg(value_name = "REV", default_value = PREVIOUS, hide_default_value = true)]
     revision: String,
+    /// Also restore the snapshot of its data, and set the newer data aside. Without REV, uses the newest snapshot
+    #[arg(long)]
+    with_data: bool,
+    /// Do not ask before data is replaced
+    #[arg(short = 'y', long)]
+    yes: bool,
     /// Do not wait until all replicas are running
     #[arg(short, long)]
     detach: bool,
@@ -36,18 +44,35 @@ pub(crate) async fn run(args: RollbackArgs, global: ProjectArgs, context: &Conte
     context.set_interrupt_hint("nothing was changed");
     let app = load::app_name(&global.merge(args.project))?;
     let client = context.client();
-    let old = client.revision_at(&app, &args.revision).await?;
-    let command = format!("rollback to {}", old.sequence);
+    let (old, data) = match args.with_data {
+        true if args.revision == PREVIOUS => {
+            let (sequence, data) = snapshot::find(&app, None, &client).await?;
+            (client.revision_at(&app, &sequence.to_string()).await?, Some(data))
+        }
+        true => {
+            let old = client.revision_at(&app, &args.revision).await?;
+            let (_, data) = snapshot::find(&app, Some(old.id()), &client).await?;
+            (old, Some(data))
+        }
+        false => (client.revision_at(&app, &args.revision).await?, None),
+    };
+    let with_data = if args.with_data { " with data" } else { "" };
+    let command = format!("rollback to {}{with_data}", old.sequence);
     let mut revision = load::with_origin(load::edit_revision(&old)?, &command);
     edits::start_all(&mut revision);
     let revision = revision.into();
     let preview = client.plan(&revision, true).await?;
     if args.dry_run {
-        return submit::print_plan(&preview, context).map(|_| Outcome::Done);
+        submit::print_plan(&preview, context)?;
+        data.inspect(|data| snapshot::show_restore(data, context));
+        return Ok(Outcome::Done);
     }
     context.printer.say(&format!("rolling back app `{app}` to revision {}", old.sequence));
     submit::show_plan(&preview, context)?;
-    let request = SubmitRequest::new(revision, preview.from, command).retrying();
+    let mut request = SubmitRequest::new(revision, preview.from, command).retrying();
+    if let Some(data) = &data {
+        request.snapshot = Some(snapshot::confirm_restore(data, args.yes, context).await?);
+    }
     let wait = Wait::from_flags(args.detach, args.timeout);
     let applied = apply(context, &client, request, wait).await?;
     if args.detach {

@@ -13,9 +13,6 @@ use muster_api::{DeployTokenRequest, RemoveToken, TokenRequest, TokenView};
 use muster_model::AppName;
 use muster_swarm::{DeployToken, Token, TokenError};
 
-const HOST_TTL: Duration = Duration::from_secs(15 * 60);
-const DEPLOY_TTL: Duration = Duration::from_secs(365 * 24 * 3600);
-
 /// Create tokens for new hosts and CI jobs; list and revoke tokens and invitations
 #[derive(Debug, clap::Args)]
 pub(crate) struct TokenArgs {
@@ -40,9 +37,10 @@ enum TokenCommand {
         #[arg(long, value_name = "N", default_value_t = 1,
               value_parser = clap::value_parser!(u32).range(1..=1000))]
         reusable: u32,
-        /// How long it is valid [default: 15m, or 365d for a deploy token]
-        #[arg(long, value_name = "TIME", value_parser = args::duration)]
-        ttl: Option<Duration>,
+        /// How long it is valid. For a deploy token, the default is 365d
+        #[arg(long, value_name = "TIME", default_value = "15m", value_parser = args::duration,
+              default_value_if("project_name", clap::builder::ArgPredicate::IsPresent, "365d"))]
+        ttl: Duration,
     },
     /// List the tokens for hosts, the invitations for people, and the deploy tokens
     ///
@@ -61,7 +59,7 @@ enum TokenCommand {
 pub(crate) async fn run(args: TokenArgs, global: ProjectArgs, context: &Context) -> CliResult {
     match args.command {
         TokenCommand::Create { project_name: Some(app), name, ttl, reusable: _ } => {
-            create_for_ci(AppName::new(app), name, ttl.unwrap_or(DEPLOY_TTL), context).await
+            create_for_ci(AppName::new(app), name, ttl, context).await
         }
         TokenCommand::Create { project_name: None, name: _, ttl, reusable } => {
             if global.rest.project_name.is_some() {
@@ -69,7 +67,7 @@ pub(crate) async fn run(args: TokenArgs, global: ProjectArgs, context: &Context)
                     .printer
                     .warn("this token admits a host; for a deploy token, put `-p` after `create`");
             }
-            create(reusable, ttl.unwrap_or(HOST_TTL), context).await
+            create(reusable, ttl, context).await
         }
         TokenCommand::Ls => list(context).await,
         TokenCommand::Rm { token } => remove(token, context).await,

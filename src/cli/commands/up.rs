@@ -14,7 +14,7 @@ use crate::deploy::follow::{Until, earlier_failures};
 use crate::deploy::foreground::{OutputArgs, Session};
 use crate::deploy::lifecycle::manually_stopped;
 use crate::deploy::submit::{self, ApplyOutput, Wait, apply, apply_until};
-use crate::deploy::{autostart, exits, folders, single_host};
+use crate::deploy::{autostart, exits, folders, rehearsal, single_host, snapshot};
 use crate::errors::{CliError, CliResult, Outcome, if_found};
 use muster_api::client::Client;
 use muster_api::edits::{ApplyOptions, Recreate};
@@ -47,6 +47,12 @@ pub(crate) struct UpArgs {
     /// Do not start services that are not running yet, like `muster create`
     #[arg(long)]
     no_start: bool,
+    /// Take a local snapshot of the app's data first, for `muster rollback --with-data`. All services stop briefly
+    #[arg(long, conflicts_with_all = ["no_start", "watch"])]
+    snapshot: bool,
+    /// First run the new version on a clone of the data, in isolation. The app is only changed if that becomes ready
+    #[arg(long, conflicts_with_all = ["no_start", "watch", "dry_run"])]
+    rehearse: bool,
     /// Then update containers when source files change, like `muster watch`
     #[arg(short, long, conflicts_with_all = ["detach", "wait", "dry_run", "no_start"])]
     watch: bool,
@@ -71,6 +77,8 @@ impl UpArgs {
             no_monitor: false,
             dry_run: false,
             no_start: false,
+            snapshot: false,
+            rehearse: false,
             watch: false,
             timeout: Timeout { duration: DEFAULT_TIMEOUT, is_explicit: false },
             output: OutputArgs::default(),
@@ -227,7 +235,11 @@ async fn bring_up(args: UpArgs, global: ProjectArgs, context: &Context) -> CliRe
     let client = context.client();
     if args.dry_run {
         let (preview, _) = wanted.preview(&client, &options).await?;
-        return submit::print_plan(&preview, context).map(|_| Outcome::Done);
+        submit::print_plan(&preview, context)?;
+        if args.snapshot && !preview.changes.is_empty() {
+            snapshot::show_plan(&preview.app, &client, context).await?;
+        }
+        return Ok(Outcome::Done);
     }
     autostart::ensure_agent(context, &client).await?;
     let mode = match (build, no_build) {
@@ -255,7 +267,15 @@ async fn bring_up(args: UpArgs, global: ProjectArgs, context: &Context) -> CliRe
     }
     let pulls_all = pull == Some(Pull::Always);
     let monitored = std::mem::take(&mut wanted.monitored);
-    let request = prepare_request(wanted, (&options, pulls_all), command, &client, context).await?;
+    let (mut request, preview) =
+        plan_request(wanted, (&options, pulls_all), command, &client, context).await?;
+    submit::show_plan(&preview, context)?;
+    if args.rehearse && !preview.changes.is_empty() {
+        rehearsal::run(&request, args.timeout.duration, &client, context).await?;
+    }
+    if args.snapshot && !preview.changes.is_empty() {
+        snapshot::prepare(&mut request, &client, context).await?;
+    }
     if let Some(session) = session {
         return session.run(request, args.timeout.explicit()).await;
     }

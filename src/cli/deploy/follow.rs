@@ -12,8 +12,13 @@ use crate::ui::progress::describe;
 use crate::ui::progress_bars::Bars;
 use crate::ui::show;
 use muster_api::client::{Client, ClientError};
-use muster_api::{AppDetail, AppProgress, AppSummary, ReplicaView, ServiceView, Submitted};
-use muster_model::{AppName, Intent, PROTECT_COMMAND, ServiceName, Stage};
+use muster_api::{
+    AppDetail, AppProgress, AppSummary, ReplicaView, RevisionView, ServiceView, SnapshotStatus,
+    Submitted,
+};
+use muster_model::{
+    AUTOMATIC_SUFFIX, AppName, Intent, PROTECT_COMMAND, ServiceName, SnapshotStage, Stage,
+};
 
 /// Polling interval.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -110,7 +115,7 @@ pub(crate) async fn follow(
     let mut last: Option<AppDetail> = None;
     let mut moved = Instant::now();
     let mut submitted = goal.submitted.clone();
-    let mut announced = false;
+    let (mut announced, mut is_undone) = (false, false);
     let mut start = (goal.until == Until::Started).then(StartTracker::default);
     let mut updates = AppProgress::new(client, goal.app);
     let result = loop {
@@ -130,9 +135,10 @@ pub(crate) async fn follow(
                 }
                 if has_revision(&detail, goal)
                     && detail.summary.revision != submitted.revision
-                    && is_only_protected(client, goal).await
+                    && let Some(command) = agents_revision(client, goal).await
                 {
                     submitted.revision = detail.summary.revision.clone();
+                    is_undone |= command.ends_with(AUTOMATIC_SUFFIX);
                 }
                 let goal = &Goal { submitted: &submitted, ..*goal };
                 let mut end = evaluate(&detail, goal, start.as_mut(), moved.elapsed());
@@ -182,6 +188,7 @@ pub(crate) async fn follow(
     };
     progress.finish(last.as_ref());
     match (result, &last) {
+        (Ok(()), Some(detail)) if is_undone => Err(undone_error(detail)),
         (Err(error), Some(detail)) if detail.failed => {
             let excerpt = failure_logs(client, detail).await;
             Err(CliError { excerpt, ..error })
@@ -195,15 +202,27 @@ pub(crate) fn status_hint(app: &AppName) -> String {
     format!("the operation continues in the background; check with `muster ps -p {app}`")
 }
 
-/// Returns true if all later revisions only apply `volume protect`, for example to a new anonymous volume.
-async fn is_only_protected(client: &Client, Goal { app, submitted, .. }: &Goal<'_>) -> bool {
-    let history = client.history(app).await.unwrap_or_default();
-    let mut later = history
-        .iter()
-        .filter(|one| one.sequence >= submitted.sequence && one.revision != submitted.revision)
-        .peekable();
-    later.peek().is_some()
-        && later.all(|one| one.command == PROTECT_COMMAND && one.sequence > submitted.sequence)
+/// Returns the command of the next revision if agents have made all later ones: to apply `volume protect`, for example to
+/// a new anonymous volume, or to undo an update with a snapshot.
+async fn agents_revision(
+    client: &Client,
+    Goal { app, submitted, .. }: &Goal<'_>,
+) -> Option<String> {
+    let mut later = client.history(app).await.ok()?;
+    later.retain(|one| one.sequence >= submitted.sequence && one.revision != submitted.revision);
+    let is_automatic = |one: &RevisionView| {
+        (one.command == PROTECT_COMMAND || one.command.ends_with(AUTOMATIC_SUFFIX))
+            && one.sequence > submitted.sequence
+    };
+    later.iter().all(is_automatic).then(|| later.pop()).flatten().map(|next| next.command)
+}
+
+/// Returns the error for an update with a snapshot that the cluster has rolled back.
+fn undone_error(detail: &AppDetail) -> CliError {
+    let app = &detail.summary.app;
+    let message = detail.warnings.last().cloned();
+    let message = message.unwrap_or_else(|| format!("the update of `{app}` was rolled back"));
+    CliError::user(message).hint(format!("check its output with `muster logs -p {app}`"))
 }
 
 /// Returns true if the agent has the submitted revision, or a later one.
@@ -226,6 +245,19 @@ fn evaluate(
         let message = format!("app `{}` was changed by someone else in the meantime", goal.app);
         let hint = format!("check its current state with `muster ps -p {}`", goal.app);
         return Some(Err(CliError::user(message).hint(hint)));
+    }
+    match &detail.snapshot {
+        Some(SnapshotStatus { stage: SnapshotStage::Done, failure: Some(failure) })
+            if submitted.changed =>
+        {
+            let hint = format!(
+                "check the app with `muster ps -p {}`, and its data with `muster volume ls`",
+                goal.app
+            );
+            return Some(Err(CliError::cluster(failure).hint(hint)));
+        }
+        Some(status) if status.stage != SnapshotStage::Done => return None,
+        Some(_) | None => {}
     }
     if let Until::Using(users) = goal.until {
         return users.result(detail, goal.app);

@@ -8,6 +8,7 @@ use super::freeze::{Freeze, freeze};
 use super::handover::hold_outdated;
 use super::prepare::{ReplicaBuilder, desired, known_apps};
 use super::shares::hold_writers;
+use super::snapshots::{hold_for_snapshots, reports};
 use super::{Core, Effect, Event, Now, StandbyEvent};
 use crate::host::KnownApp;
 use crate::membership::coordinator::coordinator;
@@ -262,6 +263,9 @@ impl Core {
         let (voters, fenced) = self.fence.apply(now.moment, around, machine.seen(), &mut desired);
         let kept_out = desired.iter().filter(|item| item.kept_out.is_some());
         self.fence.fenced = kept_out.map(|item| item.assignment.replica.clone()).collect();
+        // After that, because it also applies to replicas that are not fenced.
+        hold_for_snapshots(&mut desired, &view);
+        let snapshots = reports(&view, machine);
         let mut spared = None;
         if settled {
             let mut known = known_apps(&view, machine.seen());
@@ -303,7 +307,7 @@ impl Core {
             self.write_statuses(statuses, out);
             self.update_standbys(out, |report| {
                 (report.voters, report.writers) = (voters, writers);
-                (report.fenced, report.witness) = (fenced, witness);
+                (report.fenced, report.witness, report.snapshots) = (fenced, witness, snapshots);
                 if let Some(spared) = spared {
                     report.spared = spared;
                 }

@@ -6,7 +6,10 @@ use std::time::Duration;
 use super::{Core, Effect};
 use crate::volumes::handover::taken_over_by;
 use crate::volumes::witness::Round;
-use muster_model::{Fact, HostId, HostStandbys, Lease, Liveness, Moment, RecordKey, StandbyCopy};
+use muster_model::{
+    AppName, Fact, HostId, HostStandbys, Lease, Liveness, Moment, RecordKey, SnapshotReport,
+    StandbyCopy,
+};
 
 /// How long a request to continue from a copy is valid. The coordinator may have to wait for another one.
 const PROMOTION_TTL: Duration = Duration::from_secs(10);
@@ -24,6 +27,8 @@ pub enum StandbyEvent {
     HandedOver(String, HostId),
     /// It has received all of a volume that moves here.
     Arrived(String),
+    /// It has begun or ended its part in a snapshot of an app.
+    Snapshot(AppName, SnapshotReport),
     /// A round on the witness has ended with the peer's lease, or with an error.
     Witnessed(Round, Result<Option<Lease>, String>),
 }
@@ -62,6 +67,7 @@ impl Core {
         match event {
             StandbyEvent::Witnessed(round, result) => return self.finish_round(round, result, out),
             StandbyEvent::Copied(name, copy) => _ = report.copies.insert(name, copy),
+            StandbyEvent::Snapshot(app, done) => _ = report.snapshots.insert(app, done),
             StandbyEvent::Removed(name) => _ = report.copies.remove(&name),
             StandbyEvent::TookOver(volumes, number) => {
                 report.copies.retain(|_, copy| copy.volumes.is_disjoint(&volumes));

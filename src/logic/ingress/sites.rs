@@ -59,6 +59,9 @@ pub(super) fn replicas(
     (app, service, deployment): Service<'_>,
     port: Option<u16>,
 ) -> BTreeMap<u32, SocketAddrV4> {
+    if view.plans.get(app).is_some_and(|plan| plan.blocks_traffic()) {
+        return BTreeMap::new();
+    }
     let listens = |(of, address): (&Assignment, _)| {
         let port = port.or_else(|| view.last_status(of)?.past.exposes)?;
         Some((of.replica.index, SocketAddrV4::new(address, port)))

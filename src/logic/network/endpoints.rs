@@ -5,6 +5,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 use ipnet::Ipv4Net;
 
+use super::common::{AppNetwork, common_networks};
 use crate::ingress::proxies::withheld;
 use crate::ingress::sites::sites;
 use crate::placement::shutdown;
@@ -190,30 +191,6 @@ fn static_addresses(
     all
 }
 
-/// A network of an app.
-pub(crate) type AppNetwork<'v> = (&'v AppName, &'v NetworkName);
-
-/// Returns the networks that several apps may join, by name. They are declared as external by at least one of them.
-pub(crate) fn common_networks<'v>(
-    view: &ClusterView<'v>,
-) -> BTreeMap<&'v str, BTreeSet<AppNetwork<'v>>> {
-    let revisions = view.plans.iter().filter_map(|(app, plan)| {
-        view.state.revision(app, &plan.revision).map(|revision| (*app, revision))
-    });
-    let all: Vec<_> = revisions
-        .flat_map(|(app, revision)| revision.networks.iter().map(move |one| (app, one)))
-        .collect();
-    let requested = all.iter().filter_map(|(_, (_, spec))| spec.shared.as_deref());
-    let mut common: BTreeMap<&str, BTreeSet<AppNetwork<'_>>> =
-        requested.map(|name| (name, BTreeSet::new())).collect();
-    for (app, (network, spec)) in all {
-        if let Some(places) = common.get_mut(spec.common_name()) {
-            places.insert((app, network));
-        }
-    }
-    common
-}
-
 /// Returns the ready replicas of a service on a network, ordered by index. Skips superseded replicas.
 pub fn ready<'v>(
     view: &'v ClusterView<'_>,
@@ -308,6 +285,7 @@ fn published(
                 let endpoints =
                     endpoints(view, app, service, network, deployment.affinity).into_iter();
                 let mut endpoints: BTreeSet<(Ipv4Addr, u16)> = endpoints
+                    .filter(|_| !plan.blocks_traffic())
                     .filter(|(a, _)| port.mode == PortMode::Ingress || a.host == *view.me)
                     .map(|(a, address)| (address, target(view, plan, a, port)))
                     .collect();

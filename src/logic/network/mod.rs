@@ -1,5 +1,6 @@
 //! The desired network configuration and DNS names of a host.
 
+pub(crate) mod common;
 pub mod endpoints;
 pub mod floating;
 pub mod names;

@@ -6,7 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
-use super::endpoints::{AppNetwork, common_networks, ipv6_addresses, ready};
+use super::common::{AppNetwork, common_networks};
+use super::endpoints::{ipv6_addresses, ready};
 use crate::plan::targets::{deployments_of, spec_of};
 use crate::view::ClusterView;
 use muster_model::hostnames::dns_safe_name;

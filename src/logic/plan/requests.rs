@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use super::Planner;
 use muster_model::{
-    Assignment, ContainerRequest, Deployment, Held, Phase, ReplicaStatus, RequestProgress,
+    Assignment, ContainerRequest, Deployment, Held, Hold, Phase, ReplicaStatus, RequestProgress,
     ServiceName,
 };
 
@@ -17,12 +17,17 @@ impl Planner<'_> {
             let before = self.previous.and_then(|plan| plan.held.get(service)).copied();
             let was_stopped = before.is_some_and(|before| before.state.is_stopped());
             let held = match deployment.held {
+                hold if self.snapshot_stage().stops_app() => {
+                    let stopped = hold.filter(|hold| hold.state.is_stopped());
+                    stopped.or(Some(Hold { state: Held::Stopped, timeout: None }))
+                }
                 Some(hold) => {
                     let is_ordered = matches!(hold.state, Held::Stopped | Held::Removed);
                     let waits = is_ordered && !was_stopped && self.has_running_dependents(service);
                     if waits { before } else { Some(hold) }
                 }
                 None if was_stopped && self.waits_to_start(service, deployment) => before,
+                None if was_stopped && self.awaits_data_services(service) => before,
                 None => None,
             };
             self.held.extend(held.map(|held| (service.clone(), held)));

@@ -255,7 +255,7 @@ impl<'a> Planner<'a> {
     }
 
     /// Returns true if a new replica and its companions have been healthy for at least `delay`.
-    fn is_proven(&mut self, assignment: &Assignment, delay: Duration) -> bool {
+    pub(super) fn is_proven(&mut self, assignment: &Assignment, delay: Duration) -> bool {
         let companions = self.view.companions(assignment);
         self.is_replica_proven(assignment, delay)
             && companions.into_iter().all(|assignment| self.is_replica_proven(&assignment, delay))

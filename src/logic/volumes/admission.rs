@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::handover::moved_to;
+use super::handover::{is_taken_over, moved_to};
 use super::moves::{self, Conflict};
 use super::protection::{self, Blocker, DataSet, Proposal};
 use super::removal::Removal;
@@ -105,6 +105,7 @@ fn admit_run(input: LocateInput<'_>, mut opened: Revision) -> Admitted {
         }
     }
     let mut conflicts = moves::conflicts(view, &revision, found);
+    conflicts.extend(unstored_takeover(view, &located));
     conflicts.extend(reserved_name(&revision).or_else(|| split_folder(view, &revision, &located)));
     conflicts.extend(
         survey
@@ -112,6 +113,18 @@ fn admit_run(input: LocateInput<'_>, mut opened: Revision) -> Admitted {
             .filter_map(|set| lost_protection(view, set).or_else(|| swallowed_folder(view, set))),
     );
     Admitted { conflicts, revision: settled.into(), located, removal: Removal::default() }
+}
+
+/// A plan that this host cannot store reaches no other one. A coordinator that got the new location without the takeover
+/// would start the services there with no data.
+fn unstored_takeover(view: &ClusterView<'_>, located: &Located) -> Option<Conflict> {
+    view.hosts.get(view.me).filter(|host| host.facts.steps_aside)?;
+    let takeovers = view.plans.values().flat_map(|plan| &plan.takeovers);
+    let mut pending = takeovers
+        .filter(|(name, takeover)| !takeover.moved && !is_taken_over(view, name, takeover));
+    let (volume, _) =
+        pending.find(|(name, _)| located.data.iter().any(|(data, _)| data.name == **name))?;
+    Some(Conflict::Unstored { volume: volume.clone() })
 }
 
 /// A volume must not pass for a folder, or for a volume of another app.

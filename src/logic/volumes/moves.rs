@@ -268,6 +268,20 @@ pub enum Conflict {
         /// Name of the new host.
         to: String,
     },
+    /// It would follow a takeover that only this host knows of.
+    #[error(
+        "this host cannot store the takeover of volume `{volume}`, because its disk rejects writes"
+    )]
+    Unstored {
+        /// Docker name of the volume.
+        volume: String,
+    },
+    /// It moves a volume whose snapshot is being taken or restored.
+    #[error("volume `{volume}` cannot move during an update with a snapshot")]
+    Snapshot {
+        /// Docker name of the volume.
+        volume: String,
+    },
     /// It moves a volume from a host that no longer has the current copy.
     #[error("volume `{volume}` is now on host `{host}`")]
     Relocated {
@@ -302,6 +316,8 @@ impl Conflict {
                 format!("move it back with `muster volume mv {part} {host}`")
             }
             Self::Unprotected { hint, .. } => hint.clone(),
+            Self::Unstored { .. } => "free some space on it, or use another host".to_owned(),
+            Self::Snapshot { .. } => "try again when the update is complete".to_owned(),
             Self::Relocated { .. } => "run the command again".to_owned(),
             Self::Unsupported { .. } => "start the services first, or upgrade that host".to_owned(),
         }
@@ -331,7 +347,10 @@ pub fn conflicts(
         // The first attempt of a request that is repeated may have succeeded.
         let is_repeated =
             |host: &HostId| *host == one.to && awaits_takeover(view, &volume, host).is_none();
-        if let Some(host) = source.filter(|host| **host != one.from && !is_repeated(host)) {
+        let mut active = view.plans.values().filter_map(|plan| plan.active_snapshot());
+        if active.any(|progress| progress.snapshot.parts().any(|(_, name)| *name == volume)) {
+            conflicts.push(Conflict::Snapshot { volume });
+        } else if let Some(host) = source.filter(|host| **host != one.from && !is_repeated(host)) {
             conflicts.push(Conflict::Relocated { volume, host: view.host_name(host) });
         } else if !super::has_container(revision, &one.services) && !completes(&one.to) {
             // An older version only completes a move before it starts a container.

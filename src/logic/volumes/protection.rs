@@ -182,6 +182,7 @@ impl Survey {
         plan.revision == *winner.id()
             && view.state.conflicts(app).is_empty()
             && !is_updating
+            && plan.active_snapshot().is_none()
             && self.of_app(app).all(is_steady)
     }
 }

@@ -6,9 +6,9 @@ use std::net::Ipv4Addr;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    AppName, BehindProxy, GangState, Generation, Hold, HostId, Intent, MoveBackoff, NetworkName,
-    Reload, ReplicaId, RequestProgress, RevisionId, Rollout, Run, Runs, Scaling, ServiceName, Size,
-    Sizing, Takeover, Waiting,
+    AppName, BehindProxy, DataSnapshot, GangState, Generation, Hold, HostId, Intent, MoveBackoff,
+    NetworkName, Reload, ReplicaId, RequestProgress, RevisionId, Rollout, Run, Runs, Scaling,
+    ServiceName, Size, Sizing, SnapshotProgress, Takeover, Waiting,
 };
 
 /// The plan of an app. It leaves no choices to the hosts that execute it.
@@ -86,6 +86,12 @@ pub struct Plan {
     /// Requests to the containers of services.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub requests: BTreeMap<ServiceName, RequestProgress>,
+    /// Progress of the last order to take or restore a snapshot.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub snapshot: Option<SnapshotProgress>,
+    /// The newest complete snapshots, oldest first. Their copies may have been removed since.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub snapshots: Vec<DataSnapshot>,
     /// Where the ingress must not serve the app's labels.
     #[serde(default, skip_serializing_if = "BehindProxy::is_empty")]
     pub behind_proxy: BehindProxy,
@@ -95,6 +101,16 @@ pub struct Plan {
 }
 
 impl Plan {
+    /// Returns the progress of a snapshot that is being taken or restored.
+    pub fn active_snapshot(&self) -> Option<&SnapshotProgress> {
+        self.snapshot.as_ref().filter(|progress| progress.is_active())
+    }
+
+    /// Returns true if published ports and sites must not lead to the app.
+    pub fn blocks_traffic(&self) -> bool {
+        self.snapshot.as_ref().is_some_and(SnapshotProgress::blocks_traffic)
+    }
+
     /// Returns the assignments of a replica: outgoing ones first, then the current one.
     pub fn of_replica(&self, replica: &ReplicaId) -> &[Assignment] {
         // The planner keeps them sorted.

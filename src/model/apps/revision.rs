@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     AppData, AppName, Deployment, FileSpec, Hold, HostId, Job, NetworkName, NetworkSpec,
-    RevisionId, ServiceName, VolumeSpec, WallSeconds, run_name,
+    REHEARSAL_COMMAND, REHEARSAL_SUFFIX, RevisionId, ServiceName, SnapshotOrder, VolumeSpec,
+    WallSeconds, run_name,
 };
 
 /// An immutable desired state of an app. Stored and sent as a [`SealedRevision`](crate::SealedRevision), which contains
@@ -44,6 +45,11 @@ pub struct Revision {
 }
 
 impl Revision {
+    /// Returns true if it rehearses the update of another app. Any other command turns it into an ordinary app.
+    pub fn is_rehearsal(&self) -> bool {
+        self.origin.command == REHEARSAL_COMMAND && self.app.as_str().ends_with(REHEARSAL_SUFFIX)
+    }
+
     /// Returns the deployment or job with this name.
     pub fn deployment(&self, name: &ServiceName) -> Option<&Deployment> {
         self.deployments.get(name).or_else(|| self.jobs.get(name).map(|job| &job.deployment))
@@ -116,4 +122,7 @@ pub struct Origin {
     /// The host that received the request, if it differs from `host`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub asked: Option<HostId>,
+    /// The snapshot to take or restore first. Set by the coordinator, so that no copy of the revision repeats it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub snapshot: Option<SnapshotOrder>,
 }

@@ -111,6 +111,9 @@ pub struct HostFacts {
     /// Whether it treats folders and anonymous volumes like named volumes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub manages_folders: bool,
+    /// Whether it takes and restores snapshots, and clones data for rehearsals.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub takes_snapshots: bool,
     /// Whether it serves sites (`x-ingress`).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ingress: bool,
@@ -216,6 +219,7 @@ impl HostFacts {
             pins_images: true,
             updates_images: true,
             manages_folders: true,
+            takes_snapshots: true,
             anonymous_volumes: BTreeMap::new(),
             blocked_paths: BTreeMap::new(),
             ingress: true,

@@ -6,4 +6,5 @@ pub(crate) mod data;
 pub(crate) mod local_data;
 pub(crate) mod local_volume;
 pub(crate) mod managed;
+pub(crate) mod snapshots;
 pub(crate) mod standby;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{HostId, ReplicaId, Version, WallSeconds};
+use crate::{AppName, HostId, ReplicaId, SnapshotReport, Version, WallSeconds};
 
 /// How other hosts keep copies of a volume (`x-standby`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,6 +58,9 @@ pub struct HostStandbys {
     /// How it uses the witness, in a cluster of two hosts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub witness: Option<WitnessReport>,
+    /// What it has done for the snapshots of each app.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub snapshots: BTreeMap<AppName, SnapshotReport>,
 }
 
 /// A host's announcement that it may take over from its peer through a witness.

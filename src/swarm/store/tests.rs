@@ -44,6 +44,7 @@ fn revision(app: &str, sequence: u64) -> SealedRevision {
             at: WallSeconds(5),
             by: None,
             asked: None,
+            snapshot: None,
         },
     })
 }

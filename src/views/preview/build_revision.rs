@@ -7,7 +7,7 @@ use muster_logic::state::State;
 use muster_model::{
     AppName, ContainerRequest, Deployment, Fact, GangStage, HANDOVER_COMMAND, HostId, Intent,
     ManualReplicas, PROTECT_COMMAND, Phase, Plan, ReplicaStatus, Revision, RevisionId, Rollout,
-    RolloutOrder, SealedRevision, ServiceName, Stage, WallSeconds,
+    RolloutOrder, SealedRevision, ServiceName, SnapshotOrder, Stage, WallSeconds,
 };
 
 /// Opens a submitted revision so that it can be changed.
@@ -41,13 +41,15 @@ pub struct SubmitOptions<'a> {
     pub by: Option<&'a str>,
     /// Host that received the request.
     pub asked: Option<&'a HostId>,
+    /// The snapshot to take or restore first.
+    pub snapshot: Option<&'a SnapshotOrder>,
 }
 
 impl<'a> SubmitOptions<'a> {
     /// An ordinary submit without options.
     pub fn new(host: &'a HostId, command: &'a str, at: WallSeconds) -> Self {
         let (expected, order, by, asked) = (None, None, None, None);
-        Self { host, command, at, expected, retry: false, order, by, asked }
+        Self { host, command, at, expected, retry: false, order, by, asked, snapshot: None }
     }
 }
 
@@ -84,6 +86,7 @@ pub fn next_revision(
     }
     requested.origin.command = options.command.to_owned();
     requested.origin.at = options.at;
+    requested.origin.snapshot = options.snapshot.cloned();
     requested.origin.by = options.by.map(str::to_owned);
     requested.origin.asked =
         options.asked.filter(|asker| **asker != requested.origin.host).cloned();
@@ -124,7 +127,8 @@ pub fn next_revision(
     let same = winner.open().is_ok_and(|winner| winner == same);
     let hands_over = options.command == HANDOVER_COMMAND
         && state.plan(&requested.app).is_some_and(|plan| !plan.behind_proxy.is_empty());
-    if same && conflicts.is_empty() && !moved && !hands_over {
+    let restores = matches!(options.snapshot, Some(SnapshotOrder::Restore(_)));
+    if same && conflicts.is_empty() && !moved && !hands_over && !restores {
         return Ok(None);
     }
     Ok(Some(requested))

@@ -6,6 +6,7 @@ use super::outage::{Outage, minor, severe};
 use crate::format_age;
 use muster_api::{Impact, ImpactKind};
 use muster_logic::volumes::folders::{DISAPPEARED, anonymous_volumes};
+use muster_logic::volumes::handover::moved_to;
 use muster_logic::volumes::standby::groups;
 use muster_logic::volumes::uses::current_on;
 use muster_model::{DataOrigin, Liveness, Reach, WallSeconds};
@@ -97,6 +98,8 @@ fn on_host(outage: &Outage<'_>) -> BTreeSet<String> {
     for (path, _) in blocked.filter(|(_, reason)| *reason == DISAPPEARED) {
         names.remove(path);
     }
+    // The plan of an app that is down does not follow its data.
+    names.retain(|name| moved_to(view, name, host).is_none());
     names
 }
 

@@ -54,8 +54,7 @@ impl Registry {
             let name = format!("{WEB}:{tag}");
             engine.add_to_registry(&name, image.clone());
             let digest = engine.registry_image(&name).unwrap().digest;
-            engine.add_to_registry(&format!("{name}@{digest}"), image.clone());
-            engine.add_to_registry(&format!("{WEB}@{digest}"), image);
+            engine.add_to_registry(&format!("{name}@{digest}"), image);
             digest
         });
         self.0.lock().unwrap().insert(tag.to_owned(), digest);
@@ -71,6 +70,8 @@ fn outdated_shop(host: &Host) {
         "services:\n  web: {{image: '{WEB}:1.0.0', {quick}}}\n  local: {{image: 'nginx:1.27'}}\n"
     );
     host.sandbox.write("compose.yaml", &file);
+    // The fake engine cannot run a tag that is only pinned.
+    host.succeeds("pull web");
     host.succeeds("up --wait");
     for tag in ["1.0.1", "1.1.0", "2.0.0", "2.0.0-alpine"] {
         registry.publish(host, tag);

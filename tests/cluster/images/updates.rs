@@ -14,14 +14,25 @@ services:
     image: 127.0.0.1:5000/shop/web:1.0.0
     pull_policy: every_3s
     stop_signal: SIGKILL
+    healthcheck: { test: test -e /ready, interval: 1s, retries: 60 }
     deploy: { update_config: { monitor: 2s } }
+  db:
+    image: postgres:15
+    environment: [POSTGRES_HOST_AUTH_METHOD=trust]
+    healthcheck: { test: pg_isready -h 127.0.0.1, interval: 1s, retries: 60 }
+    volumes: [data:/var/lib/postgresql/data]
+volumes: { data: }
 ";
-const WORKS: &str = "exec sleep 100000";
-const CRASHES: &str = "exit 1";
+const WORKS: &str = "touch /ready && exec sleep 100000";
+/// Drops a table, and crashes once PostgreSQL has confirmed that. BusyBox has no client, so it writes the protocol.
+const CRASHES: &str = concat!(
+    r"until printf '\0\0\0\27\0\3\0\0user\0postgres\0\0Q\0\0\0\35DROP TABLE IF EXISTS log\0' | nc db 5432",
+    " | grep -q 'DROP TABLE'; do sleep 0.2; done; exit 1"
+);
 
 #[test]
 fn good_version_is_applied_bad_one_undone_and_major_one_reported() {
-    let cluster = Cluster::form(2);
+    let cluster = Cluster::with_images(2, &["postgres:15"]);
     let folder = with_registry(&cluster);
     let shell = |line: &str| cluster.shell("h1", &folder, line).success();
     let json =
@@ -50,9 +61,15 @@ fn good_version_is_applied_bad_one_undone_and_major_one_reported() {
     publish("1.0.0", WORKS);
     fs::write(folder.join("compose.yaml"), SHOP).expect("the folder is ours");
     shell("MUSTER up --wait");
+    let sql = |query: &str| shell(&format!("MUSTER exec -T db psql -U postgres -Atc '{query}'"));
+    sql("CREATE TABLE log AS SELECT generate_series(1, 100) AS n");
 
     publish("1.0.1", WORKS);
     wait_for("the good version runs", LONG_TIMEOUT, || version() == "1.0.1\n");
+    wait_for("the database runs", LONG_TIMEOUT, || {
+        cluster.shell("h1", &folder, "MUSTER exec -T db pg_isready").code == 0
+    });
+    sql("INSERT INTO log VALUES (101)");
     publish("1.1.0", CRASHES);
     wait_for("the alert", LONG_TIMEOUT, || !alerts().is_empty());
     publish("2.0.0", WORKS);
@@ -60,6 +77,7 @@ fn good_version_is_applied_bad_one_undone_and_major_one_reported() {
     wait_for("the major version is listed", LONG_TIMEOUT, || listed()["major"] == "2.0.0");
 
     assert_eq!(version(), "1.0.1\n");
+    assert_eq!(sql("SELECT count(*) FROM log"), "101");
     let status = listed()["status"].to_string();
     assert!(status.contains("`1.1.0` was rolled back"), "{status}");
     let history = json("history");
@@ -67,7 +85,12 @@ fn good_version_is_applied_bad_one_undone_and_major_one_reported() {
         history.as_array().into_iter().flatten().map(|it| &it["command"]).collect();
     assert_eq!(
         commands,
-        ["auto-update web 1.0.1 -> 1.1.0", "auto-update web 1.0.0 -> 1.0.1", "up"]
+        [
+            "rollback to 2 with data (automatic)",
+            "auto-update web 1.0.1 -> 1.1.0",
+            "auto-update web 1.0.0 -> 1.0.1",
+            "up"
+        ]
     );
     let alerts = alerts();
     assert_eq!(alerts.matches(r#""status":"#).count(), 1, "{alerts}");

@@ -421,8 +421,8 @@ fn copy_that_two_apps_shared_takes_over_for_the_one_that_is_left() {
         sh(cluster, "h2", "MUSTER exec -p notes -T cache cat /d/x /data/x /own/x").code == 0
     });
     run("h2", "ls gallery/data.old-*/x");
-    let plan = run("h2", "MUSTER node rm --dry-run h1");
-    assert!(!plan.contains("its data stays"), "{plan:?}");
+    let plan = run("h2", "MUSTER node rm --force --dry-run h1");
+    assert!(!plan.contains("notes_own") && !plan.contains("gallery_own"), "{plan}");
 }
 
 #[test]

@@ -35,6 +35,12 @@ struct Restore {
     writes: Writes,
 }
 
+impl Backups {
+    pub(super) fn is_restoring(&self) -> bool {
+        self.restore.is_some()
+    }
+}
+
 impl Model {
     /// Runs `backup run`. If it succeeds without a fault, a snapshot has to have the last write.
     pub(super) fn back_up(&mut self, at: usize) -> Option<()> {

@@ -16,9 +16,9 @@ use muster::logic::volumes::uses::{VolumeUsers, current_on, local_uses, other_us
 use muster::logic::volumes::witness::RENEWAL_INTERVAL;
 use muster::logic::volumes::{folders, last_run, moves};
 use muster::model::{
-    AppName, Availability, DataCopy, Held, Hold, HostWanted, Intent, Job, Life, Liveness,
-    PROTECT_COMMAND, RestartPolicy, Revision, RunAction, RunRequest, SealedRevision, StandbyRules,
-    Variant,
+    AUTOMATIC_SUFFIX, AppName, Availability, DataCopy, Held, Hold, HostWanted, Intent, Job, Life,
+    Liveness, PROTECT_COMMAND, RestartPolicy, Revision, RunAction, RunRequest, SealedRevision,
+    StandbyRules, Variant,
 };
 
 use super::contents::request;
@@ -144,8 +144,9 @@ impl Model {
         let is_warning =
             |note: &Note| matches!(note, Note::MayBeElsewhere { .. } | Note::OtherCopy { .. });
         let is_refused = !admitted.conflicts.is_empty() || !admitted.located.unplaced.is_empty();
-        let is_aborted =
-            command != PROTECT_COMMAND && admitted.located.notes.iter().any(is_warning);
+        let is_aborted = command != PROTECT_COMMAND
+            && !command.ends_with(AUTOMATIC_SUFFIX)
+            && admitted.located.notes.iter().any(is_warning);
         if is_refused || is_aborted {
             return None;
         }

@@ -94,13 +94,17 @@ impl World {
         self.hosts[other].core.is_some() && is_awake && (host == other || self.reaches(host, other))
     }
 
-    /// Returns true if a running container mounts a volume or folder.
-    pub(crate) fn is_mounted(&self, host: usize, name: &str) -> bool {
+    /// Returns the running containers that mount a volume or folder.
+    pub(crate) fn users(&self, host: usize, name: &str) -> Vec<&CreateContainer> {
         let engine = &self.hosts[host].engine;
-        engine.truth(self.now).into_iter().any(|container| {
-            let request = engine.made(&container.id).expect("it was listed");
-            container.state == ContainerState::Running && data_of(request).any(|own| own == name)
-        })
+        let running =
+            engine.truth(self.now).into_iter().filter(|one| one.state == ContainerState::Running);
+        let requests = running.map(|container| engine.made(&container.id).expect("it was listed"));
+        requests.filter(|request| data_of(request).any(|own| own == name)).collect()
+    }
+
+    pub(crate) fn is_mounted(&self, host: usize, name: &str) -> bool {
+        !self.users(host, name).is_empty()
     }
 
     pub(crate) fn delete_volume(&mut self, host: usize, name: &str) -> Result<Writes, EngineError> {

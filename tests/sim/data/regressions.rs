@@ -3,10 +3,10 @@
 use super::Action::{
     BackUp, Down, DownWithVolumes, Drain, FillDisk, HangAgent, Heal, Isolate, Move, PowerOff,
     PowerOffOwner, Promote, Prune, Remove, RemoveHost, Restart, Restore, Rollback, RunJob, Scale,
-    Start, Stop, Up,
+    Start, Stop, Unplug, Up, Update,
 };
 use super::App::{Blog, Shop};
-use super::{RENAMED, Step};
+use super::{Hosts, RENAMED, Step};
 
 pub(super) const ALL: &[(&str, u64, &[Step])] = &[
     (
@@ -367,5 +367,40 @@ pub(super) const ALL: &[(&str, u64, &[Step])] = &[
             (1, Heal, 0),
             (2, Move(0, true), 8_000),
         ],
+    ),
+];
+
+/// The same for apps that share a folder.
+pub(super) const WITH_FOLDER: &[(&str, Hosts, u64, &[Step])] = &[
+    (
+        "up after a promotion that a full disk has not stored",
+        Hosts::Three,
+        22,
+        &[
+            (1, Isolate(2), 20_000),
+            (2, FillDisk(1), 20_000),
+            (0, PowerOffOwner, 8_000),
+            (1, Promote, 0),
+            (0, Up(Shop, 2), 8_000),
+        ],
+    ),
+    (
+        "restore on a host that is fenced",
+        Hosts::Witness,
+        17,
+        &[
+            (1, Unplug(0), 8_000),
+            (0, Restart(Blog), 20_000),
+            (1, PowerOffOwner, 1_500),
+            (0, BackUp, 1_500),
+            (1, Restore, 1_500),
+            (1, Scale(Shop, 2), 8_000),
+        ],
+    ),
+    (
+        "job during an update that fails",
+        Hosts::Three,
+        20,
+        &[(0, Down(Blog), 20_000), (1, Update(Shop, true), 0), (2, RunJob, 1_500)],
     ),
 ];

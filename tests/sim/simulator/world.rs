@@ -15,11 +15,13 @@ use muster::logic::core::{Core, Effect, Event, Now, Start};
 use muster::logic::host::operation::OperationId;
 use muster::logic::membership::Timing;
 use muster::logic::state::quarantine::{self, Suspect};
+use muster::logic::volumes::snapshots;
 use muster::logic::{Delta, Message, Rng};
 use muster::model::{
     AppName, Availability, Capacity, Container, ContainerState, Generation, Health, HostFacts,
     HostId, Inventory, Liveness, Moment, NameTable, NetworkIntent, Plan, Record, RecordKey,
-    ReplicaId, Revision, RevisionId, RolloutOrder, SealedRevision, StoreWrite, WallSeconds,
+    ReplicaId, Revision, RevisionId, RolloutOrder, SealedRevision, SnapshotRequest, StoreWrite,
+    WallSeconds,
 };
 
 use super::apps::{images, registry, shop_name};
@@ -135,6 +137,8 @@ pub(crate) struct World {
     pub(crate) serving_min: Option<usize>,
     /// The rollout decision for the next submit.
     decision: Option<RolloutDecision>,
+    /// The snapshot for the next submit.
+    pub(crate) snapshot: Option<SnapshotRequest>,
     /// Replaces the event handler of every core. If unset, a panic ends the run.
     pub(crate) bug: Option<quarantine::Handle>,
     /// Packets and bytes sent, by message kind. `None` unless they are counted.
@@ -195,6 +199,7 @@ impl World {
             diverged: false,
             serving_min: None,
             decision: None,
+            snapshot: None,
             sent: None,
             bug: None,
             cpu_time: None,
@@ -651,8 +656,14 @@ impl World {
         let Some(core) = self.hosts[coordinator].core.as_ref().filter(|_| is_available) else {
             return SubmitOutcome::Unreachable;
         };
+        let order = self.snapshot.map(|request| {
+            snapshots::order(&core.view(), &revision.app, request, self.wall(coordinator))
+        });
+        let Ok(order) = order.transpose() else { return SubmitOutcome::Conflict };
+        let order = order.flatten();
         let options = SubmitOptions {
             expected: seen,
+            snapshot: order.as_ref(),
             retry: command == "up",
             order: self.decision.as_ref(),
             ..SubmitOptions::new(

@@ -13,7 +13,10 @@ use crate::volumes::locate::PathOrigin;
 use muster_api::{ApiError, ErrorKind, Principal, SubmitRequest};
 use muster_logic::alerts;
 use muster_logic::core::Core;
-use muster_model::{AppName, Channel, PullPolicy, SealedRevision, StoredKind, registry_of_image};
+use muster_logic::volumes::snapshots::sources::Sources;
+use muster_model::{
+    AppName, Channel, PullPolicy, SealedRevision, SnapshotRequest, StoredKind, registry_of_image,
+};
 use muster_monitoring::alerts::send;
 use muster_updates::rollout::{AppDecisions, Update};
 use muster_updates::store::{self, Reported};
@@ -102,9 +105,22 @@ impl Updater<'_> {
         }
         // One app at a time. The next round sees its rollout.
         match apps.into_iter().find(|(_, decisions)| decisions.due().next().is_some()) {
+            Some((_, decisions)) if self.is_watched(decisions.app.clone()).await? => {
+                self.decided = None;
+                Ok(())
+            }
             Some((_, decisions)) => self.update(decisions).await,
             None => self.report().await,
         }
+    }
+
+    /// Returns true while new replicas are monitored. The command that has started them still waits for that.
+    async fn is_watched(&self, app: AppName) -> Result<bool, ApiError> {
+        let now = self.cluster.core.now().wall;
+        let look = move |core: &Core| {
+            muster_views::app(core, &app, now).is_ok_and(|it| it.watched_ms.is_some())
+        };
+        self.cluster.core.query(look).await
     }
 
     async fn save_journal(&self, decisions: &AppDecisions) -> Result<(), ApiError> {
@@ -182,10 +198,21 @@ impl Updater<'_> {
         self.cluster.core.on_snapshot(decide).await
     }
 
-    /// Submits an update at the app's coordinator. All automatic updates go through here.
+    /// Submits an update at the app's coordinator, with a snapshot if it has data. All automatic updates go through here.
     async fn submit(&self, Update { from, revision, command }: Update) -> Result<(), ApiError> {
         let (agent, cluster) = (self.agent, self.cluster);
         tracing::info!(app = %revision.app, command, "submitting an automatic update");
+        let app = revision.app.clone();
+        let is_stateless = move |core: &Core| {
+            let mut current = core.state().winner(&app).zip(core.state().plan(&app)).into_iter();
+            current.any(|(winner, plan)| {
+                Sources::of(&core.view(), winner, plan).is_ok_and(|sources| sources.data.is_empty())
+            })
+        };
+        let has_data = !cluster.core.on_snapshot(is_stateless).await?;
+        if has_data {
+            agent.begin_snapshot(cluster, &revision.app, false).await?;
+        }
         let found =
             agent.find_data(cluster, &SealedRevision::new(revision), PathOrigin::Remote).await?;
         if let Some(refusal) = found.refusals().next() {
@@ -193,6 +220,7 @@ impl Updater<'_> {
         }
         let request = SubmitRequest {
             located: true,
+            snapshot: has_data.then_some(SnapshotRequest::Take),
             ..SubmitRequest::new(found.0.revision, Some(from), command)
         };
         agent.submit_to_coordinator(cluster, &Principal::Local, &request).await?;

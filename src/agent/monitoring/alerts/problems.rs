@@ -17,11 +17,13 @@ const MESSAGE_MAX: usize = 300;
 
 /// Returns all problems except certificate problems.
 pub(super) fn cluster_alerts(core: &Core, wall: WallSeconds) -> Vec<Alert> {
-    let nodes = views::nodes(core);
+    let (view, nodes) = (core.view(), views::nodes(core));
     let mut all: Vec<Alert> = nodes.iter().flat_map(host_alerts).collect();
     for (app, services) in views::all_services(core) {
         all.extend(services.iter().filter_map(|service| rollout_alert(&app, service)));
         all.extend(core.state().plan(&app).into_iter().flat_map(job_alerts));
+        let undone = views::snapshots::automatic_rollback(&view, &app);
+        all.extend(undone.map(|message| alert(AlertKind::UpdateFailed, app.as_str(), &message)));
         if services.iter().any(is_degraded)
             && let Ok(detail) = views::app(core, &app, wall)
         {

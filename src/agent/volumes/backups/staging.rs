@@ -64,16 +64,17 @@ impl Cluster {
             folders.push((from, to.folder.clone()));
             copies.push(to);
         }
-        check_disk_space(folders.clone()).await?;
+        if let Some(shortage) = space_shortage(folders.clone(), false).await? {
+            return Err(format!(
+                "{shortage}; free some space, or set `x-backup: {{stop: false}}` to back it up while \
+                 it is in use"
+            ));
+        }
         let names: Vec<String> =
             sources.iter().map(|source| format!("`{}`", source.name)).collect();
         let names = names.join(", ");
         self.report_backup_progress(Some(format!("copying {names}"))).await;
-        for _ in 0..PASSES_MAX {
-            if copy_all(&folders, Pass::Early).await? < FINAL_PASS_THRESHOLD {
-                break;
-            }
-        }
+        copy_while_in_use(&folders).await?;
         agent.await_barrier(self, members, Step::Ready).await?;
         self.report_backup_progress(Some(format!("copying the final changes in {names}"))).await;
         let frozen = sources.iter().map(|source| (source.name.clone(), Freeze::Writers));
@@ -100,30 +101,42 @@ impl Cluster {
     }
 }
 
-/// Checks that the copies fit on their disks.
-async fn check_disk_space(folders: Vec<(PathBuf, PathBuf)>) -> Result<(), String> {
+/// Describes a disk that has no room for its copies. With `has_reserve`, they must not leave it almost full either.
+pub(crate) async fn space_shortage(
+    folders: Vec<(PathBuf, PathBuf)>,
+    has_reserve: bool,
+) -> Result<Option<String>, String> {
     let measure = move || {
         let mut disks = BTreeMap::new();
         for (from, to) in &folders {
             let Some(space) = space_of(to) else { continue };
-            disks.entry(to.metadata()?.dev()).or_insert((0, space.free)).0 +=
-                disk_usage(from).bytes;
+            let reserve = if has_reserve { space.low_watermark() } else { 0 };
+            let (needed, _) = disks.entry(to.metadata()?.dev()).or_insert((reserve, space.free));
+            if !muster_sync::can_clone(from, to) {
+                *needed += disk_usage(from).bytes.saturating_sub(disk_usage(to).bytes);
+            }
         }
         Ok(disks.into_values().find(|(needed, free)| free < needed))
     };
-    match blocking(measure).await.map_err(|error| error.to_string())? {
-        Some((needed, free)) => Err(format!(
-            "a copy needs {} MB, but only {} MB are free; free some space, or set `x-backup: \
-             {{stop: false}}` to back it up while it is in use",
-            needed / 1_000_000,
-            free / 1_000_000
-        )),
-        None => Ok(()),
+    let short = blocking(measure).await.map_err(|error| error.to_string())?;
+    Ok(short.map(|(needed, free)| {
+        let (needed, free) = (needed / 1_000_000, free / 1_000_000);
+        format!("a copy needs {needed} MB, but only {free} MB are free")
+    }))
+}
+
+/// Updates all copies until little is left to copy.
+pub(crate) async fn copy_while_in_use(folders: &[(PathBuf, PathBuf)]) -> Result<(), String> {
+    for _ in 0..PASSES_MAX {
+        if copy_all(folders, Pass::Early).await? < FINAL_PASS_THRESHOLD {
+            break;
+        }
     }
+    Ok(())
 }
 
 /// Updates all copies. Returns the number of copied bytes.
-async fn copy_all(folders: &[(PathBuf, PathBuf)], pass: Pass) -> Result<u64, String> {
+pub(crate) async fn copy_all(folders: &[(PathBuf, PathBuf)], pass: Pass) -> Result<u64, String> {
     let mut copied = 0;
     for (from, to) in folders {
         copied += copy(from.clone(), to.clone(), pass).await.map_err(|error| error.to_string())?;

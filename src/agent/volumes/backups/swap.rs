@@ -84,16 +84,12 @@ impl Agent {
     /// # Errors
     ///
     /// If nothing was replaced.
-    pub(super) async fn swap(
+    pub(crate) async fn swap(
         &self,
         cluster: &Cluster,
         restored: &[(&String, TempVolume)],
     ) -> Result<(), String> {
-        if self.current_swap().await?.is_some() {
-            return Err(
-                "the data replaced by the last restore has not been set aside yet".to_owned()
-            );
-        }
+        self.check_last_swap().await?;
         let mut swap = Swap { at: cluster.core.now().wall, volumes: Vec::new() };
         for (volume, TempVolume { name, folder }) in restored {
             let restored =
@@ -125,7 +121,7 @@ impl Agent {
     }
 
     /// Completes a restore that was interrupted, and cleans up. Must succeed before anything else is frozen.
-    pub(super) async fn recover(&self, cluster: &Cluster) -> Result<(), String> {
+    pub(crate) async fn recover(&self, cluster: &Cluster) -> Result<(), String> {
         if let Some(swap) = self.current_swap().await? {
             let mut guards = Vec::new();
             for Entry { volume, .. } in &swap.volumes {
@@ -142,7 +138,7 @@ impl Agent {
 
     /// Sets aside what a restore has replaced, and removes temporary volumes. After a failure, the next backup or the
     /// next agent tries again.
-    pub(super) async fn clean_up(&self) {
+    pub(crate) async fn clean_up(&self) {
         let clean = async {
             let swap = self.current_swap().await?;
             let mut kept = BTreeSet::new();
@@ -166,6 +162,8 @@ impl Agent {
             let moved =
                 set_folder_aside(&self.storage, (volume, found.folder), Reason::Restored, swap.at);
             moved.await.map_err(|failure| failure.reason)?;
+            // It may have held a snapshot, and must not pass for that.
+            self.storage.remove_volume(temporary).await.map_err(|error| error.sentence())?;
         }
         self.end_swap().await
     }
@@ -204,6 +202,16 @@ impl Agent {
             self.end_swap().await?;
         }
         Ok(outcome)
+    }
+
+    /// Fails until the last swap has ended, and what it has replaced is set aside.
+    pub(crate) async fn check_last_swap(&self) -> Result<(), String> {
+        match self.current_swap().await? {
+            Some(_) => {
+                Err("the data replaced by the last restore has not been set aside yet".to_owned())
+            }
+            None => Ok(()),
+        }
     }
 
     async fn current_swap(&self) -> Result<Option<Swap>, String> {

@@ -1,4 +1,4 @@
-//! Pauses the services that write to volumes of this host while another host copies them. They keep their connections,
+//! Pauses the services that write to volumes of this host while these are copied. They keep their connections,
 //! and continue whatever happens to the other host, the connection or this agent.
 
 use std::collections::BTreeSet;
@@ -53,15 +53,7 @@ impl Cluster {
         to: &mut SendStream,
         from: &mut RecvStream,
     ) -> Result<Instant, String> {
-        let names = self.writers(volumes).await?;
-        let containers = self.engine.containers().await.map_err(|error| error.sentence())?;
-        if let Some(name) = self.pauses.postponed_by(&names, &containers) {
-            return Err(format!("container `{name}` has not passed its first health check yet"));
-        }
-        self.pauses.set(names.clone()).await?;
-        let start = Instant::now();
-        let pause = names.iter().map(|name| self.engine.pause(name, true));
-        try_join_all(pause).await.map_err(|error| error.sentence())?;
+        let start = self.pause_writers(volumes).await?;
         let note = PauseStatus::Since(self.core.now().wall);
         write_line(to, &note).await.map_err(|error| error.to_string())?;
         let stop = self.supervisor.stop_token();
@@ -78,14 +70,55 @@ impl Cluster {
             }
             () = stop.cancelled() => return Err("the agent is stopping".to_owned()),
         }
-        // A container may have started after the writers were listed.
+        self.check_paused(volumes).await.map(|()| start)
+    }
+
+    /// Pauses the services that write to volumes while this host copies them. Not cancel-safe.
+    pub(crate) async fn while_paused<T>(
+        &self,
+        volumes: BTreeSet<String>,
+        copy: impl Future<Output = Result<T, String>>,
+    ) -> Result<T, String> {
+        let _guard = self.pauses.lock.write().await;
+        self.core.event(Event::Paused(volumes.clone())).await;
+        let paused = async {
+            self.pause_writers(&volumes).await?;
+            let copied = tokio::time::timeout(PAUSE_TIMEOUT, copy).await.map_err(|_| {
+                format!("the last changes took longer than {} s", PAUSE_TIMEOUT.as_secs())
+            })??;
+            self.check_paused(&volumes).await.map(|()| copied)
+        };
+        let result = paused.await;
+        self.resume().await;
+        result
+    }
+
+    /// Returns when the pause began.
+    async fn pause_writers(&self, volumes: &BTreeSet<String>) -> Result<Instant, String> {
+        let names = self.writers(volumes).await?;
+        let containers = self.engine.containers().await.map_err(|error| error.sentence())?;
+        if let Some(name) = self.pauses.postponed_by(&names, &containers) {
+            return Err(format!("container `{name}` has not passed its first health check yet"));
+        }
+        self.pauses.set(names.clone()).await?;
+        let start = Instant::now();
+        let pause = names.iter().map(|name| self.engine.pause(name, true));
+        try_join_all(pause).await.map(|_| start).map_err(|error| error.sentence())
+    }
+
+    /// A container may have started after the writers were listed.
+    async fn check_paused(&self, volumes: &BTreeSet<String>) -> Result<(), String> {
         match self.writers(volumes).await?.first() {
             Some(name) => Err(format!("container `{name}` was started in the meantime")),
-            None => Ok(start),
+            None => Ok(()),
         }
     }
 
-    async fn writers(&self, volumes: &BTreeSet<String>) -> Result<BTreeSet<String>, String> {
+    /// Returns the running containers that can write to these volumes.
+    pub(crate) async fn writers(
+        &self,
+        volumes: &BTreeSet<String>,
+    ) -> Result<BTreeSet<String>, String> {
         let all = volumes.iter().map(|volume| self.engine.volume_writers(volume));
         let all = try_join_all(all).await.map_err(|error: EngineError| error.sentence())?;
         Ok(all.into_iter().flatten().collect())

@@ -31,6 +31,8 @@ struct Schedule {
     /// Duration of an update: the longest of the recent ones.
     usual: Duration,
     baseline: Option<Baseline>,
+    /// What the last update tried to copy. Data that joins or leaves does not wait for the next one.
+    volumes: BTreeSet<String>,
 }
 
 /// Runs until the agent stops.
@@ -103,7 +105,8 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
             let schedule = schedules.entry(order.name.clone()).or_default();
             // The interval may have become shorter.
             let is_due = |due: Instant| due <= Instant::now() || due > Instant::now() + order.every;
-            if !schedule.is_running && schedule.due.is_none_or(is_due) {
+            let has_changed = schedule.volumes != order.volumes;
+            if !schedule.is_running && (has_changed || schedule.due.is_none_or(is_due)) {
                 let last = std::mem::replace(
                     schedule,
                     Schedule { is_running: true, ..Schedule::default() },
@@ -154,7 +157,10 @@ async fn round(cluster: Arc<Cluster>, order: Order, last: Schedule) -> (String, 
             (start + order.every.min(BACKOFF_MAX), baseline)
         }
     };
-    (order.name, Schedule { is_running: false, due: Some(due), usual, baseline })
+    (
+        order.name,
+        Schedule { is_running: false, due: Some(due), usual, baseline, volumes: order.volumes },
+    )
 }
 
 /// Returns the age of a copy at which an update has to start, so that it ends before that age reaches `every`. Keeps a

@@ -7,12 +7,14 @@ use axum::response::Response;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::RolloutDecision;
 use crate::client::{CLUSTER_TIMEOUT, Client, ClientError, escape};
 use crate::handler::RequestContext;
 use crate::handler::bodies::{json, parse, read_with_revision};
 use crate::redact::{alias, are_hidden_from, without_guesses};
-use muster_model::{AppName, HostId, ProjectRole, Revision, RevisionId, SealedRevision};
+use crate::{ApiError, RolloutDecision};
+use muster_model::{
+    AppName, HostId, ProjectRole, Revision, RevisionId, SealedRevision, SnapshotRequest,
+};
 
 endpoints! {
     impl Backend {
@@ -56,6 +58,10 @@ pub struct SubmitRequest {
     /// Folder of the project on the receiving host. Files mounted from there are sent with the project.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub folder: Option<String>,
+    /// Take or restore a snapshot of the app's data before its containers start. Not for members. Agents that have no
+    /// `POST /v1/apps/{app}/snapshot` ignore it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub snapshot: Option<SnapshotRequest>,
 }
 
 impl SubmitRequest {
@@ -76,6 +82,7 @@ impl SubmitRequest {
             asked: None,
             located: false,
             folder: None,
+            snapshot: None,
         }
     }
 
@@ -207,18 +214,20 @@ async fn plan(
 
 async fn submit(cx: RequestContext, body: Body) -> Response {
     let submit = async {
-        let revision_of = |bytes: &[u8]| Ok(parse::<Unsealed>(bytes)?.revision);
-        let request: SubmitRequest = read_with_revision(body, revision_of).await?;
+        let request: SubmitRequest = read_with_revision(body, revision_in).await?;
         cx.permissions.require_submit(&request.revision)?;
         cx.backend.submit(&cx.principal, request).await
     };
     json(submit.await)
 }
 
-/// The part of a [`SubmitRequest`] that has limits.
-#[derive(Deserialize)]
-struct Unsealed {
-    revision: Revision,
+/// Returns the field `revision` of a request, which is the part that has limits.
+pub(crate) fn revision_in(bytes: &[u8]) -> Result<Revision, ApiError> {
+    #[derive(Deserialize)]
+    struct Unsealed {
+        revision: Revision,
+    }
+    Ok(parse::<Unsealed>(bytes)?.revision)
 }
 
 /// Returns the plan of [`without_guesses`] for its viewer.

@@ -11,7 +11,7 @@ use crate::client::LOCAL_TIMEOUT;
 use crate::handler::RequestContext;
 use crate::handler::bodies::json;
 use crate::redact::{REDACTED, alias, are_hidden_from, credentials};
-use crate::{ApiError, Backend, ErrorKind, Permissions};
+use crate::{ApiError, Backend, ErrorKind, Permissions, RevisionSnapshot};
 use muster_model::{AppName, Intent, RevisionId, RolloutOrder, SealedRevision, ServiceName, Stage};
 
 /// Minimum number of digits by which users can name a revision.
@@ -91,6 +91,9 @@ pub struct RevisionView {
     /// Which parts were rolled back and why; `None` if nothing was.
     #[serde(default)]
     pub undone: Option<String>,
+    /// The newest snapshot of the data on which it ran.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub snapshot: Option<RevisionSnapshot>,
     /// Changes compared with the previous revision, by service and key.
     pub changes: Vec<Difference>,
 }

@@ -6,7 +6,9 @@ use crate::testing::{Cluster, bind, host, host_number, mounting, revision, stand
 use crate::volumes::admission::{Admitted, admit};
 use crate::volumes::removal::Removal;
 use crate::volumes::standby::{groups, written_groups};
-use muster_model::{AnonymousVolume, DataChoice, DataCopy, HostStandbys, Mount, StandbyRules};
+use muster_model::{
+    AnonymousVolume, DataChoice, DataCopy, HostStandbys, Intent, Mount, StandbyRules,
+};
 
 const PROJECT: &str = "/srv/shop";
 const DATA: &str = "/srv/shop/data";

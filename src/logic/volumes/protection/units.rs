@@ -87,6 +87,9 @@ pub(super) fn of<'a>(
     revision: &'a SealedRevision,
     found: Option<&BTreeMap<HostId, DataCopies>>,
 ) -> Vec<Unit<'a>> {
+    if revision.is_rehearsal() {
+        return Vec::new();
+    }
     let before = last_run(view, &revision.app);
     let is_shared = |path: &String| {
         let mut reported = found.into_iter().flatten().filter_map(|(_, copies)| copies.get(path));

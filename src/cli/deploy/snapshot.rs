@@ -1,0 +1,116 @@
+//! The parts of `up --snapshot` and `rollback --with-data` that come before the submit.
+
+use std::collections::BTreeMap;
+
+use crate::Context;
+use crate::errors::{CliError, if_found};
+use crate::ui::progress_line::ProgressLine;
+use crate::ui::{show, terminal};
+use muster_api::client::Client;
+use muster_api::{PrepareSnapshot, RevisionSnapshot, SubmitRequest};
+use muster_model::{AppName, Intent, RevisionId, SnapshotRequest};
+
+/// Lists what a snapshot of an app would contain. Returns false if there is nothing to take one of.
+pub(crate) async fn show_plan(
+    app: &AppName,
+    client: &Client,
+    context: &Context,
+) -> Result<bool, CliError> {
+    let current = if_found(client.revision(app).await)?;
+    if current.is_none_or(|current| current.intent == Intent::RemoveWithVolumes) {
+        context
+            .printer
+            .say(&format!("app `{app}` is new, so there is nothing to take a snapshot of"));
+        return Ok(false);
+    }
+    let plan = client.prepare_snapshot(app, &PrepareSnapshot { dry_run: true }).await?;
+    for (name, reason) in &plan.left_out {
+        context.printer.warn(&format!("the snapshot leaves out `{name}`: {reason}"));
+    }
+    match plan.data.is_empty() {
+        true => context.printer.say(&format!("app `{app}` has no data to take a snapshot of")),
+        false => context
+            .printer
+            .say(&format!("all services stop for a snapshot of {}", list(&plan.data))),
+    }
+    Ok(!plan.data.is_empty())
+}
+
+/// Has the hosts copy most of the data, and makes the request take the snapshot.
+pub(crate) async fn prepare(
+    request: &mut SubmitRequest,
+    client: &Client,
+    context: &Context,
+) -> Result<(), CliError> {
+    let app = &request.revision.app;
+    if !show_plan(app, client, context).await? {
+        return Ok(());
+    }
+    let line = ProgressLine::new(&context.printer, "snapshot");
+    line.set_message("copying the data while the app runs");
+    let result = client.prepare_snapshot(app, &PrepareSnapshot::default()).await;
+    let result = result.map(drop).map_err(CliError::from);
+    line.finish(&result);
+    request.snapshot = Some(SnapshotRequest::Take);
+    result
+}
+
+/// Returns the sequence number and the snapshot of a revision, or of the newest one that has a snapshot.
+pub(crate) async fn find(
+    app: &AppName,
+    revision: Option<&RevisionId>,
+    client: &Client,
+) -> Result<(u64, RevisionSnapshot), CliError> {
+    let history = client.history(app).await?;
+    let all =
+        history.into_iter().filter_map(|one| Some((one.revision, one.sequence, one.snapshot?)));
+    let all: Vec<_> = all.collect();
+    let matching = all.iter().filter(|(id, ..)| revision.is_none_or(|wanted| wanted == id));
+    let Some((_, sequence, snapshot)) = matching.max_by_key(|(.., snapshot)| snapshot.at) else {
+        let usable = all.iter().filter(|(.., snapshot)| snapshot.problem.is_none());
+        let numbers = show::list(usable.map(|(_, sequence, _)| sequence));
+        return Err(match numbers.is_empty() {
+            true => CliError::user(format!("app `{app}` has no snapshot")).hint(
+                "roll back without `--with-data`; `muster up --snapshot` takes one before an update",
+            ),
+            false => CliError::user("that revision has no snapshot")
+                .hint(format!("choose a revision that has one: {numbers}")),
+        });
+    };
+    match &snapshot.problem {
+        Some(problem) => {
+            Err(CliError::user(&problem.message).hint(problem.hint.clone().unwrap_or_default()))
+        }
+        None => Ok((*sequence, snapshot.clone())),
+    }
+}
+
+/// Says what a restore replaces.
+pub(crate) fn show_restore(snapshot: &RevisionSnapshot, context: &Context) {
+    let (time, data) = (show::time(snapshot.at), list(&snapshot.data));
+    context
+        .printer
+        .say(&format!("all services stop, and the snapshot from {time} replaces {data}"));
+    context.printer.say("everything written since then is set aside for 7 days");
+    if snapshot.is_shared {
+        context
+            .printer
+            .warn("other apps use some of this data: they stop too, and lose their writes");
+    }
+}
+
+/// Asks before a restore, and returns the request for it.
+pub(crate) async fn confirm_restore(
+    snapshot: &RevisionSnapshot,
+    yes: bool,
+    context: &Context,
+) -> Result<SnapshotRequest, CliError> {
+    show_restore(snapshot, context);
+    terminal::confirm(yes, &context.printer).await.map(|()| SnapshotRequest::Restore(snapshot.at))
+}
+
+/// Formats names by host, like `` `shop_data` on h1 ``.
+fn list(data: &BTreeMap<String, Vec<String>>) -> String {
+    let hosts = data.iter().map(|(host, names)| format!("{} on {host}", show::quoted_list(names)));
+    hosts.collect::<Vec<_>>().join("; ")
+}

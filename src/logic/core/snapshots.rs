@@ -1,0 +1,69 @@
+//! Keeps the containers of an app stopped while its snapshot is taken or restored, and reports when they have stopped.
+
+use std::collections::BTreeMap;
+
+use crate::host::{Desired, HostMachine};
+use crate::view::ClusterView;
+use crate::volumes::snapshots::result_of;
+use muster_model::{AppName, ContainerState, SnapshotReport, SnapshotStage};
+
+/// Stops replicas and runs, and gives the reason.
+pub(super) fn hold_for_snapshots(desired: &mut [Desired<'_>], view: &ClusterView<'_>) {
+    for item in desired {
+        let plan = view.plans.get(&item.assignment.replica.app);
+        let reason = match plan.and_then(|plan| plan.snapshot.as_ref()).map(|one| one.stage) {
+            Some(SnapshotStage::Stopping | SnapshotStage::Copying) => "stopped for a snapshot",
+            Some(SnapshotStage::Failing) => "the update has failed; waiting for the rollback",
+            Some(SnapshotStage::StoppingToRestore | SnapshotStage::Restoring) => {
+                "stopped while its snapshot is restored"
+            }
+            // A restore would undo what a job writes.
+            Some(SnapshotStage::Trial)
+                if plan.is_some_and(|plan| {
+                    plan.blocks_traffic() && plan.run(&item.assignment.replica).is_some()
+                }) =>
+            {
+                "waiting until the new version is ready"
+            }
+            Some(SnapshotStage::Trial | SnapshotStage::Done) | None => continue,
+        };
+        item.keep_stopped(None);
+        item.kept_out = item.kept_out.or(Some(reason));
+    }
+}
+
+/// Returns the reports of this host, with the apps whose containers have now stopped.
+pub(super) fn reports(
+    view: &ClusterView<'_>,
+    machine: &HostMachine,
+) -> BTreeMap<AppName, SnapshotReport> {
+    let own = view.state.standbys_of(view.me);
+    let mut reports = own.map(|own| own.snapshots.clone()).unwrap_or_default();
+    reports.retain(|app, _| view.plans.get(app).is_some_and(|plan| !plan.closed));
+    for (app, plan) in &view.plans {
+        let progress = plan.snapshot.as_ref().filter(|progress| {
+            matches!(progress.stage, SnapshotStage::Stopping | SnapshotStage::StoppingToRestore)
+                && result_of(view, view.me, app, progress).is_none()
+        });
+        let Some(progress) = progress else { continue };
+        let seen = machine.seen();
+        let mut own =
+            seen.containers.iter().chain(&seen.steps).filter(|one| one.replica.app == **app);
+        let has_stopped = own.all(|container| {
+            matches!(
+                container.state,
+                ContainerState::Created | ContainerState::Exited { .. } | ContainerState::Dead
+            )
+        });
+        let takes_part = progress.snapshot.data.contains_key(view.me)
+            || plan.assignments.iter().any(|assignment| assignment.host == *view.me);
+        if takes_part
+            && has_stopped
+            && machine.all_starting().all(|(replica, _)| replica.app != **app)
+        {
+            let (order, stage) = (progress.order.clone(), progress.stage);
+            reports.insert((*app).clone(), SnapshotReport { order, stage, result: Some(Ok(())) });
+        }
+    }
+    reports
+}

@@ -1,0 +1,30 @@
+//! Finds the networks that several apps share.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::view::ClusterView;
+use muster_model::{AppName, NetworkName};
+
+/// A network of an app.
+pub(crate) type AppNetwork<'v> = (&'v AppName, &'v NetworkName);
+
+/// Returns the networks that several apps may join, by name. They are declared as external by at least one of them.
+pub(crate) fn common_networks<'v>(
+    view: &ClusterView<'v>,
+) -> BTreeMap<&'v str, BTreeSet<AppNetwork<'v>>> {
+    let revisions = view.plans.iter().filter_map(|(app, plan)| {
+        view.state.revision(app, &plan.revision).map(|revision| (*app, revision))
+    });
+    let all: Vec<_> = revisions
+        .flat_map(|(app, revision)| revision.networks.iter().map(move |one| (app, one)))
+        .collect();
+    let requested = all.iter().filter_map(|(_, (_, spec))| spec.shared.as_deref());
+    let mut common: BTreeMap<&str, BTreeSet<AppNetwork<'_>>> =
+        requested.map(|name| (name, BTreeSet::new())).collect();
+    for (app, (network, spec)) in all {
+        if let Some(places) = common.get_mut(spec.common_name()) {
+            places.insert((app, network));
+        }
+    }
+    common
+}
