@@ -10,3 +10,8 @@ pub(crate) fn not_found(message: impl Into<String>, hint: impl Into<String>) -> 
 pub(crate) fn refusal(message: String, hint: impl Into<String>) -> Refusal {
     Refusal { message, hint: Some(hint.into()), image: None }
 }
+
+/// Converts a refusal to the error of a request.
+pub(crate) fn refused(Refusal { message, hint, image: _ }: Refusal) -> ApiError {
+    ApiError::user(message).hint_if(hint)
+}

@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use data_encoding::BASE64;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -268,8 +267,7 @@ impl TrackedApp {
 
 /// Returns the content of a stored object. `None` if it is missing, or from a newer version.
 pub(crate) fn read_object<T: DeserializeOwned>(state: &State, name: &StoredName) -> Option<T> {
-    let json = BASE64.decode(state.stored_text(name)?.as_bytes()).ok()?;
-    let content = serde_json::from_slice(&json);
+    let content = serde_json::from_slice(&state.stored_bytes(name)?);
     content.inspect_err(|error| tracing::warn!(%error, "cannot read the {name}")).ok()
 }
 

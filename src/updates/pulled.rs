@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
 
-use crate::store::read;
 use muster_logic::state::State;
 use muster_model::{
     StoredChange, StoredInfo, StoredKind, StoredName, WallSeconds, normal_reference, stable_hash,
@@ -28,7 +27,7 @@ fn name(reference: &str) -> StoredName {
 /// Returns the digest that the cluster uses for a tag.
 pub fn digest(state: &State, reference: &str) -> Option<String> {
     let reference = normal_reference(reference);
-    let pulled: Option<PinnedDigest> = read(state, &name(&reference));
+    let pulled: Option<PinnedDigest> = state.stored_json(&name(&reference));
     pulled.filter(|pulled| pulled.reference == reference).map(|pulled| pulled.digest)
 }
 
@@ -45,7 +44,7 @@ pub fn changes(
         .stored()
         .filter(|(name, _)| name.kind == StoredKind::Image && !name.name.contains('.'));
     let old = known.filter(|(name, _)| {
-        let pulled: Option<PinnedDigest> = read(state, name);
+        let pulled: Option<PinnedDigest> = state.stored_json(name);
         pulled.is_none_or(|pulled| {
             pulled.reference != reference && !needed.contains(&pulled.reference)
         })

@@ -2,8 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use data_encoding::BASE64;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::services::ImageName;
@@ -95,29 +93,26 @@ pub fn journal_name(app: &AppName) -> StoredName {
     name(&format!("{JOURNAL_PREFIX}{:016x}", stable_hash(&[app.as_str()])))
 }
 
-/// Returns an object, unless it is missing or from a newer version.
-pub fn read<T: DeserializeOwned>(state: &State, name: &StoredName) -> Option<T> {
-    serde_json::from_slice(&BASE64.decode(state.stored_text(name)?.as_bytes()).ok()?).ok()
-}
-
 /// Returns the cluster's policy.
 pub fn policy(state: &State) -> ImagePolicy {
-    read(state, &policy_name()).unwrap_or_default()
+    state.stored_json(&policy_name()).unwrap_or_default()
 }
 
 /// Returns the last check of a repository.
 pub fn check(state: &State, repository: &str) -> Option<Check> {
-    read(state, &check_name(repository)).filter(|check: &Check| check.repository == repository)
+    state
+        .stored_json(&check_name(repository))
+        .filter(|check: &Check| check.repository == repository)
 }
 
 /// Returns the journal of an app.
 pub fn journal(state: &State, app: &AppName) -> Journal {
-    read(state, &journal_name(app)).unwrap_or_default()
+    state.stored_json(&journal_name(app)).unwrap_or_default()
 }
 
 /// Returns the last checks of all repositories.
 pub fn checks(state: &State) -> impl Iterator<Item = Check> {
-    with_prefix(state, CHECK_PREFIX).filter_map(|name| read(state, name))
+    with_prefix(state, CHECK_PREFIX).filter_map(|name| state.stored_json(name))
 }
 
 /// Returns the journals of apps whose history is deleted.

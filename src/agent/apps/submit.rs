@@ -281,10 +281,7 @@ impl Agent {
             let host = request.revision.origin.host.clone();
             let origin = PathOrigin::Host { host, folder: Some("/".to_owned()) };
             let found = self.find_data(cluster, &request.revision, origin).await?;
-            if let Some(refusal) = found.refusals().next() {
-                return Err(ApiError::user(refusal.message).hint_if(refusal.hint));
-            }
-            request.revision = found.0.revision;
+            request.revision = found.into_revision()?;
         }
         self.submit_local(cluster, by, request).await
     }

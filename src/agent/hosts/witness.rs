@@ -28,8 +28,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const PROBE_STEPS: u32 = 4;
 
 fn read(core: &Core) -> Option<Settings> {
-    let content = BASE64.decode(core.state().stored_text(&settings_name())?.as_bytes()).ok()?;
-    serde_json::from_slice(&content).ok()
+    core.state().stored_json(&settings_name())
 }
 
 /// Runs one round after the other until the agent stops.

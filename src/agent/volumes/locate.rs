@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 
 use crate::cluster::Cluster;
-use crate::errors::refusal;
+use crate::errors::{refusal, refused};
 use crate::handle::Agent;
 use crate::rpc::calls;
 use crate::rpc::client::{RPC_TIMEOUT, live_members};
@@ -74,6 +74,12 @@ impl LocatedData {
         let conflicts =
             self.0.conflicts.iter().map(|conflict| (conflict.to_string(), conflict.hint()));
         conflicts.chain(unplaced).chain(copies).map(|(message, hint)| refusal(message, hint))
+    }
+
+    /// Returns the revision with the locations of its data, or the first refusal.
+    pub(crate) fn into_revision(self) -> Result<SealedRevision, ApiError> {
+        let first = self.refusals().next();
+        first.map_or(Ok(self.0.revision), |refusal| Err(refused(refusal)))
     }
 
     /// Adds the reasons for the placement of services, and notes about their data, to a preview.

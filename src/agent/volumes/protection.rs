@@ -87,11 +87,11 @@ impl Agent {
         revision: &SealedRevision,
     ) -> Result<(), ApiError> {
         let found = self.find_data(cluster, revision, PathOrigin::Remote).await?;
-        if let Some(refusal) = found.refusals().next() {
-            return Err(ApiError::user(refusal.message));
-        }
-        let request =
-            SubmitRequest::new(found.0.revision, Some(revision.id().clone()), PROTECT_COMMAND);
+        let request = SubmitRequest::new(
+            found.into_revision()?,
+            Some(revision.id().clone()),
+            PROTECT_COMMAND,
+        );
         self.submit_local(cluster, &Principal::Local.by(), request).await.map(drop)
     }
 

@@ -16,12 +16,10 @@ use crate::handle::Agent;
 use crate::rpc::calls;
 use muster_api::{ApiError, Principal, SnapshotPlan, SubmitRequest};
 use muster_logic::core::{Core, StandbyEvent};
-use muster_logic::view::ClusterView;
-use muster_logic::volumes::protection::is_host_path;
+use muster_logic::volumes::snapshots::sources::new_data;
 use muster_logic::volumes::snapshots::{self, Rollback, Task};
 use muster_model::{
-    AppName, MountSource, Revision, SnapshotOrder, SnapshotReport, SnapshotRequest, SnapshotStage,
-    WallSeconds, is_path_name, is_within,
+    AppName, SnapshotOrder, SnapshotReport, SnapshotRequest, SnapshotStage, WallSeconds,
 };
 use muster_views::snapshots::{plan, refusal};
 
@@ -96,32 +94,6 @@ pub(crate) fn order(
     }
 }
 
-/// Returns a path or an existing volume that only the next revision can write to.
-fn new_data(view: &ClusterView<'_>, current: &Revision, next: &Revision) -> Option<String> {
-    let before = writable(current);
-    writable(next).into_iter().find(|name| match is_path_name(name) {
-        true => {
-            !is_host_path(name)
-                && !before.iter().any(|old| is_path_name(old) && is_within(name, old))
-        }
-        false => {
-            let is_external = next.volumes.values().any(|spec| spec.name == *name && spec.external);
-            !before.contains(name) && (is_external || view.volume_host(name).is_some())
-        }
-    })
-}
-
-fn writable(revision: &Revision) -> Vec<String> {
-    let mounts = revision.all_deployments().flat_map(|(_, deployment)| deployment.mounts());
-    let names = mounts.filter(|mount| !mount.read_only).filter_map(|mount| {
-        revision.mounted_path(&mount.source).or_else(|| {
-            let MountSource::Volume { name, .. } = &mount.source else { return None };
-            Some(revision.volumes.get(name)?.name.clone())
-        })
-    });
-    names.collect()
-}
-
 impl Agent {
     /// Has all hosts copy most of an app's data, so that a submit with a snapshot only stops it briefly.
     pub(crate) async fn begin_snapshot(
@@ -150,10 +122,7 @@ impl Agent {
 
     async fn roll_back(&self, cluster: &Cluster, request: SubmitRequest) -> Result<(), ApiError> {
         let found = self.find_data(cluster, &request.revision, PathOrigin::Remote).await?;
-        if let Some(refusal) = found.refusals().next() {
-            return Err(ApiError::user(refusal.message));
-        }
-        let request = SubmitRequest { revision: found.0.revision, ..request };
+        let request = SubmitRequest { revision: found.into_revision()?, ..request };
         self.submit_local(cluster, &Principal::Local.by(), request).await.map(drop)
     }
 

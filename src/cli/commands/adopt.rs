@@ -145,15 +145,16 @@ impl Takeover<'_> {
         let host = status.host.unwrap_or_else(|| HostId::new(""));
         pin_to_host(&host, &mut translation);
         let options = ApplyOptions { scale: survey.scale, ..ApplyOptions::default() };
+        let desired = |translation| DesiredApp {
+            translation,
+            folder,
+            selected: Vec::new(),
+            host: None,
+            monitored,
+            is_offline: false,
+        };
         if self.is_dry_run {
-            let mut wanted = DesiredApp {
-                translation,
-                folder,
-                selected: Vec::new(),
-                host: None,
-                monitored,
-                is_offline: false,
-            };
+            let mut wanted = desired(translation);
             let (mut preview, _) = wanted.preview(client, &options).await?;
             preflight::explain(containers, &mut preview);
             preflight::ignore_own_ports(containers, &status.name, &mut preview);
@@ -165,14 +166,7 @@ impl Takeover<'_> {
         preflight::keep_images(containers, &images, &mut translation);
         build::build_images(context, client, &mut translation, Mode::Missing).await?;
 
-        let wanted = DesiredApp {
-            translation,
-            folder,
-            selected: Vec::new(),
-            host: None,
-            monitored,
-            is_offline: false,
-        };
+        let wanted = desired(translation);
         let (submit, mut preview) =
             up::plan_request(wanted, (&options, false), "adopt", client, context).await?;
         preflight::explain(containers, &mut preview);

@@ -3,6 +3,9 @@
 
 use std::collections::BTreeSet;
 
+use data_encoding::BASE64;
+use serde::de::DeserializeOwned;
+
 use super::State;
 use muster_model::{
     Fact, HostId, Piece, PieceKey, Record, RecordKey, StoredChange, StoredInfo, StoredName,
@@ -37,6 +40,16 @@ impl State {
             (piece.number == first.number).then_some(piece.text.as_str())
         };
         (0..n_pieces).map(text).collect()
+    }
+
+    /// Returns the decoded [`Self::stored_text`].
+    pub fn stored_bytes(&self, name: &StoredName) -> Option<Vec<u8>> {
+        BASE64.decode(self.stored_text(name)?.as_bytes()).ok()
+    }
+
+    /// Parses a stored JSON object. Returns `None` if it is missing, incomplete or in a newer format.
+    pub fn stored_json<T: DeserializeOwned>(&self, name: &StoredName) -> Option<T> {
+        serde_json::from_slice(&self.stored_bytes(name)?).ok()
     }
 
     /// Stores or removes a config or secret.

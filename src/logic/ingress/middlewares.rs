@@ -9,7 +9,7 @@ use std::net::SocketAddrV4;
 
 use serde_json::{Value, json};
 
-use super::projects::{Project, Service, member_apps, read};
+use super::projects::{Project, Service, member_apps};
 use super::sites::replicas;
 use crate::plan::targets::deployments_of;
 use crate::state::State;
@@ -54,7 +54,7 @@ pub enum Unresolved {
 
 /// Returns the cluster's setting, or `None` if this host has none.
 pub fn default_middleware(state: &State) -> Option<DefaultMiddleware> {
-    read(state, &DefaultMiddleware::stored_name())
+    state.stored_json(&DefaultMiddleware::stored_name())
 }
 
 /// Returns a stored middleware.
@@ -63,7 +63,8 @@ pub fn default_middleware(state: &State) -> Option<DefaultMiddleware> {
 ///
 /// If it does not exist, or has settings that this version would ignore.
 pub fn stored(state: &State, name: &str) -> Result<Middleware, Unresolved> {
-    let value: Value = read(state, &Middleware::stored_name(name))
+    let value: Value = state
+        .stored_json(&Middleware::stored_name(name))
         .ok_or_else(|| Unresolved::NotStored(name.to_owned()))?;
     let found = serde_json::from_value::<Middleware>(value.clone()).ok();
     found

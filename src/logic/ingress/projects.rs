@@ -2,14 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use data_encoding::BASE64;
-use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::state::State;
 use muster_model::{
     AppName, Deployment, Fact, ProjectEntry, ProjectRole, Revision, Role, ServiceName, StoredKind,
-    StoredName,
 };
 
 /// A service of an app.
@@ -49,19 +46,14 @@ impl<'a> Project<'a> {
     }
 }
 
-/// Returns a stored object, or `None` if it is missing, incomplete or unreadable.
-pub(super) fn read<T: DeserializeOwned>(state: &State, name: &StoredName) -> Option<T> {
-    serde_json::from_slice(&BASE64.decode(state.stored_text(name)?.as_bytes()).ok()?).ok()
-}
-
 /// Returns the apps that a member or a confined Git source can deploy, or has deployed last.
 pub(super) fn member_apps(state: &State) -> BTreeSet<AppName> {
     let granted = state.stored().filter_map(|(name, _)| {
         if name.kind == StoredKind::Git {
-            let source: Value = read(state, name)?;
+            let source: Value = state.stored_json(name)?;
             return (source["settings"]["confined"] == true).then(|| AppName::new(&name.name));
         }
-        match (name.kind == StoredKind::Project).then(|| read(state, name))?? {
+        match (name.kind == StoredKind::Project).then(|| state.stored_json(name))?? {
             ProjectEntry::Role { app, role, .. } => (role >= ProjectRole::Deployer).then_some(app),
             ProjectEntry::Limits { .. } | ProjectEntry::Volumes { .. } => None,
         }

@@ -7,8 +7,6 @@
 use std::collections::BTreeMap;
 use std::iter::Sum;
 
-use data_encoding::BASE64;
-
 use super::schedule::unfit;
 use crate::autoscale::vertical::carried_on;
 use crate::plan::targets::spec_of;
@@ -16,7 +14,7 @@ use crate::state::State;
 use crate::view::ClusterView;
 use muster_model::{
     AppName, Bounds, Deployment, Intent, Liveness, Plan, ProjectAmounts, ProjectEntry,
-    ProjectResource, Replicas, Resources, Revision, ServiceName, Size, StoredName, Vertical,
+    ProjectResource, Replicas, Resources, Revision, ServiceName, Size, Vertical,
 };
 
 /// Resources that count toward a project's limits.
@@ -128,13 +126,12 @@ pub struct Quota {
 impl Quota {
     /// Returns the limits of a project, or `None` if it has none.
     pub fn of(state: &State, app: &AppName) -> Option<Self> {
-        let entry = |name: StoredName| -> Option<ProjectEntry> {
-            serde_json::from_slice(&BASE64.decode(state.stored_text(&name)?.as_bytes()).ok()?).ok()
-        };
-        let ProjectEntry::Limits { limits, .. } = entry(ProjectEntry::limits_name(app))? else {
+        let ProjectEntry::Limits { limits, .. } =
+            state.stored_json(&ProjectEntry::limits_name(app))?
+        else {
             return None;
         };
-        let volume_size = match entry(ProjectEntry::volumes_name(app)) {
+        let volume_size = match state.stored_json(&ProjectEntry::volumes_name(app)) {
             Some(ProjectEntry::Volumes { bytes, .. }) => Some(bytes),
             Some(ProjectEntry::Role { .. } | ProjectEntry::Limits { .. }) | None => None,
         };

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::handover::{is_taken_over, moved_to};
+use super::handover::{moved_to, pending_takeovers};
 use super::moves::{self, Conflict};
 use super::protection::{self, Blocker, DataSet, Proposal};
 use super::removal::Removal;
@@ -119,9 +119,7 @@ fn admit_run(input: LocateInput<'_>, mut opened: Revision) -> Admitted {
 /// would start the services there with no data.
 fn unstored_takeover(view: &ClusterView<'_>, located: &Located) -> Option<Conflict> {
     view.hosts.get(view.me).filter(|host| host.facts.steps_aside)?;
-    let takeovers = view.plans.values().flat_map(|plan| &plan.takeovers);
-    let mut pending = takeovers
-        .filter(|(name, takeover)| !takeover.moved && !is_taken_over(view, name, takeover));
+    let mut pending = pending_takeovers(view);
     let (volume, _) =
         pending.find(|(name, _)| located.data.iter().any(|(data, _)| data.name == **name))?;
     Some(Conflict::Unstored { volume: volume.clone() })

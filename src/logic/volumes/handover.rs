@@ -93,6 +93,14 @@ pub fn is_taken_over(view: &ClusterView<'_>, volume: &str, takeover: &Takeover) 
     has_acted_on(view, volume, &takeover.host, takeover)
 }
 
+/// Returns the takeovers of all apps that their new hosts have not carried out yet, with their volumes.
+pub(crate) fn pending_takeovers<'v>(
+    view: &'v ClusterView<'_>,
+) -> impl Iterator<Item = (&'v String, &'v Takeover)> {
+    let takeovers = view.plans.values().flat_map(|plan| &plan.takeovers);
+    takeovers.filter(|(name, takeover)| !takeover.moved && !is_taken_over(view, name, takeover))
+}
+
 /// Returns true if a host has done its part of a takeover.
 pub fn has_acted_on(
     view: &ClusterView<'_>,

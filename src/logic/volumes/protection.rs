@@ -14,8 +14,6 @@ mod units;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use data_encoding::BASE64;
-
 pub use self::paths::is_host_path;
 pub use self::sets::{Blocker, DataSet, EXTERNAL_OWNER};
 pub use super::running;
@@ -35,9 +33,7 @@ pub fn stored_name() -> StoredName {
 
 /// Returns the cluster's settings.
 pub fn settings(state: &State) -> Protection {
-    let bytes =
-        state.stored_text(&stored_name()).and_then(|text| BASE64.decode(text.as_bytes()).ok());
-    bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
+    state.stored_json(&stored_name()).unwrap_or_default()
 }
 
 /// Returns the name of a host that could not read an annotated revision.

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cluster::Cluster;
+use crate::errors::refused;
 use crate::handle::Agent;
 use muster_api::{Advice, ApiError, ProjectView, Refusal};
 use muster_logic::core::Core;
@@ -109,9 +110,7 @@ pub(crate) fn check_run(
     let [before, after] = [&[], &extras.ports[..]].map(|more| n_ports(state, revision, more));
     let quota = Quota::of(state, &revision.app).unwrap_or_default();
     let Some(excess) = quota.above(ProjectResource::Ports, before, after) else { return Ok(()) };
-    let Refusal { message, hint, image: _ } =
-        refusal(&revision.app, &format!("app `{}`", revision.app), excess);
-    Err(ApiError::user(message).hint_if(hint))
+    Err(refused(refusal(&revision.app, &format!("app `{}`", revision.app), excess)))
 }
 
 /// Returns the number of ports that a revision and its unfinished runs publish, together with `more`.

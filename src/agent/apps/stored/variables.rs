@@ -2,8 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use data_encoding::BASE64;
-
 use crate::cluster::Cluster;
 use crate::errors::refusal;
 use muster_api::{ApiError, Principal, Refusal, VariableView, forbidden};
@@ -124,7 +122,7 @@ fn older_host(view: &ClusterView<'_>) -> Option<Refusal> {
 }
 
 fn read(state: &State, name: &StoredName) -> Option<String> {
-    String::from_utf8(BASE64.decode(state.stored_text(name)?.as_bytes()).ok()?).ok()
+    String::from_utf8(state.stored_bytes(name)?).ok()
 }
 
 /// Returns the age keys for the checkout of a Git source. A confined one only gets those of its project.
@@ -209,7 +207,7 @@ mod tests {
         for name in ["SMTP", "BOTH", "shop.BOTH", "blog.OTHER", "SOPS_AGE_KEY", "shop.SOPS_AGE_KEY"]
         {
             let info = StoredInfo { size: name.len() as u64, ..StoredInfo::default() };
-            let file = Some((info, BASE64.encode(name.as_bytes())));
+            let file = Some((info, data_encoding::BASE64.encode(name.as_bytes())));
             state.store(&StoredChange { name: StoredName::new(StoredKind::Variable, name), file });
         }
         state

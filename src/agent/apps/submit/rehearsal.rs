@@ -8,11 +8,12 @@ use futures_util::future::try_join_all;
 
 use super::Validation;
 use crate::cluster::Cluster;
+use crate::errors::refused;
 use crate::handle::Agent;
 use crate::rpc::calls;
 use crate::volumes::COPY_TIMEOUT;
 use crate::volumes::locate::PathOrigin;
-use muster_api::{ApiError, Principal, Refusal, Rehearse, SubmitRequest, Submitted};
+use muster_api::{ApiError, Principal, Rehearse, SubmitRequest, Submitted};
 use muster_logic::core::Core;
 use muster_logic::rehearsal::{Rehearsal, empty, is_abandoned};
 use muster_model::{
@@ -43,10 +44,6 @@ pub(crate) async fn expire(agent: Agent, cluster: Arc<Cluster>) {
             }
         }
     }
-}
-
-fn refused(Refusal { message, hint, .. }: Refusal) -> ApiError {
-    ApiError::user(message).hint_if(hint)
 }
 
 impl Agent {
@@ -119,10 +116,8 @@ impl Agent {
         expected: Option<&RevisionId>,
     ) -> Result<Submitted, ApiError> {
         let found = self.find_data(cluster, &revision.into(), PathOrigin::Remote).await?;
-        if let Some(refusal) = found.refusals().next() {
-            return Err(refused(refusal));
-        }
-        let request = SubmitRequest::new(found.0.revision, expected.cloned(), REHEARSAL_COMMAND);
+        let request =
+            SubmitRequest::new(found.into_revision()?, expected.cloned(), REHEARSAL_COMMAND);
         let request = SubmitRequest { by: principal.name(), located: true, ..request };
         Ok(self.submit_to_coordinator(cluster, principal, &request).await?)
     }

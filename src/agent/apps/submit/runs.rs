@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::cluster::Cluster;
+use crate::errors::refused;
 use crate::handle::Agent;
 use muster_api::ApiError;
 use muster_logic::core::Core;
@@ -42,7 +43,7 @@ impl Agent {
         }
         let refusals = self.unavailable_ports(cluster, app.clone(), wanted).await?;
         match refusals.into_iter().next() {
-            Some(refusal) => Err(ApiError::user(refusal.message).hint_if(refusal.hint)),
+            Some(refusal) => Err(refused(refusal)),
             None => Ok(()),
         }
     }

@@ -49,11 +49,11 @@ pub(crate) async fn run(agent: Agent, cluster: Arc<Cluster>) {
 
 /// Hashes what decisions mostly depend on. Returns `None` if this host has nothing to do.
 fn fingerprint(core: &Core) -> Option<u64> {
-    let (state, view) = (core.state(), core.view());
+    let state = Some(core.state()).filter(|state| services::is_watching(state))?;
+    let view = core.view();
     let hosts = view.hosts.iter().filter(|(_, host)| host.facts.updates_images);
     let chosen = alerts::sender(hosts.map(|(id, host)| (*id, host.facts, host.liveness)));
-    let mut hasher =
-        (chosen == Some(core.me()) && services::is_watching(state)).then(DefaultHasher::new)?;
+    let mut hasher = (chosen == Some(core.me())).then(DefaultHasher::new)?;
     state.plans().for_each(|plan| (plan.revision.as_str(), plan.number).hash(&mut hasher));
     view.statuses().filter(|(_, status)| status.ready).count().hash(&mut hasher);
     for (name, _) in state.stored().filter(|(name, _)| name.kind == StoredKind::Image) {
@@ -204,8 +204,8 @@ impl Updater<'_> {
         tracing::info!(app = %revision.app, command, "submitting an automatic update");
         let app = revision.app.clone();
         let is_stateless = move |core: &Core| {
-            let mut current = core.state().winner(&app).zip(core.state().plan(&app)).into_iter();
-            current.any(|(winner, plan)| {
+            let current = core.state().winner(&app).zip(core.state().plan(&app));
+            current.is_some_and(|(winner, plan)| {
                 Sources::of(&core.view(), winner, plan).is_ok_and(|sources| sources.data.is_empty())
             })
         };
@@ -215,13 +215,10 @@ impl Updater<'_> {
         }
         let found =
             agent.find_data(cluster, &SealedRevision::new(revision), PathOrigin::Remote).await?;
-        if let Some(refusal) = found.refusals().next() {
-            return Err(ApiError::user(refusal.message));
-        }
         let request = SubmitRequest {
             located: true,
             snapshot: has_data.then_some(SnapshotRequest::Take),
-            ..SubmitRequest::new(found.0.revision, Some(from), command)
+            ..SubmitRequest::new(found.into_revision()?, Some(from), command)
         };
         agent.submit_to_coordinator(cluster, &Principal::Local, &request).await?;
         Ok(())
@@ -233,7 +230,7 @@ impl Updater<'_> {
         let look = move |core: &Core| {
             let state = core.state();
             let mut reported: Reported =
-                store::read(state, &store::reported_name()).unwrap_or_default();
+                state.stored_json(&store::reported_name()).unwrap_or_default();
             let mut channels = read_all::<Channel>(state, StoredKind::Channel);
             reported.retain(|name, _| channels.contains_key(name));
             let is_on = store::policy(state).weekly_report == Some(true);

@@ -27,8 +27,7 @@ fn name() -> StoredName {
 
 /// Returns the settings, if there are any.
 pub(super) fn read(state: &State) -> Option<BackupSettings> {
-    let content = BASE64.decode(state.stored_text(&name())?.as_bytes()).ok()?;
-    serde_json::from_slice(&content).ok()
+    state.stored_json(&name())
 }
 
 /// Returns the error for requests that need settings.

@@ -7,7 +7,7 @@ use crate::placement::locate::{locations_of, pods};
 use crate::placement::schedule::meets_constraints;
 use crate::view::ClusterView;
 use crate::volumes::folders::anonymous_volumes;
-use crate::volumes::handover::is_taken_over;
+use crate::volumes::handover::pending_takeovers;
 use crate::volumes::last_run;
 use crate::volumes::moves::Move;
 use muster_model::{
@@ -56,10 +56,8 @@ pub(super) struct Transfers(BTreeSet<(HostId, HostId)>);
 
 impl Transfers {
     pub(super) fn of(view: &ClusterView<'_>, moves: &[Move]) -> Self {
-        let takeovers = view.plans.values().flat_map(|plan| &plan.takeovers);
-        let pending = takeovers
-            .filter(|(name, takeover)| !takeover.moved && !is_taken_over(view, name, takeover));
-        let pending = pending.map(|(_, takeover)| (takeover.from.clone(), takeover.host.clone()));
+        let pending = pending_takeovers(view)
+            .map(|(_, takeover)| (takeover.from.clone(), takeover.host.clone()));
         Self(moves.iter().map(|one| (one.from.clone(), one.to.clone())).chain(pending).collect())
     }
 

@@ -8,7 +8,8 @@ use crate::volumes::backups::skip_reason;
 use crate::volumes::folders::{anonymous_volumes, host_of};
 use crate::volumes::protection::{Proposal, Survey, is_host_path};
 use muster_model::{
-    Deployment, HostId, MountSource, Plan, Reach, Replicas, SealedRevision, ServiceName, is_within,
+    Deployment, HostId, MountSource, Plan, Reach, Replicas, Revision, SealedRevision, ServiceName,
+    is_path_name, is_within,
 };
 
 /// The data of an app.
@@ -157,4 +158,30 @@ pub(super) fn mounts(revision: &SealedRevision, name: &str) -> bool {
         Some(is_within(&path, name) || !mount.read_only && is_within(name, &path))
     });
     revision.volumes.values().any(|spec| spec.name == name) || paths.any(|overlaps| overlaps)
+}
+
+/// Returns a path or an existing volume that only the next revision can write to.
+pub fn new_data(view: &ClusterView<'_>, current: &Revision, next: &Revision) -> Option<String> {
+    let before = writable(current);
+    writable(next).into_iter().find(|name| match is_path_name(name) {
+        true => {
+            !is_host_path(name)
+                && !before.iter().any(|old| is_path_name(old) && is_within(name, old))
+        }
+        false => {
+            let is_external = next.volumes.values().any(|spec| spec.name == *name && spec.external);
+            !before.contains(name) && (is_external || view.volume_host(name).is_some())
+        }
+    })
+}
+
+fn writable(revision: &Revision) -> Vec<String> {
+    let mounts = revision.all_deployments().flat_map(|(_, deployment)| deployment.mounts());
+    let names = mounts.filter(|mount| !mount.read_only).filter_map(|mount| {
+        revision.mounted_path(&mount.source).or_else(|| {
+            let MountSource::Volume { name, .. } = &mount.source else { return None };
+            Some(revision.volumes.get(name)?.name.clone())
+        })
+    });
+    names.collect()
 }

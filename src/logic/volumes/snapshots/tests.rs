@@ -189,3 +189,23 @@ fn only_the_newest_snapshots_of_a_volume_are_kept() {
     let all = [1, 2, 4, 3].map(taken);
     assert_eq!(due(&all, NOW, false), [&taken(4)]);
 }
+
+#[test]
+fn existing_data_that_only_the_next_version_writes_to_is_new() {
+    let with = |mounts: &[Mount]| revision(1, &[("db", mounting(mounts))]);
+    let current = with(&[volume("data"), bind("/srv/uploads")]);
+    let mut cluster = Cluster::running(1, with(&[volume("data")]));
+    cluster.add_volume(1, "shop_old");
+    for (mount, expected) in [
+        (volume("data"), None),
+        (volume("empty"), None),
+        (volume("old"), Some("shop_old")),
+        (bind("/srv/uploads/photos"), None),
+        (bind("/srv/media"), Some("/srv/media")),
+        (Mount { read_only: true, ..bind("/srv/media") }, None),
+    ] {
+        let next = with(std::slice::from_ref(&mount));
+        let found = cluster.look(|view| sources::new_data(view, &current, &next));
+        assert_eq!(found.as_deref(), expected, "{mount:?}");
+    }
+}
