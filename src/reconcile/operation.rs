@@ -184,6 +184,11 @@ pub struct Observation {
 }
 
 impl Observation {
+    /// Returns a main or init container by its id.
+    pub fn container(&self, id: &str) -> Option<&Container> {
+        self.containers.iter().chain(&self.steps).find(|container| container.id == id)
+    }
+
     /// Replaces all containers.
     pub fn set_containers(&mut self, all: Vec<Container>) {
         (self.steps, self.containers) =

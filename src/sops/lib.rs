@@ -180,7 +180,7 @@ impl EncryptedFile {
     pub fn decrypt(&self, keys: &Keys) -> Result<String, SopsError> {
         let key = self.data_key(keys)?;
         let covers_all =
-            self.metadata.get("mac_only_encrypted").is_none_or(|is_so| is_so != "true");
+            self.metadata.get("mac_only_encrypted").is_none_or(|value| value != "true");
         let mut mac = Sha512::new();
         if !covers_all {
             mac.update(Sha256::digest("sops"));

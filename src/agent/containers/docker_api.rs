@@ -51,9 +51,8 @@ impl DockerSockets {
     /// Waits for the socket of an existing container, if it has one.
     pub(crate) async fn await_socket(&self, core: &CoreHandle, id: String) {
         let has_socket = move |core: &Core| {
-            let seen = core.machine().seen();
-            let mut all = seen.containers.iter().chain(&seen.steps);
-            all.any(|it| it.id == id && needs_socket(&core.view(), &it.replica))
+            let found = core.machine().seen().container(&id);
+            found.is_some_and(|it| needs_socket(&core.view(), &it.replica))
         };
         if core.query(has_socket).await.unwrap_or_default() {
             // Ignore errors: the container is restarted once its socket is available.

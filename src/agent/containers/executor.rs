@@ -14,6 +14,7 @@ use crate::event_loop::core_handle::CoreHandle;
 use crate::event_loop::progress::Progress;
 use crate::images::logins::login;
 use crate::images::{ImageFetcher, ImageRequest};
+use crate::monitoring::logs::{Masks, mask_message, mask_output};
 use crate::volumes::Mover;
 use crate::volumes::shares::{check_restart, check_start};
 use crate::volumes::standby::takeover;
@@ -73,20 +74,22 @@ impl Executor {
                 let _starting = self.mover.starts.begin().await;
                 let _guard = self.adoptions.take_over_for(&container).await?;
                 self.engine.write_secrets(&container, &secrets).await?;
-                self.engine.start(&container).await.map_err(Failure::from)
+                self.start(&container, &progress.core).await
             }
-            Operation::Greet { container, hooks } => self.run_post_start(&container, hooks).await,
+            Operation::Greet { container, hooks } => {
+                self.run_post_start(&container, hooks, &progress.core).await
+            }
             Operation::Restart { container, farewell, timeout } => {
                 progress.report(Phase::Stopping).await;
-                self.run_pre_stop(&container, farewell).await;
+                self.run_pre_stop(&container, farewell, &progress.core).await;
                 self.engine.stop_within(&container, timeout).await?;
                 progress.report(Phase::Starting).await;
                 check_restart(&progress.core, &self.storage, &container).await?;
                 let _starting = self.mover.starts.begin().await;
-                self.engine.start(&container).await.map_err(Failure::from)
+                self.start(&container, &progress.core).await
             }
             Operation::Stop { container, farewell, timeout } => {
-                self.run_pre_stop(&container, farewell).await;
+                self.run_pre_stop(&container, farewell, &progress.core).await;
                 self.engine.stop_within(&container, timeout).await.map_err(Failure::from)
             }
             Operation::Pause { container, paused } => {
@@ -103,7 +106,7 @@ impl Executor {
                 self.engine.reload(&container, &files).await.map_err(Failure::from)
             }
             Operation::Remove { container, farewell } => {
-                self.run_pre_stop(&container, farewell).await;
+                self.run_pre_stop(&container, farewell, &progress.core).await;
                 self.engine.stop_within(&container, None).await?;
                 self.save_logs(&container, &progress.core).await;
                 self.engine.remove(&container).await.map_err(Failure::from)
@@ -122,20 +125,29 @@ impl Executor {
         }
     }
 
+    async fn start(&self, container: &str, core: &CoreHandle) -> Result<(), Failure> {
+        let Err(failure) = self.engine.start(container).await.map_err(Failure::from) else {
+            return Ok(());
+        };
+        Err(Failure { reason: mask_output(core, container, failure.reason).await, ..failure })
+    }
+
     /// Saves the output of a container that is about to be removed. The output of runs is deleted with them.
     async fn save_logs(&self, id: &str, core: &CoreHandle) {
         let id = id.to_owned();
         let find = move |core: &Core| {
-            let seen = core.machine().seen();
-            let found =
-                seen.containers.iter().chain(&seen.steps).find(|container| container.id == id)?;
+            let found = core.machine().seen().container(&id)?;
             let revision = core.state().winner(&found.replica.app);
             let is_run =
                 revision.is_some_and(|revision| is_run_name(revision, &found.replica.service));
-            (!is_run).then(|| found.clone())
+            (!is_run).then(|| {
+                (found.clone(), Masks::of(core.state(), [found.replica.app.clone()].into()))
+            })
         };
-        if let Ok(Some(container)) = core.query(find).await {
-            self.archive.save(Arc::clone(&self.engine), container).await;
+        if let Ok(Some((container, masks))) = core.query(find).await {
+            self.archive
+                .save(Arc::clone(&self.engine), container, move |line| masks.apply(line))
+                .await;
         }
     }
 
@@ -150,7 +162,12 @@ impl Executor {
     }
 
     /// Runs the `post_start` hooks. If one fails, stops the container.
-    async fn run_post_start(&self, container: &str, hooks: Vec<Hook>) -> Result<(), Failure> {
+    async fn run_post_start(
+        &self,
+        container: &str,
+        hooks: Vec<Hook>,
+        core: &CoreHandle,
+    ) -> Result<(), Failure> {
         let count = hooks.len();
         for (index, hook) in hooks.into_iter().enumerate() {
             let exec = Exec { hook, limit: POST_START_TIMEOUT };
@@ -160,6 +177,7 @@ impl Executor {
                 return Ok(());
             }
             let Some(reason) = failure_reason(result) else { continue };
+            let reason = mask_output(core, container, reason).await;
             self.engine.stop_within(container, None).await?;
             let which = if count > 1 { format!(" {}", index + 1) } else { String::new() };
             return Err(Failure::from(format!("post_start{which} {reason}")));
@@ -168,7 +186,12 @@ impl Executor {
     }
 
     /// Runs the `pre_stop` hooks, at most for the grace period. The container is stopped regardless of the result.
-    async fn run_pre_stop(&self, container: &str, pre_stop: Option<PreStopHooks>) {
+    async fn run_pre_stop(
+        &self,
+        container: &str,
+        pre_stop: Option<PreStopHooks>,
+        core: &CoreHandle,
+    ) {
         let Some(pre_stop) = pre_stop else { return };
         let deadline = Instant::now() + pre_stop.limit();
         for hook in pre_stop.hooks {
@@ -180,7 +203,8 @@ impl Executor {
             match self.engine.exec(container, &Exec { hook, limit }).await {
                 Ok(end) if end.code == 0 => {}
                 Ok(end) => {
-                    tracing::warn!(container, code = end.code, output = end.output, "`pre_stop`");
+                    let output = mask_output(core, container, end.output).await;
+                    tracing::warn!(container, code = end.code, output, "`pre_stop`");
                 }
                 Err(error) => tracing::warn!(container, %error, "`pre_stop`"),
             }
@@ -240,10 +264,13 @@ impl Executor {
         check_start(&progress.core, &self.storage, &run.replica, run.generation).await?;
         add_search_domain(&mut container, &ResolvConf::of_host().unwrap_or_default());
         let _starting = self.mover.starts.begin().await;
-        match is_adopted {
+        let started = match is_adopted {
             true => self.adoptions.replace(container, &own).await,
             false => self.engine.run(&container).await.map(|_| ()).map_err(Failure::from),
-        }
+        };
+        let Err(failure) = started else { return Ok(()) };
+        let reason = mask_message(&progress.core, run.replica.app, failure.reason).await;
+        Err(Failure { reason, ..failure })
     }
 
     /// Mounts the anonymous volumes of the previous container on this host, which must have stopped. Returns them.

@@ -16,6 +16,7 @@ use tokio::time::timeout;
 use self::http::GetRequest;
 use super::executor::tail;
 use crate::event_loop::core_handle::CoreHandle;
+use crate::monitoring::logs::mask_output;
 use muster_docker::dynamic::Engine;
 use muster_docker::{EngineError, Exec};
 use muster_logic::core::Event;
@@ -31,8 +32,11 @@ pub(crate) fn start(
     supervisor: &Supervisor,
 ) {
     supervisor.spawn_until_stop("probe", async move {
-        let id = probe.id;
-        let answer = check(&*engine, probe).await;
+        let (id, container) = (probe.id, probe.container.clone());
+        let answer = match check(&*engine, probe).await {
+            ProbeResult::Bad(why) => ProbeResult::Bad(mask_output(&core, &container, why).await),
+            answer @ (ProbeResult::Good | ProbeResult::Unknown) => answer,
+        };
         core.event(Event::Answered(id, answer)).await;
     });
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::sync::{mpsc, watch};
 
-use self::mask::Masks;
+pub(crate) use self::mask::{Masks, mask_message, mask_output};
 use crate::cluster::Cluster;
 use crate::event_loop::core_handle::CoreHandle;
 use crate::rpc::write_line;

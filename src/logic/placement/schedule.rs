@@ -208,8 +208,10 @@ pub(crate) fn reject_static(
     {
         return Some(Filter::Platform);
     }
-    // Agents with an older version use templates as they are. They would not understand a filter of its own.
-    let is_too_old = deployment.container.templates.is_some() && !facts.templates;
+    // Older agents pass templates and references to secrets on as they are. They would not understand a new filter.
+    let has_secrets = || deployment.containers().any(|spec| !spec.secret_variables.is_empty());
+    let is_too_old = deployment.container.templates.is_some() && !facts.templates
+        || !facts.secret_variables && has_secrets();
     if is_too_old
         || !meets_constraints(deployment, host, view)
         || !is_on_lan(deployment, host, facts)

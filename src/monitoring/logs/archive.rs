@@ -114,8 +114,13 @@ impl Archive {
     }
 
     /// Saves the output of a stopped container. Returns when the container may be removed. Errors are only logged, so
-    /// that a full disk does not prevent that.
-    pub async fn save(&self, engine: Arc<dyn Engine>, container: Container) {
+    /// that a full disk does not prevent that. `mask` hides secrets, which may be unknown by the time the lines are read.
+    pub async fn save(
+        &self,
+        engine: Arc<dyn Engine>,
+        container: Container,
+        mask: impl Fn(&mut LogLine) + Send + 'static,
+    ) {
         if self.limits.size == 0 || self.limits.age.is_zero() {
             return;
         }
@@ -130,7 +135,7 @@ impl Archive {
         let (opened, is_open) = oneshot::channel();
         let archive = self.clone();
         let task = self.supervisor.spawn("save log", async move {
-            tokio::join!(reader.run(|_| None), archive.write_all(name, inbox, opened))
+            tokio::join!(reader.run(|_| None), archive.write_all(name, inbox, opened, mask))
         });
         // The log is read either way.
         let _ = timeout(OPEN_TIMEOUT, is_open).await;
@@ -143,9 +148,11 @@ impl Archive {
         name: String,
         mut lines: mpsc::Receiver<LogLine>,
         opened: oneshot::Sender<()>,
+        mask: impl Fn(&mut LogLine),
     ) {
         let part_max = (self.limits.size / PARTS_MIN).clamp(BLOCK_SIZE, PART_MAX);
         let mut next = lines.recv().await;
+        next.iter_mut().for_each(&mask);
         drop(opened);
         for number in 0_u32.. {
             let mut text = String::new();
@@ -154,6 +161,7 @@ impl Archive {
             }) {
                 text.extend([if line.stderr { "2 " } else { "1 " }, &line.line, "\n"]);
                 next = lines.recv().await;
+                next.iter_mut().for_each(&mask);
             }
             if text.is_empty() {
                 return;
@@ -259,7 +267,7 @@ mod tests {
         let limits = KeepLogs { size: 64 << 10, ..KeepLogs::default() };
         let archive = Archive::start(folder.path(), limits, &supervisor);
         let container = engine.containers().await.unwrap().remove(0);
-        archive.save(Arc::new(engine), container).await;
+        archive.save(Arc::new(engine), container, |_| {}).await;
         supervisor.stop().await;
         let mut numbers: Vec<u32> = Vec::new();
         for part in archive.parts().await {

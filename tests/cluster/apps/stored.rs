@@ -85,4 +85,24 @@ configs:
     run(&cluster, "h1", &folder, "echo stored | MUSTER secret create --variable -p vault PW");
     run(&cluster, "h1", &folder, "SOPS_AGE_KEY_FILE=key.txt MUSTER up --wait");
     expect_page(&cluster, "correct-horse stored key=stored");
+
+    let hook = "    post_start: [{ command: [sh, -c, 'echo wrong $$DB_PASSWORD; exit 1'] }]\n";
+    for (line, expected) in
+        [(hook, "wrong (secret)"), ("    entrypoint: ['--key=${PW}']\n", "--key=(secret)")]
+    {
+        cluster.compose(
+            "vault",
+            &file.replace("    healthcheck:", &format!("{line}    # healthcheck:")),
+        );
+        let failed = cluster.shell("h1", &folder, "SOPS_AGE_KEY_FILE=key.txt MUSTER up --wait");
+        failed.assert_exit(1, expected);
+        let output = failed.stderr;
+        assert!(!output.contains("correct-horse") && !output.contains("=stored"), "{output}");
+    }
+
+    cluster.compose("vault", &file.replace("mkdir /www;", "echo uses $$DB_PASSWORD; mkdir /www;"));
+    run(&cluster, "h1", &folder, "SOPS_AGE_KEY_FILE=key.txt MUSTER up --wait");
+    run(&cluster, "h1", &folder, "MUSTER down -v -p vault");
+    let logs = cluster.shell("h1", &folder, "MUSTER logs -p vault --previous").success();
+    assert!(logs.contains("uses (secret)") && !logs.contains("correct-horse"), "{logs}");
 }

@@ -11,8 +11,8 @@ use muster_logic::state::State;
 use muster_logic::view::ClusterView;
 use muster_model::limits::{BYTES_MAX, Limit};
 use muster_model::{
-    AppName, Intent, Revision, RevisionId, SECRET_BYTES_MAX, SealedRevision, SecretVariables,
-    StoredInfo, StoredKind, StoredName, is_stored_id, variable_name,
+    AppName, Deployment, Intent, Revision, RevisionId, SECRET_BYTES_MAX, SealedRevision,
+    SecretVariables, StoredInfo, StoredKind, StoredName, is_stored_id, variable_name,
 };
 use muster_views::preview::unseal;
 
@@ -154,7 +154,9 @@ pub(super) fn used<'a>(
     state: &'a State,
     revision: &'a Revision,
 ) -> impl Iterator<Item = (StoredName, bool)> + 'a {
-    secrets(revision).flat_map(move |secrets| {
+    let earlier = earlier_specs(state, &revision.app).flat_map(Deployment::containers);
+    let all = secrets(revision).chain(earlier.map(|container| &container.secret_variables));
+    all.flat_map(move |secrets| {
         // A member could list it, and would get it with the next rotation.
         secrets.stored().filter(|(name, _)| *name != KEY_VARIABLE).map(move |(name, value)| {
             let own = variable_name(Some(&revision.app), name);
@@ -163,6 +165,14 @@ pub(super) fn used<'a>(
             let is_outdated = read(state, &source).as_ref() != Some(value);
             (source, is_outdated)
         })
+    })
+}
+
+/// Returns the earlier specs that services still run, because their update is incomplete or has failed.
+fn earlier_specs<'a>(state: &'a State, app: &'a AppName) -> impl Iterator<Item = &'a Deployment> {
+    let rollouts = state.plan(app).into_iter().flat_map(|plan| &plan.rollouts);
+    rollouts.filter_map(move |(service, rollout)| {
+        state.revision(app, &rollout.from.revision)?.deployment(service)
     })
 }
 
@@ -186,7 +196,7 @@ pub(super) fn views(state: &State) -> Vec<VariableView> {
             updated: info.updated.0,
             outdated: apps
                 .iter()
-                .filter(|(_, is_so)| **is_so)
+                .filter(|(_, is_outdated)| **is_outdated)
                 .map(|(app, _)| app.clone())
                 .collect(),
             apps: apps.into_keys().collect(),
@@ -200,15 +210,20 @@ pub(super) fn views(state: &State) -> Vec<VariableView> {
 mod tests {
     use super::*;
     use muster_logic::testing::{Cluster, deployment, host, revision};
-    use muster_model::StoredChange;
+    use muster_model::{Phase, StoredChange};
+
+    /// Stores a variable whose value is its name.
+    fn store_variable(state: &mut State, name: &str) {
+        let info = StoredInfo { size: name.len() as u64, ..StoredInfo::default() };
+        let file = Some((info, data_encoding::BASE64.encode(name.as_bytes())));
+        state.store(&StoredChange { name: StoredName::new(StoredKind::Variable, name), file });
+    }
 
     fn state() -> State {
         let mut state = State::new(host(1), 1, Vec::new(), Vec::new());
         for name in ["SMTP", "BOTH", "shop.BOTH", "blog.OTHER", "SOPS_AGE_KEY", "shop.SOPS_AGE_KEY"]
         {
-            let info = StoredInfo { size: name.len() as u64, ..StoredInfo::default() };
-            let file = Some((info, data_encoding::BASE64.encode(name.as_bytes())));
-            state.store(&StoredChange { name: StoredName::new(StoredKind::Variable, name), file });
+            store_variable(&mut state, name);
         }
         state
     }
@@ -254,6 +269,27 @@ mod tests {
         assert_eq!(keys(true, Some("shop")), "shop.SOPS_AGE_KEY");
         assert_eq!([keys(true, Some("blog")), keys(true, None)], ["", ""]);
         assert_eq!(keys(false, None).lines().count(), 2);
+    }
+
+    #[test]
+    fn app_is_outdated_after_a_failed_rotation() {
+        let with_value = |sequence, value: &str| {
+            let mut web = deployment("web", 1);
+            web.container.secret_variables.values.insert("SMTP".to_owned(), value.to_owned());
+            revision(sequence, &[("web", web)])
+        };
+        let mut cluster = Cluster::running(1, with_value(1, "old"));
+        store_variable(&mut cluster.state, "shop.SMTP");
+        let old = cluster.current().assignments[0].spec_hash.clone();
+        cluster.submit(with_value(2, "shop.SMTP"));
+        assert_eq!(views(&cluster.state)[0].outdated, []);
+        cluster.settle_with(|status| {
+            if status.spec_hash != old {
+                (status.phase, status.ready, status.failures) = (Phase::Backoff, false, 5);
+                (status.restarts, status.exit_code) = (5, Some(1));
+            }
+        });
+        assert_eq!(views(&cluster.state)[0].outdated, [AppName::new("shop")]);
     }
 
     #[test]

@@ -11,6 +11,7 @@ use crate::cluster::Cluster;
 use crate::containers::executor::failure_reason;
 use crate::event_loop::core_handle::stopping;
 use crate::handle::Agent;
+use crate::monitoring::logs::mask_output;
 use muster_api::{ApiError, BackUp, HostBackedUp, SavedVolume};
 use muster_docker::Exec;
 use muster_logic::core::Core;
@@ -272,6 +273,7 @@ impl Cluster {
                 let exec = Exec { hook: hook.clone(), limit: HOOK_TIMEOUT };
                 let result = self.engine.exec(&container, &exec).await;
                 if let Some(reason) = failure_reason(result) {
+                    let reason = mask_output(&self.core, &container, reason).await;
                     return Err(format!("the `{name}` command of service `{service}` {reason}"));
                 }
             }

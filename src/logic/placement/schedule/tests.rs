@@ -29,7 +29,12 @@ fn placements(
 fn each_filter_counts_its_rejected_hosts() {
     type HostEdit = fn(&mut HostFacts);
     type DeploymentEdit = fn(&mut Deployment);
-    let cases: [(HostEdit, DeploymentEdit, Filter); 10] = [
+    let cases: [(HostEdit, DeploymentEdit, Filter); 11] = [
+        (
+            |facts| facts.secret_variables = false,
+            |d| _ = d.container.secret_variables.values.insert("PW".to_owned(), String::new()),
+            Filter::Constraints,
+        ),
         (|facts| facts.availability = Availability::Drain, |_| {}, Filter::Availability),
         (|facts| facts.engine_version.clear(), |_| {}, Filter::Engine),
         (
