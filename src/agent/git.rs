@@ -212,7 +212,7 @@ impl GitDeploys for Agent {
     }
 }
 
-/// Returns a command for the audit log. A URL that the cluster does not know may contain credentials.
+/// Formats a command for the audit log. Omits unknown URLs, which may contain credentials.
 fn with_url(command: &str, url: &str, is_known: bool) -> String {
     if is_known { format!("{command} {url}") } else { command.to_owned() }
 }

@@ -10,7 +10,6 @@ mod deprecated;
 pub mod ingress;
 pub mod network;
 pub mod placement;
-pub mod rehearsal;
 
 pub mod state;
 pub mod view;

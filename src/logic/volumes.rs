@@ -48,7 +48,7 @@ pub fn running<'a>(view: &ClusterView<'a>) -> impl Iterator<Item = &'a SealedRev
         .filter(|winner| winner.intent == Intent::Run)
 }
 
-/// Returns the last revision of each app that is down, and has kept its data.
+/// Returns the last revision of each app that was taken down without `-v`.
 fn down_apps<'a>(view: &ClusterView<'a>) -> impl Iterator<Item = &'a SealedRevision> {
     let state = view.state;
     let winners = state.apps().filter_map(move |app| state.winner(app));

@@ -95,7 +95,7 @@ pub fn advice(state: &State, revision: &Revision) -> Vec<Advice> {
 }
 
 fn is_rollback(revision: &Revision) -> bool {
-    revision.origin.command.starts_with("rollback")
+    revision.origin.is_rollback()
 }
 
 fn major_change(service: &ServiceName, old: &Deployment, new: &Deployment) -> Option<Advice> {

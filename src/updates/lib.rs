@@ -3,6 +3,8 @@
 //! Reading order: what runs ([`services`], [`lineage`]); what registries offer ([`checks`], [`version`]); what a policy
 //! makes of that ([`policy`], [`databases`]) and when ([`rollout`]); what users see ([`report`]). [`source`] keeps the
 //! result when a Compose file is deployed again, and [`store`] has what the cluster remembers.
+//!
+//! [`rehearsal`] builds the app that tries any update on a clone of the data.
 
 pub mod checks;
 pub mod databases;
@@ -10,6 +12,7 @@ pub mod lineage;
 pub mod policy;
 pub mod pulled;
 pub mod registry;
+pub mod rehearsal;
 pub mod report;
 pub mod rollout;
 pub mod services;

@@ -33,8 +33,17 @@ pub fn failure<'s>(
     if let Some(rollout) = rollout {
         return Some(rollout.reason.as_deref().unwrap_or("it failed"));
     }
-    // Once the rollout is gone, only this summary of all services is left.
-    let (_, reason) = plan.undone.get(revision.id())?.split_once(&format!("`{leader}`: "))?;
+    // Once the rollout is gone, only a summary of all services is left. It belongs to the revision that was current
+    // then, which may be a later `scale` or `restart`.
+    let has_same_spec = |later: &SealedRevision| {
+        later.sequence() >= revision.sequence()
+            && later.container_hash(leader) == revision.container_hash(leader)
+            && later.deployment(leader).is_some_and(|deployment| deployment.attempt == attempt)
+    };
+    let (_, reason) = plan.undone.iter().find_map(|(id, summary)| {
+        let found = summary.split_once(&format!("`{leader}`: "))?;
+        state.revision(&revision.app, id).is_some_and(has_same_spec).then_some(found)
+    })?;
     reason.split("; `").next()
 }
 

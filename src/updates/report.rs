@@ -101,9 +101,8 @@ pub fn failures(state: &State) -> Vec<Finding> {
         if plan.undone.is_empty() {
             continue;
         }
-        let is_change = |it: &&SealedRevision| {
-            !it.origin.command.starts_with("rollback") && it.origin.command != PROTECT_COMMAND
-        };
+        let is_change =
+            |it: &&SealedRevision| !it.origin.is_rollback() && it.origin.command != PROTECT_COMMAND;
         let Some(last) =
             history(state, app).into_iter().find(is_change).filter(|it| is_automatic(it))
         else {

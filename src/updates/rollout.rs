@@ -13,10 +13,11 @@ use crate::store::{Journal, Postponed};
 use muster_logic::state::State;
 use muster_logic::view::ClusterView;
 use muster_logic::volumes::protection::{Proposal, Survey};
+use muster_logic::volumes::snapshots::other_users;
 use muster_logic::volumes::snapshots::sources::Sources;
 use muster_model::{
-    AUTO_UPDATE_COMMAND, AppName, ImageSource, Liveness, OriginalImage, Revision, RevisionId,
-    SealedRevision, ServiceName, Stage, WallSeconds,
+    AUTO_UPDATE_COMMAND, AppName, DataSnapshot, ImageSource, Liveness, OriginalImage, Revision,
+    RevisionId, SealedRevision, ServiceName, Stage, WallSeconds,
 };
 
 /// Pause after an update could not be started.
@@ -203,6 +204,12 @@ fn blocker(view: &ClusterView<'_>, winner: &SealedRevision, now: WallSeconds) ->
     }
     if !sources.data.is_empty() && plan.open_runs().next().is_some() {
         return Some("a job is running".to_owned());
+    }
+    let snapshot = DataSnapshot { at: now, revision: winner.id().clone(), data: sources.data };
+    if let Some(other) = other_users(view, app, &snapshot).first() {
+        return Some(format!(
+            "app `{other}` uses its data too, so a failed update could not be undone"
+        ));
     }
     let mut others = state.plans().filter(|other| other.app != *app);
     let busy = others.find(|other| {

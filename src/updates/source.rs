@@ -17,10 +17,10 @@ pub fn outdated_host(state: &State) -> Option<&str> {
 
 /// Completes the images of a submitted revision.
 pub fn resolve(state: &State, revision: &mut Revision) {
-    let command = revision.origin.command.split(' ').next().unwrap_or_default();
-    if command == "rollback" {
+    if revision.origin.is_rollback() {
         return;
     }
+    let command = revision.origin.command.split(' ').next().unwrap_or_default();
     let (app, is_from_file) = (revision.app.clone(), FILE_COMMANDS.contains(&command));
     // An older host would drop the label with the next `up`, and so replace the container.
     let may_label = outdated_host(state).is_none();
@@ -60,7 +60,7 @@ fn supersedes(running: &ContainerSpec, file: &str, pulled: Option<&String>) -> b
     })
 }
 
-/// Gives a container the image of another one.
+/// Copies the image settings from one container spec to another.
 pub(crate) fn copy_image(from: &ContainerSpec, to: &mut ContainerSpec) {
     to.image.clone_from(&from.image);
     to.set_image_pin(from.image_pin().as_ref());

@@ -357,6 +357,24 @@ fn up_after_a_failed_update_keeps_the_version_that_runs() {
 }
 
 #[test]
+fn version_that_fails_after_another_command_counts_as_failed() {
+    let mut world = World::new("app:1.0.0", UpdateLevel::Patch);
+    world.publish(&["1.0.6"]);
+    world.check(|_| {});
+    let decisions = world.decisions();
+    let digests = decisions.due().map(|(_, it)| (it.exact(), world.registry[&it.tag].clone()));
+    let update = decisions.update(&world.cluster.state, &digests.collect()).unwrap();
+    world.submit(update.revision, &update.command);
+    world.cluster.plan();
+    let mut scaled = world.winner();
+    scaled.deployments.values_mut().for_each(|it| it.replicas = muster_model::Replicas::Count(3));
+    assert!(world.command(scaled, "scale"));
+    world.down();
+    world.up();
+    assert_eq!(world.image().tag, "1.0.0");
+}
+
+#[test]
 fn rollback_is_not_undone_even_after_the_history_is_gone() {
     for is_automatic in [true, false] {
         let mut world = World::new("app:1.0.0", UpdateLevel::Patch);
@@ -464,6 +482,9 @@ fn app_with_a_volume_is_updated() {
     });
     world.publish(&["1.0.1"]);
     world.expect("web 1.0.0 -> 1.0.1");
+    world.cluster.planned_for("wiki", world.cluster.current(), |_| ());
+    world.publish(&["1.0.2"]);
+    world.expect("app `wiki` uses its data too");
 }
 
 #[test]

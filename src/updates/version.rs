@@ -23,7 +23,7 @@ pub enum Step {
 }
 
 /// A first number this many times higher is a date or a build number, not a later version.
-const JUMP_MAX: u64 = 100;
+const MAJOR_RATIO_MAX: u64 = 100;
 
 impl<'t> Version<'t> {
     /// Returns `None` for a tag without a number, such as `latest`.
@@ -45,7 +45,7 @@ impl<'t> Version<'t> {
 
     /// Returns `None` unless `newer` is a later version of the same variant.
     pub fn step_to(&self, newer: &Self) -> Option<Step> {
-        let is_jump = newer.numbers[0] / JUMP_MAX > self.numbers[0];
+        let is_jump = newer.numbers[0] / MAJOR_RATIO_MAX > self.numbers[0];
         if self.partial_cmp(newer)? != Ordering::Less || is_jump {
             return None;
         }

@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use muster_api::{Advice, ApiError, RevisionSnapshot, SnapshotPlan, SnapshotStatus};
 use muster_logic::view::ClusterView;
 use muster_logic::volumes::snapshots::sources::Sources;
-use muster_logic::volumes::snapshots::{SnapshotError, check_restorable, other_users};
+use muster_logic::volumes::snapshots::{
+    SnapshotError, check_restorable, other_users, restorable_part,
+};
 use muster_model::{
     AUTO_UPDATE_COMMAND, AUTOMATIC_SUFFIX, AppName, HostId, Plan, SealedRevision, SnapshotOrder,
 };
@@ -28,6 +30,7 @@ pub(super) fn of_revision(
 ) -> Option<RevisionSnapshot> {
     let plan = view.plans.get(&revision.app)?;
     let snapshot = plan.snapshots.iter().rfind(|one| one.revision == *revision.id())?;
+    let snapshot = &restorable_part(view, plan, snapshot);
     let problem = check_restorable(view, plan, snapshot).err();
     Some(RevisionSnapshot {
         at: snapshot.at.0,

@@ -232,7 +232,7 @@ impl Model {
         self.ledgers.get_mut(name).expect("it is part of the setup")
     }
 
-    /// Returns the data that both apps mount, which moves and promotions name.
+    /// Returns the name of the shared data, as passed to moves and promotions.
     fn shared(&self) -> &'static str {
         self.setup.data()[0]
     }

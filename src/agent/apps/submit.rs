@@ -408,6 +408,7 @@ fn build_revision(
         ..SubmitOptions::new(core.me(), &request.command, wall)
     };
     let next = next_revision(core.state(), requested, &options)?;
+    next.iter().try_for_each(|next| snapshots::check_change(core, next))?;
     let next = next.map(|next| Event::Submitted(Box::new(SealedRevision::new(next))));
     let changed = next.is_some();
     Ok((next, changed))

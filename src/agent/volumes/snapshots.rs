@@ -19,7 +19,7 @@ use muster_logic::core::{Core, StandbyEvent};
 use muster_logic::volumes::snapshots::sources::new_data;
 use muster_logic::volumes::snapshots::{self, Rollback, Task};
 use muster_model::{
-    AppName, SnapshotOrder, SnapshotReport, SnapshotRequest, SnapshotStage, WallSeconds,
+    AppName, Revision, SnapshotOrder, SnapshotReport, SnapshotRequest, SnapshotStage, WallSeconds,
 };
 use muster_views::snapshots::{plan, refusal};
 
@@ -92,6 +92,11 @@ pub(crate) fn order(
         .hint("mount it in the version that runs now, run `muster up`, and then update")),
         None => Ok(order),
     }
+}
+
+/// Refuses a revision that would leave an update without its protection.
+pub(crate) fn check_change(core: &Core, next: &Revision) -> Result<(), ApiError> {
+    snapshots::check_change(&core.view(), next).map_err(|error| refusal(&error))
 }
 
 impl Agent {

@@ -62,6 +62,12 @@ pub(crate) async fn run(args: RollbackArgs, global: ProjectArgs, context: &Conte
     edits::start_all(&mut revision);
     let revision = revision.into();
     let preview = client.plan(&revision, true).await?;
+    if data.is_none() && snapshot::find(&app, Some(old.id()), &client).await.is_ok() {
+        context.printer.warn(&format!(
+            "the data stays as it is; to restore its snapshot too, run `muster rollback --with-data {}`",
+            old.sequence
+        ));
+    }
     if args.dry_run {
         submit::print_plan(&preview, context)?;
         data.inspect(|data| snapshot::show_restore(data, context));

@@ -138,7 +138,7 @@ fn row(token: &TokenView) -> Vec<String> {
 async fn remove(token: String, context: &Context) -> CliResult {
     let id = match token.parse::<Token>() {
         Ok(token) => token.id(),
-        Err(TokenError::NotAToken) if DeployToken::is_one(&token) => {
+        Err(TokenError::NotAToken) if DeployToken::has_prefix(&token) => {
             let damaged = CliError::user("the deploy token is damaged")
                 .hint("use its id from `muster token ls`");
             DeployToken::parse(&token).ok_or(damaged)?.credentials.id().to_string()

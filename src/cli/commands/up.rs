@@ -270,6 +270,9 @@ async fn bring_up(args: UpArgs, global: ProjectArgs, context: &Context) -> CliRe
     let (mut request, preview) =
         plan_request(wanted, (&options, pulls_all), command, &client, context).await?;
     submit::show_plan(&preview, context)?;
+    if (args.snapshot || args.rehearse) && preview.changes.is_empty() {
+        context.printer.say("without changes, there is no snapshot or rehearsal");
+    }
     if args.rehearse && !preview.changes.is_empty() {
         rehearsal::run(&request, args.timeout.duration, &client, context).await?;
     }

@@ -258,7 +258,7 @@ fn parse_token(text: &str) -> Result<StoredContext, CliError> {
                 "the variable is empty",
                 "give the job access to the secret, or unset the variable",
             ),
-            text if DeployToken::is_one(text) => {
+            text if DeployToken::has_prefix(text) => {
                 ("the token is damaged", "copy the whole line again")
             }
             _ => ("this is not a deploy token", NEW_TOKEN_HINT),

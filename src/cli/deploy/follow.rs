@@ -135,7 +135,7 @@ pub(crate) async fn follow(
                 }
                 if has_revision(&detail, goal)
                     && detail.summary.revision != submitted.revision
-                    && let Some(command) = agents_revision(client, goal).await
+                    && let Some(command) = automatic_successor(client, goal).await
                 {
                     submitted.revision = detail.summary.revision.clone();
                     is_undone |= command.ends_with(AUTOMATIC_SUFFIX);
@@ -204,7 +204,7 @@ pub(crate) fn status_hint(app: &AppName) -> String {
 
 /// Returns the command of the next revision if agents have made all later ones: to apply `volume protect`, for example to
 /// a new anonymous volume, or to undo an update with a snapshot.
-async fn agents_revision(
+async fn automatic_successor(
     client: &Client,
     Goal { app, submitted, .. }: &Goal<'_>,
 ) -> Option<String> {

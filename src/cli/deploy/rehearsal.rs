@@ -10,8 +10,8 @@ use crate::ui::progress_line::ProgressLine;
 use crate::ui::show;
 use muster_api::client::Client;
 use muster_api::{Rehearsal, Rehearse, SubmitRequest};
-use muster_logic::rehearsal::empty;
 use muster_model::{AppName, Intent, REHEARSAL_SUFFIX};
+use muster_updates::rehearsal::empty;
 
 /// Rehearses the revision of a request.
 ///

@@ -66,18 +66,20 @@ pub(crate) async fn find(
         history.into_iter().filter_map(|one| Some((one.revision, one.sequence, one.snapshot?)));
     let all: Vec<_> = all.collect();
     let matching = all.iter().filter(|(id, ..)| revision.is_none_or(|wanted| wanted == id));
+    let usable = all.iter().filter(|(.., snapshot)| snapshot.problem.is_none());
+    let numbers = show::list(usable.map(|(_, sequence, _)| sequence));
+    let choose = format!("choose a revision that has a snapshot: {numbers}");
     let Some((_, sequence, snapshot)) = matching.max_by_key(|(.., snapshot)| snapshot.at) else {
-        let usable = all.iter().filter(|(.., snapshot)| snapshot.problem.is_none());
-        let numbers = show::list(usable.map(|(_, sequence, _)| sequence));
         return Err(match numbers.is_empty() {
             true => CliError::user(format!("app `{app}` has no snapshot")).hint(
                 "roll back without `--with-data`; `muster up --snapshot` takes one before an update",
             ),
-            false => CliError::user("that revision has no snapshot")
-                .hint(format!("choose a revision that has one: {numbers}")),
+            false => CliError::user("that revision has no snapshot").hint(choose),
         });
     };
     match &snapshot.problem {
+        // A repeated command must not go further and further back.
+        Some(problem) if !numbers.is_empty() => Err(CliError::user(&problem.message).hint(choose)),
         Some(problem) => {
             Err(CliError::user(&problem.message).hint(problem.hint.clone().unwrap_or_default()))
         }

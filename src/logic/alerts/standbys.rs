@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 
 use crate::view::ClusterView;
+use crate::volumes::snapshots::is_on_trial;
 use crate::volumes::standby::{Group, groups, keepers};
 use muster_model::{Intent, Liveness, Plan, SealedRevision, WallSeconds};
 
@@ -59,7 +60,8 @@ fn check_group(
     group: &Group,
     now: WallSeconds,
 ) -> Option<Overdue> {
-    let from = group.host(&plan.pins)?;
+    let is_held = group.volumes.keys().any(|name| is_on_trial(view, name));
+    let from = group.host(&plan.pins).filter(|_| !is_held)?;
     // A dead host has an alert of its own, and Docker only creates a volume for its first container.
     let source = view.hosts.get(from).filter(|source| source.liveness != Liveness::Dead)?;
     group.volumes.keys().find(|volume| {

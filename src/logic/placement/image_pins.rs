@@ -25,7 +25,7 @@ pub fn pin(
     let earlier = || history.iter().flat_map(|old| old.all_deployments());
     let is_supported =
         view.hosts.values().all(|host| host.facts.pins_images || host.liveness == Liveness::Dead);
-    let is_rollback = revision.origin.command.starts_with("rollback");
+    let is_rollback = revision.origin.is_rollback();
     let (current, plan) = (view.state.winner(&revision.app), view.plans.get(&revision.app));
     let mut unresolved = BTreeSet::new();
     for (service, deployment) in revision.all_deployments_mut() {

@@ -104,6 +104,9 @@ impl<'a> Planner<'a> {
         let (verdict, passed, failed) = match progress.stage {
             Done => return,
             Restoring => (self.hosts_verdict(progress), Done, Done),
+            Trial if self.revision.intent != Intent::Run => {
+                (Verdict::Failed("the app was taken down".to_owned()), Done, Done)
+            }
             _ if self.revision.intent != Intent::Run => (Verdict::Passed, Done, Done),
             Stopping => (self.hosts_verdict(progress), Copying, failed),
             Copying => (self.hosts_verdict(progress), Trial, failed),
@@ -153,9 +156,15 @@ impl<'a> Planner<'a> {
 
     fn trial_verdict(&mut self, progress: &mut SnapshotProgress) -> Verdict {
         let data = &progress.snapshot;
-        if self.previous.is_some_and(|plan| check_in_place(self.view, plan, data).is_err()) {
-            // A standby copy has taken over, so this is an ordinary update now.
-            return Verdict::Passed;
+        // This plan may be the first with a takeover.
+        let is_taken_over = |(host, name): (&HostId, &String)| {
+            self.pins.get(name).is_some_and(|pinned| pinned != host)
+        };
+        if data.parts().any(is_taken_over)
+            || self.previous.is_some_and(|plan| check_in_place(self.view, plan, data).is_err())
+        {
+            // The new version must not run on the only copy that is left.
+            return Verdict::Failed("a host with its data was lost".to_owned());
         }
         // Without its data, any version fails.
         if data.data.keys().any(|host| self.view.liveness(host) != Liveness::Alive) {
@@ -296,7 +305,7 @@ impl<'a> Planner<'a> {
     }
 }
 
-/// Like [`failure`], but ignores the health of a container that is not running, which Docker calls unhealthy.
+/// Returns why a replica has failed to start. Docker reports stopped containers as unhealthy, which is not a failure.
 fn start_failure(status: &ReplicaStatus) -> Option<String> {
     let is_stale = status.phase != Phase::Running && status.health == Health::Unhealthy;
     match is_stale {

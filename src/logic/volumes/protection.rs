@@ -15,6 +15,7 @@ mod units;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use self::paths::is_host_path;
+pub(crate) use self::sets::choice_command;
 pub use self::sets::{Blocker, DataSet, EXTERNAL_OWNER};
 pub use super::running;
 use super::{down_apps, last_run, moves};

@@ -12,13 +12,12 @@ use std::collections::BTreeSet;
 use self::sources::Sources;
 use super::aside::{Reason, SetAsideVolume};
 use super::handover::handover;
-use super::moves;
-use super::protection::running;
+use super::{last_run, moves, running};
 use crate::view::ClusterView;
 use muster_model::{
-    AUTOMATIC_SUFFIX, AppName, DataSnapshot, HostId, Intent, Liveness, Plan, SealedRevision,
-    SnapshotOrder, SnapshotProgress, SnapshotReport, SnapshotRequest, SnapshotStage, Stage,
-    WallSeconds,
+    AUTOMATIC_SUFFIX, AppName, DataSnapshot, HostId, Intent, Liveness, Plan, Revision,
+    SealedRevision, SnapshotOrder, SnapshotProgress, SnapshotReport, SnapshotRequest,
+    SnapshotStage, Stage, WallSeconds, is_path_name,
 };
 
 /// Why a snapshot cannot be taken or restored now.
@@ -30,6 +29,12 @@ pub enum SnapshotError {
     /// The app is in the middle of another change.
     #[error("app `{0}` is busy: {1}")]
     Busy(AppName, &'static str),
+    /// The new version has not been ready yet, and a change would cancel its automatic rollback.
+    #[error("app `{0}` is in the middle of an update with a snapshot")]
+    OnTrial(AppName),
+    /// The same after `down`, with the number of the revision before the update.
+    #[error("app `{0}` was taken down before its new version was ready")]
+    Interrupted(AppName, u64),
     /// A host would ignore the order.
     #[error("host `{0}` runs an older version, which has no snapshots")]
     OldHost(String),
@@ -37,8 +42,13 @@ pub enum SnapshotError {
     #[error("host `{0}` has data of the app, and is not responding")]
     HostDown(String),
     /// Services write to a path that nobody has included or excluded.
-    #[error("`{0}` is neither included nor excluded")]
-    Undecided(String),
+    #[error("`{path}` is neither included nor excluded")]
+    Undecided {
+        /// The path.
+        path: String,
+        /// The command that decides, which depends on the cluster's settings.
+        command: &'static str,
+    },
     /// A managed folder cannot be replaced.
     #[error("`{0}` {1}")]
     Blocked(String, String),
@@ -46,7 +56,7 @@ pub enum SnapshotError {
     #[error("app `{0}` has no such snapshot")]
     Unknown(AppName),
     /// A part of the snapshot was deleted or restored.
-    #[error("the snapshot of `{0}` no longer exists")]
+    #[error("the snapshot of `{0}` no longer exists: it was restored or removed, or has expired")]
     Deleted(String),
     /// Data is no longer on the host with its snapshot.
     #[error("`{name}` has left host `{host}`, which has its snapshot")]
@@ -64,13 +74,21 @@ impl SnapshotError {
         match self {
             Self::NotRunning(_) => "start its previous version first; a plain `up` of the new one protects nothing".to_owned(),
             Self::Busy(app, _) => format!("try again when `muster ps -p {app}` shows that it has settled"),
+            Self::OnTrial(app) => format!(
+                "wait until it has succeeded or was rolled back, or undo it now with `muster rollback -p {app} --with-data`"
+            ),
+            Self::Interrupted(app, sequence) => format!(
+                "undo the update with `muster rollback -p {app} --with-data`, or start the old version on \
+                 the current data: `muster rollback -p {app} {sequence}`"
+            ),
             Self::OldHost(_) => "upgrade muster on all hosts".to_owned(),
             Self::HostDown(_) => "bring the host back, and try again".to_owned(),
-            Self::Undecided(path) | Self::Blocked(path, _) => format!(
-                "set `x-standby` to `true` or `false` on the mount of `{path}`, or decide with `muster volume protect`"
+            Self::Undecided { path, command } => format!(
+                "run `{command} --include {path}` to have it in the snapshot, or use `--exclude`"
             ),
+            Self::Blocked(path, _) => format!("to leave it out, set `x-standby: false` on the mount of `{path}`"),
             Self::Unknown(_) | Self::Deleted(_) => {
-                "roll back without `--with-data`, and use `muster restore` for the data".to_owned()
+                "`muster history` lists the remaining snapshots, and `muster restore` uses a backup".to_owned()
             }
             Self::Moved { .. } => {
                 "roll back without `--with-data`, and run `muster volume promote` for each snapshot in `muster volume ls`"
@@ -109,14 +127,16 @@ pub fn order(
     request: SnapshotRequest,
     now: WallSeconds,
 ) -> Result<Option<SnapshotOrder>, SnapshotError> {
-    let (winner, plan) = running_app(view, app)?;
     if let SnapshotRequest::Restore(at) = request {
+        let (_, plan) = idle_app(view, app)?;
         let found = plan.snapshots.iter().find(|snapshot| snapshot.at.0 == at);
         let snapshot = found.ok_or_else(|| SnapshotError::Unknown(app.clone()))?;
-        check_restorable(view, plan, snapshot)?;
+        let snapshot = restorable_part(view, plan, snapshot);
+        check_restorable(view, plan, &snapshot)?;
         check_hosts(view, app, snapshot.data.iter())?;
-        return Ok(Some(SnapshotOrder::Restore(snapshot.clone())));
+        return Ok(Some(SnapshotOrder::Restore(snapshot)));
     }
+    let (winner, plan) = running_app(view, app)?;
     let Sources { data, .. } = prepare(view, app)?;
     // After a rollback, the current revision is not the one that runs.
     let rolled_back = plan.rollouts.values().map(|rollout| &rollout.from.revision).next();
@@ -127,12 +147,47 @@ pub fn order(
     Ok((!data.is_empty()).then_some(SnapshotOrder::Take(DataSnapshot { at, revision, data })))
 }
 
+/// Refuses new revisions until the version of an update with a snapshot is ready, also after `down`. They would cancel
+/// the automatic rollback as a side effect. Users can still roll back, or take the app down.
+pub fn check_change(view: &ClusterView<'_>, next: &Revision) -> Result<(), SnapshotError> {
+    let found = view.plans.get(&next.app).zip(last_run(view, &next.app));
+    let Some((plan, current)) = found.filter(|_| next.intent == Intent::Run) else { return Ok(()) };
+    let Some(SnapshotOrder::Take(snapshot)) = &current.origin.snapshot else { return Ok(()) };
+    // After `down`, the default of `rollback` is the version on trial.
+    let repeats = next.origin.command == format!("rollback to {}", current.sequence);
+    if next.origin.is_rollback() && !repeats {
+        return Ok(());
+    }
+    let progress = plan.snapshot.as_ref().filter(|progress| progress.order == *current.id());
+    let is_over = progress.is_some_and(|progress| !progress.is_active());
+    if view.state.winner(&next.app) == Some(current) {
+        return if is_over { Ok(()) } else { Err(SnapshotError::OnTrial(next.app.clone())) };
+    }
+    let was_ready = is_over && progress.is_some_and(|progress| progress.failure.is_none());
+    let can_undo = progress.is_some_and(|progress| progress.is_isolated)
+        && plan.snapshots.contains(snapshot)
+        && check_restorable(view, plan, snapshot).is_ok();
+    match view.state.revision(&next.app, &snapshot.revision).filter(|_| can_undo && !was_ready) {
+        Some(old) => Err(SnapshotError::Interrupted(next.app.clone(), old.sequence)),
+        None => Ok(()),
+    }
+}
+
 /// Returns the current revision and plan of a running app that is not busy with a snapshot.
 fn running_app<'a>(
     view: &ClusterView<'a>,
     app: &AppName,
 ) -> Result<(&'a SealedRevision, &'a Plan), SnapshotError> {
-    let winner = view.state.winner(app).filter(|winner| winner.intent == Intent::Run);
+    let found = Some(idle_app(view, app)?).filter(|(winner, _)| winner.intent == Intent::Run);
+    found.ok_or_else(|| SnapshotError::NotRunning(app.clone()))
+}
+
+/// Like [`running_app`], but the app may be down.
+fn idle_app<'a>(
+    view: &ClusterView<'a>,
+    app: &AppName,
+) -> Result<(&'a SealedRevision, &'a Plan), SnapshotError> {
+    let winner = view.state.winner(app).filter(|one| one.intent != Intent::RemoveWithVolumes);
     let found = winner.zip(view.plans.get(app).copied());
     let (winner, plan) = found.ok_or_else(|| SnapshotError::NotRunning(app.clone()))?;
     let is_open = |stage| !matches!(stage, SnapshotStage::Trial | SnapshotStage::Failing);
@@ -161,6 +216,25 @@ fn check_hosts<'d>(
             false => Ok(()),
         }
     })
+}
+
+/// Returns a snapshot without its anonymous volumes if the app is down, which has deleted their originals.
+pub fn restorable_part(
+    view: &ClusterView<'_>,
+    plan: &Plan,
+    snapshot: &DataSnapshot,
+) -> DataSnapshot {
+    let mut part = snapshot.clone();
+    let revision = view.state.revision(&plan.app, &snapshot.revision);
+    let Some(revision) = revision.filter(|_| plan.intent != Intent::Run) else { return part };
+    part.data.retain(|id, names| {
+        let host = view.hosts.get(id).map(|host| (id, host.facts));
+        let named = revision.volumes.keys().flat_map(|key| revision.volume_names(key, 0, host));
+        let named: BTreeSet<String> = named.collect();
+        names.retain(|name| is_path_name(name) || named.contains(name));
+        !names.is_empty()
+    });
+    part
 }
 
 /// Checks that all data of a snapshot is still on the same hosts.
@@ -201,6 +275,13 @@ pub fn other_users<'a>(
     let users =
         others.filter(|other| snapshot.parts().any(|(_, name)| sources::mounts(other, name)));
     users.map(|other| &other.app).collect()
+}
+
+/// Returns true if an update that may yet be undone has this data to itself. Standby copies then keep its earlier state.
+pub fn is_on_trial(view: &ClusterView<'_>, name: &str) -> bool {
+    let active = view.plans.values().filter_map(|plan| plan.active_snapshot());
+    let mut isolated = active.filter(|progress| progress.is_isolated);
+    isolated.any(|progress| progress.snapshot.parts().any(|(_, part)| part == name))
 }
 
 /// A revision that undoes a failed update.

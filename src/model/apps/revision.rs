@@ -126,3 +126,10 @@ pub struct Origin {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub snapshot: Option<SnapshotOrder>,
 }
+
+impl Origin {
+    /// Returns true for a rollback, whether manual or automatic.
+    pub fn is_rollback(&self) -> bool {
+        self.command.starts_with("rollback")
+    }
+}

@@ -84,7 +84,7 @@ pub struct HostFacts {
     /// Whether it fills in templates such as `{{.Task.Slot}}`. Older agents use the text as it is.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub templates: bool,
-    /// Whether it fills in [secret variables](crate::SecretVariables). Older agents pass the references on.
+    /// Whether it resolves [secret variables](crate::SecretVariables). Older agents leave the references as they are.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub secret_variables: bool,
     /// Whether it can keep standby copies of volumes (`x-standby`), and continue from them.
@@ -111,7 +111,7 @@ pub struct HostFacts {
     /// Whether it treats folders and anonymous volumes like named volumes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub manages_folders: bool,
-    /// Whether it takes and restores snapshots, and clones data for rehearsals.
+    /// Whether it supports snapshots and rehearsals.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub takes_snapshots: bool,
     /// Whether it serves sites (`x-ingress`).

@@ -27,7 +27,7 @@ pub struct DeployToken {
 
 impl DeployToken {
     /// Returns true if a text starts like a deploy token, even if the rest is damaged.
-    pub fn is_one(text: &str) -> bool {
+    pub fn has_prefix(text: &str) -> bool {
         text.trim_start().starts_with(PREFIX)
     }
 

@@ -24,7 +24,7 @@ services:
 volumes: { data: }
 ";
 const WORKS: &str = "touch /ready && exec sleep 100000";
-/// Drops a table, and crashes once PostgreSQL has confirmed that. BusyBox has no client, so it writes the protocol.
+/// Drops a table and then crashes. BusyBox has no `psql`, so this speaks the wire protocol through `nc`.
 const CRASHES: &str = concat!(
     r"until printf '\0\0\0\27\0\3\0\0user\0postgres\0\0Q\0\0\0\35DROP TABLE IF EXISTS log\0' | nc db 5432",
     " | grep -q 'DROP TABLE'; do sleep 0.2; done; exit 1"

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use crate::support::{Cluster, CommandOutput, SHORT_TIMEOUT, repository_file, wait_for};
+use crate::support::{
+    Cluster, CommandOutput, LONG_TIMEOUT, SHORT_TIMEOUT, repository_file, wait_for,
+};
 use crate::volumes::moves::{DATABASE, confirmed, exec_in_db, sql};
 
 /// Has no `depends_on`, like many real files.
@@ -80,6 +82,20 @@ fn failed_migration_loses_no_confirmed_row() {
     shop.await_writes();
     assert_eq!(shop.missing(), BTreeSet::new());
 
+    shop.run("MIGRATION='DELETE FROM log; COMMIT; SELECT pg_sleep(600)' MUSTER up -d --snapshot")
+        .success();
+    shop.run("MUSTER restart").assert_exit(1, "in the middle of an update with a snapshot");
+    wait_for("the new version has started", LONG_TIMEOUT, || {
+        shop.run(
+            "MUSTER exec -T db psql -U postgres -c 'TABLE pg_stat_activity' | grep 'pg_sleep(600'",
+        )
+        .code
+            == 0
+    });
+    shop.run("MUSTER rollback --with-data -y").success();
+    shop.await_writes();
+    assert_eq!(shop.missing(), BTreeSet::new());
+
     // It only passes on the real rows, and takes effect once.
     let checked = "MIGRATION='SELECT 1 / count(*) FROM log; CREATE TABLE tags ()'";
     shop.run(&format!("{checked} MUSTER up --rehearse --snapshot"))
@@ -95,7 +111,8 @@ fn failed_migration_loses_no_confirmed_row() {
     wait_for("the client has ended", SHORT_TIMEOUT, || {
         !shop.cluster.is_running("outside", "client")
     });
-    shop.run("MUSTER rollback --with-data -y").success();
+    shop.run("MUSTER rollback --dry-run").assert_exit(0, "to restore its snapshot too");
+    shop.run("MUSTER down && MUSTER rollback --with-data -y").success();
     assert_eq!(sql(&shop.cluster, &shop.folder, "SELECT to_regclass('tags') IS NULL").trim(), "t");
     let (lost, all) = (shop.missing(), confirmed(&shop.folder));
     assert!(

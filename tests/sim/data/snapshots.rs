@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use muster::docker::CreateVolume;
 use muster::logic::core::{Event, Freeze, StandbyEvent};
-use muster::logic::rehearsal::{Rehearsal, empty};
 use muster::logic::volumes::aside::{APP, Reason};
 use muster::logic::volumes::snapshots::{self, Rollback, Task, copy_name};
 use muster::model::{
     AUTOMATIC_SUFFIX, AppName, Intent, REHEARSAL_COMMAND, Revision, SnapshotReport,
     SnapshotRequest, SnapshotStage, VolumeSpec,
 };
+use muster_updates::rehearsal::{Rehearsal, empty};
 
 use super::contents::request;
 use super::{App, Model};

@@ -673,6 +673,9 @@ impl World {
             )
         };
         let next = match next_revision(core.state(), revision, &options) {
+            Ok(Some(next)) if snapshots::check_change(&core.view(), &next).is_err() => {
+                return SubmitOutcome::Conflict;
+            }
             Ok(Some(next)) => SealedRevision::new(next),
             // This is already the desired state.
             Ok(None) => return SubmitOutcome::Accepted,

@@ -1,4 +1,4 @@
-//! Starts rehearsals of updates, and removes those whose client is gone. [`muster_logic::rehearsal`] decides what runs.
+//! Starts rehearsals of updates, and removes those whose client is gone. [`muster_updates::rehearsal`] decides what runs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,10 +15,10 @@ use crate::volumes::COPY_TIMEOUT;
 use crate::volumes::locate::PathOrigin;
 use muster_api::{ApiError, Principal, Rehearse, SubmitRequest, Submitted};
 use muster_logic::core::Core;
-use muster_logic::rehearsal::{Rehearsal, empty, is_abandoned};
 use muster_model::{
     Intent, REHEARSAL_COMMAND, REHEARSAL_SUFFIX, Revision, RevisionId, SealedRevision,
 };
+use muster_updates::rehearsal::{Rehearsal, empty, is_abandoned};
 
 /// How often abandoned rehearsals are looked for.
 const POLL_INTERVAL: Duration = Duration::from_secs(60);

@@ -54,7 +54,7 @@ pub struct StoredView {
     pub name: StoredName,
     /// Time of creation in seconds since 1970.
     pub created: u64,
-    /// Time of the last change of the content in seconds since 1970.
+    /// When the content last changed, as a Unix timestamp.
     pub updated: u64,
     /// Size of the content in bytes.
     pub size: u64,
@@ -71,7 +71,7 @@ pub struct VariableView {
     pub name: String,
     /// The only project that can use it; `None` for a variable of the cluster.
     pub project: Option<AppName>,
-    /// Time of the last change of the value in seconds since 1970.
+    /// When the value last changed, as a Unix timestamp.
     pub updated: u64,
     /// Apps that use it.
     pub apps: Vec<AppName>,

@@ -43,7 +43,7 @@ pub struct MonorepoPreview {
     pub subject: String,
     /// What the commit would change, by folder.
     pub plans: BTreeMap<String, GitPlan>,
-    /// Why other folders cannot be deployed, by folder.
+    /// Errors of the folders that cannot be deployed.
     pub problems: BTreeMap<String, String>,
     /// Folders that are left out on purpose.
     pub notes: Vec<String>,
@@ -64,7 +64,7 @@ pub struct MonorepoView {
     pub path: String,
     /// The apps, by folder.
     pub apps: BTreeMap<String, AppName>,
-    /// Why other folders have not become apps, by folder.
+    /// Errors of the folders that are not deployed as apps.
     pub problems: BTreeMap<String, String>,
     /// Folders that are left out on purpose, and running apps whose folder is gone.
     pub notes: Vec<String>,

@@ -83,13 +83,15 @@ pub enum Blocker {
     Ambiguous(String),
 }
 
+/// Returns the command that includes or excludes data without turning standby copies on or off.
+pub(crate) fn choice_command(settings: &Protection) -> &'static str {
+    if settings.standby.is_some() { "muster volume protect" } else { "muster volume protect --off" }
+}
+
 impl Blocker {
     /// Returns what to do about it.
     pub fn hint(&self, settings: &Protection) -> String {
-        let command = format!(
-            "muster volume protect{}",
-            if settings.standby.is_some() { "" } else { " --off" }
-        );
+        let command = choice_command(settings);
         match self {
             Self::Undecided(path) => format!(
                 "run `{command} --include {path}`, or use `--exclude` if the services can run without its content"

@@ -6,7 +6,7 @@ use super::SnapshotError;
 use crate::view::ClusterView;
 use crate::volumes::backups::skip_reason;
 use crate::volumes::folders::{anonymous_volumes, host_of};
-use crate::volumes::protection::{Proposal, Survey, is_host_path};
+use crate::volumes::protection::{Proposal, Survey, choice_command, is_host_path, settings};
 use muster_model::{
     Deployment, HostId, MountSource, Plan, Reach, Replicas, Revision, SealedRevision, ServiceName,
     is_path_name, is_within,
@@ -113,7 +113,10 @@ impl Sources {
             None if deployment.replicas == Replicas::Global || path.contains("{{") => {
                 "each replica has its own"
             }
-            None if undecided.contains(&path) => return Err(SnapshotError::Undecided(path)),
+            None if undecided.contains(&path) => {
+                let command = choice_command(&settings(view.state));
+                return Err(SnapshotError::Undecided { path, command });
+            }
             None => EXCLUDED,
         };
         self.left_out.insert(path, reason);
@@ -150,7 +153,7 @@ impl Sources {
 }
 
 /// Returns true if the services of a revision mount a volume, or anything in a folder.
-pub(super) fn mounts(revision: &SealedRevision, name: &str) -> bool {
+pub(crate) fn mounts(revision: &SealedRevision, name: &str) -> bool {
     let mounts = revision.all_deployments().flat_map(|(_, deployment)| deployment.mounts());
     let mut paths = mounts.filter_map(|mount| {
         let path = revision.mounted_path(&mount.source)?;

@@ -160,7 +160,8 @@ fn snapshot_has_the_data_that_services_write_to() {
     let read_only = |mount| Mount { read_only: true, ..mount };
     check(&[volume("data"), volume("cache"), read_only(volume("models"))], Ok("shop_data"));
     check(&[bind("/var/run/docker.sock"), read_only(bind("/media"))], Ok(""));
-    check(&[bind("/media")], Err(SnapshotError::Undecided("/media".to_owned())));
+    let (path, command) = ("/media".to_owned(), "muster volume protect --off");
+    check(&[bind("/media")], Err(SnapshotError::Undecided { path, command }));
 }
 
 #[test]
@@ -177,6 +178,62 @@ fn snapshot_is_only_restored_beside_the_current_data() {
     let pins = [("shop_data".to_owned(), host(2))].into();
     cluster.planned_by(1, Plan { pins, ..cluster.current() });
     assert!(matches!(restore(&cluster), Err(SnapshotError::Moved { .. })));
+}
+
+#[test]
+fn app_that_is_down_only_starts_once_its_snapshot_is_restored() {
+    let mut cluster = on_trial();
+    let mut plan = cluster.settle();
+    plan.snapshots[0].data.entry(host(1)).or_default().insert("shop_web-1_0123".to_owned());
+    cluster.planned_by(1, plan);
+    submit(&mut cluster, Revision { intent: Intent::Remove, ..shop(3, "web:2") }, None);
+    cluster.settle();
+    let take = cluster.look(|view| order(view, &app(), SnapshotRequest::Take, NOW));
+    assert_eq!(take, Err(SnapshotError::NotRunning(app())));
+    submit(&mut cluster, shop(4, "web:1"), Some(SnapshotRequest::Restore(NOW.0)));
+    step(&mut cluster, starting);
+    finish_stage(&mut cluster, Ok(()));
+    assert_eq!((stage(&cluster), cluster.current().held.len()), (SnapshotStage::Restoring, 2));
+    assert_eq!(cluster.look(tasks)[0].data, ["shop_data".to_owned()].into());
+}
+
+#[test]
+fn only_a_rollback_ends_an_update_before_it_is_ready() {
+    let check = |cluster: &Cluster, command: &str, image: &str| {
+        let mut next = shop(4, image);
+        command.clone_into(&mut next.origin.command);
+        cluster.look(|view| check_change(view, &next))
+    };
+    let down = |cluster: &mut Cluster| {
+        submit(cluster, Revision { intent: Intent::Remove, ..shop(3, "web:2") }, None);
+        cluster.settle();
+    };
+    assert_eq!(check(&stopped(), "restart", "web:2"), Err(SnapshotError::OnTrial(app())));
+    let mut cluster = on_trial();
+    assert_eq!(check(&cluster, "stop", "web:2"), Err(SnapshotError::OnTrial(app())));
+    assert_eq!(check(&cluster, "up", "web:3"), Err(SnapshotError::OnTrial(app())));
+    down(&mut cluster);
+    for (command, image) in [("up", "web:1"), ("up", "web:2"), ("rollback to 2", "web:2")] {
+        assert_eq!(check(&cluster, command, image), Err(SnapshotError::Interrupted(app(), 1)));
+    }
+    assert_eq!(check(&cluster, "rollback to 1", "web:1"), Ok(()));
+
+    let mut ready = on_trial();
+    ready.settle();
+    assert_eq!(check(&ready, "restart", "web:2"), Ok(()));
+    down(&mut ready);
+    assert_eq!(check(&ready, "up", "web:2"), Ok(()));
+}
+
+#[test]
+fn failover_during_the_trial_returns_to_the_old_version() {
+    let mut cluster = on_trial();
+    assert!(cluster.look(|view| is_on_trial(view, "shop_data")));
+    cluster.add(2, |_| {});
+    let pins = [("shop_data".to_owned(), host(2))].into();
+    cluster.planned_by(1, Plan { pins, ..cluster.current() });
+    step(&mut cluster, starting);
+    assert_eq!(due_rollback(&cluster), Some(("rollback to 1 (automatic)".to_owned(), None)));
 }
 
 #[test]

@@ -10,6 +10,7 @@ use crate::host::operation::{Failure, StandbyPromotion};
 use crate::view::ClusterView;
 use crate::volumes::folders::anonymous_volumes;
 use crate::volumes::handover::{handover, is_taken_over};
+use crate::volumes::snapshots::is_on_trial;
 use crate::volumes::{has_container, last_run, planned_revision};
 use muster_model::{
     AppName, HostId, Intent, Liveness, SealedRevision, StandbyCopy, Takeover, VolumeSpec,
@@ -118,7 +119,8 @@ pub fn work(view: &ClusterView<'_>, now: WallSeconds) -> Work {
                 .volumes
                 .keys()
                 .any(|name| is_path_name(name) && view.has_volume(view.me, name));
-            let is_mine = is_mine && !has_old && group.leader.is_none();
+            let is_frozen = group.volumes.keys().any(|name| is_on_trial(view, name));
+            let is_mine = is_mine && !has_old && !is_frozen && group.leader.is_none();
             let found = view.hosts.get(from).filter(|found| found.liveness == Liveness::Alive);
             if let Some(found) = found.filter(|found| is_mine && found.facts.standbys) {
                 let number = group.last_takeover(view);

@@ -1,7 +1,7 @@
 //! Rehearsals in small clusters.
 
 use super::*;
-use crate::testing::{Cluster, bind, host, mounting, revision, volume};
+use muster_logic::testing::{Cluster, bind, host, mounting, revision, volume};
 use muster_model::{DataChoice, ManagedData, Mount, MountSource, PublishedPort, VolumeSpec};
 
 const DATA: &str = "/srv/shop/data";

@@ -9,10 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use self::mounts::Mounts;
-use crate::view::ClusterView;
-use crate::volumes::folders::anonymous_volumes;
-use crate::volumes::snapshots::sources::Sources;
-use crate::volumes::snapshots::{self, SnapshotError};
+use muster_logic::view::ClusterView;
+use muster_logic::volumes::folders::anonymous_volumes;
+use muster_logic::volumes::snapshots::sources::Sources;
+use muster_logic::volumes::snapshots::{self, SnapshotError};
 use muster_model::{
     AppData, AppName, Constraint, ContainerSpec, DataOrigin, Deployment, HostId, IMAGE_PIN_LABEL,
     Intent, NetworkSpec, Origin, Placement, Protocol, REHEARSAL_COMMAND, REHEARSAL_SUFFIX,

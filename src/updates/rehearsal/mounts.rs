@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Rehearsal;
-use crate::volumes::protection::is_host_path;
+use muster_logic::volumes::protection::is_host_path;
 use muster_model::{
     ContainerSpec, Mount, MountSource, Reach, ServiceName, VolumeSpec, clean_path, is_within,
 };
