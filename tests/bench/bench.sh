@@ -20,6 +20,7 @@ source "$HERE/adopt.sh"
 source "$HERE/floating.sh"
 source "$HERE/moves.sh"
 source "$HERE/standby.sh"
+source "$HERE/snapshots.sh"
 source "$HERE/web.sh"
 source "$HERE/visits.sh"
 source "$HERE/wan.sh"
@@ -36,14 +37,14 @@ usage() {
   cat >&2 <<'USAGE'
 usage: bench.sh [FIGURE…]       figures: start failover memory redeploy config large bombs dns
                                 overlay wan idle services leaving plans export images adopt moves floating
-                                standby pauses takeover
+                                standby pauses takeover snapshots
                                 examples web visits dashboard install deaths build updates (all of these; the
                                 last two take ten to fifteen minutes each), soak (half an hour),
                 previous (beside an earlier version)
 environment:
   MUSTER   the binary (target/release/muster); `-` measures only floors and peers
   MUSTER_PREVIOUS  the earlier version's binary, for `previous`
-  ROUNDS   of `start`, `dns` and `web`, the median is printed (3)
+  ROUNDS   of `start`, `dns`, `web` and `snapshots`, the median is printed (3)
   REDEPLOY_ROUNDS  the same of `redeploy` (9)
   SOAK_S   seconds of `soak` (1800)
   STANDBY_FILES  files of `standby` (1000000)
@@ -480,9 +481,9 @@ run_group() { # NAME
 
 main() {
   local name wanted prepared=
-  if (($#)); then wanted=("$@"); else wanted=(start failover memory redeploy config large bombs dns overlay wan idle services leaving plans export images adopt moves standby pauses takeover floating examples web visits dashboard install deaths build updates); fi
+  if (($#)); then wanted=("$@"); else wanted=(start failover memory redeploy config large bombs dns overlay wan idle services leaving plans export images adopt moves standby pauses takeover snapshots floating examples web visits dashboard install deaths build updates); fi
   for name in "${wanted[@]}"; do
-    [[ $name =~ ^(start|failover|memory|redeploy|config|large|bombs|dns|overlay|wan|idle|services|leaving|plans|export|images|adopt|moves|standby|pauses|takeover|floating|examples|web|visits|dashboard|install|deaths|build|updates|soak|previous)$ ]] || usage
+    [[ $name =~ ^(start|failover|memory|redeploy|config|large|bombs|dns|overlay|wan|idle|services|leaving|plans|export|images|adopt|moves|standby|pauses|takeover|snapshots|floating|examples|web|visits|dashboard|install|deaths|build|updates|soak|previous)$ ]] || usage
   done
   if with_muster && [[ ! -x $MUSTER ]]; then fail "no $MUSTER; \`make bench\` builds it"; fi
   trap finish EXIT

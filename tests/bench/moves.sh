@@ -83,20 +83,24 @@ YAML
   run_muster up
 }
 
-# The same as `move_by_hand`.
-move_by_muster() {
-  local began writer
-  start_database ''
+# Runs a command of muster while a client writes rows. Sets TOOK and DOWN, as `move_by_hand` does.
+measure_downtime() { # ARGUMENT…
+  local began
   export -f write_rows insert_row now_ms
-  (cd "$WORK/shop" && lab exec h1 bash -c "write_rows '$MUSTER' exec -T db") >"$WORK/rows" &
-  writer=$!
+  rm -f "$WORK/rows"
+  lab spawn h1 writer "$WORK/rows" bash -c "write_rows '$MUSTER' exec -p shop -T db"
   await 20 test -s "$WORK/rows" || fail "the database takes no rows"
   began=$(now_ms)
-  run_muster volume mv shop_data h2
+  run_muster "$@"
   TOOK=$(($(now_ms) - began))
-  await 20 has_rows_since "$((began + TOOK))" || fail "the database takes no rows on h2"
-  kill "$writer"
+  await 20 has_rows_since "$((began + TOOK))" || fail "the database takes no rows after \`muster $*\`"
+  lab stop h1 writer
   DOWN=$(awk 'NR > 1 && $1 - last > gap { gap = $1 - last } { last = $1 } END { print gap }' "$WORK/rows")
+}
+
+move_by_muster() {
+  start_database ''
+  measure_downtime volume mv shop_data h2
 }
 
 has_rows_since() { # MS
