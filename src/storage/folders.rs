@@ -207,7 +207,8 @@ fn marker(path: &str) -> Option<String> {
     Some(fs::read_link(path).ok()?.to_str()?.strip_prefix(MARKER_PREFIX)?.to_owned())
 }
 
-fn remove_marker(path: &str) -> io::Result<()> {
+/// Removes our link, if it is at a path. Blocks.
+pub fn remove_marker(path: &str) -> io::Result<()> {
     marker(path).map_or(Ok(()), |_| fs::remove_file(path))
 }
 

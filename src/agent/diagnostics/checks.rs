@@ -49,8 +49,9 @@ impl Checks for Agent {
             let found =
                 format!("volume `{volume}` has `failover: auto`, but no host can take over");
             let remedy = format!(
-                "use {MEMBERS_MIN} to {MEMBERS_MAX} hosts, or two with `muster volume protect --witness`, \
-                 including a second undrained host that can run its services"
+                "run `muster volume protect --dry-run` to see if a path is in the way; failover also needs \
+                 {MEMBERS_MIN} to {MEMBERS_MAX} hosts, or two with `--witness`, and a second undrained host \
+                 that can run its services"
             );
             all.push(Finding::warning("standby", found, remedy));
         }

@@ -116,6 +116,10 @@ fn plan_removal(core: &Core, wanted: &str) -> Result<(Removal, Vec<LostVolume>),
         let plan = core.state().plan(app).filter(|_| last_run(&view, app).is_some());
         volumes.extend(plan.into_iter().flat_map(|plan| lost_volumes(&view_after, plan, &id)));
     }
+    // Without the host, plans only know its id.
+    for change in &mut changes {
+        change.reason = change.reason.replace(id.as_str(), &name);
+    }
     // The plan of an app that is down does not follow its data.
     volumes.retain(|volume| moved_to(&view, &volume.name, &id).is_none());
     // Several apps may mount a volume.

@@ -266,6 +266,19 @@ impl Agent {
         let from = from.ok_or_else(|| {
             ApiError::cluster(format!("host `{}` is not a known member", request.from))
         })?;
+        // Otherwise, the only copy could be set aside for nothing.
+        if replace {
+            let name = &volume.spec.name;
+            let found = self.query_data(cluster, [name.clone()].into()).await?;
+            let has_it = |host| found.get(host).map(|all| all.contains_key(name));
+            if has_it(&from.0) == Some(false) && has_it(&cluster.host) == Some(true) {
+                return Err(ApiError::user(format!(
+                    "cannot replace `{name}` on host `{}`, because the source has no such volume",
+                    cluster.settings.name
+                ))
+                .hint("run `muster volume ls` to see where it is"));
+            }
+        }
         let replace = replace.then(|| cluster.core.now().wall);
         let copied = cluster.mover.prepare(&volume, &from, replace).await;
         // Report the temporary volume, from which other hosts detect the move.

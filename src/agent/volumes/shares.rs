@@ -11,9 +11,9 @@ use muster_logic::host::operation::Failure;
 use muster_logic::view::ClusterView;
 use muster_logic::volumes::folders;
 use muster_logic::volumes::shares::writers_on;
-use muster_model::{Generation, HostId, ReplicaId};
+use muster_model::{AppName, Generation, HostId, ReplicaId, SealedRevision};
 use muster_storage::Storage;
-use muster_storage::folders::exists;
+use muster_storage::folders::{exists, remove_marker};
 use muster_storage::mounts::{MOUNT_TABLE, share};
 
 /// Time limit for an automounter. The next attempt finds a share that took longer.
@@ -27,6 +27,7 @@ pub(crate) async fn check_start(
     generation: Generation,
 ) -> Result<(), Failure> {
     check_folders(core, storage, replica.clone()).await?;
+    remove_markers(core, storage, replica.app.clone()).await?;
     let replica = replica.clone();
     let paths = core.query(move |core| core.shares_of(&replica, generation)).await;
     for path in paths.map_err(|error| Failure::from(error.message))?? {
@@ -63,6 +64,18 @@ async fn check_folders(
     Ok(())
 }
 
+/// Frees the paths of folders that start over here after their last host was removed.
+async fn remove_markers(core: &CoreHandle, storage: &Storage, app: AppName) -> Result<(), Failure> {
+    let query = move |core: &Core| {
+        let manages_data = core.state().winner(&app).is_some_and(SealedRevision::manages_data);
+        if manages_data { folders::held_by(&core.view(), &app) } else { Vec::new() }
+    };
+    for path in core.query(query).await.map_err(|error| Failure::from(error.message))? {
+        storage.on_folder(&path, |_, path| remove_marker(path)).await?;
+    }
+    Ok(())
+}
+
 /// Like [`check_start`], for an existing container.
 pub(crate) async fn check_restart(
     core: &CoreHandle,
@@ -71,9 +84,7 @@ pub(crate) async fn check_restart(
 ) -> Result<(), Failure> {
     let id = id.to_owned();
     let find = move |core: &Core| {
-        let seen = core.machine().seen();
-        let found =
-            seen.containers.iter().chain(&seen.steps).find(|container| container.id == id)?;
+        let found = core.machine().seen().container(&id)?;
         Some((found.replica.clone(), found.generation))
     };
     match core.query(find).await.map_err(|error| Failure::from(error.message))? {

@@ -108,6 +108,7 @@ pub fn locate(input: LocateInput<'_>) -> Located {
         arriving: arriving.into_iter().map(|(service, (_, to))| (service.clone(), to)).collect(),
         units,
         last_used: last_locations(input.view, input.revision),
+        moved: moved_folders(input.view),
     };
     located.shared = finder.shared().collect();
     // A share of only one host draws the other data of its services there, like a local path.
@@ -344,6 +345,12 @@ fn last_locations(view: &ClusterView<'_>, revision: &SealedRevision) -> BTreeMap
         }
     }
     last
+}
+
+fn moved_folders(view: &ClusterView<'_>) -> BTreeMap<String, HostId> {
+    let paths = view.relocated().into_iter().filter(|name| is_path_name(name));
+    let current = |path: &String| view.hosts.keys().find_map(|host| moved_to(view, path, host));
+    paths.filter_map(|path| Some((path.clone(), current(path)?.clone()))).collect()
 }
 
 /// Returns the host on which an app last used each volume and path.

@@ -1,16 +1,17 @@
 //! Decides what a submitted revision means for data, before it is accepted.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::handover::{moved_to, pending_takeovers};
 use super::moves::{self, Conflict};
 use super::protection::{self, Blocker, DataSet, Proposal};
 use super::removal::Removal;
+use super::{folders, last_run};
 use crate::placement::locate::{self, LocateInput, Located, locate};
 use crate::view::ClusterView;
 use muster_model::{
-    Intent, Placement, Revision, SealedRevision, ServiceName, is_path_name, is_within,
-    split_foreign_key,
+    DataCopies, HostId, Intent, Placement, Revision, SealedRevision, ServiceName, is_path_name,
+    is_within, split_foreign_key,
 };
 
 /// A revision as it will be stored, and its effects on data.
@@ -107,11 +108,10 @@ fn admit_run(input: LocateInput<'_>, mut opened: Revision) -> Admitted {
     let mut conflicts = moves::conflicts(view, &revision, found);
     conflicts.extend(unstored_takeover(view, &located));
     conflicts.extend(reserved_name(&revision).or_else(|| split_folder(view, &revision, &located)));
-    conflicts.extend(
-        survey
-            .of_app(&revision.app)
-            .filter_map(|set| lost_protection(view, set).or_else(|| swallowed_folder(view, set))),
-    );
+    conflicts.extend(survey.of_app(&revision.app).filter_map(|set| {
+        let conflict = lost_protection(view, set).or_else(|| swallowed_folder(view, set));
+        conflict.or_else(|| taken_path(view, set, &revision, &current))
+    }));
     Admitted { conflicts, revision: settled.into(), located, removal: Removal::default() }
 }
 
@@ -153,12 +153,7 @@ fn split_folder(
 /// A new mount must not silently end the copies of existing data.
 fn lost_protection(view: &ClusterView<'_>, set: &DataSet) -> Option<Conflict> {
     let blocker = set.blocker.as_ref().filter(|_| set.rules.is_some())?;
-    let has_copies = |name: &&String| {
-        protection::running(view).any(|winner| {
-            winner.data.managed.get(*name).is_some_and(|data| data.spec.standby.is_some())
-        })
-    };
-    let volume = set.data.keys().find(has_copies)?.clone();
+    let volume = copied_data(view, set)?;
     let hint = match blocker {
         Blocker::Undecided(_)
         | Blocker::External(_)
@@ -169,6 +164,64 @@ fn lost_protection(view: &ClusterView<'_>, set: &DataSet) -> Option<Conflict> {
         }
     };
     Some(Conflict::Unprotected { volume, reason: blocker.to_string(), hint })
+}
+
+/// Returns data of a set that already has standby copies.
+fn copied_data(view: &ClusterView<'_>, set: &DataSet) -> Option<String> {
+    let has_copies = |name: &&String| {
+        protection::running(view).any(|winner| {
+            winner.data.managed.get(*name).is_some_and(|data| data.spec.standby.is_some())
+        })
+    };
+    set.data.keys().find(has_copies).cloned()
+}
+
+/// A new mount also ends those copies if all other hosts have their own files at its path. The previous host of the set
+/// may have them from before `down -v`, so its silence must not let the app start with an empty folder.
+fn taken_path(
+    view: &ClusterView<'_>,
+    set: &DataSet,
+    revision: &Revision,
+    found: &BTreeMap<HostId, DataCopies>,
+) -> Option<Conflict> {
+    let host = set.host.as_ref().filter(|_| set.rules.is_some())?;
+    let volume = copied_data(view, set)?;
+    let known =
+        last_run(view, &revision.app).map(|last| folders::mounted(last)).unwrap_or_default();
+    let is_new = |path: &&String| {
+        set.data.contains_key(*path)
+            && !known.contains(path)
+            && protection::running(view).all(|other| !other.data.managed.contains_key(*path))
+    };
+    let others = || view.hosts.keys().copied().filter(|other| *other != host);
+    let has_files = |host: &HostId, path: &String| {
+        found.get(host).and_then(|all| all.get(path)).is_some_and(|copy| !copy.empty)
+    };
+    let had_set =
+        |other: &HostId| set.data.keys().any(|name| moved_to(view, name, other).is_some());
+    let silent =
+        others().find(|other| !found.is_empty() && !found.contains_key(*other) && had_set(other));
+    let new: Vec<&String> = folders::mounted(revision).into_iter().filter(is_new).collect();
+    if let Some((silent, path)) = silent.zip(new.iter().find(|path| !has_files(host, path))) {
+        let silent = view.host_name(silent);
+        return Some(Conflict::Unprotected {
+            volume,
+            reason: format!(
+                "host `{silent}` is not responding, and may have other files at `{path}`"
+            ),
+            hint: format!(
+                "bring that host back, or give it up with `muster node rm --force {silent}`"
+            ),
+        });
+    }
+    let is_taken =
+        |path: &&String| has_files(host, path) && others().all(|other| has_files(other, path));
+    let path = new.into_iter().find(is_taken)?;
+    Some(Conflict::Unprotected {
+        volume,
+        reason: format!("`{path}` also exists on host `{}`", view.host_name(others().next()?)),
+        hint: "rename it there, or set `x-standby: false` on its mount".to_owned(),
+    })
 }
 
 /// The standby copy of a folder is in its parent on the other host, so that parent cannot be copied there.

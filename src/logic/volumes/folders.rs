@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::handover::{is_in_transit, moved_to, new_takeovers};
-use super::{down_apps, last_run, running};
+use super::{down_apps, last_run, planned_revision, running};
 use crate::state::State;
 use crate::view::ClusterView;
 use muster_model::{
@@ -107,6 +107,13 @@ pub fn with_copies(state: &State, replica: &ReplicaId) -> Vec<String> {
         .filter(|path| own.as_ref().is_none_or(|own| own.iter().any(|data| data.name == **path)));
     let copies = || state.standbys().flat_map(|(_, report)| report.copies.values());
     paths.filter(|path| copies().any(|copy| copy.volumes.contains(*path))).cloned().collect()
+}
+
+/// Returns the managed folders of an app that belong on this host.
+pub fn held_by(view: &ClusterView<'_>, app: &AppName) -> Vec<String> {
+    let (held, planned) = (work(view).held, planned_revision(view, app));
+    let folders = planned.into_iter().flat_map(|revision| revision.data.folders());
+    folders.filter(|path| held.contains_key(*path)).cloned().collect()
 }
 
 /// Returns the anonymous volumes of services with a single replica, by name and with their host.

@@ -4,11 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::handover::moved_to;
 use super::moves::{self, Move};
+use super::snapshots::sources::mounts;
 use crate::membership::coordinator::weight;
 use crate::placement::locate::sharing;
 use crate::placement::schedule::unfit;
 use crate::view::ClusterView;
-use muster_model::{AppName, DataOrigin, HostId, Intent, Liveness, Plan, Replicas, is_path_name};
+use muster_model::{
+    AppName, DataOrigin, HostId, Intent, Liveness, Plan, Replicas, SealedRevision, is_path_name,
+};
 
 /// How apps use a volume.
 #[derive(Debug, Clone, Default)]
@@ -77,6 +80,16 @@ pub fn local_uses(view: &ClusterView<'_>) -> BTreeMap<String, VolumeUsers> {
         own.filter_map(|name| Some((name, moved_to(view, name, view.me)?))).collect();
     let mut all = uses(view);
     for (name, users) in &mut all {
+        // Apps also list the data that only stays together with theirs.
+        let mounts_it = |last: &&SealedRevision| mounts(last, name);
+        let running = users.apps.iter().filter_map(|app| view.state.winner(app));
+        let mut owners: Vec<_> = running.filter(mounts_it).collect();
+        if owners.is_empty() && !users.apps.is_empty() {
+            owners.extend(super::down_apps(view).filter(mounts_it));
+        }
+        if !owners.is_empty() {
+            users.apps = owners.into_iter().map(|owner| owner.app.clone()).collect();
+        }
         // Unless it was handed over, a second copy may be the newer one, as on a removed host that has joined again.
         let is_elsewhere = users.host.as_ref().is_some_and(|host| host != view.me);
         users.is_at_risk |= is_elsewhere && !moved.contains_key(name);

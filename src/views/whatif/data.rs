@@ -9,7 +9,7 @@ use muster_logic::volumes::folders::{DISAPPEARED, anonymous_volumes};
 use muster_logic::volumes::handover::moved_to;
 use muster_logic::volumes::standby::groups;
 use muster_logic::volumes::uses::current_on;
-use muster_model::{DataOrigin, Liveness, Reach, WallSeconds};
+use muster_model::{DataOrigin, Intent, Liveness, Reach, WallSeconds};
 
 pub(super) fn impacts(outage: &Outage<'_>) -> Vec<Impact> {
     let known = anonymous_volumes(outage.view, outage.revision);
@@ -41,19 +41,25 @@ fn last_copies(outage: &Outage<'_>) -> impl Iterator<Item = Impact> {
     groups(revision).into_iter().filter_map(move |group| {
         let from =
             group.host(&before.pins).filter(|from| view.liveness(from) != Liveness::Alive)?;
+        // The plan of an app that is down does not follow its data.
+        let mut running = view.plans.values().filter(|plan| plan.intent == Intent::Run);
+        if running.any(|plan| group.host(&plan.pins).is_some_and(|current| current != from)) {
+            return None;
+        }
         let keepers = view.hosts.keys().filter(|other| {
             view.liveness(other) != Liveness::Dead && group.copy_on(view, other).is_some()
         });
-        let detail =
-            format!("the only standby copy, while `{}` is not responding", view.host_name(from));
-        keepers.eq([&host]).then(|| {
-            severe(
-                ImpactKind::DataLoss,
-                group.name(),
-                detail,
+        let (detail, remedy) = match view.state.is_removed(from) {
+            true => (
+                "the only standby copy from a host that was removed".to_owned(),
+                "the next `muster up` starts empty, and sets it aside; then promote each part that `muster volume ls` lists",
+            ),
+            false => (
+                format!("the only standby copy, while `{}` is not responding", view.host_name(from)),
                 "bring that host back, or fail over to the copy",
-            )
-        })
+            ),
+        };
+        keepers.eq([&host]).then(|| severe(ImpactKind::DataLoss, group.name(), detail, remedy))
     })
 }
 

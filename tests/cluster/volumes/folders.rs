@@ -197,9 +197,15 @@ fn shared_folders_fail_over_together_in_both_directions() {
             "cd notes && MUSTER down -p viewer && MUSTER up && cd ../viewer && MUSTER up",
         )
         .success();
-        sh(cluster, to, "MUSTER exec -p viewer -T viewer sh -c 'echo second >/d/anonymous/x'")
-            .success();
+        let write = format!("cd /d/anonymous && echo second >x && touch new-on-{to}");
+        sh(cluster, to, &format!("MUSTER exec -p viewer -T viewer sh -c '{write}'")).success();
         assert_all(cluster, to, "second");
+        // A new agent updates its copies at once, and then not for an hour.
+        cluster.restart_agent(from, "TERM");
+        let copied = format!("ls /var/lib/docker/volumes/*.standby/_data/*/new-on-{to}");
+        wait_for("the new anonymous volume is copied", LONG_TIMEOUT, || {
+            sh(cluster, from, &copied).code == 0
+        });
     }
     sh(cluster, "h1", &format!("{protect} && MUSTER stop -p viewer && mv uploads away")).success();
     sh(cluster, "h1", "cd viewer && MUSTER up --wait-timeout 1; true").success();
@@ -359,6 +365,39 @@ fn remaining_app_fails_over_with_the_newest_copy_of_a_shared_folder() {
 }
 
 #[test]
+fn move_keeps_a_volume_that_its_source_lacks() {
+    let app =
+        CACHE.replace("/d/anonymous", "'./data:/d', 'aa:/a', 'bb:/b'") + "volumes: {aa: , bb: }";
+    let cluster = &setup(&["busybox:1"], "true", &[("notes", &app)]);
+    let run = |host, line: &str| sh(cluster, host, line).success();
+    run("h1", "MUSTER exec -p notes -T cache touch /a/x /b/x && MUSTER volume mv notes_aa h2");
+    run("h2", "MUSTER rm -sf -p notes");
+    wait_for("the volume is free", SHORT_TIMEOUT, || {
+        sh(cluster, "h2", "docker volume rm notes_bb").code == 0
+    });
+    sh(cluster, "h1", "MUSTER volume mv --replace notes_aa h1")
+        .assert_exit(1, "the source has no such volume");
+    run("h1", "ls /var/lib/docker/volumes/notes_bb/_data/x");
+}
+
+#[test]
+fn removed_app_returns_to_its_folder_without_disturbing_the_other() {
+    let gallery = CACHE.replace("/d/anonymous", "'/srv/uploads:/d'");
+    let notes = CACHE.replace("/d/anonymous", "'/srv/uploads:/d', './data:/data'");
+    let prepare = "mkdir -p uploads notes/data && echo mine | tee uploads/x >notes/data/x";
+    let cluster = &setup(&["busybox:1"], prepare, &[("gallery", &gallery), ("notes", &notes)]);
+    let run = |line: &str| sh(cluster, "h1", line).success();
+    run(
+        "MUSTER volume protect -y --off --include /srv/uploads && MUSTER volume mv /srv/uploads h2",
+    );
+    run("MUSTER down -v -p notes && MUSTER volume mv /srv/uploads h1");
+    sh(cluster, "h1", "cd notes && MUSTER up")
+        .assert_exit(1, "`/srv/notes/data`, which is on `h2`");
+    run("MUSTER volume mv /srv/uploads h2 && cd notes && MUSTER up");
+    assert_eq!(run("MUSTER exec -p notes -T cache cat /d/x /data/x"), "mine\nmine");
+}
+
+#[test]
 fn app_that_is_down_follows_a_shared_folder_until_its_own_are_deleted() {
     let viewer = CACHE.replace("/d/anonymous", "'/srv/uploads:/d', 'aa:/a'") + "volumes: {aa: }";
     let notes = CACHE.replace("/d/anonymous", "'/srv/uploads:/d', './data:/data', 'bb:/b'")
@@ -393,7 +432,8 @@ fn app_that_is_down_follows_a_shared_folder_until_its_own_are_deleted() {
     wait_for("the service says what it waits for", SHORT_TIMEOUT, || {
         run("h1", "MUSTER ps -p gallery").contains("`muster up` starts over")
     });
-    run("h1", "ls -d .uploads.standby-* && cd gallery && MUSTER up");
+    let started = sh(cluster, "h1", "ls -d .uploads.standby-* && cd gallery && MUSTER up");
+    assert!(started.code == 0 && !started.stderr.contains("failed"), "{started:?}");
     wait_for("the copy is set aside", SHORT_TIMEOUT, || {
         run("h1", "MUSTER volume ls").contains("standby copy from a lost host")
     });

@@ -11,6 +11,7 @@ use crate::rpc::client::RPC_TIMEOUT;
 use muster_api::{Advice, ApiError, PromoteVolume, VolumePromoted, did_you_mean};
 use muster_logic::core::{Core, Event};
 use muster_logic::view::ClusterView;
+use muster_logic::volumes::last_run;
 use muster_logic::volumes::shares::is_only_cut_off;
 use muster_logic::volumes::standby::{Group, MEMBERS_MIN, groups, keepers, successor};
 use muster_logic::volumes::uses::other_user;
@@ -95,6 +96,13 @@ fn prepare(
     let Some((revision, plan, group)) =
         all.iter().find(|(_, _, group)| group.volumes.contains_key(name))
     else {
+        let mut apps = view.state.apps().filter_map(|app| last_run(view, app));
+        if let Some(down) =
+            apps.find(|last| groups(last).iter().any(|one| one.volumes.contains_key(name)))
+        {
+            return Err(ApiError::user(format!("app `{}` uses `{name}`, but is down", down.app))
+                .hint("start it with `muster up -d` or `muster rollback -d`, and promote the copy then"));
+        }
         let known = all.iter().flat_map(|(_, _, group)| group.volumes.keys()).map(String::as_str);
         let otherwise = "run `muster volume protect`, or set `x-standby`";
         return Err(ApiError::user(format!("no other host keeps copies of volume `{name}`"))

@@ -20,6 +20,8 @@ pub(super) struct Finder<'a> {
     pub(super) arriving: BTreeMap<ServiceName, HostId>,
     /// Where each volume and path was last used.
     pub(super) last_used: BTreeMap<String, HostId>,
+    /// The current host of each folder that has moved. Plans follow that, even after `down -v` has made an app forget it.
+    pub(super) moved: BTreeMap<String, HostId>,
 }
 
 impl<'a> Finder<'a> {
@@ -32,7 +34,18 @@ impl<'a> Finder<'a> {
         let allowed = self.allowed_hosts(services);
         // The remaining hosts, and the data that excluded the others.
         let mut left: Option<(Hosts, &LocalData)> = None;
-        for one in data {
+        // Messages name the data that decides, which should be in the user's file.
+        let is_linked = |one: &&LocalData| {
+            let mut units = self.units_of(services).filter(|unit| unit.data.contains(*one));
+            units.all(|unit| unit.deployment.placement.linked.contains(&one.name))
+        };
+        let (linked, mounted): (Vec<_>, Vec<_>) = data.iter().partition(is_linked);
+        for one in mounted.into_iter().chain(linked) {
+            // The folder of another app is with what both share, even if some host has other files at its path.
+            let is_settled = left.as_ref().is_some_and(|(hosts, _)| hosts.len() == 1);
+            if is_settled && one.path.is_some() && is_linked(&one) {
+                continue;
+            }
             let Some(hosts) = self.candidate_hosts(one, &allowed)? else { continue };
             let Some((others, other)) = left else {
                 left = Some((hosts, one));
@@ -40,11 +53,13 @@ impl<'a> Finder<'a> {
             };
             let both: Hosts = hosts.intersection(&others).cloned().collect();
             if both.is_empty() {
-                return Err(LocateError::Apart {
-                    services: services.iter().map(|service| (*service).clone()).collect(),
-                    one: (key(other).to_owned(), self.names_of(&others)),
-                    other: (key(one).to_owned(), self.names_of(&hosts)),
-                });
+                let mut sides = [(other, others), (one, hosts)];
+                // The hint suggests the host of the second one.
+                sides.sort_by_key(|(_, hosts)| !hosts.iter().all(|host| self.is_down(host)));
+                let [one, other] =
+                    sides.map(|(data, hosts)| (key(data).to_owned(), self.names_of(&hosts)));
+                let services = services.iter().map(|service| (*service).clone()).collect();
+                return Err(LocateError::Apart { services, one, other });
             }
             let reason = if both.len() < others.len() { one } else { other };
             left = Some((both, reason));
@@ -115,7 +130,10 @@ impl<'a> Finder<'a> {
                     silent: self.unreachable_hosts(),
                 });
             }
-            CurrentCopy::None => return Ok(None),
+            CurrentCopy::None => match self.moved.get(&data.name) {
+                Some(host) => ([host.clone()].into(), true),
+                None => return Ok(None),
+            },
         };
         let mut fit: Hosts = hosts.intersection(allowed).cloned().collect();
         if fit.is_empty() {

@@ -109,8 +109,9 @@ impl Note {
             Self::Waits { name, .. } => {
                 let create = create_command(name);
                 Some(format!(
-                    "to continue without this data, create it empty on another host ({create}) and \
-                     select that host: {}",
+                    "if it has a standby copy, run `muster volume promote {name}`; to continue \
+                     without this data, create it empty on another host ({create}) and select that \
+                     host: {}",
                     constraint("HOST")
                 ))
             }
@@ -281,7 +282,9 @@ impl LocateError {
             Self::Apart { one: (one, _), other: (_, hosts), .. } => {
                 let host = hosts.first().map_or("", String::as_str);
                 format!(
-                    "copy one of them to the host of the other, for example `{one}` to `{host}`"
+                    "move one of them to the host of the other, for example `{one}` to `{host}`: use \
+                     `muster volume mv` if a running app mounts it; otherwise, copy it and rename the \
+                     original. If its host is lost, run `muster node rm --force`"
                 )
             }
             Self::Excluded { name, .. } => {

@@ -30,7 +30,7 @@ pub(super) fn join<'a>(
         });
         candidates.extend(related.flat_map(|revision| units::of(view, revision, None)));
         let joined = candidates.iter().enumerate().find_map(|(index, unit)| {
-            let unit = beside(view, (settings, transfers), unit, partner)?;
+            let unit = classify_with(view, (settings, transfers), unit, partner)?;
             units.iter().all(|other| !clashes(transfers, &unit, other)).then_some((index, unit))
         });
         match joined {
@@ -44,7 +44,7 @@ pub(super) fn join<'a>(
 }
 
 /// Returns a classified copy of a unit, if it shares data with `partner` and all of its data can follow.
-fn beside<'a>(
+fn classify_with<'a>(
     view: &ClusterView<'_>,
     (settings, transfers): (&Protection, &Transfers),
     unit: &Unit<'a>,

@@ -6,6 +6,7 @@ use crate::testing::{Cluster, bind, host, host_number, mounting, revision, stand
 use crate::volumes::admission::{Admitted, admit};
 use crate::volumes::removal::Removal;
 use crate::volumes::standby::{groups, written_groups};
+use crate::volumes::uses::local_uses;
 use muster_model::{
     AnonymousVolume, DataChoice, DataCopy, HostStandbys, Intent, Mount, StandbyRules,
 };
@@ -30,7 +31,9 @@ fn survey(cluster: &Cluster, choices: &[(&str, bool)]) -> Survey {
 
 /// Runs `up` on host 1, while these hosts have these paths, each with other content.
 fn up(cluster: &Cluster, revision: Revision, paths: &[(usize, &str)]) -> Admitted {
-    let mut found: BTreeMap<_, _> = (1..=2).map(|n| (host(n), DataCopies::new())).collect();
+    let alive =
+        (1..=2).map(host).filter(|id| cluster.look(|view| view.liveness(id)) == Liveness::Alive);
+    let mut found: BTreeMap<_, _> = alive.map(|id| (id, DataCopies::new())).collect();
     for (n, path) in paths {
         found.get_mut(&host(*n)).unwrap().insert((*path).to_owned(), DataCopy::default());
     }
@@ -115,6 +118,51 @@ fn new_mount_cannot_end_existing_copies() {
     assert!(refused[0].hint().contains("--include /media"), "{refused:?}");
     let outer = choosing(file(&[bind(DATA), bind(PROJECT)]), PROJECT, DataChoice::Include);
     assert!(up(&cluster, outer, &[]).conflicts[0].to_string().contains("would become a part of"));
+}
+
+#[test]
+fn new_mount_needs_a_free_path_on_another_host() {
+    const OWN: &str = "/srv/shop/own";
+    let mut cluster = Cluster::new(2);
+    let file = |mounts: &[Mount]| choosing(shop(1, mounts), DATA, DataChoice::Include);
+    cluster.deploy(Revision::clone(&up(&cluster, file(&[bind(DATA)]), &[]).revision));
+    let conflicts = |paths| up(&cluster, file(&[bind(DATA), bind(OWN)]), paths).conflicts;
+    assert_eq!(conflicts(&[(1, DATA), (1, OWN)]), []);
+    let refused = conflicts(&[(1, DATA), (1, OWN), (2, OWN)]);
+    assert!(refused[0].to_string().contains("also exists on host `name2`"), "{refused:?}");
+
+    cluster.add_volume(1, DATA);
+    let handed_over = [(DATA.to_owned(), host(1))].into();
+    cluster.report_standbys(2, &HostStandbys { handed_over, ..HostStandbys::default() });
+    cluster.kill(2);
+    let conflicts = |paths| up(&cluster, file(&[bind(DATA), bind(OWN)]), paths).conflicts;
+    assert_eq!(conflicts(&[(1, DATA), (1, OWN)]), []);
+    let refused = conflicts(&[(1, DATA)]);
+    assert!(refused[0].to_string().contains("`name2` is not responding"), "{refused:?}");
+}
+
+#[test]
+fn folder_of_another_app_stays_with_the_shared_one() {
+    const OWN: &str = "/srv/shop/own";
+    let file = |mounts: &[Mount]| choosing(shop(1, mounts), DATA, DataChoice::Include);
+    let mut cluster = Cluster::new(2);
+    let both = up(&cluster, file(&[bind(DATA), bind(OWN)]), &[]).revision;
+    let plan = cluster.deploy(Revision::clone(&both));
+    cluster.planned_for("wiki", plan, |_| ());
+    let located = up(&cluster, file(&[bind(DATA)]), &[(1, DATA), (2, OWN)]).located;
+    assert!(located.data.values().eq([&host(1); 2]), "{located:?}");
+}
+
+#[test]
+fn new_app_finds_a_folder_that_has_moved() {
+    let mut cluster = Cluster::new(2);
+    cluster.add_volume(2, DATA);
+    let handed_over = [(DATA.to_owned(), host(2))].into();
+    cluster.report_standbys(1, &HostStandbys { handed_over, ..HostStandbys::default() });
+    let alone = up(&cluster, shop(1, &[bind(DATA)]), &[]).located;
+    assert!(alone.data.values().eq([&host(2)]), "{alone:?}");
+    let apart = up(&cluster, shop(1, &[bind(DATA), bind("/media")]), &[(1, "/media")]).located;
+    assert!(apart.unplaced[0].to_string().contains("which is on `name2`"), "{apart:?}");
 }
 
 #[test]
@@ -248,6 +296,16 @@ fn data_of_an_app_that_is_down_stays_with_a_shared_folder() {
     cluster.change(1, |facts| _ = facts.volumes.remove("shop_db"));
     cluster.add_volume(2, "shop_db");
     assert_eq!(copied(&cluster, &[]), DATA, "its volume is already elsewhere");
+}
+
+#[test]
+fn listing_names_the_app_that_mounts_data() {
+    let mut cluster = with_shop_down(&[volume("db")]);
+    let wiki = cluster.state.winner(&"wiki".into()).unwrap().clone();
+    let annotated = survey(&cluster, &[]).annotated(&wiki);
+    cluster.submit(Revision { sequence: wiki.sequence + 1, ..annotated });
+    let apps = |name: &str| Vec::from_iter(cluster.look(local_uses).remove(name).unwrap().apps);
+    assert_eq!((apps("shop_db"), apps(DATA)), (vec!["shop".into()], vec!["wiki".into()]));
 }
 
 #[test]
