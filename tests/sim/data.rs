@@ -521,6 +521,7 @@ fn run(setup: Setup, seed: u64, steps: &[Step], is_traced: bool) -> Vec<String> 
             // Hosts that missed a `down -v` may have different copies, of which `up` chooses none.
             model.act(0, Action::DownWithVolumes(App::Shop));
         }
+        model.undo_interrupted_update(at, App::Shop);
         let (is_up, before) = (model.act(0, Action::Up(App::Shop, 0)).is_some(), model.n_writes);
         model.advance(Duration::from_secs(15));
         is_up && model.n_writes > before

@@ -6,7 +6,8 @@ use std::time::Duration;
 use muster::docker::CreateVolume;
 use muster::logic::core::{Event, Freeze, StandbyEvent};
 use muster::logic::volumes::aside::{APP, Reason};
-use muster::logic::volumes::snapshots::{self, Rollback, Task, copy_name};
+use muster::logic::volumes::last_run;
+use muster::logic::volumes::snapshots::{self, Rollback, SnapshotError, Task, copy_name};
 use muster::model::{
     AUTOMATIC_SUFFIX, AppName, Intent, REHEARSAL_COMMAND, Revision, SnapshotReport,
     SnapshotRequest, SnapshotStage, VolumeSpec,
@@ -55,6 +56,16 @@ impl Model {
         let revision =
             state.revision(&app.name(), &snapshot.revision)?.open().expect("it has this version");
         self.submit_with(at, revision, "rollback", Some(SnapshotRequest::Restore(snapshot.at.0)))
+    }
+
+    /// Follows the hint of `up` if an app was taken down before its new version was ready.
+    pub(super) fn undo_interrupted_update(&mut self, at: usize, app: App) {
+        let view = self.core(at).view();
+        let refusal = last_run(&view, &app.name())
+            .and_then(|last| snapshots::check_change(&view, last).err());
+        if matches!(refusal, Some(SnapshotError::Interrupted(..))) {
+            self.roll_back_with_data(at, app).expect("the hint works");
+        }
     }
 
     /// Rehearses the current revision, and removes the rehearsal with its volumes.
