@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use crate::host::{Desired, HostMachine};
 use crate::view::ClusterView;
+use crate::volumes::handover::is_arriving;
+use crate::volumes::moves::incoming;
 use crate::volumes::snapshots::result_of;
 use muster_model::{AppName, ContainerState, SnapshotReport, SnapshotStage};
 
@@ -57,7 +59,14 @@ pub(super) fn reports(
         });
         let takes_part = progress.snapshot.data.contains_key(view.me)
             || plan.assignments.iter().any(|assignment| assignment.host == *view.me);
+        // The coordinator may have missed a move to this host. A snapshot would record the volume as empty.
+        let is_incomplete = |name: &String| {
+            is_arriving(view, name)
+                || view.has_volume(view.me, &incoming(name)) && !view.has_volume(view.me, name)
+        };
+        let mut data = progress.snapshot.data.get(view.me).into_iter().flatten();
         if takes_part
+            && !data.any(is_incomplete)
             && has_stopped
             && machine.all_starting().all(|(replica, _)| replica.app != **app)
         {

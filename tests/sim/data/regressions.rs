@@ -10,6 +10,11 @@ use super::{Hosts, RENAMED, Step};
 
 pub(super) const ALL: &[(&str, u64, &[Step])] = &[
     (
+        "snapshot of a volume that is still arriving",
+        1079,
+        &[(2, Move(0, true), 0), (1, Update(Shop, true), 1_500)],
+    ),
+    (
         "restart after a move and a takeover",
         1,
         &[
