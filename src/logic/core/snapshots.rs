@@ -66,12 +66,14 @@ pub(super) fn reports(
         };
         let mut data = progress.snapshot.data.get(view.me).into_iter().flatten();
         if takes_part
-            && !data.any(is_incomplete)
             && has_stopped
             && machine.all_starting().all(|(replica, _)| replica.app != **app)
         {
             let (order, stage) = (progress.order.clone(), progress.stage);
-            reports.insert((*app).clone(), SnapshotReport { order, stage, result: Some(Ok(())) });
+            let moving = data.find(|name| is_incomplete(name));
+            let result =
+                moving.map_or(Ok(()), |name| Err(format!("`{name}` is still moving there")));
+            reports.insert((*app).clone(), SnapshotReport { order, stage, result: Some(result) });
         }
     }
     reports

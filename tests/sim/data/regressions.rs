@@ -15,6 +15,11 @@ pub(super) const ALL: &[(&str, u64, &[Step])] = &[
         &[(2, Move(0, true), 0), (1, Update(Shop, true), 1_500)],
     ),
     (
+        "snapshot during a move that only a container can complete",
+        1079,
+        &[(2, Move(0, true), 0), (2, Prune, 1_500), (1, Update(Shop, true), 1_500)],
+    ),
+    (
         "restart after a move and a takeover",
         1,
         &[
