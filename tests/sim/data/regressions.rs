@@ -10,6 +10,11 @@ use super::{Hosts, RENAMED, Step};
 
 pub(super) const ALL: &[(&str, u64, &[Step])] = &[
     (
+        "restore from a backup during an update that fails",
+        1176,
+        &[(0, BackUp, 1_500), (1, Update(Shop, true), 200), (0, Restore, 200)],
+    ),
+    (
         "snapshot of a volume that is still arriving",
         1079,
         &[(2, Move(0, true), 0), (1, Update(Shop, true), 1_500)],

@@ -20,6 +20,7 @@ use muster_logic::volumes::backups::restore::{
     SnapshotSelector, choose, is_moving, sample, spec_here,
 };
 use muster_logic::volumes::backups::together::Step;
+use muster_logic::volumes::snapshots::is_on_trial;
 use muster_model::{AppName, HostId, Record, RecordKey, Snapshot, WallSeconds};
 use muster_storage::plain_folder;
 use muster_storage::start_gate::STOP_TIMEOUT;
@@ -246,6 +247,13 @@ fn volumes_of(core: &Core, order: &HostRestore) -> Result<Vec<(CreateVolume, Sna
             return Err(ApiError::user(format!("volume `{name}` is moving between hosts")).hint(
                 "run `muster volume ls` to see where it is, and try again once it has arrived",
             ));
+        }
+        // An automatic rollback would undo the restore.
+        if is_on_trial(&view, name) {
+            return Err(ApiError::user(format!(
+                "volume `{name}` is part of an update with a snapshot"
+            ))
+            .hint("try again once that update has succeeded or was rolled back"));
         }
         if core.is_fenced(&order.app) {
             return Err(ApiError::user(format!(
