@@ -116,7 +116,7 @@ fn plan_removal(core: &Core, wanted: &str) -> Result<(Removal, Vec<LostVolume>),
         let plan = core.state().plan(app).filter(|_| last_run(&view, app).is_some());
         volumes.extend(plan.into_iter().flat_map(|plan| lost_volumes(&view_after, plan, &id)));
     }
-    // Without the host, plans only know its id.
+    // The simulated plans refer to the removed host by id, so substitute its name.
     for change in &mut changes {
         change.reason = change.reason.replace(id.as_str(), &name);
     }

@@ -266,7 +266,7 @@ impl Agent {
         let from = from.ok_or_else(|| {
             ApiError::cluster(format!("host `{}` is not a known member", request.from))
         })?;
-        // Otherwise, the only copy could be set aside for nothing.
+        // Check the source first: if it lacks the volume, this host may have the only copy.
         if replace {
             let name = &volume.spec.name;
             let found = self.query_data(cluster, [name.clone()].into()).await?;

@@ -64,7 +64,7 @@ async fn check_folders(
     Ok(())
 }
 
-/// Frees the paths of folders that start over here after their last host was removed.
+/// Removes stale moved-to links, which keep Docker from recreating a folder after its host was removed.
 async fn remove_markers(core: &CoreHandle, storage: &Storage, app: AppName) -> Result<(), Failure> {
     let query = move |core: &Core| {
         let manages_data = core.state().winner(&app).is_some_and(SealedRevision::manages_data);

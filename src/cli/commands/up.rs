@@ -271,7 +271,7 @@ async fn bring_up(args: UpArgs, global: ProjectArgs, context: &Context) -> CliRe
         plan_request(wanted, (&options, pulls_all), command, &client, context).await?;
     submit::show_plan(&preview, context)?;
     if (args.snapshot || args.rehearse) && preview.changes.is_empty() {
-        context.printer.say("without changes, there is no snapshot or rehearsal");
+        context.printer.say("nothing has changed; skipping the snapshot and rehearsal");
     }
     if args.rehearse && !preview.changes.is_empty() {
         rehearsal::run(&request, args.timeout.duration, &client, context).await?;

@@ -78,7 +78,7 @@ pub(crate) async fn find(
         });
     };
     match &snapshot.problem {
-        // A repeated command must not go further and further back.
+        // Do not fall back to an older snapshot: a retried command would roll back twice.
         Some(problem) if !numbers.is_empty() => Err(CliError::user(&problem.message).hint(choose)),
         Some(problem) => {
             Err(CliError::user(&problem.message).hint(problem.hint.clone().unwrap_or_default()))

@@ -156,7 +156,7 @@ impl<'a> Planner<'a> {
 
     fn trial_verdict(&mut self, progress: &mut SnapshotProgress) -> Verdict {
         let data = &progress.snapshot;
-        // This plan may be the first with a takeover.
+        // A takeover decided in this pass is not in the previous plan yet.
         let is_taken_over = |(host, name): (&HostId, &String)| {
             self.pins.get(name).is_some_and(|pinned| pinned != host)
         };

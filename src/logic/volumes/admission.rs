@@ -110,7 +110,7 @@ fn admit_run(input: LocateInput<'_>, mut opened: Revision) -> Admitted {
     conflicts.extend(reserved_name(&revision).or_else(|| split_folder(view, &revision, &located)));
     conflicts.extend(survey.of_app(&revision.app).filter_map(|set| {
         let conflict = lost_protection(view, set).or_else(|| swallowed_folder(view, set));
-        conflict.or_else(|| taken_path(view, set, &revision, &current))
+        conflict.or_else(|| occupied_path(view, set, &revision, &current))
     }));
     Admitted { conflicts, revision: settled.into(), located, removal: Removal::default() }
 }
@@ -153,7 +153,7 @@ fn split_folder(
 /// A new mount must not silently end the copies of existing data.
 fn lost_protection(view: &ClusterView<'_>, set: &DataSet) -> Option<Conflict> {
     let blocker = set.blocker.as_ref().filter(|_| set.rules.is_some())?;
-    let volume = copied_data(view, set)?;
+    let volume = protected_data(view, set)?;
     let hint = match blocker {
         Blocker::Undecided(_)
         | Blocker::External(_)
@@ -166,8 +166,8 @@ fn lost_protection(view: &ClusterView<'_>, set: &DataSet) -> Option<Conflict> {
     Some(Conflict::Unprotected { volume, reason: blocker.to_string(), hint })
 }
 
-/// Returns data of a set that already has standby copies.
-fn copied_data(view: &ClusterView<'_>, set: &DataSet) -> Option<String> {
+/// Returns a volume or folder in the set that already has standby copies.
+fn protected_data(view: &ClusterView<'_>, set: &DataSet) -> Option<String> {
     let has_copies = |name: &&String| {
         protection::running(view).any(|winner| {
             winner.data.managed.get(*name).is_some_and(|data| data.spec.standby.is_some())
@@ -176,16 +176,16 @@ fn copied_data(view: &ClusterView<'_>, set: &DataSet) -> Option<String> {
     set.data.keys().find(has_copies).cloned()
 }
 
-/// A new mount also ends those copies if all other hosts have their own files at its path. The previous host of the set
-/// may have them from before `down -v`, so its silence must not let the app start with an empty folder.
-fn taken_path(
+/// Rejects a new mount that cannot be copied because its path is occupied on every other host. Also rejects an empty
+/// one while the set's previous host is unreachable, since `down -v` may have left the app's files there.
+fn occupied_path(
     view: &ClusterView<'_>,
     set: &DataSet,
     revision: &Revision,
     found: &BTreeMap<HostId, DataCopies>,
 ) -> Option<Conflict> {
     let host = set.host.as_ref().filter(|_| set.rules.is_some())?;
-    let volume = copied_data(view, set)?;
+    let volume = protected_data(view, set)?;
     let known =
         last_run(view, &revision.app).map(|last| folders::mounted(last)).unwrap_or_default();
     let is_new = |path: &&String| {

@@ -32,7 +32,7 @@ pub enum SnapshotError {
     /// The new version has not been ready yet, and a change would cancel its automatic rollback.
     #[error("app `{0}` is in the middle of an update with a snapshot")]
     OnTrial(AppName),
-    /// The same after `down`, with the number of the revision before the update.
+    /// `down` interrupted such an update. Holds the number of the revision to roll back to.
     #[error("app `{0}` was taken down before its new version was ready")]
     Interrupted(AppName, u64),
     /// A host would ignore the order.
@@ -128,7 +128,7 @@ pub fn order(
     now: WallSeconds,
 ) -> Result<Option<SnapshotOrder>, SnapshotError> {
     if let SnapshotRequest::Restore(at) = request {
-        let (_, plan) = idle_app(view, app)?;
+        let (_, plan) = app_without_active_snapshot(view, app)?;
         let found = plan.snapshots.iter().find(|snapshot| snapshot.at.0 == at);
         let snapshot = found.ok_or_else(|| SnapshotError::Unknown(app.clone()))?;
         let snapshot = restorable_part(view, plan, snapshot);
@@ -178,12 +178,13 @@ fn running_app<'a>(
     view: &ClusterView<'a>,
     app: &AppName,
 ) -> Result<(&'a SealedRevision, &'a Plan), SnapshotError> {
-    let found = Some(idle_app(view, app)?).filter(|(winner, _)| winner.intent == Intent::Run);
+    let found = Some(app_without_active_snapshot(view, app)?)
+        .filter(|(winner, _)| winner.intent == Intent::Run);
     found.ok_or_else(|| SnapshotError::NotRunning(app.clone()))
 }
 
 /// Like [`running_app`], but the app may be down.
-fn idle_app<'a>(
+fn app_without_active_snapshot<'a>(
     view: &ClusterView<'a>,
     app: &AppName,
 ) -> Result<(&'a SealedRevision, &'a Plan), SnapshotError> {
@@ -277,7 +278,7 @@ pub fn other_users<'a>(
     users.map(|other| &other.app).collect()
 }
 
-/// Returns true if an update that may yet be undone has this data to itself. Standby copies then keep its earlier state.
+/// Returns true if an unfinished update has exclusive use of this data and may still restore its snapshot.
 pub fn is_on_trial(view: &ClusterView<'_>, name: &str) -> bool {
     let active = view.plans.values().filter_map(|plan| plan.active_snapshot());
     let mut isolated = active.filter(|progress| progress.is_isolated);

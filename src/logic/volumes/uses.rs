@@ -80,7 +80,7 @@ pub fn local_uses(view: &ClusterView<'_>) -> BTreeMap<String, VolumeUsers> {
         own.filter_map(|name| Some((name, moved_to(view, name, view.me)?))).collect();
     let mut all = uses(view);
     for (name, users) in &mut all {
-        // Apps also list the data that only stays together with theirs.
+        // Revisions also list linked data of other apps, so attribute it to the apps that mount it.
         let mounts_it = |last: &&SealedRevision| mounts(last, name);
         let running = users.apps.iter().filter_map(|app| view.state.winner(app));
         let mut owners: Vec<_> = running.filter(mounts_it).collect();

@@ -200,7 +200,7 @@ fn shared_folders_fail_over_together_in_both_directions() {
         let write = format!("cd /d/anonymous && echo second >x && touch new-on-{to}");
         sh(cluster, to, &format!("MUSTER exec -p viewer -T viewer sh -c '{write}'")).success();
         assert_all(cluster, to, "second");
-        // A new agent updates its copies at once, and then not for an hour.
+        // Restart the agent to force one update; the next is an hour away.
         cluster.restart_agent(from, "TERM");
         let copied = format!("ls /var/lib/docker/volumes/*.standby/_data/*/new-on-{to}");
         wait_for("the new anonymous volume is copied", LONG_TIMEOUT, || {

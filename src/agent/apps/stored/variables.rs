@@ -154,7 +154,7 @@ pub(super) fn used<'a>(
     state: &'a State,
     revision: &'a Revision,
 ) -> impl Iterator<Item = (StoredName, bool)> + 'a {
-    let earlier = earlier_specs(state, &revision.app).flat_map(Deployment::containers);
+    let earlier = outgoing_deployments(state, &revision.app).flat_map(Deployment::containers);
     let all = secrets(revision).chain(earlier.map(|container| &container.secret_variables));
     all.flat_map(move |secrets| {
         // A member could list it, and would get it with the next rotation.
@@ -169,7 +169,10 @@ pub(super) fn used<'a>(
 }
 
 /// Returns the earlier specs that services still run, because their update is incomplete or has failed.
-fn earlier_specs<'a>(state: &'a State, app: &'a AppName) -> impl Iterator<Item = &'a Deployment> {
+fn outgoing_deployments<'a>(
+    state: &'a State,
+    app: &'a AppName,
+) -> impl Iterator<Item = &'a Deployment> {
     let rollouts = state.plan(app).into_iter().flat_map(|plan| &plan.rollouts);
     rollouts.filter_map(move |(service, rollout)| {
         state.revision(app, &rollout.from.revision)?.deployment(service)

@@ -20,7 +20,7 @@ pub(super) struct Finder<'a> {
     pub(super) arriving: BTreeMap<ServiceName, HostId>,
     /// Where each volume and path was last used.
     pub(super) last_used: BTreeMap<String, HostId>,
-    /// The current host of each folder that has moved. Plans follow that, even after `down -v` has made an app forget it.
+    /// The current host of each moved folder. Unlike `last_used`, this survives `down -v`.
     pub(super) moved: BTreeMap<String, HostId>,
 }
 
@@ -34,14 +34,14 @@ impl<'a> Finder<'a> {
         let allowed = self.allowed_hosts(services);
         // The remaining hosts, and the data that excluded the others.
         let mut left: Option<(Hosts, &LocalData)> = None;
-        // Messages name the data that decides, which should be in the user's file.
+        // Check the services' own mounts first, so that errors name data from the user's file.
         let is_linked = |one: &&LocalData| {
             let mut units = self.units_of(services).filter(|unit| unit.data.contains(*one));
             units.all(|unit| unit.deployment.placement.linked.contains(&one.name))
         };
         let (linked, mounted): (Vec<_>, Vec<_>) = data.iter().partition(is_linked);
         for one in mounted.into_iter().chain(linked) {
-            // The folder of another app is with what both share, even if some host has other files at its path.
+            // Another app's folder follows the shared data, even if a different host has files at that path.
             let is_settled = left.as_ref().is_some_and(|(hosts, _)| hosts.len() == 1);
             if is_settled && one.path.is_some() && is_linked(&one) {
                 continue;
@@ -54,7 +54,7 @@ impl<'a> Finder<'a> {
             let both: Hosts = hosts.intersection(&others).cloned().collect();
             if both.is_empty() {
                 let mut sides = [(other, others), (one, hosts)];
-                // The hint suggests the host of the second one.
+                // Put the live host second, because the hint suggests it as the destination.
                 sides.sort_by_key(|(_, hosts)| !hosts.iter().all(|host| self.is_down(host)));
                 let [one, other] =
                     sides.map(|(data, hosts)| (key(data).to_owned(), self.names_of(&hosts)));
