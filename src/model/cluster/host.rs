@@ -126,6 +126,9 @@ pub struct HostFacts {
     /// Whether it can send alerts.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub alerts: bool,
+    /// Whether it reports the usage of its machine, and supports the thresholds and heartbeats of channels.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub reports_usage: bool,
     /// Whether its kernel supports SCTP.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub sctp: bool,
@@ -226,6 +229,7 @@ impl HostFacts {
             middlewares: true,
             ingress_problems: Vec::new(),
             alerts: true,
+            reports_usage: true,
             sctp: false,
             own_addresses: None,
             floating: BTreeMap::new(),
