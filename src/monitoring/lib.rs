@@ -7,6 +7,7 @@ pub mod delivery_failures;
 pub mod events;
 pub mod log_sinks;
 pub mod logs;
+pub mod machine;
 pub mod metrics;
 pub mod spans;
 pub mod trends;

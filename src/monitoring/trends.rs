@@ -24,6 +24,7 @@ pub fn merge(
         expected.iter().map(|name| (name.clone(), unknown(name))).collect();
     for mut part in parts {
         let sum = sums.entry(part.name.clone()).or_insert_with_key(unknown);
+        sum.machine = part.machine.take();
         for (sums, values) in sum.lists().into_iter().zip(part.lists()) {
             accumulate(sums, values);
         }

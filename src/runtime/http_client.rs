@@ -7,8 +7,8 @@ use bytes::Bytes;
 use data_encoding::BASE64;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Body;
-use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, RETRY_AFTER, USER_AGENT};
-use hyper::{Request, StatusCode};
+use hyper::header::{AUTHORIZATION, HeaderMap, RETRY_AFTER, USER_AGENT};
+use hyper::{Method, Request, StatusCode};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
@@ -160,16 +160,33 @@ impl Endpoint {
         Ok(Self { client: new(tls).map_err(SendError::from_error)?, url })
     }
 
-    /// Sends a body. Follows no redirects, which could pass the credentials to others.
+    /// Sends a body.
     pub async fn post(
         &self,
         content_type: &str,
         headers: &[(&str, &str)],
         body: String,
     ) -> Result<(), SendError> {
+        let headers = [&[("content-type", content_type)], headers].concat();
+        self.request(Method::POST, &headers, body).await
+    }
+
+    /// Requests the URL, and discards the response.
+    pub async fn get(&self) -> Result<(), SendError> {
+        self.request(Method::GET, &[], String::new()).await
+    }
+
+    /// Follows no redirects, which could pass the credentials to others.
+    async fn request(
+        &self,
+        method: Method,
+        headers: &[(&str, &str)],
+        body: String,
+    ) -> Result<(), SendError> {
         let address = &self.url[url::Position::BeforeHost..url::Position::AfterQuery];
-        let mut request = Request::post(format!("{}://{address}", self.url.scheme()))
-            .header(CONTENT_TYPE, content_type)
+        let mut request = Request::builder()
+            .method(method)
+            .uri(format!("{}://{address}", self.url.scheme()))
             .header(USER_AGENT, concat!("muster/", env!("CARGO_PKG_VERSION")));
         if let Some((user, password)) = credentials(&self.url) {
             let login = BASE64.encode(format!("{user}:{password}").as_bytes());

@@ -4,7 +4,6 @@ pub(crate) mod adoption;
 pub(crate) mod devices;
 pub(crate) mod docker_api;
 pub(crate) mod executor;
-pub(crate) mod host_load;
 pub(crate) mod observer;
 pub(crate) mod probes;
 pub(crate) mod processes;

@@ -19,7 +19,6 @@ use self::handle::{RefreshScope, Request, Requests};
 use self::hardware::LanRouter;
 use super::adoption::Adoptions;
 use super::devices;
-use super::host_load::LoadSampler;
 use super::processes::Processes;
 use super::requests::owner;
 use crate::event_loop::core_handle::CoreHandle;
@@ -34,6 +33,7 @@ use muster_logic::host::operation::Observation;
 use muster_model::{
     AnonymousVolume, AppName, Capacity, HostFacts, Inventory, ReplicaId, Subnets, is_path_name,
 };
+use muster_monitoring::machine::LoadSampler;
 use muster_runtime::supervisor::Supervisor;
 use muster_storage::Storage;
 use muster_storage::pauses::PausedContainers;

@@ -4,6 +4,7 @@
 
 pub(crate) mod problems;
 pub(crate) mod task;
+mod usage;
 mod whatif;
 
 use async_trait::async_trait;
@@ -19,8 +20,10 @@ use muster_api::{
 };
 use muster_logic::alerts::Notice;
 use muster_logic::core::Core;
-use muster_model::{Alert, AlertKind, Channel, OpenAlert, Receiver, StoredKind, StoredName};
-use muster_monitoring::alerts::send;
+use muster_model::{
+    Alert, AlertKind, Channel, OpenAlert, Receiver, StoredKind, StoredName, Threshold,
+};
+use muster_monitoring::alerts::{send, thresholds};
 use muster_runtime::http_client::DELIVERY_TIMEOUT;
 
 #[async_trait]
@@ -33,11 +36,13 @@ impl Alerts for Agent {
             let (kind, target) = send::describe(&channel.receiver);
             let failures = failures(&StoredName::new(StoredKind::Channel, &name));
             let (kind, after_seconds) = (kind.to_owned(), channel.after_seconds);
-            ChannelView { name, kind, target, after_seconds, failures }
+            let thresholds = channel.effective_thresholds();
+            ChannelView { name, kind, target, after_seconds, thresholds, failures }
         };
         let mut open: Vec<OpenAlert> = open.into_values().collect();
         open.sort_by_key(|alert| alert.since);
-        Ok(AlertsView { channels: channels.into_iter().map(view).collect(), open })
+        let channels = channels.into_iter().map(view).collect();
+        Ok(AlertsView { channels, open, default_thresholds: Threshold::defaults() })
     }
 
     async fn add_channel(
@@ -52,6 +57,10 @@ impl Alerts for Agent {
                 check_local(principal, "a command")?;
             }
             send::check(&channel.receiver).map_err(ApiError::user)?;
+            thresholds::check(&channel).map_err(ApiError::user)?;
+            if channel.needs_current_agents() {
+                cluster.core.query(check_versions).await??;
+            }
             if test {
                 let hint = "correct the settings, or add the channel anyway with `--no-test`";
                 let sent = self.send_test(&cluster, channel.receiver.clone()).await;
@@ -101,6 +110,16 @@ impl Agent {
         }
         Ok(ChannelTested { host })
     }
+}
+
+/// Any host may become the sender, and an older one would ignore thresholds and heartbeats.
+fn check_versions(core: &Core) -> Result<(), ApiError> {
+    let view = core.view();
+    let Some(old) = view.hosts.values().find(|host| !host.facts.reports_usage) else {
+        return Ok(());
+    };
+    let message = format!("host `{}` is too old for thresholds and heartbeats", old.facts.name);
+    Err(ApiError::user(message).hint("run `muster upgrade` first"))
 }
 
 pub(crate) async fn send_test_local(

@@ -22,6 +22,7 @@ fn view(names: impl Iterator<Item = String>, seconds: u32, missing: Vec<String>)
         memory: list(64e6),
         requests: list(2.0),
         connections: list(3.0),
+        machine: None,
     });
     let start = END - u64::from(n_steps * step_seconds);
     TrendsView { start, step_seconds, series: series.collect(), missing }

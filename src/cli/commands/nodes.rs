@@ -6,19 +6,35 @@ use crate::Context;
 use crate::errors::{CliResult, Outcome};
 use crate::ui::show::Column;
 use crate::ui::{paths, show};
-use muster_api::{Liveness, Node, Reserved};
+use muster_api::{Liveness, MachineUsage, Node, Reserved, UsedBytes};
 use muster_model::Availability;
 use muster_runtime::version::Version;
 
 /// List the hosts of the cluster
 ///
-/// PATH shows whether the connection from this host is direct or relayed. MUSTER is the version and commit of the
-/// agent. Columns that do not fit the terminal are left out; `--json` has all.
+/// CPU and MEMORY are what replicas reserve. PATH shows whether the connection from this host is direct or relayed.
+/// MUSTER is the version and commit of the agent. Columns that do not fit the terminal are left out; `--json` has all.
 #[derive(Debug, clap::Args)]
-pub(crate) struct NodesArgs {}
+pub(crate) struct NodesArgs {
+    /// Show the real CPU, memory and disk usage of each machine instead
+    #[arg(long)]
+    usage: bool,
+}
 
-pub(crate) async fn run(_: NodesArgs, context: &Context) -> CliResult {
+/// A host in the output of `--usage`.
+#[derive(Debug, serde::Serialize)]
+struct NodeUsage {
+    #[serde(flatten)]
+    node: Node,
+    /// `None` if it is unknown.
+    usage: Option<MachineUsage>,
+}
+
+pub(crate) async fn run(args: NodesArgs, context: &Context) -> CliResult {
     let nodes = context.client().nodes().await?;
+    if args.usage {
+        return show_usage(nodes, context).await;
+    }
     // Only few hosts have devices.
     let has_devices = nodes.iter().any(|node| !node.inventory.is_empty());
     let devices = has_devices.then_some(Column::wrapping("DEVICES"));
@@ -62,6 +78,33 @@ pub(crate) async fn run(_: NodesArgs, context: &Context) -> CliResult {
             .say("run `muster doctor --network` to see what would make all paths direct");
     }
     Ok(Outcome::Done)
+}
+
+async fn show_usage(nodes: Vec<Node>, context: &Context) -> CliResult {
+    let series = context.client().host_trends(1).await?.series;
+    let with_usage = |node: Node| {
+        let own =
+            series.iter().find(|one| one.name == node.name && node.liveness != Liveness::Dead);
+        NodeUsage { usage: own.and_then(|one| one.machine.clone()), node }
+    };
+    let hosts: Vec<NodeUsage> = nodes.into_iter().map(with_usage).collect();
+    let mut columns = Vec::from(["NAME", "STATUS", "CPU", "MEMORY"].map(Column::new));
+    columns.push(Column::wrapping("DISKS"));
+    context.print_list(&hosts, |one| &one.node.name, &columns, usage_row)?;
+    Ok(Outcome::Done)
+}
+
+fn usage_row(NodeUsage { node, usage }: &NodeUsage) -> Vec<String> {
+    let share = |it: &UsedBytes| format!("{:.0}% of {}", it.percent(), show::bytes(it.total));
+    let cells = match usage {
+        Some(MachineUsage { cpu_percent, memory, disks }) => {
+            let disks =
+                show::list(disks.iter().map(|(path, it)| format!("{} ({path})", share(it))));
+            [format!("{cpu_percent:.0}%"), share(memory), show::or_dash(&disks)]
+        }
+        None => ["unknown"; 3].map(str::to_owned),
+    };
+    [node.name.clone(), show::liveness(node.liveness).to_owned()].into_iter().chain(cells).collect()
 }
 
 /// Formats used and total devices: `1/2 nvidia gpu, 0/1 zigbee`.

@@ -3,18 +3,19 @@
 use std::time::Duration;
 
 use crate::deploy::stored;
-use crate::errors::{CliResult, Outcome};
+use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::show::Column;
 use crate::ui::{destinations, show};
 use crate::{Context, args};
 use muster_api::{AddChannel, AlertsView, ChannelView, NameRequest};
-use muster_model::{Channel, Receiver};
+use muster_model::{Channel, HostResource, Receiver, Threshold};
 
 /// Send alerts to a webhook, ntfy, email or a command
 ///
 /// Each channel gets one message when a problem begins and one when it is over: a host is down, a
-/// service is unhealthy, an update or a scheduled job has failed, a disk is nearly full, or a
-/// certificate or backup is failing.
+/// service is unhealthy, an update or a scheduled job has failed, a host is short of CPU, memory
+/// or disk space, or a certificate or backup is failing. A heartbeat lets an outside service notice
+/// when the whole cluster is down.
 #[derive(Debug, clap::Args)]
 pub(crate) struct NotifyArgs {
     #[command(subcommand)]
@@ -65,12 +66,44 @@ struct AddArgs {
     /// Run this program with JSON on its standard input; it must exist on every host
     #[arg(long, value_name = "PROGRAM", group = "receiver")]
     command: Option<String>,
+    /// Send no alerts, but request this URL every 30 s; for healthchecks.io or Uptime Kuma
+    #[arg(long, value_name = "URL", group = "receiver")]
+    #[arg(conflicts_with_all = ["smtp", "from", "after", "cpu", "memory", "disk"])]
+    heartbeat: Option<String>,
+    /// Report a host whose CPU usage stays above this, or `off` [default: 95:30m]
+    #[arg(long, value_name = "PERCENT[:TIME]", value_parser = |text: &str| threshold(HostResource::Cpu, text))]
+    cpu: Option<ThresholdArg>,
+    /// Report a host whose memory usage stays above this, or `off` [default: 90:10m]
+    #[arg(long, value_name = "PERCENT[:TIME]", value_parser = |text: &str| threshold(HostResource::Memory, text))]
+    memory: Option<ThresholdArg>,
+    /// Report a disk whose usage stays above this, or `off` [default: 90:5m]
+    #[arg(long, value_name = "PERCENT[:TIME]", value_parser = |text: &str| threshold(HostResource::Disk, text))]
+    disk: Option<ThresholdArg>,
     /// How long a problem must last before it is reported
     #[arg(long, value_name = "TIME", default_value = "1m", value_parser = args::duration)]
     after: Duration,
     /// Do not send a test message
     #[arg(long)]
     no_test: bool,
+}
+
+/// An entry of [`Channel::thresholds`].
+type ThresholdArg = (HostResource, Option<Threshold>);
+
+fn threshold(resource: HostResource, text: &str) -> Result<ThresholdArg, String> {
+    if text == "off" {
+        return Ok((resource, None));
+    }
+    let (percent, seconds) = match text.split_once(':') {
+        Some((percent, time)) => (percent, args::duration(time)?.as_secs()),
+        None => (text, Threshold::defaults()[&resource].for_seconds.into()),
+    };
+    let percent = percent.strip_suffix('%').unwrap_or(percent).parse().ok();
+    let percent = percent.filter(|percent| Threshold::PERCENTAGES.contains(percent));
+    let percent =
+        percent.ok_or("use a percentage from 1 to 99, such as `80` or `80:15m`, or `off`")?;
+    let for_seconds = seconds.try_into().map_err(|_| "the duration is too long")?;
+    Ok((resource, Some(Threshold { percent, for_seconds })))
 }
 
 pub(crate) async fn run(args: NotifyArgs, context: &Context) -> CliResult {
@@ -92,22 +125,45 @@ pub(crate) async fn run(args: NotifyArgs, context: &Context) -> CliResult {
 }
 
 async fn add(args: AddArgs, context: &Context) -> CliResult {
-    let AddArgs { name, webhook, ntfy, email, smtp, from, command, after, no_test } = args;
+    let AddArgs {
+        name,
+        webhook,
+        ntfy,
+        email,
+        smtp,
+        from,
+        command,
+        heartbeat,
+        cpu,
+        memory,
+        disk,
+        after,
+        no_test,
+    } = args;
     context.set_interrupt_hint("nothing was changed");
     let url = async |text| destinations::url(text, context).await;
-    let receiver = match (webhook, ntfy, smtp) {
-        (Some(text), _, _) => Receiver::Webhook { url: url(text).await? },
-        (_, Some(text), _) => Receiver::Ntfy { url: url(text).await? },
-        (_, _, Some(text)) => {
+    let receiver = match (webhook, ntfy, smtp, heartbeat) {
+        (Some(text), ..) => Receiver::Webhook { url: url(text).await? },
+        (_, Some(text), ..) => Receiver::Ntfy { url: url(text).await? },
+        (_, _, Some(text), _) => {
             let from = from.or_else(|| email.first().cloned()).unwrap_or_default();
             Receiver::Email { smtp: url(text).await?, from, to: email }
         }
-        (None, None, None) => Receiver::Command { program: command.unwrap_or_default() },
+        (.., Some(text)) => Receiver::Heartbeat { url: url(text).await? },
+        (None, None, None, None) => Receiver::Command { program: command.unwrap_or_default() },
     };
+    let thresholds = [cpu, memory, disk].into_iter().flatten().collect();
+    let channel = Channel { receiver, after_seconds: after.as_secs(), thresholds };
+    // An older agent would store the channel without its thresholds.
+    if channel.needs_current_agents()
+        && context.client().alerts().await?.default_thresholds.is_empty()
+    {
+        let error = CliError::user("the agent is too old for thresholds and heartbeats");
+        return Err(error.hint("run `muster upgrade` first"));
+    }
     context.set_interrupt_hint("it may have been stored; check with `muster notify ls`");
     let sent = if no_test { "" } else { "sent a test message; " };
     let message = format!("{sent}channel `{name}` is stored");
-    let channel = Channel { receiver, after_seconds: after.as_secs() };
     let request = AddChannel { name, channel, test: !no_test };
     stored::finish(context.client().add_channel(&request).await?, &message, context)
 }
@@ -117,14 +173,9 @@ async fn ls(context: &Context) -> CliResult {
     if context.json {
         return context.finish_with_json(&all);
     }
-    let AlertsView { channels, open } = all;
-    let columns = ["NAME", "TYPE", "TARGET", "AFTER"].map(Column::new);
-    let row = |channel: &ChannelView| {
-        let after =
-            format!("{:#}", jiff::SignedDuration::from_secs(channel.after_seconds.cast_signed()));
-        vec![channel.name.clone(), channel.kind.clone(), channel.target.clone(), after]
-    };
-    context.print_list(&channels, |channel| &channel.name, &columns, row)?;
+    let AlertsView { channels, open, default_thresholds: _ } = all;
+    let columns = ["NAME", "TYPE", "TARGET", "AFTER", "CPU", "MEMORY", "DISK"].map(Column::new);
+    context.print_list(&channels, |channel| &channel.name, &columns, channel_row)?;
     if !open.is_empty() && !context.quiet() {
         context.printer.data("")?;
         let columns = [Column::new("SINCE"), Column::wrapping("PROBLEM")];
@@ -140,4 +191,16 @@ async fn ls(context: &Context) -> CliResult {
         context.printer.say("no channels; add one with `muster notify add NAME --ntfy URL`");
     }
     Ok(Outcome::Done)
+}
+
+fn channel_row(channel: &ChannelView) -> Vec<String> {
+    let ChannelView { name, kind, target, after_seconds, thresholds, failures: _ } = channel;
+    let time =
+        |seconds: u64| format!("{:#}", jiff::SignedDuration::from_secs(seconds.cast_signed()));
+    let after = if kind == "heartbeat" { "-".to_owned() } else { time(*after_seconds) };
+    let limits = [HostResource::Cpu, HostResource::Memory, HostResource::Disk].map(|resource| {
+        let text = |it: &Threshold| format!("{}% for {}", it.percent, time(it.for_seconds.into()));
+        thresholds.get(&resource).map_or("-".to_owned(), text)
+    });
+    [name.clone(), kind.clone(), target.clone(), after].into_iter().chain(limits).collect()
 }

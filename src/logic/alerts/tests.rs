@@ -20,7 +20,7 @@ struct Case {
 #[track_caller]
 fn check(case: &Case, expected: &[(u64, bool)]) {
     let receiver = Receiver::Command { program: "/bin/true".to_owned() };
-    let channel = Channel { receiver, after_seconds: 60 };
+    let channel = Channel { receiver, after_seconds: 60, thresholds: BTreeMap::new() };
     let (mut tracker, mut open, mut sent) = (Tracker::default(), OpenAlerts::new(), Vec::new());
     for second in 0..300 {
         if case.takeover == Some(second) {

@@ -1,6 +1,6 @@
 //! Alerts, and the channels that they are sent to.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use schemars::JsonSchema;
@@ -39,7 +39,7 @@ pub enum AlertKind {
     HostDown,
     /// A disk of a host is nearly full, or rejects writes.
     DiskFull,
-    /// A service has too few ready replicas.
+    /// A service has too few ready replicas, or a host is short of CPU or memory.
     ServiceUnhealthy,
     /// An update was paused or rolled back.
     UpdateFailed,
@@ -91,6 +91,70 @@ pub struct Channel {
     pub receiver: Receiver,
     /// Delay before a problem is reported, in seconds.
     pub after_seconds: u64,
+    /// Thresholds that replace the defaults. `null` turns one off.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub thresholds: BTreeMap<HostResource, Option<Threshold>>,
+}
+
+impl Channel {
+    /// Returns true if it gets heartbeats instead of messages.
+    pub fn is_heartbeat(&self) -> bool {
+        matches!(self.receiver, Receiver::Heartbeat { .. })
+    }
+
+    /// Returns true if agents without [`reports_usage`](crate::HostFacts::reports_usage) would ignore some of it.
+    pub fn needs_current_agents(&self) -> bool {
+        self.is_heartbeat() || !self.thresholds.is_empty()
+    }
+
+    /// Returns the thresholds that apply, including defaults.
+    pub fn effective_thresholds(&self) -> BTreeMap<HostResource, Threshold> {
+        let effective = |(resource, default)| {
+            Some((resource, self.thresholds.get(&resource).copied().unwrap_or(Some(default))?))
+        };
+        Threshold::defaults()
+            .into_iter()
+            .filter(|_| !self.is_heartbeat())
+            .filter_map(effective)
+            .collect()
+    }
+}
+
+/// What a [`Threshold`] applies to: `cpu`, `memory` or each `disk` of a machine.
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum HostResource {
+    /// All cores together.
+    Cpu,
+    /// Memory, without caches.
+    Memory,
+    /// Each local file system.
+    Disk,
+}
+
+/// The usage of a machine that counts as a problem.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Threshold {
+    /// Usage must be above this, from 1 to 99.
+    pub percent: u8,
+    /// How long it must stay there, in seconds.
+    pub for_seconds: u32,
+}
+
+impl Threshold {
+    /// Valid values of `percent`.
+    pub const PERCENTAGES: std::ops::RangeInclusive<u8> = 1..=99;
+
+    /// Returns the defaults. Their durations let builds, backups and image pulls pass without an alert.
+    pub fn defaults() -> BTreeMap<HostResource, Self> {
+        BTreeMap::from([
+            (HostResource::Cpu, Self { percent: 95, for_seconds: 30 * 60 }),
+            (HostResource::Memory, Self { percent: 90, for_seconds: 10 * 60 }),
+            (HostResource::Disk, Self { percent: 90, for_seconds: 5 * 60 }),
+        ])
+    }
 }
 
 /// Who receives the alerts of a channel. URLs may contain credentials.
@@ -120,6 +184,11 @@ pub enum Receiver {
     Command {
         /// Its path on every host.
         program: String,
+    },
+    /// A monitoring service that gets regular requests instead of alerts, and notices when they stop.
+    Heartbeat {
+        /// Its URL.
+        url: String,
     },
 }
 

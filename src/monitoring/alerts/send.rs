@@ -1,4 +1,4 @@
-//! Delivers a message to a webhook, ntfy, a mail server or a program.
+//! Delivers a message to a webhook, ntfy, a mail server or a program, and sends heartbeats.
 
 use data_encoding::BASE64;
 use lettre::message::Mailbox;
@@ -26,7 +26,9 @@ type Smtp = AsyncSmtpTransport<Tokio1Executor>;
 /// A message for users.
 pub fn check(receiver: &Receiver) -> Result<(), String> {
     match receiver {
-        Receiver::Webhook { url } => http_client::parse(url, HTTP_SCHEMES).map(drop),
+        Receiver::Webhook { url } | Receiver::Heartbeat { url } => {
+            http_client::parse(url, HTTP_SCHEMES).map(drop)
+        }
         Receiver::Ntfy { url } => match http_client::parse(url, HTTP_SCHEMES)?.path() {
             "/" => Err("the URL has no topic: use one like `https://ntfy.sh/TOPIC`".to_owned()),
             _ => Ok(()),
@@ -52,10 +54,11 @@ pub fn describe(receiver: &Receiver) -> (&'static str, String) {
         Receiver::Ntfy { url } => ("ntfy", http_client::origin(url)),
         Receiver::Email { to, .. } => ("email", to.join(", ")),
         Receiver::Command { program } => ("command", program.clone()),
+        Receiver::Heartbeat { url } => ("heartbeat", http_client::origin(url)),
     }
 }
 
-/// Sends a message once.
+/// Sends a message once. A heartbeat leaves it out.
 pub async fn send(receiver: &Receiver, message: &Message) -> Result<(), SendError> {
     let parse = |url, schemes| http_client::parse(url, schemes).map_err(SendError::Failed);
     let delivery = async {
@@ -64,6 +67,8 @@ pub async fn send(receiver: &Receiver, message: &Message) -> Result<(), SendErro
                 let endpoint = Endpoint::new(parse(url, HTTP_SCHEMES)?)?;
                 endpoint.post("application/json", &[], message.json()).await
             }
+            // Uptime Kuma 1 only accepts GET.
+            Receiver::Heartbeat { url } => Endpoint::new(parse(url, HTTP_SCHEMES)?)?.get().await,
             Receiver::Ntfy { url } => publish(parse(url, HTTP_SCHEMES)?, message).await,
             Receiver::Email { smtp, from, to } => {
                 let email = email(from, to, &markup::header(&message.title), &message.plain);

@@ -49,17 +49,29 @@ pub struct Window {
     pub slot: u64,
     /// Whether it has the averages of a day instead of the samples of an hour.
     is_day: bool,
+    /// Whether it only has the last step. Older hosts ignore this.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_latest: bool,
 }
 
 impl Window {
     /// Returns the shortest window that covers the last `seconds` for which all hosts have taken their samples.
     pub fn covering(seconds: u32, now: WallSeconds) -> Self {
         let slot = last_slot(WallSeconds(now.0.saturating_sub(GRACE_SECONDS)));
-        Self { slot, is_day: seconds > STEP_SECONDS * N_SAMPLES as u32 }
+        Self { slot, is_day: seconds > STEP_SECONDS * N_SAMPLES as u32, is_latest: false }
+    }
+
+    /// Returns a window of one step, which keeps responses small.
+    pub fn latest(now: WallSeconds) -> Self {
+        Self { is_latest: true, ..Self::covering(1, now) }
     }
 
     pub(super) fn n_steps(self) -> usize {
-        if self.is_day { N_AVERAGES } else { N_SAMPLES }
+        match (self.is_latest, self.is_day) {
+            (true, _) => 1,
+            (false, true) => N_AVERAGES,
+            (false, false) => N_SAMPLES,
+        }
     }
 
     pub(super) fn step_seconds(self) -> u32 {

@@ -5,17 +5,20 @@ use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 use tokio::sync::OnceCell;
 
 use super::history::{History, Sample, Window};
-use muster_api::{Series, TrendsView};
+use muster_api::{MachineUsage, Series, TrendsView};
 use muster_model::{AppName, HostId};
 use muster_swarm::write_private;
 
 const FILE: &str = "trends.json";
 /// Maximum number of cached answers: enough for ten pages that each show an app and the hosts.
 const CACHED_MAX: usize = 16;
+/// Age at which the usage of the machine counts as unknown. Measuring a failing disk can hang.
+const MACHINE_AGE_MAX: Duration = Duration::from_secs(60);
 
 /// The merged answer of all hosts. Requests that arrive together wait for the same one.
 type CacheEntry = Arc<OnceCell<TrendsView>>;
@@ -24,6 +27,8 @@ type CacheEntry = Arc<OnceCell<TrendsView>>;
 #[derive(Debug, Default)]
 pub struct SharedTrends {
     history: Mutex<History>,
+    /// The last measurement of the machine. It is never stored.
+    machine: Mutex<Option<(Instant, MachineUsage)>>,
     /// Whether this process has added a sample.
     has_changed: AtomicBool,
     /// By app, or `None` for the hosts.
@@ -64,11 +69,22 @@ impl SharedTrends {
         lock(&self.cache).retain(|(_, window), _| window.slot + 1 == slot);
     }
 
+    /// Replaces the usage of this machine.
+    pub fn set_machine(&self, usage: Option<MachineUsage>) {
+        *lock(&self.machine) = usage.map(|usage| (Instant::now(), usage));
+    }
+
+    /// Returns the current usage of this machine.
+    pub fn machine(&self) -> Option<MachineUsage> {
+        let (at, usage) = lock(&self.machine).clone()?;
+        (at.elapsed() < MACHINE_AGE_MAX).then_some(usage)
+    }
+
     /// Returns this host's share of an app's services, or the usage of the whole host under the name `host`.
     pub fn read(&self, app: Option<&AppName>, window: Window, host: &str) -> Vec<Series> {
         let history = lock(&self.history);
         app.map_or_else(
-            || vec![history.host_series(host, window)],
+            || vec![Series { machine: self.machine(), ..history.host_series(host, window) }],
             |app| history.app_series(app, window),
         )
     }

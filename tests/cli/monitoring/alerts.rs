@@ -69,10 +69,15 @@ fn invalid_channel_is_rejected() {
             ("--ntfy http://127.0.0.1:1", "the URL has no topic"),
             ("--email nobody --smtp smtp://127.0.0.1:1", "`nobody` is not an email address"),
             ("--email a@example.org --smtp smtp+plain://a:b@127.0.0.1:1", "needs encryption"),
+            ("--heartbeat ping.example/id", "it must begin with `https://` or `http://`"),
             ("--command tell", "not an absolute path"),
         ] {
             let output = host.run(&format!("notify add one {options}"));
             assert!(output.code == 1 && output.stderr.contains(message), "{options}: {output:?}");
+        }
+        for option in ["--cpu 0", "--cpu 100", "--memory 0.9", "--disk 80:soon"] {
+            let output = host.run(&format!("notify add one {hook} {option}"));
+            assert!(output.code == 2 && output.stderr.contains(": use a "), "{option}: {output:?}");
         }
         host.refuses(&format!("notify add a/b {hook}"), "not a valid name for a channel");
         assert_eq!(host.run("notify ls -q").stdout, "");
@@ -83,14 +88,71 @@ fn invalid_channel_is_rejected() {
     });
 }
 
+fn two_hosts() -> [(&'static str, Host); 2] {
+    let hosts = [("one", Host::at(7400)), ("two", Host::at(7401))];
+    hosts[0].1.succeeds("init --name one --advertise 127.0.0.1:7400");
+    let token = hosts[0].1.token("token create");
+    hosts[1].1.succeeds(&format!("join {token} --name two --advertise 127.0.0.1:7401"));
+    hosts
+}
+
+/// Every machine that has built this uses more than 1% of a disk.
+#[test]
+fn threshold_alerts_only_its_channel_about_every_host() {
+    isolated(|| {
+        let [(_, host), _other] = &two_hosts();
+        wait_until("the usage", || {
+            host.run("nodes --usage --json").stdout.matches("cpu_percent").count() == 2
+        });
+        let (strict, lax) = (Receiver::http(), Receiver::http());
+        let add = |options: &str, to: &Receiver| {
+            let hook = format!("--webhook http://127.0.0.1:{}/", to.port);
+            host.succeeds(&format!("notify add {options} --after 0 --no-test {hook}"));
+        };
+        add("lax --cpu 80", &lax);
+        add("strict --disk 1:0s", &strict);
+        assert!(host.run("notify ls").stdout.contains("80% for 30m   90% for 10m   90% for 5m"));
+        let has_both = |status: &str| {
+            let item = |name| format!(r#""{status}","kind":"disk_full","subject":"{name}:/"#);
+            ["one", "two"].iter().all(|name| strict.count(&item(name)) > 0)
+        };
+        wait_until("the alerts", || has_both("firing"));
+        add("strict --disk off", &strict);
+        wait_until("their end", || has_both("resolved"));
+        assert_eq!(lax.count("threshold"), 0);
+    });
+}
+
+#[test]
+fn heartbeat_is_secret_and_outlives_its_sender() {
+    isolated(|| {
+        let (mut hosts, monitor) = (two_hosts(), Receiver::http());
+        let url = format!("http://127.0.0.1:{}/push/secret?status=up", monitor.port);
+        hosts[0].1.succeeds(&format!("notify add alive --heartbeat {url}"));
+        if hosts[0].1.run("notify test alive").stderr.contains("`two` sent") {
+            hosts.reverse();
+        }
+        let [(_, sender), (_, other)] = &hosts;
+        let count = || monitor.count("GET /push/secret?status=up ");
+        wait_until("a heartbeat besides the two tests", || count() > 2);
+        sender.stop();
+        monitor.refuse(Some(503));
+        wait_until("the warning", || other.run("notify ls").stderr.contains("with 503"));
+        let before = count();
+        monitor.refuse(None);
+        wait_until("a heartbeat of the other host", || count() > before);
+        assert_eq!(monitor.count("POST"), 0);
+        let shown = other.run("notify ls --json").stdout;
+        assert!(shown.contains("heartbeat") && !shown.contains("secret"), "{shown}");
+        assert_eq!(other.run("nodes --usage").stdout.matches("unknown").count(), 3);
+    });
+}
+
 /// Stops each host in turn, so the sending host fails too.
 #[test]
 fn host_outage_and_recovery_each_alert_once() {
     isolated(|| {
-        let hosts = [("one", Host::at(7400)), ("two", Host::at(7401))];
-        hosts[0].1.succeeds("init --name one --advertise 127.0.0.1:7400");
-        let token = hosts[0].1.token("token create");
-        hosts[1].1.succeeds(&format!("join {token} --name two --advertise 127.0.0.1:7401"));
+        let hosts = two_hosts();
         let web = Receiver::http();
         let add = format!("notify add chat --after 0 --webhook http://127.0.0.1:{}/", web.port);
         hosts[1].1.succeeds(&add);

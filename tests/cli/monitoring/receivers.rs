@@ -29,7 +29,7 @@ impl Receiver {
         Self::start(|connection, state| {
             let head = lines_until(connection, "\r\n")?;
             let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
-            let body = bytes(connection, length?.parse().ok()?)?;
+            let body = bytes(connection, length.unwrap_or("0").parse().ok()?)?;
             let mut state = state.lock().unwrap();
             match state.error_status {
                 Some(_) => state.n_refused += 1,

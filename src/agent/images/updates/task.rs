@@ -234,6 +234,7 @@ impl Updater<'_> {
             let mut channels = read_all::<Channel>(state, StoredKind::Channel);
             reported.retain(|name, _| channels.contains_key(name));
             let is_on = store::policy(state).weekly_report == Some(true);
+            channels.retain(|_, channel| !channel.is_heartbeat());
             channels.retain(|name, _| is_on && report::is_due(&reported, name, now));
             (reported, channels)
         };

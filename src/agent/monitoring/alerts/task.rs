@@ -1,4 +1,4 @@
-//! Looks for problems regularly, and sends them while this host is the sender.
+//! Looks for problems regularly, and sends them and the heartbeats while this host is the sender.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 
 use super::problems;
+use super::usage::UsageWatch;
 use super::whatif::FailoverWatch;
 use crate::apps::stored::managed::read_all;
 use crate::cluster::Cluster;
@@ -22,6 +23,8 @@ use muster_monitoring::alerts::send;
 use muster_updates::report::{self, Finding};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// Half of the minute that monitoring services commonly expect, which leaves time for another host to take over.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(30);
 
 type Channels = BTreeMap<String, Channel>;
 
@@ -72,6 +75,9 @@ struct AlertSender {
     tracker: Tracker,
     crashes: Crashes,
     failover: FailoverWatch,
+    usage: UsageWatch,
+    /// Heartbeats that are not due: their settings, and when they were last sent.
+    heartbeats: BTreeMap<String, (Channel, Moment)>,
     /// Open alerts that could not be written to disk. Without this, they would be sent again in every round.
     unsaved: Option<OpenAlerts>,
     /// Failed channels: the settings that failed, and when to retry.
@@ -103,8 +109,13 @@ impl AlertSender {
             Vec::from_iter(looping.into_iter().map(problems::crash_loop_alert).chain(current));
         found.extend(problems::certificate_alerts(&certificates::view(cluster).await?));
         let mut open = self.unsaved.take().unwrap_or_else(|| saved.clone());
-        alerts::retain_channels(&mut open, |name| channels.contains_key(name));
+        alerts::retain_channels(&mut open, |name| {
+            channels.get(name).is_some_and(|channel| !channel.is_heartbeat())
+        });
         found.extend(self.failover.alerts(cluster, &open).await);
+        self.usage.refresh(agent, cluster, &channels, &open).await?;
+        let breaches = self.usage.breaches.alerts();
+        found.extend(breaches.map(|it| problems::alert(it.kind, &it.subject, &it.message)));
         self.tracker.observe(now, found, &open);
         self.deliver(cluster, &channels, &mut open).await;
         if let Err(error) = save(agent, cluster, &saved, &open).await {
@@ -118,12 +129,18 @@ impl AlertSender {
     async fn deliver(&mut self, cluster: &Cluster, channels: &Channels, open: &mut OpenAlerts) {
         let now = cluster.core.now().moment;
         self.retries.retain(|name, (failed, _)| channels.get(name) == Some(failed));
+        self.heartbeats.retain(|name, (sent, at)| {
+            channels.get(name) == Some(sent) && now.since(*at) < HEARTBEAT_INTERVAL
+        });
         let is_ready = |name: &String| self.retries.get(name).is_none_or(|(_, at)| *at <= now);
         let deliveries =
             channels.iter().filter(|(name, _)| is_ready(name)).map(|(name, channel)| {
-                let notices = self.tracker.due(now, name, channel, open);
+                let mut notices = self.tracker.due(now, name, channel, open);
+                notices
+                    .retain(|it| !channel.is_heartbeat() && self.usage.breaches.concerns(name, it));
+                let is_beat_due = channel.is_heartbeat() && !self.heartbeats.contains_key(name);
                 async move {
-                    let result = match notices.is_empty() {
+                    let result = match notices.is_empty() && !is_beat_due {
                         true => Ok(()),
                         false => send::send(&channel.receiver, &message(cluster, &notices)).await,
                     };
@@ -135,6 +152,9 @@ impl AlertSender {
             match result {
                 Ok(()) => {
                     self.retries.remove(name);
+                    if channel.is_heartbeat() {
+                        self.heartbeats.entry(name.clone()).or_insert((channel.clone(), now));
+                    }
                     alerts::record(open, name, notices);
                 }
                 Err(error) => {

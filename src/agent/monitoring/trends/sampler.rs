@@ -13,6 +13,7 @@ use crate::event_loop::clock::wall_millis;
 use crate::handle::Agent;
 use muster_logic::core::Core;
 use muster_model::{Container, ContainerState, Moment};
+use muster_monitoring::machine::{SAMPLE_INTERVAL, UsageSampler};
 use muster_monitoring::trends::connections::{Connections, ContainerStart};
 use muster_monitoring::trends::history::{STEP_SECONDS, Sample, last_slot};
 use muster_monitoring::trends::sample::{RequestCounters, sample};
@@ -27,6 +28,7 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(30 * 60);
 /// Samples until the agent stops, and then saves the history.
 pub(crate) fn start(agent: &Agent, cluster: &Arc<Cluster>) {
     agent.keep_running(cluster, "trends", run);
+    agent.keep_running(cluster, "machine usage", measure_machine);
     let (own, folder) = (Arc::clone(cluster), agent.config.data_dir.clone());
     cluster.supervisor.spawn("save trends", async move {
         let stop = own.supervisor.stop_token();
@@ -41,6 +43,18 @@ async fn run(_: Agent, cluster: Arc<Cluster>) {
     let mut sampler = Sampler::default();
     while let Some((slot, sample)) = sampler.next(&cluster).await {
         cluster.trends.add(slot, &sample);
+    }
+}
+
+async fn measure_machine(_: Agent, cluster: Arc<Cluster>) {
+    // CPU usage takes two measurements, so the second one comes early.
+    let (mut sampler, mut pause) = (UsageSampler::default(), Duration::from_secs(1));
+    loop {
+        let measured = tokio::task::spawn_blocking(move || (sampler.measure(), sampler));
+        let (usage, returned) = measured.await.unwrap_or_default();
+        cluster.trends.set_machine(usage);
+        sleep(pause).await;
+        (sampler, pause) = (returned, SAMPLE_INTERVAL);
     }
 }
 

@@ -1,11 +1,13 @@
 //! API for alerts, used by `muster notify`.
 
+use std::collections::BTreeMap;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::client::CLUSTER_TIMEOUT;
 use crate::{NameRequest, Principal, StoredChanged};
-use muster_model::{Channel, OpenAlert};
+use muster_model::{Channel, HostResource, OpenAlert, Threshold};
 
 endpoints! {
     /// Channels for alerts.
@@ -36,6 +38,9 @@ pub struct AlertsView {
     pub channels: Vec<ChannelView>,
     /// Alerts that were sent and are not resolved, oldest first.
     pub open: Vec<OpenAlert>,
+    /// The thresholds of channels that set none. Empty if the agent is too old to have any.
+    #[serde(default)]
+    pub default_thresholds: BTreeMap<HostResource, Threshold>,
 }
 
 /// A channel, without credentials.
@@ -43,13 +48,16 @@ pub struct AlertsView {
 pub struct ChannelView {
     /// Its name.
     pub name: String,
-    /// `webhook`, `ntfy`, `email` or `command`.
+    /// `webhook`, `ntfy`, `email`, `command` or `heartbeat`.
     #[serde(rename = "type")]
     pub kind: String,
     /// The server, the recipients or the program.
     pub target: String,
     /// Delay before a problem is reported, in seconds.
     pub after_seconds: u64,
+    /// The thresholds for the usage of hosts, including defaults.
+    #[serde(default)]
+    pub thresholds: BTreeMap<HostResource, Threshold>,
     /// Why the last attempt to send failed.
     pub failures: Vec<DeliveryFailure>,
 }

@@ -1,5 +1,7 @@
 //! Resource usage over the last day, for graphs.
 
+use std::collections::BTreeMap;
+
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Path, Query};
 use axum::response::Response;
@@ -7,6 +9,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::ApiError;
+use crate::client::CLUSTER_TIMEOUT;
 use crate::handler::RequestContext;
 use crate::handler::bodies::json;
 use muster_model::AppName;
@@ -21,9 +24,11 @@ endpoints! {
         fn app_trends(app: &AppName, seconds: u32) -> TrendsView {
             GET "/v1/apps/{app}/trends", LookApp, handler: app_trends, request: [Query(TrendsQuery)];
         }
-        /// Returns CPU, memory, requests and connections of each host for up to a day, summed over its replicas.
+        /// Returns CPU, memory, requests and connections of each host for up to a day, summed over its replicas,
+        /// and the current usage of its whole machine.
         fn host_trends(seconds: u32) -> TrendsView {
-            GET "/v1/trends", Look, handler: host_trends, request: [Query(TrendsQuery)];
+            GET "/v1/trends", Look, timeout: CLUSTER_TIMEOUT, query: "?seconds={seconds}", handler: host_trends,
+                request: [Query(TrendsQuery)];
         }
     }
 }
@@ -67,18 +72,55 @@ pub struct Series {
     pub requests: Vec<Option<f64>>,
     /// Open TCP connections of the containers, incoming and outgoing.
     pub connections: Vec<Option<f64>>,
+    /// For a host: the current usage of its machine, unless that is unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub machine: Option<MachineUsage>,
+}
+
+/// Usage of a whole machine, including programs outside of muster.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct MachineUsage {
+    /// Busy time of all cores over the last 30 s, from 0 to 100.
+    pub cpu_percent: f64,
+    /// Memory, without caches that the kernel can free.
+    pub memory: UsedBytes,
+    /// Writable local file systems by mount point. As in `df`, space reserved for root does not count as free.
+    pub disks: BTreeMap<String, UsedBytes>,
+}
+
+/// Usage of memory or of a disk.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct UsedBytes {
+    /// Bytes in use.
+    pub used: u64,
+    /// Bytes in use or available.
+    pub total: u64,
+}
+
+impl UsedBytes {
+    /// Returns the used share, from 0 to 100.
+    pub fn percent(self) -> f64 {
+        100.0 * self.used as f64 / self.total.max(1) as f64
+    }
 }
 
 impl Series {
     /// Creates a series of `n_steps` gaps.
     pub fn unknown(name: String, n_steps: usize) -> Self {
         let gaps = || vec![None; n_steps];
-        Self { name, cpu: gaps(), memory: gaps(), requests: gaps(), connections: gaps() }
+        Self {
+            name,
+            cpu: gaps(),
+            memory: gaps(),
+            requests: gaps(),
+            connections: gaps(),
+            machine: None,
+        }
     }
 
     /// Returns the lists of CPU, memory, requests and connections.
     pub fn lists(&mut self) -> [&mut Vec<Option<f64>>; 4] {
-        let Self { name: _, cpu, memory, requests, connections } = self;
+        let Self { name: _, cpu, memory, requests, connections, machine: _ } = self;
         [cpu, memory, requests, connections]
     }
 }

@@ -56,7 +56,9 @@ pub(super) async fn run(args: PolicyArgs, context: &Context) -> CliResult {
         window.as_deref().unwrap_or(UpdateWindow::ALWAYS),
         if policy.weekly_report == Some(true) { "weekly" } else { "off" },
     ))?;
-    if request.weekly_report == Some(true) && client.alerts().await?.channels.is_empty() {
+    if request.weekly_report == Some(true)
+        && client.alerts().await?.channels.iter().all(|channel| channel.kind == "heartbeat")
+    {
         context.printer.warn("the report needs a channel; add one with `muster notify add`");
     }
     Ok(Outcome::Done)
