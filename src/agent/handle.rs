@@ -32,6 +32,7 @@ pub(crate) struct Agent {
     pub(super) encryption: Arc<OnceLock<Encryption>>,
     pub(super) engine: Arc<dyn Engine>,
     pub(super) storage: Storage,
+    pub(super) volume_tasks: muster_volume_tasks::Tasks,
     pub(super) supervisor: Supervisor,
     pub(super) audit: Audit,
     /// Number of recently denied requests.
@@ -63,6 +64,7 @@ impl Agent {
         Self {
             audit: Audit::new(&config.data_dir),
             storage: Storage::load(Arc::clone(&engine), &config.data_dir),
+            volume_tasks: <_>::default(),
             config,
             encryption: Arc::default(),
             engine,

@@ -6,6 +6,8 @@ mod admin;
 pub(crate) mod backups;
 mod clones;
 pub(super) mod expiry;
+mod fetch;
+mod files;
 pub(crate) mod folders;
 pub(crate) mod incoming_moves;
 pub(crate) mod locate;

@@ -32,6 +32,8 @@ pub use self::apps::changes::*;
 pub use self::apps::history::*;
 pub use self::apps::jobs::*;
 pub use self::apps::progress::AppProgress;
+pub use self::apps::settings::*;
+pub use self::apps::sources::*;
 pub use self::apps::stored::*;
 pub use self::apps::*;
 pub use self::autoscale::*;

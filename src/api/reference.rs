@@ -106,6 +106,7 @@ fn row(Operation { method, path, access, doc, request, response, .. }: &Operatio
         Response::Json(schema) => &format!("`{}`", name(schema)),
         Response::Stream(schema) => &format!("stream of `{}`", name(schema)),
         Response::Text => "text",
+        Response::Bytes => "bytes",
         Response::Frames => "frames",
         Response::WebSocket => "WebSocket",
     };

@@ -4,6 +4,7 @@
 pub mod aside;
 pub mod copies;
 mod disk;
+pub mod files;
 pub mod folders;
 pub mod inspect;
 pub mod mounts;

@@ -7,6 +7,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use tokio::sync::Semaphore;
+
 use crate::disk::blocking;
 use crate::folders::Folders;
 use crate::size::disk_usage_while;
@@ -16,12 +18,15 @@ use muster_model::{Failure, LocalVolume, VolumeSpec, is_path_name, split_foreign
 
 /// Time limit for the sizes of all folders in a listing. Those that are left have none.
 const MEASURE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum number of concurrent reads for users. One on a failing disk may never end.
+const READS_MAX: usize = 4;
 
 /// The volumes and managed folders of this host.
 #[derive(Debug, Clone)]
 pub struct Storage {
     docker: Arc<dyn Engine>,
     folders: Arc<Folders>,
+    pub(crate) read_permits: Arc<Semaphore>,
 }
 
 /// Why data cannot be accessed.
@@ -62,7 +67,8 @@ impl From<StorageError> for Failure {
 impl Storage {
     /// Loads the list of folders from the agent's data folder.
     pub fn load(docker: Arc<dyn Engine>, data_dir: &Path) -> Self {
-        Self { docker, folders: Arc::new(Folders::load(data_dir)) }
+        let read_permits = Arc::new(Semaphore::new(READS_MAX));
+        Self { docker, folders: Arc::new(Folders::load(data_dir)), read_permits }
     }
 
     /// Returns the managed folders.

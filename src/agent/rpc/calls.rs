@@ -64,6 +64,10 @@ peer_calls! {
     INFO "remove_images" RemoveImages(muster_api::RemoveImages) => "images_removed" Vec<RemovedImage>;
     /// Returns the host's volumes.
     DEBUG "volumes" Volumes => "volumes" Vec<VolumeView>;
+    /// Lists a folder or previews a file in a volume. The requesting host has authorized and audited it.
+    DEBUG "browse_volume" BrowseVolume(muster_api::BrowseVolume) => "volume_content" muster_api::VolumeContent;
+    /// Like `BrowseVolume`, for a part of a download.
+    DEBUG "read_chunk" ReadChunk { at: muster_api::VolumePath, offset: u64 } => "chunk" muster_storage::files::Chunk;
     /// Removes volumes from the host.
     INFO "remove_volumes" RemoveVolumes(muster_api::RemoveVolumes) => "volumes_removed" Vec<RemovedVolume>;
     /// Copies a volume to the host while containers use it.

@@ -81,6 +81,10 @@ impl Agent {
                 reply(self.remove_local_images(cluster, &call.0).await)
             }
             Request::Volumes(_, reply) => reply(self.local_volumes(cluster).await),
+            Request::BrowseVolume(call, reply) => reply(self.storage.browse(&call.0).await),
+            Request::ReadChunk(call, reply) => {
+                reply(self.storage.read_chunk(&call.at, call.offset).await)
+            }
             Request::RemoveVolumes(call, reply) => {
                 reply(self.remove_local_volumes(cluster, &call.0).await)
             }

@@ -1,37 +1,32 @@
 //! Lists, removes and copies volumes for users.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use async_trait::async_trait;
 
-use super::backups::original_of;
-use super::{COPY_TIMEOUT, LOCK_TIMEOUT, standby};
+use super::backups::{original_of, run_detached};
+use super::{COPY_TIMEOUT, standby};
 use crate::access::audit::AuditChange;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
 use crate::rpc::calls;
 use muster_api::{
-    ApiError, ClusterVolumes, CopyVolume, HostVolumes, MovePlan, PlanMove, Principal,
-    PromoteVolume, Protect, ProtectionPlan, RemoveVolumes, RemovedVolume, VolumeCopied,
-    VolumePromoted, VolumeView, Volumes, VolumesRemoved,
+    ApiError, BrowseVolume, CancelVolumeTask, ClusterVolumes, CopyVolume, HostVolumes, MovePlan,
+    MovePreview, MoveVolume, PlanMove, Principal, PromoteVolume, Protect, ProtectionPlan,
+    RemoveVolumes, RemovedVolume, StartVolumeTask, VolumeContent, VolumeCopied, VolumeDownload,
+    VolumePath, VolumePromoted, VolumeTask, VolumeView, Volumes, VolumesRemoved,
 };
 use muster_logic::core::Core;
-use muster_logic::placement::schedule;
-use muster_logic::plan::load_of_others;
 use muster_logic::volumes::aside::SetAsideVolume;
 use muster_logic::volumes::moves;
-use muster_logic::volumes::protection::{EXTERNAL_OWNER, Proposal, Survey};
-use muster_logic::volumes::uses::{VolumeUsers, is_current_here, local_uses};
-use muster_model::{
-    AppName, Deployment, HostId, Liveness, LocalVolume, ReplicaId, ServiceName, VolumeSpec,
-    WallSeconds, is_path_name,
-};
+use muster_logic::volumes::protection::EXTERNAL_OWNER;
+use muster_logic::volumes::uses::{VolumeUsers, local_uses};
+use muster_model::{HostId, Liveness, LocalVolume, WallSeconds};
 use muster_storage::aside;
 use muster_storage::copies::part_of;
-use muster_storage::folders::Folders;
 use muster_views::protection::move_plan;
+use muster_volume_tasks::Api;
 
 /// Timeout for requests to other hosts. Docker reads all files to determine the size of a volume.
 const RPC_TIMEOUT: Duration = Duration::from_secs(60);
@@ -68,6 +63,55 @@ impl Volumes for Agent {
 
     async fn plan_move(&self, request: PlanMove) -> Result<Option<MovePlan>, ApiError> {
         self.cluster()?.core.on_snapshot(move |core| move_plan(&core.view(), &request.name)).await
+    }
+
+    async fn browse_volume(
+        &self,
+        principal: &Principal,
+        request: BrowseVolume,
+    ) -> Result<VolumeContent, ApiError> {
+        self.handle_browse(principal, request).await
+    }
+
+    async fn download_file(
+        &self,
+        principal: &Principal,
+        request: VolumePath,
+    ) -> Result<VolumeDownload, ApiError> {
+        self.handle_download(principal, request).await
+    }
+
+    async fn preview_move(
+        &self,
+        principal: &Principal,
+        request: MoveVolume,
+    ) -> Result<MovePreview, ApiError> {
+        muster_volume_tasks::preview_move(Api::Backend(self, principal), &request).await
+    }
+
+    async fn volume_tasks(&self) -> Result<Vec<VolumeTask>, ApiError> {
+        Ok(self.volume_tasks.list())
+    }
+
+    async fn start_volume_task(
+        &self,
+        principal: &Principal,
+        request: StartVolumeTask,
+    ) -> Result<VolumeTask, ApiError> {
+        let (cluster, agent) = (self.cluster()?, Box::new(self.clone()));
+        let (task, work) =
+            muster_volume_tasks::start(&self.volume_tasks, agent, principal.clone(), request)?;
+        cluster.supervisor.spawn_until_stop("volume task", work);
+        self.audited(principal, format!("start {}", task.title), Ok(task)).await
+    }
+
+    async fn cancel_volume_task(
+        &self,
+        principal: &Principal,
+        task: CancelVolumeTask,
+    ) -> Result<VolumeTask, ApiError> {
+        let task = self.volume_tasks.cancel(task.id)?;
+        self.audited(principal, format!("cancel {}", task.title), Ok(task)).await
     }
 
     async fn protect(
@@ -120,7 +164,12 @@ impl Volumes for Agent {
         cluster.core.query(check).await??;
         let what = format!("copy volume {} of {}", request.key, request.app);
         let result = if request.to == cluster.host {
-            self.fetch_volume(&cluster, &request).await
+            // The copy's thread outlasts a cancelled request, so the volume's lock has to as well.
+            let agent = self.clone();
+            run_detached(&cluster, async move |cluster| {
+                agent.fetch_volume(&cluster, &request).await
+            })
+            .await
         } else {
             let to = request.to.clone();
             let call = calls::CopyVolume(Box::new(request));
@@ -211,142 +260,6 @@ impl Agent {
         }
         Ok(removed)
     }
-
-    /// Copies a volume to this host.
-    pub(crate) async fn fetch_volume(
-        &self,
-        cluster: &Cluster,
-        request: &CopyVolume,
-    ) -> Result<VolumeCopied, ApiError> {
-        let CopyVolume { app, key, name, from, replace, .. } = request.clone();
-        let query = move |core: &Core| {
-            let declared =
-                core.state().winner(&app).and_then(|revision| revision.volumes.get(&key));
-            let moving = name.as_deref().or(declared.map(|spec| spec.name.as_str()));
-            let survey = Survey::of(&core.view(), Proposal { moving, ..Proposal::default() });
-            let set = moving.and_then(|name| survey.with_data(name)).filter(|set| set.is_active);
-            check_destination(core, &app, |_, deployment| {
-                deployment.volumes().contains(key.as_str())
-            })?;
-            for member in set.iter().flat_map(|set| &set.members) {
-                check_destination(core, &member.app, |service, _| {
-                    member.services.contains(service)
-                })?;
-            }
-            let managed = core
-                .state()
-                .winner(&app)
-                .and_then(|winner| survey.annotated(winner).data.managed.remove(moving?));
-            let declared = declared.zip(moving.filter(|name| !is_path_name(name)));
-            let declared = declared
-                .map(|(spec, name)| (key, VolumeSpec { name: name.to_owned(), ..spec.clone() }));
-            let found = managed.map(|data| (data.key, data.spec)).or(declared);
-            let volume = found.map(|(key, spec)| muster_storage::request(app.as_str(), &key, spec));
-            let from = core.membership().address(&from).map(|address| (from, address));
-            let paths = set.iter().flat_map(|set| set.data.keys());
-            let paths = paths
-                .filter(|name| is_path_name(name) && !is_current_here(&core.view(), name, false));
-            Ok::<_, ApiError>((volume, from, paths.cloned().collect::<Vec<_>>()))
-        };
-        cluster.update_folders().await;
-        let (volume, from, paths) = cluster.core.on_snapshot(query).await??;
-        // All of them, so that a move fails before it has copied anything.
-        for path in paths {
-            let conflict = self.storage.on_folder(&path, Folders::conflict).await;
-            if let Some(reason) = conflict.map_err(|error| ApiError::cluster(error.sentence()))? {
-                return Err(ApiError::user(format!(
-                    "`{path}` {reason} on host `{}`",
-                    cluster.settings.name
-                ))
-                .hint("free that path: muster never overwrites one that it did not create"));
-            }
-        }
-        let volume = volume.ok_or_else(|| {
-            ApiError::user(format!("app `{}` has no volume `{}`", request.app, request.key))
-        })?;
-        let from = from.ok_or_else(|| {
-            ApiError::cluster(format!("host `{}` is not a known member", request.from))
-        })?;
-        // An update of its standby copy or an earlier move may be running, and that move may complete meanwhile.
-        let _guard =
-            cluster.mover.lock(&volume.spec.name, LOCK_TIMEOUT).await.map_err(|failure| {
-                ApiError::cluster(failure.reason)
-                    .hint("try again later; `muster doctor` lists unfinished moves")
-            })?;
-        if self.has_current_copy(cluster, &volume.spec.name, &from.0).await? {
-            return Ok(VolumeCopied { size: 0, sent: 0 });
-        }
-        let replace = replace.then(|| cluster.core.now().wall);
-        let copied = cluster.mover.prepare(&volume, &from, replace).await;
-        // Report the temporary volume, from which other hosts detect the move.
-        cluster.observer.observe().await;
-        let copied = copied.map_err(|failure| {
-            ApiError::cluster(format!(
-                "cannot copy to host `{}`: {}",
-                cluster.settings.name, failure.reason
-            ))
-        })?;
-        let [size, sent] =
-            [&copied.total, &copied.received].map(|bytes| bytes.load(Ordering::Relaxed));
-        Ok(VolumeCopied { size, sent })
-    }
-
-    /// Returns true if a part of a move to this host is already here, because an earlier move was interrupted.
-    ///
-    /// # Errors
-    ///
-    /// If this host may have the only copy, although no app uses it.
-    async fn has_current_copy(
-        &self,
-        cluster: &Cluster,
-        name: &str,
-        source: &HostId,
-    ) -> Result<bool, ApiError> {
-        if !matches!(self.storage.volume(name).await, Ok(Some(_))) {
-            return Ok(false);
-        }
-        cluster.observer.observe().await;
-        let found = self.query_data(cluster, [name.to_owned()].into()).await?;
-        let is_on_source = found.get(source).map(|all| all.contains_key(name));
-        let volume = name.to_owned();
-        let query =
-            move |core: &Core| is_current_here(&core.view(), &volume, is_on_source == Some(true));
-        let is_current = cluster.core.query(query).await?;
-        if !is_current && is_on_source == Some(false) {
-            return Err(ApiError::user(format!(
-                "cannot replace `{name}` on host `{}`, because the source has no such volume",
-                cluster.settings.name
-            ))
-            .hint("run `muster volume ls` to see where it is"));
-        }
-        Ok(is_current)
-    }
-}
-
-/// Checks that this host can run the services that use a volume. Otherwise, they would not start after the move.
-fn check_destination(
-    core: &Core,
-    app: &AppName,
-    is_user: impl Fn(&ServiceName, &Deployment) -> bool,
-) -> Result<(), ApiError> {
-    let view = core.view();
-    let Some((revision, here)) = core.state().winner(app).zip(view.hosts.get(core.me())) else {
-        return Ok(());
-    };
-    let load = load_of_others(&view, None);
-    let users =
-        revision.all_deployments().filter(|(service, deployment)| is_user(service, deployment));
-    for (service, deployment) in users {
-        let replica = ReplicaId { app: app.clone(), service: service.clone(), index: 1 };
-        let request =
-            schedule::Request { replica: &replica, deployment, pinned: None, current: None };
-        if let Some(reason) = schedule::rejection(request, core.me(), here, &load) {
-            let name = &here.facts.name;
-            let message = format!("service `{service}` cannot run on host `{name}`: {reason}");
-            return Err(ApiError::user(message).hint("choose another host"));
-        }
-    }
-    Ok(())
 }
 
 /// Describes data that was set aside.

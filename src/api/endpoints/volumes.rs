@@ -1,8 +1,10 @@
 //! Volumes on all hosts.
 
 pub(crate) mod backups;
+mod files;
 mod protection;
 pub(crate) mod snapshots;
+mod tasks;
 pub(crate) mod witness;
 
 use std::collections::BTreeSet;
@@ -13,7 +15,9 @@ use axum::response::Response;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+pub use self::files::*;
 pub use self::protection::*;
+pub use self::tasks::*;
 use crate::client::CLUSTER_TIMEOUT;
 use crate::handler::RequestContext;
 use crate::handler::bodies::{json, with_body};
@@ -51,6 +55,30 @@ endpoints! {
         /// Lets a volume of a failed host continue from a standby copy, or only returns what would be lost.
         fn promote_volume(principal: &Principal, request: PromoteVolume) -> VolumePromoted {
             POST "/v1/volumes/promote", Change, timeout: COPY_TIMEOUT;
+        }
+        /// Lists a folder or previews a file in a volume. Members can read the volumes of their unlocked services.
+        fn browse_volume(principal: &Principal, request: BrowseVolume) -> VolumeContent, unsupported: "read volumes" {
+            POST "/v1/volumes/browse", ChangeNamed, handler: files::browse;
+        }
+        /// Returns a file in a volume. The response ends before its `Content-Length` if the file changes.
+        fn download_file(principal: &Principal, request: VolumePath) -> VolumeDownload, unsupported: "read volumes" {
+            POST "/v1/volumes/download", ChangeNamed, handler: files::download, response: Bytes;
+        }
+        /// Returns what the move of a volume to a host would change.
+        fn preview_move(principal: &Principal, request: MoveVolume) -> MovePreview, unsupported: "run tasks" {
+            POST "/v1/volumes/preview-move", Change;
+        }
+        /// Returns this agent's running and recent tasks, newest first. It forgets them when it restarts.
+        fn volume_tasks() -> Vec<VolumeTask>, unsupported: "run tasks" {
+            GET "/v1/volumes/tasks", Look;
+        }
+        /// Starts a backup, restore or move that continues without the client.
+        fn start_volume_task(principal: &Principal, request: StartVolumeTask) -> VolumeTask, unsupported: "run tasks" {
+            POST "/v1/volumes/tasks/start", Change;
+        }
+        /// Cancels a move before its services stop.
+        fn cancel_volume_task(principal: &Principal, task: CancelVolumeTask) -> VolumeTask, unsupported: "run tasks" {
+            POST "/v1/volumes/tasks/cancel", Change;
         }
     }
 }

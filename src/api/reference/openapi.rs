@@ -111,6 +111,7 @@ fn success(schemas: &mut SchemaGenerator, response: &Response) -> Value {
         Response::WebSocket => return json!({"101": {"description": "A WebSocket."}}),
         Response::Json(schema) => ("Success.", json_content(schema(schemas))),
         Response::Text => ("Success.", json!({"text/plain": {"schema": {"type": "string"}}})),
+        Response::Bytes => ("Success.", json!({"application/octet-stream": {}})),
         Response::Frames => ("Frames.", json!({"application/octet-stream": {}})),
         Response::Stream(line) => {
             let only = |key: &str, schema| json!({"type": "object", "required": [key], "properties": {key: schema}});

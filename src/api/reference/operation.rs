@@ -33,6 +33,7 @@ pub(crate) enum Response {
     Json(SchemaFn),
     Stream(SchemaFn),
     Text,
+    Bytes,
     Frames,
     WebSocket,
 }

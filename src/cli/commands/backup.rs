@@ -14,6 +14,7 @@ use crate::ui::{printer, show};
 use crate::{Context, args};
 use muster_api::{BackUp, BackedUp, ClusterBackups, SavedVolume};
 use muster_model::{AppName, Snapshot};
+use muster_volume_tasks::backups::{backup_failures, left_out};
 
 pub(crate) use progress::with_progress;
 
@@ -83,21 +84,8 @@ async fn back_up(apps: Vec<AppName>, context: &Context) -> CliResult {
         report_result(&done, context)?;
     }
     warn_unresponsive(&context.printer, &done.silent);
-    let all =
-        done.hosts.iter().flat_map(|host| host.volumes.iter().map(move |volume| (host, volume)));
-    let mut failures = all.filter_map(|(host, volume)| {
-        let reason = volume.failure.as_ref()?;
-        Some(format!("cannot back up volume `{}` on host `{}`: {reason}", volume.volume, host.host))
-    });
-    let Some(first) = failures.next() else {
-        return match done.silent.first() {
-            Some(host) => {
-                let message = format!("the volumes on host `{}` are not backed up", host.host);
-                Err(CliError::cluster(message))
-            }
-            None => Ok(Outcome::Done),
-        };
-    };
+    let mut failures = backup_failures(&done);
+    let Some(first) = failures.next() else { return Ok(Outcome::Done) };
     failures.for_each(|other| context.printer.warn(&other));
     Err(CliError::cluster(first))
 }
@@ -121,16 +109,11 @@ fn report_result(done: &BackedUp, context: &Context) -> Result<(), CliError> {
     } else if done.hosts.iter().all(|host| host.volumes.is_empty()) {
         context.printer.say("there are no volumes to back up");
     }
-    let left_out = done.hosts.iter().flat_map(|host| &host.left_out);
-    let mut left_out: Vec<_> = left_out.collect();
-    left_out.sort();
-    left_out.dedup();
+    let left_out = left_out(done);
     if !left_out.is_empty() {
         context.printer.say("not included:");
     }
-    for up in left_out {
-        context.printer.say(&format!("  {} of app `{}`: {}", up.data, up.app, up.reason));
-    }
+    left_out.iter().for_each(|line| context.printer.say(&format!("  {line}")));
     Ok(())
 }
 

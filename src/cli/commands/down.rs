@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use super::volume;
 use crate::args::ProjectArgs;
 use crate::deploy::lifecycle::{self, Change, existing};
 use crate::deploy::load;
@@ -11,9 +10,9 @@ use crate::deploy::submit::{self, Wait, apply};
 use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::show;
 use crate::{Context, args};
-use muster_api::{ClusterVolumes, SubmitRequest, VolumeView};
+use muster_api::{ClusterVolumes, SubmitRequest, VolumeView, edits};
 use muster_logic::volumes::standby;
-use muster_model::{AppName, Held, Intent, Revision, is_path_name};
+use muster_model::{AppName, Held, Revision, is_path_name};
 
 /// Remove an app with its containers and networks
 #[derive(Debug, clap::Args)]
@@ -93,7 +92,7 @@ pub(crate) async fn remove(
         Err(error) => return Err(error.into()),
     };
     let (expected, kept) = (current.id().clone(), kept_volumes(&current));
-    let revision = removal(&current, volumes).into();
+    let revision = edits::removal(&current, volumes, args::now()).into();
     let preview = client.plan(&revision, false).await?;
     submit::show_plan(&preview, context)?;
     if kept > 0 && !volumes {
@@ -151,7 +150,7 @@ async fn await_deletion(
         view.needed().or(original.map(|name| format!("it may be the last copy of `{name}`")))
     };
     let is_done = |all: &ClusterVolumes| left(all).iter().all(|(_, view)| is_kept(view).is_some());
-    let all = volume::poll(&client, deadline, is_done).await?;
+    let all = muster_volume_tasks::Api::Client(&client).poll_volumes(deadline, is_done).await?;
     for (host, view) in left(&all) {
         let name = &view.volume.name;
         let Some(reason) = is_kept(&view) else {
@@ -176,15 +175,3 @@ fn kept_volumes(revision: &Revision) -> usize {
     kept.map(|(key, _)| revision.volume_names(key, 0, None).len()).sum()
 }
 
-/// Returns a revision without services. Hosts find volumes to remove by their labels.
-pub(crate) fn removal(current: &Revision, volumes: bool) -> Revision {
-    Revision {
-        data: Default::default(),
-        intent: if volumes { Intent::RemoveWithVolumes } else { Intent::Remove },
-        deployments: BTreeMap::new(),
-        jobs: BTreeMap::new(),
-        networks: BTreeMap::new(),
-        volumes: BTreeMap::new(),
-        ..load::with_origin(current.clone(), "down")
-    }
-}

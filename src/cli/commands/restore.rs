@@ -10,6 +10,7 @@ use crate::ui::{printer, show, terminal};
 use crate::{Context, args};
 use muster_api::{RestoreVolumes, VolumesRestored};
 use muster_model::AppName;
+use muster_volume_tasks::backups;
 
 /// Restore the volumes of an app from a backup
 ///
@@ -96,21 +97,13 @@ pub(crate) async fn run(args: RestoreArgs, global: ProjectArgs, context: &Contex
     }
     context
         .set_interrupt_hint("the restore is still running; `muster backup ls` shows its progress");
-    // Exactly what was shown, even if there is a newer backup by now.
-    let until = plan.volumes.iter().map(|volume| volume.snapshot.at.0).max();
-    let request = RestoreVolumes { dry_run: false, until: preview.until.or(until), ..preview };
+    let request = backups::confirmed(preview, &plan);
     let restored = with_progress(context, client.restore_volumes(&request)).await?;
     context.print_if_json(&restored)?;
-    let mut failures = restored.volumes.iter().filter_map(|volume| {
-        let reason = volume.failure.as_ref()?;
-        let message =
-            format!("cannot restore volume `{}` on host `{}`", volume.volume, volume.host);
-        Some(format!("{message}: {reason}"))
-    });
+    let mut failures = backups::restore_failures(&restored);
     if let Some(first) = failures.next() {
         failures.for_each(|other| context.printer.warn(&other));
-        let hint = "fix the cause and try again; a host restores all of its volumes or none";
-        return Err(CliError::cluster(first).hint(hint));
+        return Err(CliError::cluster(first).hint(backups::RESTORE_HINT));
     }
     context.printer.say(&format!("restored {}", show::count(restored.volumes.len(), "volume")));
     let volumes = restored.volumes.iter().map(|volume| (&volume.volume, &volume.host));

@@ -1,23 +1,16 @@
 //! `muster volume`.
 
-mod move_set;
 pub(crate) mod mv;
 mod promote;
 mod protect;
 mod witness;
-
-use std::time::{Duration, Instant};
 
 use crate::Context;
 use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::reconnect::warn_unresponsive;
 use crate::ui::show::{self, Column};
 use crate::ui::{printer, terminal};
-use muster_api::client::Client;
-use muster_api::{ClusterVolumes, RemoveVolumes, RemovedVolume, VolumeView, VolumesRemoved};
-
-/// Longest pause between two listings of volumes, for which Docker reads all their files.
-const POLL_INTERVAL_MAX: Duration = Duration::from_secs(5);
+use muster_api::{RemoveVolumes, RemovedVolume, VolumeView, VolumesRemoved};
 
 /// Manage volumes and folders on all hosts
 ///
@@ -83,27 +76,6 @@ pub(crate) fn data_name(text: &str) -> std::io::Result<String> {
         return Ok(text.to_owned());
     }
     Ok(muster_model::clean_path(&std::path::absolute(text)?.to_string_lossy()))
-}
-
-/// Lists the volumes of all hosts until they satisfy a condition or the time is over. Returns the last listing.
-///
-/// # Errors
-///
-/// If the agent does not respond.
-pub(crate) async fn poll(
-    client: &Client,
-    deadline: Instant,
-    is_done: impl Fn(&ClusterVolumes) -> bool,
-) -> Result<ClusterVolumes, CliError> {
-    let mut pause = Duration::from_millis(100);
-    loop {
-        let all = client.volumes().await?;
-        if is_done(&all) || Instant::now() >= deadline {
-            return Ok(all);
-        }
-        tokio::time::sleep(pause).await;
-        pause = POLL_INTERVAL_MAX.min(pause * 2);
-    }
 }
 
 async fn ls(context: &Context) -> CliResult {

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use super::claims::{Claim, Neighbors, claim, is_valid_name, registry_claim};
+use super::claims::{Claim, Neighbors, claim, is_valid_name, may_equal, registry_claim};
 use super::entries::{entries, roles_of};
 use super::escapes;
 use super::limits::current;
@@ -212,6 +212,36 @@ pub(crate) fn check_volume(state: &State, app: &AppName, name: &str) -> Result<(
     }
     Err(forbidden(may_not_use(&format!("the volume `{name}`")))
         .hint(format!("use a name that starts with `{app}_`")))
+}
+
+/// Checks that a member may read the files of a volume.
+///
+/// # Errors
+///
+/// Unless it belongs to a project in which the member deploys, and the member may enter all services that mount it.
+pub(crate) fn check_files(state: &State, member: &str, volume: &str) -> Result<(), ApiError> {
+    let mounts_it = |revision: &Revision| {
+        revision.volumes.keys().any(|key| revision.volume_names(key, 0, None).contains(volume))
+    };
+    let owner = roles_of(state, member).into_iter().find(|(app, role)| {
+        *role >= ProjectRole::Deployer
+            && check_volume(state, app, volume).is_ok()
+            && current(state, app).is_some_and(mounts_it)
+    });
+    let Some((app, _)) = owner else {
+        return Err(forbidden(format!("permission denied: `{member}` may not read `{volume}`"))
+            .hint("ask an operator; deployers can only read the named volumes of their own apps"));
+    };
+    for (_, revision) in state.revisions(&app) {
+        for (service, deployment) in revision.all_deployments() {
+            let mut specs =
+                deployment.volumes().into_iter().filter_map(|key| revision.volumes.get(key));
+            if specs.any(|spec| spec.name.starts_with("{{") || may_equal(&spec.name, volume)) {
+                check_console(state, &app, service)?;
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Returns true if a member may replace an image: it is allowed for one of the projects in which the member deploys,

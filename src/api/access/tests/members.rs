@@ -25,6 +25,8 @@ const OPEN_ROUTES: &[&str] = &[
     "/v1/git",
     "/v1/git/all",
     "/v1/stored/variables",
+    "/v1/editor/keys",
+    "/v1/editor/convert",
     "/v1/openapi.json",
     "/v1/dashboard/link",
 ];
@@ -56,6 +58,8 @@ const PROJECT_ROUTES: &[(&str, ProjectRole)] = &[
     ("/v1/volumes/fill", Deployer),
     ("/v1/apps/{app}/git/approve", Deployer),
     ("/v1/apps/{app}/git/sync", Deployer),
+    ("/v1/apps/{app}/settings", Viewer),
+    ("/v1/apps/{app}/sources/{which}", Deployer),
     ("/v1/apps/{app}/preview", Deployer),
     ("/v1/apps/{app}/apply", Deployer),
     ("/v1/projects/{app}/grant", Admin),
@@ -64,6 +68,9 @@ const PROJECT_ROUTES: &[(&str, ProjectRole)] = &[
 
 /// Routes for the deployers of any project. The agent checks the name of the image.
 const IMAGE_ROUTES: [&str; 4] = ["/v1/build", "/v1/builds", "/v1/images/check", "/v1/images/pull"];
+
+/// Routes for the deployers of any project. The agent checks the volume.
+const FILE_ROUTES: [&str; 2] = ["/v1/volumes/browse", "/v1/volumes/download"];
 
 /// Routes for the admins of any project. The agent checks the app.
 const GIT_ROUTES: [&str; 3] = ["/v1/git/confined/plan", "/v1/git/confined/set", "/v1/git/remove"];
@@ -79,7 +86,7 @@ fn body(path: &str) -> Value {
             "app": "shop", "of": "web", "name": "web", "run": 1, "service": "web", "services": [],
             "hook": {"command": ["true"]}, "step": {"look": {"path": "/"}}, "key": "data",
             "host": "alpha", "owner": [0, 0], "mode": 0, "reference": "nginx", "names": ["theirs"],
-            "follow": false, "unused": false, "dry_run": false,
+            "follow": false, "unused": false, "dry_run": false, "volume": "shop_data",
         }),
     }
 }
@@ -113,6 +120,7 @@ async fn member_is_denied_routes_outside_its_role() {
             let needed = PROJECT_ROUTES.iter().find(|(listed, _)| *listed == path);
             let may = OPEN_ROUTES.contains(&path)
                 || IMAGE_ROUTES.contains(&path) && role >= Deployer
+                || FILE_ROUTES.contains(&path) && role >= Deployer
                 || GIT_ROUTES.contains(&path) && role == Admin
                 || needed.is_some_and(|(_, needed)| app == "shop" && role >= *needed);
             assert_eq!(is_refused(&running, path).await, !may, "{path} for the {role} of {app}");

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::errors::CliError;
+use muster_api::ApiError;
 use muster_logic::placement::locate::{OwnData, own_data_of, sharing};
 use muster_model::{
     DataOrigin, Deployment, LocalData, Replicas, Revision, SealedRevision, ServiceName,
@@ -11,25 +11,25 @@ use muster_model::{
 
 /// What moves together with a volume.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct MoveSet {
-    pub(super) services: BTreeSet<ServiceName>,
+pub(crate) struct MoveSet {
+    pub(crate) services: BTreeSet<ServiceName>,
     /// The number of the only replica that moves; `None` if all do.
-    pub(super) replica: Option<u32>,
-    pub(super) volumes: Vec<MovedVolume>,
+    pub(crate) replica: Option<u32>,
+    pub(crate) volumes: Vec<MovedVolume>,
 }
 
 /// A volume to copy.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct MovedVolume {
+pub(crate) struct MovedVolume {
     /// Key in the Compose file.
-    pub(super) key: String,
+    pub(crate) key: String,
     /// Its name or path, unless the key determines it.
-    pub(super) name: Option<String>,
+    pub(crate) name: Option<String>,
 }
 
 impl MovedVolume {
     /// Returns the name for users.
-    pub(super) fn display_name(&self) -> &str {
+    pub(crate) fn display_name(&self) -> &str {
         self.name.as_ref().unwrap_or(&self.key)
     }
 }
@@ -40,7 +40,7 @@ impl MoveSet {
     /// # Errors
     ///
     /// If a service has to stay on its host.
-    pub(super) fn for_volume(revision: &SealedRevision, volume: &str) -> Result<Self, CliError> {
+    pub(crate) fn for_volume(revision: &SealedRevision, volume: &str) -> Result<Self, ApiError> {
         let group = sharing(revision, volume);
         let own = own_data_of(revision, volume);
         let (services, data, replica) = match (group, own) {
@@ -50,7 +50,7 @@ impl MoveSet {
             }
             (None, None) => {
                 let message = format!("no service has volume `{volume}` on a single host");
-                return Err(CliError::user(message));
+                return Err(ApiError::user(message));
             }
             (Some(group), Some(own)) => {
                 let other = group.services.first().map_or("", |service| service.as_str());
@@ -59,7 +59,7 @@ impl MoveSet {
                      of `{}`",
                     own.replica.index, own.replica.service
                 );
-                return Err(CliError::user(message));
+                return Err(ApiError::user(message));
             }
         };
         for service in &services {
@@ -67,7 +67,7 @@ impl MoveSet {
             let reason = deployment.and_then(|deployment| pin_reason(revision, deployment, &data));
             if let Some(reason) = reason.or_else(|| sharing_reason(revision, deployment?, replica?))
             {
-                return Err(CliError::user(format!("service `{service}` cannot move: {reason}")));
+                return Err(ApiError::user(format!("service `{service}` cannot move: {reason}")));
             }
         }
         let managed =
