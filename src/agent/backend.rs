@@ -278,6 +278,12 @@ impl Backend for Agent {
         self.cluster()?.core.query(query).await?
     }
 
+    async fn source(&self, app: &AppName, which: &str) -> Result<muster_api::SourceView, ApiError> {
+        let (app, which) = (app.clone(), which.to_owned());
+        let query = move |core: &Core| views::sources::view(core.state(), &app, &which);
+        self.cluster()?.core.on_snapshot(query).await?
+    }
+
     async fn diff(&self, app: &AppName, from: &str, to: &str) -> Result<Vec<Difference>, ApiError> {
         let (app, from, to) = (app.clone(), from.to_owned(), to.to_owned());
         let query = move |core: &Core| {

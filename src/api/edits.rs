@@ -2,15 +2,18 @@
 
 mod up;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub use self::up::{ApplyOptions, OnExit, Recreate, dependency_closure};
-use super::{ApiError, one_of};
+use super::{ApiError, AppDetail, one_of};
 use muster_model::limits::{Limit, REPLICAS_MAX};
 use muster_model::{
-    Autoscale, ContainerAction, ContainerRequest, Intent, ManualReplicas, Origin, Replicas,
-    Revision, SealedRevision, ServiceName, WallSeconds,
+    Autoscale, Constraint, ContainerAction, ContainerRequest, Deployment, Held, Hold, Intent,
+    ManualReplicas, Origin, Replicas, Revision, SealedRevision, ServiceName, WallSeconds,
 };
+
+/// Attributes that select a single host.
+const HOST_ATTRIBUTES: [&str; 2] = ["node.hostname", "node.id"];
 
 /// Returns an editable copy of a revision.
 ///
@@ -98,6 +101,65 @@ pub fn restart(revision: &mut Revision, names: BTreeSet<ServiceName>) -> BTreeSe
         }
     }
     names
+}
+
+/// Returns a revision without services. Hosts find volumes to remove by their labels.
+pub fn removal(current: &Revision, volumes: bool, at: WallSeconds) -> Revision {
+    Revision {
+        data: Default::default(),
+        intent: if volumes { Intent::RemoveWithVolumes } else { Intent::Remove },
+        deployments: BTreeMap::new(),
+        jobs: BTreeMap::new(),
+        networks: BTreeMap::new(),
+        volumes: BTreeMap::new(),
+        ..with_origin(current.clone(), "down", at)
+    }
+}
+
+/// Returns the services with containers that a person has stopped with Docker.
+pub fn manually_stopped(detail: &AppDetail) -> BTreeSet<ServiceName> {
+    let stopped = detail.replicas.iter().filter(|replica| replica.past.stopped_by_hand);
+    stopped.map(|replica| replica.replica.service.clone()).collect()
+}
+
+/// Stops or pauses a service. One that is already stopped does not change, but one that is still stopping can be killed.
+pub fn hold(deployment: &mut Deployment, hold: Hold) {
+    let is_changed = deployment.held.is_none_or(|before| match before.state {
+        Held::Paused => true,
+        Held::Stopped => hold.state == Held::Killed,
+        Held::Killed | Held::Removed => false,
+    });
+    if is_changed {
+        deployment.held = Some(hold);
+    }
+}
+
+/// Starts a service that is held, or one of [`manually_stopped`]. Returns false if it is neither.
+pub fn start(deployment: &mut Deployment, is_manually_stopped: bool) -> bool {
+    let was_held = deployment.held.take().is_some();
+    if !was_held && is_manually_stopped {
+        let action = ContainerAction::Restart { timeout: None, only_stopped: true };
+        deployment.request = Some(ContainerRequest { number: 0, action });
+    }
+    was_held || is_manually_stopped
+}
+
+/// Places all services and jobs on a host, except for those that the file places on another one.
+pub fn pin_to(host: &str, revision: &mut Revision) {
+    let jobs = revision.jobs.values_mut().map(|job| &mut job.deployment);
+    for deployment in revision.deployments.values_mut().chain(jobs) {
+        if !has_host(deployment) {
+            let (attribute, value) = (HOST_ATTRIBUTES[0].to_owned(), host.to_owned());
+            deployment.placement.constraints.push(Constraint { attribute, equal: true, value });
+        }
+    }
+}
+
+fn has_host(deployment: &Deployment) -> bool {
+    let mut constraints = deployment.placement.constraints.iter();
+    constraints.any(|constraint| {
+        constraint.equal && HOST_ATTRIBUTES.contains(&constraint.attribute.as_str())
+    })
 }
 
 /// Starts all services. A rollback needs this, because they may have been stopped in the older revision.

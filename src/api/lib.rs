@@ -60,7 +60,8 @@ backend! {
     features: [
         access::audit, access::dashboard, access::operators, access::projects, access::tokens,
         adoption,
-        apps, apps::actions, apps::changes, apps::history, apps::jobs, apps::progress, apps::stored,
+        apps, apps::actions, apps::changes, apps::history, apps::jobs, apps::progress, apps::settings,
+        apps::sources, apps::stored,
         autoscale,
         diagnostics::checks, diagnostics::paths,
         exec,

@@ -185,7 +185,7 @@ pub(super) async fn dispatch(
         Command::Push(args) => push::run(args, project, context).await,
         Command::Configs(args) => configs::run(args, context).await,
         Command::Check(args) => check::run(args, project, context),
-        Command::Config(args) => config::run(args, project, context),
+        Command::Config(args) => config::run(args, project, context).await,
         Command::Export(args) => export::run(args, project, context).await,
         Command::Migrate(args) => migrate::run(args, project, context).await,
         Command::Doctor(args) => doctor::run(args, context).await,

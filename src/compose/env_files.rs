@@ -1,7 +1,8 @@
 //! Reads `env_file` and `label_file` into `environment` and `labels`. Keys of the service itself
 //! take precedence.
 
-use std::collections::{BTreeMap, HashMap};
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -89,7 +90,7 @@ impl Reader<'_> {
         let path = &self.working_directory.join(&file.path);
         let shown = display_name(path, self.working_directory);
         let is_sealed = self.report.is_sealed();
-        if is_sealed && !file.required {
+        if is_sealed && !file.required && !self.report.is_file(path) {
             return;
         }
         if !is_sealed && !path.exists() {
@@ -135,7 +136,10 @@ impl Reader<'_> {
             }
         };
         let mark = self.report.mark();
-        read_text((path, &shown), (source, &text), format, variables, lookup, self.report);
+        let used =
+            read_text((path, &shown), (source, &text), format, variables, lookup, self.report);
+        self.report.inputs.variables.extend(used);
+        self.report.inputs.service_files.insert(crate::inputs::key(path));
         self.report.add_origin(mark, at, "named here");
     }
 }
@@ -148,7 +152,8 @@ pub(crate) enum Format {
     Raw,
 }
 
-/// Parses a source into `variables`. `file` is its path and its name in messages. Errors go to the report.
+/// Parses a source into `variables`, and returns the variables that it refers to. `file` is its path and its name in
+/// messages. Errors go to the report.
 pub(crate) fn read_text(
     file: (&Path, &str),
     (source, text): (u32, &str),
@@ -156,7 +161,12 @@ pub(crate) fn read_text(
     variables: &mut BTreeMap<String, String>,
     lookup: &dyn Fn(&str) -> Option<String>,
     report: &mut Report,
-) {
+) -> BTreeSet<String> {
+    let used = RefCell::new(BTreeSet::new());
+    let lookup = &|name: &str| {
+        used.borrow_mut().insert(name.to_owned());
+        lookup(name)
+    };
     let parse = |text: &str, variables: &mut BTreeMap<_, _>, unset: &mut Vec<_>| match format {
         Format::Dotenv => dotenv::read(text, variables, lookup, unset),
         Format::Raw => dotenv::read_raw(text, variables, lookup),
@@ -165,6 +175,7 @@ pub(crate) fn read_text(
     let (text, mut unset) = (unencrypted.as_deref().unwrap_or(text), Vec::new());
     let result = parse(text, variables, &mut unset);
     report_result(source, text, result, &unset, report);
+    used.take()
 }
 
 fn report_result(

@@ -124,7 +124,8 @@ fn discover(start: &Path, report: &mut Report) -> Vec<PathBuf> {
 }
 
 fn first(folder: &Path, names: &[&str], report: &mut Report) -> Option<PathBuf> {
-    let present: Vec<&&str> = names.iter().filter(|name| folder.join(name).is_file()).collect();
+    let present: Vec<&&str> =
+        names.iter().filter(|name| report.is_file(&folder.join(name))).collect();
     let (winner, others) = present.split_first()?;
     if !others.is_empty() {
         let names: Vec<String> = present.iter().map(|name| format!("`{name}`")).collect();
@@ -158,7 +159,7 @@ fn add_env_files(
     if files.is_empty() {
         let disabled = environment.get("COMPOSE_DISABLE_ENV_FILE").is_some_and(|v| is_true(v));
         let default = directory.join(".env");
-        if !disabled && !report.is_sealed() && default.is_file() {
+        if !disabled && report.is_file(&default) {
             files.push(default);
         }
     }
@@ -184,7 +185,20 @@ pub(crate) fn read_env_files(
         let name = display_name(file, working);
         let Some((source, text)) = report.read_source(file, &name) else { continue };
         let lookup = |name: &str| environment.get(name).cloned();
-        read_text((file, &name), (source, &text), Format::Dotenv, &mut variables, &lookup, report);
+        let used = read_text(
+            (file, &name),
+            (source, &text),
+            Format::Dotenv,
+            &mut variables,
+            &lookup,
+            report,
+        );
+        report.inputs.indirect_variables.extend(used);
+        // Counts as a copy, since a project can name thousands of files.
+        let n_bytes = variables.iter().map(|(name, value)| name.len() + value.len()).sum();
+        if report.may_copy(n_bytes, Span { file: source, line: 1, column: 1, length: 1 }) {
+            report.inputs.definitions.insert(crate::inputs::key(file), variables.clone());
+        }
     }
     variables
 }

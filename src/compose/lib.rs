@@ -21,6 +21,7 @@ mod files;
 pub mod fuzzing;
 mod hash;
 mod hints;
+pub mod inputs;
 mod list_variables;
 mod load;
 mod paths;
@@ -41,6 +42,7 @@ use self::load::{merge, normalise, validate};
 use self::syntax::{dotenv, interpolate, tree};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 pub use self::list_variables::{Variable, variables};
 pub use self::suggest::nearest;
@@ -55,7 +57,7 @@ pub use hash::service_hash;
 use load::Loader;
 pub use profiles::{NoService, select};
 use project::Project;
-pub use schema::key_paths;
+pub use schema::{key_choices, key_paths};
 use secrets::SecretSources;
 
 /// Parses the text of a file of variables, such as an `env_file`. Values can use variables from `lookup`.
@@ -176,7 +178,7 @@ pub fn name_despite(
 }
 
 /// Why a sealed project cannot read a file.
-pub const SEALED: &str = "only the Compose file itself is available here";
+pub const SEALED: &str = "only the files that are stored with the app are available here";
 
 /// Loads a project from [`LoadOptions::stdin`] without access to any file. This is for text from users who may not read
 /// the files of this machine.
@@ -184,19 +186,20 @@ pub const SEALED: &str = "only the Compose file itself is available here";
 /// # Errors
 /// As [`load()`]. Every reference to a required file is an error.
 pub fn load_sealed(options: &LoadOptions) -> Result<Loaded, Failed> {
-    load_sealed_with_secrets(options, &SecretSources::default())
+    load_sealed_with(options, &SecretSources::default(), inputs::SealedFiles::default())
 }
 
-/// Like [`load_sealed`], for a project that can use stored variables.
+/// Like [`load_sealed`], for a project that can use stored variables, and read `files`.
 ///
 /// # Errors
 /// As [`load_sealed`].
-pub fn load_sealed_with_secrets(
+pub fn load_sealed_with(
     options: &LoadOptions,
     secrets: &SecretSources,
+    files: inputs::SealedFiles,
 ) -> Result<Loaded, Failed> {
     let mut loader = Loader::new(options, Some(secrets));
-    loader.report.seal();
+    loader.report.sealed = Some(Arc::new(files));
     load_with(options, loader)
 }
 
@@ -384,5 +387,7 @@ fn run(options: &LoadOptions, loader: &mut Loader<'_>) -> Option<(Project, read:
     let files = !options.skip.env_files;
     env_files::resolve(&mut project, working, &spans, files, &mut loader.report);
     project.secret_values = std::mem::take(&mut loader.report.secrets.values);
+    project.sealed_files = loader.report.sealed.clone().unwrap_or_default();
+    project.inputs = Arc::new(std::mem::take(&mut loader.report.inputs));
     Some((project, spans))
 }

@@ -115,7 +115,10 @@ impl<'o> Loader<'o> {
                 None => read_stream(std::io::stdin().lock()),
             };
             match bytes {
-                Ok(bytes) => self.report.add_source("<stdin>", bytes)?,
+                Ok(bytes) => {
+                    self.report.inputs.stdin = Some(bytes.clone());
+                    self.report.add_source("<stdin>", bytes)?
+                }
                 Err(reason) => {
                     let message = format!("cannot read standard input: {reason}");
                     self.report.push(super::Diagnostic::error(message));

@@ -8,6 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
@@ -103,6 +104,12 @@ pub struct Project {
     /// Whether it was loaded with [`crate::load_sealed`], so that the files that it names must not be read.
     #[serde(skip)]
     pub is_sealed: bool,
+    /// The files that it can read instead, if it is sealed.
+    #[serde(skip)]
+    pub sealed_files: Arc<crate::inputs::SealedFiles>,
+    /// What the load has read.
+    #[serde(skip)]
+    pub inputs: Arc<crate::inputs::Inputs>,
     /// `x-` keys of the top level.
     #[serde(flatten)]
     pub extensions: Other,

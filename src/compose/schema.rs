@@ -9,14 +9,25 @@ mod shape;
 mod top_level;
 mod values;
 
+use std::collections::{BTreeMap, BTreeSet};
+
 pub(crate) use self::top_level::PROJECT;
 pub(crate) use service::{PRE_START, SERVICE};
 pub(crate) use shape::{Expand, Merge, Object, Shape};
 
 /// Returns every key path. `*` stands for a name from the file. Items of a list have the path of
 /// the list.
-pub fn key_paths() -> std::collections::BTreeSet<String> {
-    fn walk(shape: &'static Shape, path: &str, found: &mut std::collections::BTreeSet<String>) {
+pub fn key_paths() -> BTreeSet<String> {
+    key_choices().into_keys().collect()
+}
+
+/// Returns each of [`key_paths`] with its values, if it only allows a few.
+pub fn key_choices() -> BTreeMap<String, &'static [&'static str]> {
+    fn walk(
+        shape: &'static Shape,
+        path: &str,
+        found: &mut BTreeMap<String, &'static [&'static str]>,
+    ) {
         let below =
             |key: &str| if path.is_empty() { key.to_owned() } else { format!("{path}.{key}") };
         match shape.inner() {
@@ -28,7 +39,12 @@ pub fn key_paths() -> std::collections::BTreeSet<String> {
             }
             Shape::Object(object) => {
                 for row in object.parts.iter().copied().flatten() {
-                    found.insert(below(row.name));
+                    let choices: &[&str] = match row.shape.inner() {
+                        Shape::Choice(choices) => choices,
+                        Shape::Bool => &["true", "false"],
+                        _ => &[],
+                    };
+                    found.insert(below(row.name), choices);
                     walk(&row.shape, &below(row.name), found);
                 }
             }
@@ -49,7 +65,7 @@ pub fn key_paths() -> std::collections::BTreeSet<String> {
             | Shape::Short(..) => {}
         }
     }
-    let mut found = std::collections::BTreeSet::new();
+    let mut found = BTreeMap::new();
     walk(&PROJECT, "", &mut found);
     found
 }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use super::budget::{Budgets, COPIED_BYTES_MAX, READ_BYTES_MAX};
 use super::diagnostic::{Diagnostic, Excerpt, Location, Related, Severity};
+use super::inputs::{Inputs, SealedFiles, key};
 
 /// Maximum size of a file in bytes.
 pub(crate) const FILE_BYTES_MAX: u64 = 16 * 1024 * 1024;
@@ -55,8 +56,10 @@ pub(crate) struct Report {
     unset: BTreeSet<(Location, String)>,
     n_errors: usize,
     n_dropped: usize,
-    /// Whether reading files is disabled.
-    no_file_access: bool,
+    /// The files that replace the disk.
+    pub(crate) sealed: Option<Arc<SealedFiles>>,
+    /// What has been read so far.
+    pub(crate) inputs: Inputs,
     /// Remaining budgets of the load.
     pub(crate) budgets: Budgets,
     /// What the encrypted sources contain.
@@ -113,21 +116,28 @@ impl Report {
         fits
     }
 
-    /// Makes every attempt to read a file fail.
-    pub(crate) fn seal(&mut self) {
-        self.no_file_access = true;
+    /// Returns true if a file exists. A sealed load only has its own.
+    pub(crate) fn is_file(&self, path: &Path) -> bool {
+        self.sealed.as_ref().map_or_else(|| path.is_file(), |files| files.read(path).is_some())
     }
 
-    /// Returns true if files cannot be read. Callers must not reveal whether one exists.
+    /// Returns true if the disk cannot be read. Callers must not reveal whether a file exists there.
     pub(crate) fn is_sealed(&self) -> bool {
-        self.no_file_access
+        self.sealed.is_some()
     }
 
     /// Reads a file and adds it as a source.
     pub(crate) fn read_source(&mut self, path: &Path, name: &str) -> Option<(u32, Arc<str>)> {
-        let read = if self.no_file_access { Err(super::SEALED.into()) } else { read_limited(path) };
+        let read = match &self.sealed {
+            Some(files) => files.read(path).map(Vec::from).ok_or_else(|| super::SEALED.into()),
+            None => read_limited(path),
+        };
         match read {
-            Ok(bytes) => self.add_source(name, bytes),
+            Ok(bytes) => {
+                let source = self.add_source(name, bytes.clone())?;
+                self.inputs.files.insert(key(path), bytes);
+                Some(source)
+            }
             Err(reason) => {
                 self.push(Diagnostic::error(format!("cannot read `{name}`: {reason}")));
                 None

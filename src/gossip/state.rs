@@ -10,6 +10,7 @@ mod merge;
 pub mod parts;
 mod registers;
 mod revisions;
+mod sources;
 mod stored;
 pub mod suspect;
 mod sync;

@@ -38,6 +38,7 @@ pub use self::apps::plan::*;
 pub use self::apps::revision::*;
 pub use self::apps::rollout::*;
 pub use self::apps::sealed::*;
+pub use self::apps::source::*;
 pub use self::apps::start_order::*;
 pub use self::apps::status::*;
 pub use self::apps::stored::*;

@@ -9,6 +9,7 @@ use std::io::ErrorKind;
 use super::service::is_global;
 use super::verdict::{Notes, Verdict};
 use crate::files::project_files::{ProjectFiles, source};
+use muster_compose::inputs::SealedFiles;
 use muster_compose::project::{MountType, Project, Volume, VolumeMount, VolumeOptions};
 use muster_model::{ServiceName, clean_path, is_os_path, is_within, relative_to, sha256_hex};
 
@@ -65,7 +66,11 @@ pub(super) fn convert<'p>(
             let is_content = checkout.is_some()
                 && !files.is_writable(&path)
                 && fs::exists(&path).unwrap_or(false);
-            match path_kind(mount, &path, home) {
+            let kind = match project.is_sealed {
+                true => sealed_path_kind(&project.sealed_files, mount, &path, home),
+                false => path_kind(mount, &path, home),
+            };
+            match kind {
                 PathKind::HostOnly => continue,
                 PathKind::File | PathKind::Folder if is_content => {
                     let reason =
@@ -125,6 +130,16 @@ fn path_kind(mount: &VolumeMount, path: &str, home: &str) -> PathKind {
         }
         Ok(_) | Err(_) => PathKind::HostOnly,
     }
+}
+
+/// Without a disk, a new path only counts as a folder if nothing suggests that the service expects content there.
+fn sealed_path_kind(files: &SealedFiles, mount: &VolumeMount, path: &str, home: &str) -> PathKind {
+    let looks_like_file = |path: &str| {
+        path.rsplit('/').next().is_some_and(|name| name.contains('.') || name.ends_with("file"))
+    };
+    let is_empty = !files.contents.keys().any(|file| is_within(file, path));
+    let is_new = is_within(path, home) && is_empty && !mount.read_only && !looks_like_file(path);
+    if files.folders.contains(path) || is_new { PathKind::Folder } else { PathKind::HostOnly }
 }
 
 fn replace_with_volume(mount: &mut VolumeMount, volume: &str) {

@@ -5,8 +5,11 @@
 //! becomes a [`Note`]. Notes also report other facts that users should know.
 
 pub mod check;
+pub mod completion;
 mod deprecated;
+pub mod docker_run;
 pub mod extensions;
+pub mod source;
 pub mod table;
 mod used_keys;
 mod used_objects;
@@ -189,7 +192,7 @@ fn translate_within_limits(
     let mut deployments = BTreeMap::new();
     let mut project_files = ProjectFiles::new(project, context.remote, checkout);
     limits::check_copies(project, &mut project_files)?;
-    let (changed, folders) = match context.remote && !project.is_sealed {
+    let (changed, folders) = match context.remote {
         true => folders::convert(project, checkout, &mut project_files, &mut notes),
         false => (Cow::Borrowed(project), Vec::new()),
     };

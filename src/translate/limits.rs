@@ -97,7 +97,7 @@ pub(super) fn check_copies(project: &Project, files: &mut ProjectFiles) -> Resul
 }
 
 /// Returns the configs, secrets and seccomp profiles of a container.
-fn named_files(container: &Service) -> impl Iterator<Item = (&'static str, &str)> {
+pub(super) fn named_files(container: &Service) -> impl Iterator<Item = (&'static str, &str)> {
     let configs = container.configs.iter().map(|reference| ("configs", reference.source.as_str()));
     let secrets = container.secrets.iter().map(|reference| ("secrets", reference.source.as_str()));
     let options = container.security_opt.iter().filter_map(|text| text.split_once(['=', ':']));

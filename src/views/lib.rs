@@ -16,6 +16,7 @@ mod reachability;
 mod replicas;
 mod rollouts;
 pub mod snapshots;
+pub mod sources;
 pub mod standby_health;
 mod standbys;
 pub mod whatif;

@@ -27,6 +27,7 @@ mod limits;
 mod monitoring;
 mod offline;
 mod secret_variables;
+mod sources;
 mod stored;
 mod versions;
 mod volume_backups;

@@ -9,9 +9,9 @@ use crate::access::operators::{Host, assert_ok};
 use crate::git_deploys::{Repository, web};
 use crate::harness::{Sandbox, isolated, wait_until};
 
-const KEY: &str = include_str!("../../src/sops/fixtures/key.txt");
+pub(crate) const KEY: &str = include_str!("../../src/sops/fixtures/key.txt");
 /// Has `DB_PASSWORD=correct-horse`.
-const ENCRYPTED: &str = include_str!("../../src/sops/fixtures/dotenv.env");
+pub(crate) const ENCRYPTED: &str = include_str!("../../src/sops/fixtures/dotenv.env");
 
 /// Returns what the engine was asked to create for the only container of an app.
 pub(crate) fn created(host: &Host, app: &str) -> Option<ContainerSpec> {
@@ -24,7 +24,7 @@ pub(crate) fn created(host: &Host, app: &str) -> Option<ContainerSpec> {
 }
 
 #[track_caller]
-fn await_password(host: &Host, app: &str, expected: &str) {
+pub(crate) fn await_password(host: &Host, app: &str, expected: &str) {
     wait_until(expected, || {
         created(host, app).is_some_and(|it| it.environment["PASSWORD"] == expected)
     });
@@ -37,7 +37,7 @@ fn store(host: &Host, args: &str, value: &str) -> String {
     ended.stderr
 }
 
-fn invite(host: &Host, name_and_role: &str, file: &str) -> Sandbox {
+pub(crate) fn invite(host: &Host, name_and_role: &str, file: &str) -> Sandbox {
     let mut machine = host.invite(name_and_role);
     machine.set("MUSTER_CONTEXT", "lab");
     machine.write("compose.yaml", file);

@@ -268,6 +268,7 @@ fn is_managed(kind: StoredKind) -> bool {
         | StoredKind::Project
         | StoredKind::Git
         | StoredKind::Address
+        | StoredKind::Source
         | StoredKind::Dashboard => true,
     }
 }

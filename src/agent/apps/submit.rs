@@ -11,6 +11,7 @@ mod proxies;
 pub(crate) mod rehearsal;
 mod resolve;
 mod runs;
+mod sources;
 mod static_addresses;
 mod templates;
 
@@ -25,7 +26,6 @@ use tracing::Instrument;
 use crate::access::audit::AuditChange;
 use crate::access::projects::confine;
 use crate::cluster::Cluster;
-use crate::event_loop::changes::Draft;
 use crate::handle::{Agent, with_short_timeout};
 use crate::rpc::calls;
 use crate::rpc::client::{RPC_TIMEOUT, RpcError, live_members};
@@ -78,6 +78,7 @@ impl Agent {
         if request.command.len() > COMMAND_MAX {
             return Err(ApiError::user(format!("`command` is longer than {COMMAND_MAX} bytes")));
         }
+        views::sources::accept(&mut request, principal.member())?;
         if principal.member().is_some() {
             if request.snapshot.is_some() {
                 return Err(forbidden("only operators can take or restore snapshots"));
@@ -311,17 +312,24 @@ impl Agent {
     async fn commit_revision(
         &self,
         cluster: &Cluster,
-        request: SubmitRequest,
+        mut request: SubmitRequest,
     ) -> Result<Submitted, ApiError> {
         self.detect_proxies(cluster, &request.revision).await?;
         let app = request.revision.app.clone();
         let wall = cluster.core.now().wall;
-        let next = move |core: &Core| build_revision(core, &request, wall);
-        let (changed, _) = cluster.changes.apply_with(next).await?;
-        let name = app.clone();
-        let revision =
-            cluster.core.query(move |core| views::revision(core.state(), &name)).await??;
-        let delta = Delta { records: Vec::new(), revisions: vec![revision.clone()] };
+        let next = move |core: &Core| {
+            let (state, app) = (core.state(), request.revision.app.clone());
+            let next = build_revision(core, &request, wall)?;
+            let changed = next.is_some();
+            let revision = next.clone().map_or_else(|| views::revision(state, &app), Ok)?;
+            let restored = || views::sources::restored(state, &app, &request.command);
+            let source = request.source.take().map(|source| *source).or_else(restored);
+            let source = source.filter(|source| changed || !source.files.is_empty());
+            Ok((next.map(|next| Event::Submitted(Box::new(next))), (revision, changed, source)))
+        };
+        let ((revision, changed, source), _) = cluster.changes.apply_with(next).await?;
+        let records = sources::store(cluster, revision.clone(), source).await?;
+        let delta = Delta { records, revisions: vec![revision.clone()] };
         let span = spans::rollout(&app, revision.id());
         span.in_scope(|| tracing::info!(changed, "accepted the revision as coordinator"));
         let (stored, alive) = self.replicate(cluster, delta).instrument(span).await?;
@@ -390,12 +398,12 @@ async fn check_size(cluster: &Cluster, revision: &SealedRevision) -> Result<(), 
     Ok(cluster.core.on_snapshot(check).await??)
 }
 
-/// Returns the revision for a request, and whether anything changes.
+/// Returns the revision for a request, or `None` if nothing changes.
 fn build_revision(
     core: &Core,
     request: &SubmitRequest,
     wall: WallSeconds,
-) -> Result<Draft<bool>, ApiError> {
+) -> Result<Option<SealedRevision>, ApiError> {
     let requested = unseal(&request.revision)?;
     let snapshot = snapshots::order(core, request, wall)?;
     let options = SubmitOptions {
@@ -409,7 +417,5 @@ fn build_revision(
     };
     let next = next_revision(core.state(), requested, &options)?;
     next.iter().try_for_each(|next| snapshots::check_change(core, next))?;
-    let next = next.map(|next| Event::Submitted(Box::new(SealedRevision::new(next))));
-    let changed = next.is_some();
-    Ok((next, changed))
+    Ok(next.map(SealedRevision::new))
 }

@@ -5,6 +5,8 @@ pub(crate) mod changes;
 pub(crate) mod history;
 pub(crate) mod jobs;
 pub(crate) mod progress;
+pub(crate) mod settings;
+pub(crate) mod sources;
 pub(crate) mod stored;
 
 use std::collections::BTreeMap;

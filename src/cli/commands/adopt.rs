@@ -5,7 +5,7 @@ mod preflight;
 use std::time::{Duration, Instant};
 
 use self::preflight::{Project, Survey, projects};
-use super::{down, up};
+use super::up;
 use crate::Context;
 use crate::args::{self, ProjectArgs};
 use crate::build::{self, Mode};
@@ -134,7 +134,7 @@ impl Takeover<'_> {
         let running = containers.iter().filter(|container| container.running);
         let services: Vec<String> = running.map(|container| container.service.clone()).collect();
         // Compose has started it without stored variables. The project stays on the host where it runs.
-        let TranslatedProject { mut translation, folder, host: _, monitored } =
+        let TranslatedProject { mut translation, folder, host: _, monitored, source } =
             load::translate_project(&files, &services, Default::default(), "adopt", context)
                 .map_err(|error| error.hint("if the files have moved, specify them with `-f`"))?;
         let loaded = load::load(&files, &services, None)?;
@@ -151,6 +151,7 @@ impl Takeover<'_> {
             selected: Vec::new(),
             host: None,
             monitored,
+            source,
             is_offline: false,
         };
         if self.is_dry_run {
@@ -242,7 +243,7 @@ impl Takeover<'_> {
     /// Removes the app from the cluster.
     async fn remove(&self) -> Result<(), CliError> {
         let current = self.client.revision(&self.app).await?;
-        let removal = down::removal(&current, false);
+        let removal = muster_api::edits::removal(&current, false, crate::args::now());
         let request = SubmitRequest::new(removal, Some(current.id().clone()), "adopt");
         self.client.submit(&request).await?;
         Ok(())

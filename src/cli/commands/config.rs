@@ -1,5 +1,7 @@
 //! `muster config`.
 
+mod source;
+
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
@@ -28,7 +30,11 @@ pub(crate) struct ConfigArgs {
     /// Format of the output
     #[arg(long, value_enum)]
     format: Option<Format>,
-    /// Write to this file instead of standard output
+    /// Get the files that the app was deployed from, out of the cluster. REV is a number in `muster history`
+    #[arg(long, value_name = "REV", num_args = 0..=1, default_missing_value = muster_api::CURRENT_SOURCE,
+        conflicts_with_all = ["chosen", "format", "ListArgs", "SkipArgs", "dry_run"])]
+    source: Option<String>,
+    /// Write to this file instead of standard output. With `--source`, write all files to this new folder
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
     /// Refused: muster asks no registry while it reads a file
@@ -117,7 +123,7 @@ impl SkipArgs {
     }
 }
 
-pub(crate) fn run(args: ConfigArgs, global: ProjectArgs, context: &Context) -> CliResult {
+pub(crate) async fn run(args: ConfigArgs, global: ProjectArgs, context: &Context) -> CliResult {
     let ConfigArgs { dry_run: _, .. } = args;
     let digests = [
         (args.resolve_image_digests, "--resolve-image-digests"),
@@ -133,6 +139,9 @@ pub(crate) fn run(args: ConfigArgs, global: ProjectArgs, context: &Context) -> C
         format => format,
     };
     let project = global.merge(args.project);
+    if let Some(revision) = &args.source {
+        return source::run(&project, revision, args.output.as_deref(), context).await;
+    }
     let skip = args.without.skip();
     let services = &args.services;
     let whole_file = args.list.variables || args.without.no_interpolate;

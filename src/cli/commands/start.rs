@@ -2,9 +2,10 @@
 
 use crate::Context;
 use crate::args::ProjectArgs;
-use crate::deploy::lifecycle::{Change, ServiceArgs, manually_stopped, request_action};
+use crate::deploy::lifecycle::{Change, ServiceArgs, request_action};
 use crate::errors::CliResult;
 use muster_api::AppDetail;
+use muster_api::edits::{self, manually_stopped};
 use muster_model::{ContainerAction, Phase, ServiceName};
 
 /// Start stopped services
@@ -27,17 +28,10 @@ pub(crate) async fn run(args: StartArgs, global: ProjectArgs, context: &Context)
     let detail = context.client().app(&change.revision.app).await?;
     let stopped = manually_stopped(&detail);
     for (name, deployment) in change.selected() {
-        let was_held = deployment.held.take().is_some();
-        if !was_held && stopped.contains(name) {
-            request_action(
-                deployment,
-                ContainerAction::Restart { timeout: None, only_stopped: true },
-            );
-            continue;
-        }
+        let starts = edits::start(deployment, stopped.contains(name));
         // Docker Compose starts every container that is not running. Here, `start` without names must not repeat a
         // migration.
-        if !was_held && !chosen.services.is_empty() && has_ended(&detail, name) {
+        if !starts && !chosen.services.is_empty() && has_ended(&detail, name) {
             request_action(deployment, ContainerAction::restart(None));
         }
     }

@@ -12,12 +12,11 @@ use crate::compose_cli::drop_in::Dialect;
 use crate::deploy::desired::{DesiredApp, Selection};
 use crate::deploy::follow::{Until, earlier_failures};
 use crate::deploy::foreground::{OutputArgs, Session};
-use crate::deploy::lifecycle::manually_stopped;
 use crate::deploy::submit::{self, ApplyOutput, Wait, apply, apply_until};
 use crate::deploy::{autostart, exits, folders, rehearsal, single_host, snapshot};
 use crate::errors::{CliError, CliResult, Outcome, if_found};
 use muster_api::client::Client;
-use muster_api::edits::{ApplyOptions, Recreate};
+use muster_api::edits::{ApplyOptions, Recreate, manually_stopped};
 use muster_api::{PlanPreview, SubmitRequest};
 
 /// Run a Compose file on the cluster
@@ -339,9 +338,19 @@ pub(crate) async fn plan_request(
     pull::for_up(&wanted.translation, pulls_all, client, context).await?;
     folders::send(&wanted, &revision, client, context).await?;
     let preview = client.plan_project(&revision, &wanted.folder).await?;
+    let mut source = wanted.source.map(Box::new);
+    if let Some(source) = &mut source {
+        source.may_complete = options.may_complete;
+        source.deduplicate(&revision);
+    }
+    if source.take_if(|source| !source.fits()).is_some() {
+        context.printer.warn(
+            "the Compose and env files are too large for the cluster to keep; back them up yourself",
+        );
+    }
     // Refers to the revision of the plan, so that the shown changes are applied.
     let request = SubmitRequest::new(revision, preview.from.clone(), command).retrying();
-    Ok((SubmitRequest { folder: Some(wanted.folder), ..request }, preview))
+    Ok((SubmitRequest { folder: Some(wanted.folder), source, ..request }, preview))
 }
 
 /// Applies a project like `muster up` with default options. Waits for `until`, if that is given with a time limit.

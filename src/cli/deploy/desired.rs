@@ -10,7 +10,7 @@ use crate::{Context, build};
 use muster_api::client::Client;
 use muster_api::edits::ApplyOptions;
 use muster_api::{PlanPreview, Refusal, edits};
-use muster_model::{Intent, SealedRevision, ServiceName};
+use muster_model::{AppSource, Intent, SealedRevision, ServiceName};
 use muster_translate::Translation;
 
 /// Selects a project and its services.
@@ -49,6 +49,8 @@ pub(crate) struct DesiredApp {
     pub(crate) host: Option<String>,
     /// See [`TranslatedProject::monitored`].
     pub(crate) monitored: BTreeSet<ServiceName>,
+    /// See [`TranslatedProject::source`].
+    pub(crate) source: Option<AppSource>,
     /// Whether it was loaded while no agent was running, and so without stored variables.
     pub(crate) is_offline: bool,
 }
@@ -68,10 +70,10 @@ impl DesiredApp {
         let Selection { project, no_deps, services } = selection;
         let stored = load::stored_variables(&context.client()).await?;
         let (is_offline, stored) = (stored.is_none(), stored.unwrap_or_default());
-        let TranslatedProject { mut translation, folder, host, monitored } =
+        let TranslatedProject { mut translation, folder, host, monitored, source } =
             load::translate_project(&global.merge(project), &services, stored, command, context)?;
         if let Some(host) = &host {
-            single_host::pin_to(host, &mut translation.revision);
+            edits::pin_to(host, &mut translation.revision);
         }
         if !services.is_empty() {
             let names = edits::dependency_closure(&translation.revision, &services, no_deps)?;
@@ -80,7 +82,7 @@ impl DesiredApp {
             translation.revision.jobs.clear();
             translation.builds.retain(|build| names.contains(&ServiceName::new(&build.service)));
         }
-        Ok(Self { translation, folder, selected: services, host, monitored, is_offline })
+        Ok(Self { translation, folder, selected: services, host, monitored, source, is_offline })
     }
 
     /// Returns the plan without building images, and the images that `up` would build.

@@ -4,14 +4,12 @@
 mod change;
 mod existing;
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 pub(crate) use self::change::Change;
 pub(crate) use self::existing::{existing, required};
 use crate::args;
-use muster_api::AppDetail;
-use muster_model::{ContainerAction, ContainerRequest, Deployment, ServiceName};
+use muster_model::{ContainerAction, ContainerRequest, Deployment};
 
 /// Arguments of all these commands.
 #[derive(Debug, clap::Args)]
@@ -34,12 +32,6 @@ pub(crate) struct ServiceArgs {
 pub(crate) fn parse_grace(text: &str) -> Result<u32, String> {
     let time = args::duration(text)?;
     u32::try_from(time.as_secs()).map_err(|_| format!("`{text}` is too long"))
-}
-
-/// Returns the services with containers that a person has stopped with Docker.
-pub(crate) fn manually_stopped(detail: &AppDetail) -> BTreeSet<ServiceName> {
-    let stopped = detail.replicas.iter().filter(|replica| replica.past.stopped_by_hand);
-    stopped.map(|replica| replica.replica.service.clone()).collect()
 }
 
 pub(crate) fn request_action(deployment: &mut Deployment, action: ContainerAction) {

@@ -12,9 +12,9 @@ use muster_api::{ErrorKind, edits, secret_sources};
 use muster_compose::secrets::{Keys, SecretSources, first_secret};
 use muster_compose::{Diagnostic, LoadOptions, Loaded, Location, Related, Skip, Uninterpolated};
 use muster_model::{
-    AppName, HostId, MountSource, Revision, SealedRevision, ServiceName, is_os_path,
+    AppName, AppSource, HostId, MountSource, Revision, SealedRevision, ServiceName, is_os_path,
 };
-use muster_translate::{LocationIndex, Note, Translation, Verdict};
+use muster_translate::{LocationIndex, Note, Translation, Verdict, source};
 
 /// Returns the app: `-p`, `COMPOSE_PROJECT_NAME`, or the name of the project. The first two need no
 /// Compose file.
@@ -100,6 +100,16 @@ pub(crate) fn load_with_stored(
     stored: SecretSources,
     context: Option<&Context>,
 ) -> Result<Loaded, CliError> {
+    load_with_options(args, services, stored, context).map(|(loaded, _)| loaded)
+}
+
+/// Also returns the options that it has used.
+fn load_with_options(
+    args: &ProjectArgs,
+    services: &[String],
+    stored: SecretSources,
+    context: Option<&Context>,
+) -> Result<(Loaded, LoadOptions), CliError> {
     let mut options = options(args)?;
     let secrets = with_keys(stored, args, &options);
     let load = |options: &LoadOptions| {
@@ -123,7 +133,7 @@ pub(crate) fn load_with_stored(
     if let Some(context) = context {
         print_diagnostics(&loaded.warnings, context);
     }
-    Ok(loaded)
+    Ok((loaded, options))
 }
 
 /// Loads the Compose file without some steps, and prints warnings.
@@ -241,6 +251,8 @@ pub(crate) struct TranslatedProject {
     pub(crate) host: Option<String>,
     /// Services for which the file says how updates are judged.
     pub(crate) monitored: BTreeSet<ServiceName>,
+    /// The files for the cluster to keep; `None` if Git has them.
+    pub(crate) source: Option<AppSource>,
 }
 
 /// Returns the project for the cluster. Prints what differs from the file.
@@ -255,7 +267,7 @@ pub(crate) fn translate_project(
     command: &str,
     context: &Context,
 ) -> Result<TranslatedProject, CliError> {
-    let loaded = load_with_stored(args, services, stored, Some(context))?;
+    let (loaded, options) = load_with_options(args, services, stored, Some(context))?;
     // The agent sets the host.
     let origin = muster_translate::Context {
         host: HostId::new(""),
@@ -281,7 +293,9 @@ pub(crate) fn translate_project(
         let folder = loaded.project.working_dir.to_string_lossy().into_owned();
         let host = single_host::selected_host(&loaded.project.environment);
         let monitored = monitored_services(&loaded);
-        return Ok(TranslatedProject { translation, folder, host, monitored });
+        let capture = || source::capture(&options, &loaded.project, &translation, origin.remote);
+        let source = args.rest.checkout.is_none().then(capture);
+        return Ok(TranslatedProject { translation, folder, host, monitored, source });
     }
     let complaints = translation.refusals.iter().map(|note| ErrorMessage {
         message: format!(

@@ -10,36 +10,15 @@ use crate::errors::CliError;
 use crate::ui::show;
 use muster_api::client::Client;
 use muster_api::{Advice, AppDetail, one_of};
-use muster_model::{Constraint, Deployment, Revision};
 
 /// Variable with the name of the host, in the environment or in the `.env` file of the project.
-pub(crate) const ENV_VAR: &str = "MUSTER_HOST";
-/// Attributes that select a single host.
-const HOST_ATTRIBUTES: [&str; 2] = ["node.hostname", "node.id"];
+pub(crate) const ENV_VAR: &str = muster_translate::source::HOST_VARIABLE;
 /// Maximum number of containers in a message.
 const LISTED_MAX: usize = 3;
 
 /// Returns the host that a project selects.
 pub(crate) fn selected_host(environment: &BTreeMap<String, String>) -> Option<String> {
     environment.get(ENV_VAR).filter(|name| !name.is_empty()).cloned()
-}
-
-/// Places all services and jobs on a host, except for those that the file places on another one.
-pub(crate) fn pin_to(host: &str, revision: &mut Revision) {
-    let jobs = revision.jobs.values_mut().map(|job| &mut job.deployment);
-    for deployment in revision.deployments.values_mut().chain(jobs) {
-        if !has_host(deployment) {
-            let (attribute, value) = (HOST_ATTRIBUTES[0].to_owned(), host.to_owned());
-            deployment.placement.constraints.push(Constraint { attribute, equal: true, value });
-        }
-    }
-}
-
-fn has_host(deployment: &Deployment) -> bool {
-    let mut constraints = deployment.placement.constraints.iter();
-    constraints.any(|constraint| {
-        constraint.equal && HOST_ATTRIBUTES.contains(&constraint.attribute.as_str())
-    })
 }
 
 /// Checks that the cluster has this host.

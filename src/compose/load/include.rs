@@ -68,8 +68,8 @@ impl Loader<'_> {
         };
         let mut env_files: Vec<PathBuf> =
             texts("env_file").iter().filter(|f| *f != "/dev/null").map(|f| base.path(f)).collect();
-        if item.get("env_file").is_none() && !self.report.is_sealed() {
-            env_files.extend(Some(directory.join(".env")).filter(|file| file.is_file()));
+        if item.get("env_file").is_none() {
+            env_files.extend(Some(directory.join(".env")).filter(|file| self.report.is_file(file)));
         }
         let working = self.working_directory;
         let more = read_env_files(&env_files, &scope.environment, working, &mut self.report);

@@ -1,6 +1,7 @@
 //! Interpolates `$VAR`, `${VAR}` and `${VAR:-default}` in values, but not in keys. Works on text;
 //! `read` casts the result.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::tree::{Kind, Node, Value};
@@ -200,7 +201,11 @@ impl<'a> Interpolator<'a> {
             return None;
         }
         let mut fresh = Vec::new();
-        let lookup = |name: &str| self.environment.get(name).cloned();
+        let used = RefCell::new(&mut report.inputs.variables);
+        let lookup = |name: &str| {
+            used.borrow_mut().insert(name.to_owned());
+            self.environment.get(name).cloned()
+        };
         let result = substitute(template, &lookup, &mut |name| {
             if !self.unset.contains(name) {
                 fresh.push(name.to_owned());

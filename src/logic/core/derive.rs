@@ -174,6 +174,7 @@ impl Core {
             let key = RecordKey::Plan(app.clone());
             let record = self.state.write(key, &Fact::Plan(Box::new(closing)));
             self.write_record(record, out);
+            self.state.expired_sources(app).iter().for_each(|removal| self.store(removal, out));
         } else if self.state.plan(app).is_some_and(|plan| !plan.closed) {
             self.replan_at(now.moment + HISTORY_GC_INTERVAL);
         }

@@ -13,6 +13,7 @@ pub(crate) mod replica_templates;
 pub(crate) mod revision;
 pub(crate) mod rollout;
 pub(crate) mod sealed;
+pub(crate) mod source;
 pub(crate) mod start_order;
 pub(crate) mod status;
 pub(crate) mod stored;

@@ -66,6 +66,8 @@ pub enum StoredKind {
     Dashboard,
     /// A [`FloatingAddress`](crate::FloatingAddress), named after the address.
     Address,
+    /// An [`AppSource`](crate::AppSource). Managed by agents.
+    Source,
 }
 
 impl StoredKind {
@@ -88,6 +90,7 @@ impl StoredKind {
             Self::Git => "git",
             Self::Dashboard => "dashboard",
             Self::Address => "address",
+            Self::Source => "source",
         }
     }
 
@@ -107,6 +110,7 @@ impl StoredKind {
             Self::Git => "muster deploy",
             Self::Dashboard => "muster dashboard",
             Self::Address => "muster network address",
+            Self::Source => "muster up",
         }
     }
 
@@ -115,6 +119,7 @@ impl StoredKind {
         match self {
             Self::Config => 1000,
             Self::Secret => 500,
+            Self::Source => 2048,
             Self::Variable
             | Self::Token
             | Self::Login
@@ -171,6 +176,7 @@ impl StoredName {
             | StoredKind::Sink
             | StoredKind::Project
             | StoredKind::Git
+            | StoredKind::Source
             | StoredKind::Dashboard => (&b"-_."[..], NAME_MAX),
             StoredKind::Address => return self.name.parse::<std::net::IpAddr>().is_ok(),
             StoredKind::Variable => {
@@ -222,6 +228,7 @@ impl fmt::Display for StoredName {
             | StoredKind::Token
             | StoredKind::Channel
             | StoredKind::Alert
+            | StoredKind::Source
             | StoredKind::Project => {
                 write!(f, "{} `{}`", self.kind, self.name)
             }
@@ -286,6 +293,7 @@ impl TryFrom<String> for PieceKey {
             Some("sink") => StoredKind::Sink,
             Some("project") => StoredKind::Project,
             Some("address") => StoredKind::Address,
+            Some("source") => StoredKind::Source,
             Some("git") => StoredKind::Git,
             Some("dashboard") => StoredKind::Dashboard,
             Some(_) | None => return Err(InvalidPieceKey),

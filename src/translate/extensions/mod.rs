@@ -1,7 +1,7 @@
 //! The `x-` keys that muster adds to the Compose format, with one module for each.
 //!
 //! Each module declares its key as a `FORMAT`, which both parses and describes it. `make docs` writes the reference
-//! tables and the JSON Schema of the keys that `tests/extension_reference.rs` lists.
+//! tables and the JSON Schema of the keys that `schema.rs` lists.
 
 pub(crate) mod affinity;
 pub mod autoscale;
@@ -18,3 +18,4 @@ pub mod workload;
 
 mod format;
 mod scalars;
+pub(crate) mod schema;

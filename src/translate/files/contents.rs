@@ -10,10 +10,11 @@ use muster_compose::project::Project;
 /// Maximum size of a file in bytes. Every copy of the revision contains it. Docker Swarm allows half of this.
 const CONTENT_MAX: u64 = 1 << 20;
 
-/// Reads a file that a project names, unless the project is sealed.
+/// Reads a file that a project names. A sealed project only has its own files.
 pub(crate) fn read_for(project: &Project, path: &Path) -> Result<Vec<u8>, String> {
     if project.is_sealed {
-        return Err(format!("cannot read `{}`: {SEALED}", path.display()));
+        let content = project.sealed_files.read(path).map(Vec::from);
+        return content.ok_or_else(|| format!("cannot read `{}`: {SEALED}", path.display()));
     }
     read(path)
 }

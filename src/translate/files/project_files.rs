@@ -5,13 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, Metadata};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+use std::sync::Arc;
 
 use data_encoding::BASE64;
 
 use super::contents::read;
 use crate::service::{as_service, steps_of};
+use muster_compose::inputs::SealedFiles;
 use muster_compose::project::{MountType, Project, Service, VolumeMount};
-use muster_model::{FileSpec, clean_path, is_within};
+use muster_model::{FileSpec, clean_path, is_within, relative_to};
 
 /// Maximum size of all project files of an app in bytes. Every copy of the revision contains them.
 const TOTAL_BYTES_MAX: usize = 4 << 20;
@@ -25,6 +27,8 @@ const INIT_SCRIPTS_DIR: &str = "/docker-entrypoint-initdb.d";
 pub(crate) struct ProjectFiles {
     /// Whether the command runs on a machine outside the cluster. No host has its files.
     remote: bool,
+    /// The files that replace the disk.
+    sealed: Option<Arc<SealedFiles>>,
     /// Mounted paths that cannot be part of the revision, because they are outside the project folder or a service may
     /// write to them.
     excluded: BTreeSet<String>,
@@ -36,26 +40,22 @@ pub(crate) struct ProjectFiles {
 
 /// A file in a mounted folder, or the mounted file itself.
 #[derive(Debug, Clone)]
-struct Entry {
+pub(crate) struct Entry {
     /// Path in the folder; empty for the mounted file itself.
-    name: String,
+    pub(crate) name: String,
     /// The content in base64.
-    content: String,
-    uid: u32,
-    gid: u32,
-    mode: u32,
+    pub(crate) content: String,
+    pub(crate) uid: u32,
+    pub(crate) gid: u32,
+    pub(crate) mode: u32,
 }
 
 impl ProjectFiles {
     /// In a `checkout` of a repository, all files count as project files.
     pub(crate) fn new(project: &Project, remote: bool, checkout: Option<&str>) -> Self {
         let folder = clean_path(&project.working_dir.to_string_lossy());
-        let jobs = project.jobs.values().filter_map(as_service);
-        let containers = project.services.values().cloned().chain(jobs).flat_map(|service| {
-            let steps: Vec<Service> = steps_of(&service).collect();
-            std::iter::once(service).chain(steps)
-        });
-        let mounts = containers.flat_map(|container| project.mounts_of(&container));
+        let sealed = project.is_sealed.then(|| Arc::clone(&project.sealed_files));
+        let mounts = containers(project).flat_map(|container| project.mounts_of(&container));
         // Thousands of services may mount the same file.
         let mut seen = BTreeSet::new();
         let mounts =
@@ -66,12 +66,21 @@ impl ProjectFiles {
                 Some(root) => is_within(&source, root),
                 None => source != folder && is_within(&source, &folder),
             };
-            (project.is_sealed || !is_inside || !is_read_only(&mount, &source, remote))
-                .then_some(source)
+            let is_read_only = || match &sealed {
+                Some(files) => {
+                    let content = files.contents.get(&source);
+                    let content = content.filter(|_| files.mounts.contains(&source));
+                    is_declared_read_only(&mount)
+                        || content.is_some_and(|content| remote || content.starts_with(b"#!"))
+                }
+                None => is_read_only(&mount, &source, remote),
+            };
+            (!is_inside || !is_read_only()).then_some(source)
         });
         Self {
             remote,
             excluded: written.collect(),
+            sealed,
             cache: BTreeMap::new(),
             bytes_left: TOTAL_BYTES_MAX,
         }
@@ -110,16 +119,28 @@ impl ProjectFiles {
             return None;
         }
         if !self.cache.contains_key(&source) {
-            let entries = self.read(Path::new(&source));
+            let entries = match &self.sealed {
+                Some(files) => sealed_entries(files, &source),
+                None => self.read(Path::new(&source)),
+            };
             self.cache.insert(source.clone(), entries);
         }
         self.cache.get(&source)?.as_deref()
     }
 
+    /// Returns the mounted paths that have been read, with their files.
+    pub(crate) fn into_read(self) -> impl Iterator<Item = (String, Vec<Entry>)> {
+        self.cache.into_iter().filter_map(|(source, entries)| Some((source, entries?)))
+    }
+
     /// Returns true if a service may write to a path.
     pub(crate) fn is_writable(&self, source: &str) -> bool {
+        let is_file = || match &self.sealed {
+            Some(files) => files.contents.contains_key(source),
+            None => Path::new(source).is_file(),
+        };
         // Each `up` from another machine sends such a file, but a folder that is written to only once.
-        let is_apart = |other: &str| self.remote && source != other && Path::new(source).is_file();
+        let is_apart = |other: &str| self.remote && source != other && is_file();
         let overlaps = |other: &str| is_within(source, other) || is_within(other, source);
         self.excluded.iter().any(|other| overlaps(other) && !is_apart(other))
     }
@@ -165,6 +186,25 @@ impl ProjectFiles {
         entries.sort_by(|a, b| a.name.cmp(&b.name));
         Some(entries)
     }
+}
+
+/// Returns the enabled services, the jobs, and the steps of both.
+pub(crate) fn containers(project: &Project) -> impl Iterator<Item = Service> {
+    let jobs = project.jobs.values().filter_map(as_service);
+    project.services.values().cloned().chain(jobs).flat_map(|service| {
+        let steps: Vec<Service> = steps_of(&service).collect();
+        std::iter::once(service).chain(steps)
+    })
+}
+
+fn sealed_entries(files: &SealedFiles, source: &str) -> Option<Vec<Entry>> {
+    files.mounts.get(source)?;
+    let entries = files.access.iter().filter_map(|(path, &(uid, gid, mode))| {
+        let name = if path == source { "" } else { relative_to(path, source)? };
+        let content = BASE64.encode(files.contents.get(path)?);
+        Some(Entry { name: name.to_owned(), content, uid, gid, mode })
+    });
+    Some(entries.collect())
 }
 
 /// Returns the path of a bind mount on this machine.

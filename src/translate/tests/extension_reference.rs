@@ -3,46 +3,7 @@
 use serde_json::{Value, json};
 
 use super::reference_pages::check;
-use crate::extensions::*;
-
-/// Returns each key with its schema.
-fn keys() -> [(&'static str, &'static Value); 12] {
-    [
-        (affinity::KEY, &affinity::FORMAT.schema),
-        (autoscale::KEY, &autoscale::FORMAT.schema),
-        (backup::KEY, &backup::FORMAT.schema),
-        (docker_api::KEY, &docker_api::FORMAT.schema),
-        (gang::KEY, &gang::FORMAT.schema),
-        (health::KEY, &health::FORMAT.schema),
-        (ingress::KEY, &ingress::extension::FORMAT.schema),
-        (reload::KEY, &reload::FORMAT.schema),
-        (rollout::KEY, &rollout::FORMAT.schema),
-        (standby::KEY, &standby::FORMAT.schema),
-        (update::KEY, &update::FORMAT.schema),
-        (workload::KEY, &workload::FORMAT.schema),
-    ]
-}
-
-fn schema() -> Value {
-    let section = |names: &[&str]| {
-        let link =
-            |key: &&str| ((*key).to_owned(), json!({"$ref": format!("#/definitions/{key}")}));
-        json!({"additionalProperties": {"properties": names.iter().map(link).collect::<Value>()}})
-    };
-    let mut of_service = keys().map(|(key, _)| key).to_vec();
-    of_service.retain(|key| *key != standby::KEY);
-    json!({
-        "$schema": "http://json-schema.org/draft-07/schema#",
-        "title": "muster's extension keys in a Compose file",
-        "properties": {
-            "services": section(&of_service),
-            "jobs": section(&of_service),
-            "volumes": section(&[backup::KEY, standby::KEY]),
-            update::KEY: {"$ref": format!("#/definitions/{}", update::KEY)},
-        },
-        "definitions": Value::from_iter(keys().map(|(key, schema)| (key, schema.clone()))),
-    })
-}
+use crate::extensions::schema::{keys, schema};
 
 /// Adds a row for each field below `path`. A field that recurs with the same description is listed once.
 fn add_rows(path: &str, schema: &Value, rows: &mut String) {

@@ -1,6 +1,12 @@
 //! Changes of an app for clients that cannot build a revision themselves, such as the dashboard. The agent builds it.
 
+mod draft;
 mod editor;
+mod images;
+mod problems;
+mod replay;
+
+use std::collections::BTreeMap;
 
 use axum::body::Body;
 use axum::extract::Path;
@@ -8,20 +14,21 @@ use axum::response::Response;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::stored::{secret_sources, visible_variables};
+use self::draft::{Draft, open_running, request};
+pub use self::problems::{FileProblem, ProblemSeverity};
 use crate::handler::RequestContext;
 use crate::handler::bodies::with_body;
 use crate::{
     Action, ApiError, Backend, Change, ErrorKind, PlanPreview, PlanQuery, SubmitRequest, edits,
 };
-use muster_model::{AppName, Intent, Revision, RevisionId, SealedRevision, WallSeconds};
+use muster_model::{AppName, Held, Hold, Intent, RevisionId, ServiceName};
 
 endpoints! {
     routes {
-        /// Returns what a restart, scale, rollback or Compose file would change.
+        /// Returns what an action on an app would change.
         POST "/v1/apps/{app}/preview", ChangeApp, handler: preview,
             request: [Json(AppAction)], response: Json(ActionPreview);
-        /// Restarts, scales, rolls back or deploys a Compose file.
+        /// Deploys, edits, updates, restarts, stops, starts, scales, rolls back or removes an app.
         POST "/v1/apps/{app}/apply", ChangeApp, handler: apply,
             request: [Json(ApplyAction)], response: Json(crate::Submitted);
     }
@@ -57,6 +64,29 @@ pub enum AppAction {
         #[serde(default)]
         env: String,
     },
+    /// Like `muster up`, after changes to the stored files of the app.
+    Edit {
+        /// `hash` of the files that were edited. If they have changed since, the request fails with `conflict`.
+        base: String,
+        /// The new text of files, by path.
+        #[serde(default)]
+        files: BTreeMap<String, String>,
+        /// Replaces the variables from the shell, in the format of `.env`.
+        #[serde(default)]
+        variables: Option<String>,
+    },
+    /// Like `muster up --pull always`, for the tags that had moved at the last `POST /v1/images/check`.
+    UpdateImages,
+    /// Like `muster stop`.
+    Stop,
+    /// Like `muster start`.
+    Start,
+    /// Like `muster down`.
+    Remove {
+        /// Also delete its volumes. Members need the role `admin` for that.
+        #[serde(default)]
+        volumes: bool,
+    },
 }
 
 /// A request to apply a change whose plan the user has seen.
@@ -79,76 +109,72 @@ pub struct ActionPreview {
     pub plan: Option<PlanPreview>,
 }
 
-/// A message about a Compose file.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct FileProblem {
-    /// How serious it is.
-    pub severity: ProblemSeverity,
-    /// The message.
-    pub message: String,
-    /// What the user can do.
-    pub hint: Option<String>,
-    /// Line in the Compose file, from 1.
-    pub line: Option<u32>,
-    /// Column in characters, from 1.
-    pub column: Option<u32>,
-}
-
-/// How serious a [`FileProblem`] is.
-#[derive(
-    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
-)]
-#[serde(rename_all = "snake_case")]
-pub enum ProblemSeverity {
-    /// The file cannot be deployed.
-    Error,
-    /// A part of the file has no effect, or is probably a mistake.
-    Warning,
-    /// A key works with a difference, or needs something from the user.
-    Note,
-}
-
-/// The result of an action, before it is planned or submitted.
-struct Draft {
-    problems: Vec<FileProblem>,
-    /// `None` if a problem is an error.
-    request: Option<SubmitRequest>,
-    /// Changes that a plan does not list, because no container is replaced.
-    restarts: Vec<Change>,
-}
-
 impl AppAction {
-    /// Builds the revision. Changes nothing.
-    async fn draft(self, cx: &RequestContext, app: &AppName) -> Result<Draft, ApiError> {
+    /// Builds the revision. Changes nothing, except that it pulls images if `is_confirmed`.
+    async fn draft(
+        self,
+        cx: &RequestContext,
+        app: &AppName,
+        is_confirmed: bool,
+    ) -> Result<Draft, ApiError> {
         let backend: &dyn Backend = &*cx.backend;
-        let mut restarts = Vec::new();
+        let mut unplanned = Vec::new();
+        let mut list = |action, service: &ServiceName, reason: &str| {
+            let (subject, reason) = (format!("service {service}"), reason.to_owned());
+            unplanned.push(Change { action, subject, host: String::new(), reason, reload: false });
+        };
         let request = match self {
-            Self::Deploy { compose, env } => {
-                let variables = visible_variables(&cx.permissions, backend.variables().await?);
-                let secrets = secret_sources(variables);
-                let (problems, revision) = editor::translate(app, compose, env, secrets).await?;
-                let request = revision.map(|revision| request(revision, None, "up").retrying());
-                return Ok(Draft { problems, request, restarts });
+            Self::Deploy { compose, env } => return editor::paste(cx, app, &compose, &env).await,
+            Self::Edit { base, files, variables } => {
+                return editor::edit(cx, app, &base, files, variables).await;
+            }
+            Self::UpdateImages => return images::update(cx, app, is_confirmed).await,
+            Self::Stop => {
+                let (current, mut revision) = open_running(backend, app).await?;
+                for (service, deployment) in &mut revision.deployments {
+                    edits::hold(deployment, Hold { state: Held::Stopped, timeout: None });
+                    if deployment.held != current.hold(service) {
+                        list(
+                            Action::Stay,
+                            service,
+                            "its containers stop, and are kept with their data",
+                        );
+                    }
+                }
+                request(revision, Some(&current), "stop")
+            }
+            Self::Start => {
+                let (current, mut revision) = open_running(backend, app).await?;
+                let stopped = edits::manually_stopped(&backend.app(app).await?);
+                for (service, deployment) in &mut revision.deployments {
+                    if edits::start(deployment, stopped.contains(service))
+                        && current.hold(service).is_none()
+                    {
+                        list(
+                            Action::Create,
+                            service,
+                            "it was stopped with Docker, and starts again",
+                        );
+                    }
+                }
+                request(revision, Some(&current), "start")
+            }
+            Self::Remove { volumes } => {
+                let current = backend.revision(app).await?;
+                let removal = edits::removal(&current, volumes, current.origin.at);
+                cx.permissions.require_submit(&removal)?;
+                request(removal, Some(&current), "down")
             }
             Self::Restart { services } => {
-                let current = backend.revision(app).await?;
-                let mut revision = edits::open(&current)?;
+                let (current, mut revision) = open_running(backend, app).await?;
                 for service in edits::restart(&mut revision, edits::select(&current, &services)?) {
-                    restarts.push(Change {
-                        action: Action::Replace,
-                        subject: format!("service {service}"),
-                        host: String::new(),
-                        reason: "its containers restart".to_owned(),
-                        reload: false,
-                    });
+                    list(Action::Replace, &service, "its containers restart");
                 }
                 let command = format!("restart {}", services.join(" "));
                 request(revision, Some(&current), command.trim_end())
             }
             Self::Scale { service, replicas } => {
-                let current = backend.revision(app).await?;
-                edits::check_running(&current)?;
-                let mut revision = edits::open(&current)?;
+                let (current, mut revision) = open_running(backend, app).await?;
                 edits::scale(&mut revision, &service, replicas)?;
                 request(revision, Some(&current), "scale")
             }
@@ -159,39 +185,20 @@ impl AppAction {
                 request(revision, None, &format!("rollback to {}", old.sequence)).retrying()
             }
         };
-        Ok(Draft { problems: Vec::new(), request: Some(request), restarts })
+        Ok(Draft { problems: Vec::new(), request: Some(request), unplanned })
     }
-}
-
-impl Draft {
-    /// Returns the request, or the first error in the Compose file.
-    fn into_request(self) -> Result<SubmitRequest, ApiError> {
-        self.request.ok_or_else(|| {
-            let Some(FileProblem { message, hint, line, .. }) = self.problems.first() else {
-                return ApiError::user("invalid Compose file");
-            };
-            let location = line.map(|line| format!("line {line}: ")).unwrap_or_default();
-            ApiError::user(format!("{location}{message}")).hint_if(hint.clone())
-        })
-    }
-}
-
-fn request(revision: Revision, base: Option<&SealedRevision>, command: &str) -> SubmitRequest {
-    let now = WallSeconds(jiff::Timestamp::now().as_second().unsigned_abs());
-    let expected = base.map(|base| base.id().clone());
-    SubmitRequest::new(edits::with_origin(revision, command, now), expected, command)
 }
 
 async fn preview(cx: RequestContext, Path(app): Path<String>, body: Body) -> Response {
     with_body(body, async |action: AppAction| {
-        let draft = action.draft(&cx, &AppName::new(app)).await?;
-        let Draft { problems, request, restarts } = draft;
+        let draft = action.draft(&cx, &AppName::new(app), false).await?;
+        let Draft { problems, request, unplanned } = draft;
         let Some(SubmitRequest { revision, retry, .. }) = request else {
             return Ok(ActionPreview { problems, plan: None });
         };
         let mut plan =
             cx.backend.plan(&cx.principal, revision, PlanQuery { retry, folder: None }).await?;
-        plan.changes.extend(restarts);
+        plan.changes.extend(unplanned);
         Ok(ActionPreview { problems, plan: Some(plan) })
     })
     .await
@@ -200,7 +207,7 @@ async fn preview(cx: RequestContext, Path(app): Path<String>, body: Body) -> Res
 async fn apply(cx: RequestContext, Path(app): Path<String>, body: Body) -> Response {
     with_body(body, async |ApplyAction { action, expected }| {
         let app = AppName::new(app);
-        let request = action.draft(&cx, &app).await?.into_request()?;
+        let request = action.draft(&cx, &app, true).await?.into_request()?;
         cx.permissions.require_submit(&request.revision)?;
         // A submit without `expected` replaces any revision, but this plan was for a new app.
         let exists =

@@ -13,7 +13,7 @@ use crate::handler::bodies::{json, parse, read_with_revision};
 use crate::redact::{alias, are_hidden_from, without_guesses};
 use crate::{ApiError, RolloutDecision};
 use muster_model::{
-    AppName, HostId, ProjectRole, Revision, RevisionId, SealedRevision, SnapshotRequest,
+    AppName, AppSource, HostId, ProjectRole, Revision, RevisionId, SealedRevision, SnapshotRequest,
 };
 
 endpoints! {
@@ -62,6 +62,9 @@ pub struct SubmitRequest {
     /// `POST /v1/apps/{app}/snapshot` ignore it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub snapshot: Option<SnapshotRequest>,
+    /// The files that the revision was made from. Older agents ignore them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source: Option<Box<AppSource>>,
 }
 
 impl SubmitRequest {
@@ -83,6 +86,7 @@ impl SubmitRequest {
             located: false,
             folder: None,
             snapshot: None,
+            source: None,
         }
     }
 

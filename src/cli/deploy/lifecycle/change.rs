@@ -65,18 +65,10 @@ impl Change {
         self.revision.deployments.iter_mut().filter(|(name, _)| names.contains(*name))
     }
 
-    /// Stops or pauses the selected services. Services that are already stopped do not change, but those that are still
-    /// stopping can be killed.
+    /// Stops or pauses the selected services.
     pub(crate) fn hold(&mut self, state: Held, timeout: Option<u32>) {
         for (_, deployment) in self.selected() {
-            let is_changed = deployment.held.is_none_or(|hold| match hold.state {
-                Held::Paused => true,
-                Held::Stopped => state == Held::Killed,
-                Held::Killed | Held::Removed => false,
-            });
-            if is_changed {
-                deployment.held = Some(Hold { state, timeout });
-            }
+            edits::hold(deployment, Hold { state, timeout });
         }
     }
 

@@ -1,222 +1,160 @@
-//! Checks and translates a Compose file that arrives as text. Its author may have no access to this host, so the text
-//! can read neither its files nor the agent's environment.
+//! Deploys text from the editor: a pasted Compose file, or changes to the stored files of an app.
 
-use std::path::PathBuf;
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 
-use tokio::sync::Semaphore;
+use data_encoding::BASE64;
 
-use super::{FileProblem, ProblemSeverity};
-use crate::ApiError;
-use muster_compose::secrets::SecretSources;
-use muster_compose::{Diagnostic, LoadOptions, Loaded, Location, Severity};
-use muster_model::{AppName, HostId, MountSource, Revision, WallSeconds, is_within};
-use muster_translate::{LocationIndex, Note, Translation, Verdict};
+use super::draft::{Draft, request};
+use super::replay::{Replay, Replayed, pasted};
+use crate::endpoints::apps::sources::check_not_from_git;
+use crate::endpoints::apps::stored::{secret_sources, visible_variables};
+use crate::handler::RequestContext;
+use crate::{
+    ApiError, CURRENT_SOURCE, ErrorKind, Permissions, PlanQuery, Principal, SourceView,
+    SubmitRequest,
+};
+use muster_model::{AppName, AppSource, HostId, Revision, Role};
+use muster_swarm::Caller;
 
-/// Maximum size of the file and its variables together, in bytes.
+/// Maximum size of all text in a request, in bytes.
 const TEXT_MAX: usize = 1 << 20;
-/// Stands in for the project folder, so that relative paths can be recognized.
-const PLACEHOLDER_DIR: &str = "/project-folder";
 
-/// Allows one translation at a time, since a large one takes a core and some memory.
-static TRANSLATION_LOCK: Semaphore = Semaphore::const_new(1);
-
-/// The problems of a file, most serious first, and its revision if none of them is an error.
-type CheckResult = (Vec<FileProblem>, Option<Revision>);
-
-/// Translates a file with its variables.
-pub(super) async fn translate(
+/// Deploys a Compose file that needs no other files than its `.env`.
+pub(super) async fn paste(
+    cx: &RequestContext,
     app: &AppName,
-    compose: String,
-    env: String,
-    secrets: SecretSources,
-) -> Result<CheckResult, ApiError> {
-    if compose.len() + env.len() > TEXT_MAX {
+    compose: &str,
+    env: &str,
+) -> Result<Draft, ApiError> {
+    check_size(compose.len() + env.len())?;
+    // In an existing app, `./data` may mean a folder on a host, which must not turn into an empty volume.
+    let current = cx.backend.revision(app).await;
+    let remote = current.is_err_and(|error| error.kind == ErrorKind::NotFound)
+        || cx.backend.source(app, CURRENT_SOURCE).await.is_ok_and(|view| view.source.remote);
+    let source = AppSource { remote, ..pasted(compose, env) };
+    let replayed = replay_for(cx, &cx.permissions, app).await?.run(source).await?;
+    Ok(draft(replayed))
+}
+
+/// Deploys the stored files of an app, with new text for some of them.
+pub(super) async fn edit(
+    cx: &RequestContext,
+    app: &AppName,
+    base: &str,
+    files: BTreeMap<String, String>,
+    variables: Option<String>,
+) -> Result<Draft, ApiError> {
+    check_size(files.values().chain(&variables).map(String::len).sum())?;
+    check_not_from_git(&*cx.backend, app).await?;
+    let stored = cx.backend.source(app, CURRENT_SOURCE).await?;
+    let member = cx.principal.member();
+    let view = member.map_or_else(|| stored.clone(), |name| stored.for_member(name));
+    if view.hash != base {
+        let message = format!("the files of app `{app}` have changed since they were opened");
+        let hint = Some("copy your changes, and open the files again".to_owned());
+        return Err(ApiError { kind: ErrorKind::Conflict, message, hint });
+    }
+    let deployed = cx.backend.revision_at(app, stored.revision.as_str()).await?;
+    let mut replay = replay_for(cx, &cx.permissions, app).await?;
+    replay.deployed = Some(deployed);
+    let before = replay.clone().run(view.source.clone()).await?;
+    if let Some(author) = stored.source.member.as_deref().filter(|_| member.is_none()) {
+        check_member_files(cx, author, &stored, &replay, before.revision).await?;
+    }
+    replay.builds = before.builds;
+    let mut after = replay.run(with_changes(view, files, variables)?).await?;
+    let mut withheld = stored.source.files;
+    withheld.retain(|_, file| member.is_some_and(|name| file.shared_with(name).is_some()));
+    after.source.files.append(&mut withheld);
+    Ok(draft(after))
+}
+
+fn with_changes(
+    view: SourceView,
+    files: BTreeMap<String, String>,
+    variables: Option<String>,
+) -> Result<AppSource, ApiError> {
+    let SourceView { mut source, read_only, .. } = view;
+    for (path, text) in files {
+        let Some(file) = source.files.get_mut(&path).filter(|_| !read_only.contains(&path)) else {
+            return Err(ApiError::user(format!("`{path}` cannot be edited here"))
+                .hint("change it in the project folder, and run `muster up`"));
+        };
+        (file.content, file.author) = (BASE64.encode(text.as_bytes()), None);
+    }
+    if let Some(text) = variables {
+        source.variables = muster_compose::read_variables(&text, &|_| None).map_err(|reason| {
+            ApiError::user(format!("invalid variables: {reason}"))
+                .hint("write one `NAME=value` per line")
+        })?;
+    }
+    Ok(source)
+}
+
+/// A member can store any text beside a harmless revision. An operator who changes one line of it must not deploy the
+/// rest with more rights than its author has. `unchanged` is what it means with the operator's rights.
+async fn check_member_files(
+    cx: &RequestContext,
+    member: &str,
+    stored: &SourceView,
+    replay: &Replay,
+    unchanged: Option<Revision>,
+) -> Result<(), ApiError> {
+    let author = Principal::Operator(Caller {
+        id: HostId::new(""),
+        public_key: [0; 32],
+        name: member.to_owned(),
+        role: Role::Member,
+        address: (Ipv4Addr::UNSPECIFIED, 0).into(),
+    });
+    let theirs = replay_for(cx, &author.me(&*cx.backend).await?, &replay.app).await?;
+    let theirs = Replay { secrets: theirs.secrets, ..replay.clone() };
+    let revision = theirs.run(stored.for_member(member).source).await?.revision;
+    let reason = match revision {
+        None => "they are invalid".to_owned(),
+        Some(_) if revision != unchanged => {
+            "they use variables that members cannot read".to_owned()
+        }
+        Some(revision) => {
+            match cx.backend.plan(&author, revision.into(), PlanQuery::default()).await {
+                // The edit may replace a missing image.
+                Ok(plan) => match plan.refusals.into_iter().find(|refusal| refusal.image.is_none())
+                {
+                    Some(refusal) => refusal.message,
+                    None => return Ok(()),
+                },
+                Err(error) => error.message,
+            }
+        }
+    };
+    Err(ApiError::user(format!(
+        "`{member}` stored these files, but could not deploy them now: {reason}"
+    ))
+    .hint("get them with `muster config --source -o FOLDER`, review them, and run `muster up`"))
+}
+
+async fn replay_for(
+    cx: &RequestContext,
+    me: &Permissions,
+    app: &AppName,
+) -> Result<Replay, ApiError> {
+    let secrets = secret_sources(visible_variables(me, cx.backend.variables().await?));
+    Ok(Replay { app: app.clone(), secrets, deployed: None, builds: None })
+}
+
+fn check_size(n_bytes: usize) -> Result<(), ApiError> {
+    if n_bytes > TEXT_MAX {
         return Err(ApiError::user("the Compose file and its variables are larger than 1 MiB")
             .hint("deploy it with `muster up`"));
     }
-    let (app, permit) = (app.clone(), TRANSLATION_LOCK.acquire().await);
-    let work = move || {
-        let _turn = permit;
-        check(&app, compose, &env, &secrets)
-    };
-    let checked = tokio::task::spawn_blocking(work).await;
-    checked.map_err(|error| ApiError::cluster(format!("bug: cannot load the file: {error}")))
+    Ok(())
 }
 
-fn check(app: &AppName, text: String, env: &str, secrets: &SecretSources) -> CheckResult {
-    let environment = match muster_compose::read_variables(env, &|_| None) {
-        Ok(variables) => variables,
-        Err(reason) => {
-            let message = format!("invalid variables: {reason}");
-            return (vec![problem(ProblemSeverity::Error, message, None, None)], None);
-        }
-    };
-    let options = LoadOptions {
-        files: vec![PathBuf::from("-")],
-        project_name: Some(app.to_string()),
-        environment,
-        working_directory: PathBuf::from(PLACEHOLDER_DIR),
-        stdin: Some(text.into_bytes()),
-        ..LoadOptions::default()
-    };
-    let (mut problems, revision) = match muster_compose::load_sealed_with_secrets(&options, secrets)
-    {
-        Ok(loaded) => translate_loaded(&loaded),
-        Err(failed) => (failed.diagnostics.iter().map(from_diagnostic).collect(), None),
-    };
-    problems.sort_by_key(|problem| (problem.severity, problem.line));
-    let is_valid = problems.iter().all(|problem| problem.severity != ProblemSeverity::Error);
-    (problems, revision.filter(|_| is_valid))
-}
-
-fn translate_loaded(loaded: &Loaded) -> CheckResult {
-    // The origin is filled in on submit.
-    let context = muster_translate::Context {
-        host: HostId::new(""),
-        remote: false,
-        command: String::new(),
-        at: WallSeconds(0),
-    };
-    let translation = muster_translate::translate(&loaded.project, &context);
-    let places = LocationIndex::of(loaded);
-    let missing = missing_files(loaded, &translation);
-    let notes = translation.refusals.iter().chain(&missing).chain(&translation.notes);
-    let notes = notes.filter(|note| note.verdict != Verdict::Done || note.remedy.is_some());
-    let notes = notes.map(|note| from_note(note, places.find(&note.path)));
-    let problems = loaded.warnings.iter().map(from_diagnostic).chain(notes).collect();
-    (problems, Some(translation.revision))
-}
-
-/// Reports builds and mounts that need a project folder.
-fn missing_files(loaded: &Loaded, translation: &Translation) -> Vec<Note> {
-    let note = |path, verdict, reason: &str, remedy: &str| Note {
-        path,
-        verdict,
-        reason: format!("{reason}: {}", muster_compose::SEALED),
-        remedy: Some(format!("{remedy}, or deploy the project with `muster up`")),
-    };
-    let mut notes = Vec::new();
-    for build in &translation.builds {
-        let service = loaded.project.services.get(&build.service);
-        let section = if service.is_some() { "services" } else { "jobs" };
-        let has_image = service.is_some_and(|service| service.image.is_some());
-        let verdict = if has_image { Verdict::Ignored } else { Verdict::Refused };
-        let path = format!("{section}.{}.build", build.service);
-        notes.push(note(path, verdict, "no image can be built", "use only `image`"));
-    }
-    for (service, deployment) in translation.revision.all_deployments() {
-        let is_relative = |source: &MountSource| match source {
-            MountSource::Bind { path, .. } => is_within(path, PLACEHOLDER_DIR),
-            MountSource::Volume { .. } | MountSource::Tmpfs { .. } | MountSource::Anonymous => {
-                false
-            }
-        };
-        if deployment.mounts().any(|mount| is_relative(&mount.source)) {
-            let path = format!("services.{service}.volumes");
-            let remedy = "use a named volume or `configs` with `content`";
-            notes.push(note(path, Verdict::Refused, "a relative path cannot be mounted", remedy));
-        }
-    }
-    notes
-}
-
-fn from_note(note: &Note, location: Option<&Location>) -> FileProblem {
-    let Note { path, verdict, reason, remedy } = note;
-    let (severity, message) = match verdict {
-        Verdict::Refused => (ProblemSeverity::Error, format!("`{path}` cannot be run: {reason}")),
-        Verdict::Ignored => (ProblemSeverity::Warning, format!("`{path}` is ignored: {reason}")),
-        Verdict::Approximated | Verdict::Done => {
-            (ProblemSeverity::Note, format!("`{path}`: {reason}"))
-        }
-    };
-    problem(severity, message, remedy.clone(), location)
-}
-
-fn from_diagnostic(diagnostic: &Diagnostic) -> FileProblem {
-    let severity = match diagnostic.severity {
-        Severity::Error => ProblemSeverity::Error,
-        Severity::Warning => ProblemSeverity::Warning,
-    };
-    // A file that cannot be read has no location of its own.
-    let named = diagnostic.related.first().map(|related| &related.location);
-    let location = diagnostic.location.as_ref().or(named);
-    problem(severity, diagnostic.message.clone(), diagnostic.hint.clone(), location)
-}
-
-fn problem(
-    severity: ProblemSeverity,
-    message: String,
-    hint: Option<String>,
-    location: Option<&Location>,
-) -> FileProblem {
-    let message = message.replace(&format!("`{PLACEHOLDER_DIR}/"), "`./");
-    let (line, column) = location.map(|at| (at.line, at.column)).unzip();
-    FileProblem { severity, message, hint, line, column }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const WEB: &str = "services:\n  web:\n    image: nginx\n";
-
-    fn check_text(more: &str, env: &str) -> CheckResult {
-        check(&AppName::new("shop"), format!("{WEB}{more}"), env, &SecretSources::default())
-    }
-
-    #[test]
-    fn variables_come_from_the_request_and_not_from_the_agent() {
-        let (problems, revision) =
-            check_text("    command: [echo, '${GREETING}', '${PATH}']\n", "GREETING=hello");
-        let revision = serde_json::to_string(&revision.unwrap()).unwrap();
-        assert!(revision.contains(r#"["echo","hello",""]"#), "{revision}");
-        assert!(problems[0].message.contains("PATH") && problems[0].line == Some(4));
-    }
-
-    #[test]
-    fn host_files_are_neither_read_nor_revealed() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("private");
-        for more in [
-            "    env_file: FILE\n",
-            "    label_file: FILE\n",
-            "    extends: { file: FILE, service: other }\n",
-            "    security_opt: ['seccomp=FILE']\n",
-            "    secrets: [key]\nsecrets:\n  key: { file: FILE }\n",
-            "    configs: [key]\nconfigs:\n  key: { file: FILE }\n",
-            "include: [FILE]\n",
-        ] {
-            let more = more.replace("FILE", file.to_str().unwrap());
-            let (without, _) = check_text(&more, "");
-            std::fs::write(&file, "{}").unwrap();
-            let (problems, revision) = check_text(&more, "");
-            std::fs::remove_file(&file).unwrap();
-            assert_eq!((&problems, revision), (&without, None), "{more}");
-            assert!(problems[0].message.contains(muster_compose::SEALED), "{problems:?}");
-            assert!(problems[0].line.is_some(), "{problems:?}");
-        }
-    }
-
-    #[test]
-    fn variables_cannot_name_files() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("private");
-        std::fs::write(&file, "KEY=secret").unwrap();
-        let (problems, revision) = check_text("", &format!("COMPOSE_ENV_FILES={}", file.display()));
-        assert!(revision.is_none() && problems[0].message.contains(muster_compose::SEALED));
-    }
-
-    #[test]
-    fn keys_that_need_a_project_folder_are_reported() {
-        for (more, severity, message) in [
-            ("    volumes: ['./data:/data']\n", ProblemSeverity::Error, "relative path"),
-            ("    build: .\n", ProblemSeverity::Warning, "no image can be built"),
-            ("  api:\n    build: .\n", ProblemSeverity::Error, "no image can be built"),
-        ] {
-            let (problems, revision) = check_text(more, "");
-            assert_eq!(problems[0].severity, severity, "{problems:?}");
-            assert!(problems[0].message.contains(message), "{problems:?}");
-            assert_eq!(revision.is_none(), severity == ProblemSeverity::Error);
-        }
-    }
+fn draft(Replayed { problems, revision, mut source, builds: _ }: Replayed) -> Draft {
+    let request = revision.map(|revision| {
+        source.deduplicate(&revision);
+        SubmitRequest { source: Some(Box::new(source)), ..request(revision, None, "up").retrying() }
+    });
+    Draft { problems, request, unplanned: Vec::new() }
 }

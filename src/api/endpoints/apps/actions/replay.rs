@@ -1,0 +1,289 @@
+//! Checks and translates an [`AppSource`]. Its author may have no access to this host, so it can read neither the
+//! host's files nor the agent's environment.
+
+use tokio::sync::Semaphore;
+
+use super::problems::{FileProblem, PLACEHOLDER_DIR, ProblemSeverity, from_diagnostic, from_note};
+use crate::ApiError;
+use crate::edits::{self, ApplyOptions};
+use muster_compose::Loaded;
+use muster_compose::secrets::SecretSources;
+use muster_model::{
+    AppName, AppSource, Deployment, HostId, Revision, SealedRevision, SourceKind, WallSeconds,
+    is_stored_id, is_within, relative_to,
+};
+use muster_translate::{Build, LocationIndex, Note, Translation, Verdict, source};
+
+/// Allows one translation at a time, since a large one takes a core and some memory.
+static TRANSLATION_LOCK: Semaphore = Semaphore::const_new(1);
+
+/// What a source is translated with.
+#[derive(Clone)]
+pub(super) struct Replay {
+    pub(super) app: AppName,
+    pub(super) secrets: SecretSources,
+    /// The revision that the source belongs to. It has the built images and the decrypted variables.
+    pub(super) deployed: Option<SealedRevision>,
+    /// The builds before an edit; `None` if they are the same, or unknown.
+    pub(super) builds: Option<Vec<Build>>,
+}
+
+/// A translated source.
+pub(super) struct Replayed {
+    /// Most serious first.
+    pub(super) problems: Vec<FileProblem>,
+    /// `None` if a problem is an error.
+    pub(super) revision: Option<Revision>,
+    /// The source to store.
+    pub(super) source: AppSource,
+    /// `None` if it does not load.
+    pub(super) builds: Option<Vec<Build>>,
+}
+
+/// Returns the source of a Compose file and its `.env`.
+pub(super) fn pasted(compose: &str, env: &str) -> AppSource {
+    let files =
+        [("compose.yaml", SourceKind::Compose, compose), (".env", SourceKind::Variables, env)];
+    let files = files.map(|(name, kind, text)| {
+        (format!("{PLACEHOLDER_DIR}/{name}"), source::file(kind, text.as_bytes()))
+    });
+    AppSource {
+        directory: PLACEHOLDER_DIR.to_owned(),
+        working_directory: PLACEHOLDER_DIR.to_owned(),
+        compose_files: vec![files[0].0.clone()],
+        files: files.into(),
+        ..AppSource::default()
+    }
+}
+
+impl Replay {
+    pub(super) async fn run(self, source: AppSource) -> Result<Replayed, ApiError> {
+        let permit = TRANSLATION_LOCK.acquire().await;
+        let work = move || {
+            let _turn = permit;
+            self.check(source)
+        };
+        let checked = tokio::task::spawn_blocking(work).await;
+        checked.map_err(|error| ApiError::cluster(format!("bug: cannot load the file: {error}")))?
+    }
+
+    fn check(&self, source: AppSource) -> Result<Replayed, ApiError> {
+        let mut replayed = match source::load(&self.app, &source, &self.secrets) {
+            Ok(loaded) => self.translate(loaded, source)?,
+            Err(failed) => {
+                let problems = failed.diagnostics.iter().map(from_diagnostic).collect();
+                Replayed { problems, revision: None, source, builds: None }
+            }
+        };
+        let Replayed { problems, revision, .. } = &mut replayed;
+        problems.sort_by_key(|problem| (problem.severity, problem.line));
+        revision.take_if(|_| problems.iter().any(|it| it.severity == ProblemSeverity::Error));
+        Ok(replayed)
+    }
+
+    fn translate(&self, mut loaded: Loaded, mut source: AppSource) -> Result<Replayed, ApiError> {
+        let containers = self.deployments().flat_map(Deployment::containers);
+        let values = containers.flat_map(|container| &container.secret_variables.values);
+        for (id, value) in values.filter(|(id, _)| !is_stored_id(id)) {
+            loaded.project.secret_values.0.insert(id.clone(), Ok(value.clone()));
+        }
+        // Bind mounts stay on their host, whichever one serves the editor. The rest is filled in on submit.
+        let host = self.deployed.as_ref().map_or(HostId::new(""), |it| it.origin.host.clone());
+        let (remote, command, at) = (source.remote, String::new(), WallSeconds(0));
+        let context = muster_translate::Context { host, remote, command, at };
+        let (project, places) = (&loaded.project, LocationIndex::of(&loaded));
+        let mut translation = muster_translate::translate(project, &context);
+        let mut missing = self.reuse_images(&loaded, &source, &mut translation);
+        missing.extend(self.check_mounts(&source, &translation));
+        let notes = translation.refusals.iter().chain(&missing).chain(&translation.notes);
+        let notes = notes.filter(|note| note.verdict != Verdict::Done || note.remedy.is_some());
+        let notes = notes.map(|note| from_note(note, places.find(&note.path)));
+        let problems = loaded.warnings.iter().map(from_diagnostic).chain(notes).collect();
+        if translation.refusals.is_empty() {
+            // Files that are no longer used stay, for a service that is only commented out.
+            let used = source::capture(
+                &source::options(&self.app, &source),
+                project,
+                &translation,
+                remote,
+            );
+            for (path, file) in &mut source.files {
+                used.files.get(path).inspect(|used| file.shared.clone_from(&used.shared));
+            }
+            source.folders.extend(used.folders);
+        }
+        let options = ApplyOptions { may_complete: source.may_complete, ..ApplyOptions::default() };
+        let mut revision = options.revision(&translation, None, false)?;
+        if let Some(host) =
+            project.environment.get(source::HOST_VARIABLE).filter(|it| !it.is_empty())
+        {
+            edits::pin_to(host, &mut revision);
+        }
+        Ok(Replayed {
+            problems,
+            revision: Some(revision),
+            source,
+            builds: Some(translation.builds),
+        })
+    }
+
+    fn deployments(&self) -> impl Iterator<Item = &Deployment> {
+        self.deployed.iter().flat_map(|it| it.all_deployments()).map(|(_, deployment)| deployment)
+    }
+
+    /// Keeps the images of unchanged builds, and reports the others.
+    fn reuse_images(
+        &self,
+        loaded: &Loaded,
+        source: &AppSource,
+        translation: &mut Translation,
+    ) -> Vec<Note> {
+        let mut notes = Vec::new();
+        for build in translation.builds.clone() {
+            let name = build.service.as_str();
+            let service = loaded.project.services.get(name);
+            let was_built = source.built.contains(name);
+            let is_same = was_built && self.builds.as_ref().is_none_or(|all| all.contains(&build));
+            let deployed = self.deployed.as_ref().and_then(|it| it.deployment(&name.into()));
+            if let Some(deployed) = deployed.filter(|_| is_same) {
+                translation.set_built_image(name, &deployed.container.image);
+                continue;
+            }
+            let can_pull = !was_built && service.is_some_and(|service| service.image.is_some());
+            let verdict = if can_pull { Verdict::Ignored } else { Verdict::Refused };
+            let path =
+                format!("{}.{name}.build", if service.is_some() { "services" } else { "jobs" });
+            notes.push(unavailable(path, verdict, "no image can be built", "use only `image`"));
+        }
+        notes
+    }
+
+    /// Reports new mounts from a project folder that no host has.
+    fn check_mounts(&self, source: &AppSource, translation: &Translation) -> Vec<Note> {
+        let paths = |revision: &Revision, deployment: &Deployment| {
+            Vec::from_iter(
+                deployment.mounts().filter_map(|mount| revision.mounted_path(&mount.source)),
+            )
+        };
+        let known =
+            self.deployed.iter().flat_map(|it| self.deployments().flat_map(|one| paths(it, one)));
+        let known: Vec<String> = known.collect();
+        let is_on_host = !source.remote && source.directory != PLACEHOLDER_DIR;
+        let shown = |path: &str| {
+            format!("`./{}`", relative_to(path, &source.directory).unwrap_or_default())
+        };
+        let mut notes = Vec::new();
+        for (service, deployment) in translation.revision.all_deployments().filter(|_| !is_on_host)
+        {
+            let mut paths = paths(&translation.revision, deployment);
+            paths.retain(|path| is_within(path, &source.directory) && !known.contains(path));
+            notes.extend(paths.iter().map(|path| {
+                let reason = format!("the relative path {} cannot be mounted", shown(path));
+                let remedy = "use a named volume or `configs` with `content`";
+                unavailable(
+                    format!("services.{service}.volumes"),
+                    Verdict::Refused,
+                    &reason,
+                    remedy,
+                )
+            }));
+        }
+        let new =
+            translation.folders.iter().filter(|folder| !source.folders.contains(&folder.path));
+        notes.extend(new.map(|folder| Note {
+            path: format!("services.{}.volumes", folder.service),
+            verdict: Verdict::Approximated,
+            reason: format!(
+                "{} becomes the volume `{}`; no files are copied into it",
+                shown(&folder.path),
+                folder.volume
+            ),
+            remedy: Some("for a folder on a host, use its absolute path".to_owned()),
+        }));
+        notes
+    }
+}
+
+fn unavailable(path: String, verdict: Verdict, reason: &str, remedy: &str) -> Note {
+    let reason = format!("{reason}: {}", muster_compose::SEALED);
+    Note {
+        path,
+        verdict,
+        reason,
+        remedy: Some(format!("{remedy}, or deploy the project with `muster up`")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const WEB: &str = "services:\n  web:\n    image: nginx\n";
+
+    fn check_text(more: &str, env: &str) -> (Vec<FileProblem>, Option<Revision>) {
+        let (app, secrets) = (AppName::new("shop"), SecretSources::default());
+        let replay = Replay { app, secrets, deployed: None, builds: None };
+        let source = AppSource { remote: true, ..pasted(&format!("{WEB}{more}"), env) };
+        let Replayed { problems, revision, .. } = replay.check(source).unwrap();
+        (problems, revision)
+    }
+
+    #[test]
+    fn variables_come_from_the_request_and_not_from_the_agent() {
+        let (problems, revision) =
+            check_text("    command: [echo, '${GREETING}', '${PATH}']\n", "GREETING=hello");
+        let revision = serde_json::to_string(&revision.unwrap()).unwrap();
+        assert!(revision.contains(r#"["echo","hello",""]"#), "{revision}");
+        assert!(problems[0].message.contains("PATH") && problems[0].line == Some(4));
+    }
+
+    #[test]
+    fn host_files_are_neither_read_nor_revealed() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("private");
+        for more in [
+            "    env_file: FILE\n",
+            "    label_file: FILE\n",
+            "    extends: { file: FILE, service: other }\n",
+            "    security_opt: ['seccomp=FILE']\n",
+            "    secrets: [key]\nsecrets:\n  key: { file: FILE }\n",
+            "    configs: [key]\nconfigs:\n  key: { file: FILE }\n",
+            "include: [FILE]\n",
+        ] {
+            let more = more.replace("FILE", file.to_str().unwrap());
+            let (without, _) = check_text(&more, "");
+            std::fs::write(&file, "{}").unwrap();
+            let (problems, revision) = check_text(&more, "");
+            std::fs::remove_file(&file).unwrap();
+            assert_eq!((&problems, revision), (&without, None), "{more}");
+            assert!(problems[0].message.contains(muster_compose::SEALED), "{problems:?}");
+            assert!(problems[0].line.is_some(), "{problems:?}");
+        }
+    }
+
+    #[test]
+    fn variables_cannot_name_files() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("private");
+        std::fs::write(&file, "KEY=secret").unwrap();
+        let (problems, revision) = check_text("", &format!("COMPOSE_ENV_FILES={}", file.display()));
+        assert!(revision.is_none() && problems[0].message.contains(muster_compose::SEALED));
+    }
+
+    #[test]
+    fn keys_that_need_a_project_folder_are_reported() {
+        for (more, severity, message) in [
+            ("    volumes: ['./data:/data']\n", ProblemSeverity::Note, "becomes the volume"),
+            ("    volumes: ['./html:/html:ro']\n", ProblemSeverity::Error, "relative path"),
+            ("    volumes: ['./a.conf:/a.conf']\n", ProblemSeverity::Error, "relative path"),
+            ("    volumes: ['.:/app']\n", ProblemSeverity::Error, "relative path"),
+            ("    build: .\n", ProblemSeverity::Warning, "no image can be built"),
+            ("  api:\n    build: .\n", ProblemSeverity::Error, "no image can be built"),
+        ] {
+            let (problems, revision) = check_text(more, "");
+            assert_eq!(problems[0].severity, severity, "{problems:?}");
+            assert!(problems[0].message.contains(message), "{problems:?}");
+            assert_eq!(revision.is_none(), severity == ProblemSeverity::Error);
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! The images, variables and mounts of an app's services, for display.
+
+use std::collections::BTreeMap;
+
+use axum::extract::Path;
+use axum::response::Response;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::handler::RequestContext;
+use crate::handler::bodies::json;
+use muster_model::{AppName, ContainerSpec, MountSource, Revision, ServiceName};
+
+endpoints! {
+    routes {
+        /// Returns the image, variables and mounts of each service and job. Secret variables are only references.
+        GET "/v1/apps/{app}/settings", LookApp, handler: settings, response: Json(Vec<ServiceSettings>);
+    }
+}
+
+/// The main settings of a service or job.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ServiceSettings {
+    /// Its name.
+    pub service: ServiceName,
+    /// Its image.
+    pub image: String,
+    /// Its environment variables.
+    pub environment: BTreeMap<String, String>,
+    /// Its mounts by path in the container.
+    pub mounts: BTreeMap<String, MountView>,
+}
+
+/// What is mounted at a path.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct MountView {
+    /// Its kind, for users: `volume`, `host path`, `secret` and others.
+    pub kind: String,
+    /// The name of a volume or stored file, or the path on the host.
+    pub source: Option<String>,
+    /// Whether it is read-only.
+    pub read_only: bool,
+}
+
+async fn settings(cx: RequestContext, Path(app): Path<String>) -> Response {
+    json(cx.backend.revision(&AppName::new(app)).await.map(|revision| {
+        let revision = cx.permissions.redact(revision);
+        let all = revision.all_deployments().map(|(service, deployment)| ServiceSettings {
+            service: service.clone(),
+            image: deployment.container.image.clone(),
+            environment: deployment.container.environment.clone(),
+            mounts: mounts(&revision, &deployment.container),
+        });
+        all.collect::<Vec<_>>()
+    }))
+}
+
+fn mounts(revision: &Revision, container: &ContainerSpec) -> BTreeMap<String, MountView> {
+    let view =
+        |kind: &str, source, read_only| MountView { kind: kind.to_owned(), source, read_only };
+    let mounts = container.mounts.iter().map(|mount| {
+        let (kind, source) = match &mount.source {
+            MountSource::Volume { name, .. } => {
+                ("volume", revision.volumes.get(name).map(|volume| volume.name.clone()))
+            }
+            MountSource::Bind { path, .. } => ("host path", Some(path.clone())),
+            MountSource::Tmpfs { .. } => ("tmpfs", None),
+            MountSource::Anonymous => ("anonymous volume", None),
+        };
+        (mount.target.clone(), view(kind, source, mount.read_only))
+    });
+    let files = container.files.iter().map(|file| {
+        let (kind, target) = match &file.mount {
+            Some(target) => ("project files", target),
+            None => (if file.secret { "secret" } else { "config" }, &file.target),
+        };
+        (target.clone(), view(kind, file.external.clone(), true))
+    });
+    mounts.chain(files).collect()
+}

@@ -1,0 +1,97 @@
+//! The options of `docker run`, and their keys in a Compose service.
+
+/// What an option becomes. Keys with dots are nested.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Target {
+    /// Nothing: it has no value, and no meaning for a service.
+    Dropped,
+    /// A key that is `true`.
+    Flag(&'static str),
+    /// A key with the value.
+    Value(&'static str),
+    /// An item of a list.
+    Item(&'static str),
+    /// An entry of a mapping, from `NAME=VALUE`.
+    Entry(&'static str),
+    Name,
+    Network,
+    Volume,
+    Mount,
+    Ulimit,
+    Entrypoint,
+}
+
+/// Returns the target of an option, which is given with its dashes.
+pub(super) fn target(option: &str) -> Option<Target> {
+    use Target::*;
+    Some(match option {
+        "-d" | "--detach" | "--rm" | "-q" | "--quiet" | "--sig-proxy" => Dropped,
+        "--name" => Name,
+        "--network" | "--net" => Network,
+        "-v" | "--volume" => Volume,
+        "--mount" => Mount,
+        "--ulimit" => Ulimit,
+        "--entrypoint" => Entrypoint,
+        "--init" => Flag("init"),
+        "-i" | "--interactive" => Flag("stdin_open"),
+        "--no-healthcheck" => Flag("healthcheck.disable"),
+        "--oom-kill-disable" => Flag("oom_kill_disable"),
+        "--privileged" => Flag("privileged"),
+        "--read-only" => Flag("read_only"),
+        "-t" | "--tty" => Flag("tty"),
+        "--cgroup-parent" => Value("cgroup_parent"),
+        "--cgroupns" => Value("cgroup"),
+        "-c" | "--cpu-shares" => Value("cpu_shares"),
+        "--cpus" => Value("cpus"),
+        "--cpuset-cpus" => Value("cpuset"),
+        "--domainname" => Value("domainname"),
+        "--gpus" => Value("gpus"),
+        "--health-cmd" => Value("healthcheck.test"),
+        "--health-interval" => Value("healthcheck.interval"),
+        "--health-retries" => Value("healthcheck.retries"),
+        "--health-start-interval" => Value("healthcheck.start_interval"),
+        "--health-start-period" => Value("healthcheck.start_period"),
+        "--health-timeout" => Value("healthcheck.timeout"),
+        "-h" | "--hostname" => Value("hostname"),
+        "--ipc" => Value("ipc"),
+        "--log-driver" => Value("logging.driver"),
+        "--mac-address" => Value("mac_address"),
+        "-m" | "--memory" => Value("mem_limit"),
+        "--memory-reservation" => Value("mem_reservation"),
+        "--memory-swap" => Value("memswap_limit"),
+        "--oom-score-adj" => Value("oom_score_adj"),
+        "--pid" => Value("pid"),
+        "--pids-limit" => Value("pids_limit"),
+        "--platform" => Value("platform"),
+        "--pull" => Value("pull_policy"),
+        "--restart" => Value("restart"),
+        "--runtime" => Value("runtime"),
+        "--shm-size" => Value("shm_size"),
+        "--stop-signal" => Value("stop_signal"),
+        "--stop-timeout" => Value("stop_grace_period"),
+        "-u" | "--user" => Value("user"),
+        "--userns" => Value("userns_mode"),
+        "--uts" => Value("uts"),
+        "-w" | "--workdir" => Value("working_dir"),
+        "--add-host" => Item("extra_hosts"),
+        "--cap-add" => Item("cap_add"),
+        "--cap-drop" => Item("cap_drop"),
+        "--device" => Item("devices"),
+        "--device-cgroup-rule" => Item("device_cgroup_rules"),
+        "--dns" => Item("dns"),
+        "--dns-option" => Item("dns_opt"),
+        "--dns-search" => Item("dns_search"),
+        "-e" | "--env" => Item("environment"),
+        "--env-file" => Item("env_file"),
+        "--expose" => Item("expose"),
+        "--group-add" => Item("group_add"),
+        "-l" | "--label" => Item("labels"),
+        "-p" | "--publish" => Item("ports"),
+        "--security-opt" => Item("security_opt"),
+        "--sysctl" => Item("sysctls"),
+        "--tmpfs" => Item("tmpfs"),
+        "--log-opt" => Entry("logging.options"),
+        "--storage-opt" => Entry("storage_opt"),
+        _ => return None,
+    })
+}

@@ -1,0 +1,202 @@
+//! Records what a project was loaded from, and loads it again from that record without access to any disk.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use data_encoding::BASE64;
+
+use crate::files::contents::read_for;
+use crate::files::project_files::{ProjectFiles, containers};
+use crate::{Translation, limits};
+use muster_compose::inputs::{SealedFiles, key, write_variables};
+use muster_compose::project::Project;
+use muster_compose::secrets::SecretSources;
+use muster_compose::{Failed, LoadOptions, Loaded};
+use muster_model::{AppName, AppSource, SourceFile, SourceKind};
+
+/// The variable that keeps an app on one host.
+pub const HOST_VARIABLE: &str = "MUSTER_HOST";
+/// Variables that affect a load although no file refers to them.
+const SETTINGS: [&str; 6] = [
+    "COMPOSE_DISABLE_ENV_FILE",
+    "COMPOSE_ENV_FILES",
+    "COMPOSE_FILE",
+    "COMPOSE_PATH_SEPARATOR",
+    "COMPOSE_PROFILES",
+    HOST_VARIABLE,
+];
+/// Shorter values, such as `1g` or `yes`, may be in a service in another form.
+const CREDENTIAL_LENGTH_MIN: usize = 8;
+/// The name that a Compose file from standard input gets.
+const STDIN_NAME: &str = "compose.stdin.yaml";
+
+/// Returns the source of a project that was loaded with `options`. Data and build contexts are not part of it.
+pub fn capture(
+    options: &LoadOptions,
+    project: &Project,
+    translation: &Translation,
+    remote: bool,
+) -> AppSource {
+    let (inputs, home) = (&project.inputs, options.environment.get("HOME"));
+    let stdin = key(&project.working_dir.join(STDIN_NAME));
+    let absolute = |path: &PathBuf| match (path.strip_prefix("~"), home) {
+        _ if path.as_os_str() == "-" => stdin.clone(),
+        (Ok(rest), Some(home)) => key(&Path::new(home).join(rest)),
+        _ => key(&options.working_directory.join(path)),
+    };
+    let used = used_variables(project, translation);
+    let mut variables = options.environment.clone();
+    variables.retain(|name, _| {
+        let is_used = used.contains(name) || inputs.indirect_variables.contains(name);
+        is_used && !["HOME", "PWD", "COMPOSE_PROJECT_NAME"].contains(&name.as_str())
+    });
+    let mut source = AppSource {
+        directory: key(&project.working_dir),
+        working_directory: key(&options.working_directory),
+        home: home.cloned(),
+        remote,
+        compose_files: options.files.iter().map(absolute).collect(),
+        project_directory: options.project_directory.as_ref().map(absolute),
+        env_files: options.env_files.iter().map(absolute).collect(),
+        profiles: options.profiles.clone(),
+        variables,
+        files: loaded_files(project, &used),
+        folders: translation.folders.iter().map(|folder| folder.path.clone()).collect(),
+        built: translation.builds.iter().map(|build| build.service.clone()).collect(),
+        ..AppSource::default()
+    };
+    if let Some(content) = &inputs.stdin {
+        source.files.insert(stdin, file(SourceKind::Compose, content));
+    }
+    add_container_files(project, &mut source);
+    source
+}
+
+/// Returns a file with this content.
+pub fn file(kind: SourceKind, content: &[u8]) -> SourceFile {
+    SourceFile { kind, content: BASE64.encode(content), ..SourceFile::default() }
+}
+
+/// Returns the Compose files and env files.
+fn loaded_files(project: &Project, used: &BTreeSet<String>) -> BTreeMap<String, SourceFile> {
+    let inputs = &project.inputs;
+    let compose_files: BTreeSet<String> = project.compose_files.iter().map(|it| key(it)).collect();
+    let files = inputs.files.iter().map(|(path, content)| {
+        let defined = inputs.definitions.get(path);
+        let kind = match defined {
+            _ if compose_files.contains(path) => SourceKind::Compose,
+            Some(_) => SourceKind::Variables,
+            None => SourceKind::Other,
+        };
+        // Many people share one env file between all their projects.
+        let is_used = |name: &String| used.contains(name) || name == "COMPOSE_PROJECT_NAME";
+        let shared = defined
+            .filter(|all| !inputs.service_files.contains(path) && !all.keys().all(is_used))
+            .map(|all| write_variables(all.iter().filter(|(name, _)| is_used(name))));
+        (path.clone(), SourceFile { shared, ..file(kind, content) })
+    });
+    files.collect()
+}
+
+/// Adds configs, secrets, seccomp profiles and the mounted files that are part of the revision.
+fn add_container_files(project: &Project, source: &mut AppSource) {
+    let mut paths = BTreeSet::new();
+    for container in containers(project) {
+        paths.extend(limits::named_files(&container).filter_map(|(kind, name)| {
+            let path = match kind {
+                "configs" => project.configs.get(name)?.file.as_deref()?,
+                "secrets" => project.secrets.get(name)?.file.as_deref()?,
+                _ => name,
+            };
+            Some(project.working_dir.join(path))
+        }));
+    }
+    for path in paths {
+        // Names such as `unconfined` are not files.
+        if let Ok(content) = read_for(project, &path) {
+            let file = source.files.entry(key(&path)).or_default();
+            (file.content, file.shared) = (BASE64.encode(&content), None);
+        }
+    }
+    let mut mounted = ProjectFiles::new(project, source.remote, None);
+    // Reads them in the same order as the translation, which has reported any error.
+    _ = limits::check_copies(project, &mut mounted);
+    for (mount, entries) in mounted.into_read() {
+        for entry in entries {
+            let file = source.files.entry(key(&Path::new(&mount).join(entry.name))).or_default();
+            (file.content, file.shared) = (entry.content, None);
+            file.access = Some((entry.uid, entry.gid, entry.mode));
+        }
+        source.mounts.insert(mount);
+    }
+}
+
+/// Returns the variables that the revision depends on. Those that only reach builds or disabled services are left out:
+/// they may be credentials that the cluster has no use for.
+fn used_variables(project: &Project, translation: &Translation) -> BTreeSet<String> {
+    let builds: Vec<_> = project.services.values().filter_map(|it| it.build.as_ref()).collect();
+    let unused = serde_json::json!([builds, project.disabled_services]).to_string();
+    let deployed = containers(project).map(|mut container| {
+        container.build = None;
+        container
+    });
+    let deployed: Vec<_> = deployed.collect();
+    let Project { networks, volumes, configs, secrets, extensions, .. } = project;
+    let settings = extensions.get(crate::extensions::update::KEY);
+    let text =
+        serde_json::json!([deployed, networks, volumes, configs, secrets, settings]).to_string();
+    let mut used = project.inputs.variables.clone();
+    used.retain(|name| {
+        let value = serde_json::json!(project.environment.get(name)).to_string();
+        let value = value.trim_matches('"');
+        value.len() < CREDENTIAL_LENGTH_MIN || text.contains(value) || !unused.contains(value)
+    });
+    let deployments = translation.revision.all_deployments();
+    for container in deployments.flat_map(|(_, deployment)| deployment.containers()) {
+        let is_inherited = |(name, value): &(&String, &String)| {
+            let mut scopes = project.inputs.definitions.values().chain([&project.environment]);
+            scopes.any(|scope| scope.get(*name) == Some(*value))
+        };
+        used.extend(
+            container.environment.iter().filter(is_inherited).map(|(name, _)| name.clone()),
+        );
+    }
+    for (kind, name) in deployed.iter().flat_map(limits::named_files) {
+        let object = if kind == "configs" { configs.get(name) } else { secrets.get(name) };
+        used.extend(object.and_then(|object| object.environment.clone()));
+    }
+    used.into_iter().chain(SETTINGS.map(str::to_owned)).collect()
+}
+
+/// Returns the options that a source was loaded with.
+pub fn options(app: &AppName, source: &AppSource) -> LoadOptions {
+    let home = source.home.clone().map(|home| ("HOME".to_owned(), home));
+    LoadOptions {
+        files: source.compose_files.iter().map(PathBuf::from).collect(),
+        project_directory: source.project_directory.as_ref().map(PathBuf::from),
+        project_name: Some(app.to_string()),
+        profiles: source.profiles.clone(),
+        env_files: source.env_files.iter().map(PathBuf::from).collect(),
+        environment: home.into_iter().chain(source.variables.clone()).collect(),
+        working_directory: PathBuf::from(&source.working_directory),
+        // Never the standard input of the agent.
+        stdin: Some(Vec::new()),
+        ..LoadOptions::default()
+    }
+}
+
+/// Loads a project from its source alone.
+///
+/// # Errors
+///
+/// If it is invalid, or needs a file that the source does not have.
+pub fn load(app: &AppName, source: &AppSource, secrets: &SecretSources) -> Result<Loaded, Failed> {
+    let (mounts, folders) = (source.mounts.clone(), source.folders.clone());
+    let mut files = SealedFiles { mounts, folders, ..SealedFiles::default() };
+    for (path, file) in &source.files {
+        let content = BASE64.decode(file.content.as_bytes()).ok();
+        files.contents.extend(content.map(|content| (path.clone(), content)));
+        files.access.extend(file.access.map(|access| (path.clone(), access)));
+    }
+    muster_compose::load_sealed_with(&options(app, source), secrets, files)
+}

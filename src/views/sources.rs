@@ -1,0 +1,66 @@
+//! The files that an app was deployed from: which ones a submit stores, and which ones a client gets.
+
+use crate::history;
+use muster_api::{ApiError, CURRENT_SOURCE, ErrorKind, SourceView, SubmitRequest};
+use muster_logic::state::State;
+use muster_model::{AppName, AppSource, Intent};
+
+/// Returns the files of a revision. For a removed app, the current ones are those that it last ran with.
+///
+/// # Errors
+///
+/// `NotFound` if there is no such revision, or it has no files.
+pub fn view(state: &State, app: &AppName, which: &str) -> Result<SourceView, ApiError> {
+    let mut revision = match which {
+        CURRENT_SOURCE => state.winner(app).ok_or_else(|| ApiError::unknown_app(app))?,
+        _ => history::find(state, app, which)?,
+    };
+    while revision.intent != Intent::Run {
+        let parent = revision.parents.first().and_then(|parent| state.revision(app, parent));
+        revision = parent.ok_or_else(|| ApiError::unknown_app(app))?;
+    }
+    let stored = state.source_of(revision).filter(|(_, source)| !source.files.is_empty());
+    let view = stored.and_then(|(sequence, source)| {
+        Some(SourceView::new(revision.id().clone(), sequence, source.with_contents(revision)?))
+    });
+    view.ok_or_else(|| ApiError {
+        kind: ErrorKind::NotFound,
+        message: format!(
+            "the cluster has no files for revision {} of app `{app}`",
+            revision.sequence
+        ),
+        hint: Some("run `muster up` in its project folder, once all hosts are upgraded".to_owned()),
+    })
+}
+
+/// Completes the source of a request from a client.
+///
+/// # Errors
+///
+/// If it is too large.
+pub fn accept(request: &mut SubmitRequest, member: Option<&str>) -> Result<(), ApiError> {
+    let Some(source) = &mut request.source else {
+        // Only a revision that is new from a Compose file has no host yet. It must not inherit the previous files.
+        request.source = request.revision.origin.host.as_str().is_empty().then(Box::default);
+        return Ok(());
+    };
+    if !source.fits() {
+        return Err(ApiError::user(
+            "the Compose and env files are too large for the cluster to keep",
+        )
+        .hint("deploy them with `muster up`"));
+    }
+    for file in source.files.values_mut().filter(|file| file.shared.is_some()) {
+        file.author.get_or_insert_with(|| member.unwrap_or_default().to_owned());
+    }
+    source.member = member.map(str::to_owned);
+    Ok(())
+}
+
+/// Returns the source that a rollback restores. `None` for other commands.
+pub fn restored(state: &State, app: &AppName, command: &str) -> Option<AppSource> {
+    let sequence =
+        command.strip_prefix("rollback to ")?.split(|c: char| !c.is_ascii_digit()).next()?;
+    let target = history::find(state, app, sequence).ok();
+    Some(target.and_then(|it| state.source_of(it)).map(|(_, source)| source).unwrap_or_default())
+}
