@@ -1,8 +1,10 @@
 //! `muster host`: makes machines members of a cluster over SSH.
 
 mod add;
+pub(crate) mod binaries;
 pub(crate) mod facts;
 pub(crate) mod provision;
+mod release;
 pub(crate) mod rm;
 pub(crate) mod ssh;
 pub(crate) mod steps;

@@ -1,15 +1,15 @@
 //! `muster upgrade`: replaces the binary on all hosts over SSH, one at a time.
 
 use std::net::IpAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use serde::Serialize;
 
+use super::host::binaries::{Binaries, Binary, BinaryArgs};
 use super::host::facts::MachineFacts;
-use super::host::provision::{copy, read_binary};
+use super::host::provision::copy;
 use super::host::ssh::{ControlSockets, Machine, shell_quote};
-use super::host::steps::Binary;
 use crate::deploy::follow::is_transient;
 use crate::errors::{CliError, CliResult, ErrorMessage, Outcome};
 use crate::ui::progress_line::ProgressLine;
@@ -58,18 +58,17 @@ restart() {
 
 /// Upgrade muster on all hosts, one at a time
 ///
-/// Copies this binary to each host with `ssh`, restarts the agent, and continues once the host and all apps are
+/// Copies this version to each host with `ssh`, restarts the agent, and continues once the host and all apps are
 /// as healthy as before. Otherwise, it restores the previous binary on that host and stops. Containers keep running.
 #[derive(Debug, clap::Args)]
 pub(crate) struct UpgradeArgs {
     /// The hosts, as for `ssh` [default: root at the address of each host of the cluster]
     #[arg(value_name = "[USER@]HOST[:PORT]")]
     machines: Vec<String>,
-    /// The new binary [default: this one]
-    #[arg(long, value_name = "FILE", conflicts_with = "back")]
-    program: Option<PathBuf>,
+    #[command(flatten)]
+    binary: BinaryArgs,
     /// Put back the binary that the last upgrade replaced
-    #[arg(long)]
+    #[arg(long, conflicts_with_all = ["program", "release"])]
     back: bool,
     /// Private key for `ssh`
     #[arg(short, long, value_name = "FILE")]
@@ -94,20 +93,24 @@ pub(crate) async fn run(args: UpgradeArgs, context: &Context) -> CliResult {
     context.set_interrupt_hint("nothing was changed");
     let start = Instant::now();
     let client = context.client();
-    let new = if args.back { None } else { Some(read_binary(args.program.as_deref())?) };
+    let mut binaries = if args.back { None } else { Some(Binaries::open(&args.binary)?) };
     let mut targets = args.machines.clone();
     if targets.is_empty() {
         targets = client.nodes().await?.iter().map(target).collect();
     }
-    let sockets = ControlSockets::create()?;
+    let sockets = ControlSockets::create();
     let mut hosts = Vec::new();
-    // Check all hosts before changing any.
+    // Check all hosts and downloads before changing any host.
     for target in &targets {
         let machine = Machine::connect(target, args.identity.as_deref(), &sockets).await?;
         let survey = MachineFacts::gather(&machine).await?;
-        hosts.push(Host::of(machine, &survey, new.as_ref().map(|(_, program)| program))?);
+        let new = match &mut binaries {
+            Some(binaries) => Some(binaries.get(target, &survey.arch, &context.printer).await?),
+            None => None,
+        };
+        hosts.push(Host::of(machine, &survey, new)?);
     }
-    upgrade(&args, new.as_ref().map(|(path, _)| &**path), &hosts, context).await?;
+    upgrade(&args, &hosts, context).await?;
     let done: Vec<UpgradedHost> = hosts
         .iter()
         .map(|host| UpgradedHost {
@@ -141,12 +144,14 @@ struct Host {
     path: String,
     /// Options of the agent.
     options: String,
+    /// `None` with `--back`.
+    new: Option<Binary>,
     /// Whether it has the new binary already.
     is_current: bool,
 }
 
 impl Host {
-    fn of(machine: Machine, survey: &MachineFacts, new: Option<&Binary>) -> Result<Self, CliError> {
+    fn of(machine: Machine, survey: &MachineFacts, new: Option<Binary>) -> Result<Self, CliError> {
         let refuse = |message: &str| CliError::user(format!("`{}` {message}", machine.target));
         let Some(node) = survey.local_node() else {
             return Err(refuse("is not part of a cluster").hint("add it with `muster host add`"));
@@ -155,17 +160,11 @@ impl Host {
             return Err(refuse("does not run the agent as a systemd service")
                 .hint("run `muster agent install` there, or replace the binary by hand"));
         };
-        if let Some(new) = new.filter(|new| new.arch != survey.arch) {
-            let message = format!("has architecture {}, not {}", survey.arch, new.arch);
-            return Err(refuse(&message).hint(
-                "upgrade hosts with a different architecture separately, with `--program \
-                       FILE`",
-            ));
-        }
         let id = node.id.clone();
-        let is_current = new.is_some_and(|new| survey.service_hash.as_ref() == Some(&new.hash));
+        let is_current =
+            new.as_ref().is_some_and(|new| survey.service_hash.as_ref() == Some(&new.hash));
         let (path, options) = (path.clone(), options.clone());
-        Ok(Self { machine, id, path, options, is_current })
+        Ok(Self { machine, id, path, options, new, is_current })
     }
 
     /// Runs [`REPLACE_SCRIPT`] or [`ROLLBACK_SCRIPT`].
@@ -175,12 +174,7 @@ impl Host {
     }
 }
 
-async fn upgrade(
-    args: &UpgradeArgs,
-    new: Option<&Path>,
-    hosts: &[Host],
-    context: &Context,
-) -> Result<(), CliError> {
+async fn upgrade(args: &UpgradeArgs, hosts: &[Host], context: &Context) -> Result<(), CliError> {
     let client = context.client();
     for host in hosts {
         let target = &host.machine.target;
@@ -195,7 +189,7 @@ async fn upgrade(
         let before = client.apps().await?;
         context.set_interrupt_hint("the hosts may have different versions; run the command again");
         let line = ProgressLine::new(&context.printer, target);
-        let replaced = match new {
+        let replaced = match &host.new {
             Some(program) => {
                 line.set_message("copying the binary");
                 let copied = copy(&host.machine, program, &format!("{}.new", host.path)).await;

@@ -2,17 +2,18 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::{join_all, try_join_all};
 use serde::Serialize;
 
+use super::binaries::{Binaries, Binary, BinaryArgs};
 use super::facts::{BINARY_PATH, MachineFacts};
 use super::provision::{self, HostOptions};
 use super::ssh::{ControlSockets, Machine, shell_quote};
-use super::steps::{Binary, SetupOptions, Step, steps};
+use super::steps::{SetupOptions, Step, skip_installed, steps};
 use crate::commands::context as accounts;
 use crate::connection::contexts::ContextStore;
 use crate::connection::remote::RemoteCluster;
@@ -56,9 +57,8 @@ pub(crate) struct AddArgs {
     /// Private key for `ssh`
     #[arg(short, long, value_name = "FILE")]
     identity: Option<PathBuf>,
-    /// Binary to install, for machines with another processor [default: this one]
-    #[arg(long, value_name = "FILE")]
-    program: Option<PathBuf>,
+    #[command(flatten)]
+    binary: BinaryArgs,
     /// Only show what would be done
     #[arg(long)]
     dry_run: bool,
@@ -77,6 +77,8 @@ struct Candidate<'m> {
     machine: &'m Machine,
     facts: MachineFacts,
     steps: Vec<Step>,
+    /// `None` if it already is a host.
+    binary: Option<Binary>,
 }
 
 /// The cluster that the machines join.
@@ -113,16 +115,16 @@ pub(crate) async fn run(args: AddArgs, context: &Context) -> CliResult {
     }
     let start = Instant::now();
     context.set_interrupt_hint("nothing was changed");
-    let (path, program) = provision::read_binary(args.program.as_deref())?;
+    let binaries = Binaries::open(&args.binary)?;
     let cluster = Cluster::find(context).await?;
-    let sockets = ControlSockets::create()?;
+    let sockets = ControlSockets::create();
     let mut machines = Vec::new();
     // One after the other, because `ssh` may ask for passwords.
     for target in &args.machines {
         context.printer.detail(&format!("connecting to `{target}`"));
         machines.push(Machine::connect(target, args.identity.as_deref(), &sockets).await?);
     }
-    let added = add(&args, (&path, &program), cluster, &machines, context).await?;
+    let added = add(&args, binaries, cluster, &machines, context).await?;
     context.print_if_json(&added)?;
     if args.dry_run {
         context.printer.say("nothing was changed");
@@ -135,7 +137,7 @@ pub(crate) async fn run(args: AddArgs, context: &Context) -> CliResult {
 
 async fn add(
     args: &AddArgs,
-    (path, binary): (&Path, &Binary),
+    binaries: Binaries,
     cluster: Cluster,
     machines: &[Machine],
     context: &Context,
@@ -159,8 +161,8 @@ async fn add(
         }
     };
     let install_docker = args.install_docker;
-    let wanted = SetupOptions { binary, install_docker, inspected_at, members: Some(&members) };
-    let candidates = candidates(wanted, machines, surveys, founder)?;
+    let wanted = SetupOptions { install_docker, inspected_at, members: Some(&members) };
+    let candidates = candidates(wanted, machines, surveys, founder, binaries, context).await?;
     candidates.iter().for_each(|candidate| show_steps(candidate, context));
     let added = candidates.iter().map(|candidate| AddedHost {
         machine: candidate.machine.target.clone(),
@@ -176,7 +178,8 @@ async fn add(
         .map(|machine| ProgressLine::new(&context.printer, &machine.target))
         .collect();
     let prepared = candidates.iter().zip(&lines).map(async |(candidate, line)| {
-        provision::prepare(candidate.machine, &candidate.steps, path, line).await
+        let Some(binary) = &candidate.binary else { return Ok(()) };
+        provision::prepare(candidate.machine, &candidate.steps, binary, line).await
     });
     let mut results = join_all(prepared).await;
     let naming =
@@ -227,27 +230,39 @@ async fn add(
     if failures.is_empty() { Ok(added) } else { Err(CliError::all(failures)) }
 }
 
-/// Determines the steps for every machine before any of them is changed.
-fn candidates<'m>(
+/// Determines the steps and the binary for every machine before any of them is changed.
+async fn candidates<'m>(
     wanted: SetupOptions<'_>,
     machines: &'m [Machine],
     surveys: Vec<MachineFacts>,
     founder: Option<usize>,
+    mut binaries: Binaries,
+    context: &Context,
 ) -> Result<Vec<Candidate<'m>>, CliError> {
     let (mut candidates, mut refusals) = (Vec::new(), Vec::new());
     for (index, (machine, facts)) in machines.iter().zip(surveys).enumerate() {
         let wanted =
             SetupOptions { members: wanted.members.filter(|_| founder != Some(index)), ..wanted };
         match steps(&machine.target, &facts, &wanted) {
-            Ok(steps) => candidates.push(Candidate { machine, facts, steps }),
+            Ok(steps) => candidates.push(Candidate { machine, facts, steps, binary: None }),
             Err(error) => refusals.push(error),
         }
     }
-    if refusals.is_empty() { Ok(candidates) } else { Err(CliError::all(refusals)) }
+    if !refusals.is_empty() {
+        return Err(CliError::all(refusals));
+    }
+    for Candidate { machine, facts, steps, binary } in &mut candidates {
+        if !steps.is_empty() {
+            let found = binaries.get(&machine.target, &facts.arch, &context.printer).await?;
+            skip_installed(steps, facts, &found.hash);
+            *binary = Some(found);
+        }
+    }
+    Ok(candidates)
 }
 
 fn show_steps(candidate: &Candidate<'_>, context: &Context) {
-    let Candidate { machine, facts, steps } = candidate;
+    let Candidate { machine, facts, steps, .. } = candidate;
     let distribution = facts.distribution.split(' ').next().unwrap_or_default();
     let description = format!("{} ({}, {distribution})", machine.target, facts.name);
     if steps.is_empty() {
@@ -265,7 +280,7 @@ async fn bootstrap(
     name: &str,
     context: &Context,
 ) -> Result<Arc<RemoteCluster>, CliError> {
-    let Candidate { machine, facts, steps } = founder;
+    let Candidate { machine, facts, steps, .. } = founder;
     let contexts = ContextStore::for_user()
         .ok_or_else(|| CliError::user("cannot store contexts without a home directory"))?;
     if steps.contains(&Step::Create) {

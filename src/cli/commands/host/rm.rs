@@ -56,7 +56,7 @@ pub(crate) struct RmArgs {
 
 pub(crate) async fn run(args: RmArgs, context: &Context) -> CliResult {
     context.set_interrupt_hint("nothing was changed");
-    let sockets = ControlSockets::create()?;
+    let sockets = ControlSockets::create();
     let machine = Machine::connect(&args.machine, args.identity.as_deref(), &sockets).await?;
     remove(&args, &machine, context).await?;
     Ok(Outcome::Done)

@@ -2,13 +2,13 @@
 //! apply.
 
 use std::ffi::OsString;
-use std::fs::{self, DirBuilder, File};
-use std::io::{self, IsTerminal, Write};
+use std::fs::{self, File};
+use std::io::{self, IsTerminal};
 use std::net::IpAddr;
-use std::os::unix::fs::{DirBuilderExt, FileTypeExt};
 use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
 
+use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
 use crate::errors::CliError;
@@ -17,47 +17,52 @@ use crate::errors::CliError;
 const CONNECT_TIMEOUT_SECONDS: u32 = 15;
 /// How long a connection stays open if this program is killed.
 const CONTROL_PERSIST: &str = "ControlPersist=2h";
+/// File beside the control sockets with the messages of `ssh`.
+const STDERR_FILE: &str = "stderr";
 
 /// Folder with the control sockets of the SSH connections. Closes the connections when it is dropped.
+///
+/// Without a folder, each command opens its own connection.
 #[derive(Debug)]
-pub(crate) struct ControlSockets(PathBuf);
+pub(crate) struct ControlSockets(Option<PathBuf>);
 
 impl ControlSockets {
-    /// Creates the folder, which only this user can enter.
-    ///
-    /// # Errors
-    ///
-    /// If it cannot be created.
-    pub(crate) fn create() -> Result<Self, CliError> {
-        // The path of a socket has at most 107 bytes, so the folder is not below TMPDIR.
-        let folder = PathBuf::from(format!("/tmp/muster-ssh-{}", std::process::id()));
-        let created = DirBuilder::new().mode(0o700).create(&folder);
-        created.map_err(|error| {
-            CliError::cluster(format!("cannot create `{}`: {error}", folder.display()))
-        })?;
-        Ok(Self(folder))
+    /// Tries to create the folder, which only this user can enter.
+    pub(crate) fn create() -> Self {
+        // Its `ssh` has no `ControlMaster`.
+        if cfg!(windows) {
+            return Self(None);
+        }
+        // The path of a socket has at most 103 bytes on macOS, so the folder is not below TMPDIR.
+        let mut mktemp = std::process::Command::new("mktemp");
+        let output = mktemp.args(["-d", "/tmp/muster-ssh-XXXXXXXX"]).output();
+        let output = output.ok().filter(|output| output.status.success());
+        Self(output.map(|output| String::from_utf8_lossy(&output.stdout).trim_end().into()))
     }
 }
 
 impl Drop for ControlSockets {
     fn drop(&mut self) {
-        let sockets = fs::read_dir(&self.0).into_iter().flatten().flatten();
-        for socket in sockets.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_socket())) {
+        let Some(folder) = &self.0 else { return };
+        let sockets = fs::read_dir(folder).into_iter().flatten().flatten();
+        for socket in sockets.filter(|entry| entry.file_name() != STDERR_FILE) {
             let mut exit = std::process::Command::new("ssh");
             exit.args(["-O", "exit", "-o"]).arg(control_path(&socket.path())).arg("any");
             // If this fails, the connection ends after `CONTROL_PERSIST`.
             _ = exit.stdout(Stdio::null()).stderr(Stdio::null()).status();
         }
-        _ = fs::remove_dir_all(&self.0);
+        _ = fs::remove_dir_all(folder);
     }
 }
 
-/// A machine with an open connection.
+/// A machine that the user can log in to.
 #[derive(Debug)]
 pub(crate) struct Machine {
     /// As the user named it.
     pub(crate) target: String,
     address: Address,
+    identity: Option<PathBuf>,
+    /// Value of `ControlPath`.
     socket: PathBuf,
     /// Whether commands need `sudo`.
     sudo: bool,
@@ -114,36 +119,16 @@ impl Machine {
         identity: Option<&Path>,
         sockets: &ControlSockets,
     ) -> Result<Self, CliError> {
-        let socket = sockets.0.join("%C");
         let mut machine = Self {
             target: target.to_owned(),
             address: Address::parse(target)?,
-            socket,
+            identity: identity.map(Path::to_owned),
+            socket: sockets.0.as_ref().map_or_else(|| "none".into(), |folder| folder.join("%C")),
             sudo: false,
         };
-        // Not a pipe, because the process in the background would keep it open.
-        let stderr_path = sockets.0.join("said");
-        let file = File::create(&stderr_path).map_err(|error| spawn_error(&error))?;
-        let mut command = machine.ssh(&["-fN", "-o", "ControlMaster=yes"]);
-        command.args([
-            "-o",
-            CONTROL_PERSIST,
-            "-o",
-            "ServerAliveInterval=5",
-            "-o",
-            "Compression=yes",
-        ]);
-        command.arg("-o").arg(format!("ConnectTimeout={CONNECT_TIMEOUT_SECONDS}"));
-        if !io::stdin().is_terminal() {
-            command.args(["-o", "BatchMode=yes"]);
-        }
-        if let Some(identity) = identity {
-            command.arg("-i").arg(identity);
-        }
-        command.arg("--").arg(&machine.address.destination);
-        let status = command.stdout(Stdio::null()).stderr(file).status().await;
-        if !status.map_err(|error| spawn_error(&error))?.success() {
-            let stderr = fs::read_to_string(&stderr_path).unwrap_or_default();
+        let login = machine.log_in(sockets).await.map_err(|error| spawn_error(&error))?;
+        if !login.status.success() {
+            let stderr = String::from_utf8_lossy(&login.stderr);
             let message = format!("cannot connect to `{target}`: {}", last_line(&stderr));
             return Err(CliError::user(message)
                 .hint(format!("check that `ssh {}` works", machine.address.display_args())));
@@ -160,27 +145,25 @@ impl Machine {
         Ok(machine)
     }
 
+    /// Opens the shared connection, or only tries the login if there are no control sockets.
+    async fn log_in(&self, sockets: &ControlSockets) -> io::Result<Output> {
+        let Some(folder) = &sockets.0 else {
+            return self.ssh(&[]).arg("true").stdin(Stdio::null()).output().await;
+        };
+        // Not a pipe, because the process in the background would keep it open.
+        let path = folder.join(STDERR_FILE);
+        let mut command = self.ssh(&["-fN", "-o", "ControlMaster=yes", "-o", CONTROL_PERSIST]);
+        let status = command.stdout(Stdio::null()).stderr(File::create(&path)?).status().await?;
+        Ok(Output { status, stdout: Vec::new(), stderr: fs::read(&path)? })
+    }
+
     /// Runs a shell script as root and returns its output.
     ///
     /// # Errors
     ///
     /// If it fails.
     pub(crate) async fn run(&self, script: &str) -> Result<String, CliError> {
-        self.run_with(script, Stdio::null()).await
-    }
-
-    /// Runs a shell script as root with a short text, such as a secret, as standard input.
-    ///
-    /// # Errors
-    ///
-    /// If it fails.
-    pub(crate) async fn run_with_text(&self, script: &str, text: &str) -> Result<String, CliError> {
-        // The text fits into the pipe's buffer.
-        let input = io::pipe().and_then(|(input, mut pipe)| {
-            writeln!(pipe, "{text}")?;
-            Ok(input)
-        });
-        self.run_with(script, input.map_err(|error| spawn_error(&error))?.into()).await
+        self.run_with(script, &[]).await
     }
 
     /// Runs a shell script as root with this standard input.
@@ -188,12 +171,19 @@ impl Machine {
     /// # Errors
     ///
     /// If it fails.
-    pub(crate) async fn run_with(&self, script: &str, input: Stdio) -> Result<String, CliError> {
+    pub(crate) async fn run_with(&self, script: &str, input: &[u8]) -> Result<String, CliError> {
         let mut command = self.ssh(&["-o", "ControlMaster=no"]);
         let sudo = if self.sudo { "sudo -n " } else { "" };
-        command.arg("--").arg(&self.address.destination);
         command.arg(format!("{sudo}sh -c {}", shell_quote(script)));
-        let output = command.stdin(input).kill_on_drop(true).output().await;
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut child = command.kill_on_drop(true).spawn().map_err(|error| spawn_error(&error))?;
+        let mut stdin = child.stdin.take().expect("it is piped");
+        let write = async move {
+            stdin.write_all(input).await?;
+            stdin.flush().await
+        };
+        // If the script stops reading, its own error says more than a broken pipe.
+        let (_, output) = tokio::join!(write, child.wait_with_output());
         let Output { status, stdout, stderr } = output.map_err(|error| spawn_error(&error))?;
         if status.success() {
             return Ok(String::from_utf8_lossy(&stdout).into_owned());
@@ -206,8 +196,7 @@ impl Machine {
 
     /// Returns the IP address that `ssh` connects to, or `None` if it uses a jump host or a proxy.
     pub(crate) async fn address(&self) -> Option<IpAddr> {
-        let mut command = self.ssh(&["-G"]);
-        let output = command.arg("--").arg(&self.address.destination).output().await.ok()?;
+        let output = self.ssh(&["-G"]).output().await.ok()?;
         let stdout = String::from_utf8_lossy(&output.stdout);
         let value = |key| stdout.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix(' '));
         if value("proxyjump").or(value("proxycommand")).is_some_and(|value| value != "none") {
@@ -223,6 +212,15 @@ impl Machine {
         if let Some(port) = &self.address.port {
             command.args(["-p", port]);
         }
+        command.args(["-o", "ServerAliveInterval=5", "-o", "Compression=yes"]);
+        command.arg("-o").arg(format!("ConnectTimeout={CONNECT_TIMEOUT_SECONDS}"));
+        if !io::stdin().is_terminal() {
+            command.args(["-o", "BatchMode=yes"]);
+        }
+        if let Some(identity) = &self.identity {
+            command.arg("-i").arg(identity);
+        }
+        command.arg("--").arg(&self.address.destination);
         command
     }
 }

@@ -63,19 +63,9 @@ impl Step {
     }
 }
 
-/// The binary to install.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Binary {
-    /// Its SHA-256 hash.
-    pub(crate) hash: String,
-    /// Its processor, as `uname -m` names it.
-    pub(crate) arch: &'static str,
-}
-
 /// What the user asked for.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct SetupOptions<'w> {
-    pub(crate) binary: &'w Binary,
     /// Whether to install Docker where it is missing.
     pub(crate) install_docker: bool,
     /// Local Unix time at the start and end of the survey, which can be slow.
@@ -114,10 +104,7 @@ pub(crate) fn steps(
         });
         return Err(CliError { kind: Kind::User, complaints: complaints.collect(), excerpt: None });
     }
-    let mut steps = Vec::new();
-    if survey.binary_hash.as_ref() != Some(&wanted.binary.hash) {
-        steps.push(Step::Binary);
-    }
+    let mut steps = vec![Step::Binary];
     let has_docker = survey.docker.is_some() && !survey.lacks_docker_cli;
     let has_nft = survey.has_nft;
     if !(has_docker && has_nft) {
@@ -130,6 +117,14 @@ pub(crate) fn steps(
     let last = if wanted.members.is_some() { Step::Join } else { Step::Create };
     steps.extend([Step::Agent, last]);
     Ok(steps)
+}
+
+/// Drops the copy if the machine has the binary with this hash. [`steps`] does not know it, because nothing is
+/// downloaded for machines that are refused.
+pub(crate) fn skip_installed(steps: &mut Vec<Step>, survey: &MachineFacts, hash: &str) {
+    if survey.binary_hash.as_deref() == Some(hash) {
+        steps.retain(|step| *step != Step::Binary);
+    }
 }
 
 /// Returns the ports that muster may need, except for those that would expose another program.
@@ -151,13 +146,6 @@ fn blockers(
     if survey.os != "Linux" {
         refuse(format!("it runs {}, not Linux", survey.os), "hosts need Linux");
         return reasons;
-    }
-    if survey.arch != wanted.binary.arch {
-        let text = format!(
-            "its architecture is {}, but this muster is built for {}",
-            survey.arch, wanted.binary.arch
-        );
-        refuse(text, "use `--program FILE` with a build for that architecture");
     }
     if !survey.has_systemd {
         let hint =
@@ -279,11 +267,11 @@ mod tests {
     }
 
     fn describe_steps(survey: &MachineFacts, install_docker: bool) -> Result<Vec<String>, String> {
-        let binary = &Binary { hash: "new".to_owned(), arch: "x86_64" };
         let members = BTreeSet::new();
         let members = Some(&members);
-        let wanted = SetupOptions { binary, install_docker, inspected_at: (900, 1010), members };
-        let steps = steps("pi", survey, &wanted).map_err(|error| error.to_string())?;
+        let wanted = SetupOptions { install_docker, inspected_at: (900, 1010), members };
+        let mut steps = steps("pi", survey, &wanted).map_err(|error| error.to_string())?;
+        skip_installed(&mut steps, survey, "new");
         Ok(steps.iter().map(Step::describe).collect())
     }
 
