@@ -38,9 +38,9 @@ class OnCluster(LabTest):
         cls.deploy("blog", BLOG)
 
     def deploy_shop(self, page: Page, version: int, plan: str) -> None:
-        page.get_by_role("textbox", name="Compose file").fill(SHOP)
-        page.get_by_text("Variables", exact=True).click()
-        page.get_by_role("textbox", name="Variables").fill(f"VERSION={version}")
+        page.get_by_role("textbox", name="compose.yaml").fill(SHOP)
+        button(page, ".env").click()
+        page.get_by_role("textbox", name=".env").fill(f"VERSION={version}")
         button(page, "Review plan").click()
         confirm(page, plan, "Deploy")
 
@@ -57,7 +57,7 @@ class OnCluster(LabTest):
         expect(link(page, "Hosts")).to_have_count(0)
 
         link(page, "Deploy an app").click()
-        editor = page.get_by_role("textbox", name="Compose file")
+        editor = page.get_by_role("textbox", name="compose.yaml")
         editor.fill(SHOP.replace("stop_signal", "stop_singal").replace("${VERSION}", "0"))
         button(page, "Error in line 5").click()
         selected = editor.evaluate("(area) => area.value.slice(area.selectionStart, area.selectionEnd)")
@@ -65,7 +65,7 @@ class OnCluster(LabTest):
         self.deploy_shop(page, 1, "web/2")
         self.expect_version(page, 1)
 
-        link(page, "Deploy").click()
+        link(page, "Edit").click()
         self.deploy_shop(page, 2, "2 to replace")
         expect(card(page, "web")).to_contain_text("1 of 2 replicas updated")
         self.expect_version(page, 2)
@@ -110,10 +110,11 @@ class OnCluster(LabTest):
 
     def test_a_viewer_sees_everything_and_is_offered_no_change(self) -> None:
         page = self.sign_in("ben", "viewer")
-        changes = re.compile(r"^(Deploy|Restart|Scale|Roll back|Drain|Shell|Review)")
+        changes = re.compile(r"^(Deploy|Edit|Stop|Remove|Update|Restart|Scale|Roll back|Drain|Shell|Review)")
         views = {
             "": "Replicas ready",
             "apps/blog": "1 of 1 ready",
+            "apps/blog/settings": "blog_posts",
             "apps/blog/history": "Revision 1",
             "apps/blog/events": "is healthy",
             "apps/blog/graphs": "Connections",

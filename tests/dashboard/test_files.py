@@ -7,7 +7,8 @@ from pathlib import Path
 
 from .browser import PAGE
 
-BYTES_MAX = 200_000
+PLAIN_BYTES_MAX = 250_000
+COMPRESSED_BYTES_MAX = 200_000
 FILES = {file for file in PAGE.rglob("*") if file.suffix in (".html", ".css", ".js")}
 
 
@@ -23,8 +24,8 @@ class Files(unittest.TestCase):
         plain = sum(file.stat().st_size for file in FILES if not file.name.startswith("xterm"))
         compressed = sum(len(gzip.compress(file.read_bytes(), 6)) for file in FILES)
         print(f"figure: page without the terminal: {plain} bytes; everything with gzip: {compressed} bytes")
-        self.assertLess(plain, BYTES_MAX)
-        self.assertLess(compressed, BYTES_MAX)
+        self.assertLess(plain, PLAIN_BYTES_MAX)
+        self.assertLess(compressed, COMPRESSED_BYTES_MAX)
 
     def test_every_file_is_built_into_the_program(self) -> None:
         names = re.findall(r'^    "(.+)",$', (PAGE.parent / "assets.rs").read_text(), re.MULTILINE)

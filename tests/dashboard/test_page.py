@@ -23,6 +23,8 @@ VIEWS = {
     "apps/shop/history": MARKUP,
     "apps/shop/shell": "Open shell",
     "apps/shop/project": MARKUP,
+    "updates": "Newer images",
+    "git": MARKUP,
     "hosts": "CPU as a table",
     "hosts/h1": MARKUP,
     "sites": MARKUP,
@@ -64,7 +66,7 @@ class WithFakeAgent(BrowserTest):
                 self.assert_no_markup(page)
             self.assert_accessible(page, view or "overview")
         visit(page, "deploy/shop")
-        page.get_by_role("textbox", name="Compose file").fill("services:\n  web:\n    image: shop-web:1.5\n")
+        page.get_by_role("textbox", name="compose.yaml").fill("services:\n  web:\n    image: shop-web:1.5\n")
         self.assert_no_markup(page)
         self.assert_accessible(page, "deploy")
         button(page, "Review plan").click()
@@ -147,9 +149,9 @@ class WithFakeAgent(BrowserTest):
     def test_a_draft_outlives_an_expired_session_but_its_variables_do_not(self) -> None:
         responses = samples.troubled("broken")
         page = self.start(responses, "deploy/shop")
-        page.get_by_role("textbox", name="Compose file").fill("services: {}")
-        page.get_by_text("Variables").click()
-        page.get_by_role("textbox", name="Variables").fill("PASSWORD=hunter2")
+        page.get_by_role("textbox", name="compose.yaml").fill("services: {}")
+        button(page, ".env").click()
+        page.get_by_role("textbox", name=".env").fill("PASSWORD=hunter2")
         responses["/v1/apps/shop/preview"], preview = Refusal(401, "expired"), responses["/v1/apps/shop/preview"]
         expect(page.get_by_text("Your session has ended.")).to_be_visible()
         self.assertNotRegex(page.evaluate("JSON.stringify([localStorage, sessionStorage])"), "token|hunter2")
@@ -157,7 +159,7 @@ class WithFakeAgent(BrowserTest):
         page.get_by_label("One-time link").fill(self.agent.link)
         button(page, "Sign in").click()
         link(page, "Deploy an app").click()
-        expect(page.get_by_role("textbox", name="Compose file")).to_have_value("services: {}")
+        expect(page.get_by_role("textbox", name="compose.yaml")).to_have_value("services: {}")
 
     def test_a_hidden_tab_makes_no_requests_and_resumes_without_repeating_lines(self) -> None:
         responses = samples.troubled("broken")

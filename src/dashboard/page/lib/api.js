@@ -6,6 +6,8 @@ import { Shared, recall, remember } from "./ui.js";
 const READ_TIMEOUT_MS = 20_000;
 /** A change waits until several hosts have stored it. */
 const CHANGE_TIMEOUT_MS = 90_000;
+/** Registries and repositories may be slow and large. */
+const TRANSFER_TIMEOUT_MS = 30 * 60_000;
 /** The `Date` header has whole seconds and arrives late, so smaller differences between clocks are noise. */
 const SKEW_MIN_MS = 5000;
 
@@ -89,6 +91,23 @@ async function json(method, path, body, timeoutMs) {
 
 export const get = (path) => json("GET", path, undefined, READ_TIMEOUT_MS);
 export const post = (path, body) => json("POST", path, body, CHANGE_TIMEOUT_MS);
+/** Like `post`, for a request that may pull images or fetch a repository. */
+export const postSlowly = (path, body) => json("POST", path, body, TRANSFER_TIMEOUT_MS);
+/** Like `get`, for a response that needs a server outside the cluster. */
+export const getSlowly = (path) => json("GET", path, undefined, CHANGE_TIMEOUT_MS);
+
+/** Saves the response to a POST as a file, but only if it is complete. */
+export async function download(path, body, name, signal) {
+  const response = await send("POST", path, body, signal);
+  const blob = await response.blob().catch(() => null);
+  if (blob?.size !== Number(response.headers.get("Content-Length"))) {
+    throw new ApiError(0, "the file changed or the connection broke, so nothing was saved", "try again; stop the app if it keeps writing to the file");
+  }
+  const href = URL.createObjectURL(blob);
+  Object.assign(document.createElement("a"), { href, download: name }).click();
+  // Some browsers read it only after the person has chosen a folder.
+  setTimeout(() => URL.revokeObjectURL(href), CHANGE_TIMEOUT_MS);
+}
 
 /** Returns the path of an app in the API. */
 export const appPath = (app, rest = "") => `/v1/apps/${encodeURIComponent(app)}${rest}`;

@@ -24,6 +24,7 @@ export const ownProjects = (me) =>
   Object.keys(me.projects ?? {}).filter((app) => ["deployer", "admin"].includes(me.projects[app]));
 
 export const changesApp = (me, app) => changesCluster(me) || ownProjects(me).includes(app);
+export const managesApp = (me, app) => changesCluster(me) || me.projects?.[app] === "admin";
 export const deploys = (me) => changesCluster(me) || ownProjects(me).length > 0;
 
 /** Like `usePoll`, for a resource that members may not read. */

@@ -72,3 +72,17 @@ export function remember(storage, key, value) {
     // Blocked or full: the value is lost when the page is reloaded.
   }
 }
+
+/** Calls `load` once, and again when `key` changes. Returns `{data}` or `{error}`, and `{}` until then. */
+export function useLoaded(load, key) {
+  const [loaded, setLoaded] = useState({});
+  useEffect(() => {
+    let current = true;
+    const show = (outcome) => current && setLoaded({ key, ...outcome });
+    load().then((data) => show({ data }), (error) => show({ error }));
+    return () => {
+      current = false;
+    };
+  }, [key]);
+  return loaded.key === key ? loaded : {};
+}

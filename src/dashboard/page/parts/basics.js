@@ -21,6 +21,8 @@ const ICONS = {
   busy: "M20 12a8 8 0 11-2.5-5.8M18 2.5v4h-4",
   idle: "M12 3a9 9 0 100 18 9 9 0 000-18zM12 11v5.5M12 7.5h.01",
   theme: "M12 3a9 9 0 109 9 6.5 6.5 0 01-9-9z",
+  folder: "M3 6h6l2 2h10v11H3z",
+  file: "M6 3h8l4 4v14H6zM14 3v4h4",
   exit: "M10 4H5v16h5M15 8l4 4-4 4M19 12H9",
 };
 
@@ -136,3 +138,17 @@ export const Select = ({ label, value, options, onChange }) => html`<label class
     ${options.map(([option, text]) => html`<option key=${option} value=${option}>${text}</option>`)}
   </select>
 </label>`;
+
+/** A text field. */
+export const Field = ({ label, value, onChange, ...rest }) => html`<label class="field">${label}
+  <input value=${value} autocapitalize="off" autocomplete="off" spellcheck=${false} ...${rest} onInput=${(event) => onChange(event.target.value)} />
+</label>`;
+
+export const Checkbox = ({ label, value, onChange }) => html`<label class="check">
+  <input type="checkbox" checked=${value} onChange=${(event) => onChange(event.target.checked)} />${label}
+</label>`;
+
+/** `links` maps titles to addresses. */
+export const Tabs = ({ label, links, current }) => html`<nav class="tabs" aria-label=${label}>
+  ${Object.entries(links).map(([title, to]) => html`<a href=${to} aria-current=${title === current ? "page" : null}>${title}</a>`)}
+</nav>`;

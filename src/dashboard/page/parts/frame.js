@@ -29,7 +29,7 @@ const Brand = () => html`<span class="brand">
 
 export function Frame({ me, outage, section, children }) {
   const sections = SECTIONS.filter((name) => name !== "hosts" || seesCluster(me));
-  const current = section === "deploy" ? "apps" : section || "overview";
+  const current = ["deploy", "updates", "git"].includes(section) ? "apps" : section || "overview";
   return html`<div class="frame ${outage ? "stale" : ""}">
     <header>
       <button class="skip" onClick=${() => document.querySelector("h1")?.focus()}>Skip to content</button>

@@ -22,7 +22,7 @@ export function Graphs({ path, only, total }) {
   const [seconds, setSeconds] = useState("3600");
   const trends = usePoll(`${path}?seconds=${seconds}`, SLOW_MS / 2);
   const period = html`<${Select} label="Period" value=${seconds} options=${PERIODS} onChange=${setSeconds} />`;
-  return html`<${Card} title="Usage" actions=${period}>
+  return html`<${Card} title=${path === "/v1/trends" ? "Usage of replicas" : "Usage"} actions=${period}>
     <${Loaded} from=${trends}>${(data) => html`
       <${MissingHosts} hosts=${data.missing.filter((host) => !only || host === only)} what="measurements" />
       <div class="graphs ${total || only ? "compact" : ""}">

@@ -1,14 +1,16 @@
 // The dialog that shows the plan of an action, and carries it out after confirmation.
 
-import { appPath, post } from "../lib/api.js";
+import { appPath, post, postSlowly } from "../lib/api.js";
 import { count } from "../lib/format.js";
 import { refresh } from "../lib/poll.js";
 import { href } from "../lib/route.js";
 import { html, toast, useEffect, useId, useLayoutEffect, useRef, useState } from "../lib/ui.js";
 import { Badge, Empty, ErrorNotice, Notice, Table, Text } from "./basics.js";
 
-const ACTION_TONES = { create: "good", replace: "busy", reload: "busy", move: "busy", remove: "bad", stay: "warn", wait: "warn" };
+const ACTION_TONES = { create: "good", replace: "busy", reload: "busy", move: "busy", remove: "bad", stop: "warn", start: "good", stay: "warn", wait: "warn" };
 export const SEVERITY_TONES = { error: "bad", warning: "warn", note: "idle" };
+/** Plans have no actions of their own for these. */
+const PLANNED_AS = { stop: "stay", start: "create" };
 /** Delay before planning again while a person types. */
 const TYPING_MS = 250;
 
@@ -32,10 +34,11 @@ function Changes({ changes }) {
 }
 
 /**
- * `plan()` returns `{changes, problems}`, with problems as in a preview, and runs again when `input` changes. It is
- * null while the input is invalid. `apply(plan)` returns the message for the person.
+ * `plan()` returns `{changes, problems, details}`, with problems as in a preview, and runs again when `input` changes. It is
+ * null while the input is invalid. `apply(plan)` returns the message for the person. `danger` marks a destructive
+ * action, and `locked` keeps it from being confirmed.
  */
-export function PlanDialog({ title, confirm, input, plan, apply, onClose, children }) {
+export function PlanDialog({ title, confirm, danger, locked, input, plan, apply, onClose, children }) {
   const dialog = useRef();
   const id = useId();
   const [attempt, setAttempt] = useState(0);
@@ -58,7 +61,7 @@ export function PlanDialog({ title, confirm, input, plan, apply, onClose, childr
 
   // Only the plan of the current input may be shown and confirmed.
   const { result, error } = planned.key === key ? planned : {};
-  const ready = result && !applying && !result.problems.some((problem) => problem.severity === "error");
+  const ready = result && !locked && !applying && !result.problems.some((problem) => problem.severity === "error");
   const submit = async (event) => {
     event.preventDefault();
     if (!ready) return;
@@ -85,14 +88,15 @@ export function PlanDialog({ title, confirm, input, plan, apply, onClose, childr
       ${failure && html`<${ErrorNotice} error=${failure} />`}
       ${error && html`<${ErrorNotice} error=${error} />`}
       ${plan && !result && !error && html`<${Empty}>Planning…<//>`}
-      ${result?.problems.map(({ severity, message, hint, line }) => html`
-        <${Notice} tone=${SEVERITY_TONES[severity]} text=${line ? `Line ${line}: ${message}` : message} hint=${hint} />`)}
+      ${result?.problems.map(({ severity, message, hint, file, line }) => html`
+        <${Notice} tone=${SEVERITY_TONES[severity]} text=${line ? `${file ? `\`${file}\`, line` : "Line"} ${line}: ${message}` : message} hint=${hint} />`)}
+      ${result?.details}
       ${result?.changes && html`<${Changes} changes=${result.changes} />`}
     </div>
     <div class="actions">
       <button onClick=${() => dialog.current.close()}>${applying ? "Close" : "Cancel"}</button>
       ${error && html`<button onClick=${() => setAttempt(attempt + 1)}>Plan again</button>`}
-      <button class="primary" disabled=${!ready} onClick=${submit}>${applying ? "Applying…" : confirm}</button>
+      <button class=${danger ? "danger" : "primary"} disabled=${!ready} onClick=${submit}>${applying ? "Applying…" : confirm}</button>
     </div>
   </dialog>`;
 }
@@ -111,18 +115,24 @@ export async function previewApp(app, request) {
     ...(plan?.notes ?? []).map((note) => ({ ...note, severity: "note" })),
   ];
   const isNew = (one) => !problems.some((problem) => problem.message === one.message);
-  return { problems: [...problems, ...advice.filter(isNew)], changes: plan?.changes, from: plan?.from };
+  const changes = plan?.changes.map((one) => (one.action === PLANNED_AS[request.action] ? { ...one, action: request.action } : one));
+  return { problems: [...problems, ...advice.filter(isNew)], changes, from: plan?.from };
 }
 
 export const storedOn = ({ stored, alive }) => `stored on ${stored} of ${count(alive, "host")}`;
 
-/** A `PlanDialog` for an action on an app. Shows the app afterwards. `request` is null while the input is invalid. */
-export function AppAction({ app, request, ...rest }) {
+/**
+ * A `PlanDialog` for an action on an app. Shows the app afterwards. `request` is null while the input is invalid.
+ * `prepare()` runs before the plan, and `onApplied()` after the change.
+ */
+export function AppAction({ app, request, prepare, onApplied, ...rest }) {
   const apply = async (plan) => {
-    const result = await post(appPath(app, "/apply"), { ...request, expected: plan.from });
-    location.hash = href("apps", app);
+    const result = await postSlowly(appPath(app, "/apply"), { ...request, expected: plan.from });
+    onApplied?.();
+    location.hash = request.action === "remove" ? href("apps") : href("apps", app);
+    if (request.action === "remove") return `\`${app}\` is being removed`;
     return result.changed ? `revision ${result.sequence} of \`${app}\` is ${storedOn(result)}` : `\`${app}\` is already up to date`;
   };
-  const plan = request && (() => previewApp(app, request));
+  const plan = request && (() => Promise.resolve(prepare?.()).then(() => previewApp(app, request)));
   return html`<${PlanDialog} ...${rest} input=${JSON.stringify(request)} plan=${plan} apply=${apply} />`;
 }

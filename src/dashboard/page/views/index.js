@@ -1,9 +1,11 @@
 // All views except the overview. They are loaded after the first view is on the screen.
 
 import { App } from "./app.js";
-import { Apps } from "./apps.js";
-import { Editor } from "./editor.js";
+import { Apps, GitSources, ImageUpdates } from "./apps.js";
+import { Deploy } from "./deploy.js";
+import { Edit } from "./edit.js";
 import { Events } from "./events.js";
+import { Files } from "./files.js";
 import { Host } from "./host.js";
 import { Hosts } from "./hosts.js";
 import { Sites } from "./sites.js";
@@ -13,9 +15,11 @@ import { Storage } from "./storage.js";
 const VIEWS = new Map([
   ["apps", [Apps, App]],
   ["hosts", [Hosts, Host]],
-  ["deploy", [Editor, Editor]],
+  ["deploy", [Deploy, Edit]],
+  ["updates", [ImageUpdates]],
+  ["git", [GitSources]],
   ["sites", [Sites]],
-  ["storage", [Storage]],
+  ["storage", [Storage, Files]],
   ["events", [Events]],
 ]);
 

@@ -1,14 +1,11 @@
 // The Git source of an app, and the limits and members of its project.
 
-import { appPath, get, post } from "../lib/api.js";
-import { NORMAL_MS, SLOW_MS, changesApp } from "../lib/cluster.js";
-import { bytes, cores, count, duration, number, shortCommit } from "../lib/format.js";
+import { SLOW_MS } from "../lib/cluster.js";
+import { bytes, cores, number } from "../lib/format.js";
 import { usePoll } from "../lib/poll.js";
-import { html, useState } from "../lib/ui.js";
-import { Card, Empty, Facts, Loaded, Meter, Notice, Table, Time } from "../parts/basics.js";
-import { PlanDialog } from "../parts/plan.js";
-
-const GIT_TONES = { syncing: "busy", failed: "bad", pending: "warn", drifted: "warn", progressing: "busy", synced: "good" };
+import { html } from "../lib/ui.js";
+import { Card, Facts, Loaded, Meter, Table } from "../parts/basics.js";
+import { Git } from "../parts/git.js";
 
 /** The key of each resource in the API, its title and its format. */
 const RESOURCES = [
@@ -40,55 +37,4 @@ function amount(used, limit, format) {
   const text = Number.isFinite(used) ? format(used) : "unknown";
   if (!Number.isFinite(limit)) return html`${text} <span class="hint">(no limit)</span>`;
   return html`<${Meter} isLimit value=${used ?? 0} max=${limit} text="${text} of ${format(limit)}" />`;
-}
-
-const commit = (id, subject) => id && html`<code>${shortCommit(id)}</code> ${subject}`;
-
-function Git({ me, app }) {
-  const sources = usePoll("/v1/git", NORMAL_MS);
-  const [approving, setApproving] = useState(false);
-  const source = sources.data?.find((one) => one.app === app);
-  const state = source && { tone: GIT_TONES[source.state] ?? "idle", label: source.state };
-  const actions = source?.pending_commit && changesApp(me, app)
-    && html`<button class="primary" onClick=${() => setApproving(true)}>Review commit</button>`;
-  const none = html`<${Empty}>This app does not follow a branch. Set one with <code>muster deploy git URL</code>.<//>`;
-  return html`<${Card} title="Git source" state=${state} actions=${actions}>
-    <${Loaded} from=${sources}>${() => (source ? html`<${Source} source=${source} />` : none)}<//>
-    ${approving && html`<${Approval} app=${app} onClose=${() => setApproving(false)} />`}
-  <//>`;
-}
-
-function Source({ source }) {
-  const facts = {
-    Repository: source.url,
-    Branch: source.branch,
-    Path: source.path,
-    Running: commit(source.running_commit, source.running_subject) || "nothing yet",
-    Newest: source.latest_commit !== source.running_commit && commit(source.latest_commit),
-    "Approved by": source.approved_by,
-    Checked: html`${source.checked ? html`<${Time} at=${source.checked} />` : "unknown"}, every ${duration(source.every_seconds)}`,
-  };
-  return html`<${Facts} facts=${facts} />
-    ${source.error && html`<${Notice} tone="bad" text=${source.error} />`}
-    ${source.pending_commit && html`<${Notice} tone="warn" hint=${source.pending_subject}
-      text="Commit \`${shortCommit(source.pending_commit)}\` is waiting for approval." />`}
-    ${source.drift.map((text) => html`<${Notice} tone="warn" text="Changed outside Git" hint=${text} />`)}`;
-}
-
-function Approval({ app, onClose }) {
-  const plan = async () => {
-    const { pending_commit: id, pending_subject: subject, pending_plan: planned } = await get(appPath(app, "/git"));
-    if (!id) return { problems: [{ severity: "error", message: "no commit is waiting for approval" }] };
-    const notes = [
-      `commit \`${shortCommit(id)}\`: ${subject ?? ""}`,
-      ...(planned?.notes ?? ["its plan is unknown"]),
-      ...(planned?.more_changes ? [`the list leaves out ${count(planned.more_changes, "change")}`] : []),
-    ];
-    return { id, changes: planned?.changes, problems: notes.map((message) => ({ severity: "note", message })) };
-  };
-  const apply = async ({ id }) => {
-    await post(appPath(app, "/git/approve"), { commit: id });
-    return `approved commit \`${shortCommit(id)}\``;
-  };
-  return html`<${PlanDialog} title="Approve a commit of ${app}" confirm="Approve" plan=${plan} apply=${apply} onClose=${onClose} />`;
 }

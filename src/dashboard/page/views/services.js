@@ -1,6 +1,6 @@
 // The services of an app with their replicas and updates. Restarts and scales them.
 
-import { changesApp } from "../lib/cluster.js";
+import { SLOW_MS, changesApp, useClusterPoll } from "../lib/cluster.js";
 import { count } from "../lib/format.js";
 import { rolloutState, serviceState } from "../lib/health.js";
 import { html, useState } from "../lib/ui.js";
@@ -32,7 +32,24 @@ export function Services({ me, app, detail }) {
       request=${{ action: "restart", services: [name] }} onClose=${close} />`}`;
 }
 
-const port = ({ published, target, protocol }) => `${published} → ${target}/${protocol}`;
+const LOOPBACK = /^(127\.|localhost$|\[?::1\]?$)/;
+
+/** Returns the host name at which this browser probably reaches a published port. */
+function addressOf({ host_ip: ip, mode }, replicas, hosts) {
+  if (ip && !["0.0.0.0", "::"].includes(ip)) return !LOOPBACK.test(ip) && (ip.includes(":") ? `[${ip}]` : ip);
+  if (mode !== "host" && !LOOPBACK.test(location.hostname)) return location.hostname;
+  return hosts?.find((host) => replicas.some((replica) => replica.ready && replica.host === host.name))?.address.replace(/:\d+$/, "");
+}
+
+function Ports({ me, ports, replicas }) {
+  const hosts = useClusterPoll(me, "/v1/nodes", SLOW_MS).data;
+  return html`<span class="links">${ports.map((port) => {
+    const { published, target, protocol } = port;
+    const address = protocol === "tcp" && addressOf(port, replicas, hosts);
+    const url = address ? `${String(target).endsWith("443") ? "https" : "http"}://${address}:${published}/` : "";
+    return html`<span><${SiteLink} url=${url} text="${published} → ${target}/${protocol}" /></span>`;
+  })}</span>`;
+}
 
 function Service({ me, app, service, replicas, onAction }) {
   const { service: name, ready, wanted, urls = [], ports, scaling } = service;
@@ -43,7 +60,7 @@ function Service({ me, app, service, replicas, onAction }) {
   const facts = {
     Replicas: `${ready} of ${wanted} ready`,
     Sites: urls.length && html`<span class="links">${urls.map((url) => html`<${SiteLink} url=${url} />`)}</span>`,
-    Ports: ports.map(port).join(", "),
+    Ports: ports.length && html`<${Ports} me=${me} ports=${ports} replicas=${replicas} />`,
     Autoscaling: scaling && `${scaling.min} to ${count(scaling.max, "replica")}${scaling.hold ? `; on hold: ${scaling.hold}` : ""}`,
   };
   return html`<${Card} title=${name} state=${serviceState(service, replicas, app)} actions=${actions}>
