@@ -80,6 +80,7 @@ def healthy(n_hosts: int, apps: dict[str, dict[str, int]]) -> Json:
         "/v1/apps": [detail["summary"] for detail in details.values()],
         "/v1/ingress": {"acme": None, "sites": [{**site, "expires": time.time() + 60 * 86400}], "certificates": []},
         "/v1/volumes/backups": {"settings": None, "hosts": []},
+        "/v1/volumes/tasks": [],
         "/v1/alerts": {"channels": [], "open": []},
         "/v1/git": [],
         "/v1/images/outdated": {"policy": {}, "services": []},

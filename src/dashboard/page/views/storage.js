@@ -1,11 +1,15 @@
 // Volumes and their backups.
 
-import { SLOW_MS, seesCluster, useClusterPoll } from "../lib/cluster.js";
+import { NORMAL_MS, SLOW_MS, changesApp, changesCluster, seesCluster, useClusterPoll } from "../lib/cluster.js";
 import { bytes } from "../lib/format.js";
 import { usePoll } from "../lib/poll.js";
 import { href } from "../lib/route.js";
-import { html } from "../lib/ui.js";
+import { html, useState } from "../lib/ui.js";
 import { Badge, Card, Empty, Facts, Loaded, MissingHosts, Notice, Page, Table, Text, Time } from "../parts/basics.js";
+import { Move } from "../parts/move.js";
+import { PlanDialog } from "../parts/plan.js";
+import { Restore } from "../parts/restore.js";
+import { Tasks, startTask } from "../parts/tasks.js";
 
 function volumeState({ containers, apps, used_on: usedOn, spare, about }) {
   if (containers.length) return { tone: "good", label: "in use" };
@@ -20,27 +24,59 @@ function lastBackup(backups, { host, name }) {
     ${backup?.failure && html` <${Badge} tone="bad" label="failed" /><p class="hint"><${Text} text=${backup.failure} /></p>`}`;
 }
 
+/** Returns true for the copy of a volume that its apps use. */
+const isCurrent = ({ name, apps, used_on: usedOn, about }) => apps.length > 0 && !usedOn && !about && !name.endsWith(".incoming");
+
+const retention = (keep) => Object.entries(keep).filter(([, n]) => n).map(([period, n]) => `${n} ${period}`).join(", ");
+
+function BackUp({ settings: { repository, schedule, keep }, onClose }) {
+  const problems = [
+    { severity: "note", message: `backs up the volumes of all apps to \`${repository}\`` },
+    // With a schedule, only scheduled backups do that.
+    !schedule && { severity: "warning", message: `then removes old backups, and keeps ${retention(keep)}` },
+  ].filter(Boolean);
+  return html`<${PlanDialog} title="Back up now" confirm="Back up" onClose=${onClose}
+    plan=${() => Promise.resolve({ problems })} apply=${() => startTask("back_up", {})} />`;
+}
+
 export function Storage({ me }) {
   // Docker reads every file to find the size of a volume.
   const volumes = usePoll("/v1/volumes", 2 * SLOW_MS);
-  const backups = useClusterPoll(me, "/v1/volumes/backups", SLOW_MS / 4);
+  const backups = useClusterPoll(me, "/v1/volumes/backups", NORMAL_MS);
+  const [{ Dialog, chosen }, open] = useState({});
+  const mayChange = changesCluster(me);
+  const mayRead = ({ apps }) => mayChange || apps.some((app) => changesApp(me, app));
+  const settings = backups.data?.settings;
+  const all = (volumes.data?.hosts ?? []).flatMap(({ host, volumes: own }) => own.map((volume) => ({ ...volume, host })));
+  const [current, others] = [all.filter(isCurrent), all.filter((volume) => !isCurrent(volume))];
+  for (const volume of current) volume.isPerHost = current.some((other) => other !== volume && other.name === volume.name);
+  const action = (verb, dialog, volume) =>
+    html`<button aria-label="${verb} ${volume.name}" onClick=${() => open({ Dialog: dialog, chosen: volume })}>${verb}</button>`;
   const columns = {
-    Volume: (volume) => volume.name,
+    Volume: (volume) => (mayRead(volume) ? html`<a href=${href("storage", volume.name, volume.host)}>${volume.name}</a>` : volume.name),
     State: (volume) => html`<${Badge} ...${volumeState(volume)} />${volume.about && html`<p class="hint"><${Text} text=${volume.about} /></p>`}`,
     Host: (volume) => volume.host,
     Apps: ({ apps }) => apps.length > 0 && html`<span class="links">${apps.map((app) => html`<a href=${href("apps", app)}>${app}</a>`)}</span>`,
     Size: (volume) => bytes(volume.size),
     "Last backup": backups.data && ((volume) => lastBackup(backups.data, volume)),
+    Actions: mayChange && ((volume) => html`<div class="actions">
+      ${settings && action("Restore", Restore, volume)}${!volume.isPerHost && action("Move", Move, volume)}
+    </div>`),
   };
-  return html`<${Page} title="Storage">
+  const progress = (backups.data?.hosts ?? []).map(({ host, doing }) => doing && `\`${host}\`: ${doing}`);
+  return html`<${Page} title="Storage" actions=${mayChange && settings && html`<button class="primary" onClick=${() => open({ Dialog: BackUp })}>Back up now</button>`}>
+    <${Tasks} me=${me} mayCancel=${mayChange} progress=${progress} />
+    ${Dialog && (chosen || settings) && html`<${Dialog} volume=${chosen} settings=${settings} onClose=${() => open({})} />`}
     <${Card} title="Volumes">
-      <${Loaded} from=${volumes}>${({ hosts, silent }) => html`
+      <${Loaded} from=${volumes}>${({ silent }) => html`
         <${MissingHosts} hosts=${silent.map((one) => one.host)} what="volumes" />
-        <${Table} label="Volumes" columns=${columns} empty="No volumes"
-          rows=${hosts.flatMap(({ host, volumes: own }) => own.map((volume) => ({ ...volume, host })))} />`}
+        <${Table} label="Volumes" columns=${columns} empty="No app has a volume" rows=${current} />`}
       <//>
     <//>
     ${seesCluster(me) && html`<${Card} title="Backups"><${Loaded} from=${backups}>${(data) => html`<${Backups} ...${data} />`}<//><//>`}
+    ${others.length > 0 && html`<${Card} title="Copies and other volumes">
+      <${Table} label="Copies and other volumes" columns=${{ ...columns, "Last backup": null, Actions: null }} rows=${others} />
+    <//>`}
   <//>`;
 }
 
@@ -52,7 +88,7 @@ function Backups({ settings, hosts }) {
     Repository: repository,
     Schedule: schedule ? html`<code>${schedule.cron}</code> ${schedule.timezone ?? "UTC"}` : "on request",
     "Next backup": next < Infinity && html`<${Time} at=${next} />`,
-    Keeps: Object.entries(keep).filter(([, n]) => n).map(([period, n]) => `${n} ${period}`).join(", "),
+    Keeps: retention(keep),
   };
   return html`<${Facts} facts=${facts} />
     ${hosts.map(({ host, doing, problem }) => html`
