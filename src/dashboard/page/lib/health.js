@@ -19,6 +19,7 @@ export function worstFirst(items, toneOf) {
 }
 
 export function hostState(host) {
+  if (host.boot?.shutting_down) return host.liveness === "dead" ? state("bad", "shut down") : state("busy", "shutting down");
   if (host.liveness === "dead") return state("bad", "unreachable");
   if (host.liveness === "suspect") return state("warn", "not answering");
   if (hostProblems(host).length) return state("warn", "degraded");
@@ -29,6 +30,10 @@ export function hostState(host) {
 export function hostProblems(host) {
   const problem = (tone, title, text) => ({ tone, title, text, link: href("hosts", host.name) });
   const name = `Host \`${host.name}\``;
+  if (host.boot?.shutting_down) {
+    const [tone, text] = host.liveness === "dead" ? ["bad", "has shut down"] : ["warn", "is shutting down"];
+    return [problem(tone, `${name} ${text}`, "after a reboot, it rejoins the cluster by itself")];
+  }
   if (host.liveness !== "alive") {
     const tone = host.liveness === "dead" ? "bad" : "warn";
     return [problem(tone, `${name} does not answer`, "it is down, or the network to it is broken")];
@@ -155,8 +160,15 @@ export function gitProblems({ app, error, pending_commit: pending, drift }) {
 
 /** Returns the open alerts that no other check covers. */
 export function alertProblems(alerts) {
-  const failed = alerts.open.filter((alert) => alert.kind === "job_failed");
-  return failed.map(({ subject, message }) => (
-    { tone: "bad", title: `Job \`${subject}\` failed`, text: message, link: href("apps", subject.split("/")[0]) }
-  ));
+  return alerts.open.flatMap(({ kind, subject, message }) => {
+    if (kind === "job_failed") {
+      return [{ tone: "bad", title: `Job \`${subject}\` failed`, text: message, link: href("apps", subject.split("/")[0]) }];
+    }
+    // The subject of a threshold is like `h1:cpu>95`. The message has the usage of when it was sent.
+    const [, host, what, limit] = /^([^:]+):(.+)>(\d+)$/.exec(subject) ?? [];
+    if (!host) return [];
+    const resource = { cpu: "CPU", memory: "memory" }[what] ?? `space on \`${what}\``;
+    const text = `usage has passed the threshold of ${limit}%`;
+    return [{ tone: "warn", title: `Host \`${host}\` is low on ${resource}`, text, link: href("hosts", host) }];
+  });
 }

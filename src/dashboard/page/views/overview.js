@@ -66,7 +66,7 @@ function Attention({ problems, unknown, checking }) {
   return html`<section class="card attention" aria-label="Status">
     <div class="verdict ${tone}" role="status"><${Icon} name=${tone} /><div><h2>${title}</h2><p class="hint">${text}</p></div></div>
     <ul>
-      ${(all ? problems : problems.slice(0, PROBLEMS_MAX)).map((problem) => html`<li key=${problem.title}>
+      ${(all ? problems : problems.slice(0, PROBLEMS_MAX)).map((problem) => html`<li key="${problem.title} ${problem.text}">
         <a class=${problem.tone} href=${problem.link}>
           <${Icon} name=${problem.tone} />
           <div>
