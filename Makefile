@@ -1,8 +1,8 @@
 # Everything a developer runs. Thin: what takes more than a line is in a script below tests/.
 .DEFAULT_GOAL := help
-.PHONY: help setup nextest images releases build test test-docker28 test-engines test-upgrade test-machines chaos lint
+.PHONY: help setup nextest images old-versions build test test-docker28 test-engines test-upgrade test-machines
 .PHONY: check docs parity behave export-check demo lab bench examples proxies api-fuzz package conform sim scale fuzz
-.PHONY: test-long clean protect-check site pictures
+.PHONY: test-long clean protect-check site pictures chaos lint release check-clients
 
 export PATH := $(PATH):$(CURDIR)/target/tools/bin
 
@@ -22,6 +22,7 @@ SECONDS ?= 60
 PART ?=
 EXAMPLE ?=
 TESTS ?=
+PLATFORMS ?=
 FIREWALLS ?= ufw firewalld
 
 # The profiles are in .config/nextest.toml. Tests that skip themselves are listed at the end (tests/support/skip.rs).
@@ -46,7 +47,8 @@ images: setup
 	@tests/lab/images.sh store >/dev/null
 	@tests/lab/kubernetes.sh fetch >/dev/null || [ $$? = 77 ]
 
-releases:
+# The released versions that upgrades are tested from.
+old-versions:
 	@for commit in 08e459d 1daf47a; do CARGO="$(CARGO)" tests/compat/released.sh program $$commit >/dev/null || exit; done
 
 build: ## Build the `muster` binary (target/debug/muster)
@@ -55,6 +57,12 @@ build: ## Build the `muster` binary (target/debug/muster)
 package: ## Build static binaries and Debian packages for amd64 and arm64, in target/package
 	@CARGO="$(CARGO)" src/package/package.sh build
 
+release: ## Build all files of a release in target/package/release: RELEASE_URL=https://… PLATFORMS="linux-x86_64 …"
+	@CARGO="$(CARGO)" src/package/package.sh release $(PLATFORMS)
+
+check-clients: ## Check that the command line builds for macOS and Windows
+	@CARGO="$(CARGO)" src/package/check-clients.sh
+
 test: images ## Run the tests, with those on real Docker hosts (Linux, root): TESTS=NAME selects some
 	@$(if $(TESTS),,$(CARGO) test --workspace --locked --doc --quiet)
 	@$(call nextest,default $(if $(TESTS),,--filterset 'not ($(LONG))'))
@@ -62,7 +70,7 @@ test: images ## Run the tests, with those on real Docker hosts (Linux, root): TE
 test-long: images ## Run the long cluster tests, which `make test` only runs by name
 	@$(call nextest,long --filterset '$(LONG)')
 
-test-upgrade: images releases ## Test rolling upgrades from both releases and back; the first run builds them
+test-upgrade: images old-versions ## Test rolling upgrades from both releases and back; the first run builds them
 	@$(call nextest,upgrade)
 
 test-docker28: images ## Run the tests that depend on the engine on Docker 28
@@ -77,6 +85,7 @@ test-machines: setup ## Follow the guides on Debian 13 with systemd: FIREWALLS="
 	@MUSTER_MACHINES_VIRTUAL=2 tests/lab/machines.sh image
 	@$(if $(MUSTER),,$(CARGO) build --release --locked)
 	@$(foreach firewall,$(FIREWALLS),tests/machines/run.sh $(firewall) $(or $(MUSTER),target/release/muster) &&) true
+	@tests/machines/run.sh ufw $(or $(MUSTER),target/release/muster) readme
 	@tests/machines/run.sh ufw $(or $(MUSTER),target/release/muster) homelab
 	@tests/machines/run.sh ufw $(or $(MUSTER),target/release/muster) pair
 	@tests/machines/run.sh ufw $(or $(MUSTER),target/release/muster) updates
@@ -137,7 +146,7 @@ proxies: setup ## Compare labels on the ingress with the real Traefik and Caddy:
 api-fuzz: setup build ## Send generated requests to the API as each role: SEED=1
 	@tests/schemathesis/run.sh --seed $(SEED)
 
-export-check: images releases $(if $(MUSTER),,build) ## Validate exports and run them on Kubernetes: CORPUS=folder PART=texts|files|cases|migrate
+export-check: images old-versions $(if $(MUSTER),,build) ## Validate exports and run them on Kubernetes: CORPUS=folder PART=texts|files|cases|migrate
 	@tests/kubernetes/run.sh "$(CORPUS)"
 
 # MUSTER=PATH uses an existing binary. RATE=N sets the shop's highest number of requests per second.

@@ -17,7 +17,7 @@ if has ruff "style of Python" "pipx install ruff"; then
 fi
 if has mypy "types of Python" "pipx install mypy"; then
   for tool in tests/behave tests/chaos tests/bench/ingress_rate.py tests/lab/times.py \
-    tests/cluster/support/{restic_key,journal_app}.py tests/kubernetes/migrate.py; do
+    tests/cluster/support/{restic_key,journal_app}.py tests/kubernetes/migrate.py src/package/sbom.py; do
     mypy --strict --no-error-summary "$tool"
   done
   mypy --strict --no-error-summary --package tests.examples --package tests.kubernetes.live
@@ -40,6 +40,9 @@ if has oxlint "JavaScript of the dashboard" "npm install --global oxlint"; then
 fi
 if has shellcheck "shell scripts" "apt-get install shellcheck"; then
   git ls-files -z '*.sh' .ci/run | xargs -0 shellcheck --external-sources --source-path=SCRIPTDIR --severity=warning
+fi
+if has actionlint "GitHub workflows" "micromamba install -c conda-forge actionlint"; then
+  actionlint
 fi
 if has cargo-deny "licenses and banned crates" "tests/lab/cargo-tool.sh cargo-deny=0.19.0"; then
   cargo deny --log-level error check bans licenses sources

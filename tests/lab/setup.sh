@@ -14,7 +14,7 @@ readonly NEEDS=(
   debootstrap:debootstrap strace:strace docker-registry:docker-registry pebble:pebble
   bindfs:bindfs rsync:rsync sshd:openssh-server openssl:openssl
   miniupnpd:miniupnpd-nftables pip3:python3-pip caddy:caddy systemctl:systemd faketime:faketime
-  lego:lego knotd:knot dnsmasq:dnsmasq-base dig:bind9-dnsutils bzip2:bzip2
+  lego:lego knotd:knot dnsmasq:dnsmasq-base dig:bind9-dnsutils bzip2:bzip2 rpmbuild:rpm
 )
 readonly POLICY=/usr/sbin/policy-rc.d
 REPOSITORY=$(realpath "$(dirname "$(realpath "${BASH_SOURCE[0]}")")/../..")

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Instant;
 
+use crate::hosts::packages::{RELEASE_URL, serve};
 use crate::hosts::systemd;
 use crate::support::{
     Cluster, CommandOutput, LoadGenerator, MUSTER, PAGE, PORT, SHORT_TIMEOUT, released, wait_for,
@@ -195,6 +196,54 @@ fn new_binary_reaches_all_hosts_and_a_bad_one_is_rolled_back() {
     let connections = cluster.exec("outside", &["sh", "-c", find]);
     assert!(connections.stdout.is_empty(), "all connections are closed");
     cluster.await_alive("h1", 2);
+}
+
+#[test]
+fn hosts_get_verified_binaries_for_their_processors_from_a_release() {
+    let machines = Machines::boot(2);
+    let run = |line: &str| machines.run(line);
+    let on =
+        |host, line: &str| systemd::run(&machines.cluster, host, &["sh", "-c", line]).success();
+    let installed = || ["h1", "h2"].map(|host| on(host, "cat /usr/local/bin/muster* | wc -c"));
+    let pretend = |arch: &str| {
+        let uname = format!("/bin/uname $1 | sed s/x86_64/{arch}/");
+        on("h2", &format!("echo '{uname}' | install /dev/stdin /usr/local/bin/uname"));
+    };
+    let [amd, arm] = ["x86_64", "aarch64"]
+        .map(|arch| format!("muster-{}-linux-{arch}", env!("CARGO_PKG_VERSION")));
+    let publish = |line: &str| run(&format!("{line} && sha256sum muster-* >SHA256SUMS")).success();
+    serve(&machines.cluster, &machines.home);
+    let add = format!("MUSTER host add -i id --release {RELEASE_URL} H1 H2");
+
+    pretend("armv7l");
+    run("MUSTER host add -i id H2").assert_exit(1, "hosts need x86_64 or aarch64");
+    pretend("aarch64");
+    run("MUSTER host add -i id H1 H2").assert_exit(1, "this muster is built for x86_64");
+    run(&add).assert_exit(1, "404");
+    publish(&format!("cp MUSTER {amd}"));
+    run(&add).assert_exit(1, &format!("does not list `{arm}`"));
+    publish(&format!("head -c 64 MUSTER >{arm}"));
+    run(&add).assert_exit(1, "aarch64` is built for x86_64");
+    // The processor in the ELF header.
+    publish(&format!(r"printf '\267' | dd of={arm} bs=1 seek=18 conv=notrunc"));
+    run(&format!("{add} --dry-run")).assert_exit(0, &arm);
+    run(&format!("echo >>{arm}; {add}")).assert_exit(1, "aarch64` does not match its checksum");
+    assert_eq!(installed(), ["0", "0"]);
+
+    pretend("x86_64");
+    // Without `mktemp`, there are no shared connections, as on Windows.
+    let added = run(&format!("ln -s /bin/false bin/mktemp && {add} && rm bin/mktemp"));
+    added.assert_exit(0, "2 hosts ready");
+    assert_eq!(added.stderr.matches("getting").count(), 1, "{}", added.stderr);
+
+    let before = installed();
+    publish(&format!("echo >>{amd}"));
+    pretend("aarch64");
+    let upgrade = "MUSTER upgrade -i id --release .";
+    run(&format!("echo >>{arm}; {upgrade} H1 H2")).assert_exit(1, "does not match its checksum");
+    assert_eq!(installed(), before);
+    run(&format!("{upgrade} H1")).assert_exit(0, "1 host changed");
+    on("h1", &format!("cmp /usr/local/bin/muster {}/{amd}", machines.home.display()));
 }
 
 #[test]
