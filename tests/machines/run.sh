@@ -12,6 +12,7 @@ source "$HERE/files.sh"
 source "$HERE/homelab.sh"
 source "$HERE/lan.sh"
 source "$HERE/pair.sh"
+source "$HERE/readme.sh"
 source "$HERE/updates.sh"
 WORK=$(mktemp -d)
 export MUSTER_MACHINES_NAME=tour-$FIREWALL${MUSTER_MACHINES_VIRTUAL:+-virtual}
@@ -356,5 +357,5 @@ try_guards() {
 parts=("${@:3}")
 ((${#parts[@]} > 0)) || parts=(warnings firewall unit doctor data shutdown reboot pressure failover removal guards)
 set_up
-[[ ${parts[*]} =~ ^(homelab|lan|ipvlan|pair|updates)$ ]] || deploy_site
+[[ ${parts[*]} =~ ^(homelab|lan|ipvlan|pair|readme|updates)$ ]] || deploy_site
 for part in "${parts[@]}"; do "try_$part"; done
