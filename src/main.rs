@@ -21,6 +21,8 @@ const AGENT_THREADS: usize = 2;
 /// Additional threads of a command. They keep the connection to the cluster alive while the first
 /// one waits for a pager.
 const COMMAND_THREADS: usize = 1;
+/// Stack of the main thread on Linux and macOS, in bytes. Windows gives it as little as 1 MiB.
+const STACK_SIZE: usize = 8 << 20;
 
 /// The commit of the source; empty without Git. `--exclude` keeps tags out of it.
 const COMMIT: &str = git_version::git_version!(
@@ -29,6 +31,15 @@ const COMMIT: &str = git_version::git_version!(
 );
 
 fn main() -> ExitCode {
+    if cfg!(windows) {
+        let thread = std::thread::Builder::new().stack_size(STACK_SIZE).spawn(run);
+        let ended = thread.expect("a new process can start a thread").join();
+        return ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+    }
+    run()
+}
+
+fn run() -> ExitCode {
     muster::version::set_commit(COMMIT);
     if cli::completion::complete(std::env::args_os()) {
         return ExitCode::SUCCESS;
@@ -38,9 +49,11 @@ fn main() -> ExitCode {
         Err(error) => return explain(error),
     };
     let printer = Printer::new(cli.level());
+    #[cfg(target_os = "linux")]
     if cli.is_ingress() {
         return end(&printer, serve("sites", muster::ingress::run));
     }
+    #[cfg(target_os = "linux")]
     if cli.is_docker_api() {
         return end(&printer, serve("Docker sockets", muster_docker_api::run));
     }
@@ -58,6 +71,7 @@ fn main() -> ExitCode {
 }
 
 /// Runs a server that outlives the agent.
+#[cfg(target_os = "linux")]
 fn serve<E: std::fmt::Display>(
     what: &str,
     run: fn() -> Result<(), E>,

@@ -18,12 +18,12 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::UnixStream;
 use tokio::time::timeout;
 
 use super::{ApiError, ErrorKind};
 use muster_runtime::supervisor::Supervisor;
 use muster_runtime::telemetry::chain;
+use muster_runtime::unix_socket;
 
 /// Timeout for requests that the agent answers by itself.
 pub(crate) const LOCAL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -216,7 +216,7 @@ impl Client {
             Transport::Socket(socket) => socket.clone(),
             Transport::Remote(connect) => return connect.connect().await,
         };
-        match UnixStream::connect(&socket).await {
+        match unix_socket::connect(&socket).await {
             Ok(stream) => Ok(Box::new(stream)),
             Err(error) => Err(match error.kind() {
                 io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused => {

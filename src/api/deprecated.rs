@@ -90,6 +90,7 @@ pub(crate) mod wire {
     }
 }
 
+#[cfg(unix)]
 pub(crate) mod server {
     #[doc(hidden)]
     #[deprecated = "renamed"]

@@ -27,6 +27,7 @@ mod not_found;
 mod redact;
 pub mod router;
 pub mod scrape;
+#[cfg(unix)]
 pub mod server;
 pub mod tunnel;
 pub mod wire;

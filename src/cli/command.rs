@@ -3,7 +3,7 @@
 use clap::Subcommand;
 
 use super::args::ProjectArgs;
-use super::errors::{CliResult, Outcome};
+use super::errors::{CliError, CliResult, Outcome};
 use super::state::Context;
 use crate::commands::{
     adopt, agent, apply, attach, audit, autoscale, backup, build, ca, check, cluster, completion,
@@ -119,6 +119,13 @@ pub(super) async fn dispatch(
     context: &Context,
 ) -> CliResult {
     match command {
+        Command::Init(_) | Command::Join(_) | Command::IngressProxy | Command::DockerApiProxy
+            if !muster_os::HAS_AGENT =>
+        {
+            Err(CliError::host_only())
+        }
+        // It cannot lock its journal there.
+        Command::Migrate(_) if cfg!(windows) => Err(CliError::not_on_windows("`muster migrate`")),
         Command::Init(args) => init::run(args, context).await,
         Command::Join(args) => join::run(args, context).await,
         Command::Leave(args) => leave::run(args, context).await,

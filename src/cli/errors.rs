@@ -172,11 +172,29 @@ impl From<ApiError> for CliError {
     }
 }
 
+impl CliError {
+    /// Refuses a command that needs an agent on a system that has none.
+    pub(crate) fn host_only() -> Self {
+        Self::user("this command only runs on a host, and hosts need Linux")
+            .hint("run it there, or set up a host from here with `muster host add USER@HOST`")
+    }
+
+    /// Refuses a feature that Windows lacks.
+    pub(crate) fn not_on_windows(feature: &str) -> Self {
+        Self::user(format!("{feature} is not available on Windows"))
+            .hint("use muster for Linux in WSL")
+    }
+}
+
 impl From<ClientError> for CliError {
     fn from(error: ClientError) -> Self {
         let message = error.to_string();
         match error {
-            ClientError::NoAgent { .. } => Self::user(message).hint(
+            ClientError::NoAgent { .. } if !muster_os::HAS_AGENT => {
+Self::user("no cluster is selected, and only Linux can run an agent").hint(
+"select one with `muster context use NAME`, or create one with `muster host add USER@HOST`")
+}
+ClientError::NoAgent { .. } => Self::user(message).hint(
                 "start one with `muster agent install`, or use `muster up`, which starts one",
             ),
             ClientError::Denied { .. } => Self::user(message).hint(

@@ -20,6 +20,9 @@ const OVERRIDE_NAMES: [&str; 4] = [
     "docker-compose.override.yaml",
 ];
 
+/// Separates the files in `COMPOSE_FILE` by default.
+const PATH_SEPARATOR: &str = if cfg!(windows) { ";" } else { ":" };
+
 /// Returns true if a folder has a Compose file with one of the default names.
 pub fn has_project(folder: &Path) -> bool {
     FILE_NAMES.iter().any(|name| folder.join(name).is_file())
@@ -109,7 +112,7 @@ pub(crate) fn find(
 
 fn from_variable(environment: &BTreeMap<String, String>) -> Vec<PathBuf> {
     let set = |name: &str| environment.get(name).filter(|value| !value.is_empty());
-    let separator = set("COMPOSE_PATH_SEPARATOR").map_or(":", String::as_str);
+    let separator = set("COMPOSE_PATH_SEPARATOR").map_or(PATH_SEPARATOR, String::as_str);
     let files = set("COMPOSE_FILE").map(|files| files.split(separator).map(PathBuf::from));
     files.into_iter().flatten().collect()
 }

@@ -3,11 +3,8 @@
 use std::path::{Component, Path, PathBuf};
 
 use crate::syntax::tree::{Map, Node, Value};
-
-/// Removes `.`, `..`, duplicate and trailing slashes from a path. Does not follow links.
-pub(crate) fn clean_path(path: &str) -> String {
-    path_clean::clean(path).to_string_lossy().into_owned()
-}
+pub(crate) use muster_os::path::clean as clean_path;
+use muster_os::path::{named_in, with_slashes};
 
 /// Returns the relative path between two absolute folders; `.` if they are the same.
 pub(crate) fn relative(from: &Path, to: &Path) -> PathBuf {
@@ -34,11 +31,12 @@ pub(crate) struct Base<'a> {
 impl Base<'_> {
     /// Makes a path absolute and normalises it. An absolute path is unchanged.
     pub(crate) fn join(&self, path: &str) -> String {
+        let path = named_in(&self.directory.to_string_lossy(), path);
         let path = match (path.strip_prefix('~'), self.home) {
             (Some(rest), Some(home)) if rest.is_empty() || rest.starts_with('/') => {
-                format!("{home}{rest}")
+                with_slashes(home) + rest
             }
-            _ => path.to_owned(),
+            _ => path,
         };
         if path.starts_with('/') || is_windows_path(&path) {
             return path;

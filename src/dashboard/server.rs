@@ -1,5 +1,7 @@
 //! Accepts connections of browsers, with or without TLS.
 
+#![cfg_attr(not(target_os = "linux"), allow(unused_imports, reason = "only agents serve TLS"))]
+
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -22,6 +24,7 @@ use tower::Service;
 use super::routes::{Browser, router};
 use super::session::Sessions;
 use muster_api::client::Duplex;
+#[cfg(target_os = "linux")]
 use muster_ingress::certificate;
 use muster_model::KeyPair;
 use muster_runtime::supervisor::Supervisor;
@@ -46,6 +49,7 @@ const STREAMS_MAX: u32 = 100;
 #[derive(Debug, Clone)]
 pub struct Tls(Arc<ServerConfig>);
 
+#[cfg(target_os = "linux")]
 impl Tls {
     /// Parses a certificate with its key.
     ///

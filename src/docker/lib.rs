@@ -3,6 +3,9 @@
 //! Reading order: the trait [`Engine`] in this file, its implementation with the Docker API in [`api`], a fake for
 //! tests and simulation in [`fake`], and [`contract`], the tests that every implementation has to pass.
 
+#![cfg_attr(not(target_os = "linux"), allow(unused, reason = "only agents use some parts"))]
+
+#[cfg(target_os = "linux")]
 pub mod api;
 pub mod contract;
 mod exec;
@@ -21,6 +24,8 @@ mod deprecated;
 mod error;
 mod installation;
 mod objects;
+mod outline;
+#[cfg(target_os = "linux")]
 mod store;
 mod stream;
 
@@ -31,7 +36,7 @@ pub use compose::*;
 pub use error::*;
 pub use installation::{EngineInfo, Offers, Registries, Unsupported};
 pub use objects::*;
-pub use store::{ImageOutline, Layer};
+pub use outline::{ImageOutline, Layer};
 pub use stream::{generate, stream_of};
 
 use std::collections::{BTreeMap, BTreeSet};

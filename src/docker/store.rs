@@ -19,27 +19,8 @@ pub(crate) use self::archive::write;
 use self::classic::ClassicStore;
 use self::content::ContentStore;
 use self::tar_split::SplitLayer;
+use crate::outline::{ImageOutline, Layer};
 use muster_model::sha256_hex;
-
-/// An image as a list of layers.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct ImageOutline {
-    /// Platform such as `linux/amd64`.
-    pub platform: String,
-    /// Layers, lowest first. Empty if the engine can only export the whole image.
-    pub layers: Vec<Layer>,
-}
-
-/// A layer of an image.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Layer {
-    /// Digest of the uncompressed layer.
-    pub diff_id: String,
-    /// Digest of the layer in the archive, where it may be compressed.
-    pub blob: String,
-    /// Size in the archive in bytes.
-    pub size: u64,
-}
 
 /// Details of an image, as the engine reports them.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -10,7 +10,7 @@ use ipnet::Ipv4Net;
 
 use self::rules::{firewalld_allows, ufw_allows};
 use muster_api::Finding;
-use muster_model::{PortMode, Protocol, PublishedPort, WEB_PORTS};
+use muster_model::{Protocol, WEB_PORTS};
 
 /// Where `ufw allow` and `ufw deny` store their rules.
 const UFW_RULES: &str = "/etc/ufw/user.rules";
@@ -65,14 +65,15 @@ impl Port {
     }
 
     /// Returns true if another program listens on it. The UDP port has a check of its own.
+    #[cfg(target_os = "linux")]
     fn exposes_another_program(self) -> bool {
         let Self { number, protocol, effect: _ } = self;
-        let port = PublishedPort {
+        let port = muster_model::PublishedPort {
             host_ip: None,
             published: number,
             target: number,
             protocol,
-            mode: PortMode::Host,
+            mode: muster_model::PortMode::Host,
         };
         protocol == Protocol::Tcp && !muster_network::conflicting_ports(&[port].into()).is_empty()
     }
@@ -133,6 +134,7 @@ impl Firewall {
     }
 
     /// Checks whether it allows the ports.
+    #[cfg(target_os = "linux")]
     pub(super) fn check(self, check: &str, ports: &[Port]) -> Vec<Finding> {
         let closed = match self.closed(ports) {
             Ok(closed) => closed,
@@ -160,6 +162,7 @@ impl Firewall {
     }
 
     /// Opens any closed ports. Returns `None` if nothing changed.
+    #[cfg(target_os = "linux")]
     pub(super) fn open(self, ports: &[Port]) -> Option<Finding> {
         let open = || -> io::Result<Vec<Port>> {
             let mut closed = self.closed(ports)?;

@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 use std::net::{SocketAddr, UdpSocket};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::{fs, process};
 
 use ipnet::Ipv4Net;
@@ -12,6 +12,7 @@ use rustix::io::Errno;
 use super::docker_chains;
 use super::firewall::{self, Firewall, Port};
 use super::kernel::{self, Limit, setting};
+use super::subject::{AgentState, Subject};
 use muster_api::Finding;
 use muster_docker::api::{DockerApi, EngineReport};
 use muster_docker::{Engine, EngineError, EngineInfo};
@@ -27,34 +28,6 @@ const FREE_SPACE_LOW: u64 = 2 << 30;
 
 /// Size of the test file that is written to check a disk, in bytes: as much as a small change to the state.
 const TEST_FILE_SIZE: usize = 64 << 10;
-
-/// What to check.
-#[derive(Debug, Clone)]
-pub struct Subject {
-    /// Folder of the agent's state.
-    pub data_dir: PathBuf,
-    /// Docker's address.
-    pub docker: String,
-    /// UDP address for other agents.
-    pub listen: SocketAddr,
-    /// The cluster's addresses.
-    pub pool: Ipv4Net,
-    /// How packets between containers on different hosts are transported.
-    pub overlay: Overlay,
-    /// State of the agent on this machine.
-    pub agent: AgentState,
-}
-
-/// State of the agent on this machine.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum AgentState {
-    /// No agent is running.
-    None,
-    /// The agent is running but belongs to no cluster. After its host was removed from one, it still has the port.
-    Alone,
-    /// The agent is a member of a cluster.
-    Member,
-}
 
 /// Runs all checks of this machine.
 pub async fn examine(subject: &Subject) -> Vec<Finding> {

@@ -3,7 +3,23 @@
 
 pub mod pack;
 pub mod rules;
+#[cfg_attr(windows, path = "copy/unpack/unsupported.rs")]
 pub mod unpack;
+
+use std::path::PathBuf;
+
+/// What to unpack, and where.
+#[derive(Debug, Clone)]
+pub struct UnpackOptions {
+    /// Target path.
+    pub root: PathBuf,
+    /// First name of all paths in the archive. `None` for the content of a folder.
+    pub base: Option<String>,
+    /// Whether the source is a folder.
+    pub is_folder: bool,
+    /// Owner of the files: the current user, or the same ids as in the container.
+    pub owners: Ownership,
+}
 
 /// Owner of copied files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

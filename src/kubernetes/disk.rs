@@ -3,8 +3,9 @@
 
 use std::fs;
 use std::io::Read;
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+
+use muster_os::Stat;
 
 /// Maximum bytes in a ConfigMap or Secret: the API accepts 1 MiB, keys included.
 pub const CONTENT_MAX: u64 = 1_000_000;
@@ -56,8 +57,8 @@ pub struct RealDisk;
 
 impl Disk for RealDisk {
     fn permissions(&self, path: &Path) -> Option<Permissions> {
-        let metadata = fs::metadata(path).ok()?;
-        Some(Permissions { mode: metadata.mode() & 0o777, uid: metadata.uid() })
+        let stat = Stat::of(&fs::metadata(path).ok()?);
+        Some(Permissions { mode: stat.mode & 0o777, uid: stat.uid })
     }
 
     fn look(&self, path: &Path) -> Found {

@@ -105,7 +105,7 @@ pub fn relative_to<'p>(path: &'p str, folder: &str) -> Option<&'p str> {
 /// relative, and the root is its own parent.
 #[must_use]
 pub fn clean_path(path: &str) -> String {
-    path_clean::clean(path).to_string_lossy().into_owned()
+    muster_os::path::clean(path)
 }
 
 /// Returns true if a host path is equivalent on every host.

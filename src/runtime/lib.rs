@@ -5,4 +5,5 @@ pub mod http_client;
 pub mod subprocess;
 pub mod supervisor;
 pub mod telemetry;
+pub mod unix_socket;
 pub mod version;

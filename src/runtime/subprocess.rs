@@ -1,12 +1,9 @@
 //! Runs a program of the user with text on its standard input, a timeout and limited output, then kills all remaining
 //! processes of its process group. Uses no shell.
 
-use std::os::unix::fs::{MetadataExt, PermissionsExt};
-use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, geteuid, kill_process_group};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::process::Command;
 
@@ -29,15 +26,15 @@ pub struct ProgramOutput {
 /// # Errors
 ///
 /// If it does not exist, is not executable, or could be modified by a user other than root.
+#[cfg(unix)]
 pub fn check_executable(program: &str) -> Result<(), String> {
-    let found = Path::new(program).metadata();
+    let found = std::fs::metadata(program);
     let found = found.map_err(|error| format!("cannot use `{program}` here: {error}"))?;
-    let mode = found.permissions().mode();
+    let muster_os::Stat { mode, uid: owner, .. } = muster_os::Stat::of(&found);
     if !found.is_file() || mode & 0o111 == 0 {
         return Err(format!("`{program}` is not an executable file"));
     }
-    let owner = found.uid();
-    if owner != 0 && owner != geteuid().as_raw() {
+    if owner != 0 && owner != rustix::process::geteuid().as_raw() {
         return Err(format!("`{program}` is not owned by root"));
     }
     if mode & 0o022 != 0 {
@@ -72,13 +69,12 @@ impl Secret {
 }
 
 /// Kills a process group when dropped. A program that should continue has to start a session of its own.
-struct ProcessGroup(Option<Pid>);
+struct ProcessGroup(Option<u32>);
 
 impl Drop for ProcessGroup {
     fn drop(&mut self) {
         if let Some(leader) = self.0 {
-            // Usually the group is empty. Its id is not reused while it has members.
-            let _ = kill_process_group(leader, Signal::KILL);
+            muster_os::kill_group(leader);
         }
     }
 }
@@ -110,15 +106,15 @@ pub async fn run(
     input: &str,
     limit: Duration,
 ) -> Result<ProgramOutput, String> {
+    muster_os::set_own_group(command.as_std_mut());
     let mut child = command
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
-        .process_group(0)
         .kill_on_drop(true)
         .spawn()
         .map_err(|error| format!("cannot run `{program}`: {error}"))?;
-    let group = ProcessGroup(child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?)));
+    let group = ProcessGroup(child.id());
     let (stdin, stdout, stderr) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
     let feed = async move {
         if let Some(mut stdin) = stdin {
@@ -151,6 +147,8 @@ async fn read(pipe: Option<impl AsyncRead + Unpin>) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use std::fs;
+    use std::os::unix::fs::PermissionsExt;
+    use std::path::Path;
     use std::time::Instant;
 
     use super::*;

@@ -6,7 +6,6 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -208,12 +207,11 @@ impl OpenLog {
     /// Opens the log in `dir` at its end. Removes a partial line left by a crash; its mutation was never confirmed.
     fn open(dir: &Path) -> io::Result<Self> {
         std::fs::create_dir_all(dir)?;
-        let mut file = OpenOptions::new()
-            .read(true)
-            .append(true)
-            .create(true)
-            .mode(0o600)
-            .open(dir.join(FILE))?;
+        let mut options = OpenOptions::new();
+        // Only agents write the log.
+        #[cfg(unix)]
+        std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+        let mut file = options.read(true).append(true).create(true).open(dir.join(FILE))?;
         let end = file.seek(SeekFrom::End(0))?;
         let tail = end.saturating_sub(LINE_MAX);
         file.seek(SeekFrom::Start(tail))?;

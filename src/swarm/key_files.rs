@@ -1,8 +1,6 @@
 //! Writing files that contain keys.
 
-use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 /// Writes `text` to `temp_path` with mode 0600, syncs it, then renames it to `path` in the same folder: a crash leaves
@@ -23,11 +21,11 @@ pub fn write_private(temp_path: &Path, path: &Path, text: &[u8]) -> io::Result<(
         return Err(error);
     }
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
-    File::open(folder.unwrap_or(Path::new(".")))?.sync_all()
+    muster_os::sync_folder(folder.unwrap_or(Path::new(".")))
 }
 
 fn write_and_rename(temp_path: &Path, path: &Path, text: &[u8]) -> io::Result<()> {
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(temp_path)?;
+    let mut file = muster_os::create_private(temp_path)?;
     file.write_all(text)?;
     file.sync_all()?;
     std::fs::rename(temp_path, path)

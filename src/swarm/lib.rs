@@ -16,6 +16,8 @@
 //! 8. [`tunnel`]: container packets between members. [`tunnels`] opens them.
 //! 9. [`removal_notice`]: notifies hosts that were removed.
 
+#![cfg_attr(not(target_os = "linux"), allow(unused, reason = "only agents use some parts"))]
+
 mod clock;
 mod identity;
 mod key_files;

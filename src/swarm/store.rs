@@ -9,6 +9,7 @@ mod batch;
 pub(crate) mod encryption;
 mod error;
 pub mod fake;
+#[cfg_attr(not(target_os = "linux"), path = "store/unsupported.rs")]
 mod folder;
 mod format;
 mod frame;

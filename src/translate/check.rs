@@ -27,10 +27,10 @@ pub struct ReportRow {
 /// Returns the cluster's verdict on every key that is in use. Refused keys come first and supported
 /// ones last, each in the order of the file.
 pub fn report(loaded: &Loaded) -> Vec<ReportRow> {
-    // The verdict does not depend on the context.
+    // A system without an agent is never a host. The rest of the context does not affect verdicts.
     let nobody = Context {
         host: HostId::new(""),
-        remote: false,
+        remote: !muster_os::HAS_AGENT,
         command: String::new(),
         at: WallSeconds(0),
     };

@@ -152,7 +152,7 @@ fn replace_with_volume(mount: &mut VolumeMount, volume: &str) {
 
 /// Returns the key of the volume for a folder. It is the same on each machine with a copy of the project.
 fn key(path: &str, home: &str) -> String {
-    let inside = relative_to(path, home).unwrap_or(path);
+    let inside = muster_os::path::portable(relative_to(path, home).unwrap_or(path));
     let name = inside.rsplit('/').next().unwrap_or_default().to_ascii_lowercase();
     let name = name.replace(|c: char| !c.is_ascii_alphanumeric(), "");
     let name = if name.is_empty() { "folder" } else { &name };

@@ -13,6 +13,7 @@ use muster_compose::project::Project;
 use muster_compose::secrets::SecretSources;
 use muster_compose::{Failed, LoadOptions, Loaded};
 use muster_model::{AppName, AppSource, SourceFile, SourceKind};
+use muster_os::path::portable;
 
 /// The variable that keeps an app on one host.
 pub const HOST_VARIABLE: &str = "MUSTER_HOST";
@@ -69,6 +70,20 @@ pub fn capture(
         source.files.insert(stdin, file(SourceKind::Compose, content));
     }
     add_container_files(project, &mut source);
+    with_portable_paths(source)
+}
+
+/// Converts the paths of Windows, because hosts load the source again.
+fn with_portable_paths(mut source: AppSource) -> AppSource {
+    let folders = [&mut source.directory, &mut source.working_directory].into_iter();
+    let folders = folders.chain(&mut source.home).chain(&mut source.project_directory);
+    for path in folders.chain(&mut source.compose_files).chain(&mut source.env_files) {
+        *path = portable(path);
+    }
+    for paths in [&mut source.mounts, &mut source.folders] {
+        *paths = paths.iter().map(|path| portable(path)).collect();
+    }
+    source.files = source.files.into_iter().map(|(path, file)| (portable(&path), file)).collect();
     source
 }
 

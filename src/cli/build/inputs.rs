@@ -9,7 +9,6 @@ use std::path::PathBuf;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::UnixStream;
 use tokio_util::io::ReaderStream;
 
 use super::scratch_error;
@@ -17,6 +16,7 @@ use super::ssh_agent::SshAgent;
 use crate::errors::CliError;
 use muster_docker::{Answer, BoxStream, BuildImage, BuildInput, BuildInputRequest, logins};
 use muster_model::DOCKER_HUB;
+use muster_runtime::unix_socket;
 use muster_translate::{Build, BuildContext, SecretSource};
 
 /// Size of the chunks in which a build context is sent, in bytes.
@@ -45,6 +45,9 @@ impl<'f> BuildInputs<'f> {
         context: Option<&'f File>,
         contexts: &'f BTreeMap<String, File>,
     ) -> Result<Self, CliError> {
+        if cfg!(windows) && !build.ssh.is_empty() {
+            return Err(CliError::not_on_windows(&format!("`build.ssh` of `{}`", build.service)));
+        }
         let (mut agents, mut keys) = (BTreeMap::new(), Vec::new());
         for (id, path) in &build.ssh {
             let socket = match path {
@@ -95,8 +98,8 @@ impl<'f> BuildInputs<'f> {
                 BuildInput::Ssh(id) => {
                     let socket = self.agents.get(id).ok_or("the build has no such SSH agent")?;
                     let failed = |error: io::Error| format!("`{}`: {error}", socket.display());
-                    let agent = UnixStream::connect(socket).await.map_err(failed)?;
-                    let (mut from, mut to) = agent.into_split();
+                    let agent = unix_socket::connect(socket).await.map_err(failed)?;
+                    let (mut from, mut to) = tokio::io::split(agent);
                     let mut buffer = vec![0; CHUNK_SIZE];
                     loop {
                         tokio::select! {
@@ -161,8 +164,7 @@ async fn read(source: &SecretSource) -> Result<Bytes, String> {
 }
 
 fn is_socket(path: &PathBuf) -> bool {
-    use std::os::unix::fs::FileTypeExt;
-    std::fs::metadata(path).is_ok_and(|found| found.file_type().is_socket())
+    std::fs::metadata(path).is_ok_and(|found| muster_os::Stat::of(&found).is_socket)
 }
 
 fn user_ssh_agent(service: &str) -> Result<PathBuf, CliError> {

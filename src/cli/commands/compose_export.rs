@@ -12,7 +12,7 @@ use crate::copy::download::{check_stream, to_output};
 use crate::copy::wire::Replicas;
 use crate::deploy::load;
 use crate::errors::{CliError, CliResult, Outcome};
-use crate::ui::interactive::dup_stdio;
+use crate::ui::console::dup_stdio;
 use muster_model::ServiceName;
 
 /// Write the files of a container as a tar archive

@@ -1,5 +1,6 @@
 //! `muster deploy`: apps that follow a Git branch.
 
+#[cfg(target_os = "linux")]
 mod checkout;
 mod git;
 mod monorepo;
@@ -66,6 +67,7 @@ enum DeployCommand {
     Webhook(webhook::WebhookArgs),
     /// Plan or apply a checkout for an agent
     #[command(hide = true)]
+    #[cfg(target_os = "linux")]
     Checkout,
 }
 
@@ -104,6 +106,7 @@ pub(crate) async fn run(args: DeployArgs, global: ProjectArgs, context: &Context
                 .say(&format!("the app is unchanged; `muster down -p {app}` removes it"));
             outcome
         }
+        #[cfg(target_os = "linux")]
         DeployCommand::Checkout => checkout::run(context).await,
     }
 }

@@ -12,8 +12,9 @@ use crate::errors::{CliError, CliResult, Kind, Outcome, if_found};
 use crate::ui::{paths, printer, show};
 use muster_api::client::ClientError;
 use muster_api::{NetworkReport, Node, Status};
-use muster_doctor::{AgentState, Finding, Port, Subject, Verdict};
+use muster_doctor::{AgentState, Finding, Subject, Verdict};
 use muster_model::Overlay;
+use muster_os::HAS_AGENT;
 use muster_runtime::config::{DEFAULT_DATA_DIR, DEFAULT_DOCKER, DEFAULT_PORT, default_pool};
 use muster_runtime::version::Version;
 
@@ -67,6 +68,7 @@ pub(crate) async fn run(args: DoctorArgs, context: &Context) -> CliResult {
         // Without the agent, the checks would call its port and its state problems.
         (Err(error), _) if matches!(error, ClientError::Denied { .. }) => return Err(error.into()),
         (Err(error), Some(_)) => return Err(error.into()),
+        (Err(error), None) if !HAS_AGENT => return Err(error.into()),
         (status, _) => status.ok(),
     };
     let docker = args.docker.or_else(|| std::env::var("DOCKER_HOST").ok());
@@ -83,7 +85,7 @@ pub(crate) async fn run(args: DoctorArgs, context: &Context) -> CliResult {
         },
     };
     // With a context, this machine is not a host of the cluster.
-    let local = context.remote().is_none().then_some(&subject);
+    let local = (HAS_AGENT && context.remote().is_none()).then_some(&subject);
     let member = status.as_ref().filter(|status| status.cluster.is_some());
     match (&status, member) {
         (_, Some(_)) => {}
@@ -117,8 +119,9 @@ async fn check(
     context: &Context,
 ) -> Result<Vec<Finding>, CliError> {
     let mut own = match local {
+        #[cfg(target_os = "linux")]
         Some(subject) => muster_doctor::examine(subject).await,
-        None => Vec::new(),
+        _ => Vec::new(),
     };
     let Some(Status { name, .. }) = agent.filter(|status| status.cluster.is_some()) else {
         let agents = Vec::from_iter(agent.map(Status::build));
@@ -172,12 +175,13 @@ async fn fix(
 ) -> Result<Vec<Finding>, CliError> {
     let results = match (member, local) {
         (Some(_), _) => context.client().fix_hosts().await?,
+        #[cfg(target_os = "linux")]
         (None, Some(subject)) => {
-            let ports = Port::for_agent(subject.listen.port()).to_vec();
+            let ports = muster_doctor::Port::for_agent(subject.listen.port()).to_vec();
             [muster_doctor::fix(subject.agent).await, muster_doctor::open_ports(ports).await]
                 .concat()
         }
-        (None, None) => Vec::new(),
+        (None, _) => Vec::new(),
     };
     for Finding { host, found, .. } in
         results.iter().filter(|finding| finding.verdict == Verdict::Ok)

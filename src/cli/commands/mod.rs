@@ -1,6 +1,7 @@
 //! The commands. The path of a file is its command: `muster volume mv` is in `volume/mv.rs`.
 
 pub(crate) mod adopt;
+#[cfg_attr(not(target_os = "linux"), path = "agent/unsupported.rs")]
 pub(crate) mod agent;
 pub(crate) mod apply;
 pub(crate) mod attach;

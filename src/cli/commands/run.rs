@@ -254,9 +254,10 @@ fn parse_mount(text: &str) -> Result<Mount, CliError> {
         CliError::user(format!("invalid mount `{text}`: {why}"))
             .hint("use something like `data:/data` or `./src:/src:ro`")
     };
-    let (folder, home) = (std::env::current_dir()?, std::env::var("HOME").ok());
+    let (folder, home) = (std::env::current_dir()?, muster_os::home());
     let ShortMount { source, is_path, target, read_only } =
-        muster_compose::short_mount(text, &folder, home.as_deref()).map_err(wrong)?;
+        muster_compose::short_mount(text, &folder, home.as_deref().and_then(|home| home.to_str()))
+            .map_err(wrong)?;
     let source = match source {
         None => MountSource::Anonymous,
         Some(name) if !is_path => MountSource::Volume { name, nocopy: false, subpath: None },

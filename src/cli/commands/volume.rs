@@ -75,7 +75,9 @@ pub(crate) fn data_name(text: &str) -> std::io::Result<String> {
     if !text.contains('/') && !matches!(text, "" | ".") {
         return Ok(text.to_owned());
     }
-    Ok(muster_model::clean_path(&std::path::absolute(text)?.to_string_lossy()))
+    // Windows would add a drive to the path of a host.
+    let path = if text.starts_with('/') { text.into() } else { std::path::absolute(text)? };
+    Ok(muster_model::clean_path(&path.to_string_lossy()))
 }
 
 async fn ls(context: &Context) -> CliResult {

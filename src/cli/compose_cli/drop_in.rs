@@ -53,6 +53,7 @@ const REPLACED_COMMANDS: [(&str, &str); 2] = [("export", "compose-export"), ("to
 pub(crate) fn read(arguments: Vec<OsString>) -> Result<(Dialect, Vec<OsString>), clap::Error> {
     let program = arguments.first().map(Path::new).and_then(Path::file_name);
     let name = program.and_then(OsStr::to_str).unwrap_or_default();
+    let name = name.strip_suffix(std::env::consts::EXE_SUFFIX).unwrap_or(name);
     let Some(plugin) = name.strip_prefix("docker-") else {
         return Ok((Dialect::Muster, arguments));
     };

@@ -1,10 +1,9 @@
 //! Stores the contexts of the user in `$XDG_CONFIG_HOME/muster/contexts/NAME.json`. The files
 //! contain keys, so only the user can read them.
 
-use std::fs::{self, DirBuilder};
+use std::fs;
 use std::io;
 use std::net::SocketAddr;
-use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
@@ -61,7 +60,7 @@ impl ContextStore {
         let configuration = variable("XDG_CONFIG_HOME").map(PathBuf::from);
         // The XDG specification ignores relative paths.
         let configuration = configuration.filter(|path| path.is_absolute());
-        let home = || variable("HOME").map(|home| PathBuf::from(home).join(".config"));
+        let home = || muster_os::home().map(|home| home.join(".config"));
         let folder = configuration.or_else(home)?.join("muster");
         Some(Self { folder })
     }
@@ -201,7 +200,7 @@ fn io_error(action: &str, path: &Path, error: &io::Error) -> CliError {
 /// Writes a private file in a private folder.
 fn write(path: &Path, text: &[u8]) -> io::Result<()> {
     let folder = path.parent().expect("it is in a folder");
-    DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
+    muster_os::private_folder().recursive(true).create(folder)?;
     // Another command can write at the same time.
     let temp_path = path.with_extension(format!("new-{}", std::process::id()));
     write_private(&temp_path, path, text)

@@ -9,7 +9,7 @@ use super::wire::{Replicas, chunk_channel, is_receiver_closed, receive};
 use super::{CopyOptions, bar, incomplete};
 use crate::Context;
 use crate::errors::CliError;
-use crate::ui::interactive::dup_stdio;
+use crate::ui::console::dup_stdio;
 use muster_api::{Frames, StatResponse};
 use muster_files::copy::CopyStats;
 use muster_files::copy::rules::{CopyPath, Destination, LocalEnd, destination, split};

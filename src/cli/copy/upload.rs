@@ -12,7 +12,7 @@ use super::wire::{FrameWriter, Replicas, await_completion, is_receiver_closed};
 use super::{CopyOptions, bar, incomplete};
 use crate::Context;
 use crate::errors::CliError;
-use crate::ui::interactive::dup_stdio;
+use crate::ui::console::dup_stdio;
 use muster_api::{Frame, Frames, StatResponse};
 use muster_files::FileError;
 use muster_files::copy::CopyStats;

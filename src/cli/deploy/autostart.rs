@@ -2,7 +2,6 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -25,12 +24,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 pub(crate) async fn ensure_agent(context: &Context, client: &Client) -> Result<(), CliError> {
     match client.status().await {
         Ok(_) => return Ok(()),
-        Err(ClientError::NoAgent { .. }) => {}
+        Err(ClientError::NoAgent { .. }) if muster_os::HAS_AGENT => {}
         Err(error) => return Err(error.into()),
     }
     // A remote agent cannot be started from here.
     let Some(socket) = client.socket() else { return Ok(()) };
-    if !rustix::process::geteuid().is_root() {
+    if !muster_os::is_root() {
         let message = format!("no agent answers on `{}`", socket.display());
         return Err(CliError::user(format!("{message}, and only root can start one"))
             .hint("use `sudo muster up`; the agent needs root to set up networks"));
@@ -77,7 +76,7 @@ fn spawn(socket: &Path, log: &Path) -> Result<Child, CliError> {
     let failed = |error: io::Error| CliError::cluster(format!("cannot start an agent: {error}"));
     let folder = log.parent().unwrap_or(Path::new("/"));
     // The folder will contain keys.
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(failed)?;
+    muster_os::private_folder().recursive(true).create(folder).map_err(failed)?;
     let output = File::options().create(true).append(true).open(log).map_err(failed)?;
     // The agent has another working directory.
     let absolute = |path: &Path| std::path::absolute(path).map_err(failed);

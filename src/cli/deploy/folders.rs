@@ -1,12 +1,8 @@
 //! Copies folders of this machine to new volumes, for a cluster that is elsewhere. A volume that exists is data of the
 //! cluster, and is never overwritten.
 
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
-
-use rustix::fs::llistxattr;
-use rustix::io::Errno;
 
 use super::desired::DesiredApp;
 use super::submit;
@@ -17,6 +13,7 @@ use crate::ui::show;
 use muster_api::client::Client;
 use muster_api::{Advice, FillVolume, PlanPreview};
 use muster_model::{Intent, SealedRevision};
+use muster_os::Stat;
 use muster_translate::Folder;
 
 /// Maximum size of a folder in bytes. For more, `up` on a host uses the folder in place.
@@ -25,6 +22,8 @@ const BYTES_MAX: u64 = 10_000_000_000;
 const XATTR_NAMES_MAX: usize = 64 * 1024;
 /// The label that Docker sets itself.
 const SELINUX_XATTR: &[u8] = b"security.selinux";
+/// Prefix of the attributes that macOS adds to most files.
+const MACOS_XATTRS: &[u8] = b"com.apple.";
 
 /// A folder and its volume.
 struct FolderVolume<'w> {
@@ -129,15 +128,15 @@ pub(crate) async fn send(
             None => client.status().await?.name,
         };
         let path = Path::new(&folder.path);
-        let metadata = fs::metadata(path).map_err(|error| read_error(path, &error))?;
+        let stat = Stat::of(&fs::metadata(path).map_err(|error| read_error(path, &error))?);
         let request = FillVolume {
             app: revision.app.clone(),
             key: folder.volume.clone(),
             name: volume.clone(),
             service: folder.service.clone(),
             host,
-            owner: (metadata.uid(), metadata.gid()),
-            mode: metadata.mode() & 0o7777,
+            owner: (stat.uid, stat.gid),
+            mode: stat.mode,
         };
         copy::fill(context, client, path, &request).await?;
     }
@@ -225,20 +224,17 @@ fn scan(folder: &Path) -> Result<FolderStats, CliError> {
             continue;
         }
         content.files += 1;
-        content.bytes += metadata.len().min(metadata.blocks() * 512);
+        content.bytes += metadata.len().min(Stat::of(&metadata).allocated);
     }
     Ok(content)
 }
 
 /// Returns true if a file has extended attributes, which include ACLs. `names` is a buffer.
 fn has_xattrs(path: &Path, names: &mut [u8]) -> io::Result<bool> {
-    let length = match llistxattr(path, &mut *names) {
-        Err(Errno::OPNOTSUPP | Errno::NOENT) => 0,
-        length => length?,
-    };
+    let length = muster_os::list_xattrs(path, names)?;
     Ok(names[..length]
         .split(|byte| *byte == 0)
-        .any(|name| !name.is_empty() && name != SELINUX_XATTR))
+        .any(|name| !name.is_empty() && name != SELINUX_XATTR && !name.starts_with(MACOS_XATTRS)))
 }
 
 fn read_error(path: &Path, error: &io::Error) -> CliError {

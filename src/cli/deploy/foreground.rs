@@ -6,8 +6,6 @@ mod options;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use tokio::signal::unix::{Signal, SignalKind, signal};
-
 pub(crate) use self::options::OutputArgs;
 use super::exits;
 use super::exits::{Exit, ExitRules, ExitTracker};
@@ -16,6 +14,7 @@ use super::lifecycle::Change;
 use super::submit::{Wait, apply, submit};
 use crate::Context;
 use crate::errors::{CliError, CliResult, Outcome};
+use crate::ui::console;
 use crate::ui::interactive::exit_outcome;
 use crate::ui::logs::Output;
 use crate::ui::progress_bars::Bars;
@@ -334,29 +333,23 @@ impl<'c> AppWatcher<'c> {
 }
 
 /// Signals that interrupt the command.
-struct Signals {
-    interrupt: Signal,
-    terminate: Signal,
-}
+struct Signals(console::Interrupts);
 
 impl Signals {
     /// From now on, signals no longer end the command by themselves.
     fn install(context: &Context) -> Result<Self, CliError> {
-        let listen = |kind| {
-            signal(kind)
-                .map_err(|error| CliError::cluster(format!("cannot wait for signals: {error}")))
-        };
-        let (interrupt, terminate) =
-            (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
+        let signals = console::interrupts()
+            .map_err(|error| CliError::cluster(format!("cannot wait for signals: {error}")))?;
         context.is_attached.store(true, Ordering::Relaxed);
-        Ok(Self { interrupt, terminate })
+        Ok(Self(signals))
     }
 
     async fn next(&mut self) {
+        let (interrupt, terminate) = &mut self.0;
         // Both are cancel-safe.
         tokio::select! {
-            _ = self.interrupt.recv() => {}
-            _ = self.terminate.recv() => {}
+            _ = interrupt.recv() => {}
+            _ = terminate.recv() => {}
         }
     }
 }

@@ -198,8 +198,11 @@ fn options(args: &ProjectArgs) -> Result<LoadOptions, CliError> {
         .folder
         .map_or_else(std::env::current_dir, Ok)
         .map_err(|error| CliError::user(format!("cannot use the current folder: {error}")))?;
+    // Windows does not set `HOME`.
+    let home = muster_os::home().map(|home| ("HOME".into(), home.into()));
     // Skip variables that are not UTF-8.
     let environment = std::env::vars_os()
+        .chain(home)
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
         .filter(|(name, _)| !is_elsewhere || !PROJECT_VARIABLES.contains(&name.as_str()));
     Ok(LoadOptions {
@@ -271,7 +274,7 @@ pub(crate) fn translate_project(
     // The agent sets the host.
     let origin = muster_translate::Context {
         host: HostId::new(""),
-        remote: context.remote().is_some(),
+        remote: context.remote().is_some() || !muster_os::HAS_AGENT,
         command: command.to_owned(),
         at: now(),
     };

@@ -1,16 +1,13 @@
 //! Connects standard input and output to a remote program.
 
 use std::io;
-use std::os::fd::AsFd;
 
 use bytes::Bytes;
 use futures_util::StreamExt;
-use tokio::fs::File;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
 
-use super::terminal::{self, RawMode};
+use super::{console, terminal};
 use crate::errors::{CliError, Kind, Outcome};
 use muster_api::{ApiError, Frame, Frames};
 use muster_docker::{BoxStream, stream_of};
@@ -65,12 +62,10 @@ pub(crate) async fn interact(
 ) -> Result<i64, CliError> {
     let failed = |error: io::Error| CliError::cluster(format!("cannot wait for signals: {error}"));
     // Before the terminal changes, so that no signal is lost.
-    let mut resize = signal(SignalKind::window_change()).map_err(failed)?;
-    let mut terminate = signal(SignalKind::terminate()).map_err(failed)?;
-    let mut hang_up = signal(SignalKind::hangup()).map_err(failed)?;
-    let mut quit = signal(SignalKind::quit()).map_err(failed)?;
+    let mut resize = console::resizes().map_err(failed)?;
+    let termination = console::termination().map_err(failed)?;
     let _raw = match local_io {
-        LocalIo::Terminal => Some(RawMode::enter()?),
+        LocalIo::Terminal => Some(terminal::raw_mode()?),
         LocalIo::Pipes | LocalIo::OutputOnly => None,
     };
     let sizes = async {
@@ -94,21 +89,13 @@ pub(crate) async fn interact(
             Err(CliError::cluster(format!("cannot read the input: {error}")))
         }
         () = sizes => Err(CliError::cluster("bug: no more sizes")),
-        _ = terminate.recv() => Err(signal_error("SIGTERM")),
-        _ = hang_up.recv() => Err(signal_error("SIGHUP")),
-        _ = quit.recv() => Err(signal_error("SIGQUIT")),
+        signal = termination => Err(signal_error(signal)),
     }
 }
 
 fn signal_error(signal: &str) -> CliError {
     CliError::new(Kind::Interrupted, format!("ended by {signal}"))
         .hint("the remote program was notified, but may still be running")
-}
-
-/// Duplicates a standard stream. Reads and writes block in threads of their own, so that a slow
-/// reader does not interrupt the connection's keep-alive.
-pub(crate) fn dup_stdio(file: impl AsFd) -> io::Result<File> {
-    Ok(File::from_std(std::fs::File::from(file.as_fd().try_clone_to_owned()?)))
 }
 
 /// Sends the input until it ends. Returns only after an error.
@@ -126,7 +113,7 @@ async fn send_input(local_io: LocalIo, to: &mpsc::Sender<Frame>) -> io::Error {
 }
 
 async fn forward_stdin(to: &mpsc::Sender<Frame>) -> io::Result<()> {
-    let mut input = dup_stdio(io::stdin())?;
+    let mut input = console::input()?;
     let mut piece = vec![0; READ_BUFFER_SIZE];
     loop {
         let length = input.read(&mut piece).await?;
@@ -138,7 +125,7 @@ async fn forward_stdin(to: &mpsc::Sender<Frame>) -> io::Result<()> {
 }
 
 async fn print_output(mut output_frames: Frames) -> Result<i64, CliError> {
-    let (mut output, mut errors) = (dup_stdio(io::stdout())?, dup_stdio(io::stderr())?);
+    let (mut output, mut errors) = console::outputs()?;
     while let Some(frame) = output_frames.next().await {
         match frame? {
             Frame::Output(bytes) => write(&mut output, &bytes).await?,
@@ -151,7 +138,7 @@ async fn print_output(mut output_frames: Frames) -> Result<i64, CliError> {
     Err(ApiError::cluster("the connection closed before the program exited").into())
 }
 
-async fn write(to: &mut File, bytes: &[u8]) -> Result<(), CliError> {
+async fn write(to: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> Result<(), CliError> {
     to.write_all(bytes).await?;
     Ok(to.flush().await?)
 }

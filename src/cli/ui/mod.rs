@@ -1,5 +1,6 @@
 //! Terminal input and output: messages, tables, progress and interactive sessions.
 
+pub(crate) mod console;
 pub(crate) mod destinations;
 pub(crate) mod follow_run;
 pub(crate) mod format;

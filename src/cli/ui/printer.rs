@@ -11,7 +11,9 @@ use indicatif::{MultiProgress, ProgressDrawTarget};
 use serde::Serialize;
 
 pub use self::text::{Paint, block, coloured, line, uncoloured};
+use super::console;
 use crate::errors::{CliError, Kind};
+use muster_model::TerminalSize;
 
 /// Verbosity of standard error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -224,17 +226,16 @@ fn has_colours(choice: ColorChoice) -> bool {
 
 /// Returns the width of the terminal on standard output, if it is one.
 pub fn stdout_width() -> Option<u16> {
-    width(io::stdout())
+    width(console::size_of(io::stdout())?)
 }
 
 /// Returns the width of the terminal on standard error, if it is one.
 pub fn stderr_width() -> Option<u16> {
-    width(io::stderr())
+    width(console::size_of(io::stderr())?)
 }
 
-fn width(stream: impl std::os::fd::AsFd) -> Option<u16> {
-    let size = rustix::termios::tcgetwinsize(stream).ok()?;
-    (size.ws_col > 0).then_some(size.ws_col)
+fn width(size: TerminalSize) -> Option<u16> {
+    (size.columns > 0).then_some(size.columns)
 }
 
 #[cfg(test)]

@@ -2,8 +2,7 @@
 
 use std::io::{self, BufRead, IsTerminal, Read};
 
-use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
-
+use super::console::{self, Mode};
 use super::printer::Printer;
 use crate::errors::CliError;
 use muster_model::TerminalSize;
@@ -11,43 +10,17 @@ use muster_model::TerminalSize;
 /// Maximum length of an answer in bytes.
 const LINE_MAX: u64 = 4096;
 
-/// The terminal in a changed mode. Restores the previous mode when dropped.
-#[derive(Debug)]
-pub(crate) struct RawMode {
-    original: Termios,
+/// Passes all keys through unchanged, until the result is dropped.
+///
+/// # Errors
+///
+/// If the terminal does not support it.
+pub(crate) fn raw_mode() -> Result<Mode, CliError> {
+    Mode::raw().map_err(mode_error)
 }
 
-impl RawMode {
-    /// Passes all keys through unchanged.
-    ///
-    /// # Errors
-    ///
-    /// If the terminal does not support it.
-    pub(crate) fn enter() -> Result<Self, CliError> {
-        Self::change(Termios::make_raw)
-    }
-
-    /// Turns off the echo.
-    fn no_echo() -> Result<Self, CliError> {
-        Self::change(|mode| mode.local_modes.remove(LocalModes::ECHO))
-    }
-
-    fn change(change: impl FnOnce(&mut Termios)) -> Result<Self, CliError> {
-        let failed = |error| CliError::cluster(format!("cannot use the terminal: {error}"));
-        let original = tcgetattr(io::stdin()).map_err(failed)?;
-        let mut changed = original.clone();
-        change(&mut changed);
-        let guard = Self { original };
-        tcsetattr(io::stdin(), OptionalActions::Now, &changed).map_err(failed)?;
-        Ok(guard)
-    }
-}
-
-impl Drop for RawMode {
-    fn drop(&mut self) {
-        // Ignore a closed terminal.
-        let _ = tcsetattr(io::stdin(), OptionalActions::Now, &self.original);
-    }
+fn mode_error(error: io::Error) -> CliError {
+    CliError::cluster(format!("cannot use the terminal: {error}"))
 }
 
 /// Returns true if both standard input and output are terminals.
@@ -71,7 +44,7 @@ pub(crate) async fn prompt(
     is_secret: bool,
 ) -> Result<String, CliError> {
     // Also restored on Ctrl-C.
-    let hidden = is_secret.then(RawMode::no_echo).transpose()?;
+    let hidden = is_secret.then(Mode::no_echo).transpose().map_err(mode_error)?;
     printer.ask(question);
     let read = || {
         let mut line = String::new();
@@ -113,9 +86,7 @@ pub(crate) async fn confirm(yes: bool, printer: &Printer) -> Result<(), CliError
 
 /// Returns the size of the terminal, if it is known.
 pub(crate) fn size() -> Option<TerminalSize> {
-    let size = tcgetwinsize(io::stdout()).ok()?;
-    let size = TerminalSize { columns: size.ws_col, rows: size.ws_row };
-    (size.columns > 0 && size.rows > 0).then_some(size)
+    console::size_of(io::stdout()).filter(|size| size.columns > 0 && size.rows > 0)
 }
 
 /// Reads a secret from piped standard input. `what` names it in errors.

@@ -10,6 +10,7 @@ use crate::diagnostic::Diagnostic;
 use crate::paths::relative;
 use crate::source::Report;
 use crate::syntax::dotenv::{DotenvError, UnsetVariable};
+use muster_os::path::with_slashes;
 
 type Variables = BTreeMap<String, String>;
 
@@ -53,7 +54,7 @@ pub(crate) fn read_if_encrypted(
         }
         (Err(error), _) => return refuse(error, report),
     };
-    let file = escape(&relative(&report.secrets.directory, path).to_string_lossy());
+    let file = escape(&with_slashes(&relative(&report.secrets.directory, path).to_string_lossy()));
     for (name, value) in values {
         if value.as_ref().is_ok_and(String::is_empty) {
             // `${NAME:-default}` has to see that.

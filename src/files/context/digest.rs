@@ -3,7 +3,6 @@
 
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader};
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use data_encoding::HEXLOWER;
@@ -14,6 +13,8 @@ use super::pack::{Source, read_ignore};
 use muster_compose::project::{Build, Project};
 use muster_kubernetes::{dockerfile_instructions, is_secret_variable};
 use muster_model::clean_path;
+use muster_os::Stat;
+use muster_os::path::with_slashes;
 
 /// Maximum depth of folders. Mounts can form a loop.
 const DEPTH_MAX: usize = 128;
@@ -41,7 +42,7 @@ pub fn reads(build: &Build, path: &Path) -> bool {
     let source = source(build);
     let inside =
         source.context.canonicalize().ok().and_then(|context| path.strip_prefix(context).ok());
-    inside.map(Path::to_string_lossy).is_some_and(|name| {
+    inside.map(|name| with_slashes(&name.to_string_lossy())).is_some_and(|name| {
         Readable::of(&dockerfile(build)).includes(&name)
             && !read_ignore(&source).unwrap_or_default().ignores(&name)
     })
@@ -173,7 +174,7 @@ impl Hasher<'_> {
             entries.sort_by_key(fs::DirEntry::file_name);
             for entry in entries.iter().filter(|entry| entry.file_name() != ".git") {
                 let (path, full) = (folder.join(entry.file_name()), entry.path());
-                let name = path.to_string_lossy().into_owned();
+                let name = with_slashes(&path.to_string_lossy());
                 let Some(found) = entry.metadata().ok().filter(|_| readable.includes(&name)) else {
                     continue;
                 };
@@ -186,7 +187,7 @@ impl Hasher<'_> {
                     continue;
                 } else if found.is_file() {
                     self.add(&name);
-                    self.add((found.permissions().mode() & MODE_MASK).to_be_bytes());
+                    self.add((Stat::of(&found).mode & MODE_MASK).to_be_bytes());
                     self.add(hash_file(&full).unwrap_or_default());
                 } else if let Ok(target) = fs::read_link(&full) {
                     if readable.follows(&name) {

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File, Metadata};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use sha2::{Digest, Sha256};
@@ -12,6 +11,8 @@ use super::ignore::Ignore;
 use crate::FileError;
 use muster_docker::BuildImage;
 use muster_model::sha256_hex;
+use muster_os::Stat;
+use muster_os::path::with_slashes;
 
 /// Maximum depth of folders. Mounts can form a loop.
 const DEPTH_MAX: usize = 128;
@@ -128,7 +129,7 @@ fn dockerfile(source: &Source) -> Result<(String, Option<Vec<u8>>), FileError> {
     let context = source.context.canonicalize().map_err(missing)?;
     match real.strip_prefix(&context).ok().and_then(Path::to_str) {
         // Use the real path: a link could lead to an ignored file.
-        Some(inside) => Ok((inside.to_owned(), None)),
+        Some(inside) => Ok((with_slashes(inside), None)),
         None => Ok((EXTERNAL_DOCKERFILE.to_owned(), Some(fs::read(&full).map_err(missing)?))),
     }
 }
@@ -183,8 +184,9 @@ struct Packer<W: Write> {
 impl<W: Write> Packer<W> {
     fn add(&mut self, full: &Path, path: &str, found: &Metadata) -> io::Result<()> {
         let mut header = tar::Header::new_gnu();
-        header.set_mode(found.permissions().mode() & 0o7777);
-        header.set_mtime(u64::try_from(found.mtime()).unwrap_or_default());
+        let stat = Stat::of(found);
+        header.set_mode(stat.mode);
+        header.set_mtime(stat.mtime);
         let kind = found.file_type();
         if kind.is_dir() {
             header.set_entry_type(tar::EntryType::Directory);
@@ -202,7 +204,7 @@ impl<W: Write> Packer<W> {
             self.files += 1;
             return self.tar.append_link(&mut header, path, &target);
         }
-        if kind.is_socket() || kind.is_fifo() || kind.is_block_device() || kind.is_char_device() {
+        if !kind.is_file() {
             // Docker cannot copy special files either, and a stale socket must not stop a build.
             return Ok(());
         }

@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File, Metadata};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use super::{CopyStats, Ownership};
 use crate::{FileError, FileErrorKind};
+use muster_os::Stat;
 
 /// What to pack.
 #[derive(Debug, Clone)]
@@ -119,10 +119,11 @@ struct Packer<W: Write> {
 impl<W: Write> Packer<W> {
     fn add(&mut self, full: &Path, path: &Path, found: &Metadata) -> io::Result<()> {
         let mut header = tar::Header::new_gnu();
-        header.set_mode(found.permissions().mode() & 0o7777);
-        header.set_mtime(u64::try_from(found.mtime()).unwrap_or_default());
+        let stat = Stat::of(found);
+        header.set_mode(stat.mode);
+        header.set_mtime(stat.mtime);
         let (user, group) = match self.owners {
-            Ownership::Kept => (found.uid(), found.gid()),
+            Ownership::Kept => (stat.uid, stat.gid),
             Ownership::OfTheOtherSide => (0, 0),
         };
         header.set_uid(user.into());
@@ -137,10 +138,10 @@ impl<W: Write> Packer<W> {
             header.set_entry_type(tar::EntryType::Symlink);
             let target = fs::read_link(full)?;
             self.stats.files += 1;
-            // Keep the target of a link unchanged if it fits.
+            // Keep the target of a link unchanged if it fits. On Windows, the library converts its separators.
             return match header.set_link_name_literal(target.as_os_str().as_encoded_bytes()) {
-                Ok(()) => self.tar.append_data(&mut header, path, io::empty()),
-                Err(_) => self.tar.append_link(&mut header, path, &target),
+                Ok(()) if cfg!(unix) => self.tar.append_data(&mut header, path, io::empty()),
+                Ok(()) | Err(_) => self.tar.append_link(&mut header, path, &target),
             };
         }
         if !kind.is_file() {
@@ -148,8 +149,8 @@ impl<W: Write> Packer<W> {
             return Ok(());
         }
         self.stats.files += 1;
-        let key = (found.dev(), found.ino());
-        if found.nlink() > 1 {
+        let key = (stat.device, stat.inode);
+        if stat.has_hard_links {
             if let Some(first) = self.hard_links.get(&key) {
                 header.set_entry_type(tar::EntryType::Link);
                 return self.tar.append_link(&mut header, path, first);
@@ -157,7 +158,7 @@ impl<W: Write> Packer<W> {
             self.hard_links.insert(key, path.to_owned());
         }
         let size = found.len();
-        if self.sparse && found.blocks() * 512 < size {
+        if self.sparse && stat.allocated < size {
             return self.add_sparse(full, path, size);
         }
         header.set_entry_type(tar::EntryType::Regular);
@@ -199,7 +200,7 @@ impl<R: Read> Read for CountingReader<R> {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::{FileExt, symlink};
+    use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt, symlink};
 
     use super::*;
 

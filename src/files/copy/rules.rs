@@ -3,6 +3,7 @@
 use crate::FileError;
 use muster_api::PATH_MAX;
 use muster_model::clean_path;
+use muster_os::path::{is_absolute, with_slashes};
 
 /// Direction of a copy.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -108,9 +109,12 @@ impl Endpoint {
             return Ok(Self::Local(LocalEnd::Stream));
         }
         match text.split_once(':') {
-            // `/a:b`, `./a:b` and `a/b:c` are paths, because no service has such a name.
+            // `/a:b`, `./a:b` and `a/b:c` are paths, because no service has such a name. So is `C:\a` on Windows.
             Some((name, path))
-                if !name.is_empty() && !name.starts_with('.') && !name.contains('/') =>
+                if !name.is_empty()
+                    && !name.starts_with('.')
+                    && !name.contains('/')
+                    && !is_absolute(text) =>
             {
                 if path.is_empty() {
                     let message = format!("`{text}` has no path in service `{name}`");
@@ -121,7 +125,9 @@ impl Endpoint {
                 // Like in Docker, paths in a container are relative to the root.
                 Ok(Self::Container(name.to_owned(), CopyPath::new(path, "/")?))
             }
-            Some(_) | None => Ok(Self::Local(LocalEnd::Path(CopyPath::new(text, folder)?))),
+            Some(_) | None => {
+                Ok(Self::Local(LocalEnd::Path(CopyPath::new(&with_slashes(text), folder)?)))
+            }
         }
     }
 }
@@ -140,7 +146,7 @@ impl CopyPath {
             let message = format!("a path can have at most {PATH_MAX} bytes, and no NUL bytes");
             return Err(FileError::user(message));
         }
-        let path = if text.starts_with('/') {
+        let path = if is_absolute(text) {
             clean_path(text)
         } else {
             clean_path(&format!("{folder}/{text}"))

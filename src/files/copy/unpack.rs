@@ -12,6 +12,7 @@ use std::time::{Duration, SystemTime};
 
 use tar::{Archive, Builder, Entry, EntryType, Header};
 
+pub use super::UnpackOptions;
 use super::rules::Target;
 use super::{CopyStats, Ownership};
 use crate::FileError;
@@ -23,19 +24,6 @@ const LINKS_MAX: usize = 40;
 const BLOCK_SIZE: u64 = 512;
 /// Permissions that the owner needs to create files in a folder.
 const WRITABLE: u32 = 0o700;
-
-/// What to unpack, and where.
-#[derive(Debug, Clone)]
-pub struct UnpackOptions {
-    /// Target path.
-    pub root: PathBuf,
-    /// First name of all paths in the archive. `None` for the content of a folder.
-    pub base: Option<String>,
-    /// Whether the source is a folder.
-    pub is_folder: bool,
-    /// Owner of the files: the current user, or the same ids as in the container.
-    pub owners: Ownership,
-}
 
 /// Resolves the links of a path, and returns what is there.
 ///

@@ -4,13 +4,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, Metadata};
 use std::io;
-use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use super::rules::{Change, Changes, EntryKind, Rule, roots};
 use crate::FileError;
 use muster_model::is_within;
+use muster_os::Stat;
+use muster_os::path::with_slashes;
 
 /// Paths that may have changed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -27,19 +29,19 @@ struct Fingerprint {
     kind: EntryKind,
     mode: u32,
     size: u64,
-    modified: (i64, i64),
+    modified: Option<SystemTime>,
     inode: u64,
 }
 
 impl Fingerprint {
     fn of(found: &Metadata) -> Self {
-        let mode = found.permissions().mode();
+        let Stat { mode, inode, .. } = Stat::of(found);
         if found.is_dir() {
             // The content of a folder changes its size and time.
-            return Self { kind: EntryKind::Folder, mode: 0, size: 0, modified: (0, 0), inode: 0 };
+            return Self { kind: EntryKind::Folder, mode: 0, size: 0, modified: None, inode: 0 };
         }
-        let modified = (found.mtime(), found.mtime_nsec());
-        Self { kind: EntryKind::File, mode, size: found.len(), modified, inode: found.ino() }
+        let modified = found.modified().ok();
+        Self { kind: EntryKind::File, mode, size: found.len(), modified, inode }
     }
 }
 
@@ -108,11 +110,11 @@ impl<O: Observe> Tree<O> {
             return self.roots.clone();
         }
         let mut tops = BTreeSet::new();
-        for path in touched.paths.iter().filter_map(|path| path.to_str()) {
+        for path in touched.paths.iter().filter_map(|path| path.to_str()).map(with_slashes) {
             for root in &self.roots {
-                if is_within(path, root) {
-                    tops.insert(path.to_owned());
-                } else if is_within(root, path) {
+                if is_within(&path, root) {
+                    tops.insert(path.clone());
+                } else if is_within(root, &path) {
                     tops.insert(root.clone());
                 }
             }

@@ -56,7 +56,7 @@ pub(crate) fn assign(draft: &mut Draft<'_>, units: &Units) {
                 || (data.kind == DataKind::File && !data.is_writable());
             data.kind = if is_file { DataKind::File } else { DataKind::Folder };
             data.claim.sub_path = is_file.then(|| FILE_SUB_PATH.to_owned());
-            let mount = mount_ids(data).next().filter(|_| key.starts_with('/'));
+            let mount = mount_ids(data).next().filter(|_| muster_os::path::is_absolute(&key));
             data.claim.mount = mount;
         }
         if external.is_none() {

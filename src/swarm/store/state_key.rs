@@ -3,7 +3,6 @@
 
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use crate::random::random_bytes;
@@ -154,7 +153,7 @@ fn create(file: &Path) -> io::Result<StateKey> {
         && !folder.as_os_str().is_empty()
         && !folder.exists()
     {
-        std::fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
+        muster_os::private_folder().recursive(true).create(folder)?;
         if let Some(above) = folder.parent() {
             File::open(above)?.sync_all()?;
         }

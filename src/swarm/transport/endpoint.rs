@@ -10,6 +10,7 @@ use quinn::{
     TransportConfig, VarInt,
 };
 use ring::hmac;
+#[cfg(target_os = "linux")]
 use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
 
 use super::congestion::LowDelay;
@@ -121,8 +122,12 @@ pub(crate) fn route_packet_max(address: SocketAddr) -> u16 {
         // Only queries the kernel's routing table; no packet is sent.
         socket.connect(address)?;
         Ok(match address {
+            #[cfg(target_os = "linux")]
             SocketAddr::V4(_) => sockopt::ip_mtu(&socket)?,
+            #[cfg(target_os = "linux")]
             SocketAddr::V6(_) => sockopt::ipv6_mtu(&socket)?,
+            #[cfg(not(target_os = "linux"))]
+            _ => ETHERNET_MTU,
         })
     };
     let largest = query().unwrap_or_default().max(ETHERNET_MTU) - headers;
@@ -225,11 +230,15 @@ pub(crate) fn bind(
     config.cid_generator(|| Box::new(RandomIds));
     // Largest packet that others may send. quinn allocates sixty-four receive buffers of this size.
     config.max_udp_payload_size(TUNNEL_MTU_MAX).map_err(std::io::Error::other)?;
+    #[cfg(target_os = "linux")]
     let socket = match listen.ip().is_unspecified() {
         true => bind_dual_stack(listen.port()).or_else(|_| UdpSocket::bind(listen))?,
         false => UdpSocket::bind(listen)?,
     };
+    #[cfg(target_os = "linux")]
     grow_recv_buffer(&socket);
+    #[cfg(not(target_os = "linux"))]
+    let socket = UdpSocket::bind(listen)?;
     let (runtime, secret) = (thread.runtime(), identity.derived_secret("path probes"));
     let paths = Arc::new(Paths::new(runtime.wrap_udp_socket(socket)?, identity.host(), secret)?);
     let socket = Arc::clone(&paths);
@@ -237,6 +246,7 @@ pub(crate) fn bind(
 }
 
 /// Listens on all IPv4 and IPv6 addresses. Fails if the kernel has no IPv6 support.
+#[cfg(target_os = "linux")]
 fn bind_dual_stack(port: u16) -> std::io::Result<UdpSocket> {
     let (family, flags) = (AddressFamily::INET6, SocketFlags::CLOEXEC);
     let socket = rustix::net::socket_with(family, SocketType::DGRAM, flags, None)?;
@@ -246,6 +256,7 @@ fn bind_dual_stack(port: u16) -> std::io::Result<UdpSocket> {
 }
 
 /// Enlarges the socket's receive buffer, so that probes are not lost during a burst.
+#[cfg(target_os = "linux")]
 fn grow_recv_buffer(socket: &UdpSocket) {
     // Exceeds the system-wide limit, which requires root.
     if sockopt::set_socket_recv_buffer_size_force(socket, SOCKET_BUFFER).is_err() {

@@ -84,6 +84,11 @@ fn source(scope: &mut Scope<'_>, volume: &VolumeMount) -> Option<MountSource> {
         (MountType::Bind, Some(path)) if path.starts_with('/') => {
             Some(bind(scope, path, volume.bind.as_ref()))
         }
+        (MountType::Bind, Some(path)) if muster_os::path::is_absolute(path) => {
+            let reason = format!("no host has the Windows path `{path}`");
+            scope.refused("volumes.source", reason, "use a named volume, or a path of the hosts");
+            None
+        }
         (MountType::Bind, path) => {
             let reason = match path {
                 Some(path) => format!("`{path}` is not an absolute path"),

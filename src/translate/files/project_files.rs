@@ -3,7 +3,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, Metadata};
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -14,6 +13,8 @@ use crate::service::{as_service, steps_of};
 use muster_compose::inputs::SealedFiles;
 use muster_compose::project::{MountType, Project, Service, VolumeMount};
 use muster_model::{FileSpec, clean_path, is_within, relative_to};
+use muster_os::Stat;
+use muster_os::path::is_absolute;
 
 /// Maximum size of all project files of an app in bytes. Every copy of the revision contains them.
 const TOTAL_BYTES_MAX: usize = 4 << 20;
@@ -209,7 +210,7 @@ fn sealed_entries(files: &SealedFiles, source: &str) -> Option<Vec<Entry>> {
 
 /// Returns the path of a bind mount on this machine.
 pub(crate) fn source(mount: &VolumeMount) -> Option<String> {
-    let source = mount.source.as_deref().filter(|source| source.starts_with('/'));
+    let source = mount.source.as_deref().filter(|source| is_absolute(source));
     (mount.kind == MountType::Bind).then(|| source.map(clean_path))?
 }
 
@@ -232,7 +233,8 @@ fn is_read_only(mount: &VolumeMount, source: &str, remote: bool) -> bool {
 /// Returns true for a text file that other users may read. Programs keep their data in binary or private files, or in
 /// files that are empty at first.
 fn is_config(metadata: &Metadata, content: Vec<u8>) -> bool {
-    let is_private = metadata.mode() & 0o077 == 0;
+    // Windows has no mode that tells.
+    let is_private = cfg!(windows) || Stat::of(metadata).mode & 0o077 == 0;
     let text = String::from_utf8(content);
     !is_private && text.is_ok_and(|text| !text.is_empty() && !text.contains('\0'))
 }
@@ -241,8 +243,10 @@ fn entry(path: &Path, name: String, metadata: &Metadata, remote: bool) -> Option
     if !metadata.is_file() {
         return None;
     }
-    let content = BASE64.encode(&read(path).ok()?);
-    let mode = metadata.mode() & 0o777;
+    let (content, stat) = (read(path).ok()?, Stat::of(metadata));
+    // On Windows, the content decides, so that the revision is the same as from a checkout on Linux.
+    let is_program = content.starts_with(b"#!") || content.starts_with(b"\x7fELF");
+    let mode = if cfg!(windows) && !is_program { 0o644 } else { stat.mode & 0o777 };
     // Accounts and default permissions differ between machines that share a project through version control.
     let is_public = remote && mode & 0o004 != 0;
     let mode = match (is_public, mode & 0o100) {
@@ -250,6 +254,6 @@ fn entry(path: &Path, name: String, metadata: &Metadata, remote: bool) -> Option
         (true, 0) => 0o644,
         (true, _) => 0o755,
     };
-    let (uid, gid) = if is_public { (0, 0) } else { (metadata.uid(), metadata.gid()) };
-    Some(Entry { name, content, uid, gid, mode })
+    let (uid, gid) = if is_public { (0, 0) } else { (stat.uid, stat.gid) };
+    Some(Entry { name, content: BASE64.encode(&content), uid, gid, mode })
 }

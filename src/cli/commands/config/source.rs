@@ -1,6 +1,7 @@
 //! `muster config --source`.
 
-use std::fs::{self, File};
+use std::ffi::OsStr;
+use std::fs;
 use std::io::{self, Write};
 use std::path::{Component, Path, PathBuf};
 
@@ -14,6 +15,7 @@ use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::show;
 use muster_api::SourceView;
 use muster_model::{AppName, AppSource, SourceFile, SourceKind};
+use muster_os::path::is_special_on_windows;
 
 /// The file for variables that came from the shell.
 const SHELL_FILE: &str = "muster-shell.env";
@@ -71,7 +73,7 @@ fn restore(
         files.push((directory.join(SHELL_FILE), view.variables.clone().into_bytes(), PRIVATE));
     }
     let shown = folder.display();
-    create_private_folder(folder).map_err(|error| {
+    muster_os::private_folder().create(folder).map_err(|error| {
         CliError::user(format!("cannot create `{shown}`: {error}"))
             .hint("name a new folder with `-o`")
     })?;
@@ -143,8 +145,10 @@ fn local_path(source: &AppSource, path: &str) -> Result<PathBuf, CliError> {
     let root = Path::new(&source.directory).ancestors().find(contains_all);
     let relative = root.and_then(|root| Path::new(path).strip_prefix(root).ok());
     // Any deployer of the app can store any path.
-    let is_inside =
-        |path: &&Path| path.components().all(|part| matches!(part, Component::Normal(_)));
+    let is_plain = |name: &OsStr| cfg!(unix) || !is_special_on_windows(&name.to_string_lossy());
+    let is_inside = |path: &&Path| {
+        path.components().all(|part| matches!(part, Component::Normal(name) if is_plain(name)))
+    };
     relative.filter(is_inside).map(Path::to_owned).ok_or_else(|| invalid(path))
 }
 
@@ -157,26 +161,10 @@ fn invalid(path: &str) -> CliError {
         .hint("inspect the files with `--json`, or choose an earlier revision")
 }
 
-fn create_private_folder(path: &Path) -> io::Result<()> {
-    fs::create_dir(path)?;
-    set_mode(path, 0o700)
-}
-
 fn write_new(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
     path.parent().map(fs::create_dir_all).transpose()?;
-    let mut file = File::create_new(path)?;
+    let mut file = muster_os::create_private(path)?;
     file.write_all(content)?;
-    set_mode(path, mode)?;
+    muster_os::set_mode(&file, mode)?;
     file.sync_all()
-}
-
-#[cfg(unix)]
-fn set_mode(path: &Path, mode: u32) -> io::Result<()> {
-    fs::set_permissions(path, std::os::unix::fs::PermissionsExt::from_mode(mode))
-}
-
-/// Files inherit the access rules of their folder.
-#[cfg(not(unix))]
-fn set_mode(_: &Path, _: u32) -> io::Result<()> {
-    Ok(())
 }

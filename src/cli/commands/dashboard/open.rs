@@ -1,9 +1,7 @@
 //! Serves the dashboard on this machine, and opens it in a browser.
 
-use std::fs::OpenOptions;
 use std::io::{self, Write};
 use std::net::Ipv4Addr;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 use std::process::Stdio;
 use std::sync::Arc;
@@ -77,7 +75,7 @@ pub(super) async fn run(port: u16, opens: bool, context: &Context) -> CliResult 
 fn has_desktop() -> bool {
     let has_display =
         ["DISPLAY", "WAYLAND_DISPLAY"].map(std::env::var_os).iter().any(Option::is_some);
-    has_display && !rustix::process::geteuid().is_root()
+    (has_display || !cfg!(target_os = "linux")) && !muster_os::is_root()
 }
 
 /// A private file that leads to the link. Deleted when dropped.
@@ -93,12 +91,15 @@ impl Drop for Redirect {
 /// Opens a link through a file, because other users can read the arguments of a program.
 fn open(url: &str) -> io::Result<Redirect> {
     let path = std::env::temp_dir().join(format!("muster-dashboard-{}.html", secret::create()));
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;
+    let mut file = muster_os::create_private(&path)?;
     let redirect = Redirect(path);
     write!(file, "<!doctype html><meta http-equiv=\"refresh\" content=\"0; url={url}\">")?;
-    let mut command = tokio::process::Command::new("xdg-open");
+    // Windows lets nobody read it while it is open.
+    drop(file);
+    let mut command = tokio::process::Command::new(muster_os::OPENER);
     command.arg(&redirect.0).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     // The browser must not get the terminal's Ctrl-C.
-    command.process_group(0).spawn()?;
+    muster_os::set_own_group(command.as_std_mut());
+    command.spawn()?;
     Ok(redirect)
 }

@@ -13,6 +13,7 @@ use crate::ui::{terminal, text_file};
 use muster_api::client::ClientError;
 use muster_api::{ErrorKind, GitCredential, GitPreview, GitProject, GitRequest};
 use muster_model::AppName;
+use muster_os::path::with_slashes;
 
 /// Let an app or all folders follow a branch, or replace the settings
 ///
@@ -127,8 +128,9 @@ impl GitArgs {
             let message = "`--project-directory` does not apply to a repository";
             return Err(CliError::new(Kind::Usage, message).hint("use `--path`"));
         }
-        let texts =
-            |paths: Vec<PathBuf>| paths.iter().map(|one| one.display().to_string()).collect();
+        let texts = |paths: Vec<PathBuf>| {
+            paths.iter().map(|one| with_slashes(&one.to_string_lossy())).collect()
+        };
         Ok(GitRequest {
             app: project_name.map(AppName::new),
             url: self.url.clone(),

@@ -2,9 +2,8 @@
 //! files are never touched, and changed ones are only overwritten with `--force`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, OpenOptions};
+use std::fs;
 use std::io::{self, Write as _};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Component, Path, PathBuf};
 
 use crate::errors::CliError;
@@ -16,9 +15,6 @@ use muster_model::sha256_hex;
 const MANIFEST_FILE: &str = ".muster-export";
 /// The start of the names of all files that muster keeps for itself.
 const OWN_PREFIX: &str = ".muster-";
-/// Permissions for new files with secrets, and for other new files, before the umask.
-const PRIVATE_MODE: u32 = 0o600;
-const DEFAULT_MODE: u32 = 0o666;
 
 /// Returns true if an export has written this folder.
 pub(crate) fn is_export(folder: &Path) -> bool {
@@ -250,15 +246,14 @@ impl Transaction {
         path.parent().map_or(Ok(()), |parent| self.make_folder(parent))?;
         let temp_path = self.temp_sibling(path);
         let is_secret = path.components().any(|part| part.as_os_str() == "secrets");
-        let mode = if is_secret { PRIVATE_MODE } else { DEFAULT_MODE };
-        let mut file =
-            OpenOptions::new().write(true).create_new(true).mode(mode).open(&temp_path)?;
+        let mut file = match is_secret {
+            true => muster_os::create_private(&temp_path)?,
+            false => fs::File::create_new(&temp_path)?,
+        };
         self.staged.push((temp_path, path.to_owned()));
         file.write_all(text.as_bytes())?;
         if let Some(old) = fs::symlink_metadata(path).ok().filter(fs::Metadata::is_file) {
-            // Only root can change the owner.
-            let _ = fchown(&file, Some(old.uid()), Some(old.gid()));
-            file.set_permissions(old.permissions())?;
+            muster_os::copy_access(&old, &file)?;
         }
         file.sync_all()
     }
@@ -267,7 +262,7 @@ impl Transaction {
     fn sync_folders(&self) -> io::Result<()> {
         let paths = self.moved.iter().map(|(_, to)| to).chain(&self.folders);
         for folder in paths.filter_map(|path| path.parent()).collect::<BTreeSet<_>>() {
-            match fs::File::open(folder.join(".")).and_then(|folder| folder.sync_all()) {
+            match muster_os::sync_folder(&folder.join(".")) {
                 // Some network file systems cannot sync folders.
                 Err(error) if error.kind() == io::ErrorKind::InvalidInput => {}
                 result => result?,
@@ -326,7 +321,7 @@ impl Transaction {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::{PermissionsExt, symlink};
+    use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 
     use super::*;
 

@@ -141,7 +141,7 @@ impl MachineFacts {
                 "port" => survey.port_is_used = true,
                 "listening" => {
                     let all = value.split_whitespace();
-                    survey.listening = all.filter_map(|port| port.parse().ok()).collect();
+                    survey.listening = all.filter_map(|port| port.parse::<u16>().ok()).collect();
                 }
                 _ => {}
             }

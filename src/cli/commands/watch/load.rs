@@ -9,6 +9,7 @@ use muster_compose::project::{Project, Service};
 use muster_files::context::pack::{Source, read_ignore};
 use muster_files::watch::rules::{BuildFolder, Rule};
 use muster_model::{ServiceName, is_within};
+use muster_os::path::with_slashes;
 
 /// Returns the rules of the given services, or of all services if none are given.
 ///
@@ -63,7 +64,7 @@ fn build_folder(service: &Service) -> Result<Option<BuildFolder>, CliError> {
 /// Resolves links, because notifications contain real paths. A path that does not exist yet stays as it is.
 fn real_path(path: &str) -> String {
     let real = Path::new(path).canonicalize().ok();
-    real.and_then(|real| real.to_str().map(str::to_owned)).unwrap_or_else(|| path.to_owned())
+    real.and_then(|real| real.to_str().map(with_slashes)).unwrap_or_else(|| path.to_owned())
 }
 
 fn is_mounted(service: &Service, path: &str) -> bool {
