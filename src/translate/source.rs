@@ -215,3 +215,57 @@ pub fn load(app: &AppName, source: &AppSource, secrets: &SecretSources) -> Resul
     }
     muster_compose::load_sealed_with(&options(app, source), secrets, files)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Context, translate};
+
+    /// Returns the examples, and the files of `CORPUS` if that is set, as for `make parity`.
+    fn compose_files() -> Vec<PathBuf> {
+        let examples = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../compose-examples");
+        let examples = std::fs::read_dir(examples.canonicalize().unwrap()).unwrap();
+        let mut files: Vec<_> =
+            examples.map(|it| it.unwrap().path().join("compose.yaml")).collect();
+        if let Some(corpus) =
+            std::env::var_os("CORPUS").map(PathBuf::from).filter(|it| it.is_absolute())
+        {
+            let list = std::fs::read_to_string(corpus.join("files.tsv")).unwrap();
+            let rows = list.lines().skip(1).filter_map(|line| line.split_once('\t'));
+            files.extend(rows.map(|(repo, path)| corpus.join(repo.replace('/', "+")).join(path)));
+        }
+        files
+    }
+
+    #[test]
+    fn source_alone_gives_the_same_revision_as_the_disk() {
+        let (mut n_compared, mut different) = (0, Vec::new());
+        for (file, remote) in compose_files().iter().flat_map(|file| [(file, false), (file, true)])
+        {
+            let working_directory = file.parent().unwrap().to_owned();
+            let options = LoadOptions {
+                files: vec![file.clone()],
+                working_directory,
+                ..LoadOptions::default()
+            };
+            let Ok(Loaded { project, .. }) = muster_compose::load(&options) else { continue };
+            let at = muster_model::WallSeconds(0);
+            let context = Context { host: "".into(), remote, command: "up".into(), at };
+            let translation = translate(&project, &context);
+            if !translation.refusals.is_empty() {
+                continue;
+            }
+            let mut source = capture(&options, &project, &translation, remote);
+            source.deduplicate(&translation.revision);
+            let source = source.with_contents(&translation.revision).unwrap();
+            let again = load(&translation.revision.app, &source, &SecretSources::default());
+            let again = again.map(|loaded| translate(&loaded.project, &context));
+            if !again.is_ok_and(|it| it.refusals.is_empty() && it.revision == translation.revision)
+            {
+                different.push((file.clone(), remote));
+            }
+            n_compared += 1;
+        }
+        assert!(n_compared >= 10 && different.is_empty(), "of {n_compared}: {different:#?}");
+    }
+}

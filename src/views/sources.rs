@@ -1,7 +1,7 @@
 //! The files that an app was deployed from: which ones a submit stores, and which ones a client gets.
 
 use crate::history;
-use muster_api::{ApiError, CURRENT_SOURCE, ErrorKind, SourceView, SubmitRequest};
+use muster_api::{Advice, ApiError, CURRENT_SOURCE, ErrorKind, SourceView, SubmitRequest};
 use muster_logic::state::State;
 use muster_model::{AppName, AppSource, Intent};
 
@@ -63,4 +63,17 @@ pub fn restored(state: &State, app: &AppName, command: &str) -> Option<AppSource
         command.strip_prefix("rollback to ")?.split(|c: char| !c.is_ascii_digit()).next()?;
     let target = history::find(state, app, sequence).ok();
     Some(target.and_then(|it| state.source_of(it)).map(|(_, source)| source).unwrap_or_default())
+}
+
+/// Warns that a project folder is about to replace files from the dashboard.
+pub fn advice(state: &State, app: &AppName) -> Option<Advice> {
+    let (sequence, source) = state.source_of(state.winner(app)?)?;
+    source.edited.then(|| Advice {
+        message: format!(
+            "this replaces the files of revision {sequence}, which were edited in the dashboard"
+        ),
+        hint: Some(format!(
+            "get those with `muster config -p {app} --source {sequence} -o FOLDER`"
+        )),
+    })
 }

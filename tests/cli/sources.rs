@@ -122,6 +122,7 @@ fn files_come_back_unchanged_and_an_edit_means_the_same_as_up() {
             assert!(
                 editor.edit("html/index.html", "hello", "bye") && editor.edit(".env", "=1", "=2")
             );
+            machine.run("plan").assert_exit(2, "which were edited in the dashboard");
             machine.write("html/index.html", "bye");
             machine.write(".env", "FROM_FILE=2\nMUSTER_HOST=one\n");
             assert_eq!(machine.json("up -d --json")["submitted"]["changed"], false);

@@ -152,6 +152,7 @@ impl Agent {
         let app = revision.app.clone();
         principal.me(self).await?.require(&app, ProjectRole::Viewer)?;
         let from = self.current_id(cluster, &revision).await?;
+        let is_from_folder = query.folder.is_some();
         // An image or a network may just have been created, or a device connected.
         with_short_timeout(cluster.observer.observe_host()).await;
         let validation =
@@ -173,6 +174,9 @@ impl Agent {
             preview.notes.extend(standby::advice(&core.view(), &found.0.revision, wall));
             preview.notes.extend(resolve::advice(&core.view(), &found.0.revision));
             preview.notes.extend(views::ingress::advice(&core.view(), &found.0.revision));
+            if is_from_folder && !preview.changes.is_empty() {
+                preview.notes.extend(views::sources::advice(core.state(), &app));
+            }
             if !is_member {
                 preview.notes.extend(views::protection::advice(&core.view(), &found.0.revision));
                 preview.notes.extend(handover::advice(&core.view(), &found.0.revision));

@@ -174,4 +174,3 @@ fn kept_volumes(revision: &Revision) -> usize {
     let kept = revision.volumes.iter().filter(|(_, volume)| !volume.external);
     kept.map(|(key, _)| revision.volume_names(key, 0, None).len()).sum()
 }
-

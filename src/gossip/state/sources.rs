@@ -13,6 +13,8 @@ use muster_model::{
 
 /// Enough for the history, the current revision, the source that the oldest one inherits, and a conflict.
 const N_SLOTS: u64 = HISTORY_MAX + 3;
+/// Commands whose revision comes from Compose files.
+const FILE_COMMANDS: [&str; 4] = ["up", "create", "adopt", "apply"];
 const REVISION_LABEL: &str = "revision";
 const SEQUENCE_LABEL: &str = "sequence";
 
@@ -38,6 +40,11 @@ impl State {
                 break own;
             }
             let earlier = slots.iter().rfind(|slot| slot.sequence < ancestor.sequence())?;
+            // Its own files have not arrived, or an older version has dropped them.
+            let origin = &ancestor.origin;
+            if origin.is_rollback() || FILE_COMMANDS.contains(&origin.command.as_str()) {
+                return None;
+            }
             match ancestor.parents.first().and_then(|parent| self.revision(app, parent)) {
                 Some(parent) => ancestor = parent,
                 None => break earlier,
@@ -54,8 +61,8 @@ impl State {
         now: WallSeconds,
     ) -> Option<StoredChange> {
         let (app, slots) = (&revision.app, self.slots(&revision.app));
-        let known = self.source_of(revision).map(|(_, known)| known).unwrap_or_default();
-        if known == *source {
+        let is_known = self.source_of(revision).is_some_and(|(_, known)| known == *source);
+        if is_known || source.files.is_empty() && slots.is_empty() {
             return None;
         }
         let own = slots.iter().find(|slot| slot.revision == revision.id().as_str());
@@ -76,8 +83,8 @@ impl State {
     pub fn expired_sources(&self, app: &AppName) -> Vec<StoredChange> {
         let (mut slots, oldest) = (self.slots(app), self.oldest(app));
         slots.retain(|slot| slot.sequence <= oldest);
-        let is_closed = self.winner(app).zip(self.plan(app));
-        if !is_closed.is_some_and(|(winner, plan)| plan.closed && plan.revision == *winner.id()) {
+        let current = self.winner(app).zip(self.plan(app));
+        if !current.is_some_and(|(winner, plan)| plan.closed && plan.revision == *winner.id()) {
             let inherited = slots.last().map(|slot| slot.sequence);
             slots.retain(|slot| Some(slot.sequence) != inherited);
         }

@@ -44,6 +44,8 @@ pub struct AppSource {
     pub folders: BTreeSet<String>,
     /// Services whose image was built.
     pub built: BTreeSet<String>,
+    /// Whether it comes from the dashboard, so that no project folder may have the same files.
+    pub edited: bool,
     /// The project member who stored it; `None` for an operator. Set by the agent.
     pub member: Option<String>,
 }

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use crate::support::{Cluster, MUSTER};
+use crate::volumes::snapshots::RESTIC;
 
 /// Has Playwright and axe-core. Created by `setup.sh`.
 const PYTHON: &str = "target/dashboard-tools/bin/python";
@@ -13,13 +14,32 @@ const TIMEOUT_SECONDS: &str = "900";
 
 #[test]
 fn dashboard_works_in_a_browser() {
-    let cluster = Cluster::with_images(2, &["busybox:1"]);
-    unittest(&["tests.dashboard.test_cluster"], &[("MUSTER_LAB_NAME", cluster.name())]);
+    on_cluster("tests.dashboard.test_cluster", &["busybox:1"]);
+}
+
+#[test]
+fn apps_are_created_edited_and_removed_in_a_browser() {
+    on_cluster("tests.dashboard.test_apps", &["busybox:1"]);
+}
+
+#[test]
+fn volumes_are_restored_moved_and_browsed_in_a_browser() {
+    on_cluster("tests.dashboard.test_storage", &["busybox:1", RESTIC]);
+}
+
+#[test]
+fn hosts_are_watched_and_drained_in_a_browser() {
+    on_cluster("tests.dashboard.test_hosts", &["busybox:1"]);
 }
 
 #[test]
 fn page_shows_every_view_and_state_of_a_fake_agent() {
     unittest(&["tests.dashboard.test_page", "tests.dashboard.test_files"], &[]);
+}
+
+fn on_cluster(module: &str, images: &[&str]) {
+    let cluster = Cluster::with_images(2, images);
+    unittest(&[module], &[("MUSTER_LAB_NAME", cluster.name())]);
 }
 
 fn unittest(modules: &[&str], variables: &[(&str, &str)]) {

@@ -14,7 +14,7 @@ use crate::{
     ApiError, CURRENT_SOURCE, ErrorKind, Permissions, PlanQuery, Principal, SourceView,
     SubmitRequest,
 };
-use muster_model::{AppName, AppSource, HostId, Revision, Role};
+use muster_model::{AppName, AppSource, HostId, Intent, Revision, Role};
 use muster_swarm::Caller;
 
 /// Maximum size of all text in a request, in bytes.
@@ -30,8 +30,12 @@ pub(super) async fn paste(
     check_size(compose.len() + env.len())?;
     // In an existing app, `./data` may mean a folder on a host, which must not turn into an empty volume.
     let current = cx.backend.revision(app).await;
-    let remote = current.is_err_and(|error| error.kind == ErrorKind::NotFound)
-        || cx.backend.source(app, CURRENT_SOURCE).await.is_ok_and(|view| view.source.remote);
+    let is_new = match current {
+        Ok(current) => current.intent == Intent::RemoveWithVolumes,
+        Err(error) => error.kind == ErrorKind::NotFound,
+    };
+    let remote =
+        is_new || cx.backend.source(app, CURRENT_SOURCE).await.is_ok_and(|view| view.source.remote);
     let source = AppSource { remote, ..pasted(compose, env) };
     let replayed = replay_for(cx, &cx.permissions, app).await?.run(source).await?;
     Ok(draft(replayed))
@@ -153,6 +157,7 @@ fn check_size(n_bytes: usize) -> Result<(), ApiError> {
 
 fn draft(Replayed { problems, revision, mut source, builds: _ }: Replayed) -> Draft {
     let request = revision.map(|revision| {
+        source.edited = true;
         source.deduplicate(&revision);
         SubmitRequest { source: Some(Box::new(source)), ..request(revision, None, "up").retrying() }
     });

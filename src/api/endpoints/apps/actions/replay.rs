@@ -114,6 +114,9 @@ impl Replay {
         }
         let options = ApplyOptions { may_complete: source.may_complete, ..ApplyOptions::default() };
         let mut revision = options.revision(&translation, None, false)?;
+        // Backups include the folders that are mounted from there.
+        let has_binds = revision.all_deployments().any(|(_, deployment)| deployment.has_binds());
+        revision.data.folder = (has_binds && is_on_host(&source)).then(|| source.directory.clone());
         if let Some(host) =
             project.environment.get(source::HOST_VARIABLE).filter(|it| !it.is_empty())
         {
@@ -168,12 +171,12 @@ impl Replay {
         let known =
             self.deployed.iter().flat_map(|it| self.deployments().flat_map(|one| paths(it, one)));
         let known: Vec<String> = known.collect();
-        let is_on_host = !source.remote && source.directory != PLACEHOLDER_DIR;
         let shown = |path: &str| {
             format!("`./{}`", relative_to(path, &source.directory).unwrap_or_default())
         };
         let mut notes = Vec::new();
-        for (service, deployment) in translation.revision.all_deployments().filter(|_| !is_on_host)
+        for (service, deployment) in
+            translation.revision.all_deployments().filter(|_| !is_on_host(source))
         {
             let mut paths = paths(&translation.revision, deployment);
             paths.retain(|path| is_within(path, &source.directory) && !known.contains(path));
@@ -202,6 +205,10 @@ impl Replay {
         }));
         notes
     }
+}
+
+fn is_on_host(source: &AppSource) -> bool {
+    !source.remote && source.directory != PLACEHOLDER_DIR
 }
 
 fn unavailable(path: String, verdict: Verdict, reason: &str, remedy: &str) -> Note {
