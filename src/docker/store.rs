@@ -19,7 +19,7 @@ pub(crate) use self::archive::write;
 use self::classic::ClassicStore;
 use self::content::ContentStore;
 use self::tar_split::SplitLayer;
-use crate::outline::{ImageOutline, Layer};
+use crate::outline::Layer;
 use muster_model::sha256_hex;
 
 /// Details of an image, as the engine reports them.

@@ -1,7 +1,7 @@
 //! Checks that concern only this machine.
 
 use std::io::{self, Write};
-use std::net::{SocketAddr, UdpSocket};
+use std::net::UdpSocket;
 use std::path::Path;
 use std::{fs, process};
 

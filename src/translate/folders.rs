@@ -137,8 +137,10 @@ fn sealed_path_kind(files: &SealedFiles, mount: &VolumeMount, path: &str, home: 
     let looks_like_file = |path: &str| {
         path.rsplit('/').next().is_some_and(|name| name.contains('.') || name.ends_with("file"))
     };
+    // A pasted file has no home folder, so `~` stays in the path.
+    let is_relative = is_within(path, home) && !path.contains("/~");
     let is_empty = !files.contents.keys().any(|file| is_within(file, path));
-    let is_new = is_within(path, home) && is_empty && !mount.read_only && !looks_like_file(path);
+    let is_new = is_relative && is_empty && !mount.read_only && !looks_like_file(path);
     if files.folders.contains(path) || is_new { PathKind::Folder } else { PathKind::HostOnly }
 }
 

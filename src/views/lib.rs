@@ -3,6 +3,7 @@
 mod age;
 mod autoscaling;
 mod completion;
+pub mod data_loss;
 mod deprecated;
 pub mod history;
 pub mod hosts;
@@ -32,7 +33,7 @@ use self::completion::{
     rollout_progress, stuck_networks,
 };
 pub use self::nodes::nodes;
-use self::replicas::{image, parse_replica, set_lan_addresses, waiting_reason};
+use self::replicas::{image, parse_replica, set_lan_addresses, waiting_reason, with_next_restart};
 use self::rollouts::{current_targets, rollout};
 use self::standbys::annotate_standbys;
 pub use crate::deprecated::views::*;
@@ -383,17 +384,6 @@ fn from_status(
         began: status.began.map(|start| start.0),
         past: status.past.clone(),
     }
-}
-
-/// Maximum plausible restart delay in seconds. If it is exceeded, a clock is wrong.
-const RESTART_DELAY_MAX: u64 = 90;
-
-/// Returns why a replica is not ready, and when it is restarted.
-fn with_next_restart(status: &ReplicaStatus, wall: WallSeconds) -> Option<String> {
-    let left = status.again.and_then(|again| again.0.checked_sub(wall.0));
-    let left = left.filter(|left| (1..=RESTART_DELAY_MAX).contains(left));
-    let reason = status.reason.as_ref()?;
-    Some(left.map_or_else(|| reason.clone(), |left| format!("{reason}; retrying in {left} s")))
 }
 
 fn waiting_view(

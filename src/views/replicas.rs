@@ -2,7 +2,12 @@
 
 use muster_api::ReplicaView;
 use muster_logic::view::ClusterView;
-use muster_model::{Assignment, ReplicaId, SealedRevision, ServiceName, Waiting};
+use muster_model::{
+    Assignment, ReplicaId, ReplicaStatus, SealedRevision, ServiceName, Waiting, WallSeconds,
+};
+
+/// Maximum plausible restart delay in seconds. If it is exceeded, a clock is wrong.
+const RESTART_DELAY_MAX: u64 = 90;
 
 /// Returns the image of a replica: that of its own revision, or else of the current one.
 pub(super) fn image(
@@ -41,6 +46,14 @@ pub(super) fn parse_replica(text: &str) -> Option<ReplicaId> {
     let mut parts = text.split('/');
     let (app, service, index) = (parts.next()?, parts.next()?, parts.next()?);
     Some(ReplicaId { app: app.into(), service: service.into(), index: index.parse().ok()? })
+}
+
+/// Returns why a replica is not ready, and when it is restarted.
+pub(super) fn with_next_restart(status: &ReplicaStatus, wall: WallSeconds) -> Option<String> {
+    let left = status.again.and_then(|again| again.0.checked_sub(wall.0));
+    let left = left.filter(|left| (1..=RESTART_DELAY_MAX).contains(left));
+    let reason = status.reason.as_ref()?;
+    Some(left.map_or_else(|| reason.clone(), |left| format!("{reason}; retrying in {left} s")))
 }
 
 /// Returns why a replica waits. The plan only has the id of a host that was removed.

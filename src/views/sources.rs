@@ -40,8 +40,10 @@ pub fn view(state: &State, app: &AppName, which: &str) -> Result<SourceView, Api
 /// If it is too large.
 pub fn accept(request: &mut SubmitRequest, member: Option<&str>) -> Result<(), ApiError> {
     let Some(source) = &mut request.source else {
-        // Only a revision that is new from a Compose file has no host yet. It must not inherit the previous files.
-        request.source = request.revision.origin.host.as_str().is_empty().then(Box::default);
+        // A revision that is new from Git or an older client must not inherit the previous files.
+        let is_from_file =
+            request.folder.is_some() || request.revision.origin.host.as_str().is_empty();
+        request.source = is_from_file.then(Box::default);
         return Ok(());
     };
     if !source.fits() {

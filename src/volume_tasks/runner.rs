@@ -90,8 +90,7 @@ impl Runner {
             1 => "backed up 1 volume".to_owned(),
             n => format!("backed up {n} volumes"),
         };
-        let left_out =
-            backups::left_out(&done).into_iter().map(|one| format!("not included: {one}"));
+        let left_out = backups::left_out(&done).into_iter().map(|one| format!("skipped {one}"));
         Ok([saved].into_iter().chain(left_out).collect())
     }
 
@@ -106,7 +105,7 @@ impl Runner {
         fail_if_any(backups::restore_failures(&restored))
             .map_err(|error| error.hint(backups::RESTORE_HINT))?;
         let names = quoted(restored.volumes.iter().map(|one| one.volume.as_str()), "nothing");
-        Ok(vec![format!("restored {names}")])
+        Ok(vec![format!("restored {names}"), "check that the app works with this data".to_owned()])
     }
 
     async fn move_volume(&self, request: MoveVolume, expected: MoveScope) -> Outcome {

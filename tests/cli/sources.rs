@@ -217,6 +217,9 @@ fn members_get_neither_unused_variables_nor_the_rights_of_an_operator() {
         host.succeeds("up");
         invite(&host, "ben --role viewer", "")
             .refuses("config -p shop --source", "permission denied");
+        let viewer = Editor::new(&host, "vera --role viewer");
+        let settings = request_json(&viewer.0, "apps/shop/settings", None);
+        assert_eq!(settings[0]["environment"], json!({"PASSWORD": "(secret)"}));
         let laptop = invite(&host, "anna --role member", "");
         host.succeeds("project grant shop anna deployer");
         laptop.succeeds("config -p shop --source -o back");

@@ -129,7 +129,7 @@ class Apps(LabTest):
         page = self.sign_in("olga", "operator")
         visit(page, "deploy")
         link(page, "docker run").click()
-        command = "docker run -d --name idle \\\n --stop-signal KILL -v idle-data:/data busybox:1 sleep 1d"
+        command = "docker run -d --name idle \\\n --stop-signal KILL -v idle-data:/data -v /cache busybox:1 sleep 1d"
         page.get_by_role("textbox", name="Command").fill(command.replace("-d ", "-dP "))
         button(page, "Convert").click()
         expect(page.get_by_role("alert")).to_contain_text("-P")
@@ -141,12 +141,15 @@ class Apps(LabTest):
         button(page, "Review plan").click()
         confirm(page, "idle/1", "Deploy")
         expect_state(page, "running")
+        muster("exec", "-T", "-p", "idle", "idle", "touch", "/cache/entry")
         for verb, state in [("Stop", "stopped"), ("Start", "running")]:
             button(page, verb).click()
             confirm(page, f"1 to {verb.lower()}", verb)
             expect_state(page, state)
 
         button(page, "Remove").click()
+        expect(page.get_by_role("dialog")).to_contain_text("anonymous volumes of idle are deleted")
+        page.set_viewport_size({"width": PHONE[0], "height": PHONE[1]})
         page.get_by_label("Also delete its volumes").check()
         expect(page.get_by_role("dialog")).to_contain_text("volume idle-data")
         expect(button(page, "Remove and delete data")).to_be_disabled()

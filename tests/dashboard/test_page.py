@@ -121,7 +121,7 @@ class WithFakeAgent(BrowserTest):
         page.keyboard.type("2")
         expect(button(page, "Scale")).to_be_enabled()
         page.keyboard.press("Enter")
-        expect(page.get_by_text("Revision 3 of shop is stored on 2 of 2 hosts")).to_be_visible()
+        expect(page.get_by_text("Revision 3 of shop is stored on 2 hosts")).to_be_visible()
         expect(button(page, "Scale db")).to_be_focused()
         request = {"action": "scale", "service": "db", "replicas": 2, "expected": "b" * 64}
         self.assertEqual(self.agent.bodies("/v1/apps/shop/apply"), [request])

@@ -9,6 +9,7 @@ mod port_availability;
 mod ports;
 mod proxies;
 pub(crate) mod rehearsal;
+mod replicate;
 mod resolve;
 mod runs;
 mod sources;
@@ -20,7 +21,6 @@ pub(crate) use self::runs::check_extras;
 
 use std::time::{Duration, Instant};
 
-use futures_util::{StreamExt, stream};
 use tracing::Instrument;
 
 use crate::access::audit::AuditChange;
@@ -28,7 +28,7 @@ use crate::access::projects::confine;
 use crate::cluster::Cluster;
 use crate::handle::{Agent, with_short_timeout};
 use crate::rpc::calls;
-use crate::rpc::client::{RPC_TIMEOUT, RpcError, live_members};
+use crate::rpc::client::RpcError;
 use crate::volumes::locate::{LocatedData, PathOrigin};
 use crate::volumes::{snapshots, standby};
 use muster_api::{
@@ -52,8 +52,6 @@ const SUBMIT_TIMEOUT: Duration = Duration::from_secs(15);
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(8);
 /// Pause between attempts.
 const RETRY_DELAY: Duration = Duration::from_millis(250);
-/// Number of hosts that must have a revision on disk before `up` succeeds, if enough are alive.
-const REPLICATION_FACTOR: u32 = 2;
 /// Maximum length of the command of a submit in bytes. The history and the audit log keep it.
 const COMMAND_MAX: usize = 64 * 1024;
 
@@ -174,6 +172,9 @@ impl Agent {
             preview.notes.extend(standby::advice(&core.view(), &found.0.revision, wall));
             preview.notes.extend(resolve::advice(&core.view(), &found.0.revision));
             preview.notes.extend(views::ingress::advice(&core.view(), &found.0.revision));
+            if refusals.is_empty() {
+                preview.notes.extend(views::data_loss::advice(&core.view(), &found.0.revision));
+            }
             if is_from_folder && !preview.changes.is_empty() {
                 preview.notes.extend(views::sources::advice(core.state(), &app));
             }
@@ -341,36 +342,6 @@ impl Agent {
         Ok(Submitted { revision: id, sequence, changed, stored, alive })
     }
 
-    /// Sends data to other hosts until enough of them have it on disk. Returns the number of hosts that have it, and of
-    /// live hosts.
-    pub(crate) async fn replicate(
-        &self,
-        cluster: &Cluster,
-        delta: Delta,
-    ) -> Result<(u32, u32), ApiError> {
-        let peers = cluster.core.query(live_members).await?;
-        let live = peers.len() as u32;
-        let mut stored = 1;
-        let request = &calls::Store(Box::new(delta));
-        let others: Vec<_> = peers.into_iter().filter(|peer| *peer != cluster.host).collect();
-        // Two at a time, so that a hanging host does not block the rest.
-        let mut answers = stream::iter(others)
-            .map(|peer| async move {
-                let answer = self.call(cluster, &peer, request, RPC_TIMEOUT).await;
-                (peer, answer)
-            })
-            .buffer_unordered(REPLICATION_FACTOR as usize);
-        while stored < REPLICATION_FACTOR.min(live)
-            && let Some((peer, answer)) = answers.next().await
-        {
-            match answer {
-                Ok(_) => stored += 1,
-                Err(error) => tracing::warn!(%peer, %error, "cannot store a copy on another host"),
-            }
-        }
-        Ok((stored, live))
-    }
-
     /// Returns why a revision cannot run: limits of the project, unavailable ports or images, or hosts with an older
     /// version.
     pub(crate) async fn refusals(
@@ -387,7 +358,12 @@ impl Agent {
             self.port_refusals(cluster, revision),
             cluster.core.on_snapshot(move |core| {
                 let old = templates::check(&core.view(), &requested);
-                static_addresses::check(core, &requested).into_iter().chain(old).collect::<Vec<_>>()
+                let lost = views::data_loss::refusal(&core.view(), &requested);
+                static_addresses::check(core, &requested)
+                    .into_iter()
+                    .chain(old)
+                    .chain(lost)
+                    .collect::<Vec<_>>()
             }),
             self.image_refusals(cluster, revision),
         )?;

@@ -20,6 +20,9 @@ const ERROR_PREFIXES: [&str; 10] = [
     "error during container init: ",
 ];
 
+/// Part of the error for a mount of the wrong type, which first quotes the path on the host.
+const MOUNT_MISMATCH: &str = "mount a directory onto a file";
+
 /// Maximum length of an error message in bytes. A build step's output would hide the reason.
 const DETAIL_MAX: usize = 400;
 
@@ -76,6 +79,13 @@ pub(super) fn root_cause(message: &str) -> String {
         if let Some(at) = text.find(wrapper) {
             text = &text[at + wrapper.len()..];
         }
+    }
+    // A container keeps its first mount point, even after a restore has put a file where Docker had created a folder.
+    if let Some(path) = text.split('"').nth(1).filter(|_| text.contains(MOUNT_MISMATCH)) {
+        return format!(
+            "`{path}` is a file where the container has a folder, or the reverse; if the path is right, \
+             replace the container with `muster up --force-recreate`"
+        );
     }
     let text = text.trim_end_matches(": unknown").trim_end_matches('.').trim();
     // `str::floor_char_boundary` is newer than the minimum supported Rust version.

@@ -432,6 +432,10 @@ fn app_that_is_down_follows_a_shared_folder_until_its_own_are_deleted() {
     wait_for("the service says what it waits for", SHORT_TIMEOUT, || {
         run("h1", "MUSTER ps -p gallery").contains("`muster up` starts over")
     });
+    for command in ["restart", "stop", "start"] {
+        sh(cluster, "h1", &format!("MUSTER {command} -p gallery"))
+            .assert_exit(1, "has been removed");
+    }
     let started = sh(cluster, "h1", "ls -d .uploads.standby-* && cd gallery && MUSTER up");
     assert!(started.code == 0 && !started.stderr.contains("failed"), "{started:?}");
     wait_for("the copy is set aside", SHORT_TIMEOUT, || {

@@ -50,8 +50,8 @@ async fn measure_machine(_: Agent, cluster: Arc<Cluster>) {
     // CPU usage takes two measurements, so the second one comes early.
     let (mut sampler, mut pause) = (UsageSampler::default(), Duration::from_secs(1));
     loop {
-        let measured = tokio::task::spawn_blocking(move || (sampler.measure(), sampler));
-        let (usage, returned) = measured.await.unwrap_or_default();
+        let measured = tokio::task::spawn_blocking(move || (sampler.measure(), sampler)).await;
+        let (usage, returned) = measured.unwrap_or_default();
         cluster.trends.set_machine(usage);
         sleep(pause).await;
         (sampler, pause) = (returned, SAMPLE_INTERVAL);

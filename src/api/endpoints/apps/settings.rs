@@ -9,11 +9,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::handler::RequestContext;
 use crate::handler::bodies::json;
+use crate::redact::{REDACTED, are_hidden_from};
 use muster_model::{AppName, ContainerSpec, MountSource, Revision, ServiceName};
 
 endpoints! {
     routes {
-        /// Returns the image, variables and mounts of each service and job. Secret variables are only references.
+        /// Returns the image, variables and mounts of each service and job. Secret variables are only references, and
+        /// viewers get no values.
         GET "/v1/apps/{app}/settings", LookApp, handler: settings, response: Json(Vec<ServiceSettings>);
     }
 }
@@ -44,11 +46,14 @@ pub struct MountView {
 
 async fn settings(cx: RequestContext, Path(app): Path<String>) -> Response {
     json(cx.backend.revision(&AppName::new(app)).await.map(|revision| {
-        let revision = cx.permissions.redact(revision);
+        let is_hidden = are_hidden_from(&cx.permissions, &revision.app);
+        let shown = |(name, value): (&String, &String)| {
+            (name.clone(), if is_hidden { REDACTED } else { value }.to_owned())
+        };
         let all = revision.all_deployments().map(|(service, deployment)| ServiceSettings {
             service: service.clone(),
             image: deployment.container.image.clone(),
-            environment: deployment.container.environment.clone(),
+            environment: deployment.container.environment.iter().map(shown).collect(),
             mounts: mounts(&revision, &deployment.container),
         });
         all.collect::<Vec<_>>()

@@ -108,6 +108,9 @@ fn warn_about_gaps(SourceView { source, variables, .. }: &SourceView, context: &
             "the project folder was `{directory}` on a host; relative mounts only find their data there"
         ));
     }
+    if !source.folders.is_empty() {
+        warn("its relative folders are volumes; deploy it from a machine that is not a host to keep them".to_owned());
+    }
     for folder in source.folders.iter().filter(|it| !Path::new(it).starts_with(&source.directory)) {
         warn(format!(
             "create the folder `{folder}` and mount that path, or the app will not find its volume"

@@ -55,7 +55,7 @@ impl Change {
     pub(crate) fn select(current: &SealedRevision, services: &[String]) -> Result<Self, CliError> {
         let names = edits::select(current, services)?;
         let expected = current.id().clone();
-        let revision = load::with_origin(load::edit_revision(current)?, "");
+        let revision = load::edit_revision(current)?;
         Ok(Self { revision, expected, names })
     }
 
@@ -74,7 +74,7 @@ impl Change {
 
     /// Returns the request to submit the change.
     pub(crate) fn request(self, command: &str) -> SubmitRequest {
-        SubmitRequest::new(self.revision, Some(self.expected), command)
+        SubmitRequest::new(load::with_origin(self.revision, command), Some(self.expected), command)
     }
 
     /// Stops the selected services and removes their containers.

@@ -119,7 +119,7 @@ export async function previewApp(app, request) {
   return { problems: [...problems, ...advice.filter(isNew)], changes, from: plan?.from };
 }
 
-export const storedOn = ({ stored, alive }) => `stored on ${stored} of ${count(alive, "host")}`;
+export const storedOn = ({ stored, alive }) => `stored on ${stored < Math.min(2, alive) ? "only " : ""}${count(stored, "host")}`;
 
 /**
  * A `PlanDialog` for an action on an app. Shows the app afterwards. `request` is null while the input is invalid.

@@ -20,10 +20,10 @@ const COLUMNS = {
 /** Returns the last snapshot of each run, newest first. The volumes of one run have different times. */
 function runs(snapshots) {
   const seen = new Set();
-  return snapshots.toReversed().filter(({ volume, host }) => {
-    const key = `${host} ${volume}`;
-    if (seen.has(key)) seen.clear();
-    return seen.add(key).size === 1;
+  return snapshots.toReversed().filter(({ volume }) => {
+    // Not by host: a volume may have moved between two runs.
+    if (seen.has(volume)) seen.clear();
+    return seen.add(volume).size === 1;
   });
 }
 
@@ -66,7 +66,7 @@ export function Restore({ volume, onClose }) {
       <${Select} label="Data" value=${app} onChange=${(value) => choose({ app: value, id: "" })}
         options=${[["", "Only this volume"], ...volume.apps.map((name) => [name, `All volumes of ${name}`])]} />
       <${Select} label="Backup" value=${id} onChange=${(value) => choose({ app, id: value })}
-        options=${[["", "Newest"], ...backups.map((one) => [one.id, date(one.at)])]} />
+        options=${[["", "Newest"], ...backups.map((one) => [one.id, app ? date(one.at) : `${date(one.at)} (${bytes(one.size)})`])]} />
     </div>
     ${error && html`<${Notice} tone="warn" text="cannot list older backups" hint=${error.message} />`}
   <//>`;

@@ -46,14 +46,16 @@ function Content({ me, app }) {
 function filesOf({ source, variables, read_only: readOnly }) {
   const base = source.working_directory.replace(/\/?$/, "/");
   const rank = ([path, { kind }]) => 2 * KINDS.indexOf(kind) + Number(!/(^|\/)(docker-)?compose\.ya?ml$/.test(path));
-  const files = Object.entries(source.files).toSorted((a, b) => rank(a) - rank(b)).map(([path, { kind, content }]) => ({
+  const files = Object.entries(source.files).toSorted((a, b) => rank(a) - rank(b)).map(([path, { kind, content, shared }]) => ({
     path,
     name: path.startsWith(base) ? path.slice(base.length) : path,
     text: decode(content),
     isCompose: kind === "compose",
     hasVariables: kind === "variables",
     readOnly: readOnly.includes(path),
-    note: readOnly.includes(path) && "This file is read-only: it is encrypted or binary, or it also has variables of other apps.",
+    note: readOnly.includes(path) && (shared === decode(content)
+      ? `You only see the variables that this app uses. Change or add them under ${SHELL}.`
+      : "This file is encrypted or binary, so it is read-only."),
   }));
   if (!variables && files.some((file) => file.hasVariables && !file.readOnly)) return files;
   return [...files, { path: SHELL, name: SHELL, text: variables, placeholder: "NAME=value", note: "These take precedence over `.env`." }];

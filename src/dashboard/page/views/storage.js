@@ -20,7 +20,7 @@ function volumeState({ containers, apps, used_on: usedOn, spare, about }) {
 
 function lastBackup(backups, { host, name }) {
   const backup = backups.hosts.find((one) => one.host === host)?.volumes.find((one) => one.volume === name);
-  return html`${backup?.last ? html`<${Time} at=${backup.last} />` : "never"}
+  return html`${backup?.last ? html`<${Time} at=${backup.last} />` : "none from this host"}
     ${backup?.failure && html` <${Badge} tone="bad" label="failed" /><p class="hint"><${Text} text=${backup.failure} /></p>`}`;
 }
 
@@ -31,7 +31,7 @@ const retention = (keep) => Object.entries(keep).filter(([, n]) => n).map(([peri
 
 function BackUp({ settings: { repository, schedule, keep }, onClose }) {
   const problems = [
-    { severity: "note", message: `backs up the volumes of all apps to \`${repository}\`` },
+    { severity: "note", message: `backs up the volumes of all apps to \`${repository}\``, hint: "services that write to them may stop briefly" },
     // With a schedule, only scheduled backups do that.
     !schedule && { severity: "warning", message: `then removes old backups, and keeps ${retention(keep)}` },
   ].filter(Boolean);
@@ -75,7 +75,7 @@ export function Storage({ me }) {
     <//>
     ${seesCluster(me) && html`<${Card} title="Backups"><${Loaded} from=${backups}>${(data) => html`<${Backups} ...${data} />`}<//><//>`}
     ${others.length > 0 && html`<${Card} title="Copies and other volumes">
-      <${Table} label="Copies and other volumes" columns=${{ ...columns, "Last backup": null, Actions: null }} rows=${others} />
+      <${Table} label="Copies and other volumes" columns=${{ ...columns, "Last backup": backups.data && ((volume) => volume.containers.length > 0 && lastBackup(backups.data, volume)), Actions: null }} rows=${others} />
     <//>`}
   <//>`;
 }

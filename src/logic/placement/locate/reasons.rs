@@ -5,7 +5,7 @@ use std::fmt;
 
 use jiff::Timestamp;
 
-use muster_model::{AppName, ServiceName, WallSeconds};
+use muster_model::{AppName, ServiceName, WallSeconds, is_path_name};
 
 /// Information for users about data.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -120,6 +120,9 @@ impl Note {
             }
             Self::LeftBehind { name, successor: Some((_, None)), .. } => {
                 Some(format!("mount `{name}` to keep using its data"))
+            }
+            Self::LeftBehind { name, successor: Some(_), .. } if is_path_name(name) => {
+                Some(format!("to keep using its data, mount the absolute path `{name}`"))
             }
             Self::LeftBehind { name, successor: Some((_, Some(key))), .. } => {
                 Some(format!("to keep using its data, set `name: {name}` for the volume `{key}`"))

@@ -182,7 +182,7 @@ impl Replay {
             paths.retain(|path| is_within(path, &source.directory) && !known.contains(path));
             notes.extend(paths.iter().map(|path| {
                 let reason = format!("the relative path {} cannot be mounted", shown(path));
-                let remedy = "use a named volume or `configs` with `content`";
+                let remedy = "use an absolute path, a named volume or `configs` with `content`";
                 unavailable(
                     format!("services.{service}.volumes"),
                     Verdict::Refused,
@@ -283,6 +283,7 @@ mod tests {
             ("    volumes: ['./data:/data']\n", ProblemSeverity::Note, "becomes the volume"),
             ("    volumes: ['./html:/html:ro']\n", ProblemSeverity::Error, "relative path"),
             ("    volumes: ['./a.conf:/a.conf']\n", ProblemSeverity::Error, "relative path"),
+            ("    volumes: ['~/media:/media']\n", ProblemSeverity::Error, "relative path"),
             ("    volumes: ['.:/app']\n", ProblemSeverity::Error, "relative path"),
             ("    build: .\n", ProblemSeverity::Warning, "no image can be built"),
             ("  api:\n    build: .\n", ProblemSeverity::Error, "no image can be built"),

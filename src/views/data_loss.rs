@@ -1,0 +1,52 @@
+//! Data that a change would give up although its plan lists no volume.
+
+use std::collections::BTreeSet;
+
+use muster_api::{Advice, Refusal};
+use muster_logic::view::ClusterView;
+use muster_model::{Intent, Revision, Waiting};
+
+/// Commands that may continue without the data of a removed host.
+const STARTING_OVER: [&str; 2] = ["up", "down"];
+
+/// Keeps commands such as `start` and `scale` from running a service without the folders of a removed host.
+pub fn refusal(view: &ClusterView<'_>, requested: &Revision) -> Option<Refusal> {
+    let origin = &requested.origin;
+    let is_from_file = origin.host.as_str().is_empty();
+    let is_deliberate = is_from_file || STARTING_OVER.contains(&origin.command.as_str());
+    let data = lost_data(view, requested).filter(|_| !is_deliberate)?;
+    Some(Refusal {
+        message: format!("`{data}` was on a host that has been removed"),
+        hint: Some(
+            "start over without it with `muster up`, then get a backup with `muster restore`"
+                .to_owned(),
+        ),
+        image: None,
+    })
+}
+
+/// Points out that a service starts over, or that a removal deletes anonymous volumes.
+pub fn advice(view: &ClusterView<'_>, requested: &Revision) -> Vec<Advice> {
+    let lost = lost_data(view, requested).map(|data| Advice {
+        message: format!("the app starts over without what `{data}` had on the removed host"),
+        hint: Some(format!("if it has a backup, run `muster restore {}` next", requested.app)),
+    });
+    let replicas = view.statuses().map(|(_, status)| status).filter(|status| {
+        requested.intent == Intent::Remove && status.replica.app == requested.app && status.own_data
+    });
+    let services = BTreeSet::from_iter(replicas.map(|status| &status.replica.service));
+    let anonymous = services.into_iter().map(|service| Advice {
+        message: format!("the anonymous volumes of `{service}` are deleted with their data"),
+        hint: Some("only stopping an app keeps them".to_owned()),
+    });
+    lost.into_iter().chain(anonymous).collect()
+}
+
+/// Returns data that a replica waits for in vain.
+fn lost_data<'v>(view: &ClusterView<'v>, requested: &Revision) -> Option<&'v String> {
+    let plan = *view.plans.get(&requested.app).filter(|_| requested.intent == Intent::Run)?;
+    plan.waiting.values().find_map(|waiting| {
+        let Waiting::DataOnDeadHost { data, host } = waiting else { return None };
+        view.state.is_removed(&host.as_str().into()).then_some(data)
+    })
+}
