@@ -163,8 +163,8 @@ class Apps(LabTest):
         (self.folder / "site").mkdir()
         (self.folder / "site/compose.yaml").write_text(SLEEPER)
         commit = self.shell(
-            "cd site; git init -qb main; git add .; git -c user.name=a -c user.email=a@b.test commit -qm 'Add the site';"
-            "git rev-parse HEAD"
+            "cd site; git init -qb main; git add .;"
+            "git -c user.name=a -c user.email=a@b.test commit -qm 'Add the site'; git rev-parse HEAD"
         )
         self.serve(8099, f"python3 {REPOSITORY}/tests/dashboard/git_server.py 8099")
         url = f"http://{lab('addr', 'h1')}:8099/site"
