@@ -75,8 +75,10 @@ impl HostMachine {
         container: &Container,
         out: &mut Vec<(OperationId, Operation)>,
     ) -> bool {
+        // It may be unable to start, which must not keep it from being replaced.
+        let is_replaced = self.must_recreate(desired) && container.state != ContainerState::Paused;
         let instance = self.instances.entry(key(desired.assignment)).or_default();
-        if desired.hold.is_some() || instance.held.is_none() {
+        if desired.hold.is_some() || instance.held.is_none() || is_replaced {
             return false;
         }
         match container.state {

@@ -17,10 +17,7 @@ pub fn refusal(view: &ClusterView<'_>, requested: &Revision) -> Option<Refusal> 
     let data = lost_data(view, requested).filter(|_| !is_deliberate)?;
     Some(Refusal {
         message: format!("`{data}` was on a host that has been removed"),
-        hint: Some(
-            "start over without it with `muster up`, then get a backup with `muster restore`"
-                .to_owned(),
-        ),
+        hint: Some(recovery_hint(view, requested)),
         image: None,
     })
 }
@@ -28,8 +25,10 @@ pub fn refusal(view: &ClusterView<'_>, requested: &Revision) -> Option<Refusal> 
 /// Points out that a service starts over, or that a removal deletes anonymous volumes.
 pub fn advice(view: &ClusterView<'_>, requested: &Revision) -> Vec<Advice> {
     let lost = lost_data(view, requested).map(|data| Advice {
-        message: format!("the app starts over without what `{data}` had on the removed host"),
-        hint: Some(format!("if it has a backup, run `muster restore {}` next", requested.app)),
+        message: format!(
+            "the app starts over without its data on the removed host, such as `{data}`"
+        ),
+        hint: Some(recovery_hint(view, requested)),
     });
     let replicas = view.statuses().map(|(_, status)| status).filter(|status| {
         requested.intent == Intent::Remove && status.replica.app == requested.app && status.own_data
@@ -49,4 +48,14 @@ fn lost_data<'v>(view: &ClusterView<'v>, requested: &Revision) -> Option<&'v Str
         let Waiting::DataOnDeadHost { data, host } = waiting else { return None };
         view.state.is_removed(&host.as_str().into()).then_some(data)
     })
+}
+
+/// Backups of folders belong to their paths, which `up` on a laptop would turn into new volumes.
+fn recovery_hint(view: &ClusterView<'_>, Revision { app, .. }: &Revision) -> String {
+    let folder = view.state.winner(app).and_then(|winner| winner.data.folder.as_ref());
+    let folder = folder.map_or("the same folder as before".to_owned(), |path| format!("`{path}`"));
+    format!(
+        "to get a backup back, run `muster up` on a host in {folder}, then `muster restore --detach {app}` and \
+         `muster up --force-recreate`; `muster config --source` has the Compose files"
+    )
 }

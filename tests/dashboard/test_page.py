@@ -65,6 +65,7 @@ class WithFakeAgent(BrowserTest):
             if text == MARKUP:
                 self.assert_no_markup(page)
             self.assert_accessible(page, view or "overview")
+        self.agent.responses["/v1/git"] = []
         visit(page, "deploy/shop")
         page.get_by_role("textbox", name="compose.yaml").fill("services:\n  web:\n    image: shop-web:1.5\n")
         self.assert_no_markup(page)
@@ -95,7 +96,7 @@ class WithFakeAgent(BrowserTest):
 
     def test_newer_images_are_listed_and_checked_on_request(self) -> None:
         responses = samples.troubled("broken")
-        page = self.start(responses, "apps")
+        page = self.start(responses, "updates")
         images = card(page, "Newer images")
         expect(images.get_by_role("row", name="shop/db")).to_contain_text("new digest, 17.1 (major)")
         expect(images).to_contain_text("1 service has not been checked")
@@ -148,6 +149,7 @@ class WithFakeAgent(BrowserTest):
 
     def test_a_draft_outlives_an_expired_session_but_its_variables_do_not(self) -> None:
         responses = samples.troubled("broken")
+        responses["/v1/git"] = []
         page = self.start(responses, "deploy/shop")
         page.get_by_role("textbox", name="compose.yaml").fill("services: {}")
         button(page, ".env").click()

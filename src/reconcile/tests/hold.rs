@@ -245,3 +245,17 @@ fn recreate_request_runs_once_even_for_a_one_shot() {
     assert_eq!(describe(&bench.step()), NOTHING);
     assert_eq!(bench.status().request, 2);
 }
+
+#[test]
+fn container_that_cannot_start_after_a_stop_is_recreated() {
+    let mut bench = Harness::with_policy(RestartPolicy::Always);
+    bench.hold = stopped(None);
+    assert_eq!(describe(&bench.observe(&[container(1, 1, EXITED)])), NOTHING);
+    bench.hold = None;
+    let start = bench.step();
+    bench.finish(start[0].0, Err("not a directory"));
+    bench.request = request(2, ContainerAction::Recreate);
+    bench.wait(60_000);
+    assert_eq!(run_step(&mut bench, EXITED, &[]), ["remove c1.1"]);
+    assert!(matches!(bench.step().as_slice(), [(_, Operation::Run(_))]));
+}

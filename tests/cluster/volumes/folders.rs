@@ -65,6 +65,15 @@ fn setup(images: &[&str], prepare: &str, apps: &[(&str, &str)]) -> Cluster {
     cluster
 }
 
+/// Creates a repository, and backs up all apps.
+fn back_up(cluster: &Cluster) {
+    let shared = cluster.folder("backups");
+    let set = "mkdir nas && echo 'a b c' >pass && MUSTER backup set $PWD/nas --password-file pass --no-schedule";
+    cluster.shell("h1", &shared, set).success();
+    weaken_key(cluster, &shared, "nas");
+    sh(cluster, "h1", "MUSTER backup run").success();
+}
+
 fn setup_all_kinds(images: &[&str]) -> Cluster {
     let prepare = "mkdir -p notes/bound media && touch notes/notes.db && echo film >media/film";
     let cluster =
@@ -133,11 +142,7 @@ fn shared_folders_move_together_and_are_restored() {
     sh(cluster, "h1", stale).assert_exit(0, "`/srv/notes/notes.db` is on host `h2`");
     assert_all(cluster, "h2", "second");
 
-    let shared = cluster.folder("backups");
-    let set = "mkdir nas && echo 'a b c' >pass && MUSTER backup set $PWD/nas --password-file pass --no-schedule";
-    cluster.shell("h1", &shared, set).success();
-    weaken_key(cluster, &shared, "nas");
-    sh(cluster, "h1", "MUSTER backup run").success();
+    back_up(cluster);
     assert_all(cluster, "h2", "second");
     write_all(cluster, "h2", "third");
     for app in APPS {
@@ -540,4 +545,26 @@ fn move_that_a_follower_has_resumed_does_not_block_the_next_one() {
     for app in ["blog", "shop"] {
         assert_eq!(run(&format!("MUSTER exec -p {app} -T db cat /photos/log")).success(), "photo");
     }
+}
+
+#[test]
+fn app_of_a_lost_host_comes_back_from_its_stored_files_and_a_backup() {
+    let file = CACHE.replace("/d/anonymous", "'./data:/data', './app.conf:/app.conf'");
+    let prepare = "mkdir -p cache/data && echo photo >cache/data/x && echo conf >cache/app.conf";
+    let cluster = &setup(&["busybox:1", RESTIC], prepare, &[("cache", &file)]);
+    back_up(cluster);
+    cluster.control(&["kill", "h1"]);
+    wait_for("the host is removed", LONG_TIMEOUT, || {
+        sh(cluster, "h2", "MUSTER nodes | grep -q dead && MUSTER node rm --force h1").code == 0
+    });
+    wait_for("the service waits", SHORT_TIMEOUT, || {
+        sh(cluster, "h2", "MUSTER ps -p cache").stdout.contains("`muster up` starts over")
+    });
+    sh(cluster, "h2", "MUSTER restart -p cache").assert_exit(1, "on a host in `/srv/cache`");
+    sh(cluster, "h2", "MUSTER restore -y cache").assert_exit(1, "`muster up` first");
+    let recover = "MUSTER config -p cache --source -o cache && cd cache && MUSTER up \
+                   && MUSTER restore -y --detach cache && MUSTER up --force-recreate --timeout 2m";
+    sh(cluster, "h2", recover).success();
+    let files = sh(cluster, "h2", "MUSTER exec -p cache -T cache cat /data/x /app.conf").success();
+    assert_eq!(files.trim(), "photo\nconf");
 }

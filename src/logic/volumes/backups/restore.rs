@@ -187,6 +187,7 @@ pub fn choose(
             continue;
         };
         // Without a host, report it only if there is something to restore.
+        let host = host.filter(|host| !view.state.is_removed(host));
         let Some(host) = host else { return Err(RestoreError::NoHost { volume }) };
         if view.liveness(&host) == Liveness::Dead {
             return Err(RestoreError::DeadHost { volume, host: view.host_name(&host) });

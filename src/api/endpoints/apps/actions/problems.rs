@@ -6,8 +6,9 @@ use serde::{Deserialize, Serialize};
 use muster_compose::{Diagnostic, Location, Severity};
 use muster_translate::{Note, Verdict};
 
-/// Stands in for the project folder of a pasted file.
-pub(super) const PLACEHOLDER_DIR: &str = "/project-folder";
+/// Stands in for the project folder of a pasted file. It is nested, so that `../media` is not the hosts' `/media`.
+pub(super) const PLACEHOLDER_DIR: &str = "/project-folder/_/_/_/_/_";
+pub(super) const PLACEHOLDER_ROOT: &str = "/project-folder";
 
 /// A message about a Compose file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -3,7 +3,9 @@
 
 use tokio::sync::Semaphore;
 
-use super::problems::{FileProblem, PLACEHOLDER_DIR, ProblemSeverity, from_diagnostic, from_note};
+use super::problems::{
+    FileProblem, PLACEHOLDER_DIR, PLACEHOLDER_ROOT, ProblemSeverity, from_diagnostic, from_note,
+};
 use crate::ApiError;
 use crate::edits::{self, ApplyOptions};
 use muster_compose::Loaded;
@@ -172,14 +174,18 @@ impl Replay {
             self.deployed.iter().flat_map(|it| self.deployments().flat_map(|one| paths(it, one)));
         let known: Vec<String> = known.collect();
         let shown = |path: &str| {
-            format!("`./{}`", relative_to(path, &source.directory).unwrap_or_default())
+            relative_to(path, &source.directory)
+                .map_or("with `..`".to_owned(), |it| format!("`./{it}`"))
         };
         let mut notes = Vec::new();
         for (service, deployment) in
             translation.revision.all_deployments().filter(|_| !is_on_host(source))
         {
             let mut paths = paths(&translation.revision, deployment);
-            paths.retain(|path| is_within(path, &source.directory) && !known.contains(path));
+            paths.retain(|path| {
+                [&source.directory, PLACEHOLDER_ROOT].iter().any(|it| is_within(path, it))
+                    && !known.contains(path)
+            });
             notes.extend(paths.iter().map(|path| {
                 let reason = format!("the relative path {} cannot be mounted", shown(path));
                 let remedy = "use an absolute path, a named volume or `configs` with `content`";
@@ -284,6 +290,7 @@ mod tests {
             ("    volumes: ['./html:/html:ro']\n", ProblemSeverity::Error, "relative path"),
             ("    volumes: ['./a.conf:/a.conf']\n", ProblemSeverity::Error, "relative path"),
             ("    volumes: ['~/media:/media']\n", ProblemSeverity::Error, "relative path"),
+            ("    volumes: ['../media:/media']\n", ProblemSeverity::Error, "relative path"),
             ("    volumes: ['.:/app']\n", ProblemSeverity::Error, "relative path"),
             ("    build: .\n", ProblemSeverity::Warning, "no image can be built"),
             ("  api:\n    build: .\n", ProblemSeverity::Error, "no image can be built"),
