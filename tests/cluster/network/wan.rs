@@ -245,6 +245,7 @@ fn direct_overlay_tracks_addresses_and_up_warns_of_unreachable_hosts() {
     wait_for("`up` no longer warns", LONG_TIMEOUT, || !up().contains(warning));
 }
 
+/// Spreading by zone would sometimes skip h3, which is briefly suspect after each lost probe.
 const NAMED_PAGES: &str = r#"
 services:
   web:
@@ -253,7 +254,7 @@ services:
     environment: { HOST: "{{.Node.Hostname}}" }
     stop_signal: SIGKILL
     ports: ["8080:80"]
-    deploy: { replicas: 2, placement: { preferences: [spread: node.zone] } }
+    deploy: { replicas: 2, placement: { max_replicas_per_node: 1, constraints: [node.hostname != h1] } }
 "#;
 
 #[test]
@@ -263,7 +264,6 @@ fn host_on_a_slow_link_gets_its_own_zone_until_a_faster_one_appears() {
     cluster.init_and_join(&[]);
     let zones =
         |host: &str| cluster.nodes(host).into_iter().map(|node| node.zone).collect::<Vec<_>>();
-    // Any host may be the app's coordinator.
     for host in cluster.hosts() {
         wait_for(
             "two zones",
