@@ -300,12 +300,17 @@ impl<'a> ClusterView<'a> {
         self.hosts.get(host).is_some_and(|host| host.facts.has_volume(name))
     }
 
-    /// Returns the host that is used for a volume without a known location: one that reports it and has not handed it
-    /// over, live ones first.
+    /// Returns the host that is used for a volume without a known location: one that reports it and has not lost it
+    /// or handed it over, live ones first.
     pub fn volume_host(&self, name: &str) -> Option<&'a HostId> {
         let holders = self.hosts.iter().filter(|(_, host)| host.facts.has_volume(name));
         let is_old = |host: &HostId| {
-            self.state.standbys_of(host).is_some_and(|own| own.handed_over.contains_key(name))
+            let own = self.state.standbys_of(host);
+            // While its app is down, a host does not act on a takeover.
+            let done = own.and_then(|own| own.done.get(name));
+            let mut takeovers = self.plans.values().filter_map(|plan| plan.takeovers.get(name));
+            let is_superseded = takeovers.any(|it| it.supersedes(host) && done < Some(&it.number));
+            (is_superseded, own.is_some_and(|own| own.handed_over.contains_key(name)))
         };
         holders.map(|(id, host)| (is_old(id), host.liveness, *id)).min().map(|(.., host)| host)
     }

@@ -33,7 +33,9 @@ pub fn handover<'a>(view: &ClusterView<'a>, volume: &str, host: &HostId) -> Opti
             // A move back was cancelled, and the record of the first move is left.
             return None;
         }
-        found = view.has_volume(at, volume).then_some(Handover::Done(at)).or(found);
+        // An old record can lead to a host that has lost the volume in a takeover since.
+        let is_later = view.has_volume(at, volume) && !is_superseded(view, volume, at);
+        found = is_later.then_some(Handover::Done(at)).or(found);
         next = recipient(view, volume, at);
     }
     // The records form a cycle until the newest one arrives.
@@ -52,11 +54,20 @@ pub fn moved_to<'a>(view: &ClusterView<'a>, volume: &str, host: &HostId) -> Opti
 /// recorded a takeover, the plan says so.
 fn recipient<'a>(view: &ClusterView<'a>, volume: &str, host: &HostId) -> Option<&'a HostId> {
     let recorded = view.state.standbys_of(host).and_then(|report| report.handed_over.get(volume));
+    let to = lost_to(view, volume, host).or(recorded).filter(|to| view.hosts.contains_key(to))?;
+    awaits_takeover(view, volume, host).is_none().then_some(to)
+}
+
+/// Returns the new host after a takeover that `host` has not recorded yet.
+fn lost_to<'a>(view: &ClusterView<'a>, volume: &str, host: &HostId) -> Option<&'a HostId> {
     let mut takeovers =
         new_takeovers(view, volume, host).filter(|(_, takeover)| takeover.supersedes(host));
-    let planned = takeovers.find_map(|(plan, _)| taken_over_by(view, plan, volume, host));
-    let to = planned.or(recorded).filter(|to| view.hosts.contains_key(to))?;
-    awaits_takeover(view, volume, host).is_none().then_some(to)
+    takeovers.find_map(|(plan, _)| taken_over_by(view, plan, volume, host))
+}
+
+/// Returns true if that host still has the volume.
+fn is_superseded(view: &ClusterView<'_>, volume: &str, host: &HostId) -> bool {
+    lost_to(view, volume, host).is_some_and(|to| view.has_volume(to, volume))
 }
 
 /// Returns the host that took a volume over from `host`, or `None` if it has moved back since.
