@@ -168,19 +168,15 @@ bench: setup ## Measure muster beside plain Docker and Docker Swarm
 conform: setup build ## Run HTTP conformance suites on a web address: H1SPEC=command H2SPEC=command
 	@tests/bench/conform.sh
 
-# Optimised, with every assertion on; what it is linked with is as the other tests have it.
-OPTIMISED := $(foreach crate,muster muster-agent muster-model muster-logic muster-gossip muster-reconcile \
-	muster-views muster-docker muster-scaling muster-swarm, \
-	--config 'profile.dev.package.$(crate).opt-level=3' --config 'profile.dev.package.$(crate).codegen-units=4')
+# Optimises the core, with debug assertions on or off. Its dependencies are those of the other tests.
+simulate = $(CARGO) test --workspace --locked --test sim $(foreach crate,sim model logic gossip reconcile scaling, \
+	$(foreach setting,opt-level=2 debug-assertions=$(1),--config profile.dev.package.muster-$(crate).$(setting)))
 
 sim: ## Simulate hosts in virtual time: SEEDS=200 SEED=1 HOSTS=5
-	@MUSTER_SIM_SEEDS=$(SEEDS) MUSTER_SIM_SEED=$(SEED) MUSTER_SIM_HOSTS=$(HOSTS) \
-		$(CARGO) test $(OPTIMISED) --locked \
-		-p muster --test sim -- --nocapture
+	@MUSTER_SIM_SEEDS=$(SEEDS) MUSTER_SIM_SEED=$(SEED) MUSTER_SIM_HOSTS=$(HOSTS) $(call simulate,true) -- --nocapture
 
 scale: ## Simulate 1000 hosts and a year of updates, which takes long: HOSTS=1000 PART=year|configs|replicas|churn
-	@MUSTER_SIM_HOSTS=$(HOSTS) $(CARGO) test $(OPTIMISED) --locked \
-		-p muster --test sim -- --ignored --nocapture --test-threads=1 scale_$(PART)
+	@MUSTER_SIM_HOSTS=$(HOSTS) $(call simulate,false) -- --ignored --nocapture --test-threads=1 scale_$(PART)
 
 fuzz: ## Feed broken input to a parser: TARGET=load SECONDS=60
 	@tests/fuzz/run.sh $(TARGET) $(SECONDS)

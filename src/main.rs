@@ -54,6 +54,10 @@ fn run() -> ExitCode {
         return end(&printer, serve("sites", muster::ingress::run));
     }
     #[cfg(target_os = "linux")]
+    if cli.is_datapath() {
+        return end(&printer, serve("tunnels", muster_network::overlay::run_datapath));
+    }
+    #[cfg(target_os = "linux")]
     if cli.is_docker_api() {
         return end(&printer, serve("Docker sockets", muster_docker_api::run));
     }

@@ -69,11 +69,8 @@ const MAY_SPAWN: &[(&str, &str)] = &[
 
 /// Files with an asynchronous lock, each with its reason. Clippy keeps all other locks from being held across an await.
 const ASYNC_LOCKS: &[(&str, &str)] = &[
-    ("src/network/overlay/datapath.rs", "tunnels take turns to write to the one device"),
-    ("src/network/overlay/tunnel_manager.rs", "it creates the lock of `carry.rs`"),
     ("src/storage/pauses.rs", "`exec` and other copies wait until a pause is over"),
     ("src/storage/start_gate.rs", "a volume is not swapped while Docker starts a container"),
-    ("src/swarm/tunnel/sealed.rs", "its only reader waits for packets with it"),
 ];
 
 /// The only tests that CI does not run, by the start of their names.

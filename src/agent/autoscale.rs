@@ -30,10 +30,14 @@ use muster_runtime::supervisor::Supervisor;
 /// Reporting interval: a third of the decision interval, within these bounds.
 const REPORT_INTERVAL_MIN: Duration = Duration::from_secs(1);
 const REPORT_INTERVAL_MAX: Duration = Duration::from_secs(5);
+/// The same while requests wait.
+const BURST_INTERVAL: Duration = Duration::from_millis(300);
 /// Interval between checks for rules while there are none.
 const IDLE_INTERVAL: Duration = Duration::from_secs(2);
 /// Number of consecutive failures after which an old value is no longer reported.
 const FAILURES_MAX: u32 = 3;
+/// Smallest reported `concurrency` of a service that gets requests.
+const CONCURRENCY_MIN: f64 = 0.01;
 /// Maximum number of metrics fetched in parallel.
 const CONCURRENCY: usize = 8;
 
@@ -62,7 +66,8 @@ struct CollectionPlan {
     interval: Duration,
     replicas: Vec<UsageTarget>,
     connections: Vec<(AppName, ServiceName, f64)>,
-    requests: Vec<(AppName, ServiceName, f64)>,
+    /// With the targets of `requests` and `concurrency`.
+    requests: Vec<(AppName, ServiceName, [Option<f64>; 2])>,
     custom_metrics: Vec<MetricTarget>,
     /// Autoscaled services with replicas on this host.
     local_services: Vec<(AppName, ServiceName)>,
@@ -99,11 +104,14 @@ impl Collector {
                 if std::mem::take(&mut has_reported) {
                     self.core.event(Event::Measured(BTreeMap::new())).await;
                 }
-                sleep(IDLE_INTERVAL).await;
+                self.core.pause(IDLE_INTERVAL).await;
                 continue;
             }
             let interval = wanted.interval;
             let measured = self.collect(wanted).await;
+            // The coordinator acts on an old report until the next one ends the burst.
+            let is_burst = measured.values().any(|app| !app.awaited.is_empty());
+            let interval = if is_burst { BURST_INTERVAL } else { interval };
             has_reported = true;
             self.core.event(Event::Measured(measured)).await;
             tokio::select! {
@@ -142,13 +150,20 @@ impl Collector {
         }
         if !requests.is_empty() {
             let traffic = self.ingress.traffic().await;
-            for (app, service, aim) in requests {
+            for (app, service, [rate, concurrency]) in requests {
                 let own = traffic.get(&(app.clone(), service.clone())).copied().unwrap_or_default();
                 let measured = all.entry(app).or_default();
                 if own.has_waiters {
                     measured.awaited.insert(service.clone());
                 }
-                measured.requests.insert(service, rounded(own.per_second, aim));
+                measured
+                    .requests
+                    .extend(rate.map(|aim| (service.clone(), rounded(own.per_second, aim))));
+                // Rounded to zero, a few short requests would let the service fall asleep.
+                let least = if own.concurrency > 0.0 { CONCURRENCY_MIN } else { 0.0 };
+                measured.concurrency.extend(
+                    concurrency.map(|aim| (service, rounded(own.concurrency, aim).max(least))),
+                );
             }
         }
         for (app, service) in local_services {
@@ -273,8 +288,9 @@ impl AppContext<'_> {
         if let Some(aim) = metric_target(&ScaleMetric::Connections) {
             wanted.connections.push((self.app.clone(), service.clone(), aim));
         }
-        if let Some(aim) = metric_target(&ScaleMetric::Requests) {
-            wanted.requests.push((self.app.clone(), service.clone(), aim));
+        let aims = [&ScaleMetric::Requests, &ScaleMetric::Concurrency].map(metric_target);
+        if aims != [None; 2] {
+            wanted.requests.push((self.app.clone(), service.clone(), aims));
         }
         for rule in rules.iter().flat_map(|rules| &rules.rules) {
             if let Some(source) = self.source(service, &rule.metric) {
@@ -308,7 +324,8 @@ impl AppContext<'_> {
             ScaleMetric::Cpu
             | ScaleMetric::Memory
             | ScaleMetric::Connections
-            | ScaleMetric::Requests => None,
+            | ScaleMetric::Requests
+            | ScaleMetric::Concurrency => None,
             ScaleMetric::Prometheus { url, .. } | ScaleMetric::Json { url, .. } => {
                 let is_mine = self.core.coordinator(self.app) == self.core.me();
                 is_mine.then(|| self.pages(service, url))

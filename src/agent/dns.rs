@@ -9,6 +9,7 @@ use ipnet::Ipv4Net;
 use muster_dns::{
     Config, Counts, Handle, Network, ResolvConf, Server, Srv, ViewId, Zone, ZoneBuilder,
 };
+use muster_runtime::timers::tick;
 use tokio::sync::watch;
 
 use muster_logic::network::names::SEARCH_DOMAIN;
@@ -30,7 +31,7 @@ const UNKNOWN_CLIENT_DELAY: Duration = Duration::from_secs(2);
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// Interval between reads of this host's resolver configuration. Reading it detects every kind of change: in place, by
 /// replacement, or behind a symbolic link.
-const CONF_INTERVAL: Duration = Duration::from_secs(1);
+const CONF_INTERVAL: Duration = Duration::from_secs(2);
 /// Delay before a changed configuration is read again, because it may be incomplete.
 const CONF_SETTLE_DELAY: Duration = Duration::from_millis(100);
 
@@ -154,7 +155,7 @@ async fn run(
 /// Keeps the resolver's upstreams in sync with this host's configuration. Never returns.
 async fn sync_upstreams(mut known: ResolvConf, own: Ipv4Addr, handle: Handle) {
     loop {
-        tokio::time::sleep(CONF_INTERVAL).await;
+        tick(CONF_INTERVAL).await;
         let Ok(found) = ResolvConf::of_host() else { continue };
         // A file without servers is incomplete, or the host is offline.
         if found.servers == known.servers || found.servers.is_empty() {

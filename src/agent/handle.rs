@@ -50,6 +50,8 @@ pub(crate) struct Agent {
     pub(super) exit: watch::Sender<Option<ExitReason>>,
     /// Panics of the core since the process started.
     pub(super) panics: Panics,
+    /// Whether this process is `muster`, and not a program that embeds an agent.
+    pub(super) is_standalone: bool,
     /// Allows one `init` or `join` at a time.
     pub(super) setup_lock: Arc<Semaphore>,
 }
@@ -79,6 +81,7 @@ impl Agent {
             cluster: watch::channel(None).0,
             exit: watch::channel(None).0,
             panics: Panics::default(),
+            is_standalone: false,
             setup_lock: Arc::new(Semaphore::new(1)),
         }
     }

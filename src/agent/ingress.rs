@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::sync::watch;
-use tokio::time::{interval, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 use self::process::Process;
 pub(super) use self::process::{socket, web_port};
@@ -30,11 +30,15 @@ use muster_model::{
     WEB_PORTS,
 };
 use muster_runtime::supervisor::Supervisor;
+use muster_runtime::timers::tick;
 
 /// Maximum time until the ingress has applied a change.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time after which a failed change is tried again, and the size of the access log is checked.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Minimum time between two reports of waiting requests.
+const WAKEUP_INTERVAL: Duration = Duration::from_millis(250);
 
 /// What the ingress should serve. Always complete.
 #[derive(Debug, Clone, Default)]
@@ -63,17 +67,19 @@ struct ApplyResult {
 pub(super) struct Traffic {
     /// Requests per second.
     pub(super) per_second: f64,
+    /// Requests in progress.
+    pub(super) concurrency: f64,
     /// Whether requests wait for a replica.
     pub(super) has_waiters: bool,
 }
 
 type ServiceKey = (AppName, ServiceName);
 
-/// Number of requests by service at the last look.
+/// Number and total seconds of requests by service at the last look.
 #[derive(Debug)]
 struct TrafficSnapshot {
     at: Instant,
-    requests: BTreeMap<ServiceKey, u64>,
+    totals: BTreeMap<ServiceKey, (u64, f64)>,
 }
 
 /// Access to the ingress of this host.
@@ -177,23 +183,29 @@ impl Ingress {
     pub(super) async fn traffic(&self) -> BTreeMap<ServiceKey, Traffic> {
         let sites = self.report().await.map(|report| report.sites).unwrap_or_default();
         let key_of = |site: &SiteReport| (site.app.clone(), site.service.clone());
-        let requests = sites.iter().map(|site| (key_of(site), site.requests())).collect();
+        let totals =
+            sites.iter().map(|site| (key_of(site), (site.requests(), site.busy_seconds))).collect();
         let mut before = self.last_traffic.lock().unwrap_or_else(PoisonError::into_inner);
-        let before = before.replace(TrafficSnapshot { at: Instant::now(), requests });
-        let traffic = |site: &SiteReport| {
-            let TrafficSnapshot { at, requests } = before.as_ref()?;
+        let before = before.replace(TrafficSnapshot { at: Instant::now(), totals });
+        let rates = |site: &SiteReport| {
+            let TrafficSnapshot { at, totals } = before.as_ref()?;
+            let ((requests, busy), seconds) =
+                (totals.get(&key_of(site))?, at.elapsed().as_secs_f64().max(0.1));
             // The process may have been replaced.
-            let new = site.requests().checked_sub(*requests.get(&key_of(site))?)?;
-            Some(new as f64 / at.elapsed().as_secs_f64().max(0.1))
+            let new = site.requests().checked_sub(*requests)?;
+            Some((new as f64 / seconds, (site.busy_seconds - busy).max(0.0) / seconds))
         };
         let all = sites.iter().map(|site| {
-            let per_second = traffic(site).unwrap_or_default();
-            (key_of(site), Traffic { per_second, has_waiters: site.waiting > 0 })
+            let ((per_second, average), has_waiters) =
+                (rates(site).unwrap_or_default(), site.waiting > 0);
+            // The average lags behind a burst.
+            let concurrency = if has_waiters { site.open as f64 } else { average };
+            (key_of(site), Traffic { per_second, concurrency, has_waiters })
         });
         all.collect()
     }
 
-    /// Waits for a request to a service without replicas. Requests since the last call count.
+    /// Waits for a request that needs another replica. Requests since the last call count.
     pub(super) async fn await_wakeup(&mut self) {
         if self.wakeups.changed().await.is_err() {
             // The agent is stopping.
@@ -239,12 +251,13 @@ async fn reconcile(
     mut changes: watch::Receiver<DesiredConfig>,
     done: watch::Sender<ApplyResult>,
 ) {
-    let mut again = interval(RETRY_INTERVAL);
     loop {
         let has_failed = !done.borrow().problems.is_empty();
+        let has_sites =
+            changes.borrow().sites.as_ref().is_some_and(|sites| !sites.routes.is_empty());
         tokio::select! {
             changed = changes.changed() => if changed.is_err() { return },
-            _ = again.tick() => {}
+            () = tick(RETRY_INTERVAL), if has_sites || has_failed => {}
         }
         let wanted = changes.borrow_and_update().clone();
         let is_new = wanted.version != done.borrow().version;
@@ -270,7 +283,7 @@ async fn reconcile(
     }
 }
 
-/// Listens for requests that need a service without replicas.
+/// Listens for requests that need another replica.
 async fn listen_for_requests(
     folder: PathBuf,
     mut applied: watch::Receiver<ApplyResult>,
@@ -283,6 +296,7 @@ async fn listen_for_requests(
             let length = stream.read_u32().await?;
             (&mut stream).take(length.into()).read_to_end(&mut Vec::new()).await?;
             wake.send_modify(|number| *number += 1);
+            sleep(WAKEUP_INTERVAL).await;
         }
     };
     loop {
@@ -290,9 +304,8 @@ async fn listen_for_requests(
             tracing::trace!(%error, "no ingress runs");
         }
         // It starts with the next change at the earliest.
-        tokio::select! {
-            changed = applied.changed() => if changed.is_err() { return },
-            () = sleep(RETRY_INTERVAL) => {}
+        if applied.changed().await.is_err() {
+            return;
         }
     }
 }

@@ -113,7 +113,7 @@ impl StartError {
 /// awaits it.
 pub fn start(config: AgentConfig) -> LocalBoxFuture<'static, Result<(), ApiError>> {
     Box::pin(async {
-        run(config).await.map_err(|error| ApiError {
+        run_until_signal(config, true).await.map_err(|error| ApiError {
             hint: error.hint().map(str::to_owned),
             ..ApiError::cluster(muster_runtime::telemetry::chain(&error))
         })
@@ -131,6 +131,10 @@ pub fn stop_ingress(data_dir: PathBuf) -> LocalBoxFuture<'static, ()> {
 ///
 /// If its state, sockets or port cannot be used.
 pub async fn run(config: AgentConfig) -> Result<(), StartError> {
+    run_until_signal(config, false).await
+}
+
+async fn run_until_signal(config: AgentConfig, is_standalone: bool) -> Result<(), StartError> {
     // Its memory contains keys and secrets, which a core dump would write to disk.
     set_dumpable_behavior(DumpableBehavior::NotDumpable)
         .map_err(|error| StartError::CoreDumps(error.into()))?;
@@ -147,7 +151,13 @@ pub async fn run(config: AgentConfig) -> Result<(), StartError> {
                 _ = interrupt.recv() => {}
             }
         });
-        let end = run_once(config.clone(), manager.clone(), panics.clone(), &mut shutdown).await?;
+        let end = run_once(
+            config.clone(),
+            manager.clone(),
+            (panics.clone(), is_standalone),
+            &mut shutdown,
+        )
+        .await?;
         match end {
             ExitReason::Requested => return Ok(()),
             ExitReason::SubnetChanged => {}
@@ -167,14 +177,14 @@ pub async fn run(config: AgentConfig) -> Result<(), StartError> {
 async fn run_once(
     config: AgentConfig,
     manager: Option<Arc<ServiceManager>>,
-    panics: Panics,
+    (panics, is_standalone): (Panics, bool),
     shutdown: impl Future<Output = ()>,
 ) -> Result<ExitReason, StartError> {
     let supervisor = Supervisor::new();
     let engine = Arc::new(DockerApi::connect(&config.docker)?);
     let (socket, metrics) = (config.socket.clone(), config.metrics);
     let mut agent = handle::Agent::new(config, engine, supervisor.clone());
-    agent.panics = panics;
+    (agent.panics, agent.is_standalone) = (panics, is_standalone);
     let listener = Listener::bind(&socket).await?;
     let scraped = match metrics {
         Some(address) => {

@@ -84,7 +84,9 @@ pub(super) fn start(agent: &Agent, member: Member) -> Result<Arc<Cluster>, ApiEr
         tokens: tokens.clone(),
         clock: WallClock::system(),
     };
-    let (transport, incoming) = Transport::bind(start, supervisor)
+    let resume = || overlay::Datapath::resume(&agent.config.data_dir, listen);
+    let (datapath, socket) = agent.is_standalone.then(resume).unwrap_or_default();
+    let (transport, incoming) = Transport::with_socket(start, socket, supervisor)
         .map_err(|error| ApiError::user(chain(&error)).hint_if(error.hint()))?;
     let known = settings.members.iter().chain(&saved.peers).map(|(host, _)| host.clone());
     transport.set_known(known.collect());
@@ -174,7 +176,7 @@ pub(super) fn start(agent: &Agent, member: Member) -> Result<Arc<Cluster>, ApiEr
     let (tunnel, opened) = mpsc::channel(TUNNEL_QUEUE_SIZE);
     let tunnels = (settings.overlay == Overlay::Quic).then(|| {
         let me = (identity.host().clone(), settings.pool);
-        overlay::start(me, transport.clone(), intents.clone(), opened, supervisor)
+        datapath.run(me, transport.clone(), intents.clone(), opened, supervisor)
     });
     let port = tunnels.is_some().then(|| transport.local_address()).transpose();
     let port = port.map_err(|error| ApiError::user(chain(&error)))?;
@@ -250,6 +252,7 @@ fn start_background_tasks(agent: &Agent, cluster: &Arc<Cluster>) {
     agent.keep_running(cluster, "backups", backups::task::run);
     agent.keep_running(cluster, "witness", |_, cluster| crate::hosts::witness::run(cluster));
     agent.keep_running(cluster, "spare images", replication::run);
+    agent.keep_running(cluster, "image prefetch", replication::prefetch);
     agent.keep_running(cluster, "image updates", updates::task::run);
     agent.keep_running(cluster, "certificates", certificates::task::run);
     agent.keep_running(cluster, "volume moves", |_, cluster| incoming_moves::run(cluster));

@@ -109,6 +109,8 @@ pub(super) enum Command {
     IngressProxy,
     #[command(hide = true)]
     DockerApiProxy,
+    #[command(hide = true)]
+    Datapath,
 }
 
 /// Runs a command.
@@ -119,7 +121,11 @@ pub(super) async fn dispatch(
     context: &Context,
 ) -> CliResult {
     match command {
-        Command::Init(_) | Command::Join(_) | Command::IngressProxy | Command::DockerApiProxy
+        Command::Init(_)
+        | Command::Join(_)
+        | Command::IngressProxy
+        | Command::DockerApiProxy
+        | Command::Datapath
             if !muster_os::HAS_AGENT =>
         {
             Err(CliError::host_only())
@@ -207,6 +213,6 @@ pub(super) async fn dispatch(
         Command::ComposeTop(args) => compose_top::run(args, project, context).await,
         Command::DockerCliPluginMetadata => drop_in::describe(context),
         // `main` runs it without a runtime.
-        Command::IngressProxy | Command::DockerApiProxy => Ok(Outcome::Done),
+        Command::IngressProxy | Command::DockerApiProxy | Command::Datapath => Ok(Outcome::Done),
     }
 }

@@ -81,6 +81,11 @@ impl Cli {
         matches!(&self.command, Command::IngressProxy)
     }
 
+    /// Returns true for the process that forwards container packets.
+    pub fn is_datapath(&self) -> bool {
+        matches!(&self.command, Command::Datapath)
+    }
+
     /// Returns true for the process that serves Docker sockets.
     pub fn is_docker_api(&self) -> bool {
         matches!(&self.command, Command::DockerApiProxy)

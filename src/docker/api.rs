@@ -137,6 +137,10 @@ impl Engine for DockerApi {
         Ok(containers)
     }
 
+    async fn await_object_change(&self) -> Result<bool, EngineError> {
+        logs::await_object_change(&self.daemon).await
+    }
+
     fn changes(&self) -> BoxStream<()> {
         logs::changes(Arc::clone(&self.daemon), Arc::clone(&self.stops))
     }

@@ -243,6 +243,9 @@ engine_trait! {
         /// Returns the `macvlan` and `ipvlan` networks that muster did not create, by name.
         async fn lan_networks(&self) -> Result<BTreeMap<String, LanNetwork>, EngineError>;
 
+        /// Waits until any image, volume or network changes. Returns false at once if the engine has no such events.
+        async fn await_object_change(&self) -> Result<bool, EngineError>;
+
         /// Returns how it connects to registries.
         async fn registries(&self) -> Result<Registries, EngineError>;
     }

@@ -178,6 +178,9 @@ pub(super) fn check_port(subject: &Subject) -> Finding {
         (_, AgentState::Alone | AgentState::Member) if is_agents => {
             Finding::ok("port", format!("the agent is listening on {port}/udp"))
         }
+        (Some(holder), AgentState::None) if holder.contains("muster-datapath") => {
+            Finding::ok("port", format!("`muster datapath` holds {port}/udp for the next agent"))
+        }
         (None, AgentState::None | AgentState::Alone) => {
             Finding::ok("port", format!("{port}/udp is free"))
         }

@@ -4,4 +4,6 @@
 mod deprecated;
 pub mod membership;
 pub mod message;
+pub mod repair;
 pub mod state;
+pub mod tree;

@@ -8,6 +8,7 @@ mod facts;
 mod ignored;
 mod merge;
 pub mod parts;
+mod record_set;
 mod registers;
 mod revisions;
 mod sources;
@@ -23,12 +24,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use self::facts::body;
 pub use self::merge::Merged;
 use self::merge::is_republished;
+use self::record_set::RecordSet;
 use self::suspect::Suspect;
 use self::sync::PAGE_BYTES;
 use crate::message::Delta;
 use muster_model::{
     AppName, Fact, HostFacts, HostId, Plan, Record, RecordBody, RecordKey, RevisionId,
-    SealedRevision, StoreWrite, Version, stable_hash,
+    SealedRevision, StoreWrite, Version,
 };
 
 /// Number of revisions to keep before the current one, to which `rollback` can return.
@@ -64,7 +66,7 @@ pub struct State {
 /// The records of one owner.
 #[derive(Debug, Clone, Default)]
 struct OwnerRecords {
-    records: BTreeMap<RecordKey, Record>,
+    records: RecordSet,
     /// XOR of the hashes of all keys and versions: independent of their order, and cheap to update.
     checksum: u64,
     /// Value of [`State::writes`] at its last change.
@@ -77,14 +79,6 @@ struct AppRevisions {
     revisions: BTreeMap<RevisionId, SealedRevision>,
     /// XOR of the hashes of all ids.
     checksum: u64,
-}
-
-/// Returns the contribution of a record to the hashes of its owner and of the whole state. `key` is its key in debug
-/// format.
-fn record_hash(key: &str, record: &Record) -> u64 {
-    let version = record.version;
-    let input = format!("{key} {} {}", version.epoch, version.counter);
-    stable_hash(&[record.owner.as_str(), &input])
 }
 
 impl State {
@@ -163,8 +157,7 @@ impl State {
         let record = self.apply_quarantine(record);
         let owner = record.owner.clone();
         let owned = self.records.entry(owner.clone()).or_default();
-        let name = format!("{:?}", record.key);
-        let mut change = record_hash(&name, &record);
+        let mut change = record.checksum();
         self.writes += 1;
         owned.written = self.writes;
         let key = record.key.clone();
@@ -174,13 +167,13 @@ impl State {
             self.stepped_aside.remove(&record.owner);
         }
         // Measurements are considered at the coordinator's next scheduled decision. Only requests that wait for a
-        // service without replicas trigger one.
+        // replica trigger one.
         let is_news = match record.fact() {
             Some(Fact::Measured(measured)) => !measured.awaited.is_empty(),
             Some(_) | None => !matches!(key, RecordKey::Measured(_)),
         };
-        if let Some(before) = owned.records.insert(key.clone(), record) {
-            change ^= record_hash(&name, &before);
+        if let Some(before) = owned.records.insert(record) {
+            change ^= before.checksum();
         }
         owned.checksum ^= change;
         self.sum ^= change;
@@ -247,7 +240,7 @@ impl State {
         }
         let Some(owned) = self.records.get_mut(owner) else { return };
         if let Some(record) = owned.records.remove(key) {
-            let change = record_hash(&format!("{key:?}"), &record);
+            let change = record.checksum();
             owned.checksum ^= change;
             self.sum ^= change;
             self.writes += 1;
@@ -382,6 +375,21 @@ impl State {
         })
     }
 
+    /// Like [`State::facts`], but skips the many statuses of replicas.
+    pub fn cluster_facts(&self) -> impl Iterator<Item = (&HostId, &RecordKey, &Fact)> {
+        let records = self.records.values().flat_map(|owned| owned.records.others());
+        records.filter_map(|record| Some((&record.owner, &record.key, record.fact()?)))
+    }
+
+    /// Returns the records of each owner: those about its replicas, sorted by app, and the few others.
+    pub fn by_owner(
+        &self,
+    ) -> impl Iterator<Item = (&HostId, &[Record], impl Iterator<Item = &Record>)> {
+        self.records
+            .iter()
+            .map(|(owner, owned)| (owner, owned.records.replicas(), owned.records.others()))
+    }
+
     /// Returns the reported properties of each host.
     pub fn hosts(&self) -> impl Iterator<Item = (&HostId, &HostFacts)> {
         self.records.iter().filter_map(|(host, owned)| {
@@ -391,7 +399,7 @@ impl State {
 
     /// Returns the readable records of one owner.
     pub fn facts_of(&self, owner: &HostId) -> impl Iterator<Item = (&RecordKey, &Fact)> {
-        let records = self.records.get(owner).into_iter().flat_map(|owned| &owned.records);
+        let records = self.records.get(owner).into_iter().flat_map(|owned| owned.records.iter());
         records.filter_map(|(key, record)| record.fact().map(|fact| (key, fact)))
     }
 

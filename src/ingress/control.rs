@@ -1,31 +1,19 @@
 //! How an agent controls the ingress: orders over a Unix socket, each with an answer.
-//!
-//! A message is its length in four bytes, followed by JSON. Sockets and files accompany the length.
 
-use std::io::{self, IoSlice, IoSliceMut, Read, Write};
-use std::mem::MaybeUninit;
-use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::io;
+use std::os::fd::{BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::time::Duration;
 
 use muster_model::{Challenge, KeyPair, Sites};
-use rustix::net::{
-    RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
-    SendAncillaryMessage, SendFlags,
-};
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::report::Report;
 pub use crate::deprecated::control::*;
+pub use muster_runtime::messages::frame;
+pub(super) use muster_runtime::messages::{receive, send};
 
-/// Size of the length before a message.
-const LENGTH_PREFIX_SIZE: usize = size_of::<u32>();
-/// Maximum number of sockets or files per message.
-const FILES_MAX: usize = 2;
-/// Maximum length of a message. A thousand certificates have about 8 MB.
-const MESSAGE_MAX: usize = 256 << 20;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// An order of the agent.
@@ -47,7 +35,7 @@ pub enum ControlCommand {
     Log,
     /// Return the counters.
     Report,
-    /// Return when a request needs a service without replicas.
+    /// Return when a request waits for a replica to start.
     Await,
 }
 
@@ -97,65 +85,11 @@ impl Control {
     }
 }
 
-/// Returns a message with its length.
-///
-/// # Errors
-///
-/// If it is too long.
-pub fn frame(message: &impl Serialize) -> io::Result<Vec<u8>> {
-    let text = serde_json::to_vec(message)?;
-    let length = u32::try_from(text.len()).map_err(io::Error::other)?;
-    Ok([&length.to_be_bytes()[..], &text].concat())
-}
-
-pub(super) fn send(
-    mut stream: &UnixStream,
-    message: &impl Serialize,
-    files: &[BorrowedFd<'_>],
-) -> io::Result<()> {
-    let message = frame(message)?;
-    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(FILES_MAX))];
-    let mut control = SendAncillaryBuffer::new(&mut space);
-    if !files.is_empty() && !control.push(SendAncillaryMessage::ScmRights(files)) {
-        return Err(io::Error::other("too many files for a message"));
-    }
-    // The receiver gets the files with the first part that it reads.
-    let iov = [IoSlice::new(&message[..LENGTH_PREFIX_SIZE])];
-    let sent = rustix::net::sendmsg(stream.as_fd(), &iov, &mut control, SendFlags::NOSIGNAL)?;
-    stream.write_all(&message[sent..])
-}
-
-/// Receives a message with its files.
-pub(super) fn receive<T: DeserializeOwned>(
-    mut stream: &UnixStream,
-) -> io::Result<(T, Vec<OwnedFd>)> {
-    let mut length = [0; LENGTH_PREFIX_SIZE];
-    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(FILES_MAX))];
-    let mut control = RecvAncillaryBuffer::new(&mut space);
-    let mut iov = [IoSliceMut::new(&mut length)];
-    let got =
-        rustix::net::recvmsg(stream.as_fd(), &mut iov, &mut control, RecvFlags::CMSG_CLOEXEC)?;
-    if got.bytes == 0 {
-        return Err(io::ErrorKind::UnexpectedEof.into());
-    }
-    let mut files = Vec::new();
-    for message in control.drain() {
-        if let RecvAncillaryMessage::ScmRights(received) = message {
-            files.extend(received);
-        }
-    }
-    stream.read_exact(&mut length[got.bytes..])?;
-    let length = u32::from_be_bytes(length) as usize;
-    if length > MESSAGE_MAX {
-        return Err(io::Error::other("a message is too long"));
-    }
-    let mut text = Vec::new();
-    stream.take(length as u64).read_to_end(&mut text)?;
-    Ok((serde_json::from_slice(&text)?, files))
-}
-
 #[cfg(test)]
 mod tests {
+    use std::io::Write;
+    use std::os::fd::AsFd;
+
     use std::fs::File;
 
     use super::*;

@@ -9,6 +9,7 @@ use std::time::Duration;
 use muster_model::{AppName, ServiceName};
 
 use crate::middleware::rate_limit::Limiters;
+use crate::queue::Queue;
 use crate::report::{BOUNDS_MS, SiteReport};
 
 /// The counters of a service. They keep counting when its routes change.
@@ -19,6 +20,8 @@ pub(crate) struct Counters {
     total_ms: AtomicU64,
     waiting: AtomicU64,
     open: AtomicU64,
+    /// Only used if the service scales by `concurrency`.
+    pub(crate) queue: Arc<Queue>,
 }
 
 impl Counters {
@@ -97,6 +100,7 @@ impl CounterRegistry {
                 total_ms: load(&counters.total_ms),
                 waiting: load(&counters.waiting),
                 open: load(&counters.open),
+                busy_seconds: counters.queue.busy().as_secs_f64(),
             }
         };
         let report = all.iter().map(to_report).collect();

@@ -19,6 +19,7 @@ use tokio::time::{sleep, timeout};
 use crate::middleware::headers::cookie;
 use crate::pages::accepts_html;
 use crate::pool::{ActiveRequest, Purpose, Sender};
+use crate::queue::Ticket;
 use crate::request_body::{RequestBody, TooLarge};
 use crate::routing::table::Site;
 use crate::worker::Worker;
@@ -33,6 +34,8 @@ const WAIT_PAGE_DELAY: Duration = Duration::from_secs(10);
 const UNREACHABLE_GRACE_PERIOD: Duration = Duration::from_secs(30);
 /// Interval and timeout of checks whether the host of a removed replica is reachable.
 const PROBE_INTERVAL: Duration = Duration::from_secs(3);
+/// How long a request waits in the queue before more replicas are requested. A shorter wait is only a hiccup.
+const BURST_DELAY: Duration = Duration::from_millis(50);
 /// Pause after all replicas have failed.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
@@ -81,6 +84,14 @@ pub(crate) async fn forward(
     let mut request = Request::from_parts(parts, body);
     let start = Instant::now();
     let (mut site, mut tried) = (Arc::clone(site), Vec::new());
+    let mut ticket = site.is_queued.then(|| site.counters.queue.enter());
+    // A WebSocket counts as load, but would keep its slot for hours.
+    if let Some(ticket) = ticket.as_mut().filter(|_| purpose != Purpose::Upgrade) {
+        if site.replicas.is_empty() {
+            site = await_replica(worker, &site, &request, start).await?;
+        }
+        site = await_turn(worker, site, ticket).await?;
+    }
     loop {
         let own = site.replicas.iter().find(|(n, at)| Some(*n) == chosen && !tried.contains(at));
         let next = own.copied().or_else(|| worker.pool.choose(&site.replicas, &tried));
@@ -96,7 +107,8 @@ pub(crate) async fn forward(
             continue;
         };
         tried.push(address);
-        let Ok((mut sender, active)) = worker.pool.connect(address, upstream, purpose).await else {
+        let Ok((mut sender, mut active)) = worker.pool.connect(address, upstream, purpose).await
+        else {
             continue;
         };
         let lost = wait_until_lost(address, &active, purpose);
@@ -105,6 +117,7 @@ pub(crate) async fn forward(
                 if response.status() != StatusCode::SWITCHING_PROTOCOLS {
                     worker.pool.release(address, sender);
                 }
+                active.keep(ticket);
                 let needs_cookie = sticky_cookie.is_some() && chosen != Some(replica);
                 return Ok(UpstreamResponse { response, replica, active, needs_cookie });
             }
@@ -207,6 +220,30 @@ fn status_of(error: &hyper::Error) -> Option<StatusCode> {
         cause = error.source();
     }
     error.is_user().then_some(StatusCode::BAD_REQUEST)
+}
+
+/// Waits until the replicas have room for a request. Returns the current route.
+async fn await_turn(
+    worker: &Worker,
+    site: Arc<Site>,
+    ticket: &mut Ticket,
+) -> Result<Arc<Site>, Failure> {
+    let report = async {
+        sleep(BURST_DELAY).await;
+        let _waiting = site.counters.waiting();
+        worker.shared.wake();
+        sleep(REPLICA_TIMEOUT).await;
+    };
+    let before = worker.table();
+    tokio::select! {
+    biased;
+    () = ticket.wait() => {}
+    () = report => return Err(Failure::NotReady(false)),
+    }
+    match worker.table() {
+        table if Arc::ptr_eq(&table, &before) => Ok(site),
+        table => table.refresh(&site).ok_or(Failure::Status(StatusCode::NOT_FOUND)),
+    }
 }
 
 /// Waits until a service has a ready replica. Returns the current route.

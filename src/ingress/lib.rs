@@ -33,6 +33,7 @@ mod forward;
 mod listen;
 mod pages;
 mod pool;
+mod queue;
 mod serve;
 mod server;
 mod thread;

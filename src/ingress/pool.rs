@@ -19,6 +19,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
 use crate::local_tasks::LocalExecutor;
+use crate::queue::Ticket;
 use crate::request_body::RequestBody;
 
 /// Maximum time until a replica accepts a connection. A lost packet is repeated after a second.
@@ -81,12 +82,17 @@ pub(crate) enum Sender {
 
 /// A request in progress at a replica.
 #[derive(Debug)]
-pub(crate) struct ActiveRequest(Rc<Replica>);
+pub(crate) struct ActiveRequest(Rc<Replica>, Option<Ticket>);
 
 impl ActiveRequest {
     fn new(replica: &Rc<Replica>) -> Self {
         replica.in_flight.set(replica.in_flight.get() + 1);
-        Self(Rc::clone(replica))
+        Self(Rc::clone(replica), None)
+    }
+
+    /// Keeps the place in the queue of the service until the response is complete.
+    pub(crate) fn keep(&mut self, ticket: Option<Ticket>) {
+        self.1 = ticket;
     }
 
     /// Completes when the replica is no longer ready, or its host has died.

@@ -36,6 +36,9 @@ pub struct SiteReport {
     pub waiting: u64,
     /// Number of requests and WebSockets in progress.
     pub open: u64,
+    /// Total time of all requests so far, if the service scales by `concurrency`.
+    #[serde(default)]
+    pub busy_seconds: f64,
 }
 
 impl SiteReport {

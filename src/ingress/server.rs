@@ -1,15 +1,15 @@
 //! The process of the ingress: executes the commands of an agent.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::net::TcpListener;
 use std::os::fd::{AsFd, OwnedFd};
-use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use std::{io, thread};
 
 use muster_model::Sites;
+pub use muster_runtime::messages::program;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
@@ -43,16 +43,6 @@ pub fn run() -> Result<(), String> {
             .map_err(to_message)?;
     }
     Ok(())
-}
-
-/// Identifies the program file of this process. It may be replaced while the process runs.
-///
-/// # Errors
-///
-/// If `/proc` is not available.
-pub fn program() -> io::Result<String> {
-    let file = fs::metadata("/proc/self/exe")?;
-    Ok(format!("{}:{}:{}:{}", file.dev(), file.ino(), file.mtime(), file.mtime_nsec()))
 }
 
 /// Each connection needs a file descriptor, and one more for the replica.

@@ -97,6 +97,7 @@ fn site(service: &str, mut route: Route, replicas: &[SocketAddr]) -> SiteRoute {
         route,
         replicas: numbered(replicas),
         sleeps: false,
+        requests_max: None,
         others: BTreeMap::new(),
     }
 }

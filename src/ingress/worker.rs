@@ -32,7 +32,7 @@ pub(crate) struct Shared {
     pub(crate) log: Arc<RwLock<Option<File>>>,
     /// Set when another process takes over. Connections end after their last request.
     pub(crate) closing: watch::Sender<bool>,
-    /// Increases when a request needs a service that sleeps.
+    /// Increases when a request waits for a replica to start.
     pub(crate) wakeups: watch::Sender<u64>,
     challenges: RwLock<HashMap<(String, String), String>>,
 }
@@ -71,7 +71,7 @@ impl Shared {
         all.get(&(host.to_owned(), token.to_owned())).cloned()
     }
 
-    /// Reports that a request needs a service that sleeps.
+    /// Reports that a request waits for a replica to start.
     pub(crate) fn wake(&self) {
         self.wakeups.send_modify(|number| *number += 1);
     }

@@ -15,6 +15,7 @@ mod acknowledgements;
 mod anti_entropy;
 mod change;
 mod derive;
+mod dispatch;
 mod event;
 mod exchange;
 mod fence;
@@ -47,6 +48,7 @@ use self::acknowledgements::Acknowledgements;
 pub use self::event::{Effect, Event, Now};
 use self::fence::Fence;
 pub use self::freeze::Freeze;
+use self::network_changes::Fingerprint;
 use self::scale::Scalers;
 pub use self::standby::StandbyEvent;
 pub use self::start::Start;
@@ -58,16 +60,12 @@ use super::view::{AnnouncedSince, Promotion, Watched};
 use super::{Rng, Want};
 use crate::autoscale::hosts::HostAutoscaler;
 pub use crate::deprecated::logic_core::*;
-use crate::host::health::ProbeResult;
 use crate::state::chunks::ChunkCache;
 use crate::state::transfers::Transfers;
-use muster_model::{
-    AppName, Fact, HostFacts, HostId, Moment, NameTable, NetworkIntent, NetworkName, RecordKey,
-    StoreWrite,
-};
+use muster_gossip::repair::Repair;
+use muster_gossip::tree::Tree;
+use muster_model::{AppName, HostFacts, HostId, Moment, NameTable, NetworkIntent, NetworkName};
 
-/// Interval of anti-entropy: exchanging digests with a random member repairs any lost messages.
-const SYNC_INTERVAL: Duration = Duration::from_secs(1);
 /// After a start or a reconnect, nothing is planned or started until digests were exchanged, or for this long.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
 /// A gap between two events that indicates that this agent was paused, as timers alone fire several times per second.
@@ -85,10 +83,11 @@ struct InputVersion {
     membership: u64,
     settled: bool,
     acknowledged: u64,
+    containers: u64,
 }
 
-/// The input for choosing coordinators: versions of membership and apps, and hosts that step aside.
-type ElectionInput = (u64, usize, BTreeSet<HostId>);
+/// The input for choosing coordinators: the version of the membership, and hosts that step aside.
+type ElectionInput = (u64, BTreeSet<HostId>);
 
 /// The state of one host.
 #[derive(Debug, Clone)]
@@ -102,7 +101,14 @@ pub struct Core {
     blocks: BTreeMap<(AppName, NetworkName), Ipv4Net>,
     /// Addresses of former subnets, which older containers still use for DNS.
     former_resolvers: BTreeSet<Ipv4Addr>,
-    next_sync: Moment,
+    tree: Tree,
+    repair: Repair,
+    /// Earliest time at which `outbox` is sent.
+    next_push: Moment,
+    /// See [`Core::received`].
+    received: (u64, u64),
+    /// Until then, the rules of the previous agent stay while hosts have not been heard from.
+    keep_rules_until: Option<Moment>,
     /// Time of the last event.
     last: Moment,
     /// Hosts that were not completely synchronized since they joined or returned, with the deadline for that.
@@ -114,11 +120,13 @@ pub struct Core {
     /// End of the initial synchronization.
     settle_until: Moment,
     observed: bool,
+    /// Counts events about the containers of this host. They wait for the next batch, like news of other hosts.
+    container_changes: u64,
     alive_before: BTreeSet<HostId>,
     /// Version of the membership from which `alive_before` was taken.
     noticed: Option<u64>,
-    /// Apps for which this host is the coordinator, with the input from which this was determined.
-    coordinators: Option<(ElectionInput, Vec<AppName>)>,
+    /// Whether this host is the coordinator of each app, with the input from which this was determined.
+    coordinators: Option<(ElectionInput, BTreeMap<AppName, bool>)>,
     /// Data to send at the end of an event, with the host that already has it.
     outbox: Vec<(Option<HostId>, Want)>,
     watched: Watched,
@@ -129,8 +137,8 @@ pub struct Core {
     plan_again: Option<Moment>,
     /// Input of the last derived plans, operations and names.
     derived_from: Option<InputVersion>,
-    /// [`Core::published_hash`] when network configuration and names were last derived.
-    published_from: Option<u64>,
+    /// The input when network configuration and names were last derived.
+    published_from: Option<Fingerprint>,
     /// Whether they may be outdated.
     publish_waits: bool,
     /// Time at which they are derived again.
@@ -139,9 +147,9 @@ pub struct Core {
     next_batch: Moment,
     /// Whether there is news for it.
     batch_waits: bool,
-    network: Option<NetworkIntent>,
+    network: Option<Arc<NetworkIntent>>,
     /// The network configuration that is applied in the kernel.
-    in_place: Option<NetworkIntent>,
+    in_place: Option<Arc<NetworkIntent>>,
     /// See [`HostFacts::own_addresses`].
     own_addresses: Option<BTreeSet<Ipv4Addr>>,
     floating: muster_model::FloatingStatuses,
@@ -205,6 +213,7 @@ impl Core {
         let own_addresses = own_facts.and_then(|facts| facts.own_addresses.clone());
         let floating = own_facts.map(|facts| facts.floating.clone()).unwrap_or_default();
         let follows_older_version = own_facts.is_some_and(|facts| !facts.completes_moves);
+        let has_run = own_facts.is_some();
         let settle = if membership.members().is_empty() { Duration::ZERO } else { SETTLE_TIMEOUT };
         Self {
             state,
@@ -214,7 +223,11 @@ impl Core {
                 .map(|b| ((b.app, b.network), subnets.place(b.subnet)))
                 .collect(),
             former_resolvers: subnets.former.iter().copied().map(resolver_address).collect(),
-            next_sync: now.moment,
+            tree: Tree::default(),
+            repair: Repair::default(),
+            next_push: now.moment,
+            received: (0, 0),
+            keep_rules_until: has_run.then(|| now.moment + settle),
             last: now.moment,
             unsettled: BTreeMap::new(),
             transfers: Transfers::default(),
@@ -227,6 +240,7 @@ impl Core {
             batch_waits: false,
             settle_until: now.moment + settle,
             observed: false,
+            container_changes: 0,
             alive_before: BTreeSet::new(),
             noticed: None,
             coordinators: None,
@@ -266,11 +280,14 @@ impl Core {
         let settle = [self.settle_until].into_iter().chain(self.unsettled.values().copied());
         let settle = settle.filter(|moment| *moment > self.last).min();
         let batch = self.batch_waits.then_some(self.next_batch);
+        let push = (!self.outbox.is_empty()).then_some(self.next_push);
         let fence = self.fence.next_deadline();
         let publish = self.publish_waits.then_some(self.next_publish);
         let machine = [self.machine.next_deadline(), self.machine.next_probe(), fence];
-        let all = [Some(self.next_sync), settle, self.plan_again, self.transfers.next_deadline()];
-        let all = all.into_iter().chain(machine).chain([batch, publish]);
+        let all =
+            [self.repair.next_check(), settle, self.plan_again, self.transfers.next_deadline()];
+        let all =
+            all.into_iter().chain(machine).chain([batch, publish, push, self.keep_rules_until]);
         all.flatten().fold(self.membership.next_deadline(), Moment::min)
     }
 
@@ -281,14 +298,17 @@ impl Core {
         if paused {
             self.catch_up(now, out);
         }
-        let local = self.changes_state(&event);
+        let mut local = self.changes_state(&event);
+        if matches!(event, Event::Observed(_) | Event::Progress(..) | Event::Finished(..)) {
+            self.container_changes += u64::from(std::mem::take(&mut local));
+        }
         self.dispatch(now, event, out);
         self.sync_new_members(now, out);
         let due = [self.machine.next_deadline(), self.plan_again, self.fence.next_deadline()];
         if local || due.into_iter().flatten().any(|deadline| deadline <= now.moment) {
             self.derived_from = None;
         }
-        let is_new = self.derived_from != Some(self.input_version(now)) || !self.outbox.is_empty();
+        let is_new = self.derived_from != Some(self.input_version(now));
         self.batch_waits = is_new && self.derived_from.is_some() && now.moment < self.next_batch;
         let n = if self.is_large() { self.membership.members().len() as u32 } else { 0 };
         let next = now.moment + BATCH_INTERVAL_PER_HOST * n;
@@ -296,7 +316,8 @@ impl Core {
             self.next_batch = next;
             self.derive_all(now, out);
         }
-        // Local events are processed at once, but deriving all names for each of them would take too long.
+        self.release_rules(now);
+        // Requests of users are processed at once, but deriving all names for each of them would take too long.
         if self.publish_waits && now.moment >= self.next_publish {
             self.next_publish = next;
             self.publish_waits = false;
@@ -319,81 +340,7 @@ impl Core {
         for write in self.state.take_forgotten() {
             out.push(Effect::Persist { write, durable: false });
         }
-        if !self.batch_waits {
-            self.flush_gossip(now, out);
-        }
-    }
-
-    fn dispatch(&mut self, now: Now, event: Event, out: &mut Vec<Effect>) {
-        match event {
-            Event::Timer => self.handle_timer(now, out),
-            Event::Received { from, address, message } => {
-                self.handle_message(now, &from, address, message, out);
-            }
-            Event::Knocked { host, answered } => {
-                self.membership.handle_knock(now.moment, &host, answered);
-            }
-            Event::Facts(facts) => self.facts = self.with_location(*facts),
-            Event::Located(address, location) => {
-                (self.facts.address, self.facts.location) = (address, *location);
-                self.membership.set_address(address);
-            }
-            Event::Observed(observation) => {
-                self.observed = true;
-                self.machine.handle_observed(observation);
-            }
-            Event::Progress(operation, phase, detail) => {
-                self.machine.handle_progress(operation, phase, detail);
-            }
-            Event::Finished(operation, result) => {
-                self.machine.handle_finished(now.moment, operation, result);
-            }
-            Event::Answered(probe, answer) => {
-                // A paused service cannot answer.
-                let is_certain = self.paused.is_empty() || answer == ProbeResult::Good;
-                let answer = if is_certain { answer } else { ProbeResult::Unknown };
-                if self.machine.handle_answer(now.moment, probe, answer) {
-                    self.derived_from = None;
-                }
-            }
-            Event::Joined(host, address) => {
-                self.membership.introduce(now.moment, host.clone(), address);
-                let write = StoreWrite::Peer { host, address };
-                out.push(Effect::Persist { write, durable: true });
-            }
-            Event::Removed(ref host) => {
-                self.apply_change(&event, out);
-                self.take_over_stored(host, out);
-                self.purge_host(host, out);
-            }
-            Event::Stored(change) => self.store(&change, out),
-            Event::Wanted(..) | Event::Asked(..) | Event::LetIn(..) | Event::Provider(_) => {
-                self.apply_change(&event, out);
-            }
-            Event::Submitted(revision) => {
-                let merged = self.state.add_revision(*revision);
-                self.persist_and_gossip(merged, None, out);
-            }
-            Event::Learned(delta) => {
-                let merged = self.state.merge(*delta);
-                self.persist_and_gossip(merged, None, out);
-            }
-            Event::Measured(measured) => self.report_usage(measured, out),
-            Event::InPlace(intent) => self.in_place = Some(*intent),
-            Event::Provides(program) => self.provides = program,
-            Event::OwnAddresses(addresses) => self.own_addresses = addresses,
-            Event::Floating(statuses) => self.floating = statuses,
-            Event::Ingress(problems) => self.ingress_problems = problems,
-            Event::Writable(writable) => self.steps_aside = !writable,
-            Event::Provided(ask, reply) => self.keeper.answered(&ask, reply),
-            Event::Frozen(volumes) => self.frozen = volumes,
-            Event::Paused(volumes) => self.paused = volumes,
-            Event::Standby(news) => self.handle_standby(*news, out),
-            Event::Promoted(volume, host) => self.promote(volume, host),
-            Event::BackedUp(report) => {
-                self.publish_record(RecordKey::Backups, &Fact::Backups(report), out)
-            }
-        }
+        self.flush_gossip(now, out);
     }
 
     fn input_version(&self, now: Now) -> InputVersion {
@@ -402,6 +349,7 @@ impl Core {
             membership: self.membership.changes(),
             settled: self.is_settled(now),
             acknowledged: self.acknowledgements.changes(),
+            containers: self.container_changes,
         }
     }
 

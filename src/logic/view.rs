@@ -2,15 +2,18 @@
 
 mod host;
 mod outage;
+mod statuses;
 pub(crate) mod zones;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use ipnet::Ipv4Net;
 
 pub use self::host::HostView;
+use self::statuses::{Statuses, find, sorted};
 use self::zones::zones;
 use super::membership::Membership;
 use super::state::State;
@@ -30,8 +33,14 @@ pub type ReadySince = BTreeMap<HostId, ReadyOn>;
 pub struct ReadyOn {
     /// Value of [`State::written`] when it was updated.
     pub written: u64,
-    /// Since when each replica has been ready, with a short hash of its spec.
-    pub since: BTreeMap<(ReplicaId, Generation), (Moment, u64)>,
+    /// Since when each replica has been ready, with a short hash of its spec. The key is a hash of the replica and its
+    /// generation, because every host has an entry for every replica of the cluster.
+    pub since: BTreeMap<u64, (Moment, u64)>,
+}
+
+/// Returns a hash that is only valid within this process.
+pub(crate) fn short_hash(value: impl Hash) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::new().hash_one(value)
 }
 
 /// Since when each moved replica has been starting, as observed by this host.
@@ -63,10 +72,6 @@ pub type Promotion = (HostId, Moment);
 
 /// Since when each run has been announced without starting, and each gang has been waiting, as observed by this host.
 pub type AnnouncedSince = BTreeMap<ReplicaId, Moment>;
-
-/// The status of replicas as reported by hosts, sorted by replica and generation. A single map of all replicas would
-/// take most of the time that a host of a large cluster needs to process news.
-type Statuses<'a> = BTreeMap<&'a HostId, Vec<&'a ReplicaStatus>>;
 
 /// The cluster as seen by one host.
 #[derive(Debug, Clone)]
@@ -129,22 +134,19 @@ impl<'a> ClusterView<'a> {
             state,
         };
         let mut wanted: BTreeMap<&HostId, &HostWanted> = BTreeMap::new();
-        let mut last = (me, Liveness::Alive);
-        for (owner, key, fact) in state.facts() {
-            // Records are sorted by owner.
-            if owner != last.0 {
-                last = (owner, membership.liveness(owner));
+        let (mut hosts, mut statuses) = (Vec::new(), Vec::new());
+        let others = state.by_owner().flat_map(|(owner, replicas, others)| {
+            let liveness = membership.liveness(owner);
+            match liveness {
+                Liveness::Dead => _ = view.last_words.insert(owner, replicas),
+                Liveness::Alive | Liveness::Suspect => statuses.push((owner, replicas)),
             }
-            let liveness = last.1;
+            others.filter_map(move |record| Some((owner, liveness, &record.key, record.fact()?)))
+        });
+        for (owner, liveness, key, fact) in others {
             match (key, fact) {
                 (RecordKey::Host, Fact::Host(facts)) => {
-                    view.hosts
-                        .insert(owner, HostView { facts, liveness, wanted: None, zone: None });
-                }
-                (_, Fact::Replicas(statuses)) => {
-                    let dead = liveness == Liveness::Dead;
-                    let into = if dead { &mut view.last_words } else { &mut view.statuses };
-                    into.entry(owner).or_default().extend(statuses);
+                    hosts.push((owner, HostView { facts, liveness, wanted: None, zone: None }))
                 }
                 (RecordKey::Plan(app), Fact::Plan(plan)) => {
                     view.all_plans.entry(app).or_default().insert(owner, plan);
@@ -166,6 +168,7 @@ impl<'a> ClusterView<'a> {
                 (
                     _,
                     Fact::Host(_)
+                    | Fact::Replicas(_)
                     | Fact::Plan(_)
                     | Fact::Removed
                     | Fact::Wanted(_)
@@ -180,9 +183,7 @@ impl<'a> ClusterView<'a> {
                 ) => {}
             }
         }
-        for statuses in view.statuses.values_mut().chain(view.last_words.values_mut()) {
-            statuses.sort_by_key(|status| (&status.replica, status.generation));
-        }
+        (view.hosts, view.statuses) = (hosts.into_iter().collect(), statuses.into_iter().collect());
         for (host, host_wanted) in wanted {
             if let Some(host) = view.hosts.get_mut(host) {
                 host.wanted = Some(host_wanted);
@@ -333,12 +334,12 @@ impl<'a> ClusterView<'a> {
     /// Returns the replica statuses of all live hosts, sorted by host.
     pub fn statuses(&self) -> impl Iterator<Item = (&'a HostId, &'a ReplicaStatus)> {
         let all = self.statuses.iter();
-        all.flat_map(|(host, statuses)| statuses.iter().map(move |status| (*host, *status)))
+        all.flat_map(|(host, records)| sorted(records).map(move |status| (*host, status)))
     }
 
     /// Returns the replica statuses of a live host.
     pub fn statuses_of(&self, host: &HostId) -> impl Iterator<Item = &'a ReplicaStatus> {
-        self.statuses.get(host).into_iter().flatten().copied()
+        sorted(self.statuses.get(host).copied().unwrap_or_default())
     }
 
     /// Returns the latest plan of each coordinator of an app.
@@ -371,7 +372,7 @@ impl<'a> ClusterView<'a> {
     /// Returns how long a replica has been continuously ready.
     pub fn ready_for(&self, assignment: &Assignment) -> Duration {
         let Some((now, watched)) = self.times else { return Duration::MAX };
-        let key = (assignment.replica.clone(), assignment.generation);
+        let key = short_hash((&assignment.replica, assignment.generation));
         let since = watched.ready.get(&assignment.host).and_then(|on| on.since.get(&key));
         since.map_or(Duration::ZERO, |(since, _)| now.since(*since))
     }
@@ -432,13 +433,4 @@ pub(super) fn has_started(status: &ReplicaStatus) -> bool {
     };
     // Replicas that a user has stopped do not block others.
     !begins || status.held.is_some() || status.restarts > 0 || status.failures > 0
-}
-
-/// Returns the status of an assignment.
-fn find<'a>(statuses: &Statuses<'a>, assignment: &Assignment) -> Option<&'a ReplicaStatus> {
-    let key_of = |status: &'a ReplicaStatus| (&status.replica, status.generation);
-    let sought = (&assignment.replica, assignment.generation);
-    let of_host = statuses.get(&assignment.host)?;
-    let up_to = of_host.partition_point(|status| key_of(status) <= sought);
-    of_host[..up_to].last().copied().filter(|status| key_of(status) == sought)
 }

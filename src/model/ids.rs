@@ -51,12 +51,15 @@ macro_rules! string_id {
         impl Ord for $name {
             #[inline]
             fn cmp(&self, other: &Self) -> Ordering {
-                match self.start.cmp(&other.start) {
-                    Ordering::Equal if self.text.len().max(other.text.len()) <= PREFIX_LEN => {
-                        self.text.len().cmp(&other.text.len())
-                    }
-                    Ordering::Equal => self.text.cmp(&other.text),
-                    order => order,
+                // Without calls, which are not inlined in builds for tests or for size.
+                let ([a0, a1], [b0, b1]) = (self.start, other.start);
+                let (ours, theirs) = if a0 == b0 { (a1, b1) } else { (a0, b0) };
+                if ours != theirs {
+                    return if ours < theirs { Ordering::Less } else { Ordering::Greater };
+                }
+                match (self.text.len(), other.text.len()) {
+                    (ours @ ..=PREFIX_LEN, theirs @ ..=PREFIX_LEN) => ours.cmp(&theirs),
+                    _ => self.text.cmp(&other.text),
                 }
             }
         }

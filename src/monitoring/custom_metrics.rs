@@ -87,6 +87,7 @@ fn extract_value(metric: &ScaleMetric, page: &[u8]) -> Result<f64, String> {
         | ScaleMetric::Memory
         | ScaleMetric::Connections
         | ScaleMetric::Requests
+        | ScaleMetric::Concurrency
         | ScaleMetric::Exec { .. } => Err("bug: this metric is not read from a page".to_owned()),
     }
 }

@@ -78,6 +78,8 @@ pub struct CoreSnapshot {
     pub backups: Vec<HostBackupsView>,
     /// Number of parts of the state that cannot be read or processed.
     pub n_state_problems: usize,
+    /// Records and revisions from other hosts, and how many of them were new.
+    pub received_changes: (u64, u64),
 }
 
 /// Returns the resource usage of the agent itself.
@@ -138,7 +140,7 @@ impl MemberSnapshot {
         for (location, n) in ["here", "away"].into_iter().zip(exec_sessions) {
             metric.sample(&[("programs", location)], *n);
         }
-        write_gossip(text, gossip);
+        write_gossip(text, gossip, core.received_changes);
         let (writes, syncs, is_failing) = *store;
         text.counter("muster_store_writes_total", "Number of writes to the store.")
             .sample(&[], writes);
@@ -186,7 +188,7 @@ fn write_hosts(text: &mut TextEncoder, hosts: &[(String, Liveness)]) {
     }
 }
 
-fn write_gossip(text: &mut TextEncoder, gossip: &[(u64, u64); 3]) {
+fn write_gossip(text: &mut TextEncoder, gossip: &[(u64, u64); 3], (all, new): (u64, u64)) {
     let [probes, messages, received] = gossip;
     let kinds = [("probe", probes), ("state", messages)];
     let help = "Messages sent to other agents, by type.";
@@ -203,6 +205,10 @@ fn write_gossip(text: &mut TextEncoder, gossip: &[(u64, u64); 3]) {
     text.counter("muster_gossip_received_messages_total", help).sample(&[], received.0);
     let help = "Bytes received from other agents in messages.";
     text.counter("muster_gossip_received_bytes_total", help).sample(&[], received.1);
+    let help = "Records and revisions received from other agents.";
+    text.counter("muster_gossip_received_changes_total", help).sample(&[], all);
+    let help = "Received records and revisions that this host did not have yet.";
+    text.counter("muster_gossip_new_changes_total", help).sample(&[], new);
 }
 
 fn labeled_services(

@@ -22,6 +22,7 @@ mod counters;
 mod deprecated;
 mod device;
 mod error;
+mod events;
 mod firewall;
 pub mod floating;
 mod ipv6;
@@ -57,6 +58,7 @@ use muster_runtime::supervisor::Supervisor;
 
 pub use self::counters::{ConnectionCount, connection_counts};
 pub use self::error::NetworkError;
+pub use self::events::KernelEvents;
 pub use self::firewall::iptables::has_docker_chains;
 pub use self::ipv6::has_ipv6;
 pub use self::local::{default_router, local_addresses};

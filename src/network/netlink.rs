@@ -38,6 +38,19 @@ where
     }
 }
 
+pub(super) async fn set_mtu(device: &str, mtu: u32) -> Result<(), NetworkError> {
+    let message = rtnetlink::LinkUnspec::new_with_name(device).mtu(mtu).build();
+    with_handle(|handle| async move {
+        handle
+            .link()
+            .set(message)
+            .execute()
+            .await
+            .map_err(failed(format!("set the MTU of `{device}`")))
+    })
+    .await
+}
+
 /// Adds the attempted operation to an error.
 pub(super) fn failed(action: impl Into<String>) -> impl FnOnce(rtnetlink::Error) -> NetworkError {
     let action = action.into();

@@ -1,5 +1,5 @@
-//! Main loop: applies each new intent, and checks every second whether the kernel's configuration is still
-//! correct. A failed step is retried with backoff and does not block the others.
+//! Main loop: applies each new intent, and checks the kernel's configuration whenever that has changed.
+//! A failed step is retried with backoff and does not block the others.
 
 pub(crate) mod rules;
 mod step;
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use rtnetlink::{Handle, IpVersion};
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use self::rules::{AppliedTable, OptionalTable, ensure_table};
 use self::step::Step;
@@ -30,21 +30,28 @@ use super::{
     Applied, NetworkError, conntrack, counters, ipv6, is_docker_bridge, routes, send_if_changed,
 };
 use crate::client_ip;
+use crate::events::KernelEvents;
 use crate::firewall::firewalld::Zone;
 use crate::firewall::iptables::{Chains, Family};
 use crate::overlay::DEVICE as TUN;
 use muster_model::addresses::resolver_address;
 use muster_model::{NetworkIntent, Protocol};
 use muster_runtime::supervisor::Supervisor;
+use muster_runtime::timers::next_tick;
 
-/// Interval between checks. Each takes a few milliseconds if nothing has changed. Rules deleted by another program must
-/// be restored within two seconds.
+/// Minimum interval between checks. Each takes a few milliseconds if nothing has changed. Rules deleted by another
+/// program must be restored within two seconds.
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Interval between checks for what causes no events, such as new listeners.
+const IDLE_INTERVAL: Duration = Duration::from_secs(60);
+/// Time after a new intent in which containers are likely to open their ports.
+const BUSY_PERIOD: Duration = Duration::from_secs(30);
 
 /// Runs until dropped or until the sender of intents is closed. Reports the applied configuration.
 pub(super) async fn run(
     mut intent: watch::Receiver<Option<NetworkIntent>>,
-    lent: watch::Receiver<BTreeSet<(u16, Protocol)>>,
+    mut lent: watch::Receiver<BTreeSet<(u16, Protocol)>>,
     applied: watch::Sender<Option<Applied>>,
     tunnel_port: Option<u16>,
     supervisor: Supervisor,
@@ -52,6 +59,7 @@ pub(super) async fn run(
     let announced = supervisor.announced_stop();
     let relays = Relays::new(supervisor);
     let mut network = Reconciler { tunnel_port, relays, ..Reconciler::default() };
+    let (mut kernel, mut changed_at) = (KernelEvents::all(), Instant::now());
     loop {
         let wanted = intent.borrow_and_update().clone();
         let is_stopping = announced.is_cancelled();
@@ -72,12 +80,23 @@ pub(super) async fn run(
                 );
             }
         }
-        let next = Instant::now() + RECONCILE_INTERVAL;
+        let earliest = Instant::now() + RECONCILE_INTERVAL;
+        let must_poll = changed_at.elapsed() < BUSY_PERIOD || network.needs_polling();
+        let next = async {
+            if !must_poll {
+                _ = timeout_at(next_tick(IDLE_INTERVAL), kernel.changed()).await;
+            }
+            sleep_until(earliest).await;
+        };
         tokio::select! {
             // All branches are cancel-safe; see `changed`.
-            changed = intent.changed() => if changed.is_err() { return },
+            changed = intent.changed() => match changed {
+                Ok(()) => changed_at = Instant::now(),
+                Err(_) => return,
+            },
+            Ok(()) = lent.changed() => changed_at = Instant::now(),
             () = announced.cancelled(), if !is_stopping => {}
-            () = sleep_until(next) => {}
+            () = next => {}
         }
     }
 }
@@ -133,6 +152,10 @@ struct Reconciler {
 }
 
 impl Reconciler {
+    fn needs_polling(&self) -> bool {
+        !self.reported.is_empty() || !self.taken.is_empty() || self.chains.needs_polling()
+    }
+
     /// Returns true if the rules match the intent, so that no new connection can reach a removed endpoint.
     async fn reconcile(&mut self, intent: &NetworkIntent) -> bool {
         if self.last.as_ref() != Some(intent) {

@@ -2,8 +2,11 @@
 
 pub mod config;
 pub mod http_client;
+#[cfg(target_os = "linux")]
+pub mod messages;
 pub mod subprocess;
 pub mod supervisor;
 pub mod telemetry;
+pub mod timers;
 pub mod unix_socket;
 pub mod version;

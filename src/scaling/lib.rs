@@ -7,6 +7,7 @@
 //! Knows no cluster, and does not measure, start or stop anything: `recommendation` evaluates each rule, [`usage`]
 //! turns counters into rates, and [`recommender`] turns peaks into limits.
 
+pub mod provider;
 mod recommendation;
 pub mod recommender;
 #[cfg(any(test, feature = "testing"))]
@@ -23,6 +24,9 @@ use muster_model::{
     Select, ServiceName, StepSize, TargetChange, WallSeconds,
 };
 
+/// Interval between decisions while requests wait.
+const BURST_INTERVAL: Duration = Duration::from_millis(250);
+
 /// An autoscaled deployment, as its coordinator keeps it between decisions.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Scaler {
@@ -38,6 +42,7 @@ pub struct Scaler {
     decisions: Vec<ScaleDecision>,
     /// Time of the next decision.
     next: Moment,
+    decided_at: Moment,
 }
 
 /// The current time on both clocks: the monotonic one for decisions, the wall clock for display.
@@ -56,6 +61,7 @@ impl Scaler {
             hold: None,
             decisions: Vec::new(),
             next: now + rules.interval(),
+            decided_at: now,
         };
         scaler.highest.restart(now, target);
         scaler.lowest.restart(now, target);
@@ -75,6 +81,7 @@ impl Scaler {
             hold: hold.clone(),
             decisions: decisions.clone(),
             next: now + rules.interval(),
+            decided_at: now,
         }
     }
 
@@ -124,8 +131,11 @@ impl Scaler {
         }
     }
 
-    /// Starts a replica of a service without any, because requests wait for it.
+    /// Reacts to waiting requests: starts a replica of a service without any, and with `concurrency`, decides early.
     pub fn wake(&mut self, rules: &Autoscale, now: Now) {
+        if rules.requests_max().is_some() && self.target < rules.max {
+            self.next = self.next.min(self.decided_at + BURST_INTERVAL);
+        }
         let to = rules.clamp(1);
         if self.target == 0 && to > 0 {
             self.set_target(to, "a request is waiting".to_owned(), now);
@@ -137,7 +147,7 @@ impl Scaler {
     /// Makes a decision based on the current metrics, in the order of the rules.
     pub fn decide(&mut self, rules: &Autoscale, readings: &[Reading], now: Now) {
         self.heed(rules, now);
-        self.next = now.0 + rules.interval();
+        (self.next, self.decided_at) = (now.0 + rules.interval(), now.0);
         let current = self.target;
         let (wanted, why) = match self.desired_replicas(rules, readings) {
             Ok((wanted, why)) => {

@@ -5,19 +5,17 @@
 //! encrypted for their recipient. Operators, joining hosts and members without a key bypass this layer.
 //!
 //! Reading order: [`wire`] has the packet formats. [`peer`] chooses the path to one member and [`table`] holds all
-//! members; both are pure. [`socket`] moves the packets, and passes those of containers to [`sessions`].
+//! members; both are pure. [`socket`] moves the packets.
 
 mod peer;
-mod sessions;
 mod socket;
 mod table;
-mod wire;
+pub mod wire;
 
-pub(crate) use self::sessions::Batch;
 pub use self::socket::Paths;
 pub(crate) use self::socket::is_alias;
 pub use self::table::{Path, Route};
-pub(crate) use self::wire::{HEADER_LEN, Session, data_header, packet_number};
+pub(crate) use self::wire::HEADER_LEN;
 
 #[cfg(test)]
 mod tests;

@@ -39,7 +39,7 @@ pub(super) const ALPN_JOIN: &[u8] = b"muster-join/1";
 /// From operators: the API, with one request per stream.
 pub(super) const ALPN_API: &[u8] = b"muster-api/1";
 /// Between members: container packets ([`super::tunnel`]).
-pub(super) const ALPN_TUNNEL: &[u8] = b"muster-tunnel/2";
+pub(super) const ALPN_TUNNEL: &[u8] = b"muster-tunnel/3";
 /// The same with older agents, which send the packets in QUIC datagrams.
 pub(super) const ALPN_DATAGRAMS: &[u8] = b"muster-tunnel/1";
 /// The protocols of a tunnel, in order of preference.

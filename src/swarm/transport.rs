@@ -14,7 +14,7 @@ pub(crate) mod thread;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, UdpSocket};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -191,6 +191,19 @@ impl Transport {
         start: TransportStart,
         supervisor: &Supervisor,
     ) -> Result<(Self, mpsc::Receiver<Incoming>), TransportError> {
+        Self::with_socket(start, None, supervisor)
+    }
+
+    /// Like [`Self::bind`], but uses the socket of the previous agent if there is one.
+    ///
+    /// # Errors
+    ///
+    /// See [`Self::bind`].
+    pub fn with_socket(
+        start: TransportStart,
+        socket: Option<UdpSocket>,
+        supervisor: &Supervisor,
+    ) -> Result<(Self, mpsc::Receiver<Incoming>), TransportError> {
         let TransportStart { identity, listen, tokens, clock } = start;
         let (members, watched) = watch::channel(Members::default());
         let certified = tls::certified_keys(&identity).map_err(unusable)?;
@@ -215,8 +228,10 @@ impl Transport {
             endpoint::tunnel_client(tunnel_client_config).map_err(unusable)?;
         let take_tunnels = endpoint::tunnel_server(take_tunnels).map_err(unusable)?;
         let thread = PacketThread::start();
-        let bound = thread
-            .and_then(|thread| Ok((endpoint::bind(&identity, server, listen, &thread)?, thread)));
+        let bound = thread.and_then(|thread| {
+            let socket = socket.map_or_else(|| endpoint::bind(listen), Ok)?;
+            Ok((endpoint::start(&identity, server, socket, &thread)?, thread))
+        });
         let ((endpoint, paths), thread) =
             bound.map_err(|cause| TransportError::Bind { address: listen, cause })?;
         let (incoming, inbox) = mpsc::channel(QUEUE_LEN);

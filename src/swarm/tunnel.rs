@@ -1,13 +1,12 @@
 //! Container packets between two members. Each tunnel has its own QUIC connection, so that its packets neither delay
 //! core messages nor wait behind image transfers.
 //!
-//! [`sealed`] sends the packets beside that connection, encrypted by [`cipher`]. With older agents, [`datagrams`] sends
-//! them through it. Does not inspect packets or choose routes.
+//! Current agents use the connection to agree on [`keys`], and their datapaths send the packets beside it. With older
+//! agents, [`datagrams`] sends them through it. Does not inspect packets or choose routes.
 
-mod cipher;
 mod datagrams;
+mod keys;
 mod no_congestion;
-mod sealed;
 
 use std::fmt;
 use std::sync::Arc;
@@ -17,10 +16,11 @@ use bytes::Bytes;
 use quinn::Connection;
 
 use self::datagrams::Datagrams;
+pub use self::keys::{Cipher, SessionKey, TunnelKeys};
 pub(super) use self::no_congestion::NoCongestionControl;
-use self::sealed::SealedChannel;
 use super::codes::DUPLICATE;
 use super::paths::Paths;
+use super::paths::wire::Hop;
 use super::tls::{self, ALPN_TUNNEL};
 use crate::random::random_bytes;
 use muster_model::HostId;
@@ -33,14 +33,8 @@ const BATCH_SIZE: usize = 128;
 pub struct Tunnel {
     peer: HostId,
     connection: Connection,
-    carrier: Carrier,
-}
-
-/// How packets travel, as agreed in the handshake.
-#[derive(Clone)]
-enum Carrier {
-    Sealed(Arc<SealedChannel>),
-    Datagrams(Arc<Datagrams>),
+    datagrams: Arc<Datagrams>,
+    paths: Arc<Paths>,
 }
 
 /// What happened to the packets given to [`Tunnel::send`].
@@ -65,13 +59,35 @@ impl fmt::Debug for Tunnel {
 }
 
 impl Tunnel {
-    /// Sets up a tunnel on a new connection. Returns `None` if its session id is taken; a redial gets a new one.
-    pub(super) fn new(peer: HostId, connection: Connection, paths: &Arc<Paths>) -> Option<Self> {
-        let carrier = match tls::alpn_of(&connection).as_deref() {
-            Some(ALPN_TUNNEL) => Carrier::Sealed(Arc::new(SealedChannel::new(&connection, paths)?)),
-            _ => Carrier::Datagrams(Arc::default()),
-        };
-        Some(Self { peer, connection, carrier })
+    pub(super) fn new(peer: HostId, connection: Connection, paths: &Arc<Paths>) -> Self {
+        Self { peer, connection, datagrams: Arc::default(), paths: Arc::clone(paths) }
+    }
+
+    /// Returns true if the peer supports [`Tunnel::exchange_keys`].
+    pub fn has_key_exchange(&self) -> bool {
+        tls::alpn_of(&self.connection).as_deref() == Some(ALPN_TUNNEL)
+    }
+
+    /// Agrees on keys for packets beside the connection. Both ends must call it. Returns `None` if the tunnel closes.
+    pub async fn exchange_keys(&self, preferred: Cipher) -> Option<TunnelKeys> {
+        keys::exchange(&self.connection, preferred).await
+    }
+
+    /// Returns where those packets have to be sent.
+    pub fn hop(&self) -> Option<Hop> {
+        self.paths.hop(self.connection.remote_address(), self.connection.local_ip())
+    }
+
+    /// Records that `n` of those packets got no response, so that the path is checked.
+    pub fn record_unanswered(&self, n: u8) {
+        self.paths.record_sent(self.connection.remote_address(), n);
+    }
+
+    /// Sends an empty or a full-sized datagram of zeros, which lets QUIC measure loss and notice a smaller MTU.
+    pub fn probe(&self, is_large: bool) {
+        let size = if is_large { self.packet_max() } else { 0 };
+        // The tunnel may have closed, or its MTU may have changed.
+        let _ = self.connection.send_datagram(vec![0; size].into());
     }
 
     /// Returns the id of the peer, as authenticated by its certificate.
@@ -97,25 +113,19 @@ impl Tunnel {
         (path.sent_packets, path.lost_packets)
     }
 
-    /// Sends packets, and waits briefly if there is no space for them. `buffer` is scratch space, which callers reuse.
-    pub async fn send(&self, packets: &[&[u8]], buffer: &mut Vec<u8>) -> Sent {
+    /// Sends packets through the connection, and waits briefly if there is no space for them.
+    pub async fn send(&self, packets: &[&[u8]], _scratch: &mut Vec<u8>) -> Sent {
         if !self.is_open() {
             return Sent { closed: packets.len(), ..Sent::default() };
         }
-        match &self.carrier {
-            Carrier::Sealed(sealed) => sealed.send(&self.connection, packets, buffer).await,
-            Carrier::Datagrams(datagrams) => datagrams.send(&self.connection, packets).await,
-        }
+        self.datagrams.send(&self.connection, packets).await
     }
 
     /// Waits for packets, and replaces the content of `packets` with them. Returns false when the tunnel is closed.
     /// Cancel-safe.
     pub async fn receive(&self, packets: &mut Vec<Bytes>) -> bool {
         packets.clear();
-        match &self.carrier {
-            Carrier::Sealed(sealed) => sealed.receive(&self.connection, packets).await,
-            Carrier::Datagrams(_) => datagrams::receive(&self.connection, packets).await,
-        }
+        datagrams::receive(&self.connection, packets).await
     }
 
     /// Returns true if the tunnel is open.

@@ -65,11 +65,7 @@ impl Shared {
             connection.close(REFUSED, b"removed from the cluster");
             return None;
         }
-        let tunnel = Tunnel::new(peer, connection.clone(), &self.paths);
-        if tunnel.is_none() {
-            connection.close(BUSY, b"the session is in use");
-        }
-        tunnel
+        Some(Tunnel::new(peer, connection, &self.paths))
     }
 
     /// Sends an empty packet through the tunnels to a member whose agent may have restarted. The new agent then resets

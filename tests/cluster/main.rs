@@ -75,6 +75,7 @@ mod monitoring {
 
 mod network {
     mod client_ip;
+    mod datapath;
     mod dns;
     mod floating;
     mod ipv6;

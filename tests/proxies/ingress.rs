@@ -74,6 +74,7 @@ impl Ingress {
                         .into_iter()
                         .collect(),
                     sleeps: false,
+                    requests_max: None,
                     others: <_>::default(),
                     route: route.clone(),
                 }

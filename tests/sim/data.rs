@@ -22,9 +22,9 @@ use std::ops::Range;
 use std::panic::catch_unwind;
 use std::time::Duration;
 
-use muster::logic::Rng;
-use muster::logic::core::Core;
-use muster::model::{Availability, Held, Intent, Moment, Plan, REHEARSAL_SUFFIX};
+use muster_logic::Rng;
+use muster_logic::core::Core;
+use muster_model::{Availability, Held, Intent, Moment, Plan, REHEARSAL_SUFFIX};
 
 use self::backups::Backups;
 use self::contents::Writes;

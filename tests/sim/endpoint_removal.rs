@@ -4,7 +4,7 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use muster::model::ContainerState;
+use muster_model::ContainerState;
 
 use crate::simulator::run::Run;
 use crate::simulator::world::World;
@@ -81,5 +81,5 @@ fn ready_replica(world: &World, service: &str, round: usize) -> (usize, String, 
 
 fn routes_to(world: &World, host: usize, address: Ipv4Addr) -> bool {
     let intent = world.hosts[host].network.as_ref();
-    intent.is_some_and(|intent| intent.services.values().any(|ready| ready.contains(&address)))
+    intent.is_some_and(|intent| intent.values().any(|ready| ready.contains(&address)))
 }

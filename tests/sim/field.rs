@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use muster::logic::membership::{Membership, Outgoing, Timing};
-use muster::logic::{MemberUpdate, Probe, Rng};
-use muster::model::{HostId, Liveness, Moment};
+use muster_logic::membership::{Membership, Outgoing, Timing};
+use muster_logic::{MemberUpdate, Probe, Rng};
+use muster_model::{HostId, Liveness, Moment};
 
 use crate::simulator::world::{TCP_PROBE_TIMEOUT, address, host_id};
 

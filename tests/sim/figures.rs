@@ -5,7 +5,7 @@ use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
-use muster::model::Liveness;
+use muster_model::Liveness;
 
 use crate::field::{Loss, MembershipSim};
 use crate::hosts::healing::{self, HealStats};
@@ -108,7 +108,7 @@ impl Figures {
     /// Replaces the previous run's figures in the file. Panics if a goal was missed.
     pub(crate) fn finish(&self) {
         const HEADER: &str = "source\tfigure\tours\tgoal\tpeer or model\tverdict";
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/figures.tsv");
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/figures.tsv");
         let before = std::fs::read_to_string(&path).unwrap_or_default();
         let is_other =
             |line: &&str| *line != HEADER && !line.starts_with(&format!("{}\t", self.source));

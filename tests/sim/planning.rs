@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use muster::logic::core::{Core, Event, Now, Start};
-use muster::logic::plan::plan;
-use muster::logic::{Delta, MemberUpdate, Message, Probe, ProbeKind};
-use muster::model::{
+use muster_logic::core::{Core, Event, Now, Start};
+use muster_logic::plan::plan;
+use muster_logic::{Delta, MemberUpdate, Message, Probe, ProbeKind};
+use muster_model::{
     AppName, HostId, Liveness, Moment, RecordKey, Replicas, Revision, SealedRevision, ServiceName,
     WallSeconds,
 };

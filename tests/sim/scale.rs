@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use muster::model::Liveness;
+use muster_model::Liveness;
 
 use crate::figures::{AGENT_BASELINE_MB, Figures};
 use crate::hosts::large_state::configs;
@@ -53,7 +53,14 @@ pub(crate) fn print_configs() {
 /// Checks the goals for a large cluster with ten replicas per host.
 pub(crate) fn print_replicas(hosts: usize) {
     let mut figures = Figures::of("scale replicas");
-    let ScaleStats { idle, join_time } = measured(|| large(hosts, hosts / 10, 100));
+    let ScaleStats { idle, join_time, copies } = measured(|| large(hosts, hosts / 10, 100));
+    figures.add(
+        &format!("copies of each change that a host of {hosts} receives"),
+        copies,
+        2.0,
+        "",
+        "-",
+    );
     let name = format!("a new host has the state of {hosts} hosts and {} replicas", 10 * hosts);
     figures.add(&name, join_time.as_secs_f64(), 30.0, "s", "-");
     let name = format!("kilobytes a second and host of {hosts} while nothing changes");
@@ -130,11 +137,22 @@ pub(crate) struct ScaleStats {
     pub(crate) idle: Traffic,
     /// How long a new host needs until it has all state.
     pub(crate) join_time: Duration,
+    /// How often a host received each change during the rollout.
+    pub(crate) copies: f64,
+}
+
+/// Returns how many changes all hosts have received, and how many of them were new.
+fn received(world: &World) -> (u64, u64) {
+    world
+        .cores()
+        .map(|core| core.received())
+        .fold((0, 0), |sum, own| (sum.0 + own.0, sum.1 + own.1))
 }
 
 /// Runs apps with `replicas` replicas each, waits, and adds a host.
 pub(crate) fn large(hosts: usize, apps: usize, replicas: u32) -> ScaleStats {
     let mut world = setup(hosts);
+    let before = received(&world);
     for n in 0..apps {
         assert!(world.submit(n % hosts, app(n, replicas, "1"), "up"), "it is taken");
     }
@@ -155,7 +173,9 @@ pub(crate) fn large(hosts: usize, apps: usize, replicas: u32) -> ScaleStats {
     // Wait for the last gossip to propagate.
     world.run_for(Duration::from_secs(60));
     let idle = traffic(&mut world, |world| world.run_for(Duration::from_secs(30)));
-    ScaleStats { idle, join_time: join(&mut world) }
+    let after = received(&world);
+    let copies = (after.0 - before.0) as f64 / (after.1 - before.1) as f64;
+    ScaleStats { idle, copies, join_time: join(&mut world) }
 }
 
 /// Returns how long a new host takes to sync `apps` apps with 14 MB of configs each.

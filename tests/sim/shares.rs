@@ -4,10 +4,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use muster::logic::core::Event;
-use muster::logic::volumes::shares::explain;
-use muster::logic::volumes::witness::FAST_TAKEOVER_DELAY;
-use muster::model::{Availability, Intent, Mount, MountSource, Revision};
+use muster_logic::core::Event;
+use muster_logic::volumes::shares::explain;
+use muster_logic::volumes::witness::FAST_TAKEOVER_DELAY;
+use muster_model::{Availability, Intent, Mount, MountSource, Revision};
 
 use crate::simulator::apps::{deployment, removed, shop, shop_name};
 use crate::simulator::run::Run;

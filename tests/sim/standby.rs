@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
-use muster::logic::core::{Event, StandbyEvent};
-use muster::logic::volumes::standby::TAKEOVER_DELAY;
-use muster::logic::volumes::standby::work::{Former, Order, work};
-use muster::logic::volumes::witness::FAST_TAKEOVER_DELAY;
-use muster::model::{Revision, StandbyCopy, StandbyRules, Takeover};
+use muster_logic::core::{Event, StandbyEvent};
+use muster_logic::volumes::standby::TAKEOVER_DELAY;
+use muster_logic::volumes::standby::work::{Former, Order, work};
+use muster_logic::volumes::witness::FAST_TAKEOVER_DELAY;
+use muster_model::{Revision, StandbyCopy, StandbyRules, Takeover};
 
 use crate::simulator::apps::shop;
 use crate::simulator::run::Run;

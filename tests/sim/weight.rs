@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::process::Command;
 use std::time::Duration;
 
-use muster::logic::Delta;
-use muster::logic::core::{Core, Event, Now, Start};
-use muster::logic::plan::plan;
-use muster::model::{
+use muster_logic::Delta;
+use muster_logic::core::{Core, Event, Now, Start};
+use muster_logic::plan::plan;
+use muster_model::{
     AppName, Health, HostId, Moment, Past, Phase, Plan, Record, RecordBody, RecordKey,
     ReplicaStatus, Revision, SealedRevision, ServiceName, Version, WallSeconds,
 };
@@ -127,13 +127,13 @@ fn app(n: usize, services: usize) -> Revision {
     revision.volumes = BTreeMap::new();
     for k in 0..services {
         let mut deployment = template.clone();
-        deployment.replicas = muster::model::Replicas::Count(REPLICAS);
+        deployment.replicas = muster_model::Replicas::Count(REPLICAS);
         deployment.depends_on = BTreeMap::new();
         let container = &mut deployment.container;
         container.image = format!("registry.example/team/app-{n}-{k}:1.2.3");
         let variable = |v| (format!("SETTING_{v}"), format!("a value of usual length {v}"));
         container.environment = (0..10).map(variable).collect();
-        container.health = Some(muster::model::HealthSpec {
+        container.health = Some(muster_model::HealthSpec {
             test: Some(vec!["CMD-SHELL".to_owned(), "wget -q -O- localhost:8080/up".to_owned()]),
             ..Default::default()
         });

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use muster::logic::core::Event;
-use muster::logic::placement::whatif::plans_without;
-use muster::logic::volumes::shares::is_only_cut_off;
+use muster_logic::core::Event;
+use muster_logic::placement::whatif::plans_without;
+use muster_logic::volumes::shares::is_only_cut_off;
 
 use crate::shares::notes;
 use crate::simulator::apps::shop_name;

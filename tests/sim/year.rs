@@ -3,12 +3,12 @@
 use std::path::Path;
 use std::time::Duration;
 
-use muster::logic::Delta;
-use muster::logic::core::{Core, Effect, Event, Now};
-use muster::model::{
+use muster_logic::Delta;
+use muster_logic::core::{Core, Effect, Event, Now};
+use muster_model::{
     AppName, Moment, RecordKey, Replicas, Revision, SealedRevision, ServiceName, WallSeconds,
 };
-use muster::swarm::{Durability, Encryption, Store};
+use muster_swarm::{Durability, Encryption, Store};
 
 use crate::scale::is_converged;
 use crate::simulator::apps::shop;

@@ -5,12 +5,12 @@ import math
 import sys
 from collections.abc import Iterator
 
-# The title of each panel, and the label of each column that it shows.
+# The title of each panel, and the label of each column that it shows if the input has it.
 PANELS = {
     "Requests per second": {"answered": "answered", "offered": "offered"},
     "Latency in ms": {"p50_ms": "median", "p99_ms": "99th percentile"},
     "Orders in the queue": {"queue": "orders"},
-    "Ready replicas": {"web": "web", "workers": "worker"},
+    "Ready replicas": {"web": "web", "workers": "worker", "api": "api"},
     "Hosts": {"hosts": "hosts"},
 }
 COLORS = ["#0072b2", "#d55e00"]
@@ -55,11 +55,13 @@ def panel(rows: list[Row], title: str, columns: dict[str, str], bottom: int) -> 
 
 
 def picture(rows: list[Row]) -> Iterator[str]:
-    bottom = PANEL_HEIGHT * len(PANELS)
+    panels = {title: {key: known[key] for key in known if key in rows[0]} for title, known in PANELS.items()}
+    panels = {title: columns for title, columns in panels.items() if columns}
+    bottom = PANEL_HEIGHT * len(panels)
     size = f'width="{WIDTH}" height="{bottom + 40}"'
     yield f'<svg xmlns="http://www.w3.org/2000/svg" {size} font-family="sans-serif" font-size="13" fill="#333">'
     yield f'<rect {size} fill="white"/>'
-    for n, (title, columns) in enumerate(PANELS.items(), 1):
+    for n, (title, columns) in enumerate(panels.items(), 1):
         yield from panel(rows, title, columns, n * PANEL_HEIGHT)
     for tick in ticks(rows[-1]["seconds"], 10):
         if tick <= rows[-1]["seconds"]:

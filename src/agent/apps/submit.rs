@@ -2,6 +2,7 @@
 //! it to other disks before reporting success.
 
 mod addresses;
+mod concurrency;
 mod fan_out;
 mod handover;
 mod images;
@@ -357,7 +358,8 @@ impl Agent {
             self.exceeded_limits(cluster, revision),
             self.port_refusals(cluster, revision),
             cluster.core.on_snapshot(move |core| {
-                let old = templates::check(&core.view(), &requested);
+                let old = templates::check(&core.view(), &requested)
+                    .or_else(|| concurrency::check(&core.view(), &requested));
                 let lost = views::data_loss::refusal(&core.view(), &requested);
                 static_addresses::check(core, &requested)
                     .into_iter()

@@ -84,7 +84,7 @@ pub(crate) async fn run(
         _ = intents.wait_for(Option::is_some) => None,
     };
     let (mut feeder, mut changed) =
-        (Feeder::connect(paths.clone()).await, cluster.core.changed.subscribe());
+        (Feeder::connect(paths.clone()).await, cluster.core.changed_at.subscribe());
     let (mut is_forwarding, mut sent_version) = (false, None);
     loop {
         let is_running = feeder.is_connected();
@@ -121,7 +121,7 @@ pub(crate) async fn run(
         reply = tokio::select! {
             Some(reply) = requests.recv() => Some(reply),
             _ = next_change, if feeder.is_connected() => None,
-            () = tokio::time::sleep(IDLE_INTERVAL) => None,
+            () = cluster.core.pause_or_poll(IDLE_INTERVAL, is_forwarding) => None,
         };
     }
 }

@@ -7,6 +7,7 @@ pub(crate) mod executor;
 pub(crate) mod observer;
 pub(crate) mod probes;
 pub(crate) mod processes;
-pub mod requests;
 pub(crate) mod tool;
 pub(crate) mod usage;
+
+pub use muster_views::engine_requests as requests;

@@ -4,6 +4,7 @@
 mod handle;
 mod hardware;
 mod ports;
+mod resync;
 
 use std::path::PathBuf;
 use std::pin::pin;
@@ -17,6 +18,7 @@ use tokio::time::Instant;
 pub(crate) use self::handle::{ObserverHandle, channel};
 use self::handle::{RefreshScope, Request, Requests};
 use self::hardware::LanRouter;
+use self::resync::Resync;
 use super::adoption::Adoptions;
 use super::devices;
 use super::processes::Processes;
@@ -35,6 +37,7 @@ use muster_model::{
 };
 use muster_monitoring::machine::LoadSampler;
 use muster_runtime::supervisor::Supervisor;
+use muster_runtime::timers::next_tick;
 use muster_storage::Storage;
 use muster_storage::pauses::PausedContainers;
 use muster_swarm::{Store, Transport};
@@ -116,14 +119,13 @@ enum Trigger {
 impl Observer {
     async fn run(mut self, mut inbox: mpsc::Receiver<Request>) {
         let mut hints = self.deps.engine.changes();
+        self.observe_load().await;
         // Observe first, so that the response to the first request is based on complete data.
         self.observe_host().await;
         self.observe().await;
         // Docker may stop before the next look at the host.
         self.processes.detect_visibility(&self.observed).await;
-        let mut resync =
-            tokio::time::interval_at(Instant::now() + RESYNC_INTERVAL, RESYNC_INTERVAL);
-        resync.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let (mut resync, mut next) = (Resync::default(), Instant::now() + RESYNC_INTERVAL);
         let mut pulse = tokio::time::interval(PROCESS_CHECK_INTERVAL);
         pulse.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
@@ -134,7 +136,8 @@ impl Observer {
                     None => return,
                 },
                 Some(()) = hints.next() => Trigger::Hint,
-                _ = resync.tick() => Trigger::Resync,
+                () = tokio::time::sleep_until(next) => Trigger::Resync,
+                never = resync.watch() => never,
                 _ = pulse.tick(), if self.is_engine_down => Trigger::ProcessPoll,
             };
             let mut requests = Vec::new();
@@ -143,7 +146,15 @@ impl Observer {
             match cause {
                 Trigger::Request(request) => requests.push(request),
                 Trigger::Hint => tokio::time::sleep(DEBOUNCE_WINDOW).await,
-                Trigger::Resync => {}
+                Trigger::Resync => {
+                    next = next_tick(RESYNC_INTERVAL);
+                    self.observe_load().await;
+                    let is_healthy = !self.is_engine_down && self.is_adapted;
+                    if is_healthy && !resync.is_due(&self.core, &self.deps.engine) {
+                        self.observe_disk_space(false).await;
+                        continue;
+                    }
+                }
                 Trigger::ProcessPoll => {
                     self.observe_processes().await;
                     continue;
@@ -279,6 +290,13 @@ impl Observer {
         }
     }
 
+    async fn observe_load(&mut self) {
+        let busy = self.load_sampler.utilization().map(|part| self.load.measured(part));
+        if let Some(busy) = busy.filter(|busy| *busy != self.facts.borrow().inventory.busy) {
+            self.set_facts(|facts| facts.inventory.busy = busy).await;
+        }
+    }
+
     /// Observes the engine itself and its images.
     async fn observe_host(&mut self) {
         let info = match self.query_engine().await {
@@ -298,10 +316,6 @@ impl Observer {
         let (resources, labels) = (offers.resources.clone(), offers.labels.clone());
         let (no_pids_limit, root) = (offers.no_pids_limit, PathBuf::from("/"));
         let taken_ports = ports::in_use(&self.core, &self.deps.adoptions).await;
-        let busy = match self.load_sampler.utilization() {
-            Some(part) => self.load.measured(part),
-            None => self.facts.borrow().inventory.busy,
-        };
         // Reading files of a hanging device may block.
         let devices = tokio::task::spawn_blocking(move || devices::find(&root, &offers)).await;
         let hardware =
@@ -319,7 +333,7 @@ impl Observer {
                     resources,
                     engine_labels: labels,
                     no_pids_limit,
-                    busy,
+                    busy: facts.inventory.busy,
                     taken_ports,
                     ..hardware
                 };
@@ -362,8 +376,8 @@ impl Observer {
         };
         if full != self.facts.borrow().disk_full {
             tracing::warn!(full, free = space.free, "measured the free space on Docker's disk");
+            self.set_facts(|facts| facts.disk_full = full).await;
         }
-        self.set_facts(|facts| facts.disk_full = full).await;
     }
 
     async fn observe_images(&self) {

@@ -18,6 +18,9 @@ use muster_views as views;
 impl Agent {
     /// Contacts every other host in parallel.
     pub(crate) async fn probe_peers(&self, cluster: &Cluster) -> Result<Vec<PeerReport>, ApiError> {
+        if let Some(tunnels) = &cluster.tunnels {
+            tunnels.refresh().await;
+        }
         let states = cluster.tunnels.as_ref().map(Tunnels::states);
         let mut others = cluster.core.query(others).await?;
         for (host, report) in &mut others {

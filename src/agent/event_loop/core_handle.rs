@@ -1,17 +1,25 @@
 //! Interface to the task that owns the core, [`super::driver`].
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
+use tokio::time::{Instant, timeout_at};
 
 use super::clock::Clock;
 use muster_api::ApiError;
 use muster_logic::core::{Core, Event, Now};
+use muster_runtime::timers::{next_tick, tick};
 
 /// Capacity of the core's queue. When it is full, senders wait.
 const QUEUE_SIZE: usize = 1024;
 /// Maximum number of concurrent snapshots. Each takes a thread and the memory for a plan.
 const SNAPSHOTS_MAX: usize = 4;
+
+/// Time after a change of the cluster for which tasks keep polling, because Docker and other hosts are still reacting.
+pub(crate) const BUSY_PERIOD: Duration = Duration::from_secs(30);
+/// Interval at which tasks run after that, to retry what has failed and to notice what has become due.
+pub(crate) const IDLE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A function that reads the core.
 pub(crate) type Query = Box<dyn FnOnce(&Core) + Send>;
@@ -33,6 +41,8 @@ pub(crate) struct CoreHandle {
     snapshots: Arc<Semaphore>,
     /// Notified after each event.
     pub(crate) changed: watch::Sender<()>,
+    /// When the state or the membership last changed.
+    pub(crate) changed_at: watch::Sender<Instant>,
 }
 
 impl std::fmt::Debug for CoreHandle {
@@ -46,7 +56,35 @@ impl CoreHandle {
     pub(crate) fn new(clock: Clock) -> (Self, mpsc::Receiver<Command>) {
         let (commands, inbox) = mpsc::channel(QUEUE_SIZE);
         let snapshots = Arc::new(Semaphore::new(SNAPSHOTS_MAX));
-        (Self { commands, clock, snapshots, changed: watch::Sender::new(()) }, inbox)
+        (
+            Self {
+                commands,
+                clock,
+                snapshots,
+                changed: watch::Sender::new(()),
+                changed_at: watch::Sender::new(Instant::now()),
+            },
+            inbox,
+        )
+    }
+
+    /// Waits between two rounds of a task that follows the state: for `interval`, and in an idle cluster until it changes.
+    pub(crate) async fn pause(&self, interval: Duration) {
+        self.pause_up_to(interval, IDLE_INTERVAL).await;
+    }
+
+    /// Like [`Self::pause`], but keeps to `interval` while the task also follows a clock or something outside the state.
+    pub(crate) async fn pause_or_poll(&self, interval: Duration, must_poll: bool) {
+        self.pause_up_to(interval, if must_poll { interval } else { IDLE_INTERVAL }).await;
+    }
+
+    /// Like [`Self::pause`], with another interval for an idle cluster.
+    pub(crate) async fn pause_up_to(&self, interval: Duration, idle_interval: Duration) {
+        let mut changes = self.changed_at.subscribe();
+        if changes.borrow().elapsed() < BUSY_PERIOD {
+            return tick(interval).await;
+        }
+        _ = timeout_at(next_tick(idle_interval), changes.changed()).await;
     }
 
     /// Sends an event. Waits while the queue is full.

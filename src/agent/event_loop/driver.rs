@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
 use tracing::{Instrument, Span};
 
 use super::clock::Clock;
@@ -74,8 +75,15 @@ pub(crate) fn start(
     supervisor.spawn_until_stop("disk state", report_writable(disk, handle.clone()));
     let sink = Arc::new(EffectDispatcher { handlers, core: handle.clone(), writable });
     let queue = EffectQueue::start(host, Arc::new(store), sink, &supervisor);
-    let driver =
-        Driver { core, has_panicked, clock, reporter, queue, changed: handle.changed.clone() };
+    let driver = Driver {
+        core,
+        has_panicked,
+        clock,
+        reporter,
+        queue,
+        changed: handle.changed.clone(),
+        changed_at: handle.changed_at.clone(),
+    };
     supervisor.spawn_until_stop("core", async move {
         let result = AssertUnwindSafe(driver.run(inbox)).catch_unwind().await;
         // A panic elsewhere in this task also leaves the host without a core.
@@ -94,6 +102,7 @@ struct Driver {
     reporter: Reporter,
     queue: EffectQueue,
     changed: watch::Sender<()>,
+    changed_at: watch::Sender<Instant>,
 }
 
 /// Tells the core whether the disk accepts writes.
@@ -152,6 +161,8 @@ impl Driver {
     ) -> Result<(), BTreeSet<Suspect>> {
         let (now, mut effects) = (self.clock.now(), Vec::new());
         let known = self.core.state().quarantine().clone();
+        let version = |core: &Core| (core.state().changes(), core.membership().changes());
+        let before = version(&self.core);
         let core = &mut self.core;
         quarantine::handle(core, now, event, &mut effects, Core::handle, self.has_panicked)?;
         for suspect in self.core.state().quarantine().difference(&known) {
@@ -160,6 +171,9 @@ impl Driver {
         self.reporter.record(&self.core, now.wall);
         self.queue.push(effects, ack).await;
         self.changed.send_replace(());
+        if version(&self.core) != before {
+            self.changed_at.send_replace(Instant::now());
+        }
         Ok(())
     }
 }

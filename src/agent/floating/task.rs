@@ -30,7 +30,7 @@ pub(crate) async fn run(_: Agent, cluster: Arc<Cluster>) {
     let mut driver = Driver::new(name, resolver_address(subnet), cluster.supervisor.clone());
     while let Some(snapshots) = snapshots(&cluster).await {
         if snapshots.is_empty() && elections.is_empty() {
-            tokio::time::sleep(IDLE_INTERVAL).await;
+            cluster.core.pause(IDLE_INTERVAL).await;
             continue;
         }
         let (mut statuses, mut can_stop) = (FloatingStatuses::new(), true);

@@ -117,7 +117,7 @@ pub(super) async fn run(agent: Agent, cluster: Arc<Cluster>) {
         let result = tokio::select! {
             Some(ended) = rounds.next() => Some(ended),
             () = agent.git.woken() => None,
-            () = tokio::time::sleep(POLL_INTERVAL) => None,
+            () = cluster.core.pause_or_poll(POLL_INTERVAL, !schedules.is_empty()) => None,
         };
         if let Some((app, has_failed)) = result {
             schedules.entry(app).or_default().end(has_failed);

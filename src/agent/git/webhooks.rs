@@ -88,7 +88,7 @@ pub(super) async fn run(agent: Agent, cluster: Arc<Cluster>) {
             let servers = join_all(ports.into_iter().map(|port| serve(port, &hooks, &on_push)));
             let changed = async {
                 while active().await.as_ref() == Some(&hooks) && !*cluster.removed.borrow() {
-                    tokio::time::sleep(POLL_INTERVAL).await;
+                    cluster.core.pause(POLL_INTERVAL).await;
                 }
             };
             // Dropping the servers closes their ports.

@@ -153,7 +153,7 @@ impl Agent {
 /// Sends this host's CA to members that come back with an older one, until the agent stops.
 pub(crate) async fn keep_distributing(agent: Agent, cluster: Arc<Cluster>) {
     loop {
-        tokio::time::sleep(POLL_INTERVAL).await;
+        cluster.core.pause(POLL_INTERVAL).await;
         match agent.distribute(&cluster).await {
             Ok(handed) if handed.is_empty() => {}
             Ok(handed) => {

@@ -12,16 +12,21 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
 use crate::cluster::{Cluster, Settings};
+use crate::event_loop::core_handle::BUSY_PERIOD;
 use muster_logic::core::{Core, Event};
 use muster_logic::membership::location::{Addresses, anchor};
 use muster_model::{
     Contact, HostFacts, HostId, Liveness, Location, NetworkIntent, Overlay, Record,
 };
+use muster_network::KernelEvents;
 use muster_runtime::config::AgentConfig;
+use muster_runtime::timers::next_tick;
 use muster_swarm::{Path, Transport};
 
 /// Interval between checks of this host's addresses.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// The same in an idle cluster. Other hosts report the address that they see at this interval.
+const IDLE_INTERVAL: Duration = Duration::from_secs(20);
 /// Minimum time between two checks, so that changes of many paths are handled together.
 const DEBOUNCE_DELAY: Duration = Duration::from_millis(100);
 /// Time after which a live host that cannot be reached is reported. Shorter outages are normal when agents restart.
@@ -135,7 +140,8 @@ impl Locator {
     async fn run(mut self, mut intents: watch::Receiver<Option<NetworkIntent>>) {
         let mut paths = self.cluster.transport.paths().changes();
         let mut addresses = self.cluster.addresses.subscribe();
-        let mut next = Instant::now();
+        let (mut next, mut kernel) = (Instant::now(), KernelEvents::addresses());
+        let mut activity = self.cluster.core.changed_at.subscribe();
         loop {
             // All branches are cancel-safe.
             tokio::select! {
@@ -145,9 +151,12 @@ impl Locator {
                 }
                 Ok(()) = paths.changed() => next = next.min(Instant::now() + DEBOUNCE_DELAY),
                 Ok(()) = addresses.changed() => next = next.min(Instant::now() + DEBOUNCE_DELAY),
+                () = kernel.changed() => next = next.min(Instant::now() + CHECK_INTERVAL),
+                Ok(()) = activity.changed() => next = next.min(Instant::now() + CHECK_INTERVAL),
                 () = tokio::time::sleep_until(next.into()) => {
                     self.check().await;
-                    next = Instant::now() + CHECK_INTERVAL;
+                    let is_idle = activity.borrow().elapsed() >= BUSY_PERIOD && self.unreachable_since.is_empty();
+                    next = next_tick(if is_idle { IDLE_INTERVAL } else { CHECK_INTERVAL }).into();
                 }
             }
         }

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::mpsc;
-use tokio::time::MissedTickBehavior;
 
 use crate::cluster::Cluster;
 use muster_logic::autoscale::hosts::{ProviderRequest, Reply, Verb};
@@ -24,8 +23,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Processes requests from `requests`, and reports to the core whether the program is installed here.
 pub(crate) async fn serve(cluster: Arc<Cluster>, mut requests: mpsc::Receiver<ProviderRequest>) {
-    let mut ticker = tokio::time::interval(POLL_INTERVAL);
-    ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut is_configured = true;
     loop {
         // Both branches are cancel-safe.
         let request = tokio::select! {
@@ -33,7 +31,7 @@ pub(crate) async fn serve(cluster: Arc<Cluster>, mut requests: mpsc::Receiver<Pr
                 Some(request) => Some(request),
                 None => return,
             },
-            _ = ticker.tick() => None,
+            () = cluster.core.pause_or_poll(POLL_INTERVAL, is_configured) => None,
         };
         match request {
             Some(request) => {
@@ -49,6 +47,7 @@ pub(crate) async fn serve(cluster: Arc<Cluster>, mut requests: mpsc::Receiver<Pr
                     core.state().provider().and_then(|provider| provider.command.clone())
                 });
                 let Ok(wanted) = wanted.await else { return };
+                is_configured = wanted.is_some();
                 let installed = wanted.filter(|program| check_executable(program).is_ok());
                 cluster.core.event(Event::Provides(installed)).await;
             }

@@ -22,7 +22,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Checks until this host has to move, then restarts its agent.
 pub(crate) async fn watch(agent: Agent, cluster: Arc<Cluster>) {
     loop {
-        tokio::time::sleep(CHECK_INTERVAL).await;
+        cluster.core.pause(CHECK_INTERVAL).await;
         // The core stops with the agent.
         let Ok(next) = cluster.core.query(Core::next_subnet).await else { return };
         let Some(next) = next else { continue };

@@ -18,6 +18,7 @@ use muster_api::{ApiError, InitRequest, JoinRequest};
 use muster_logic::core::Core;
 use muster_model::addresses::subnet_for;
 use muster_model::{Overlay, Record, SealedRevision, StoreWrite};
+use muster_network::overlay::Datapath;
 use muster_runtime::config::{AgentConfig, default_pool};
 use muster_runtime::telemetry::chain;
 use muster_swarm::{
@@ -134,6 +135,7 @@ pub(crate) async fn become_member(
     settings: Settings,
     known: InitialState,
 ) -> Result<Arc<Cluster>, ApiError> {
+    stop_datapath(agent).await?;
     check_port(agent.config.listen)?;
     let (directory, encryption) = (agent.config.data_dir.clone(), agent.encryption().clone());
     let kept = (identity.clone(), settings.clone());
@@ -193,8 +195,14 @@ pub(crate) async fn leave(agent: &Agent, cluster: &Cluster) -> Result<(), ApiErr
     })
 }
 
+async fn stop_datapath(agent: &Agent) -> Result<(), ApiError> {
+    let directory = agent.config.data_dir.clone();
+    blocking(move || Datapath::stop(&directory)).await
+}
+
 /// Waits until the port of the previous membership is free.
 pub(crate) async fn await_port(agent: &Agent) -> Result<(), ApiError> {
+    stop_datapath(agent).await?;
     let listen = agent.config.listen;
     let freed = async {
         while UdpSocket::bind(listen).is_err() {
@@ -229,6 +237,7 @@ pub(crate) async fn resume(agent: &Agent) -> Result<Option<Arc<Cluster>>, ApiErr
     let (directory, encryption) = (agent.config.data_dir.clone(), agent.encryption().clone());
     let read = move || -> Result<_, DiskError> {
         let Some(identity) = Identity::load(&directory, &encryption)? else { return Ok(None) };
+        let _announcement = Datapath::announce(&directory);
         // The identity names the key file. So it is encrypted before the store, and decrypted after it.
         if encryption.is_on() {
             convert(&identity, &directory, &encryption);

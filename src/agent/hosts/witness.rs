@@ -41,7 +41,13 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
         ticker.tick().await;
         let nonce = rand::random();
         let next = cluster.core.query(move |core| Some((core.witness_round(nonce)?, read(core)?)));
-        let Ok(Some((round, settings))) = next.await else { continue };
+        let Ok(Some((round, settings))) = next.await else {
+            let is_configured = cluster.core.query(|core| read(core).is_some()).await != Ok(false);
+            if !is_configured {
+                cluster.core.pause(RENEWAL_INTERVAL).await;
+            }
+            continue;
+        };
         let renew = async {
             let known = connection.take().filter(|(known, _)| *known == settings);
             let witness = known.map_or_else(|| Witness::new(&settings), |(_, known)| Ok(known))?;

@@ -4,18 +4,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::MissedTickBehavior;
-
 use super::logins::login;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
 use crate::rpc::calls;
 use muster_api::ApiError;
-use muster_logic::placement::spare_images::{Schedule, Single, registry_reference, unreplicated};
+use muster_logic::placement::spare_images::{
+    Schedule, Single, needed_for_bursts, registry_reference, unreplicated,
+};
 use muster_model::PullPolicy;
 
 /// How often this host looks for such images.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
+const IDLE_INTERVAL: Duration = Duration::from_secs(10);
 /// Timeout for a copy. A request to a failed host ends sooner, with its connection.
 const COPY_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
 
@@ -23,14 +24,25 @@ const COPY_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
 pub(crate) async fn run(agent: Agent, cluster: Arc<Cluster>) {
     cluster.await_members().await;
     let mut schedule = Schedule::default();
-    let mut poll = tokio::time::interval(POLL_INTERVAL);
-    poll.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        poll.tick().await;
         let Ok(found) = cluster.core.query(|core| unreplicated(&core.view())).await else { return };
         for single in schedule.due(cluster.core.now().moment, found) {
             agent.make_spare(&cluster, single).await;
         }
+        cluster.core.pause_up_to(POLL_INTERVAL, IDLE_INTERVAL).await;
+    }
+}
+
+/// Copies the images that a burst would otherwise have to wait for. Runs until the agent stops.
+pub(crate) async fn prefetch(_: Agent, cluster: Arc<Cluster>) {
+    let mut schedule = Schedule::default();
+    while let Ok(found) = cluster.core.query(|core| needed_for_bursts(&core.view())).await {
+        for Single { image, .. } in schedule.due(cluster.core.now().moment, found) {
+            if let Err(error) = cluster.keep_image(&image).await {
+                tracing::warn!(image, %error, "cannot copy an image in advance");
+            }
+        }
+        cluster.core.pause(POLL_INTERVAL).await;
     }
 }
 

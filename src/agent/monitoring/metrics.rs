@@ -37,6 +37,9 @@ impl Agent {
         };
         let query = move |core: &Core| (names(core), core_snapshot(core, &name, wall));
         let (names, seen) = cluster.core.query(query).await?;
+        if let Some(tunnels) = &cluster.tunnels {
+            tunnels.refresh().await;
+        }
         let states = cluster.tunnels.as_ref().map(Tunnels::states).unwrap_or_default();
         let tunnels = states.into_iter().map(|state| {
             let id = state.host.to_string();
@@ -74,6 +77,7 @@ fn core_snapshot(core: &Core, host: &str, wall: WallSeconds) -> CoreSnapshot {
         services: views::all_services(core),
         replicas: views::replicas_on(core, host, wall),
         backups: crate::volumes::backups::views(core),
+        received_changes: core.received(),
         n_state_problems: core.state_problems().len(),
     }
 }

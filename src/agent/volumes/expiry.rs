@@ -14,6 +14,7 @@ use muster_logic::host::disk_pressure::{DiskPressure, Space};
 use muster_logic::host::operation::Failure;
 use muster_logic::volumes::aside::{APP, due};
 use muster_logic::volumes::snapshots;
+use muster_runtime::timers::tick;
 use muster_storage::aside::list;
 
 /// How often this host looks for data that is due.
@@ -27,7 +28,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
     let mut pressure = DiskPressure::default();
     let mut full_since: Option<Instant> = None;
     loop {
-        tokio::time::sleep(POLL_INTERVAL).await;
+        tick(POLL_INTERVAL).await;
         let query =
             |core: &Core| core.machine().seen().volumes.iter().any(|(_, app)| app.as_str() == APP);
         let Ok(has_any) = cluster.core.query(query).await else { return };

@@ -21,7 +21,10 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Runs until the agent stops.
 pub(crate) async fn run(cluster: Arc<Cluster>) {
     loop {
-        tokio::time::sleep(POLL_INTERVAL).await;
+        // A disk can be unmounted at any time.
+        let folders = cluster.storage.folders();
+        let has_folders = !folders.all().is_empty() || !folders.blocked().is_empty();
+        cluster.core.pause_or_poll(POLL_INTERVAL, has_folders).await;
         cluster.update_folders().await;
     }
 }

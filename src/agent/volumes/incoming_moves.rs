@@ -21,9 +21,11 @@ const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Runs until the agent stops.
 pub(crate) async fn run(cluster: Arc<Cluster>) {
+    let mut is_moving = false;
     loop {
-        tokio::time::sleep(POLL_INTERVAL).await;
+        cluster.core.pause_or_poll(POLL_INTERVAL, is_moving).await;
         let Ok((ready, cancelled)) = cluster.core.query(pending_moves).await else { return };
+        is_moving = !ready.is_empty() || !cancelled.is_empty();
         for volume in cancelled {
             if let Err(Failure { reason, .. }) = cluster.cancel_move(&volume).await {
                 tracing::info!(volume, reason, "cannot remove the copy of a cancelled move yet");

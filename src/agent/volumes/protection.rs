@@ -35,7 +35,7 @@ const MEASURE_TIMEOUT: Duration = Duration::from_secs(20);
 pub(crate) async fn run(agent: Agent, cluster: Arc<Cluster>) {
     let mut checked = None;
     loop {
-        tokio::time::sleep(POLL_INTERVAL).await;
+        cluster.core.pause(POLL_INTERVAL).await;
         let Ok(current) = cluster.core.query(fingerprint).await else { return };
         if current.is_none() || std::mem::replace(&mut checked, current) == current {
             continue;

@@ -35,7 +35,7 @@ pub(crate) async fn run(agent: Agent, cluster: Arc<Cluster>) {
         changes.mark_unchanged();
         let Ok(pending) = cluster.core.query(pending).await else { return };
         let Some((tasks, rollbacks)) = pending else {
-            tokio::time::sleep(IDLE_INTERVAL).await;
+            cluster.core.pause(IDLE_INTERVAL).await;
             continue;
         };
         let mut errors = Vec::new();

@@ -128,6 +128,18 @@ pub(super) fn changes(daemon: Arc<Daemon>, stops: Arc<StopRequests>) -> BoxStrea
     })
 }
 
+/// See [`crate::Engine::await_object_change`].
+pub(super) async fn await_object_change(daemon: &Daemon) -> Result<bool, EngineError> {
+    let types = ["image", "volume", "network", "daemon"].map(str::to_owned).into();
+    let options = EventsOptions {
+        filters: Some([("type".to_owned(), types)].into()),
+        ..EventsOptions::default()
+    };
+    let session = daemon.session().await?;
+    let event = pin!(session.docker.events(Some(options))).next().await.transpose();
+    Ok(event.map_err(|error| daemon.map_error("follow events", error))?.is_some())
+}
+
 /// Forwards events until the connection ends. Returns whether it was established.
 async fn follow_events(daemon: &Daemon, stops: &StopRequests, sender: &mpsc::Sender<()>) -> bool {
     let Ok(session) = daemon.session().await else { return false };

@@ -16,7 +16,7 @@ impl State {
 
     /// Returns remote operators by the id of their key, and the host that admitted each.
     pub fn operators(&self) -> BTreeMap<&HostId, (&HostId, &Operator)> {
-        let operators = self.facts().filter_map(|(owner, key, fact)| match (key, fact) {
+        let operators = self.cluster_facts().filter_map(|(owner, key, fact)| match (key, fact) {
             (RecordKey::Operator(id), Fact::Operator(operator)) => Some((id, (owner, operator))),
             (_, _) => None,
         });
@@ -43,7 +43,7 @@ impl State {
 
     /// Returns what each host reports about the backups of its volumes.
     pub fn backups(&self) -> impl Iterator<Item = (&HostId, &HostBackups)> {
-        self.facts().filter_map(|(owner, _, fact)| match fact {
+        self.cluster_facts().filter_map(|(owner, _, fact)| match fact {
             Fact::Backups(report) => Some((owner, &**report)),
             _ => None,
         })
@@ -78,7 +78,7 @@ impl State {
 
     /// Returns the apps for which this host has reported replicas.
     pub fn apps_told_of(&self) -> Vec<AppName> {
-        let own = self.records.get(&self.me).into_iter().flat_map(|owned| &owned.records);
+        let own = self.records.get(&self.me).into_iter().flat_map(|owned| owned.records.iter());
         // Includes records that this version cannot parse. The body of a withdrawn record is null.
         let reported = own.filter(|(_, record)| !record.body.is_null());
         let reported = reported.filter_map(|(key, _)| match key {

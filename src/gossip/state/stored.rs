@@ -17,7 +17,7 @@ const PIECE_MAX: usize = super::PAGE_BYTES / 2;
 impl State {
     /// Returns all stored configs and secrets, by name.
     pub fn stored(&self) -> impl Iterator<Item = (&StoredName, &StoredInfo)> {
-        let keys = self.facts().filter_map(|(_, key, _)| match key {
+        let keys = self.cluster_facts().filter_map(|(_, key, _)| match key {
             RecordKey::Stored(key) => Some(&key.name),
             _ => None,
         });

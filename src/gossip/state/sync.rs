@@ -81,7 +81,8 @@ impl State {
             return None;
         }
         let versions = |owner: &HostId| {
-            let records = self.records.get(owner).into_iter().flat_map(|owned| &owned.records);
+            let records =
+                self.records.get(owner).into_iter().flat_map(|owned| owned.records.iter());
             records.map(|(key, record)| (key.clone(), record.version)).collect()
         };
         let ids = |app: &AppName| self.revisions(app).map(|(id, _)| id.clone()).collect();

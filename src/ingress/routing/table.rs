@@ -49,6 +49,8 @@ pub(crate) struct Site {
     pub(crate) replicas: Vec<(u32, SocketAddr)>,
     /// See [`SiteRoute::sleeps`].
     pub(crate) sleeps: bool,
+    /// Whether requests pass the queue of the service.
+    pub(crate) is_queued: bool,
     /// The checks of its middlewares, and then its own.
     pub(crate) layers: Vec<Layer>,
     /// Headers of the request to set, or to remove.
@@ -328,7 +330,11 @@ impl Site {
             (None, Vec::new())
         });
         let layers = Layer::all(&from, counters);
-        let SiteRoute { app, service, route, replicas, sleeps, others: _ } = from;
+        let SiteRoute { app, service, route, replicas, sleeps, requests_max, others: _ } = from;
+        let counters = counters.for_service(&app, &service);
+        if let Some(max) = requests_max {
+            counters.queue.set_capacity(replicas.len().max(1).saturating_mul(max as usize));
+        }
         let mut headers = |all: &std::collections::BTreeMap<String, String>| {
             let parsed = all.iter().filter_map(|(name, value)| {
                 let parsed = header(name, value);
@@ -342,7 +348,8 @@ impl Site {
         Self {
             request_headers: headers(&route.filters.request_headers),
             response_headers: headers(&route.filters.response_headers),
-            counters: counters.for_service(&app, &service),
+            counters,
+            is_queued: requests_max.is_some(),
             replicas: replicas.into_iter().map(|(n, at)| (n, SocketAddr::V4(at))).collect(),
             layers,
             redirects,
@@ -378,6 +385,7 @@ mod tests {
             route,
             replicas: <_>::default(),
             sleeps: false,
+            requests_max: None,
             others: <_>::default(),
         });
         Table::new(Sites { routes: routes.collect() }, &CounterRegistry::default()).0

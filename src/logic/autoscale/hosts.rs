@@ -1,17 +1,15 @@
 //! Adds and removes hosts through the provider: decides which requests to make, on which host to run them, and how to
 //! react to responses. Does not run the program, and reads no clock.
 //!
-//! `request` defines requests and responses, `snapshot` extracts the input from the cluster's state, and `step`
+//! [`muster_scaling::provider`] defines requests and responses, `snapshot` extracts the input from the cluster's state, and `step`
 //! continues an operation in progress.
 
-mod request;
 mod snapshot;
 mod step;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-pub use self::request::{FleetAction, ProviderRequest, Reply, Verb};
 use self::snapshot::{ClusterSnapshot, machine};
 use self::step::need_key;
 pub use crate::deprecated::host_autoscaler::*;
@@ -21,6 +19,7 @@ use muster_model::{
     Availability, FLEET_DECISIONS, Fleet, FleetDecision, FleetStage, FleetStep, HostId, HostNeed,
     Liveness, Moment, Provider, WallSeconds,
 };
+pub use muster_scaling::provider::{FleetAction, ProviderRequest, Reply, Verb};
 
 /// Initial pause after a failure; doubles with each further one.
 const BACKOFF_MIN: Duration = Duration::from_secs(30);

@@ -79,14 +79,14 @@ pub(crate) fn live_reports<'v>(
     view: &ClusterView<'v>,
     app: &AppName,
 ) -> BTreeMap<&'v HostId, &'v Measured> {
-    let facts = view.state.facts().filter_map(|(owner, key, fact)| match (key, fact) {
+    let facts = view.state.cluster_facts().filter_map(|(owner, key, fact)| match (key, fact) {
         (RecordKey::Measured(of), Fact::Measured(measured)) if of == app => Some((owner, measured)),
         (_, _) => None,
     });
     facts.filter(|(owner, _)| view.liveness(owner) != Liveness::Dead).collect()
 }
 
-/// Returns true if requests on a live host wait for a service without replicas.
+/// Returns true if requests on a live host wait for a replica of a service.
 pub fn is_awaited(view: &ClusterView<'_>, app: &AppName, service: &ServiceName) -> bool {
     live_reports(view, app).values().any(|report| report.awaited.contains(service))
 }
@@ -113,6 +113,11 @@ impl MetricReader<'_, '_> {
                 "requests",
                 |host| host.facts.ingress,
                 |report| &report.requests,
+            ),
+            ScaleMetric::Concurrency => self.sum_over_hosts(
+                "requests",
+                |host| host.facts.scales_on_concurrency,
+                |it| &it.concurrency,
             ),
             ScaleMetric::Prometheus { .. }
             | ScaleMetric::Json { .. }

@@ -99,7 +99,7 @@ impl Core {
             let has_acked =
                 |host: &HostId| acked.and_then(|acked| acked.get(host)).is_some_and(|n| *n >= plan);
             let silent: Vec<HostId> =
-                self.alive().filter(|host| !has_acked(host)).cloned().collect();
+                self.not_dead().filter(|host| !has_acked(host)).cloned().collect();
             for host in silent {
                 let applied = Applied { app: app.clone(), plan };
                 self.send(&host, Message::AskApplied(applied), out);

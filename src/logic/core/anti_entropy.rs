@@ -4,7 +4,7 @@
 use super::{Core, Effect, Now};
 use crate::state::parts::{PartHashes, Parts};
 use crate::{Digest, Message, Summary};
-use muster_model::HostId;
+use muster_model::{HostId, Moment};
 
 /// Maximum number of members in a small cluster.
 const SMALL_CLUSTER_MAX: usize = 32;
@@ -21,6 +21,37 @@ impl Core {
     /// missed.
     pub(super) fn is_large(&self) -> bool {
         self.membership.members().len() > SMALL_CLUSTER_MAX
+    }
+
+    /// Makes sure that other hosts get news even if it is lost on the way.
+    pub(super) fn record_news(&mut self, now: Moment) {
+        self.repair.record_change(now);
+        if !self.is_large() {
+            self.repair.check_soon(now);
+        }
+    }
+
+    /// Starts the comparisons that are due.
+    pub(super) fn send_summaries(&mut self, now: Now, out: &mut Vec<Effect>) {
+        if self.repair.poll_check(now.moment) {
+            let reached = || self.alive().filter(|host| self.membership.reaches(host));
+            if let Some(next) = reached().find(|host| **host > self.me).or_else(|| reached().next())
+            {
+                self.send(next, Message::Summary(self.summary()), out);
+            }
+        }
+        if self.repair.poll_sync(now.moment, self.is_settled(now)) {
+            // On a slow line, the only other host may be suspected most of the time.
+            let n_peers = self.not_dead().count() as u64;
+            let chosen = self.rng.below(n_peers) as usize;
+            if let Some(peer) = self.not_dead().nth(chosen).cloned() {
+                if self.is_settled(now) {
+                    self.send(&peer, Message::Summary(self.summary()), out);
+                } else {
+                    self.begin_exchange(&peer, MemberDetail::None, out);
+                }
+            }
+        }
     }
 
     /// Asks a host to compare its state with this one's.
@@ -42,6 +73,9 @@ impl Core {
         let ours = self.summary();
         if theirs.members == ours.members {
             self.membership.handle_agreement(ours.members);
+        }
+        if (theirs.state, theirs.members) != (ours.state, ours.members) {
+            self.repair.record_change(now.moment);
         }
         let knows_parts = !theirs.parts.is_empty();
         if (theirs.state, theirs.members) == (ours.state, ours.members) {

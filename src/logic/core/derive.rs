@@ -1,7 +1,6 @@
 //! Derives decisions from the state: plans, operations, this host's records, network configuration and names.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
 use super::freeze::{Freeze, freeze};
@@ -11,9 +10,7 @@ use super::shares::hold_writers;
 use super::snapshots::{hold_for_snapshots, reports};
 use super::{Core, Effect, Event, Now, StandbyEvent};
 use crate::host::KnownApp;
-use crate::membership::coordinator::coordinator;
-use crate::network::endpoints::network_intent;
-use crate::network::names::name_table;
+use crate::membership::coordinator::{coordinator, weight};
 use crate::plan::{Decision, decide, load_of_others};
 use crate::view::ClusterView;
 use crate::volumes::removal;
@@ -37,9 +34,6 @@ const HANDOVER_DELAY: Duration = Duration::from_millis(500);
 const UNWRITTEN_MAX: u64 = 1000;
 /// Interval between checks for apps whose history can be deleted.
 const HISTORY_GC_INTERVAL: Duration = Duration::from_secs(60);
-/// Number of changes between checks of [`Core::published_hash`] in debug builds.
-const PUBLISHED_CHECK_STRIDE: u64 = 64;
-
 impl Core {
     /// Returns the coordinator of an app: the first live host in rendezvous order, preferring those that can write to
     /// their disk.
@@ -218,19 +212,23 @@ impl Core {
     /// compute.
     fn coordinated_apps(&mut self) -> Vec<AppName> {
         let aside = self.state.stepped_aside().clone();
-        let stamp = (self.membership.changes(), self.state.apps().count(), aside);
-        if let Some((known, apps)) = &self.coordinators
-            && *known == stamp
-        {
-            return apps.clone();
-        }
-        let planners = self.planners();
+        let input = (self.membership.changes(), aside);
+        let cached = self.coordinators.take().filter(|(known, _)| *known == input);
+        let mut is_own = cached.map(|(_, is_own)| is_own).unwrap_or_default();
+        let mut planners = None;
+        let mut elect = |app: &AppName| {
+            let planners = planners.get_or_insert_with(|| self.planners()).iter();
+            let own = weight(app.as_str(), &self.me);
+            // Most hosts lose against one of the first few.
+            planners.clone().all(|host| weight(app.as_str(), host) <= own)
+                && coordinator(app, planners.copied()) == Some(&self.me)
+        };
         let own = self
             .state
             .apps()
-            .filter(|app| coordinator(app, planners.iter().copied()) == Some(&self.me));
-        let own: Vec<AppName> = own.cloned().collect();
-        self.coordinators = Some((stamp, own.clone()));
+            .filter(|app| *is_own.entry((*app).clone()).or_insert_with(|| elect(app)));
+        let own = own.cloned().collect();
+        self.coordinators = Some((input, is_own));
         own
     }
 
@@ -278,7 +276,8 @@ impl Core {
             }
             for (app, known) in &mut known {
                 let live = self.membership.members().iter();
-                let live = live.filter(|(_, m)| m.liveness == Liveness::Alive);
+                // A suspect may only be slow, and still send to the container.
+                let live = live.filter(|(_, m)| m.liveness != Liveness::Dead);
                 let live = live.map(|(host, _)| host).chain([&self.me]);
                 known.applied = self.acknowledgements.lowest(app, live);
             }
@@ -356,35 +355,6 @@ impl Core {
     pub fn state_problems(&self) -> Vec<String> {
         let ignored = self.state.quarantine().iter().map(ToString::to_string);
         self.facts.state_problems.iter().cloned().chain(ignored).collect()
-    }
-
-    /// Updates the network configuration and DNS names if they have changed.
-    pub(super) fn update_network(&mut self, out: &mut Vec<Effect>) {
-        let known = self.published_hash();
-        let outdated = self.published_from.replace(known) != Some(known);
-        // Debug builds regularly check that `published` misses nothing.
-        let checked =
-            cfg!(debug_assertions) && self.state.changes().is_multiple_of(PUBLISHED_CHECK_STRIDE);
-        if outdated || checked {
-            let view = ClusterView::new(self.pool, &self.me, &self.state, &self.membership);
-            let mut network = network_intent(&view, self.facts.subnet);
-            network.former_resolvers.clone_from(&self.former_resolvers);
-            if self.state.is_removed(&self.me) {
-                // It would never learn that a site is gone, or has a new password.
-                network.sites = <_>::default();
-            }
-            let names = Arc::new(name_table(&view));
-            if self.network.as_ref() != Some(&network) {
-                debug_assert!(outdated, "`Core::published` missed a change of {network:?}");
-                self.network = Some(network.clone());
-                out.push(Effect::Network(network));
-            }
-            if self.names.as_ref() != Some(&names) {
-                debug_assert!(outdated, "`Core::published` missed a change of {names:?}");
-                self.names = Some(names.clone());
-                out.push(Effect::Names(names));
-            }
-        }
     }
 
     /// Updates the hosts that may and may not connect to this one.

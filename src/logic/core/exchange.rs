@@ -1,7 +1,7 @@
 //! Messages between hosts: membership probes and state.
 
 use super::anti_entropy::MemberDetail;
-use super::{Core, Effect, Now, SETTLE_TIMEOUT, STALL_THRESHOLD, SYNC_INTERVAL};
+use super::{Core, Effect, Now, SETTLE_TIMEOUT};
 use crate::membership::Outgoing;
 use crate::state::Merged;
 use crate::state::chunks::ChunkId;
@@ -11,8 +11,8 @@ use muster_model::{AppName, HostId, Liveness, RecordKey, StoreWrite};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-/// Number of members to which news is sent directly. In a larger cluster, these forward it to the others.
-pub(super) const FANOUT: usize = 8;
+/// Number of members with which a host synchronizes at the same time.
+const FANOUT: usize = 8;
 /// A host of a large cluster that lacks more records than this has to catch up: it requests each record from one host
 /// instead of receiving it from several, and does not forward it, because the others already have it.
 const MISSED_MAX: usize = 64;
@@ -22,24 +22,11 @@ impl Core {
         let mut probes = Vec::new();
         self.membership.handle_timer(now.moment, &mut probes);
         send_probes(probes, out);
-        if now.moment >= self.next_sync {
-            self.next_sync = now.moment + SYNC_INTERVAL;
-            // On a slow line, the only other host may be suspected most of the time.
-            let n_peers = self.not_dead().count() as u64;
-            let chosen = self.rng.below(n_peers) as usize;
-            if let Some(peer) = self.not_dead().nth(chosen).cloned() {
-                if self.is_settled(now) {
-                    self.send(&peer, Message::Summary(self.summary()), out);
-                } else {
-                    self.begin_exchange(&peer, MemberDetail::None, out);
-                }
-            }
-        }
+        self.send_summaries(now, out);
     }
 
     /// Synchronizes after this agent was paused.
     pub(super) fn catch_up(&mut self, now: Now, out: &mut Vec<Effect>) {
-        debug_assert!(STALL_THRESHOLD > SYNC_INTERVAL, "the last event was too recent");
         let alive: Vec<HostId> = self.alive().take(FANOUT).cloned().collect();
         if alive.is_empty() {
             return;
@@ -118,7 +105,10 @@ impl Core {
         for host in self.transfers.received(from, &delta) {
             self.mark_synced(now, &host);
         }
+        let count = |delta: &Delta| (delta.records.len() + delta.revisions.len()) as u64;
+        self.received.0 += count(&delta);
         let mut merged = self.state.merge(delta);
+        self.received.1 += count(&merged.news);
         let early = std::mem::take(&mut merged.early);
         self.persist_and_gossip(merged, Some(from), out);
         early
@@ -151,7 +141,9 @@ impl Core {
         let gone =
             answers.map(|number| self.transfers.handle_response(number, used)).unwrap_or_default();
         self.transfers.add(from, rest);
-        let catches_up = is_answer && self.is_large() && delta.records.len() > MISSED_MAX;
+        let is_pushed = self.tree.is_neighbour(from) && self.is_settled(now);
+        let catches_up =
+            is_answer && !is_pushed && self.is_large() && delta.records.len() > MISSED_MAX;
         let n_told = self.outbox.len();
         let early = self.merge_delta(now, from, delta, out);
         if catches_up {
@@ -267,8 +259,18 @@ impl Core {
                 | RecordKey::Other(_) => {}
             }
         }
-        if news != Delta::default() {
-            self.outbox.push((heard_from.cloned(), news.names()));
+        if news == Delta::default() {
+            return;
+        }
+        self.record_news(self.last);
+        self.tree.update(&self.me, &self.membership);
+        if self.is_large() && heard_from.is_some_and(|from| self.tree.is_neighbour(from)) {
+            self.repair.record_push(self.last);
+        }
+        // Merging may have made this host write its own records again.
+        let from = heard_from.filter(|_| news.records.iter().all(|record| record.owner != self.me));
+        if from.is_none_or(|from| self.tree.forwards(from)) {
+            self.outbox.push((from.cloned(), news.names()));
         }
     }
 
@@ -322,6 +324,7 @@ impl Core {
             return;
         }
         self.noticed = Some(self.membership.changes());
+        self.repair.record_change(now.moment);
         let alive: BTreeSet<HostId> = self.not_dead().cloned().collect();
         let come: Vec<HostId> = alive.difference(&self.alive_before).cloned().collect();
         for host in come {

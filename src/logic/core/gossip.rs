@@ -1,55 +1,39 @@
-//! Sends news to other hosts: changes of this host, and in a large cluster also those of others.
+//! Pushes news along the tree: changes of this host, and those of others that pass through it.
 
-use std::collections::BTreeMap;
+use super::{BATCH_INTERVAL_PER_HOST, Core, Effect, Now};
+use crate::Want;
+use muster_model::{Fact, Record, RecordKey, StoreWrite};
 
-use super::exchange::FANOUT;
-use super::{Core, Effect, Now};
-use crate::{Message, Want};
-use muster_model::{Fact, HostId, Record, RecordKey, StoreWrite};
-
-/// Number of members to which a host of a large cluster forwards news of others. Nearly all hosts receive it that way,
-/// and the rest when they compare their state with another host. More copies would saturate the network while many
-/// containers start.
-const FORWARD_FANOUT: usize = 4;
+/// News of others passes several hosts, so it is forwarded this many times per batch.
+const FORWARDS_PER_BATCH: u32 = 8;
 
 impl Core {
     /// Sends all news to a host in one message, so that a revision and its plan arrive together or not at all.
     pub(super) fn flush_gossip(&mut self, now: Now, out: &mut Vec<Effect>) {
-        let outbox = std::mem::take(&mut self.outbox);
-        if outbox.is_empty() {
+        if self.outbox.is_empty() || now.moment < self.next_push {
             return;
         }
-        let mut alive: Vec<HostId> = self.alive().cloned().collect();
-        if alive.len() > FANOUT {
-            self.rng.shuffle(&mut alive);
-            alive.truncate(FANOUT);
+        let outbox = std::mem::take(&mut self.outbox);
+        self.record_news(now.moment);
+        self.tree.update(&self.me, &self.membership);
+        let branches = self.tree.branches().to_vec();
+        if self.is_large() {
+            let batch = BATCH_INTERVAL_PER_HOST * self.membership.members().len() as u32;
+            self.next_push =
+                now.moment + if branches.len() > 1 { batch / FORWARDS_PER_BATCH } else { batch };
         }
-        // Most hosts get the same message, so it is built once.
-        let mut whole: BTreeMap<(bool, bool), Message> = BTreeMap::new();
-        for (index, host) in alive.into_iter().enumerate() {
-            let only_own = self.is_large() && index >= FORWARD_FANOUT;
-            let kind = (self.supports_paging(&host), only_own);
-            let told_us = !only_own && outbox.iter().any(|(from, _)| from.as_ref() == Some(&host));
-            if let Some(message) = whole.get(&kind).filter(|_| !told_us) {
-                self.send(&host, message.clone(), out);
-                continue;
-            }
-            let mut all = Want::default();
-            let is_for_it = |from: &Option<HostId>| match from {
-                None => true,
-                Some(from) => !only_own && *from != host,
+        for branch in branches {
+            let news = outbox
+                .iter()
+                .filter(|(from, _)| from.as_ref().is_none_or(|from| !branch.contains(from)));
+            let all = Want {
+                records: news.clone().flat_map(|(_, news)| &news.records).cloned().collect(),
+                revisions: news.flat_map(|(_, news)| &news.revisions).cloned().collect(),
             };
-            for (_, pending) in outbox.iter().filter(|(from, _)| is_for_it(from)) {
-                all.extend(pending.clone());
+            for host in branch.iter().filter(|_| !all.is_empty()) {
+                let message = self.state_message(now, all.clone(), self.supports_paging(host));
+                self.send(host, message, out);
             }
-            if all.is_empty() {
-                continue;
-            }
-            let message = self.state_message(now, all, kind.0);
-            if !told_us {
-                whole.insert(kind, message.clone());
-            }
-            self.send(&host, message, out);
         }
     }
 

@@ -1,28 +1,107 @@
 //! Detects changes that may affect the network configuration or names. Most do not, such as the creation of a
 //! container, and deriving both takes more time than everything else that a host does after a change.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
 
-use super::Core;
+use super::{Core, Effect, Now};
 use crate::host::load::is_strained;
-use crate::view::has_started;
+use crate::network::common::Previous;
+use crate::network::endpoints::update_intent;
+use crate::network::names::update_names;
+use crate::view::{ClusterView, has_started, short_hash};
 use muster_model::{
-    Fact, Health, HostFacts, HostId, Liveness, Location, Phase, RecordKey, ReplicaStatus,
-    StoredKind, ZONE_LABEL,
+    AppName, Fact, Health, HostFacts, HostId, Liveness, Location, NameTable, NetworkIntent, Phase,
+    RecordKey, ReplicaStatus, StoredKind, ZONE_LABEL,
 };
 
+/// Number of changes after which debug builds check that [`Fingerprint`] misses nothing.
+const CHECK_STRIDE: u64 = 64;
+
+/// Hashes of the data that the network configuration and names are derived from.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Fingerprint {
+    /// What may affect the endpoints and names of any app.
+    shared: u64,
+    /// Address blocks, which affect neither.
+    blocks: u64,
+    /// Plans and replicas.
+    apps: BTreeMap<AppName, u64>,
+}
+
 impl Core {
-    /// Returns a hash of the data that [`network_intent`](crate::network::endpoints::network_intent) and
-    /// [`name_table`](crate::network::names::name_table) use.
-    pub(super) fn published_hash(&self) -> u64 {
-        let mut all = DefaultHasher::new();
-        let mut last = None;
+    /// A new agent knows no replicas of other hosts at first, so its rules would cut them off.
+    pub(super) fn release_rules(&mut self, now: Now) {
+        let Some(until) = self.keep_rules_until else { return };
+        let has_heard_all = self.alive().count() == self.membership.members().len();
+        if now.moment >= until || has_heard_all && self.is_settled(now) {
+            (self.keep_rules_until, self.published_from, self.publish_waits) = (None, None, true);
+        }
+    }
+
+    /// Updates the network configuration and DNS names. Keeps the endpoints and names of apps that have not changed.
+    pub(super) fn update_network(&mut self, out: &mut Vec<Effect>) {
+        let (before, input) = (self.published_from.take(), self.fingerprint());
+        if before.as_ref() != Some(&input) {
+            let apps = before
+                .iter()
+                .filter(|before| before.shared == input.shared)
+                .flat_map(|it| &it.apps);
+            let unchanged = apps.filter(|(app, hash)| input.apps.get(*app) == Some(hash));
+            let (network, names) = self.derive_network(&unchanged.map(|(app, _)| app).collect());
+            if self.network.as_deref() != Some(&network) && self.keep_rules_until.is_none() {
+                self.network = Some(Arc::new(network.clone()));
+                out.push(Effect::Network(network));
+            }
+            if self.names.as_deref() != Some(&names) {
+                out.push(Effect::Names(Arc::clone(self.names.insert(Arc::new(names)))));
+            }
+        }
+        self.published_from = Some(input);
+        if cfg!(debug_assertions) && self.state.changes().is_multiple_of(CHECK_STRIDE) {
+            let (network, names) = self.derive_network(&BTreeSet::new());
+            assert_eq!(
+                self.network.as_deref().unwrap_or(&network),
+                &network,
+                "a change was missed"
+            );
+            assert_eq!(self.names.as_deref(), Some(&names), "a change was missed");
+        }
+    }
+
+    fn derive_network(&self, unchanged: &BTreeSet<&AppName>) -> (NetworkIntent, NameTable) {
+        let view = ClusterView::new(self.pool, &self.me, &self.state, &self.membership);
+        let previous = Previous(self.network.as_deref().zip(Some(unchanged)));
+        let mut network = update_intent(&view, self.facts.subnet, &previous);
+        network.former_resolvers.clone_from(&self.former_resolvers);
+        if self.state.is_removed(&self.me) {
+            // It would never learn that a site is gone, or has a new password.
+            network.sites = <_>::default();
+        }
+        let previous = Previous(self.names.as_deref().zip(Some(unchanged)));
+        let names = update_names(&view, network.ipv6.clone(), &previous);
+        (network, names)
+    }
+
+    fn fingerprint(&self) -> Fingerprint {
+        let (mut all, mut blocks) = (DefaultHasher::new(), DefaultHasher::new());
+        let mut apps: BTreeMap<&AppName, u64> = BTreeMap::new();
+        let mut add = |app, hash: u64| {
+            let sum = apps.entry(app).or_default();
+            *sum = (sum.rotate_left(5) ^ hash).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        };
+        let mut last = (None, 0);
         self.facts.subnet.hash(&mut all);
         self.state.revision_hashes().for_each(|one| one.hash(&mut all));
+        self.state.plans().for_each(|plan| plan.revision.hash(&mut all));
         for record in self.state.records() {
             match record.fact() {
+                Some(Fact::Plan(plan)) => {
+                    add(&plan.app, short_hash((&record.owner, record.version)))
+                }
                 // Labels may set zones.
-                Some(Fact::Plan(_) | Fact::Wanted(_)) => {
+                Some(Fact::Wanted(_)) => {
                     (&record.owner, &record.key, record.version).hash(&mut all)
                 }
                 // Middlewares, and who may offer them to other projects.
@@ -32,16 +111,21 @@ impl Core {
                 Some(Fact::Host(facts)) => {
                     let hash = || hash_with(|hasher| hash_host(facts, hasher));
                     (&record.owner, record.body.published(hash)).hash(&mut all);
+                    facts
+                        .blocks
+                        .iter()
+                        .for_each(|it| (&it.app, &it.network, it.subnet).hash(&mut blocks));
                 }
                 Some(Fact::Replicas(statuses)) => {
                     // The liveness of hosts without replicas is irrelevant. Records are sorted by owner.
-                    if last.replace(&record.owner) != Some(&record.owner) {
-                        self.reachability(&record.owner).hash(&mut all);
+                    if last.0.replace(&record.owner) != Some(&record.owner) {
+                        last.1 = short_hash((&record.owner, self.reachability(&record.owner)));
                     }
                     let each = |hasher: &mut DefaultHasher| {
                         statuses.iter().for_each(|status| hash_status(status, hasher));
                     };
-                    (&record.owner, record.body.published(|| hash_with(each))).hash(&mut all);
+                    let hash = record.body.published(|| hash_with(each));
+                    record.key.app().into_iter().for_each(|app| add(app, hash ^ last.1));
                 }
                 Some(
                     Fact::Removed
@@ -57,7 +141,8 @@ impl Core {
                 | None => {}
             }
         }
-        all.finish()
+        let apps = apps.into_iter().map(|(app, hash)| (app.clone(), hash)).collect();
+        Fingerprint { shared: all.finish(), blocks: blocks.finish(), apps }
     }
 
     /// Returns what determines whether the replicas of a host receive traffic.
@@ -80,15 +165,12 @@ fn is_bookkeeping(key: &RecordKey) -> bool {
 }
 
 fn hash_host(facts: &HostFacts, all: &mut DefaultHasher) {
-    (facts.subnet, facts.address, &facts.own_addresses, facts.blocks.len()).hash(all);
+    (facts.subnet, facts.address, &facts.own_addresses).hash(all);
     let Location { contact, anchor, unreachable: _ } = &facts.location;
     let is_strained = is_strained(facts.inventory.busy);
     (contact, anchor, &facts.name, facts.labels.get(ZONE_LABEL), is_strained, facts.ipv6).hash(all);
     facts.boot.shutting_down.hash(all);
     facts.floating.iter().for_each(|(address, status)| (address, status.role).hash(all));
-    for block in &facts.blocks {
-        (&block.app, &block.network, block.subnet).hash(all);
-    }
 }
 
 fn hash_status(status: &ReplicaStatus, all: &mut DefaultHasher) {

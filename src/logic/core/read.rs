@@ -37,6 +37,11 @@ impl Core {
         &self.state
     }
 
+    /// Returns how many records and revisions other hosts have sent, and how many of them were new.
+    pub fn received(&self) -> (u64, u64) {
+        self.received
+    }
+
     /// Returns the containers of this host.
     pub fn machine(&self) -> &HostMachine {
         &self.machine

@@ -80,7 +80,8 @@ impl Core {
                 .entry(key)
                 .or_insert_with(|| scaler(rules, replicas, before, now.moment));
             scaler.heed(rules, both);
-            if scaler.target() == 0 && is_awaited(&view, app, service) {
+            let is_awaited = is_awaited(&view, app, service);
+            if is_awaited {
                 scaler.wake(rules, both);
             }
             if scaler.next() <= now.moment {
@@ -91,6 +92,9 @@ impl Core {
                     previous.is_some_and(|plan| !serving(&view, plan, service).is_empty());
                 let min = if is_ready { rules.min } else { rules.min.max(scaler.target().min(1)) };
                 scaler.decide(&Autoscale { min, ..rules.clone() }, &known, both);
+                if is_awaited {
+                    scaler.wake(rules, both);
+                }
             }
             again = Some(again.map_or(scaler.next(), |again| again.min(scaler.next())));
             scalings.insert(service.clone(), scaler.scaling(now.moment));

@@ -9,8 +9,8 @@ use crate::testing::{deployment, facts, host, revision, running};
 use crate::{Applied, Delta, MemberUpdate, Message, Page, Probe, ProbeKind};
 use muster_model::{
     Autoscale, Container, ContainerState, Generation, Health, Liveness, Measured, Operator, Plan,
-    Record, RecordBody, ReplicaId, Revision, ScaleBehavior, ScaleMetric, ScaleRule, ScaleTarget,
-    SealedRevision, Version, WallSeconds,
+    Record, RecordBody, RecordKey, ReplicaId, Revision, ScaleBehavior, ScaleMetric, ScaleRule,
+    ScaleTarget, SealedRevision, StoreWrite, Version, WallSeconds,
 };
 
 fn start(peers: &[usize]) -> Core {
@@ -212,7 +212,6 @@ fn unchanged_state_is_not_recomputed() {
     let mut core = synced_core();
     let revision = coordinated_app(&core);
     handle(&mut core, 10, Event::Submitted(Box::new(revision)));
-    core.next_sync = Moment(10_000);
     let before = core.derived_from;
     // A derivation would overwrite this.
     core.names = None;
@@ -440,7 +439,7 @@ fn hosts_sync_while_suspecting_each_other() {
         handle(&mut core, now, Event::Timer);
     }
     assert_eq!(liveness(&core), Liveness::Suspect);
-    core.next_sync = Moment(now + 1);
+    core.repair = Repair::default();
     let out = handle(&mut core, now + 1, Event::Timer);
     let compares = |effect: &Effect| match effect {
         Effect::Send { to, message, .. } => {

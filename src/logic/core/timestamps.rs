@@ -1,9 +1,7 @@
 //! Records since when replicas are ready or moving, and since when hosts have no connection to their engine.
 
-use std::hash::{DefaultHasher, Hash, Hasher};
-
 use super::Core;
-use crate::view::Watched;
+use crate::view::{Watched, short_hash};
 use muster_model::{Fact, HostId, Liveness, Moment};
 
 impl Core {
@@ -23,10 +21,8 @@ impl Core {
             for (_, fact) in self.state.facts_of(owner) {
                 let Fact::Replicas(statuses) = fact else { continue };
                 for status in statuses.iter().filter(|status| status.ready) {
-                    let key = (status.replica.clone(), status.generation);
-                    let mut spec = DefaultHasher::new();
-                    status.spec_hash.hash(&mut spec);
-                    let spec = spec.finish();
+                    let key = short_hash((&status.replica, status.generation));
+                    let spec = short_hash(&status.spec_hash);
                     let since = known.get(&key).filter(|(_, known)| *known == spec);
                     let since = since.map_or(now, |(since, _)| *since);
                     ready.since.insert(key, (since, spec));

@@ -58,7 +58,7 @@ pub(super) fn member_apps(state: &State) -> BTreeSet<AppName> {
             ProjectEntry::Limits { .. } | ProjectEntry::Volumes { .. } => None,
         }
     });
-    let members = state.facts().filter_map(|(_, _, fact)| match fact {
+    let members = state.cluster_facts().filter_map(|(_, _, fact)| match fact {
         Fact::Operator(person) if person.role == Role::Member => Some(&person.name),
         _ => None,
     });

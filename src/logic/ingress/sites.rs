@@ -48,6 +48,11 @@ fn site(
             None => replicas(view, of, route.port),
         },
         sleeps: route.server.is_none() && scales_to_zero(plan, service, deployment),
+        requests_max: deployment
+            .autoscale
+            .as_ref()
+            .filter(|_| route.server.is_none())
+            .and_then(|rules| rules.requests_max()),
         others: authority.zip(servers).into_iter().collect(),
         route: Route { filters, ..route.clone() },
     }

@@ -1,9 +1,19 @@
-//! Finds the networks that several apps share.
+//! What endpoints and names have in common: the networks that several apps share, and the reuse of results.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::view::ClusterView;
 use muster_model::{AppName, NetworkName};
+
+/// The last result, and the apps that have not changed since.
+pub(crate) struct Previous<'p, T>(pub(crate) Option<(&'p T, &'p BTreeSet<&'p AppName>)>);
+
+impl<T> Previous<'_, T> {
+    /// Returns the result if it is still valid for an app.
+    pub(crate) fn of(&self, app: &AppName) -> Option<&T> {
+        self.0.filter(|(_, unchanged)| unchanged.contains(app)).map(|(result, _)| result)
+    }
+}
 
 /// A network of an app.
 pub(crate) type AppNetwork<'v> = (&'v AppName, &'v NetworkName);

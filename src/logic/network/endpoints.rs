@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 use ipnet::Ipv4Net;
 
-use super::common::{AppNetwork, common_networks};
+use super::common::{AppNetwork, Previous, common_networks};
 use crate::ingress::proxies::withheld;
 use crate::ingress::sites::sites;
 use crate::placement::shutdown;
@@ -20,6 +20,14 @@ use muster_model::{
 
 /// Returns the desired network configuration of this host.
 pub fn network_intent(view: &ClusterView<'_>, subnet: Ipv4Net) -> NetworkIntent {
+    update_intent(view, subnet, &Previous(None))
+}
+
+pub(crate) fn update_intent(
+    view: &ClusterView<'_>,
+    subnet: Ipv4Net,
+    previous: &Previous<'_, NetworkIntent>,
+) -> NetworkIntent {
     let others = view.hosts.iter().filter(|(host, _)| **host != view.me);
     let routes = others.map(|(id, host)| {
         let hop = NextHop {
@@ -42,7 +50,7 @@ pub fn network_intent(view: &ClusterView<'_>, subnet: Ipv4Net) -> NetworkIntent 
         pool: view.pool,
         subnet,
         routes: routes.collect(),
-        services: services(view, &by_client),
+        services: services(view, &by_client, previous),
         fixed: static_addresses(&apps, &networks, subnet, &containers),
         by_client,
         published,
@@ -246,10 +254,17 @@ pub(crate) fn endpoints<'v>(
 fn services(
     view: &ClusterView<'_>,
     by_client: &BTreeSet<Ipv4Addr>,
+    previous: &Previous<'_, NetworkIntent>,
 ) -> BTreeMap<Ipv4Addr, BTreeSet<Ipv4Addr>> {
     let mut services = BTreeMap::new();
     for (app, plan) in &view.plans {
         for item in &plan.addresses {
+            if let Some(same) =
+                previous.of(app).and_then(|intent| intent.services.get(&item.address))
+            {
+                services.insert(item.address, same.clone());
+                continue;
+            }
             let sticky = by_client.contains(&item.address);
             let affinity = if sticky { Affinity::Client } else { Affinity::None };
             let endpoints =

@@ -4,9 +4,9 @@
 //! networks.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use super::common::{AppNetwork, common_networks};
+use super::common::{AppNetwork, Previous, common_networks};
 use super::endpoints::{ipv6_addresses, ready};
 use crate::plan::targets::{deployments_of, spec_of};
 use crate::view::ClusterView;
@@ -31,7 +31,16 @@ type Deployments<'a> = BTreeMap<&'a ServiceName, &'a Deployment>;
 
 /// Returns the names for this host's resolver.
 pub fn name_table(view: &ClusterView<'_>) -> NameTable {
-    let mut table = NameTable { ipv6: ipv6_addresses(view), ..NameTable::default() };
+    update_names(view, ipv6_addresses(view), &Previous(None))
+}
+
+pub(crate) fn update_names(
+    view: &ClusterView<'_>,
+    ipv6: BTreeMap<Ipv4Addr, Ipv6Addr>,
+    previous: &Previous<'_, NameTable>,
+) -> NameTable {
+    let mut visible = BTreeSet::new();
+    let mut table = NameTable { ipv6, ..NameTable::default() };
     table.suffixes.insert(SYSTEM_SUFFIX.to_owned());
     let common = common_networks(view);
     let local: BTreeMap<&AppName, &Vec<ReplicaStatus>> =
@@ -44,10 +53,22 @@ pub fn name_table(view: &ClusterView<'_>) -> NameTable {
         add_terminating(local, app, plan, &deployments, &mut table);
         let scopes: Vec<Scope> = table.views.keys().filter(|s| s.app == **app).cloned().collect();
         for scope in scopes {
+            let neighbours = neighbours(&common, &scope);
+            visible.extend(neighbours.iter().chain([&scope]).map(|scope| scope.app.clone()));
+            let same = previous
+                .of(app)
+                .filter(|_| neighbours.iter().all(|it| previous.of(&it.app).is_some()));
+            if let Some((names, ports)) =
+                same.and_then(|it| it.views.get(&scope).zip(it.listening.get(&scope)))
+            {
+                table.listening.insert(scope.clone(), ports.clone());
+                table.views.insert(scope, names.clone());
+                continue;
+            }
             let mut own = names(view, &scope, plan, &deployments);
             let mut own_ports = add_srv_records(view, &scope, &deployments);
             let (mut others, mut their_ports) = (BTreeMap::new(), BTreeMap::new());
-            for theirs in neighbours(&common, &scope) {
+            for theirs in neighbours {
                 let Some(plan) = view.plans.get(&theirs.app) else { continue };
                 let deployments = deployments_of(view.state, plan);
                 join(&mut others, names(view, &theirs, plan, &deployments));
@@ -60,6 +81,17 @@ pub fn name_table(view: &ClusterView<'_>) -> NameTable {
             table.listening.insert(scope.clone(), their_ports);
             table.views.insert(scope, others);
         }
+    }
+    // Containers only get connections from the apps whose names they see.
+    for assignment in
+        visible.iter().filter_map(|app| view.plans.get(app)).flat_map(|plan| &plan.assignments)
+    {
+        let ReplicaId { app, service, index } = &assignment.replica;
+        let addresses =
+            view.status(assignment).into_iter().flat_map(|status| status.addresses.values());
+        table
+            .reverse
+            .extend(addresses.map(|address| (*address, replica_name(app, service, *index))));
     }
     table
 }
@@ -113,15 +145,8 @@ fn add_clients(
     deployments: &Deployments<'_>,
     table: &mut NameTable,
 ) {
-    for assignment in &plan.assignments {
+    for assignment in plan.assignments.iter().filter(|a| a.host == *view.me) {
         let Some(status) = view.status(assignment) else { continue };
-        for address in status.addresses.values() {
-            let name = replica_name(app, &assignment.replica.service, assignment.replica.index);
-            table.reverse.insert(*address, name);
-        }
-        if assignment.host != *view.me {
-            continue;
-        }
         let Some(deployment) = spec_of(view.state, plan, assignment) else { continue };
         add_client(status, (app, plan), &deployment, deployments, table);
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::membership::coordinator::weight;
 use crate::placement::schedule::unfit;
-use crate::view::ClusterView;
+use crate::view::{ClusterView, HostView};
 use muster_model::{
     Availability, ContainerSpec, Deployment, HostFacts, HostId, ImageVersion, Intent, Liveness,
     Moment, PullPolicy, normal_reference, split_tag,
@@ -100,6 +100,25 @@ pub fn unreplicated(view: &ClusterView<'_>) -> Vec<Single> {
         }
     }
     found.into_values().filter(|single| !single.hosts.is_empty()).collect()
+}
+
+/// Returns the images that this host lacks for replicas that a burst may place here. Each is on another host already.
+pub fn needed_for_bursts(view: &ClusterView<'_>) -> Vec<Single> {
+    let is_usable =
+        |me: &&HostView<'_>| me.availability() == Availability::Active && !me.facts.disk_full;
+    let Some(me) = view.hosts.get(view.me).filter(is_usable) else { return Vec::new() };
+    let winners = view.state.apps().filter_map(|app| view.state.winner(app));
+    let deployments =
+        winners.filter(|it| it.intent == Intent::Run).flat_map(|it| it.deployments.values());
+    let scaled = deployments
+        .filter(|it| it.autoscale.as_ref().is_some_and(|rules| rules.requests_max().is_some()));
+    let containers =
+        scaled.filter(|it| unfit(it, view.me, me).is_none()).flat_map(Deployment::containers);
+    let images = containers.map(|container| container.exact_image(&me.facts.platform));
+    let missing = images.filter(|image| {
+        !me.facts.has_image(&normal_reference(image)) && !view.image_sources(image).is_empty()
+    });
+    missing.map(|image| Single { image, may_be_pulled: false, hosts: Vec::new() }).collect()
 }
 
 /// Returns the other hosts that can keep an image, first those on which its service can run.

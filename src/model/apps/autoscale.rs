@@ -1,13 +1,16 @@
 //! Horizontal autoscaling (`x-autoscale`): settings in a Compose file, measurements of hosts, and decisions of the
 //! coordinator.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod measured;
+
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Generation, ReplicaId, ServiceName, WallSeconds, stable_hash};
+pub use self::measured::{Fetched, Measured, MeasuredReplica, Peak};
+use crate::{ServiceName, WallSeconds, stable_hash};
 
 /// `x-autoscale` of a service. The defaults are those of Kubernetes' `HorizontalPodAutoscaler` (`autoscaling/v2`), so
 /// that an export behaves the same.
@@ -41,6 +44,13 @@ impl Autoscale {
     /// Returns the interval between decisions.
     pub fn interval(&self) -> Duration {
         Duration::from_millis(self.interval_ms)
+    }
+
+    /// Returns how many requests an ingress passes to each replica at once: twice the target of `concurrency`, so that
+    /// ordinary fluctuation causes no waiting. Returns `None` without that rule.
+    pub fn requests_max(&self) -> Option<u32> {
+        let rule = self.rules.iter().find(|rule| rule.metric == ScaleMetric::Concurrency)?;
+        Some((Basis::default().aim(rule)? * 2.0).ceil().max(1.0) as u32)
     }
 
     /// Limits a number of replicas to the allowed range.
@@ -79,6 +89,8 @@ pub enum ScaleMetric {
     Connections,
     /// Requests per second to the sites of the service, on all hosts.
     Requests,
+    /// Requests in progress at the sites of the service, on all hosts.
+    Concurrency,
     /// A metric on a page in the Prometheus text format.
     Prometheus {
         /// URL of the page.
@@ -119,9 +131,11 @@ impl ScaleMetric {
     pub fn is_from_outside(&self) -> bool {
         match self {
             Self::Cpu | Self::Memory | Self::Connections => false,
-            Self::Requests | Self::Prometheus { .. } | Self::Json { .. } | Self::Exec { .. } => {
-                true
-            }
+            Self::Requests
+            | Self::Concurrency
+            | Self::Prometheus { .. }
+            | Self::Json { .. }
+            | Self::Exec { .. } => true,
         }
     }
 }
@@ -134,6 +148,7 @@ impl fmt::Display for ScaleMetric {
             Self::Memory => f.write_str("memory"),
             Self::Connections => f.write_str("connections"),
             Self::Requests => f.write_str("requests"),
+            Self::Concurrency => f.write_str("concurrency"),
             Self::Prometheus { name, .. } => f.write_str(name),
             Self::Json { path, .. } => f.write_str(path),
             Self::Exec { command, .. } => {
@@ -190,6 +205,12 @@ impl ScaleBehavior {
         Self { window_ms: 0, steps: vec![four, double], select: Select::Max }
     }
 
+    /// Default for scaling up by `concurrency`: the same steps, but about as fast as replicas start.
+    pub fn burst() -> Self {
+        let steps = Self::up().steps.into_iter().map(|step| ScaleStep { per_ms: 3_000, ..step });
+        Self { steps: steps.collect(), ..Self::up() }
+    }
+
     /// Default for scaling down: to the highest recommendation of the last 5 minutes.
     pub fn down() -> Self {
         Self { window_ms: 300_000, steps: Vec::new(), select: Select::Max }
@@ -231,81 +252,6 @@ pub enum Select {
     Min,
     /// Never changes in this direction.
     Disabled,
-}
-
-/// One host's measurements for an app's autoscaling rules. Metrics that can no longer be measured are removed, so that
-/// nobody uses outdated values.
-#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
-pub struct Measured {
-    /// Its replicas.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub replicas: Vec<MeasuredReplica>,
-    /// New connections per second created by this host, by service.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub connections: BTreeMap<ServiceName, f64>,
-    /// Custom metrics fetched by this host, by service and [`ScaleMetric::key`].
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub numbers: BTreeMap<ServiceName, BTreeMap<String, Fetched>>,
-    /// Sufficient resources for a replica, by service.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub peaks: BTreeMap<ServiceName, Peak>,
-    /// Requests per second to sites on this host, by service.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub requests: BTreeMap<ServiceName, f64>,
-    /// Services for which requests wait on this host, because they have no replicas.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub awaited: BTreeSet<ServiceName>,
-}
-
-impl Measured {
-    /// Returns true if there are no measurements.
-    pub fn is_empty(&self) -> bool {
-        *self == Self::default()
-    }
-}
-
-/// Sufficient resources for a replica.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-pub struct Peak {
-    /// CPUs.
-    pub cpus: f64,
-    /// Bytes of memory.
-    pub memory: f64,
-}
-
-/// Measurements of a replica.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct MeasuredReplica {
-    /// Id of the replica.
-    pub replica: ReplicaId,
-    /// Its generation.
-    pub generation: Generation,
-    /// CPU usage in CPUs.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub cpus: Option<f64>,
-    /// Memory usage in bytes.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub memory: Option<f64>,
-}
-
-/// Result of fetching a metric.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Fetched {
-    /// The value.
-    Number(f64),
-    /// The error message for users.
-    Failed(String),
-}
-
-impl Fetched {
-    /// Converts a value. NaN and infinity cannot be represented in JSON.
-    pub fn of(number: f64) -> Self {
-        if number.is_finite() {
-            return Self::Number(number);
-        }
-        Self::Failed(format!("invalid value `{number}`"))
-    }
 }
 
 /// Autoscaling state of a deployment. Part of the plan, so that the next coordinator can continue. Ages refer to the
@@ -412,6 +358,7 @@ impl Basis {
             ScaleMetric::Memory => self.memory,
             ScaleMetric::Connections
             | ScaleMetric::Requests
+            | ScaleMetric::Concurrency
             | ScaleMetric::Prometheus { .. }
             | ScaleMetric::Json { .. }
             | ScaleMetric::Exec { .. } => None,

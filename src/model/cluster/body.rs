@@ -17,6 +17,7 @@ struct Shared {
     text: Box<RawValue>,
     fact: OnceLock<Option<Fact>>,
     published: OnceLock<u64>,
+    checksum: OnceLock<(u64, u64)>,
 }
 
 impl RecordBody {
@@ -31,7 +32,12 @@ impl RecordBody {
     }
 
     fn new(text: Box<RawValue>) -> Self {
-        Self(Arc::new(Shared { text, fact: OnceLock::new(), published: OnceLock::new() }))
+        Self(Arc::new(Shared {
+            text,
+            fact: OnceLock::new(),
+            published: OnceLock::new(),
+            checksum: OnceLock::new(),
+        }))
     }
 
     /// Returns JSON null.
@@ -69,6 +75,14 @@ impl RecordBody {
         self.0.fact.get_or_init(|| parse(self)).as_ref()
     }
 
+    /// Caches the checksum of the first record with this body. `record` tells it from others that share the body.
+    pub(crate) fn checksum(&self, record: u64, compute: impl Fn() -> u64) -> u64 {
+        match *self.0.checksum.get_or_init(|| (record, compute())) {
+            (first, checksum) if first == record => checksum,
+            _ => compute(),
+        }
+    }
+
     /// Returns the hash of the data that affects the network configuration and names. Only the first call computes it.
     pub fn published(&self, compute: impl FnOnce() -> u64) -> u64 {
         *self.0.published.get_or_init(compute)
@@ -77,7 +91,7 @@ impl RecordBody {
 
 impl PartialEq for RecordBody {
     fn eq(&self, other: &Self) -> bool {
-        self.0.text.get() == other.0.text.get()
+        Arc::ptr_eq(&self.0, &other.0) || self.0.text.get() == other.0.text.get()
     }
 }
 

@@ -84,6 +84,9 @@ pub struct HostFacts {
     /// Whether it fills in templates such as `{{.Task.Slot}}`. Older agents use the text as it is.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub templates: bool,
+    /// Whether it knows the metric `concurrency`. Older agents cannot read a revision with it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub scales_on_concurrency: bool,
     /// Whether it resolves [secret variables](crate::SecretVariables). Older agents leave the references as they are.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub secret_variables: bool,
@@ -213,6 +216,7 @@ impl HostFacts {
             holds: true,
             runs_extras: true,
             templates: true,
+            scales_on_concurrency: true,
             secret_variables: true,
             standbys: true,
             completes_moves: true,

@@ -1,12 +1,13 @@
 //! Records: facts that one host owns and only it writes.
 
 use std::collections::BTreeMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use serde::{Deserialize, Serialize};
 
 use crate::{
     AppName, Fleet, HostBackups, HostFacts, HostId, HostStandbys, HostWanted, Measured, Operator,
-    Piece, PieceKey, Plan, Provider, RecordBody, ReplicaStatus, RunRequest, Version,
+    Piece, PieceKey, Plan, Provider, RecordBody, ReplicaStatus, RunRequest, Version, stable_hash,
 };
 
 /// Identifies a record of a host.
@@ -99,6 +100,16 @@ impl Record {
     /// newer version must not stop this one.
     pub fn fact(&self) -> Option<&Fact> {
         self.body.fact(|body| parse(&self.key, body))
+    }
+
+    /// Returns its contribution to the hashes that hosts compare. It must be the same in all versions.
+    pub fn checksum(&self) -> u64 {
+        let Self { owner, key, version: Version { epoch, counter }, body } = self;
+        let record =
+            BuildHasherDefault::<DefaultHasher>::new().hash_one((owner, key, epoch, counter));
+        body.checksum(record, || {
+            stable_hash(&[owner.as_str(), &format!("{key:?} {epoch} {counter}")])
+        })
     }
 
     /// Returns a copy that is parsed again, or that [`Record::fact`] ignores. Its JSON stays unchanged.

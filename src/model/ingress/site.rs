@@ -84,6 +84,9 @@ pub struct SiteRoute {
     /// Whether the service has no replicas while nobody needs it, and starts with the next request.
     #[serde(default)]
     pub sleeps: bool,
+    /// See [`Autoscale::requests_max`](crate::Autoscale::requests_max).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub requests_max: Option<u32>,
     /// Addresses of other services that its filters name, by host and port.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub others: BTreeMap<String, Vec<SocketAddrV4>>,

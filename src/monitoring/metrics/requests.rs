@@ -51,6 +51,7 @@ mod tests {
             total_ms: 1500,
             waiting: 0,
             open: 0,
+            busy_seconds: 0.0,
         };
         (site.durations[0], site.durations[11]) = (2, 1);
         let mut text = TextEncoder::default();

@@ -78,6 +78,7 @@ fn facts() -> Snapshot {
                 ..HostBackupsView::default()
             }],
             n_state_problems: 3,
+            received_changes: (9, 8),
         },
         stats: HostStats {
             replicas: vec![stats("old"), stats("new")],
@@ -122,6 +123,7 @@ fn strict_parser_accepts_all_metrics() {
     check(&samples, "muster_tunnel_dropped_packets_total", &[("host", "b\n")], 3.0);
     check(&samples, "muster_consoles", &[("programs", "away")], 1.0);
     check(&samples, "muster_gossip_sent_bytes_total", &[("kind", "state")], 4.0);
+    check(&samples, "muster_gossip_new_changes_total", &[], 8.0);
     let volume = [("host", HOST), ("volume", "shop_data")];
     check(&samples, "muster_backup_last_success_timestamp_seconds", &volume, 1.79e9);
     check(&samples, "muster_backup_failed", &volume, 0.0);
@@ -143,6 +145,7 @@ fn metrics_of_all_releases_keep_their_types_and_labels() {
         total_ms: 0,
         waiting: 0,
         open: 0,
+        busy_seconds: 0.0,
     };
     let report = Report { sites: vec![site], ..Report::default() };
     facts.member.as_mut().unwrap().requests = Some(report);

@@ -115,6 +115,7 @@ fn request_rates_need_two_readings_of_the_same_counter() {
             total_ms: 0,
             waiting: 0,
             open: 0,
+            busy_seconds: 0.0,
         };
         let report = total.map(|total| Report { sites: vec![site(total)], ..Report::default() });
         requests.rates(Moment(seconds * 1000), report).get(&service_key("web")).copied()

@@ -67,6 +67,11 @@ pub(crate) struct Chains {
 }
 
 impl Chains {
+    /// Returns true if changes cause no events, as with `iptables-legacy`.
+    pub(crate) fn needs_polling(&self) -> bool {
+        self.checked.is_none()
+    }
+
     /// Adds accept rules where another firewall would drop our packets.
     pub(crate) async fn ensure(
         &mut self,

@@ -67,7 +67,8 @@ async fn run(
     results: watch::Sender<(Handovers, bool)>,
 ) {
     let (mut writer, mut tables) = (Writer::default(), <[OptionalTable; 3]>::default());
-    while !matches!(timeout(REPAIR_INTERVAL, changes.changed()).await, Ok(Err(_))) {
+    let mut interval = Duration::MAX;
+    while !matches!(timeout(interval, changes.changed()).await, Ok(Err(_))) {
         let Some(wanted) = changes.borrow_and_update().clone() else { continue };
         let [arp, ip, ip6] = TABLES;
         let rulesets = [
@@ -79,6 +80,8 @@ async fn run(
         for (table, rules) in tables.iter_mut().zip(rulesets) {
             result = result.and(table.ensure(&mut writer, rules).await);
         }
+        interval =
+            if wanted.is_empty() && result.is_ok() { Duration::MAX } else { REPAIR_INTERVAL };
         let (_, had_failed) = results.send_replace((wanted, result.is_err()));
         if let Some(error) = result.err().filter(|_| !had_failed) {
             tracing::warn!(

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use ipnet::Ipv4Net;
 use tun_rs::{VIRTIO_NET_HDR_LEN, handle_gro};
 
-use super::clients::Clients;
-use super::gro::Merged;
+use super::datapath::clients::Clients;
+use super::datapath::gro::Merged;
 use super::table::{ExternalPacket, admits, classify_external, in_subnet, packet_addresses};
 
 /// A fuzz target.

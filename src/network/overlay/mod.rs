@@ -6,36 +6,40 @@
 //! own subnet to ours. Preserves the address of clients outside the cluster that reach a container through another
 //! host. Does not set up routes ([`crate`] does) and knows nothing about apps. The only user of tun-rs.
 //!
-//! Reading order: [`tunnel_manager`] maintains the tunnels; [`datapath`] moves packets; [`peers`] is the state shared
-//! by both. [`table`] routes packets to hosts, [`clients`] routes replies to outside clients, and [`gro`] coalesces
-//! TCP segments. All three are pure.
-//!
-//! The device outlives the agent, so that routes stay and connections only pause while the agent restarts.
+//! Reading order: [`tunnel_manager`] maintains the tunnels to the [`peers`], and passes their keys to the [`datapath`],
+//! which moves the packets. [`process`] starts that with its [`queues`], and [`frames`] handles what it cannot.
+//! [`table`] routes packets to hosts, and is pure.
 
-mod clients;
 mod datapath;
+mod frames;
 pub mod fuzzing;
-mod gro;
 mod peers;
+mod process;
+mod queues;
 mod table;
 mod tunnel_manager;
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use ipnet::Ipv4Net;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use muster_model::{HostId, NetworkIntent};
 use muster_runtime::supervisor::Supervisor;
 use muster_swarm::{Transport, Tunnel};
 
-use self::tunnel_manager::TunnelManager;
+use self::tunnel_manager::{Inputs, TunnelManager};
+pub use datapath::protocol::Counts;
+pub use datapath::server::run_datapath;
+pub use peers::PeerState;
 use peers::Peers;
-pub use peers::{Counts, PeerState};
+pub use process::Datapath;
+pub use queues::DEVICE;
 
-/// The TUN device.
-pub const DEVICE: &str = "muster1";
+/// Maximum wait for the counters of the datapath.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 /// Device file for creating TUN devices.
 const TUN_PATH: &str = "/dev/net/tun";
 
@@ -43,9 +47,17 @@ const TUN_PATH: &str = "/dev/net/tun";
 #[derive(Debug, Clone)]
 pub struct Tunnels {
     peers: Arc<Peers>,
+    refresh: mpsc::Sender<oneshot::Sender<()>>,
 }
 
 impl Tunnels {
+    /// Updates the counters in [`Self::states`], which may otherwise be a few seconds old.
+    pub async fn refresh(&self) {
+        let (request, done) = oneshot::channel();
+        let refreshed = async { (self.refresh.send(request).await, done.await) };
+        _ = tokio::time::timeout(REFRESH_TIMEOUT, refreshed).await;
+    }
+
     /// Returns the state of every other host.
     pub fn states(&self) -> Vec<PeerState> {
         self.peers.states()
@@ -60,13 +72,25 @@ pub fn start(
     opened: mpsc::Receiver<Tunnel>,
     supervisor: &Supervisor,
 ) -> Tunnels {
-    let peers = Arc::new(Peers::default());
-    // Tasks spawned here run on that thread.
-    let thread = transport.packet_thread().clone();
-    let _on = thread.enter();
-    let manager = TunnelManager::new(me, pool, transport, Arc::clone(&peers), supervisor.clone());
-    supervisor.spawn_essential("tunnels", manager.run(intents, opened));
-    Tunnels { peers }
+    Datapath::default().run((me, pool), transport, intents, opened, supervisor)
+}
+
+impl Datapath {
+    /// Like [`start`], but with this datapath.
+    pub fn run(
+        self,
+        me: (HostId, Ipv4Net),
+        transport: Transport,
+        intents: watch::Receiver<Option<NetworkIntent>>,
+        opened: mpsc::Receiver<Tunnel>,
+        supervisor: &Supervisor,
+    ) -> Tunnels {
+        let (peers, (refresh, refreshes)) = (Arc::new(Peers::default()), mpsc::channel(1));
+        let manager =
+            TunnelManager::new(me, transport, self, Arc::clone(&peers), supervisor.clone());
+        supervisor.spawn_essential("tunnels", manager.run(Inputs { intents, opened, refreshes }));
+        Tunnels { peers, refresh }
+    }
 }
 
 /// Checks whether this host supports TUN devices. Changes nothing.

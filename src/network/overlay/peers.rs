@@ -1,71 +1,22 @@
-//! State of the other hosts, shared by both directions: their subnets, tunnels, and traffic counters.
+//! State of the other hosts in the agent: their subnets and tunnels.
 
-use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
 use std::time::{Duration, Instant};
 
 use ipnet::Ipv4Net;
 
+use super::datapath::protocol::{Counts, PeerConfig};
 use super::table::Table;
 use muster_model::{HostId, NextHop};
 use muster_swarm::Tunnel;
+use muster_swarm::wire::{Session, Tag};
 
+/// Minimum interval between probes. QUIC lowers the MTU after four large ones were lost.
+const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 /// Age at which a tunnel has discovered its maximum packet size.
 const MTU_DISCOVERY_PERIOD: Duration = Duration::from_secs(2);
-
-/// Traffic counters of one host.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Counts {
-    /// Packets sent.
-    pub sent: u64,
-    /// Bytes sent.
-    pub sent_bytes: u64,
-    /// Packets received.
-    pub received: u64,
-    /// Bytes received.
-    pub received_bytes: u64,
-    /// Packets dropped because there was no tunnel.
-    pub no_tunnel: u64,
-    /// Packets dropped because the send buffer was full.
-    pub full: u64,
-    /// Packets dropped because they were too large for the tunnel.
-    pub too_large: u64,
-    /// Received packets that were dropped because they were not from its subnet to ours.
-    pub foreign: u64,
-}
-
-#[derive(Debug, Default)]
-pub(super) struct Counters {
-    pub(super) sent: AtomicU64,
-    pub(super) sent_bytes: AtomicU64,
-    pub(super) received: AtomicU64,
-    pub(super) received_bytes: AtomicU64,
-    pub(super) no_tunnel: AtomicU64,
-    pub(super) full: AtomicU64,
-    pub(super) too_large: AtomicU64,
-    pub(super) foreign: AtomicU64,
-}
-
-pub(super) fn count(counter: &AtomicU64, n: usize) {
-    counter.fetch_add(n as u64, Ordering::Relaxed);
-}
-
-impl Counters {
-    fn read(&self) -> Counts {
-        let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        Counts {
-            sent: read(&self.sent),
-            sent_bytes: read(&self.sent_bytes),
-            received: read(&self.received),
-            received_bytes: read(&self.received_bytes),
-            no_tunnel: read(&self.no_tunnel),
-            full: read(&self.full),
-            too_large: read(&self.too_large),
-            foreign: read(&self.foreign),
-        }
-    }
-}
 
 /// Current state of another host.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -82,7 +33,7 @@ pub struct PeerState {
     pub round_trip: Option<Duration>,
     /// Number of QUIC packets sent and lost in the current tunnel.
     pub sent_and_lost: (u64, u64),
-    /// Traffic since the agent started.
+    /// Traffic since the datapath started.
     pub counts: Counts,
 }
 
@@ -92,6 +43,8 @@ pub(super) struct TunnelEntry {
     pub(super) tunnel: Tunnel,
     pub(super) since: Instant,
     pub(super) dialled: bool,
+    /// Its incoming session; `None` with an older agent.
+    pub(super) session: Option<Session>,
 }
 
 /// The tunnels to one host.
@@ -101,6 +54,8 @@ pub(super) struct PeerTunnels {
     pub(super) tunnels: Vec<TunnelEntry>,
     /// When there was last an open tunnel; initially, when the host became known.
     pub(super) last_open: Instant,
+    /// When the next probes may be sent, for small and for large packets.
+    next_probes: [Instant; 2],
 }
 
 /// Another host.
@@ -113,7 +68,7 @@ pub(super) struct Peer {
     tunnels: RwLock<PeerTunnels>,
     /// A connection attempt is in progress.
     pub(super) dialling: AtomicBool,
-    pub(super) counters: Counters,
+    pub(super) counts: Mutex<Counts>,
 }
 
 impl Peer {
@@ -123,9 +78,13 @@ impl Peer {
             subnet,
             address: Mutex::new(address),
             preserves_client_ip: AtomicBool::new(false),
-            tunnels: RwLock::new(PeerTunnels { tunnels: Vec::new(), last_open: Instant::now() }),
+            tunnels: RwLock::new(PeerTunnels {
+                tunnels: Vec::new(),
+                last_open: Instant::now(),
+                next_probes: [Instant::now(); 2],
+            }),
             dialling: AtomicBool::new(false),
-            counters: Counters::default(),
+            counts: Mutex::default(),
         })
     }
 
@@ -138,9 +97,36 @@ impl Peer {
         self.preserves_client_ip.store(hop.own_addresses.is_some(), Ordering::Relaxed);
     }
 
-    /// Returns true if clients that connect through it may keep their address, because it accepts replies to them.
-    pub(super) fn preserves_client_ip(&self) -> bool {
-        self.preserves_client_ip.load(Ordering::Relaxed)
+    /// Returns what the datapath has to know.
+    pub(super) fn config(&self, now: Instant) -> PeerConfig {
+        let (tunnel, packet_max) = (self.tunnel(), self.packet_max(now));
+        PeerConfig {
+            tag: Tag::from_host(&self.host),
+            subnet: self.subnet,
+            hop: tunnel.as_ref().and_then(Tunnel::hop),
+            packet_max,
+            preserves_client_ip: self.preserves_client_ip.load(Ordering::Relaxed),
+            is_legacy: tunnel.is_some_and(|tunnel| !tunnel.has_key_exchange()),
+            connected: self.tunnels().tunnels.iter().filter_map(|known| known.session).collect(),
+        }
+    }
+
+    /// Returns true if it has a single tunnel, whose packet size is known.
+    pub(super) fn is_settled(&self, now: Instant) -> bool {
+        self.packet_max(now).is_some() && self.tunnels().tunnels.len() == 1
+    }
+
+    /// Sends a probe if one is due. It is sent alone, because QUIC only suspects the MTU if no small packet is lost
+    /// along with it.
+    pub(super) fn probe(&self, tunnel: &Tunnel, is_large: bool) {
+        let now = Instant::now();
+        self.update_tunnels(|tunnels| {
+            let next = &mut tunnels.next_probes[usize::from(is_large)];
+            if now >= *next {
+                *next = now + PROBE_INTERVAL;
+                tunnel.probe(is_large);
+            }
+        });
     }
 
     fn lock_address(&self) -> MutexGuard<'_, SocketAddr> {
@@ -182,7 +168,7 @@ impl Peer {
             packet_max: tunnel.as_ref().map_or(0, Tunnel::packet_max),
             round_trip: tunnel.as_ref().map(Tunnel::round_trip),
             sent_and_lost: tunnel.as_ref().map(Tunnel::sent_and_lost).unwrap_or_default(),
-            counts: self.counters.read(),
+            counts: *self.counts.lock().unwrap_or_else(PoisonError::into_inner),
         }
     }
 }
@@ -198,11 +184,6 @@ impl Peers {
 
     pub(super) fn set(&self, table: Table<Arc<Peer>>) {
         *self.0.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(table);
-    }
-
-    /// Returns the host to which an address belongs.
-    pub(super) fn find(&self, address: Ipv4Addr) -> Option<Arc<Peer>> {
-        self.table().find(address).cloned()
     }
 
     pub(super) fn states(&self) -> Vec<PeerState> {

@@ -315,6 +315,14 @@ impl Peer {
         self.checking.is_some() || self.n_searches <= SEARCHES_MIN
     }
 
+    /// Returns true if only the heartbeat of a working path is pending.
+    pub(super) fn is_quiet(&self) -> bool {
+        self.is_up
+            && !self.is_busy()
+            && self.unanswered.0 < UNANSWERED_MIN
+            && self.distance().is_some()
+    }
+
     /// Returns the active path if a ping is due. Marks it down if the check has timed out.
     fn poll_active(&mut self, now: Instant) -> Option<PathAddress> {
         let active = self.find(self.working()?)?;

@@ -1,10 +1,12 @@
 //! The UDP socket as QUIC sees it: translates between aliases and real paths, answers probes, relays packets for
-//! other members, and diverts container packets to their tunnels. [`Table`] makes the decisions.
+//! other members, and diverts container packets to the datapath. [`Table`] makes the decisions.
+
+mod shared_port;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::io::{self, IoSliceMut};
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, ready};
@@ -14,18 +16,18 @@ use quinn::udp::{RecvMeta, Transmit};
 use quinn::{AsyncUdpSocket, UdpPoller};
 use tokio::sync::{Notify, watch};
 
+use self::shared_port::SharedPort;
 use super::peer::PathAddress;
-use super::sessions::Sessions;
-use super::table::{Hop, Outbox, Path, Table, index_of};
-use super::wire::{self, HEADER_LEN, Kind, LocalKey, Session, Tag};
+use super::table::{Outbox, Path, Table, index_of};
+use super::wire::{self, HEADER_LEN, Hop, Kind, LocalKey, Session, Tag};
 use crate::random::random_bytes;
 use muster_model::{Contact, HostId};
+use muster_runtime::timers::next_tick;
 
-/// Tick intervals: short during path checks and searches, long when idle.
+/// Tick intervals: during path checks and searches, while a path is down or in doubt, and otherwise.
 const BUSY_TICK_INTERVAL: Duration = Duration::from_millis(50);
 const IDLE_TICK_INTERVAL: Duration = Duration::from_millis(250);
-/// Maximum number of bytes that the kernel accepts at once, even with GSO.
-const SEND_MAX: usize = 65_507;
+const QUIET_TICK_INTERVAL: Duration = Duration::from_secs(4);
 
 /// The paths to the other members.
 pub struct Paths {
@@ -35,7 +37,7 @@ pub struct Paths {
     table: Mutex<Table>,
     changes: watch::Sender<u64>,
     wake: Notify,
-    sessions: Sessions,
+    port: SharedPort,
     /// Packets that arrived in one buffer with those of another sender. Emptied before the socket is read again.
     backlog: Mutex<VecDeque<(RecvMeta, Vec<u8>)>>,
 }
@@ -69,10 +71,13 @@ fn classify(packet: &[u8]) -> (Option<(Kind, Tag)>, Option<Session>) {
 impl Paths {
     /// Wraps a socket. `secret` is this host's private key for probes.
     pub(crate) fn new(
-        socket: Arc<dyn AsyncUdpSocket>,
+        socket: UdpSocket,
+        runtime: &dyn quinn::Runtime,
         me: &HostId,
         secret: [u8; 32],
     ) -> io::Result<Self> {
+        let port = SharedPort::new(socket.try_clone()?);
+        let socket = runtime.wrap_udp_socket(socket)?;
         let table = Table::new(me, LocalKey::new(secret), u64::from_ne_bytes(random_bytes()));
         Ok(Self {
             is_ipv6: socket.local_addr()?.is_ipv6(),
@@ -80,7 +85,7 @@ impl Paths {
             table: Mutex::new(table),
             changes: watch::channel(0).0,
             wake: Notify::new(),
-            sessions: Sessions::default(),
+            port,
             backlog: Mutex::default(),
         })
     }
@@ -160,14 +165,20 @@ impl Paths {
         self.next_hop(address).map_or(address, |(hop, _)| hop)
     }
 
-    /// Returns the queues for received container packets.
-    pub(crate) fn sessions(&self) -> &Sessions {
-        &self.sessions
+    /// Returns where the packets of a connection go, with addresses in the family of the socket.
+    pub(crate) fn hop(&self, address: SocketAddr, from: Option<IpAddr>) -> Option<Hop> {
+        let hop = match index_of(canonical(address)) {
+            Some(index) => self.with_table(|table| table.describe(index))?.0,
+            None => Hop { to: address, from, relayed_to: None },
+        };
+        Some(Hop { to: self.to_socket_family(hop.to), ..hop })
     }
 
-    /// Returns how many packets of `size` bytes can be sent at once, on any path.
-    pub(crate) fn segments_max(&self, size: usize) -> usize {
-        self.socket.max_transmit_segments().min(SEND_MAX / (size + HEADER_LEN)).max(1)
+    /// Records packets to an alias that another socket has sent, and that got no response.
+    pub(crate) fn record_sent(&self, address: SocketAddr, n: u8) {
+        let Some(index) = index_of(canonical(address)) else { return };
+        let now = Instant::now();
+        self.with_table(|table| (0..n).for_each(|_| _ = table.outgoing(now, index)));
     }
 
     /// Sends probes until dropped.
@@ -179,17 +190,29 @@ impl Paths {
             let mut out = Outbox::new();
             let is_busy = self.with_table(|table| table.tick(Instant::now(), &mut out));
             self.send_probes(out);
-            let pause = if is_busy { BUSY_TICK_INTERVAL } else { IDLE_TICK_INTERVAL };
-            let _ = tokio::time::timeout(pause, self.wake.notified()).await;
+            let period = match (is_busy, self.is_quiet()) {
+                (true, _) => BUSY_TICK_INTERVAL,
+                (false, false) => IDLE_TICK_INTERVAL,
+                (false, true) => QUIET_TICK_INTERVAL,
+            };
+            let _ = tokio::time::timeout_at(next_tick(period), self.wake.notified()).await;
         }
+    }
+
+    /// Returns true if all paths work.
+    pub(crate) fn is_quiet(&self) -> bool {
+        self.with_table(|table| table.is_quiet())
     }
 
     fn with_table<T>(&self, work: impl FnOnce(&mut Table) -> T) -> T {
         // A panic leaves no partial entries.
         let mut table = self.table.lock().unwrap_or_else(PoisonError::into_inner);
-        let before = table.changes();
+        let (before, was_quiet) = (table.changes(), table.is_quiet());
         let result = work(&mut table);
         let after = table.changes();
+        if was_quiet && !table.is_quiet() {
+            self.wake.notify_one();
+        }
         drop(table);
         if after != before {
             self.changes.send_replace(after);
@@ -251,17 +274,7 @@ impl Paths {
             let run = start..start + length;
             start = run.end;
             match class {
-                (None, Some(session)) => {
-                    self.with_table(|table| table.incoming(from));
-                    self.sessions.deliver(session, &buffer[run], stride, 0);
-                }
-                (Some((_, source)), Some(session)) => {
-                    let (now, first) = (Instant::now(), &buffer[run.start + HEADER_LEN..run.end]);
-                    self.with_table(|table| {
-                        table.handle_relayed(now, (from, source), first, &mut out)
-                    });
-                    self.sessions.deliver(session, &buffer[run], stride, HEADER_LEN);
-                }
+                (_, Some(_)) => self.divert(&buffer[run], stride),
                 (None, None) => {
                     let addr = self.to_socket_family(self.with_table(|table| table.incoming(from)));
                     self.append_packets(
@@ -350,6 +363,7 @@ impl AsyncUdpSocket for Paths {
         buffers: &mut [IoSliceMut<'_>],
         metas: &mut [RecvMeta],
     ) -> Poll<io::Result<usize>> {
+        self.port.reader.register(cx.waker());
         let waiting = self.backlog.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
         if let Some((meta, bytes)) = waiting {
             buffers[0][..bytes.len()].copy_from_slice(&bytes);

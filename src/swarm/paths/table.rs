@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use data_encoding::HEXLOWER;
 
 use super::peer::{PathAddress, Peer};
-use super::wire::{self, Kind, LocalKey, Probe, SharedKey, Tag};
+use super::wire::{self, Hop, Kind, LocalKey, Probe, SharedKey, Tag};
 use muster_model::{Contact, HostId};
 
 /// Number of relays that one search tries: the nearest one, and two others in turn.
@@ -37,16 +37,6 @@ pub struct Path {
     pub seen: Option<SocketAddr>,
 }
 
-/// Where to send a packet.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Hop {
-    pub(super) to: SocketAddr,
-    /// Source address; `None` lets the kernel choose.
-    pub(super) from: Option<IpAddr>,
-    /// The final recipient, if `to` is a relay.
-    pub(super) relayed_to: Option<Tag>,
-}
-
 /// Probes to send.
 pub(super) type Outbox = Vec<(Hop, Vec<u8>)>;
 
@@ -71,6 +61,8 @@ pub(super) struct Table {
     last_ping: u64,
     /// Increases whenever a path or an owner changes.
     changes: u64,
+    /// Whether all paths worked at the last tick, and nothing has cast doubt on one since.
+    is_quiet: bool,
 }
 
 /// Returns the alias of a member. Addresses in 0.0.0.0/8 belong to no host (RFC 1122, 3.2.1.3).
@@ -89,11 +81,24 @@ impl Table {
     /// replayed.
     pub(super) fn new(me: &HostId, key: LocalKey, last_ping: u64) -> Self {
         let (members, by_tag, owners) = Default::default();
-        Self { local_tag: Tag::from_host(me), key, members, by_tag, owners, last_ping, changes: 0 }
+        Self {
+            local_tag: Tag::from_host(me),
+            key,
+            members,
+            by_tag,
+            owners,
+            last_ping,
+            changes: 0,
+            is_quiet: false,
+        }
     }
 
     pub(super) fn changes(&self) -> u64 {
         self.changes
+    }
+
+    pub(super) fn is_quiet(&self) -> bool {
+        self.is_quiet
     }
 
     pub(super) fn public_key(&self) -> String {
@@ -129,6 +134,7 @@ impl Table {
     pub(super) fn learn(&mut self, now: Instant, host: &HostId, address: SocketAddr) {
         if let Some(index) = self.index(host) {
             self.members[index].peer.learn(now, address);
+            self.is_quiet &= self.members[index].peer.is_quiet();
         }
     }
 
@@ -208,6 +214,7 @@ impl Table {
     pub(super) fn outgoing(&mut self, now: Instant, index: usize) -> Option<Hop> {
         let peer = &mut self.members.get_mut(index)?.peer;
         peer.record_sent(now);
+        self.is_quiet &= peer.is_quiet();
         let path = peer.active()?;
         self.hop(index, path)
     }
@@ -287,6 +294,7 @@ impl Table {
                 }
             }
         }
+        self.is_quiet &= self.members[index].peer.is_quiet();
         Some(())
     }
 
@@ -298,12 +306,14 @@ impl Table {
         });
         let direct: Vec<_> = direct.collect();
         let mut is_busy = false;
+        self.is_quiet = true;
         for index in 0..self.members.len() {
             let Member { keys: Some(_), peer, .. } = &mut self.members[index] else { continue };
             let before = peer.working();
             let due = peer.due_pings(now, |rotation| relays(&direct, index, rotation as usize));
             self.changes += u64::from(peer.working() != before);
             is_busy |= peer.is_busy();
+            self.is_quiet &= peer.is_quiet();
             for path in due {
                 let local = self.members[index].peer.local(path);
                 self.ping(now, index, (path, local), out);

@@ -8,7 +8,8 @@ use bytes::Bytes;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::peer::PathAddress;
-use super::table::{Hop, Outbox, Route, Table, index_of};
+use super::table::{Outbox, Route, Table, index_of};
+use super::wire::Hop;
 use super::wire::{self, HEADER_LEN, Kind, LocalKey};
 use crate::incoming::Incoming;
 use crate::testing::{Host, assert_delivers, founder, member, tunnel_pair, with_timeout};

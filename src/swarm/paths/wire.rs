@@ -9,25 +9,26 @@
 use std::net::{IpAddr, SocketAddr};
 
 use ring::hmac;
+use serde::{Deserialize, Serialize};
 use x25519_dalek::{PublicKey, StaticSecret};
 
 use muster_model::{HostId, stable_hash};
 
 const MAGIC: [u8; 4] = *b"mstP";
 /// Length of the header in bytes. A relayed packet of QUIC's minimum size still fits into an MTU of 1280.
-pub(crate) const HEADER_LEN: usize = 1 + MAGIC.len() + 8;
+pub const HEADER_LEN: usize = 1 + MAGIC.len() + 8;
 /// Length of the truncated HMAC-SHA-256 in bytes.
 const MAC_LEN: usize = 16;
 
 /// First bytes of a container packet. No version of QUIC starts with the second one.
-const DATA_MAGIC: [u8; 2] = [0xc4, b'd'];
+pub const DATA_MAGIC: [u8; 2] = [0xc4, b'd'];
 
 /// Identifies one direction of a tunnel.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) struct Session(pub(crate) u32);
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Session(pub u32);
 
 /// Returns the header of a container packet. `number` must fit into 56 bits.
-pub(crate) fn data_header(session: Session, number: u64) -> [u8; HEADER_LEN] {
+pub fn data_header(session: Session, number: u64) -> [u8; HEADER_LEN] {
     let mut header = [0; HEADER_LEN];
     header[..2].copy_from_slice(&DATA_MAGIC);
     header[2..6].copy_from_slice(&session.0.to_be_bytes());
@@ -36,30 +37,32 @@ pub(crate) fn data_header(session: Session, number: u64) -> [u8; HEADER_LEN] {
 }
 
 /// Returns the session of a container packet, or `None` for any other packet.
-pub(super) fn session(packet: &[u8]) -> Option<Session> {
+pub fn session(packet: &[u8]) -> Option<Session> {
     let session = packet.strip_prefix(&DATA_MAGIC)?.first_chunk()?;
     Some(Session(u32::from_be_bytes(*session)))
 }
 
 /// Returns the number in the header of a container packet.
-pub(crate) fn packet_number(packet: &[u8]) -> Option<u64> {
+pub fn packet_number(packet: &[u8]) -> Option<u64> {
     let mut number = [0; 8];
     number[1..].copy_from_slice(packet.get(6..HEADER_LEN)?);
     Some(u64::from_be_bytes(number))
 }
 
 /// Short form of a host id.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) struct Tag(u64);
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Tag(u64);
 
 impl Tag {
-    pub(super) fn from_host(host: &HostId) -> Self {
+    /// Returns the tag of a host.
+    pub fn from_host(host: &HostId) -> Self {
         Self(stable_hash(&[host.as_str()]))
     }
 }
 
+/// The first byte of a header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub enum Kind {
     /// A [`Probe`] from the tagged host.
     Probe = 0xc1,
     /// Asks the receiver to relay the rest of the packet to the tagged host.
@@ -68,7 +71,8 @@ pub(super) enum Kind {
     Forwarded = 0xc3,
 }
 
-pub(super) fn header(kind: Kind, tag: Tag) -> [u8; HEADER_LEN] {
+/// Returns the header of a probe or a relayed packet.
+pub fn header(kind: Kind, tag: Tag) -> [u8; HEADER_LEN] {
     let mut header = [kind as u8; HEADER_LEN];
     header[1..5].copy_from_slice(&MAGIC);
     header[5..].copy_from_slice(&tag.0.to_be_bytes());
@@ -76,13 +80,24 @@ pub(super) fn header(kind: Kind, tag: Tag) -> [u8; HEADER_LEN] {
 }
 
 /// Parses the header of a packet. Returns `None` for QUIC and anything else.
-pub(super) fn parse(packet: &[u8]) -> Option<(Kind, Tag)> {
+pub fn parse(packet: &[u8]) -> Option<(Kind, Tag)> {
     let [kind, m0, m1, m2, m3, tag @ ..] = *packet.first_chunk::<HEADER_LEN>()?;
     if [m0, m1, m2, m3] != MAGIC {
         return None;
     }
     let kind = [Kind::Probe, Kind::Forward, Kind::Forwarded].into_iter().find(|k| *k as u8 == kind);
     Some((kind?, Tag(u64::from_be_bytes(tag))))
+}
+
+/// Where to send a packet.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Hop {
+    /// The member, or a relay.
+    pub to: SocketAddr,
+    /// Source address; `None` lets the kernel choose.
+    pub from: Option<IpAddr>,
+    /// The final recipient, if `to` is a relay.
+    pub relayed_to: Option<Tag>,
 }
 
 /// Tests a path.

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quinn::{ClientConfig, Connection, ConnectionError};
 
@@ -11,11 +11,13 @@ use super::{Shared, Transport};
 use crate::codes::{DUPLICATE, UNRESPONSIVE};
 use crate::paths::{HEADER_LEN as RELAY_OVERHEAD, Paths, is_alias};
 use muster_model::HostId;
+use muster_runtime::timers::next_tick;
 
 /// How long an attempt waits for a path before it tries the last known address.
 const PATH_SEARCH_TIMEOUT: Duration = Duration::from_millis(250);
 /// Interval between checks for outdated connections, in case one was opened during the last check.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
+const QUIET_SWEEP_INTERVAL: Duration = Duration::from_secs(4);
 /// Loss is reported for the current period and the one before.
 const LOSS_PERIOD: Duration = Duration::from_secs(60);
 /// Extra size of an IPv6 header over IPv4, in bytes.
@@ -101,9 +103,17 @@ impl Shared {
     /// QUIC clients ignore packets from another address than the one they dialled. Also closes the connections to an
     /// alias that has been silent for [`IDLE_TIMEOUT`].
     pub(crate) async fn close_outdated(self: Arc<Self>) {
-        let mut changes = self.paths.changes();
+        let (mut changes, mut changed_at) = (self.paths.changes(), Instant::now());
         loop {
-            let _ = tokio::time::timeout(SWEEP_INTERVAL, changes.changed()).await;
+            let is_recent = changed_at.elapsed() < IDLE_TIMEOUT;
+            let period = if is_recent || !self.paths.is_quiet() {
+                SWEEP_INTERVAL
+            } else {
+                QUIET_SWEEP_INTERVAL
+            };
+            if tokio::time::timeout_at(next_tick(period), changes.changed()).await.is_ok() {
+                changed_at = Instant::now();
+            }
             let links: Vec<_> = self.peers().values().flat_map(|peer| peer.connections()).collect();
             for connection in links.into_iter().chain(self.tunnels.connections(|_| true)) {
                 let address = connection.remote_address();

@@ -149,7 +149,8 @@ fn tunnel_config(TunnelPath { packet_max, is_alias }: TunnelPath) -> Arc<Transpo
     let mut discovery = quinn::MtuDiscoveryConfig::default();
     discovery.upper_bound(packet_max).interval(MTU_DISCOVERY_INTERVAL);
     config
-        .max_concurrent_uni_streams(VarInt::from_u32(0))
+        // For the key exchange.
+        .max_concurrent_uni_streams(VarInt::from_u32(1))
         .max_concurrent_bidi_streams(VarInt::from_u32(0))
         .datagram_receive_buffer_size(Some(TUNNEL_BUFFER))
         .datagram_send_buffer_size(TUNNEL_BUFFER)
@@ -215,10 +216,10 @@ pub(crate) fn server(
 }
 
 /// Creates the endpoint for both directions.
-pub(crate) fn bind(
+pub(crate) fn start(
     identity: &Identity,
     server: ServerConfig,
-    listen: SocketAddr,
+    socket: UdpSocket,
     thread: &PacketThread,
 ) -> std::io::Result<(quinn::Endpoint, Arc<Paths>)> {
     // Key for stateless resets. It stays the same across restarts of the agent, so that peers learn with their first
@@ -230,6 +231,14 @@ pub(crate) fn bind(
     config.cid_generator(|| Box::new(RandomIds));
     // Largest packet that others may send. quinn allocates sixty-four receive buffers of this size.
     config.max_udp_payload_size(TUNNEL_MTU_MAX).map_err(std::io::Error::other)?;
+    let (runtime, secret) = (thread.runtime(), identity.derived_secret("path probes"));
+    let paths = Arc::new(Paths::new(socket, &*runtime, identity.host(), secret)?);
+    let socket = Arc::clone(&paths);
+    Ok((quinn::Endpoint::new_with_abstract_socket(config, Some(server), socket, runtime)?, paths))
+}
+
+/// Opens the UDP port.
+pub(crate) fn bind(listen: SocketAddr) -> std::io::Result<UdpSocket> {
     #[cfg(target_os = "linux")]
     let socket = match listen.ip().is_unspecified() {
         true => bind_dual_stack(listen.port()).or_else(|_| UdpSocket::bind(listen))?,
@@ -239,10 +248,7 @@ pub(crate) fn bind(
     grow_recv_buffer(&socket);
     #[cfg(not(target_os = "linux"))]
     let socket = UdpSocket::bind(listen)?;
-    let (runtime, secret) = (thread.runtime(), identity.derived_secret("path probes"));
-    let paths = Arc::new(Paths::new(runtime.wrap_udp_socket(socket)?, identity.host(), secret)?);
-    let socket = Arc::clone(&paths);
-    Ok((quinn::Endpoint::new_with_abstract_socket(config, Some(server), socket, runtime)?, paths))
+    Ok(socket)
 }
 
 /// Listens on all IPv4 and IPv6 addresses. Fails if the kernel has no IPv6 support.

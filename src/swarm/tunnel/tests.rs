@@ -22,7 +22,7 @@ async fn legacy_tunnel_pair(from: &Host, to: &mut Host) -> (Tunnel, Tunnel) {
     let client = endpoint::tunnel_client(tls::client(&context, ALPN_DATAGRAMS).unwrap()).unwrap();
     let opening = from.transport.shared.open_tunnel(&client, to.id(), to.address());
     let ours = with_timeout("a tunnel", opening).await.unwrap();
-    assert!(matches!(ours.carrier, Carrier::Datagrams(_)));
+    assert!(!ours.has_key_exchange());
     (ours, to.tunnel().await)
 }
 
@@ -58,21 +58,24 @@ async fn packets_of_any_size_go_both_ways_with_current_and_older_agents() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_probes_go_through_quic() {
+async fn both_ends_get_the_same_keys_and_use_aes_only_if_both_prefer_it() {
+    let (aes, chacha) = (Cipher::Aes256Gcm, Cipher::ChaCha20Poly1305);
     let (a, mut b) = two_hosts();
-    let (at_a, at_b) = tunnel_pair(&a, &mut b).await;
-    for _ in 0..100 {
-        assert_delivers(&at_a, &at_b, &[1000; 10]).await;
-    }
-    let datagrams = || at_a.connection.stats().frame_tx.datagram;
-    with_timeout("a probe", async {
-        while datagrams() == 0 {
-            tokio::task::yield_now().await;
+    let mut secrets = BTreeSet::new();
+    for (first, second, chosen) in [(aes, aes, aes), (aes, chacha, chacha), (chacha, aes, chacha)] {
+        let (at_a, at_b) = tunnel_pair(&a, &mut b).await;
+        assert!(at_a.has_key_exchange() && at_b.has_key_exchange());
+        let both = async { tokio::join!(at_a.exchange_keys(first), at_b.exchange_keys(second)) };
+        let (Some(ours), Some(theirs)) = with_timeout("keys", both).await else {
+            panic!("no keys")
+        };
+        for (sent, received) in [(ours.outgoing, theirs.incoming), (theirs.outgoing, ours.incoming)]
+        {
+            assert_eq!((sent.session, sent.secret), (received.session, received.secret));
+            assert_eq!((sent.cipher, received.cipher), (chosen, chosen));
+            assert!(secrets.insert(sent.secret), "a key is used twice");
         }
-    })
-    .await;
-    // At most one for each call.
-    assert!(datagrams() <= 100, "{} datagrams", datagrams());
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -105,7 +108,7 @@ async fn oversized_packet_is_rejected_without_blocking_the_next() {
 async fn removed_host_loses_its_tunnels_and_cannot_reopen_them() {
     let (mut a, mut b) = two_hosts();
     let (at_a, at_b) = tunnel_pair(&a, &mut b).await;
-    assert_eq!(send(&at_b, &[b"late"]).await.packets, 1);
+
     a.transport.set_refused(BTreeSet::from([b.id().clone()]));
     with_timeout("the end", at_a.ended()).await;
     for tunnel in [&at_a, &at_b] {
@@ -141,7 +144,8 @@ async fn unread_packets_are_dropped_without_blocking() {
     let (a, mut b) = two_hosts();
     let (at_a, at_b) = tunnel_pair(&a, &mut b).await;
     for _ in 0..10_000 {
-        assert_eq!(with_timeout("room", send(&at_a, &[&[1; 1000]])).await.packets, 1);
+        let sent = with_timeout("room", send(&at_a, &[&[1; 1000]])).await;
+        assert_eq!(sent.packets + sent.full, 1);
     }
     // Far more was sent than the queue holds. New packets arrive once it is read again.
     let (mut packets, mut n_old) = (Vec::new(), 0);

@@ -57,6 +57,8 @@ fields! {
         connections: Option<ScaleRule> = target(ScaleMetric::Connections),
         /// requests per second for each replica, to the service's `x-ingress`
         requests: Option<ScaleRule> = target(ScaleMetric::Requests),
+        /// requests in progress for each replica, through the service's `x-ingress`; reacts to bursts at once
+        concurrency: Option<ScaleRule> = target(ScaleMetric::Concurrency),
         /// list of further metrics, up to 16 in all
         metrics: Vec<ScaleRule> = metrics::format().or_empty(),
         /// time between decisions, from 1 s to 1 h
@@ -70,7 +72,7 @@ fields! {
     }
 
     struct Behavior {
-        /// how fast replicas are added
+        /// how fast replicas are added; without it, the steps for `concurrency` are per 3 s
         up: Option<ScaleBehavior> =
             direction(ScaleBehavior::up).optional().by_default("`{window: 0s, steps: [4 per 15s, 100% per 15s]}`"),
         /// how fast replicas are removed, with the same keys as `up`
@@ -113,7 +115,7 @@ pub fn read(name: &str, service: &Service) -> AutoscaleConfig {
 impl Settings {
     /// Returns all rules, the short forms first.
     fn rules(&self) -> impl Iterator<Item = &ScaleRule> {
-        let short = [&self.cpu, &self.memory, &self.connections, &self.requests];
+        let short = [&self.cpu, &self.memory, &self.connections, &self.requests, &self.concurrency];
         short.into_iter().flatten().chain(&self.metrics)
     }
 
@@ -138,13 +140,18 @@ impl Settings {
         let max = self.max?;
         let rules: Vec<_> = self.rules().map(|rule| metrics::for_service(rule, name)).collect();
         let (up, down) = self.behavior.map_or((None, None), |both| (both.up, both.down));
+        let follows_bursts = rules.iter().any(|rule| rule.metric == ScaleMetric::Concurrency);
         Some(Autoscale {
             min: self.min.unwrap_or(replicas.clamp(1, max)),
             max,
             rules: if rules.is_empty() { vec![DEFAULT_RULE] } else { rules },
             interval_ms: self.interval,
             tolerance: self.tolerance / 100.0,
-            up: up.unwrap_or_else(ScaleBehavior::up),
+            up: up.unwrap_or_else(if follows_bursts {
+                ScaleBehavior::burst
+            } else {
+                ScaleBehavior::up
+            }),
             down: down.unwrap_or_else(ScaleBehavior::down),
             asked: None,
         })
@@ -251,7 +258,7 @@ fn scales_from_zero(metric: &ScaleMetric, own: &str) -> bool {
     let is_own = |url: &str| HttpUrl::parse(url).is_ok_and(|url| url.host == own);
     match metric {
         ScaleMetric::Cpu | ScaleMetric::Memory | ScaleMetric::Connections => false,
-        ScaleMetric::Requests => true,
+        ScaleMetric::Requests | ScaleMetric::Concurrency => true,
         ScaleMetric::Prometheus { url, .. } | ScaleMetric::Json { url, .. } => !is_own(url),
         ScaleMetric::Exec { service, .. } => service.as_str() != own,
     }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use muster::api::AutoscaleView;
 
-use crate::support::{Cluster, LONG_TIMEOUT, SHORT_TIMEOUT, holds_for, wait_for};
+use crate::support::{Cluster, LONG_TIMEOUT, SHORT_TIMEOUT, example, holds_for, wait_for};
 
 const HOSTS: [&str; 3] = ["h1", "h2", "h3"];
 /// Decision interval set in the Compose files.
@@ -316,4 +316,25 @@ fn replicas_are_resized_without_a_restart() {
     });
     assert_eq!(starts(&inspect_limits(&cluster)), starts(&now), "nobody is started again");
     cluster.await_settled("h3", "sized");
+}
+
+#[test]
+fn burst_adds_replicas_before_the_next_decision_and_fails_no_request() {
+    let cluster = Cluster::form(2);
+    cluster.load("h1", &["python:3.11-slim"]);
+    let folder = example("burst");
+    let rules = "services: {api: {x-autoscale: {max: 3, concurrency: 1, interval: 1h}}}";
+    let rules = cluster.compose("rules", rules).join("compose.yaml");
+    let up = ["-f", "compose.yaml", "-f", rules.to_str().unwrap(), "up", "--wait"];
+    cluster.muster_in("h1", &folder, &up).success();
+    wait_for("the image on the other host", LONG_TIMEOUT, || {
+        cluster.docker("h2", &["images"]).contains("python")
+    });
+    let load = ["python3", "load.py", &cluster.address("h2"), "--rate", "120", "--seconds", "2"];
+    let table = cluster.exec_in("outside", &folder, &load).success();
+    let failures: Vec<_> = table.lines().skip(1).map(|row| row.split(',').nth(3)).collect();
+    assert!(!failures.is_empty() && failures.iter().all(|n| *n == Some("0")), "{table}");
+    wait_for("three replicas", LONG_TIMEOUT, || {
+        cluster.spread(&["h1", "h2"], "api").values().sum::<usize>() == 3
+    });
 }

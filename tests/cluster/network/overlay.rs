@@ -451,7 +451,7 @@ fn await_connection(cluster: &Cluster) {
     });
 }
 
-/// A tunnelled connection stalls while the agent is replaced, and then resumes.
+/// A tunnelled connection continues while the agent is replaced.
 fn check_connection_survives_agent_kill(cluster: &Cluster) {
     std::thread::scope(|scope| {
         let reading = scope.spawn(|| python(cluster, "h1", "far", &[READER_SCRIPT, "slow"]));

@@ -95,9 +95,16 @@ impl Cluster {
         // Many labs share few cores. Without priority, agents would miss each other's probes.
         let nice = repository_file("tests/lab/nice.sh");
         let agent = [nice.to_str().expect("the path is text"), "-10", program, "agent"];
-        self.spawn_in(host, "agent", Path::new("/"), &[&agent, options].concat());
+        let start = || self.spawn_in(host, "agent", Path::new("/"), &[&agent, options].concat());
+        start();
+        // An older version may want the port before the datapath has closed it. systemd would start it again.
+        let mut may_restart = program != MUSTER;
         let socket = self.docker_socket(host).0.join("run/muster.sock");
         wait_for(&format!("the agent of {host} answers"), SHORT_TIMEOUT, || {
+            if may_restart && !self.is_running(host, "agent") {
+                may_restart = false;
+                start();
+            }
             socket.exists()
                 && !self.exec(host, &[program, "nodes"]).stderr.contains("/run/muster.sock")
         });

@@ -4,12 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use muster::docker::CreateVolume;
-use muster::logic::core::{Event, Freeze};
-use muster::logic::volumes::backups::restore::{SnapshotSelector, choose, is_moving, spec_here};
-use muster::logic::volumes::backups::work;
-use muster::logic::volumes::snapshots::is_on_trial;
-use muster::model::{Moment, Snapshot};
+use muster_docker::CreateVolume;
+use muster_logic::core::{Event, Freeze};
+use muster_logic::volumes::backups::restore::{SnapshotSelector, choose, is_moving, spec_here};
+use muster_logic::volumes::backups::work;
+use muster_logic::volumes::snapshots::is_on_trial;
+use muster_model::{Moment, Snapshot};
 
 use super::contents::Writes;
 use super::{App, Model, VOLUME};

@@ -3,25 +3,25 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use muster::agent::apps::history;
-use muster::agent::apps::views::protection::move_plan;
-use muster::api::{MovePlan, edits};
-use muster::docker::CreateVolume;
-use muster::logic::core::{Core, Event};
-use muster::logic::placement::locate::{LocateInput, Note, sharing};
-use muster::logic::testing::bind;
-use muster::logic::volumes::admission::{self, Admitted, admit};
-use muster::logic::volumes::standby::{groups, successor};
-use muster::logic::volumes::uses::{
+use muster_api::{MovePlan, edits};
+use muster_docker::CreateVolume;
+use muster_logic::core::{Core, Event};
+use muster_logic::placement::locate::{LocateInput, Note, sharing};
+use muster_logic::testing::bind;
+use muster_logic::volumes::admission::{self, Admitted, admit};
+use muster_logic::volumes::standby::{groups, successor};
+use muster_logic::volumes::uses::{
     VolumeUsers, current_on, holder, is_current_here, local_uses, other_user,
 };
-use muster::logic::volumes::witness::RENEWAL_INTERVAL;
-use muster::logic::volumes::{folders, last_run, moves};
-use muster::model::{
+use muster_logic::volumes::witness::RENEWAL_INTERVAL;
+use muster_logic::volumes::{folders, last_run, moves};
+use muster_model::{
     AUTOMATIC_SUFFIX, AppName, Availability, DataCopy, Held, Hold, HostWanted, Intent, Job, Life,
     Liveness, PROTECT_COMMAND, RestartPolicy, Revision, RunAction, RunRequest, SealedRevision,
     StandbyRules, Variant,
 };
+use muster_views::history;
+use muster_views::protection::move_plan;
 
 use super::contents::request;
 use super::{App, BLOG_VOLUME, FOLDER, Hosts, Ledger, Model, RENAMED, Setup, Shared, VOLUME};

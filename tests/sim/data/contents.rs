@@ -2,18 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use muster::agent::containers::requests::volumes;
-use muster::docker::{CreateContainer, CreateVolume, EngineError};
-use muster::logic::core::{Event, StandbyEvent};
-use muster::logic::host::operation::{Failure, RunReplica, StandbyPromotion};
-use muster::logic::volumes::handover;
-use muster::logic::volumes::moves::{self, Move};
-use muster::logic::volumes::standby::SUFFIX;
-use muster::logic::volumes::standby::work::{Former, Order, work};
-use muster::model::{
+use muster_docker::{CreateContainer, CreateVolume, EngineError};
+use muster_logic::core::{Event, StandbyEvent};
+use muster_logic::host::operation::{Failure, RunReplica, StandbyPromotion};
+use muster_logic::volumes::handover;
+use muster_logic::volumes::moves::{self, Move};
+use muster_logic::volumes::standby::SUFFIX;
+use muster_logic::volumes::standby::work::{Former, Order, work};
+use muster_model::{
     AppName, ContainerState, HostId, MountSource, StandbyCopy, VolumeSpec, is_path_name,
     split_foreign_key,
 };
+use muster_views::engine_requests::volumes;
 
 use super::FOLDER;
 use crate::simulator::world::World;

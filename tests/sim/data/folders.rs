@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 
 use data_encoding::BASE64;
-use muster::logic::core::{Event, StandbyEvent};
-use muster::logic::volumes::folders::work;
-use muster::logic::volumes::protection;
-use muster::model::{
+use muster_logic::core::{Event, StandbyEvent};
+use muster_logic::volumes::folders::work;
+use muster_logic::volumes::protection;
+use muster_model::{
     PROTECT_COMMAND, Protection, StandbyRules, StoredChange, StoredInfo, VolumeSpec,
 };
 

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use muster::docker::CreateVolume;
-use muster::logic::core::{Event, Freeze, StandbyEvent};
-use muster::logic::volumes::aside::{APP, Reason};
-use muster::logic::volumes::last_run;
-use muster::logic::volumes::snapshots::{self, Rollback, SnapshotError, Task, copy_name};
-use muster::model::{
+use muster_docker::CreateVolume;
+use muster_logic::core::{Event, Freeze, StandbyEvent};
+use muster_logic::volumes::aside::{APP, Reason};
+use muster_logic::volumes::last_run;
+use muster_logic::volumes::snapshots::{self, Rollback, SnapshotError, Task, copy_name};
+use muster_model::{
     AUTOMATIC_SUFFIX, AppName, Intent, REHEARSAL_COMMAND, Revision, SnapshotReport,
     SnapshotRequest, SnapshotStage, VolumeSpec,
 };

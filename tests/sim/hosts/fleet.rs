@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use muster::logic::autoscale::hosts::{ProviderRequest, Reply, Verb};
-use muster::logic::core::Event;
-use muster::model::{HostId, PROVIDER_LABEL, Provider, Resources, Revision};
+use muster_logic::autoscale::hosts::{ProviderRequest, Reply, Verb};
+use muster_logic::core::Event;
+use muster_model::{HostId, PROVIDER_LABEL, Provider, Resources, Revision};
 
 use crate::simulator::apps::{service_mut, shop};
 use crate::simulator::run::Run;

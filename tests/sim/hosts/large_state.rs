@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use muster::model::{FileSpec, Revision};
-use muster::swarm::MESSAGE_MAX;
+use muster_model::{FileSpec, Revision};
+use muster_swarm::MESSAGE_MAX;
 
 use crate::simulator::apps::{service_mut, shop};
 use crate::simulator::invariants::agree;

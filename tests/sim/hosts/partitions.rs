@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use muster::model::{ContainerSpec, ContainerState, Replicas, Revision, ServiceName};
+use muster_model::{ContainerSpec, ContainerState, Replicas, Revision, ServiceName};
 
 use crate::simulator::apps::{deployment, shop};
 use crate::simulator::run::Run;

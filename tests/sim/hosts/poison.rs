@@ -4,9 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use muster::logic::core::{Core, Effect, Event, Now};
-use muster::logic::state::quarantine::Suspect;
-use muster::model::{AppName, Fact, HostWanted, Intent, Revision, ServiceName};
+use muster_logic::core::{Core, Effect, Event, Now};
+use muster_logic::state::quarantine::Suspect;
+use muster_model::{AppName, Fact, HostWanted, Intent, Revision, ServiceName};
 
 use crate::simulator::apps::{removed, shop, shop_name};
 use crate::simulator::run::{Run, SETTLE_TIMEOUT};

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use muster::docker::fake::{Behaviour, FakeHealth, FakeImage};
-use muster::model::{Assignment, Health, HostId, Plan, ServiceName};
+use muster_docker::fake::{Behaviour, FakeHealth, FakeImage};
+use muster_model::{Assignment, Health, HostId, Plan, ServiceName};
 
 use crate::simulator::apps::{images, shop, shop_name};
 use crate::simulator::invariants;

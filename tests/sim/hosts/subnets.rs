@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ipnet::Ipv4Net;
-use muster::logic::addresses::subnet_from;
-use muster::logic::core::{Core, Event};
-use muster::model::{HostId, Liveness, Subnets};
+use muster_logic::addresses::subnet_from;
+use muster_logic::core::{Core, Event};
+use muster_model::{HostId, Liveness, Subnets};
 
 use crate::simulator::apps::{images, shop};
 use crate::simulator::disk::Disk;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use muster::model::Intent;
+use muster_model::Intent;
 
 use crate::simulator::apps::{removed, shop, shop_name};
 use crate::simulator::run::Run;

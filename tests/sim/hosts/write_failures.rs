@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use muster::logic::core::Event;
-use muster::logic::state::unwritten::Unwritten;
-use muster::logic::{Delta, Message};
-use muster::model::{Availability, HostId, HostWanted, Record, RecordKey, StoreWrite, Version};
+use muster_logic::core::Event;
+use muster_logic::state::unwritten::Unwritten;
+use muster_logic::{Delta, Message};
+use muster_model::{Availability, HostId, HostWanted, Record, RecordKey, StoreWrite, Version};
 
 use crate::simulator::apps::{shop, shop_name};
 use crate::simulator::faults::kill_all;

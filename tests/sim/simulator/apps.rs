@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use muster::docker::fake::{Answers, Behaviour, FakeExit, FakeHealth, FakeImage};
-use muster::logic::testing;
-use muster::model::{
+use muster_docker::fake::{Answers, Behaviour, FakeExit, FakeHealth, FakeImage};
+use muster_logic::testing;
+use muster_model::{
     AppName, Check, Checks, Condition, ContainerSpec, Dependency, Deployment, Health, HostId,
     Intent, Mount, Origin, ProbeAction, RestartPolicy, Revision, ServiceName, Templates,
     UpdatePolicy, VolumeSpec,

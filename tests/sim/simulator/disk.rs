@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use muster::logic::Rng;
-use muster::model::{HostId, StoreWrite};
-use muster::swarm::store::fake::FakeFiles;
-use muster::swarm::store::journal::{Batch, Journal};
-use muster::swarm::store::{Saved, put_write};
-use muster::swarm::{Encryption, StateKey};
+use muster_logic::Rng;
+use muster_model::{HostId, StoreWrite};
+use muster_swarm::store::fake::FakeFiles;
+use muster_swarm::store::journal::{Batch, Journal};
+use muster_swarm::store::{Saved, put_write};
+use muster_swarm::{Encryption, StateKey};
 
 /// The disk of one host.
 #[derive(Debug, Default)]

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use muster::agent::containers::requests::{container, networks, volumes};
-use muster::docker::EngineError;
-use muster::logic::autoscale::vertical::fits;
-use muster::logic::core::Event;
-use muster::logic::host::health::{Probe, ProbeResult};
-use muster::logic::host::operation::{Failure, Observation, Operation, OperationId, RunReplica};
-use muster::model::{AppName, ContainerState, Hook, HostFacts, Phase, PreStopHooks, is_path_name};
+use muster_docker::EngineError;
+use muster_logic::autoscale::vertical::fits;
+use muster_logic::core::Event;
+use muster_logic::host::health::{Probe, ProbeResult};
+use muster_logic::host::operation::{Failure, Observation, Operation, OperationId, RunReplica};
+use muster_model::{AppName, ContainerState, Hook, HostFacts, Phase, PreStopHooks, is_path_name};
+use muster_views::engine_requests::{container, networks, volumes};
 
 use super::world::{AgentEvent, SimHost, World};
 

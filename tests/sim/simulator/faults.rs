@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use muster::model::{ContainerState, Intent, SealedRevision};
+use muster_model::{ContainerState, Intent, SealedRevision};
 
 use super::apps::{removed, shop, shop_name};
 use super::invariants::{all_serve, settled};

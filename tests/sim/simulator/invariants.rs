@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
-use muster::agent::apps::views;
-use muster::logic::core::Core;
-use muster::model::{
+use muster_logic::core::Core;
+use muster_model::{
     AppName, Assignment, ContainerState, Generation, Health, Intent, Liveness, Plan, ReplicaId,
     WallSeconds,
 };
+use muster_views as views;
 
 use super::apps::shop_name;
 use super::fault_counts::FaultCounts;
@@ -73,7 +73,7 @@ pub(crate) fn check_min_serving(world: &World, floor: usize) {
         let core = host.core();
         let Some(plan) = core.state().plan(&shop_name()) else { continue };
         let address = plan.addresses.iter().find(|address| address.service.as_str() == "web");
-        let services = host.applied_network.as_ref().map(|kernel| &kernel.services);
+        let services = host.applied_network.as_ref();
         let Some((address, services)) = address.zip(services) else { continue };
         let endpoints = services.get(&address.address);
         let n = endpoints.map_or(0, |endpoints| endpoints.intersection(&good).count());
@@ -100,7 +100,7 @@ pub(crate) fn check_drained(world: &mut World, on: usize, id: &str) {
     }
     world.fault_counts.graceful_stops += 1;
     for host in world.running() {
-        let services = host.applied_network.iter().flat_map(|kernel| kernel.services.values());
+        let services = host.applied_network.iter().flat_map(|kernel| kernel.values());
         let existing = services.flatten().find(|ip| container.addresses.values().any(|a| a == *ip));
         let (name, at) = (&host.name, world.now);
         assert_eq!(
@@ -115,7 +115,7 @@ pub(crate) fn check_drained(world: &mut World, on: usize, id: &str) {
 /// container is new.
 fn check_generation(
     created: &mut BTreeMap<ReplicaId, (Generation, String)>,
-    container: &muster::model::Container,
+    container: &muster_model::Container,
     host: &str,
 ) -> bool {
     let known = created.entry(container.replica.clone()).or_default();
@@ -174,20 +174,20 @@ pub(crate) fn converged(world: &World, app: &AppName) {
         let same = core.state().winner(app).map(|revision| revision.id());
         assert_eq!(same, Some(revision.id()), "{} runs another Revision", host.name);
         assert_eq!(core.state().plan(app), Some(plan), "{} holds another Plan", host.name);
-        let next = muster::logic::plan::plan(&core.view(), app, revision);
+        let next = muster_logic::plan::plan(&core.view(), app, revision);
         // Each host tracks on its own how long the cluster has been stable, so a host other than the coordinator may
         // think that a rebalance is due.
         let is_coordinator = *core.coordinator(app) == host.id;
         let next = next.filter(|next| is_coordinator || !is_rebalance(plan, next));
         assert_eq!(next, None, "planning a converged state gives a Plan on {}", host.name);
         let derived =
-            muster::logic::network::endpoints::network_intent(&core.view(), core.facts().subnet);
-        let published = host.network.as_ref().map(|network| &network.services);
+            muster_logic::network::endpoints::network_intent(&core.view(), core.facts().subnet);
+        let published = host.network.as_ref();
         assert_eq!(published, Some(&derived.services), "{} has outdated packet rules", host.name);
         // Packet loss can briefly make a path look broken.
         let reaches_all = |core: &Core| core.view().hosts.keys().all(|id| core.view().reaches(id));
         if reaches_all(core) && reaches_all(first_core) {
-            let expected = first.network.as_ref().map(|network| &network.services);
+            let expected = first.network.as_ref();
             assert_eq!(published, expected, "{} sends packets elsewhere", host.name);
         }
         for (app, id, sequence) in &world.acknowledged {

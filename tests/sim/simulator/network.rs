@@ -4,9 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use muster::logic::{Delta, Message, Rng, Want};
-use muster::model::Moment;
-use muster::swarm::{MESSAGE_MAX, QUEUE_BYTES_MAX, QUEUE_MAX};
+use muster_logic::{Delta, Message, Rng, Want};
+use muster_model::Moment;
+use muster_swarm::{MESSAGE_MAX, QUEUE_BYTES_MAX, QUEUE_MAX};
 
 /// Extra delay of a reordered message.
 const REORDER_DELAY: Duration = Duration::from_millis(500);

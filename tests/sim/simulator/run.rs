@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use muster::logic::Rng;
-use muster::model::{Assignment, Liveness, Revision, WallSeconds};
+use muster_logic::Rng;
+use muster_model::{Assignment, Liveness, Revision, WallSeconds};
 
 use super::apps::{shop, shop_name};
 use super::fault_counts::FaultCounts;
@@ -84,7 +84,7 @@ impl Drop for FailureReporter {
         println!("replay: make sim SEEDS=1 SEED={seed} HOSTS={hosts}");
         println!(
             "    or: MUSTER_SIM_SEEDS=1 MUSTER_SIM_SEED={seed} MUSTER_SIM_HOSTS={hosts} \
-             cargo test -p muster --test sim {}",
+             cargo test --test sim {}",
             std::thread::current().name().unwrap_or_default()
         );
     }
@@ -322,7 +322,7 @@ impl Run {
             let (Some(core), Some(network)) = (&host.core, &host.network) else { continue };
             let view = core.view();
             for item in view.plans.values().flat_map(|plan| &plan.addresses) {
-                let endpoints = network.services.get(&item.address).into_iter().flatten();
+                let endpoints = network.get(&item.address).into_iter().flatten();
                 let existing = endpoints.copied().find(|address| subnet.contains(address));
                 let mut copies = view.plans.values().flat_map(|plan| plan.copies_of(&item.service));
                 let another_serves = copies.any(|a| view.serves(a) && view.reaches(&a.host));
@@ -340,7 +340,7 @@ impl Run {
                 let members = core.membership().members().iter();
                 let members: Vec<_> =
                     members.map(|(id, m)| (id.as_str(), m.liveness, m.incarnation)).collect();
-                let detail = muster::agent::apps::views::app(core, &shop_name(), WallSeconds(0));
+                let detail = muster_views::app(core, &shop_name(), WallSeconds(0));
                 let plan = core.state().plan(&shop_name());
                 text += &format!("members={members:?}\n  plan={plan:?}\n  detail={detail:?}");
             }

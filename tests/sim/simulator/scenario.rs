@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use muster::logic::core::Event;
-use muster::model::{Availability, Intent, UpdatePolicy, Waiting};
+use muster_logic::core::Event;
+use muster_model::{Availability, Intent, UpdatePolicy, Waiting};
 
 use super::apps::{removed, shop, shop_name, shop_of, with_update_policy};
 use super::invariants::serving;

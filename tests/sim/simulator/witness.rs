@@ -4,9 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use muster::logic::core::{Event, StandbyEvent};
-use muster::logic::volumes::witness::{ID_LABEL, RENEWAL_INTERVAL, Round, settings_name};
-use muster::model::{HostId, Lease, StoredChange, StoredInfo};
+use muster_logic::core::{Event, StandbyEvent};
+use muster_logic::volumes::witness::{ID_LABEL, RENEWAL_INTERVAL, Round, settings_name};
+use muster_model::{HostId, Lease, StoredChange, StoredInfo};
 
 use super::world::{AgentEvent, World};
 

@@ -1,28 +1,28 @@
 //! All hosts of one run, and the event queue.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use ipnet::Ipv4Net;
-use muster::agent::apps::preview::{SubmitOptions, next_revision};
-use muster::api::RolloutDecision;
-use muster::docker::EngineInfo;
-use muster::docker::fake::FakeHost;
-use muster::logic::addresses::nth_subnet;
-use muster::logic::core::{Core, Effect, Event, Now, Start};
-use muster::logic::host::operation::OperationId;
-use muster::logic::membership::Timing;
-use muster::logic::state::quarantine::{self, Suspect};
-use muster::logic::volumes::snapshots;
-use muster::logic::{Delta, Message, Rng};
-use muster::model::{
+use muster_api::RolloutDecision;
+use muster_docker::EngineInfo;
+use muster_docker::fake::FakeHost;
+use muster_logic::addresses::nth_subnet;
+use muster_logic::core::{Core, Effect, Event, Now, Start};
+use muster_logic::host::operation::OperationId;
+use muster_logic::membership::Timing;
+use muster_logic::state::quarantine::{self, Suspect};
+use muster_logic::volumes::snapshots;
+use muster_logic::{Delta, Message, Rng};
+use muster_model::{
     AppName, Availability, Capacity, Container, ContainerState, Generation, Health, HostFacts,
     HostId, Inventory, Liveness, Moment, NameTable, NetworkIntent, Plan, Record, RecordKey,
     ReplicaId, Revision, RevisionId, RolloutOrder, SealedRevision, SnapshotRequest, StoreWrite,
     WallSeconds,
 };
+use muster_views::preview::{SubmitOptions, next_revision};
 
 use super::apps::{images, registry, shop_name};
 use super::disk::Disk;
@@ -33,6 +33,9 @@ use super::witness::{RoundStep, SimWitness};
 use crate::data::contents::Contents;
 use crate::hosts::fleet::Cloud;
 use crate::hosts::write_failures::WriteTracker;
+
+/// The endpoints of each service address.
+type Endpoints = BTreeMap<Ipv4Addr, BTreeSet<Ipv4Addr>>;
 
 /// One simulated host.
 pub(crate) struct SimHost {
@@ -66,9 +69,9 @@ pub(crate) struct SimHost {
     pub(crate) clock_skew: i64,
     /// Milliseconds that its monotonic clock counts per second.
     pub(crate) clock_rate: u64,
-    pub(crate) network: Option<NetworkIntent>,
-    /// The network intent that its kernel has applied.
-    pub(crate) applied_network: Option<NetworkIntent>,
+    pub(crate) network: Option<Endpoints>,
+    /// The endpoints that its kernel has applied.
+    pub(crate) applied_network: Option<Endpoints>,
     pub(crate) names: Arc<NameTable>,
     /// Hosts whose connections it rejects.
     pub(crate) refused: BTreeSet<HostId>,
@@ -387,7 +390,7 @@ impl World {
             AgentEvent::Wake(_) | AgentEvent::Poll(_) => {}
             AgentEvent::Continue(id, then) => self.proceed(host, id, then),
             AgentEvent::NetworkApplied(intent) => {
-                self.hosts[host].applied_network = Some((*intent).clone());
+                self.hosts[host].applied_network = Some(intent.services.clone());
                 self.event(host, Event::InPlace(intent));
             }
             AgentEvent::Witness(step) => self.step_round(host, *step),
@@ -490,8 +493,7 @@ impl World {
                 };
                 let Some(busy) = self.network.transmit(self.now, (index, to), size) else { return };
                 let delays = self.network.delivery_delays(index, to, reliable, &mut self.rng);
-                for delay in delays {
-                    let message = message.clone();
+                for (message, delay) in std::iter::repeat_n(message, delays.len()).zip(delays) {
                     self.schedule(busy + delay, SimEvent::Deliver { from: index, to, message });
                 }
             }
@@ -499,7 +501,7 @@ impl World {
             Effect::Execute(id, operation) => self.execute(index, id, operation),
             Effect::Probe(probe) => self.run_probe(index, probe),
             Effect::Network(intent) => {
-                self.hosts[index].network = Some(intent.clone());
+                self.hosts[index].network = Some(intent.services.clone());
                 let applied = AgentEvent::NetworkApplied(Box::new(intent));
                 self.schedule_on(index, RULE_APPLY_DELAY, applied);
             }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use muster::model::{Intent, Revision, ServiceName};
+use muster_model::{Intent, Revision, ServiceName};
 
 use crate::simulator::apps::{removed, service_mut, shop};
 use crate::simulator::run::Run;

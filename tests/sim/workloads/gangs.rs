@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use muster::model::{
+use muster_model::{
     ContainerSpec, ContainerState, Gang, GangStage, Generation, Life, RestartPolicy, Revision,
     ServiceName,
 };

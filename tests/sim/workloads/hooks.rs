@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use muster::model::{ContainerSpec, Hook, Hooks, Revision, Step};
+use muster_model::{ContainerSpec, Hook, Hooks, Revision, Step};
 
 use crate::simulator::apps::{service_mut, shop};
 use crate::simulator::run::Run;

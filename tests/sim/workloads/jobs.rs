@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use muster::logic::core::Event;
-use muster::model::{
+use muster_logic::core::Event;
+use muster_model::{
     Cause, ContainerSpec, Generation, Job, Life, RestartPolicy, Revision, RunAction, RunRequest,
     RunState, Schedule, ServiceName, Variant, WallSeconds,
 };

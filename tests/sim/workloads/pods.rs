@@ -1,6 +1,6 @@
 //! Services that join another service's network namespace.
 
-use muster::model::ReplicaId;
+use muster_model::ReplicaId;
 
 use crate::simulator::apps::shop_with_companion;
 use crate::simulator::run::Run;
@@ -39,7 +39,7 @@ fn check_colocated(run: &Run) {
         let containers = host.engine.truth(now);
         for own in containers.iter().filter(|c| c.replica.service.as_str() == "beside") {
             let leader = ReplicaId { service: "web".into(), ..own.replica.clone() };
-            let is_it = |c: &&muster::model::Container| {
+            let is_it = |c: &&muster_model::Container| {
                 c.replica == leader && c.generation == own.generation
             };
             let joined = containers.iter().find(is_it);

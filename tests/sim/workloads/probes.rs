@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use muster::agent::apps::views;
-use muster::model::{Check, Phase, ReplicaStatus, WallSeconds};
+use muster_model::{Check, Phase, ReplicaStatus, WallSeconds};
+use muster_views as views;
 
 use crate::simulator::apps::{check, shop, shop_name, shop_of, with_probes};
 use crate::simulator::invariants::{all_serve, serving};

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use muster::model::{FileSpec, Generation, ReplicaId, Revision};
+use muster_model::{FileSpec, Generation, ReplicaId, Revision};
 
 use crate::simulator::apps::{service_mut, shop};
 use crate::simulator::run::Run;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use muster::model::{
+use muster_model::{
     ContainerAction, ContainerRequest, ContainerState, Deployment, Held, Hold, Revision,
 };
 

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use muster::agent::apps::views;
-use muster::model::{
+use muster_model::{
     Canary, FailureAction, Intent, Revision, Rollout, RolloutOrder, Stage, UpdatePolicy,
     WallSeconds,
 };
+use muster_views as views;
 
 use crate::simulator::apps::{
     check, removed, service_mut, shop, shop_name, shop_of, with_probes, with_update_policy,

@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use muster::logic::autoscale::rounded;
-use muster::logic::core::Event;
-use muster::model::{
+use muster_logic::autoscale::rounded;
+use muster_logic::core::Event;
+use muster_model::{
     Autoscale, Measured, MeasuredReplica, Moment, Resources, Revision, ScaleBehavior, ScaleMetric,
     ScaleRule, ScaleTarget, Scaling,
 };

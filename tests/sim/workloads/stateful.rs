@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use muster::model::ContainerState;
+use muster_model::ContainerState;
 
 use crate::simulator::apps::shop_with_members;
 use crate::simulator::run::Run;

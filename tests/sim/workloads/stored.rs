@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use muster::logic::core::{Core, Event};
-use muster::model::{Fact, StoredChange, StoredInfo, StoredKind, StoredName};
+use muster_logic::core::{Core, Event};
+use muster_model::{Fact, StoredChange, StoredInfo, StoredKind, StoredName};
 
 use crate::simulator::run::Run;
 

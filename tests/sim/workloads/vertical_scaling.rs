@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use muster::logic::core::Event;
-use muster::model::{
+use muster_logic::core::Event;
+use muster_model::{
     Bounds, Container, Limits, Measured, MeasuredReplica, Peak, Revision, Sizing, Vertical,
 };
 

@@ -36,7 +36,7 @@ pub(crate) fn start(agent: &Agent, cluster: &Arc<Cluster>) {
                 tracing::warn!(problem, "cannot serve the dashboard");
             }
             logged = problem;
-            tokio::time::sleep(POLL_INTERVAL).await;
+            own.core.pause_or_poll(POLL_INTERVAL, logged.is_some()).await;
         }
     });
 }

@@ -302,6 +302,7 @@ pub(super) fn requested_urls(deployment: &Deployment) -> impl Iterator<Item = &S
         | ScaleMetric::Memory
         | ScaleMetric::Connections
         | ScaleMetric::Requests
+        | ScaleMetric::Concurrency
         | ScaleMetric::Exec { .. } => None,
     });
     let filters = deployment.routes.iter().filter_map(|route| route.filters.forward_auth.as_ref());

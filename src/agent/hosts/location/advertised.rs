@@ -10,6 +10,7 @@ use tokio::sync::watch;
 use crate::cluster::Cluster;
 use muster_api::ApiError;
 use muster_model::NetworkIntent;
+use muster_runtime::timers::tick;
 use muster_swarm::Route;
 
 /// Interval between lookups. Names of other hosts are only looked up while there is no direct path to them.
@@ -132,7 +133,7 @@ pub(super) async fn follow(
             })
             .collect();
         join_all(lookups).await;
-        tokio::time::sleep(LOOKUP_INTERVAL).await;
+        tick(LOOKUP_INTERVAL).await;
     }
 }
 

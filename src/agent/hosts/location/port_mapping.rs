@@ -18,10 +18,15 @@ const BACKOFF_RANGE: (Duration, Duration) = (Duration::from_secs(10), Duration::
 pub(super) async fn run(cluster: Arc<Cluster>, listen: SocketAddr) {
     let (mut was_needed, mut backoff) = (false, BACKOFF_RANGE.0);
     loop {
-        tokio::time::sleep(CHECK_INTERVAL).await;
         let is_relayed = |path: &Path| matches!(path.route, Some(Route::Relayed(_)));
+        let paths = cluster.transport.paths();
+        let mut changes = paths.changes();
+        while !paths.all().values().any(is_relayed) && changes.changed().await.is_ok() {
+            was_needed = false;
+        }
+        tokio::time::sleep(CHECK_INTERVAL).await;
         let is_translated = cluster.addresses.borrow().outside().any(|at| at.is_ipv4());
-        let is_needed = is_translated && cluster.transport.paths().all().values().any(is_relayed);
+        let is_needed = is_translated && paths.all().values().any(is_relayed);
         if !(std::mem::replace(&mut was_needed, is_needed) && is_needed) {
             continue;
         }

@@ -35,9 +35,11 @@ pub(crate) async fn run(agent: Agent, cluster: Arc<Cluster>) {
     cluster.await_members().await;
     let mut updater =
         Updater { agent: &agent, cluster: &cluster, decided: None, undelivered: None };
+    let mut is_watching = false;
     while !*cluster.removed.borrow() {
-        tokio::time::sleep(POLL_INTERVAL).await;
+        cluster.core.pause_or_poll(POLL_INTERVAL, is_watching).await;
         let Ok(fingerprint) = cluster.core.query(fingerprint).await else { return };
+        is_watching = fingerprint.is_some();
         if let Some(fingerprint) = fingerprint
             && let Err(error) = updater.round(fingerprint).await
         {

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tokio::task::JoinHandle;
-use tokio::time::MissedTickBehavior;
 
 use super::orders::OrderWorker;
 use super::stored::{self, EncodedObjects, StoredCertificates, encoded_objects};
@@ -43,16 +42,18 @@ pub(crate) async fn run(agent: Agent, cluster: Arc<Cluster>) {
     // All other hosts count as dead until then, and this one would order certificates as well.
     cluster.await_members().await;
     let mut rounds = Reconciler::new(agent, cluster);
-    let mut ticker = tokio::time::interval(POLL_INTERVAL);
-    ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut last_problem = None;
     loop {
-        ticker.tick().await;
         let problem = rounds.reconcile().await.err().map(|error| error.to_string());
         if let Some(problem) = problem.as_ref().filter(|_| problem != last_problem) {
             tracing::warn!(problem, "site certificates are not up to date");
         }
         last_problem = problem;
+        rounds
+            .cluster
+            .core
+            .pause_up_to(POLL_INTERVAL, Duration::from_secs(DUE_CHECK_SECONDS))
+            .await;
     }
 }
 

@@ -53,6 +53,7 @@ fn route() -> SiteRoute {
         route: Route::default(),
         replicas: BTreeMap::new(),
         sleeps: false,
+        requests_max: None,
         others: BTreeMap::new(),
     }
 }

@@ -61,7 +61,7 @@ pub(crate) async fn run(agent: Agent, cluster: Arc<Cluster>) {
     cluster.await_members().await;
     let mut sending = AlertSender::default();
     loop {
-        tokio::time::sleep(POLL_INTERVAL).await;
+        cluster.core.pause_or_poll(POLL_INTERVAL, sending.is_active).await;
         // To a host that was removed, all others seem to be down.
         let is_removed = *cluster.removed.borrow();
         if is_removed || sending.tick(&agent, &cluster).await.is_err() {
@@ -72,6 +72,8 @@ pub(crate) async fn run(agent: Agent, cluster: Arc<Cluster>) {
 
 #[derive(Debug, Default)]
 struct AlertSender {
+    /// Whether there are channels, and this host sends to them.
+    is_active: bool,
     tracker: Tracker,
     crashes: Crashes,
     failover: FailoverWatch,
@@ -103,6 +105,7 @@ impl AlertSender {
             cluster.failures.clear(|name| name.kind == StoredKind::Channel);
             return Ok(());
         };
+        self.is_active = true;
         let looping = self.crashes.observe(now.moment, &restarted);
         // The last alert for a service wins, so crash loops go first.
         let mut found =

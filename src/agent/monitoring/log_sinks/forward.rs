@@ -69,7 +69,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>, data_dir: PathBuf) {
                 ForwarderTask { sink, stop, task }
             });
         }
-        sleep(POLL_INTERVAL).await;
+        cluster.core.pause(POLL_INTERVAL).await;
     }
 }
 

@@ -3,8 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::MissedTickBehavior;
-
 use super::local_report;
 use super::restic::{Restic, TOOL};
 use super::settings::read;
@@ -23,11 +21,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// Makes all scheduled backups of this host until the agent stops.
 pub(crate) async fn run(agent: Agent, cluster: Arc<Cluster>) {
     let started = cluster.core.now().wall;
-    let mut ticker = tokio::time::interval(POLL_INTERVAL);
-    ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut is_tidy = false;
     loop {
-        ticker.tick().await;
         let result = match is_tidy {
             true => agent.follow_schedule(&cluster).await,
             false => agent.clean_up_after_crash(&cluster, started).await,
@@ -36,6 +31,9 @@ pub(crate) async fn run(agent: Agent, cluster: Arc<Cluster>) {
             Ok(()) => is_tidy = true,
             Err(error) => tracing::warn!(%error, "cannot run scheduled backups at the moment"),
         }
+        let is_scheduled =
+            cluster.core.query(|core| read(core.state()).is_some()).await != Ok(false);
+        cluster.core.pause_or_poll(POLL_INTERVAL, is_scheduled || !is_tidy).await;
     }
 }
 

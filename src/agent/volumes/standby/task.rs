@@ -49,16 +49,17 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
     };
     let mut rounds = FuturesUnordered::new();
     let mut schedules: BTreeMap<String, Schedule> = BTreeMap::new();
-    let mut polled = Instant::now();
+    let (mut polled, mut has_work) = (Instant::now(), true);
     loop {
         let due =
             schedules.values().filter_map(|schedule| schedule.due).filter(|due| *due > polled);
         let next = due.fold(polled + POLL_INTERVAL, Instant::min);
         // Both branches are cancel-safe.
         let ended = tokio::select! {
-            () = sleep_until(next) => None,
-            Some(ended) = rounds.next(), if !rounds.is_empty() => Some(ended),
-        };
+                    () = sleep_until(next), if has_work => None,
+        () = cluster.core.pause(POLL_INTERVAL), if !has_work => None,
+                    Some(ended) = rounds.next(), if !rounds.is_empty() => Some(ended),
+                };
         if let Some(ended) = ended {
             let Ok(Some((name, schedule))) = ended else { return };
             schedules.insert(name, schedule);
@@ -72,6 +73,8 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
         let Ok((found, reported)) = cluster.core.query(read).await else { return };
         let Work { orders, unneeded, orphaned, former, takeovers } = found;
         let names: BTreeSet<_> = reported.keys().chain(locations.keys()).cloned().collect();
+        has_work =
+            !(names.is_empty() && orders.is_empty() && former.is_empty() && takeovers.is_empty());
         for name in names.iter().filter(|name| is_idle(name)) {
             if let Err(reason) = cluster.verify_copy(name, reported.get(name), &mut locations).await
             {

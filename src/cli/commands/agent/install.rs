@@ -90,6 +90,7 @@ pub(crate) async fn uninstall(
     }
     let data_dir = data_dir_of(&command_line(&main_pid()?)).unwrap_or(DEFAULT_DATA_DIR.into());
     systemctl(&["disable", "--now", UNIT_NAME])?;
+    muster_network::overlay::Datapath::stop(&data_dir);
     // The rules keep the networks of containers apart.
     let is_in_use = muster_network::has_containers().unwrap_or(true);
     if !is_in_use {

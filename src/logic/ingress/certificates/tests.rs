@@ -15,6 +15,7 @@ fn sites(routes: &[(&str, RouteTls)]) -> Sites {
         route: Route { hosts: [(*host).to_owned()].into(), tls: *tls, ..Route::default() },
         replicas: BTreeMap::new(),
         sleeps: false,
+        requests_max: None,
         others: BTreeMap::new(),
     };
     Sites { routes: routes.iter().map(site).collect() }

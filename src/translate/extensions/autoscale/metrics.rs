@@ -13,7 +13,8 @@ use muster_model::Aggregate::{self, Avg, Max, Min, Sum};
 use muster_model::{HttpUrl, ScaleMetric, ScaleRule, ScaleTarget};
 
 /// An item of `metrics` has exactly one of these keys.
-const KINDS: [&str; 7] = ["cpu", "memory", "connections", "requests", "prometheus", "json", "exec"];
+const KINDS: [&str; 8] =
+    ["cpu", "memory", "connections", "requests", "concurrency", "prometheus", "json", "exec"];
 // The remedy for each of them.
 const CPU: &str =
     "use a value such as `cpu: 70`, a percentage of the reservation, or `cpu: {per_replica: 0.5}`";
@@ -23,6 +24,8 @@ const CONNECTIONS: &str =
     "use a value such as `connections: 50`, in new connections per second per replica";
 const REQUESTS: &str = "use a value such as `requests: 50`, in requests per second per \
                         replica to the service's `x-ingress`";
+const CONCURRENCY: &str =
+    "use a value such as `concurrency: 20`, in requests in progress per replica";
 const PROMETHEUS: &str = "use something like `{prometheus: \"http://queue:9090/metrics\", name: \
                           jobs_waiting, per_replica: 10}`";
 const JSON: &str =
@@ -40,6 +43,8 @@ fields! {
         connections: Option<ScaleRule> = target(ScaleMetric::Connections),
         /// requests per second for each replica, to the service's `x-ingress`
         requests: Option<ScaleRule> = target(ScaleMetric::Requests),
+        /// requests in progress for each replica, through the service's `x-ingress`; reacts to bursts at once
+        concurrency: Option<ScaleRule> = target(ScaleMetric::Concurrency),
     }
 
     struct Usage(is_memory: bool) {
@@ -50,7 +55,7 @@ fields! {
     }
 
     struct Rate(example: &str) {
-        /// long form of the number, for `connections` and `requests`
+        /// long form of the number, for `connections`, `requests` and `concurrency`
         per_replica: ScaleTarget = amount(example).by_default(""),
     }
 
@@ -105,7 +110,12 @@ pub(super) fn format() -> Format<Vec<ScaleRule>> {
     let builtin = Builtin::format(CPU).keyword("minProperties", 1).keyword("maxProperties", 1);
     builtin
         .then(|builtin, _, _| {
-            builtin.cpu.or(builtin.memory).or(builtin.connections).or(builtin.requests)
+            builtin
+                .cpu
+                .or(builtin.memory)
+                .or(builtin.connections)
+                .or(builtin.requests)
+                .or(builtin.concurrency)
         })
         .or_if(|value| value.get("prometheus").is_some(), prometheus)
         .or_if(|value| value.get("json").is_some(), json)
@@ -151,6 +161,7 @@ pub(super) fn target(metric: ScaleMetric) -> Format<Option<ScaleRule>> {
         ScaleMetric::Cpu => usage(CPU, false),
         ScaleMetric::Memory => usage(MEMORY, true),
         ScaleMetric::Requests => rate(REQUESTS),
+        ScaleMetric::Concurrency => rate(CONCURRENCY),
         _ => rate(CONNECTIONS),
     };
     let rule = move |target| ScaleRule { metric: metric.clone(), target };

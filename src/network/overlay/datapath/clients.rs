@@ -42,16 +42,16 @@ struct Flow {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Origin {
+pub(crate) struct Origin {
     /// The subnet of the host that the client connected to.
-    pub(super) host: Ipv4Net,
+    pub(crate) host: Ipv4Net,
     /// The client's real source port.
     port: u16,
 }
 
 /// Connections of clients to containers of this host.
 #[derive(Debug, Default)]
-pub(super) struct Clients {
+pub(crate) struct Clients {
     /// Connections used since `older` was filled.
     recent: HashMap<Flow, Origin>,
     older: HashMap<Flow, Origin>,
@@ -64,7 +64,7 @@ pub(super) struct Clients {
 impl Clients {
     /// Tracks a packet that a client sent through `host`. Returns the packet to deliver, with another source port if
     /// the client's is in use, or `None` if no port is free.
-    pub(super) fn track(&mut self, host: Ipv4Net, packet: Bytes) -> Option<Bytes> {
+    pub(crate) fn track(&mut self, host: Ipv4Net, packet: Bytes) -> Option<Bytes> {
         let header = Header::parse(&packet)?;
         if !header.is_first() || header.is_icmp() {
             // Nothing to track: the kernel assigns it to a connection.
@@ -100,7 +100,7 @@ impl Clients {
     }
 
     /// Returns the host to which a container's reply to a client has to go, or `None` if it is unknown.
-    pub(super) fn origin(&mut self, reply: &[u8]) -> Option<Origin> {
+    pub(crate) fn origin(&mut self, reply: &[u8]) -> Option<Origin> {
         let header = Header::parse(reply)?;
         let datagram = (header.source, header.destination, header.id);
         if !header.is_first() {
@@ -156,7 +156,7 @@ impl Clients {
     }
 
     /// Returns true if another reply may be sent to every host.
-    pub(super) fn may_broadcast(&mut self, now: Instant) -> bool {
+    pub(crate) fn may_broadcast(&mut self, now: Instant) -> bool {
         let current = self.broadcasts.filter(|(start, _)| now - *start < Duration::from_secs(1));
         let (start, n) = current.unwrap_or((now, 0));
         self.broadcasts = Some((start, n.saturating_add(1)));
@@ -177,7 +177,7 @@ fn fallback_ports(Origin { host, port }: Origin) -> impl Iterator<Item = u16> {
 
 impl Origin {
     /// Returns a reply with the client's original port.
-    pub(super) fn restore(&self, reply: &[u8]) -> Bytes {
+    pub(crate) fn restore(&self, reply: &[u8]) -> Bytes {
         let mut restored = reply.to_vec();
         let header = Header::parse(reply).filter(Header::is_first);
         if let Some(header) = header
@@ -210,7 +210,7 @@ struct Header {
 impl Header {
     fn parse(packet: &[u8]) -> Option<Self> {
         let fixed: &[u8; IPV4_HEADER_LEN] = packet.first_chunk()?;
-        let (source, destination) = super::table::packet_addresses(packet)?;
+        let (source, destination) = crate::overlay::table::packet_addresses(packet)?;
         if source.is_ipv6() {
             let (length, protocol) = (IPV6_HEADER_LEN, fixed[6]);
             let whole = Self {

@@ -760,8 +760,9 @@ fn scale_churn() {
 
 #[test]
 fn new_host_syncs_quickly_and_idle_traffic_is_low() {
-    let scale::ScaleStats { idle, join_time } = scale::large(34, 1, 34);
+    let scale::ScaleStats { idle, join_time, copies } = scale::large(34, 1, 34);
     println!("34 hosts: {idle:?}, a new one has all state after {join_time:?}");
+    assert!(copies <= 2.0, "each change arrived {copies} times");
     assert!(idle.bytes < 5_000.0 && join_time <= Duration::from_secs(5));
 }
 

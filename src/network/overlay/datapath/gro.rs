@@ -3,7 +3,8 @@
 //! Builds only the new header, so payloads are written without being copied. Other packets go through tun-rs, which
 //! costs three copies.
 
-use bytes::Bytes;
+use std::ops::Deref;
+
 use tun_rs::{
     VIRTIO_NET_HDR_GSO_TCPV4, VIRTIO_NET_HDR_LEN, VirtioNetHdr, checksum, checksum_no_fold,
 };
@@ -29,21 +30,21 @@ const DONT_FRAGMENT: u16 = 0x4000;
 const ACK: u8 = 0x10;
 const PSH: u8 = 0x08;
 /// Flag of the virtio header: the TCP checksum only covers the pseudo-header so far.
-const NEEDS_CHECKSUM: u8 = 1;
+pub(super) const NEEDS_CHECKSUM: u8 = 1;
 
 /// Segments that the kernel can take as one packet.
 #[derive(Debug)]
-pub(super) struct Merged<'p> {
+pub(crate) struct Merged<'p, P> {
     /// The virtio header, and those of IP and TCP.
     header: [u8; VIRTIO_NET_HDR_LEN + IP_HEADER_LEN + TCP_HEADER_MAX],
     /// Length of the IP and TCP headers.
     headers_len: usize,
-    segments: &'p [Bytes],
+    segments: &'p [P],
 }
 
-impl<'p> Merged<'p> {
+impl<'p, P: Deref<Target = [u8]>> Merged<'p, P> {
     /// Merges as many of the first packets as possible. Returns `None` unless there are at least two.
-    pub(super) fn coalesce(packets: &'p [Bytes]) -> Option<Self> {
+    pub(crate) fn coalesce(packets: &'p [P]) -> Option<Self> {
         let [first, _, ..] = packets else { return None };
         let headers = headers_len(first)?;
         let (mut n, mut length) = (1, first.len());
@@ -66,12 +67,12 @@ impl<'p> Merged<'p> {
     }
 
     /// Returns the number of merged packets.
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.segments.len()
     }
 
     /// Returns what to write to the device, in order.
-    pub(super) fn parts(&self) -> impl Iterator<Item = &[u8]> {
+    pub(crate) fn parts(&self) -> impl Iterator<Item = &[u8]> {
         let payloads = self.segments.iter().map(|segment| &segment[self.headers_len..]);
         std::iter::once(&self.header[..VIRTIO_NET_HDR_LEN + self.headers_len]).chain(payloads)
     }
@@ -130,7 +131,7 @@ fn follows(before: &[u8], next: &[u8], headers: usize) -> bool {
 
 /// Returns the headers for the merged packet of `length` bytes.
 fn header(
-    segments: &[Bytes],
+    segments: &[impl Deref<Target = [u8]>],
     headers: usize,
     length: u16,
 ) -> [u8; VIRTIO_NET_HDR_LEN + IP_HEADER_LEN + TCP_HEADER_MAX] {
@@ -160,6 +161,8 @@ fn header(
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
+
     use tun_rs::gso_split;
 
     use super::*;

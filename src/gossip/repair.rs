@@ -1,0 +1,62 @@
+//! Decides when a host compares its state with another one's, which repairs what the [tree](crate::tree) has missed.
+
+use std::time::Duration;
+
+use muster_model::Moment;
+
+/// Interval between comparisons with a random member.
+pub const SYNC_INTERVAL: Duration = Duration::from_secs(1);
+/// The same while there is nothing to gain: nothing changes, or states only differ by what is on its way.
+const SLOW_INTERVAL: Duration = Duration::from_secs(5);
+/// Time without a change or a difference after which nothing is left to repair.
+const QUIET_PERIOD: Duration = Duration::from_secs(20);
+/// Time for news to reach all hosts of a small cluster, before each checks that its successor has it.
+const CHECK_DELAY: Duration = Duration::from_millis(200);
+
+/// The timers of anti-entropy.
+#[derive(Debug, Clone, Default)]
+pub struct Repair {
+    synced_at: Option<Moment>,
+    changed_at: Moment,
+    pushed_at: Option<Moment>,
+    next_check: Option<Moment>,
+}
+
+impl Repair {
+    /// Records that the state or the membership has changed, or differs from that of another host.
+    pub fn record_change(&mut self, now: Moment) {
+        self.changed_at = now;
+    }
+
+    /// Records that the tree has delivered news in a large cluster, where comparisons are expensive.
+    pub fn record_push(&mut self, now: Moment) {
+        self.pushed_at = Some(now);
+    }
+
+    /// Schedules a comparison with the next host in the ring.
+    pub fn check_soon(&mut self, now: Moment) {
+        self.next_check.get_or_insert(now + CHECK_DELAY);
+    }
+
+    /// Returns when that is due.
+    pub fn next_check(&self) -> Option<Moment> {
+        self.next_check
+    }
+
+    /// Returns true once it is.
+    pub fn poll_check(&mut self, now: Moment) -> bool {
+        self.next_check.take_if(|due| *due <= now).is_some()
+    }
+
+    /// Returns true if a comparison with a random member is due. Has no deadline: it goes out with a round of probes.
+    pub fn poll_sync(&mut self, now: Moment, is_settled: bool) -> bool {
+        let is_flowing = self.pushed_at.is_some_and(|at| now.since(at) < SYNC_INTERVAL);
+        let is_slow = is_settled && (is_flowing || now.since(self.changed_at) >= QUIET_PERIOD);
+        let interval = if is_slow { SLOW_INTERVAL } else { SYNC_INTERVAL };
+        let is_due = self.synced_at.is_none_or(|at| now.since(at) >= interval);
+        if is_due {
+            self.synced_at = Some(now);
+        }
+        is_due
+    }
+}
