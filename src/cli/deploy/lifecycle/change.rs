@@ -74,7 +74,9 @@ impl Change {
 
     /// Returns the request to submit the change.
     pub(crate) fn request(self, command: &str) -> SubmitRequest {
-        SubmitRequest::new(load::with_origin(self.revision, command), Some(self.expected), command)
+        // The agent fills in the origin. Before that, it only checks for commands that may give up lost data.
+        let origin = if ["up", "down"].contains(&command) { command } else { "" };
+        SubmitRequest::new(load::with_origin(self.revision, origin), Some(self.expected), command)
     }
 
     /// Stops the selected services and removes their containers.
