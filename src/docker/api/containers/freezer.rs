@@ -42,7 +42,9 @@ impl Freezer {
             let end = path[start..].find('/').map_or(path.len(), |length| start + length);
             Some(Path::new(CGROUP_ROOT).join(controller).join(path[..end].trim_start_matches('/')))
         };
-        group("freezer").map(Self::V1).or_else(|| group("").map(Self::V2))
+        // With both versions mounted, an exiting process is only listed in its v2 group, which is not at the root.
+        let is_v1 = groups.split([':', ',']).any(|name| name == "freezer");
+        if is_v1 { group("freezer").map(Self::V1) } else { group("").map(Self::V2) }
     }
 
     /// Lets all processes continue.
