@@ -93,6 +93,12 @@ fn two_hosts() -> [(&'static str, Host); 2] {
     hosts[0].1.succeeds("init --name one --advertise 127.0.0.1:7400");
     let token = hosts[0].1.token("token create");
     hosts[1].1.succeeds(&format!("join {token} --name two --advertise 127.0.0.1:7401"));
+    // The first connection is replaced once both know each other's key, which breaks requests on it.
+    for (_, host) in &hosts {
+        wait_until("the usage", || {
+            host.run("nodes --usage --json").stdout.matches("cpu_percent").count() == 2
+        });
+    }
     hosts
 }
 
@@ -101,9 +107,6 @@ fn two_hosts() -> [(&'static str, Host); 2] {
 fn threshold_alerts_only_its_channel_about_every_host() {
     isolated(|| {
         let [(_, host), _other] = &two_hosts();
-        wait_until("the usage", || {
-            host.run("nodes --usage --json").stdout.matches("cpu_percent").count() == 2
-        });
         let (strict, lax) = (Receiver::http(), Receiver::http());
         let add = |options: &str, to: &Receiver| {
             let hook = format!("--webhook http://127.0.0.1:{}/", to.port);
