@@ -16,7 +16,7 @@ if has ruff "style of Python" "pipx install ruff"; then
   ruff format --no-cache --check --quiet
 fi
 if has mypy "types of Python" "pipx install mypy"; then
-  for tool in tests/behave tests/chaos tests/bench/ingress_rate.py tests/lab/times.py \
+  for tool in tests/behave tests/chaos tests/bench/{ingress_rate,burst,pauses}.py tests/lab/times.py \
     tests/cluster/support/{restic_key,journal_app}.py tests/kubernetes/migrate.py src/package/sbom.py; do
     mypy --strict --no-error-summary "$tool"
   done
@@ -31,7 +31,7 @@ if has mypy "types of Python" "pipx install mypy"; then
   mypy --strict --no-error-summary "${libraries[@]}" --package tests.dashboard --package tests.pictures
   mypy --strict --no-error-summary --ignore-missing-imports tests/site/hooks.py
   # The libraries of the examples are only installed in their images.
-  for program in compose-examples/{shop/app,shop/load,inference,training,pipeline/app}; do
+  for program in compose-examples/{burst,shop/app,shop/load,inference,training,pipeline/app}; do
     mypy --strict --no-error-summary --ignore-missing-imports "$program"
   done
 fi

@@ -29,8 +29,8 @@ class Step:
 
 def run(address: str, schedule: list[float]) -> dict[int, Step]:
     steps: dict[int, Step] = defaultdict(Step)
-    for due in schedule:
-        steps[int(due / STEP_S)].offered += 1
+    for offset in schedule:
+        steps[int(offset / STEP_S)].offered += 1
     selector = selectors.DefaultSelector()
     idle: list[socket.socket] = []
     busy: dict[socket.socket, tuple[float, bytes]] = {}

@@ -27,24 +27,28 @@ source "$HERE/wan.sh"
 source "$HERE/dashboard.sh"
 source "$HERE/redeploy.sh"
 source "$HERE/compile.sh"
+source "$HERE/burst.sh"
+source "$HERE/restarts.sh"
+source "$HERE/footprint.sh"
 
 export MUSTER_LAB_NAME=bench
 MUSTER=${MUSTER:-$REPOSITORY/target/release/muster}
-ROUNDS=${ROUNDS:-3}
+ROUNDS=${ROUNDS:-5}
 readonly REPLICAS=30 IMAGE=busybox:1 HOSTS=(h1 h2 h3) FIGURES_KEPT=$REPOSITORY/target/figures.tsv
 
 usage() {
   cat >&2 <<'USAGE'
 usage: bench.sh [FIGURE…]       figures: start failover memory redeploy config large bombs dns
                                 overlay wan idle services leaving plans export images adopt moves floating
-                                standby pauses takeover snapshots
+                                standby pauses takeover snapshots burst restarts gossip
                                 examples web visits dashboard install deaths build updates (all of these; the
                                 last two take ten to fifteen minutes each), soak (half an hour),
                 previous (beside an earlier version)
 environment:
   MUSTER   the binary (target/release/muster); `-` measures only floors and peers
   MUSTER_PREVIOUS  the earlier version's binary, for `previous`
-  ROUNDS   of `start`, `dns`, `web` and `snapshots`, the median is printed (3)
+  ROUNDS   of most groups; the median is printed (5)
+  BURST_RATE  requests a second after the jump of `burst` (10000)
   REDEPLOY_ROUNDS  the same of `redeploy` (9)
   SOAK_S   seconds of `soak` (1800)
   STANDBY_FILES  files of `standby` (1000000)
@@ -68,6 +72,16 @@ figure() { # NAME OURS OTHER_NAME OTHER UNIT
   printf '%-44s  ours %8s %-3s  %-22s %8s %-3s  ratio %s\n' "$1" "$2" "$5" "$3" "$4" "$5" "$ratio"
   keep_figure "$@"
 }
+
+# Like `figure`, with the values of all rounds: prints their medians, and then their ranges.
+figure_of() { # NAME OURS OTHER_NAME OTHERS UNIT
+  echo "$(figure "$1" "$(median_of "$2")" "$3" "$(median_of "$4")" "$5")  ranges $(range_of "$2"), $(range_of "$4")"
+}
+
+range_of() { xargs -n 1 <<<"${1:--}" | sort -g | sed -n '1p;$p' | uniq | paste -sd -; } # TEXT
+
+# Prints the CPU time that the whole machine has used.
+machine_cpu_ms() { awk '$1 == "cpu" { printf "%.0f", 10 * ($2 + $3 + $4 + $7 + $8) }' /proc/stat; }
 
 # The same in target/figures.tsv, which `make sim` writes its part of.
 keep_figure() { # NAME OURS OTHER_NAME OTHER UNIT
@@ -278,7 +292,7 @@ bench_failover() {
   swarm_leave
 }
 
-# --- an idle agent --------------------------------------------------------------------------------
+# --- memory ---------------------------------------------------------------------------------------
 
 # Prints a field of a process's memory status in MB.
 memory_mb() { # PID FIELD
@@ -286,34 +300,6 @@ memory_mb() { # PID FIELD
 }
 
 resident_mb() { memory_mb "$(lab pid "$1" agent)" VmRSS; } # HOST
-
-# Prints the agent's resident memory once it stops falling, or after 15 s.
-settled_mb() {
-  local before now=999999 deadline=$((SECONDS + 15))
-  while ((SECONDS < deadline)); do
-    before=$now
-    sleep 3
-    now=$(resident_mb h1)
-    if awk -v a="$before" -v b="$now" 'BEGIN { exit !(a - b < 0.1) }'; then break; fi
-  done
-  say "$(memory_mb "$(lab pid h1 agent)" RssAnon) MB of the agent are data, the rest are pages of files"
-  echo "$now"
-}
-
-dockerd_mb() { memory_mb "$(lab pid h1 dockerd)" VmRSS; }
-
-# Needs a new cluster, because code stays resident once it has run.
-bench_memory() {
-  local ours name="idle agent, resident, 3 hosts"
-  with_muster || return 0
-  prepare_lab
-  ours=$(settled_mb)
-  figure "$name" "$ours" "dockerd beside it" "$(dockerd_mb)" MB
-  figure "$name" "$ours" "target" 30.0 MB
-  muster_start
-  ours=$(settled_mb)
-  figure "the same with $REPLICAS replicas" "$ours" "dockerd beside it" "$(dockerd_mb)" MB
-}
 
 # --- reading a Compose file -----------------------------------------------------------------------
 
@@ -420,9 +406,8 @@ bench_plans() {
   local word hosts replicas services first again deaths memory name slowest
   with_muster || return 0
   say "building the simulator"
-  (cd "$REPOSITORY" && cargo test --config 'profile.dev.package.muster.opt-level=3' \
-    --config=profile.dev.package.muster-{model,logic}.opt-level=3 --locked -q \
-    -p muster --test sim measure_plans -- --exact --ignored --nocapture) >"$WORK/plans" 2>&1 ||
+  (cd "$REPOSITORY" && cargo test --config=profile.dev.package.muster-{sim,model,logic}.opt-level=3 --locked -q \
+    --workspace --test sim measure_plans -- --exact --ignored --nocapture) >"$WORK/plans" 2>&1 ||
     fail "plans: $(tail -n 3 "$WORK/plans")"
   while read -r word hosts replicas services first again deaths memory; do
     [[ $word == plan ]] || continue
@@ -481,9 +466,9 @@ run_group() { # NAME
 
 main() {
   local name wanted prepared=
-  if (($#)); then wanted=("$@"); else wanted=(start failover memory redeploy config large bombs dns overlay wan idle services leaving plans export images adopt moves standby pauses takeover snapshots floating examples web visits dashboard install deaths build updates); fi
+  if (($#)); then wanted=("$@"); else wanted=(burst restarts gossip start failover memory redeploy config large bombs dns overlay wan idle services leaving plans export images adopt moves standby pauses takeover snapshots floating examples web visits dashboard install deaths build updates); fi
   for name in "${wanted[@]}"; do
-    [[ $name =~ ^(start|failover|memory|redeploy|config|large|bombs|dns|overlay|wan|idle|services|leaving|plans|export|images|adopt|moves|standby|pauses|takeover|snapshots|floating|examples|web|visits|dashboard|install|deaths|build|updates|soak|previous)$ ]] || usage
+    [[ $name =~ ^(burst|restarts|gossip|start|failover|memory|redeploy|config|large|bombs|dns|overlay|wan|idle|services|leaving|plans|export|images|adopt|moves|standby|pauses|takeover|snapshots|floating|examples|web|visits|dashboard|install|deaths|build|updates|soak|previous)$ ]] || usage
   done
   if with_muster && [[ ! -x $MUSTER ]]; then fail "no $MUSTER; \`make bench\` builds it"; fi
   trap finish EXIT

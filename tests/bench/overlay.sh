@@ -3,7 +3,7 @@
 # Sourced by bench.sh.
 # shellcheck shell=bash disable=SC2154
 
-readonly STREAM_S=5 PINGS=200 TURNS=${OVERLAY_TURNS:-3}
+readonly STREAM_S=5 PINGS=200 TURNS=${OVERLAY_TURNS:-5}
 
 # What only this measurement needs; says what is missing.
 overlay_tools() {
@@ -160,7 +160,7 @@ start_vxlan() {
 }
 
 # Routes the packets of the two containers through another device, over the same bridges and rules. The agents
-# end, and with them their tunnels; the rules stay.
+# end, because they would restore their routes.
 to_device() { # wg0|vx0
   local n via=()
   for n in 1 2; do lab stop "h$n" agent; done
@@ -188,9 +188,12 @@ is_tunnel_ready() {
     (($(lab exec h1 cat /sys/class/net/muster1/mtu) > 1420))
 }
 
-# Adds a stream and a round trip through the current device to STREAMS and TRIPS.
+# Adds a stream and a round trip through the current device to STREAMS and TRIPS, and the CPU seconds per GB to COSTS.
 measure_device() { # DEVICE
-  STREAMS[$1]+=" $(stream_inside)"
+  local before speed
+  before=$(machine_cpu_ms) speed=$(stream_inside)
+  STREAMS[$1]+=" $speed"
+  COSTS[$1]+=" $(ratio $((8 * ($(machine_cpu_ms) - before))) $((speed * STREAM_S)))"
   TRIPS[$1]+=" $(round_trip "$ADDRESS" "${INSIDE_1[@]}")"
 }
 
@@ -218,7 +221,7 @@ part_of() { awk -v a="$1" -v part="$2" 'BEGIN { printf "%d", a * part }'; } # NU
 
 bench_overlay() {
   local direct plain on_link plain_on_link bare_trip name ours SLICES=() ROUTED PLAIN BARE
-  local -A STREAMS=() TRIPS=()
+  local -A STREAMS=() TRIPS=() COSTS=()
   overlay_tools || return 0
   with_muster || return 0
   form_pair direct
@@ -239,10 +242,11 @@ bench_overlay() {
   name="a TCP stream between containers, encrypted" ours=$(median_of "${STREAMS[muster1]}")
   figure "$name" "$ours" "direct (floor)" "$direct" Mb/s
   figure "$name" "$ours" "target (0.4 of direct)" "$(part_of "$direct" 0.4)" Mb/s
-  figure "$name" "$ours" "boringtun" "$(median_of "${STREAMS[wg0]:-}")" Mb/s
+  figure_of "$name" "${STREAMS[muster1]}" boringtun "${STREAMS[wg0]:-}" Mb/s
+  figure_of "the same, CPU time of the machine per GB" "${COSTS[muster1]}" boringtun "${COSTS[wg0]:-}" s
   figure "$name" "$ours" "VXLAN, packet by packet" "$(median_of "${STREAMS[vx0]:-}")" Mb/s
   name="round trip between containers, encrypted" ours=$(median_of "${TRIPS[muster1]}")
   figure "$name" "$ours" "bare network (floor)" "$bare_trip" ms
-  figure "$name" "$ours" "target (boringtun)" "$(median_of "${TRIPS[wg0]:-}")" ms
+  figure_of "$name" "${TRIPS[muster1]}" boringtun "${TRIPS[wg0]:-}" ms
   figure "$name" "$ours" "VXLAN" "$(median_of "${TRIPS[vx0]:-}")" ms
 }

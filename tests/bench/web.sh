@@ -142,18 +142,30 @@ ingress_mb() {
   lab exec h1 sh -c 'cat /proc/$(pgrep -f "muster ingress-proxy" | head -n 1)/status' | awk '/^VmRSS/ { printf "%.1f", $2 / 1024 }'
 }
 
+# Prints the CPU time of a proxy with its workers.
+proxy_cpu_us() { # NAME
+  local main
+  if [[ $1 == ours ]]; then main=$(pgrep --parent "$(lab pid h1 agent)" -f ingress-proxy); else main=$(lab pid h1 "${1,,}"); fi
+  # shellcheck disable=SC2046
+  totals_of "$main" $(pgrep --parent "$main") | cut -d ' ' -f 1
+}
+
 # Compares all proxies with the same options of `load_page`. They take turns, as the machine's speed varies.
 bench_requests() { # NAME OPTION…
-  local round proxy rate late peers=(nginx:8443 HAProxy:8444 Caddy:8445)
-  local -A rates=() lates=()
+  local round proxy rate late before peers=(nginx:8443 HAProxy:8444 Caddy:8445)
+  local -A rates=() lates=() yields=()
   for ((round = 1; round <= ROUNDS; round++)); do
     for proxy in ours:443 "${peers[@]}"; do
+      before=$(proxy_cpu_us "${proxy%:*}")
       read -r rate late <<<"$(load_page "${proxy#*:}" "${@:2}")"
       rates[${proxy%:*}]+=" $rate" lates[${proxy%:*}]+=" $late"
+      # The warm-up second uses CPU time too.
+      yields[${proxy%:*}]+=" $((rate * (WEB_S + 1) * 1000000 / ($(proxy_cpu_us "${proxy%:*}") - before)))"
     done
   done
   for proxy in "${peers[@]%:*}"; do
-    figure "HTTPS requests, $1" "$(median_of "${rates[ours]}")" "$proxy" "$(median_of "${rates[$proxy]}")" /s
+    figure_of "HTTPS requests, $1" "${rates[ours]}" "$proxy" "${rates[$proxy]}" /s
+    figure_of "HTTPS requests, $1, per CPU second" "${yields[ours]}" "$proxy" "${yields[$proxy]}" /s
     figure "HTTPS requests, $1, p99" "$(median_of "${lates[ours]}")" "$proxy" "$(median_of "${lates[$proxy]}")" ms
   done
 }

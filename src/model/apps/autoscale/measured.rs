@@ -16,7 +16,7 @@ pub struct Measured {
     /// New connections per second created by this host, by service.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub connections: BTreeMap<ServiceName, f64>,
-    /// Custom metrics fetched by this host, by service and [`ScaleMetric::key`].
+    /// Custom metrics fetched by this host, by service and `ScaleMetric::key`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub numbers: BTreeMap<ServiceName, BTreeMap<String, Fetched>>,
     /// Sufficient resources for a replica, by service.

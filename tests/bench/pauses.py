@@ -1,0 +1,42 @@
+"""pauses.py serve | pauses.py ADDRESS SECONDS
+
+The client sends a request every 5 ms, in turn on an open connection and on a new one, and prints the longest time
+between two responses in ms. It fails with the first request that does.
+"""
+
+import socket
+import socketserver
+import sys
+import time
+
+PORT, INTERVAL_S, TIMEOUT_S = 7000, 0.005, 20
+
+
+class Echo(socketserver.BaseRequestHandler):
+    def handle(self) -> None:
+        while data := self.request.recv(1):
+            self.request.sendall(data)
+
+
+def request(connection: socket.socket) -> float:
+    time.sleep(INTERVAL_S)
+    connection.sendall(b"x")
+    if connection.recv(1) != b"x":
+        sys.exit("the connection was closed")
+    return time.monotonic()
+
+
+def measure(address: tuple[str, int], seconds: float) -> float:
+    with socket.create_connection(address, TIMEOUT_S) as kept:
+        times = [request(kept)]
+        print("started", flush=True)
+        while times[-1] < times[0] + seconds:
+            with socket.create_connection(address, TIMEOUT_S) as new:
+                times += [request(new), request(kept)]
+    return max(times[n] - times[n - 1] for n in range(1, len(times)))
+
+
+if __name__ == "__main__":
+    if sys.argv[1] == "serve":
+        socketserver.ThreadingTCPServer(("", PORT), Echo).serve_forever()
+    print(round(1000 * measure((sys.argv[1], PORT), float(sys.argv[2]))))
