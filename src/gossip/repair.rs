@@ -10,7 +10,7 @@ pub const SYNC_INTERVAL: Duration = Duration::from_secs(1);
 const SLOW_INTERVAL: Duration = Duration::from_secs(5);
 /// Time without a change or a difference after which nothing is left to repair.
 const QUIET_PERIOD: Duration = Duration::from_secs(20);
-/// Time for news to reach all hosts of a small cluster, before each checks that its successor has it.
+/// Time for an update to reach all hosts of a small cluster, before each checks that its successor has it.
 const CHECK_DELAY: Duration = Duration::from_millis(200);
 
 /// The timers of anti-entropy.
@@ -28,7 +28,7 @@ impl Repair {
         self.changed_at = now;
     }
 
-    /// Records that the tree has delivered news in a large cluster, where comparisons are expensive.
+    /// Records that the tree has delivered an update in a large cluster, where comparisons are expensive.
     pub fn record_push(&mut self, now: Moment) {
         self.pushed_at = Some(now);
     }

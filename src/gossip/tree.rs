@@ -1,4 +1,4 @@
-//! The spanning tree along which hosts push news, so that each receives it once. Anti-entropy repairs what is lost.
+//! The spanning tree for broadcasts, which delivers each update once per host. Anti-entropy repairs losses.
 //!
 //! Plumtree (Leitão, Pereira, Rodrigues 2007) finds its tree by pruning duplicates, because its nodes only know a few
 //! others. Here, every host knows all members, so all compute the same tree without messages: a heap of the sorted ids.
@@ -6,7 +6,7 @@
 use crate::membership::Membership;
 use muster_model::{HostId, Liveness};
 
-/// Up to this many other members, a host sends its news to each of them, and nobody forwards it.
+/// Maximum number of peers for direct broadcast, without forwarding.
 const DIRECT_MAX: usize = 8;
 /// Children per host. More would shorten the paths, but each is another copy for one uplink to send.
 const ARITY: usize = 4;
@@ -29,17 +29,17 @@ impl Tree {
         }
     }
 
-    /// Returns groups of neighbours. News goes to every group but the one that it came from.
+    /// Returns groups of neighbours. An update goes to every group except its source.
     pub fn branches(&self) -> &[Vec<HostId>] {
         &self.branches
     }
 
-    /// Returns true if a host pushes news to this one.
+    /// Returns true if a host pushes updates to this one.
     pub fn is_neighbour(&self, host: &HostId) -> bool {
         self.branches.iter().any(|branch| branch.contains(host))
     }
 
-    /// Returns true if news from a host has to be forwarded.
+    /// Returns true if updates from a host must be forwarded.
     pub fn forwards(&self, from: &HostId) -> bool {
         self.branches.iter().any(|branch| !branch.contains(from))
     }
@@ -66,7 +66,7 @@ fn branches<'h>(me: &'h HostId, mut hosts: Vec<(&'h HostId, Liveness)>) -> Vec<V
     let branch = |first: usize| {
         let (mut recipients, mut edges) = (Vec::new(), vec![(own, first)]);
         while let Some((from, at)) = edges.pop() {
-            // A suspect may only be slow, so it gets the news, but nobody depends on it.
+            // A suspect may only be slow, so it still receives updates, but no host depends on it.
             let (id, liveness) = hosts[at];
             if liveness != Liveness::Dead {
                 recipients.push(id.clone());

@@ -222,7 +222,7 @@ fn status_of(error: &hyper::Error) -> Option<StatusCode> {
     error.is_user().then_some(StatusCode::BAD_REQUEST)
 }
 
-/// Waits until the replicas have room for a request. Returns the current route.
+/// Waits until a replica has spare capacity. Returns the current route.
 async fn await_turn(
     worker: &Worker,
     site: Arc<Site>,

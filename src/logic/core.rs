@@ -120,7 +120,7 @@ pub struct Core {
     /// End of the initial synchronization.
     settle_until: Moment,
     observed: bool,
-    /// Counts events about the containers of this host. They wait for the next batch, like news of other hosts.
+    /// Counts events about the containers of this host. They wait for the next batch, like updates from peers.
     container_changes: u64,
     alive_before: BTreeSet<HostId>,
     /// Version of the membership from which `alive_before` was taken.

@@ -41,7 +41,7 @@ pub fn advice(view: &ClusterView<'_>, requested: &Revision) -> Vec<Advice> {
     lost.into_iter().chain(anonymous).collect()
 }
 
-/// Returns data that a replica waits for in vain.
+/// Returns lost data that blocks a replica from starting.
 fn lost_data<'v>(view: &ClusterView<'v>, requested: &Revision) -> Option<&'v String> {
     let plan = *view.plans.get(&requested.app).filter(|_| requested.intent == Intent::Run)?;
     plan.waiting.values().find_map(|waiting| {

@@ -137,7 +137,7 @@ pub(crate) struct ScaleStats {
     pub(crate) idle: Traffic,
     /// How long a new host needs until it has all state.
     pub(crate) join_time: Duration,
-    /// How often a host received each change during the rollout.
+    /// Copies of each change received per host during the rollout.
     pub(crate) copies: f64,
 }
 

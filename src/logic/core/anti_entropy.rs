@@ -23,7 +23,7 @@ impl Core {
         self.membership.members().len() > SMALL_CLUSTER_MAX
     }
 
-    /// Makes sure that other hosts get news even if it is lost on the way.
+    /// Ensures that peers receive an update even if its broadcast is lost.
     pub(super) fn record_news(&mut self, now: Moment) {
         self.repair.record_change(now);
         if !self.is_large() {

@@ -1,4 +1,4 @@
-//! Passes each event to the part of the core that it concerns.
+//! Dispatches events to their handlers in the core.
 
 use super::{Core, Effect, Event, Now};
 use crate::host::health::ProbeResult;

@@ -1,4 +1,4 @@
-//! Pushes news along the tree: changes of this host, and those of others that pass through it.
+//! Broadcasts local updates along the tree, and forwards updates from peers.
 
 use super::{BATCH_INTERVAL_PER_HOST, Core, Effect, Now};
 use crate::Want;

@@ -1,4 +1,4 @@
-//! State of the other hosts in the agent: their subnets and tunnels.
+//! The agent's per-peer state: subnets and tunnels.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,7 +13,7 @@ use muster_model::{HostId, NextHop};
 use muster_swarm::Tunnel;
 use muster_swarm::wire::{Session, Tag};
 
-/// Minimum interval between probes. QUIC lowers the MTU after four large ones were lost.
+/// Minimum interval between probes. QUIC lowers the MTU after four large probes are lost.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 /// Age at which a tunnel has discovered its maximum packet size.
 const MTU_DISCOVERY_PERIOD: Duration = Duration::from_secs(2);

@@ -26,7 +26,7 @@ const QUEUES_MAX: usize = 8;
 /// Receive buffer of each socket in bytes: a few milliseconds of a fast link.
 const SOCKET_BUFFER: usize = 8 << 20;
 
-/// As many sockets as queues.
+/// One socket per TUN queue.
 #[derive(Debug, Default)]
 pub(super) struct Queues {
     pub(super) sockets: Vec<OwnedFd>,
@@ -34,7 +34,7 @@ pub(super) struct Queues {
 }
 
 impl Queues {
-    /// Opens what is missing. `agent` is the socket of the agent.
+    /// Opens any missing queues. `agent` is the agent's UDP socket.
     pub(super) fn ensure(&mut self, agent: &UdpSocket) -> io::Result<()> {
         if self.device.first().is_none_or(is_deleted) {
             self.device.clear();

@@ -17,7 +17,7 @@ pub(super) struct Resync {
     /// Completes with the engine's next event. Only exists while the cluster is idle.
     event: Option<BoxFuture<'static, ()>>,
     machine: (Vec<String>, Option<SystemTime>),
-    /// When the next one is due without a sign of a change.
+    /// Deadline for the next resync if no event triggers one.
     deadline: Option<Instant>,
 }
 
@@ -29,7 +29,7 @@ impl Resync {
         }
         let machine = machine_state();
         let is_due = machine != self.machine || self.deadline.is_none_or(|at| at <= Instant::now());
-        // Once more after subscribing, for what has happened in between.
+        // Resync once more after subscribing, to catch missed events.
         (self.machine, self.deadline) =
             (machine, self.event.is_some().then(|| next_tick(IDLE_INTERVAL)));
         let engine = Arc::clone(engine);
