@@ -45,6 +45,12 @@ def hello(project: Project) -> None:
     project.await_page("hello", 8000, "/", "Hello from")
 
 
+@case(parent=FOLDER)
+def burst(project: Project) -> None:
+    project.deploy()
+    project.await_page("api", 8000, "/", "api")
+
+
 @case(["kustomize"], parent=FOLDER)
 def web_redis(project: Project) -> None:
     project.deploy()
