@@ -5,6 +5,7 @@ pub mod acme;
 pub mod ca;
 pub mod client;
 pub mod constraints;
+pub mod lego;
 pub mod renewal;
 pub mod x509;
 

@@ -1,7 +1,6 @@
 //! Decides about certificates for sites: which names need one, which of the stored ones is used, and what the
 //! host that orders certificates does next.
 
-pub mod lego;
 mod orders;
 mod scope;
 

@@ -8,7 +8,7 @@ use crate::cluster::Cluster;
 use crate::handle::Agent;
 use muster_api::{AcmeView, ApiError, ErrorKind, Principal, SetAcme};
 use muster_certificates::account::{register, update_contact};
-use muster_logic::ingress::certificates::lego;
+use muster_certificates::lego;
 use muster_model::AcmeAccount;
 use muster_runtime::subprocess::check_executable;
 use muster_views::ingress::require_support;

@@ -1,4 +1,4 @@
-//! Runs the containers that [`muster_logic::ingress::certificates::lego`] describes.
+//! Runs the containers that [`muster_certificates::lego`] describes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,8 +8,8 @@ use tokio::time::{Instant, timeout_at};
 use crate::cluster::Cluster;
 use crate::containers::tool::{Tool, ToolContainer};
 use muster_api::ApiError;
+use muster_certificates::lego;
 use muster_docker::ExecOutput;
-use muster_logic::ingress::certificates::lego;
 use muster_model::{AcmeAccount, ContainerSpec, DnsProvider, KeyPair, PullPolicy};
 
 pub(super) const TOOL: Tool = Tool { app: "muster.certificates", name: "lego" };

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use muster::logic::ingress::certificates::lego::IMAGE;
+use muster_certificates::lego::IMAGE;
 
 use super::{fetch_page, start_pebble};
 use crate::support::{Cluster, LONG_TIMEOUT, SHORT_TIMEOUT, wait_for};

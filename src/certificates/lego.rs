@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use data_encoding::BASE64;
 use serde_json::json;
 
-use super::needed_with;
+use muster_logic::ingress::certificates::needed_with;
 use muster_model::{AcmeAccount, ContainerSpec, DnsProvider, FileSpec, KeyPair, Sites};
 
 /// The default image.
