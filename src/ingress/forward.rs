@@ -92,13 +92,18 @@ pub(crate) async fn forward(
         }
         site = await_turn(worker, site, ticket).await?;
     }
+    let mut is_overloaded = false;
     loop {
         let own = site.replicas.iter().find(|(n, at)| Some(*n) == chosen && !tried.contains(at));
         let next = own.copied().or_else(|| worker.pool.choose(&site.replicas, &tried));
         let Some((replica, address)) = next else {
             if !tried.is_empty() {
                 if start.elapsed() > REPLICA_TIMEOUT {
-                    return Err(Failure::Status(StatusCode::BAD_GATEWAY));
+                    return Err(if is_overloaded {
+                        Failure::NotReady(false)
+                    } else {
+                        Failure::Status(StatusCode::BAD_GATEWAY)
+                    });
                 }
                 tried.clear();
                 sleep(RETRY_DELAY).await;
@@ -107,6 +112,12 @@ pub(crate) async fn forward(
             continue;
         };
         tried.push(address);
+        let is_full = ticket.as_mut().is_some_and(|ticket| !ticket.try_assign(address));
+        // A sticky session stays with its replica, however busy that is.
+        if is_full && site.is_queued && chosen != Some(replica) {
+            is_overloaded = true;
+            continue;
+        }
         let Ok((mut sender, mut active)) = worker.pool.connect(address, upstream, purpose).await
         else {
             continue;
@@ -161,7 +172,7 @@ type SendError = (Option<StatusCode>, Option<Request<RequestBody>>);
 /// be finishing its requests.
 async fn wait_until_lost(address: SocketAddr, busy: &ActiveRequest, purpose: Purpose) {
     busy.wait_until_gone().await;
-    while is_reachable(address).await {
+    while Box::pin(is_reachable(address)).await {
         sleep(PROBE_INTERVAL).await;
     }
     if purpose != Purpose::Idempotent {
@@ -236,9 +247,9 @@ async fn await_turn(
     };
     let before = worker.table();
     tokio::select! {
-    biased;
-    () = ticket.wait() => {}
-    () = report => return Err(Failure::NotReady(false)),
+        biased;
+        () = ticket.wait() => {}
+        () = report => return Err(Failure::NotReady(false)),
     }
     match worker.table() {
         table if Arc::ptr_eq(&table, &before) => Ok(site),

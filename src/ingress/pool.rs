@@ -163,7 +163,8 @@ impl Pool {
                 }
             }
         }
-        let opened = self.open(address, upstream, purpose).await;
+        // Boxed, because the state of a TLS handshake would otherwise be copied with every request.
+        let opened = Box::pin(self.open(address, upstream, purpose)).await;
         replica.avoid_until.set(opened.is_err().then(|| Instant::now() + FAILURE_BACKOFF));
         if let Ok(Sender::Http2(shared)) = &opened {
             *replica.shared.borrow_mut() = Some(shared.clone());
@@ -208,6 +209,10 @@ impl Pool {
     /// Keeps a connection for the next request, as soon as the response was received.
     pub(crate) fn release(self: &Rc<Self>, address: SocketAddr, sender: Sender) {
         let Sender::Http1(mut sender) = sender else { return };
+        // A small response has arrived together with its head, so no task has to wait for the body.
+        if sender.is_ready() {
+            return self.replica(address).idle.borrow_mut().push((Instant::now(), sender));
+        }
         let pool = Rc::clone(self);
         LocalExecutor.spawn(async move {
             if sender.ready().await.is_ok() {

@@ -1,6 +1,8 @@
 //! Holds the requests that exceed the capacity of a service, so that new replicas can take them. Inside a replica's own
 //! queue, they would be stuck behind its backlog.
 
+use std::collections::btree_map::{BTreeMap, Entry};
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -16,6 +18,10 @@ pub(crate) struct Queue {
 
 #[derive(Debug)]
 struct State {
+    /// Maximum number of requests per replica.
+    requests_max: usize,
+    /// Requests at each replica that has any.
+    by_replica: BTreeMap<SocketAddr, usize>,
     capacity: usize,
     /// Slots that are in use, but no longer exist.
     excess: usize,
@@ -26,9 +32,22 @@ struct State {
     counted_at: Instant,
 }
 
+impl State {
+    fn release(&mut self, replica: Option<SocketAddr>) {
+        if let Some(Entry::Occupied(mut n)) = replica.map(|at| self.by_replica.entry(at)) {
+            *n.get_mut() -= 1;
+            if *n.get() == 0 {
+                n.remove();
+            }
+        }
+    }
+}
+
 impl Default for Queue {
     fn default() -> Self {
         let state = State {
+            requests_max: 0,
+            by_replica: BTreeMap::new(),
             capacity: 0,
             excess: 0,
             n_requests: 0,
@@ -48,8 +67,10 @@ impl Queue {
         state
     }
 
-    pub(crate) fn set_capacity(&self, capacity: usize) {
-        let (mut state, capacity) = (self.state(), capacity.min(Semaphore::MAX_PERMITS));
+    pub(crate) fn set_capacity(&self, n_replicas: usize, requests_max: usize) {
+        let capacity = n_replicas.max(1).saturating_mul(requests_max).min(Semaphore::MAX_PERMITS);
+        let mut state = self.state();
+        state.requests_max = requests_max;
         let existing = state.capacity + state.excess;
         self.free.add_permits(capacity.saturating_sub(existing));
         let excess = existing.saturating_sub(capacity);
@@ -59,7 +80,7 @@ impl Queue {
     /// Counts a request until the ticket is dropped.
     pub(crate) fn enter(self: &Arc<Self>) -> Ticket {
         self.state().n_requests += 1;
-        Ticket { queue: Arc::clone(self), has_slot: false }
+        Ticket { queue: Arc::clone(self), has_slot: false, replica: None }
     }
 
     /// Returns the total time of all requests. Its growth per second is the average concurrency.
@@ -73,6 +94,7 @@ impl Queue {
 pub(crate) struct Ticket {
     queue: Arc<Queue>,
     has_slot: bool,
+    replica: Option<SocketAddr>,
 }
 
 impl Ticket {
@@ -81,12 +103,28 @@ impl Ticket {
         self.queue.free.acquire().await.expect("the semaphore is never closed").forget();
         self.has_slot = true;
     }
+
+    /// Counts the request at a replica. Returns false if that is full, which happens while others refuse connections.
+    pub(crate) fn try_assign(&mut self, replica: SocketAddr) -> bool {
+        if !self.has_slot {
+            return true;
+        }
+        let mut state = self.queue.state();
+        state.release(self.replica.take());
+        if state.by_replica.get(&replica).is_some_and(|n| *n >= state.requests_max) {
+            return false;
+        }
+        *state.by_replica.entry(replica).or_default() += 1;
+        self.replica = Some(replica);
+        true
+    }
 }
 
 impl Drop for Ticket {
     fn drop(&mut self) {
         let mut state = self.queue.state();
         state.n_requests -= 1;
+        state.release(self.replica);
         match (self.has_slot, state.excess) {
             (false, _) => {}
             (true, 0) => self.queue.free.add_permits(1),
@@ -112,13 +150,13 @@ mod tests {
     #[test]
     fn capacity_grows_at_once_and_shrinks_as_requests_end() {
         let queue = Arc::<Queue>::default();
-        queue.set_capacity(4);
+        queue.set_capacity(4, 1);
         let mut served = fill(&queue);
         assert_eq!(served.len(), 4);
-        queue.set_capacity(1);
+        queue.set_capacity(1, 1);
         served.truncate(2);
         assert_eq!(fill(&queue).len(), 0);
-        queue.set_capacity(3);
+        queue.set_capacity(3, 1);
         assert_eq!(fill(&queue).len(), 1);
         served.clear();
         assert_eq!(fill(&queue).len(), 3);

@@ -77,7 +77,7 @@ pub(crate) async fn serve(
             }
         };
     if let Some(accepted) = accepted.filter(|_| tunnel.is_none()) {
-        response = accepted.compress(response).await;
+        response = Box::pin(accepted.compress(response)).await;
     }
     apply_changes(response.headers_mut(), &site.response_headers);
     entry.status = response.status().as_u16();

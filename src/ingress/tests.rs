@@ -266,6 +266,35 @@ fn stopping_replica_finishes_its_requests() {
 }
 
 #[test]
+fn queued_request_does_not_fail_over_to_a_full_replica() {
+    let proxy = TestIngress::new();
+    let [full, starting] = [(); 2].map(|()| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap());
+    let addresses = [&full, &starting].map(|listener| listener.local_addr().unwrap());
+    let serve = |replicas| {
+        let route = SiteRoute { requests_max: Some(1), ..site("api", http(), replicas) };
+        proxy.command(ControlCommand::Serve(Sites { routes: vec![route] }));
+    };
+    serve(&addresses[..1]);
+    thread::scope(|scope| {
+        scope.spawn(|| proxy.send_http(&get("/first")));
+        let (first, _) = full.accept().unwrap();
+        thread::spawn(move || {
+            let (mut excess, _) = full.accept().unwrap();
+            head_of(&mut excess);
+            excess.write_all(b"HTTP/1.1 429 Too Many Requests\r\n\r\n")
+        });
+        thread::spawn(move || {
+            drop(starting.accept());
+            answer(starting.accept().unwrap().0);
+        });
+        serve(&addresses);
+        let second = proxy.send_http(&get("/second"));
+        answer(first);
+        assert!(second.starts_with("HTTP/1.1 200 "), "{second}");
+    });
+}
+
+#[test]
 fn request_waits_for_a_ready_replica() {
     let proxy = TestIngress::new();
     proxy.serve(vec![(http(), &[])]);

@@ -128,7 +128,8 @@ async fn authenticate(
         }
     }
     if let Some(auth) = &filters.forward_auth {
-        forward_auth(worker, layer, auth, request).await?;
+        // Boxed, so that requests to other sites do not carry its state.
+        Box::pin(forward_auth(worker, layer, auth, request)).await?;
     }
     Ok(user)
 }

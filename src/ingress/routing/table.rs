@@ -333,7 +333,7 @@ impl Site {
         let SiteRoute { app, service, route, replicas, sleeps, requests_max, others: _ } = from;
         let counters = counters.for_service(&app, &service);
         if let Some(max) = requests_max {
-            counters.queue.set_capacity(replicas.len().max(1).saturating_mul(max as usize));
+            counters.queue.set_capacity(replicas.len(), max as usize);
         }
         let mut headers = |all: &std::collections::BTreeMap<String, String>| {
             let parsed = all.iter().filter_map(|(name, value)| {
