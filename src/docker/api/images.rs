@@ -56,12 +56,12 @@ pub(super) async fn find(
     reference: &str,
 ) -> Result<Option<(String, ImageInspect)>, EngineError> {
     let found = find_by_name(daemon, reference).await?;
-    let Some((_, version)) = ImageVersion::split(reference) else { return Ok(found) };
+    let Some((tag, version)) = ImageVersion::split(reference) else { return Ok(found) };
     // Anybody who may build images can choose their tags.
     if found.as_ref().is_some_and(|(_, image)| versions::of(image) == version) {
         return Ok(found);
     }
-    versions::find(daemon, &version).await
+    versions::find(daemon, tag, &version).await
 }
 
 async fn find_by_name(

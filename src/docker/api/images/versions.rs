@@ -62,8 +62,16 @@ pub(in crate::api) async fn list(daemon: &Daemon) -> Result<ImageVersions, Engin
 /// Returns the id and details of a complete image with a version.
 pub(super) async fn find(
     daemon: &Daemon,
+    tag: &str,
     version: &ImageVersion,
 ) -> Result<Option<(String, ImageInspect)>, EngineError> {
+    // The tag usually still refers to it, and listing all images is slow.
+    if let Ok(Some((_, image))) = find_by_name(daemon, tag).await
+        && of(&image) == *version
+        && let Some(id) = image.id.clone()
+    {
+        return Ok(Some((id, image)));
+    }
     for (id, ..) in all(daemon).await?.into_iter().filter(|(_, found, _)| found == version) {
         // It may have lost layers since it was cached.
         if let Some(found) = find_by_name(daemon, &id).await? {
