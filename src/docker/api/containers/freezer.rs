@@ -97,4 +97,9 @@ mod tests {
         );
         assert_eq!(parse("6:freezer:/\n0::/system.slice/docker.service\n"), None);
     }
+
+    #[test]
+    fn exiting_process_on_hybrid_cgroups_has_no_freezer() {
+        assert_eq!(Freezer::parse("6:freezer:/\n0::/docker/c0ffee\n", "c0ffee"), None);
+    }
 }
