@@ -2,18 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use muster_api::{Advice, Refusal};
+use muster_api::{Advice, Refusal, SubmitRequest};
 use muster_logic::view::ClusterView;
 use muster_model::{Intent, Revision, Waiting};
-
-/// Commands that may continue without the data of a removed host.
-const STARTING_OVER: [&str; 2] = ["up", "down"];
 
 /// Keeps commands such as `start` and `scale` from running a service without the folders of a removed host.
 pub fn refusal(view: &ClusterView<'_>, requested: &Revision) -> Option<Refusal> {
     let origin = &requested.origin;
     let is_from_file = origin.host.as_str().is_empty();
-    let is_deliberate = is_from_file || STARTING_OVER.contains(&origin.command.as_str());
+    let is_deliberate = is_from_file || SubmitRequest::may_discard_lost_data(&origin.command);
     let data = lost_data(view, requested).filter(|_| !is_deliberate)?;
     Some(Refusal {
         message: format!("`{data}` was on a host that has been removed"),

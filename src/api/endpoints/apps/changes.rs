@@ -68,6 +68,11 @@ pub struct SubmitRequest {
 }
 
 impl SubmitRequest {
+    /// Returns true if a command may continue without the data of a removed host.
+    pub fn may_discard_lost_data(command: &str) -> bool {
+        matches!(command, "up" | "down")
+    }
+
     /// Creates a request that submits this revision for a command.
     pub fn new(
         revision: impl Into<SealedRevision>,

@@ -75,7 +75,7 @@ impl Change {
     /// Returns the request to submit the change.
     pub(crate) fn request(self, command: &str) -> SubmitRequest {
         // The agent fills in the origin. Before that, it only checks for commands that may give up lost data.
-        let origin = if ["up", "down"].contains(&command) { command } else { "" };
+        let origin = if SubmitRequest::may_discard_lost_data(command) { command } else { "" };
         SubmitRequest::new(load::with_origin(self.revision, origin), Some(self.expected), command)
     }
 
