@@ -8,7 +8,7 @@ use muster_api::RemoveRequest;
 
 /// Remove a host from the cluster permanently
 ///
-/// All hosts refuse its key from then on, and its replicas run elsewhere. If it comes back, it
+/// Each agent refuses its key once it is notified, and its replicas run elsewhere. If it comes back, it
 /// deletes its containers and keeps its volumes.
 #[derive(Debug, clap::Args)]
 pub(crate) struct NodeRmArgs {
