@@ -29,9 +29,8 @@ shutil.copyfileobj(server.accept()[0].makefile('rb'), sys.stdout.buffer)"
   wait "$!" || fail "docker load on $2: $(tail -n 3 "$WORK/receive.log")"
 }
 
-# Runs an image on all receivers. Sets TOOK to the milliseconds until the last one has started.
+# Runs an image on all receivers. Sets TOOK to the seconds until the last one has started.
 run_by_muster() { # APP IMAGE
-  local began
   mkdir -p "$WORK/$1"
   cat >"$WORK/$1/compose.yaml" <<YAML
 services:
@@ -41,23 +40,23 @@ services:
     stop_signal: SIGKILL
     deploy: { mode: global, placement: { constraints: ["node.hostname!=h1"] } }
 YAML
-  began=$(now_ms)
+  start_clock
   (cd "$WORK/$1" && lab exec h1 "$MUSTER" up --wait) >"$WORK/up.log" 2>&1 || fail "\`muster up\` failed: $(tail -n 5 "$WORK/up.log")"
-  take_time "$began" "${RECEIVERS[@]}"
+  take_time "${RECEIVERS[@]}"
 }
 
 # Pulls an image from the registry on all hosts at once, and runs it.
 run_by_registry() { # IMAGE
-  local host began jobs=() address
+  local host jobs=() address
   address=$(lab addr h1):5000
   lab exec h1 sh -c "docker tag $1 $address/$1 && docker push -q $address/$1" >/dev/null
-  began=$(now_ms)
+  start_clock
   for host in "${RECEIVERS[@]}"; do
     lab exec "$host" docker run -d --stop-signal KILL "$address/$1" sleep 3600 >/dev/null 2>&1 &
     jobs+=($!)
   done
   for host in "${jobs[@]}"; do wait "$host" || fail "no pull from the registry"; done
-  take_time "$began" "${RECEIVERS[@]}"
+  take_time "${RECEIVERS[@]}"
 }
 
 start_registry() {
@@ -113,10 +112,10 @@ bench_images() {
   if with_muster; then
     form_cluster 4 "$WORK" || fail "no cluster: $(tail -n 3 "$WORK"/h*.log)"
     run_by_muster first large:1
-    first=$(seconds_of "$TOOK")
+    first=$TOOK
     before=$(received_by h2)
     run_by_muster second large:2
-    second=$(seconds_of "$TOOK")
+    second=$TOOK
     moved=$(awk -v bytes=$(($(received_by h2) - before)) 'BEGIN { printf "%.1f", bytes / 1e6 }')
     peak=$(agents_peak)
     (cd "$WORK/first" && lab exec h1 "$MUSTER" down && cd "$WORK/second" && lab exec h1 "$MUSTER" down) >/dev/null 2>&1
@@ -125,9 +124,9 @@ bench_images() {
   fi
   start_registry
   run_by_registry large:1
-  registry_first=$(seconds_of "$TOOK")
+  registry_first=$TOOK
   run_by_registry large:2
-  registry_second=$(seconds_of "$TOOK")
+  registry_second=$TOOK
 
   figure "a $SHARED_MB MB image runs on 3 more hosts" "$first" "docker save | load" "$(seconds_of "$by_hand")" s
   figure "the same" "$first" "registry, without push" "$registry_first" s
