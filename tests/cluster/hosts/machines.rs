@@ -288,6 +288,10 @@ fn upgrade_from(release: &str, n_resets_max: usize) {
     }
     let folder = cluster.compose("page", PAGE);
     run("h1", &format!("cd {} && muster up", folder.display()));
+    // `up` does not wait for the rules of other hosts.
+    wait_for("every host serves the page", SHORT_TIMEOUT, || {
+        hosts.iter().all(|host| cluster.page(host, PORT).is_some())
+    });
     let visitors = LoadGenerator::start(cluster, &hosts, PORT);
     let upgrade = machines.with_ssh("MUSTER upgrade --identity id");
     cluster.shell("h1", &machines.home, &upgrade).success();
