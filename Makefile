@@ -161,7 +161,7 @@ lab: setup ## Start three Docker hosts to try things on (tests/lab/lab.sh says h
 	@tests/lab/lab.sh status
 	@echo "enter one: tests/lab/lab.sh exec h1 bash    remove them: tests/lab/lab.sh down"
 
-bench: setup ## Measure muster beside plain Docker and Docker Swarm
+bench: setup ## Measure muster beside plain Docker, Swarm, Nomad and other peers
 	@$(CARGO) build --release --locked
 	@tests/bench/bench.sh $(FIGURES)
 
@@ -175,6 +175,8 @@ simulate = $(CARGO) test --workspace --locked --test sim $(foreach crate,sim mod
 sim: ## Simulate hosts in virtual time: SEEDS=200 SEED=1 HOSTS=5
 	@MUSTER_SIM_SEEDS=$(SEEDS) MUSTER_SIM_SEED=$(SEED) MUSTER_SIM_HOSTS=$(HOSTS) $(call simulate,true) -- --nocapture
 
+# Huge pages, because each event reads the state of another host.
+scale: export GLIBC_TUNABLES = glibc.malloc.hugetlb=1:glibc.malloc.arena_max=1
 scale: ## Simulate 1000 hosts and a year of updates, which takes long: HOSTS=1000 PART=year|configs|replicas|churn
 	@MUSTER_SIM_HOSTS=$(HOSTS) $(call simulate,false) -- --ignored --nocapture --test-threads=1 scale_$(PART)
 

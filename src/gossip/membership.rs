@@ -8,6 +8,7 @@
 
 pub mod coordinator;
 mod gossip_queue;
+mod latency;
 pub mod location;
 mod timeouts;
 
@@ -16,6 +17,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use self::gossip_queue::GossipQueue;
+use self::latency::Latency;
 use self::timeouts::Silence;
 use crate::message::{MemberUpdate, Probe, ProbeKind};
 use muster_model::{HostId, Liveness, Moment, Rng, stable_hash};
@@ -83,6 +85,9 @@ const STALL_THRESHOLD: Duration = Duration::from_secs(1);
 /// Maximum number of pending probes on behalf of others. When exceeded, the oldest is dropped.
 const RELAYS_MAX: usize = 256;
 
+/// Maximum number of peers with fixed timeouts. So few cannot overload each other with suspicions.
+const FIXED_TIMEOUT_PEERS_MAX: usize = 8;
+
 /// Another member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
@@ -136,6 +141,8 @@ struct Round {
     target: HostId,
     sequence: u64,
     started: Moment,
+    /// See [`Membership::slack`].
+    slack: Duration,
     /// How often others were asked to probe it.
     stage: usize,
 }
@@ -168,9 +175,12 @@ pub struct Membership {
     sequence: u64,
     relays: BTreeMap<u64, Relay>,
     gossip: GossipQueue,
+    latency: Latency,
     /// Hash of the information last confirmed by another member, and the number of consecutive confirmations.
     agreed: (u64, u32),
     changes: u64,
+    /// See [`Membership::take_changed`].
+    changed: BTreeSet<HostId>,
     rng: Rng,
 }
 
@@ -193,8 +203,10 @@ impl Membership {
             sequence: 0,
             relays: BTreeMap::new(),
             gossip: GossipQueue::default(),
+            latency: Latency::default(),
             agreed: (0, 0),
             changes: 0,
+            changed: BTreeSet::new(),
             rng,
         }
     }
@@ -207,6 +219,11 @@ impl Membership {
     /// Returns a number that increases whenever a member is added, removed, or changes its liveness.
     pub fn changes(&self) -> u64 {
         self.changes
+    }
+
+    /// Returns the members that were removed or changed their liveness since the last call.
+    pub fn take_changed(&mut self) -> BTreeSet<HostId> {
+        std::mem::take(&mut self.changed)
     }
 
     /// Returns the liveness of a host. An unknown host is dead, and this host itself is alive.
@@ -292,6 +309,7 @@ impl Membership {
         self.silent.remove(host);
         self.gossip.remove(host);
         self.rounds.retain(|round| round.target != *host);
+        self.changed.insert(host.clone());
         self.changes += 1;
     }
 
@@ -504,6 +522,7 @@ impl Membership {
             }
             return;
         }
+        self.latency.record_ack(now, sequence);
         let n_rounds = self.rounds.len();
         self.rounds.retain(|round| round.sequence != sequence || round.target != *subject);
         let ends_round = self.rounds.len() < n_rounds;
@@ -629,6 +648,7 @@ impl Membership {
             member.since = now;
             member.next_try = now;
             self.changes += 1;
+            self.changed.insert(host.clone());
             if liveness == Liveness::Alive {
                 self.silent.remove(host);
             } else {
@@ -673,11 +693,15 @@ impl Membership {
         let timeout = self.timing.direct_timeout;
         let stage =
             u32::try_from(round.stage).ok().filter(|_| round.stage < INDIRECT_PROBES.len())?;
-        Some(round.started + timeout + timeout / 2 * stage)
+        Some(round.started + round.slack + timeout + timeout / 2 * stage)
     }
 
     fn end_rounds(&mut self, now: Moment) {
         for round in std::mem::take(&mut self.rounds) {
+            if now < round.started + self.timing.interval + round.slack {
+                self.rounds.push(round);
+                continue;
+            }
             let alive = self.members.get(&round.target).filter(|m| m.liveness == Liveness::Alive);
             if let Some(incarnation) = alive.map(|member| member.incarnation) {
                 self.set_liveness(now, &round.target, incarnation, Liveness::Suspect);
@@ -691,8 +715,15 @@ impl Membership {
             let Some(address) = self.address(&target) else { return };
             self.sequence += 1;
             let sequence = self.sequence;
-            let round = Round { target: target.clone(), sequence, started: now, stage: 0 };
+            let round = Round {
+                target: target.clone(),
+                sequence,
+                started: now,
+                slack: self.slack(),
+                stage: 0,
+            };
             self.rounds.push(round);
+            self.latency.record_probe(now, sequence);
             self.send(&target, address, ProbeKind::Ping, sequence, out);
             self.tcp_probe(now, &target, out);
         }
@@ -724,7 +755,7 @@ impl Membership {
 
     /// Probes suspected members often, and dead ones occasionally. Tests their kernels often until they are gone.
     fn probe_silent(&mut self, now: Moment, out: &mut Vec<Outgoing>) {
-        let (retry, revisit) = (self.timing.retry, self.timing.revisit);
+        let (retry, revisit) = (self.timing.retry + self.slack(), self.timing.revisit);
         let mut due = Vec::new();
         for host in &self.silent {
             let Some(member) = self.members.get_mut(host) else { continue };
@@ -799,7 +830,15 @@ impl Membership {
 
     fn suspicion_timeout(&self) -> Duration {
         let doublings = (self.members.len() as u32 + 1).ilog2().saturating_sub(1);
-        self.timing.suspicion + self.timing.suspicion / 4 * doublings
+        self.timing.suspicion + self.timing.suspicion / 4 * doublings + self.slack()
+    }
+
+    /// Returns the time that is added to timeouts while members answer slowly.
+    pub fn slack(&self) -> Duration {
+        if self.members.len() <= FIXED_TIMEOUT_PEERS_MAX {
+            return Duration::ZERO;
+        }
+        self.latency.timeout().saturating_sub(self.timing.interval)
     }
 
     fn alive(&self) -> impl Iterator<Item = &HostId> {

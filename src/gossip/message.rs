@@ -174,7 +174,11 @@ impl Want {
     }
 
     pub(crate) fn remove(&mut self, other: &Self) {
-        self.records.retain(|record| !other.records.contains(record));
+        if other.records.len() < self.records.len() {
+            other.records.iter().for_each(|record| _ = self.records.remove(record));
+        } else {
+            self.records.retain(|record| !other.records.contains(record));
+        }
         self.revisions.retain(|revision| !other.revisions.contains(revision));
     }
 }

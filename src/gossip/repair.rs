@@ -8,6 +8,8 @@ use muster_model::Moment;
 pub const SYNC_INTERVAL: Duration = Duration::from_secs(1);
 /// The same while there is nothing to gain: nothing changes, or states only differ by what is on its way.
 const SLOW_INTERVAL: Duration = Duration::from_secs(5);
+/// While updates are in flight, a comparison lists nearly all records, so its interval grows with the cluster.
+const BUSY_INTERVAL_PER_HOST: Duration = Duration::from_millis(30);
 /// Time without a change or a difference after which nothing is left to repair.
 const QUIET_PERIOD: Duration = Duration::from_secs(20);
 /// Time for an update to reach all hosts of a small cluster, before each checks that its successor has it.
@@ -18,7 +20,8 @@ const CHECK_DELAY: Duration = Duration::from_millis(200);
 pub struct Repair {
     synced_at: Option<Moment>,
     changed_at: Moment,
-    pushed_at: Option<Moment>,
+    /// Time of the last update from the tree, and the number of hosts then.
+    last_push: Option<(Moment, u32)>,
     next_check: Option<Moment>,
 }
 
@@ -29,8 +32,8 @@ impl Repair {
     }
 
     /// Records that the tree has delivered an update in a large cluster, where comparisons are expensive.
-    pub fn record_push(&mut self, now: Moment) {
-        self.pushed_at = Some(now);
+    pub fn record_push(&mut self, now: Moment, n_hosts: u32) {
+        self.last_push = Some((now, n_hosts));
     }
 
     /// Schedules a comparison with the next host in the ring.
@@ -50,13 +53,34 @@ impl Repair {
 
     /// Returns true if a comparison with a random member is due. Has no deadline: it goes out with a round of probes.
     pub fn poll_sync(&mut self, now: Moment, is_settled: bool) -> bool {
-        let is_flowing = self.pushed_at.is_some_and(|at| now.since(at) < SYNC_INTERVAL);
-        let is_slow = is_settled && (is_flowing || now.since(self.changed_at) >= QUIET_PERIOD);
-        let interval = if is_slow { SLOW_INTERVAL } else { SYNC_INTERVAL };
+        let interval = match self.last_push.filter(|(at, _)| now.since(*at) < SYNC_INTERVAL) {
+            _ if !is_settled => SYNC_INTERVAL,
+            Some((_, n_hosts)) => SLOW_INTERVAL.max(BUSY_INTERVAL_PER_HOST * n_hosts),
+            None if now.since(self.changed_at) >= QUIET_PERIOD => SLOW_INTERVAL,
+            None => SYNC_INTERVAL,
+        };
         let is_due = self.synced_at.is_none_or(|at| now.since(at) >= interval);
         if is_due {
             self.synced_at = Some(now);
         }
         is_due
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn continuous_updates_delay_repair_but_never_stop_it() {
+        for (n_hosts, is_settled, expected) in [(50, true, 12), (1000, true, 2), (1000, false, 60)]
+        {
+            let mut repair = Repair::default();
+            let syncs = (0..60_000).step_by(500).map(Moment).filter(|now| {
+                repair.record_push(*now, n_hosts);
+                repair.poll_sync(*now, is_settled)
+            });
+            assert_eq!(syncs.count(), expected, "{n_hosts} hosts");
+        }
     }
 }

@@ -7,9 +7,9 @@ use crate::membership::Membership;
 use muster_model::{HostId, Liveness};
 
 /// Maximum number of peers for direct broadcast, without forwarding.
-const DIRECT_MAX: usize = 8;
+const DIRECT_BROADCAST_MAX: usize = 8;
 /// Children per host. More would shorten the paths, but each is another copy for one uplink to send.
-const ARITY: usize = 4;
+const FANOUT: usize = 4;
 
 /// The neighbours of one host.
 #[derive(Debug, Clone, Default)]
@@ -48,7 +48,7 @@ impl Tree {
 /// `hosts` are the others in order. Those that are down keep their place, so that a
 /// failure only changes the tree around it.
 fn branches<'h>(me: &'h HostId, mut hosts: Vec<(&'h HostId, Liveness)>) -> Vec<Vec<HostId>> {
-    if hosts.len() <= DIRECT_MAX {
+    if hosts.len() <= DIRECT_BROADCAST_MAX {
         return vec![
             hosts
                 .into_iter()
@@ -60,8 +60,8 @@ fn branches<'h>(me: &'h HostId, mut hosts: Vec<(&'h HostId, Liveness)>) -> Vec<V
     let own = hosts.partition_point(|(id, _)| *id < me);
     hosts.insert(own, (me, Liveness::Alive));
     let adjacent = |at: usize| {
-        let children = at * ARITY + 1..hosts.len().min(at * ARITY + 1 + ARITY);
-        at.checked_sub(1).map(|before| before / ARITY).into_iter().chain(children)
+        let children = at * FANOUT + 1..hosts.len().min(at * FANOUT + 1 + FANOUT);
+        at.checked_sub(1).map(|before| before / FANOUT).into_iter().chain(children)
     };
     let branch = |first: usize| {
         let (mut recipients, mut edges) = (Vec::new(), vec![(own, first)]);

@@ -71,9 +71,8 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
 /// A gap between two events that indicates that this agent was paused, as timers alone fire several times per second.
 /// It then synchronizes before it makes decisions.
 const STALL_THRESHOLD: Duration = Duration::from_secs(3);
-/// In a large cluster, a host processes and forwards news in batches. The interval is this duration times the number of
-/// hosts. While a thousand hosts start containers, there is always some news, and each batch takes milliseconds of CPU
-/// time.
+/// In a large cluster, a host processes and forwards updates in batches. The interval is this duration times the number
+/// of hosts. While a thousand hosts start containers, updates never stop, and each batch takes milliseconds of CPU time.
 const BATCH_INTERVAL_PER_HOST: Duration = Duration::from_millis(1);
 
 /// Changes whenever the input of decisions changes.
@@ -122,8 +121,9 @@ pub struct Core {
     observed: bool,
     /// Counts events about the containers of this host. They wait for the next batch, like updates from peers.
     container_changes: u64,
-    alive_before: BTreeSet<HostId>,
-    /// Version of the membership from which `alive_before` was taken.
+    /// Members that are not dead.
+    live: BTreeSet<HostId>,
+    /// Version of the membership from which `live` was taken.
     noticed: Option<u64>,
     /// Whether this host is the coordinator of each app, with the input from which this was determined.
     coordinators: Option<(ElectionInput, BTreeMap<AppName, bool>)>,
@@ -143,9 +143,9 @@ pub struct Core {
     publish_waits: bool,
     /// Time at which they are derived again.
     next_publish: Moment,
-    /// Time of the next batch of news.
+    /// Time of the next batch of updates.
     next_batch: Moment,
-    /// Whether there is news for it.
+    /// Whether any are pending.
     batch_waits: bool,
     network: Option<Arc<NetworkIntent>>,
     /// The network configuration that is applied in the kernel.
@@ -241,7 +241,7 @@ impl Core {
             settle_until: now.moment + settle,
             observed: false,
             container_changes: 0,
-            alive_before: BTreeSet::new(),
+            live: BTreeSet::new(),
             noticed: None,
             coordinators: None,
             outbox: Vec::new(),
@@ -283,9 +283,8 @@ impl Core {
         let push = (!self.outbox.is_empty()).then_some(self.next_push);
         let fence = self.fence.next_deadline();
         let publish = self.publish_waits.then_some(self.next_publish);
-        let machine = [self.machine.next_deadline(), self.machine.next_probe(), fence];
-        let all =
-            [self.repair.next_check(), settle, self.plan_again, self.transfers.next_deadline()];
+        let machine = [self.batched_deadline(), self.machine.next_probe(), fence];
+        let all = [self.repair.next_check(), settle, self.transfers.next_deadline()];
         let all =
             all.into_iter().chain(machine).chain([batch, publish, push, self.keep_rules_until]);
         all.flatten().fold(self.membership.next_deadline(), Moment::min)
@@ -304,7 +303,7 @@ impl Core {
         }
         self.dispatch(now, event, out);
         self.sync_new_members(now, out);
-        let due = [self.machine.next_deadline(), self.plan_again, self.fence.next_deadline()];
+        let due = [self.batched_deadline(), self.fence.next_deadline()];
         if local || due.into_iter().flatten().any(|deadline| deadline <= now.moment) {
             self.derived_from = None;
         }
@@ -341,6 +340,12 @@ impl Core {
             out.push(Effect::Persist { write, durable: false });
         }
         self.flush_gossip(now, out);
+    }
+
+    /// Returns the next timeout of a container or a plan. Unlike fencing, these can wait for the next batch.
+    fn batched_deadline(&self) -> Option<Moment> {
+        let earliest = self.machine.next_deadline().into_iter().chain(self.plan_again).min()?;
+        Some(earliest.max(self.next_batch))
     }
 
     fn input_version(&self, now: Now) -> InputVersion {

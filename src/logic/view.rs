@@ -33,9 +33,15 @@ pub type ReadySince = BTreeMap<HostId, ReadyOn>;
 pub struct ReadyOn {
     /// Value of [`State::written`] when it was updated.
     pub written: u64,
-    /// Since when each replica has been ready, with a short hash of its spec. The key is a hash of the replica and its
+    /// Since when each replica has been ready, with a short hash of its spec. Sorted by a hash of the replica and its
     /// generation, because every host has an entry for every replica of the cluster.
-    pub since: BTreeMap<u64, (Moment, u64)>,
+    pub since: Box<[(u64, (Moment, u64))]>,
+}
+
+impl ReadyOn {
+    pub(crate) fn get(&self, key: u64) -> Option<&(Moment, u64)> {
+        Some(&self.since[self.since.binary_search_by_key(&key, |entry| entry.0).ok()?].1)
+    }
 }
 
 /// Returns a hash that is only valid within this process.
@@ -373,7 +379,7 @@ impl<'a> ClusterView<'a> {
     pub fn ready_for(&self, assignment: &Assignment) -> Duration {
         let Some((now, watched)) = self.times else { return Duration::MAX };
         let key = short_hash((&assignment.replica, assignment.generation));
-        let since = watched.ready.get(&assignment.host).and_then(|on| on.since.get(&key));
+        let since = watched.ready.get(&assignment.host).and_then(|on| on.get(key));
         since.map_or(Duration::ZERO, |(since, _)| now.since(*since))
     }
 
@@ -406,21 +412,26 @@ impl<'a> ClusterView<'a> {
 
     /// Returns true if an assignment may receive traffic: its host is alive and not suspected, and reports it as ready.
     pub fn serves(&self, assignment: &Assignment) -> bool {
-        self.liveness(&assignment.host) == Liveness::Alive && self.was_ready(assignment)
+        self.serving_status(assignment).is_some()
+    }
+
+    /// Returns the status of an assignment that [serves](Self::serves).
+    pub(crate) fn serving_status(&self, assignment: &Assignment) -> Option<&'a ReplicaStatus> {
+        self.ready_status(assignment).filter(|_| self.liveness(&assignment.host) == Liveness::Alive)
     }
 
     /// Returns true if an assignment was ready when its host was last heard from. Returns false once it moves to
     /// another host.
     pub fn served(&self, assignment: &Assignment) -> bool {
-        !self.is_gone(&assignment.host) && self.was_ready(assignment)
+        self.ready_status(assignment).is_some() && !self.is_gone(&assignment.host)
     }
 
     /// It is unknown which container of a pod listens on a port, so all must have started once. If one fails later, the
     /// ports of the others stay available.
-    fn was_ready(&self, assignment: &Assignment) -> bool {
+    fn ready_status(&self, assignment: &Assignment) -> Option<&'a ReplicaStatus> {
         let came_up = |companion: Assignment| self.last_status(&companion).is_some_and(has_started);
-        self.last_status(assignment).is_some_and(|status| status.ready)
-            && self.companions(assignment).all(came_up)
+        self.last_status(assignment)
+            .filter(|status| status.ready && self.companions(assignment).all(came_up))
     }
 }
 

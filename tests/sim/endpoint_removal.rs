@@ -80,6 +80,6 @@ fn ready_replica(world: &World, service: &str, round: usize) -> (usize, String, 
 }
 
 fn routes_to(world: &World, host: usize, address: Ipv4Addr) -> bool {
-    let intent = world.hosts[host].network.as_ref();
+    let intent = world.hosts[host].network.as_deref();
     intent.is_some_and(|intent| intent.values().any(|ready| ready.contains(&address)))
 }

@@ -151,7 +151,10 @@ fn received(world: &World) -> (u64, u64) {
 
 /// Runs apps with `replicas` replicas each, waits, and adds a host.
 pub(crate) fn large(hosts: usize, apps: usize, replicas: u32) -> ScaleStats {
-    let mut world = setup(hosts);
+    let mut world = World::new(1, hosts);
+    // The simulated disks would count as memory.
+    world.discards_writes = true;
+    wait(&mut world, "after the start", is_converged);
     let before = received(&world);
     for n in 0..apps {
         assert!(world.submit(n % hosts, app(n, replicas, "1"), "up"), "it is taken");
@@ -165,8 +168,14 @@ pub(crate) fn large(hosts: usize, apps: usize, replicas: u32) -> ScaleStats {
             .count()
     };
     let all = apps * replicas as usize;
-    let took =
-        world.wait_for_by(Duration::from_secs(1), WAIT_TIMEOUT, |world| serving(world) == all);
+    let took = world.wait_for_by(Duration::from_secs(1), WAIT_TIMEOUT, |world| {
+        let n_serving = serving(world);
+        println!(
+            "  {n_serving} of {all} replicas serve; peak memory is {} MB",
+            peak_memory() / 1_000_000
+        );
+        n_serving == all
+    });
     let took = took.unwrap_or_else(|| panic!("{} of {all} replicas serve", serving(&world)));
     println!("{all} replicas serve after {:.0} s", took.as_secs_f64());
     wait(&mut world, "after the rollout", is_converged);

@@ -4,11 +4,12 @@ use proptest::prelude::*;
 use serde_json::json;
 
 use super::State;
+use super::transfers::Transfers;
 use crate::message::{Delta, Want};
 use muster_model::testing::{app, deployment, host, revision};
 use muster_model::{
-    Fact, HostId, Plan, Record, RecordBody, RecordKey, RevisionId, SealedRevision, StoreWrite,
-    Version, WallSeconds,
+    Fact, HostId, Moment, Plan, Record, RecordBody, RecordKey, RevisionId, SealedRevision,
+    StoreWrite, Version, WallSeconds,
 };
 
 fn state(me: &str) -> State {
@@ -302,4 +303,25 @@ fn row_25_lost_reports_can_be_withdrawn() {
     let forged = Record { owner: HostId::from("me"), ..forged };
     ours.merge(Delta { records: vec![forged], revisions: Vec::new() });
     assert_eq!(ours.records().cloned().collect::<Vec<_>>(), held);
+}
+
+#[test]
+fn idle_transfers_resume_after_a_timeout_an_offer_or_the_loss_of_a_source() {
+    let [a, b] = ["a", "b"].map(HostId::from);
+    let asked = |transfers: &mut Transfers, millis| {
+        let hosts: String =
+            transfers.next(Moment(millis)).iter().map(|(host, _)| host.as_str()).collect();
+        assert!(transfers.next(Moment(millis)).is_empty());
+        hosts
+    };
+    let mut transfers = Transfers::default();
+    for host in [&a, &b] {
+        transfers.offer(host, Want::record(a.clone(), RecordKey::Host));
+    }
+    assert_eq!(asked(&mut transfers, 0), "a");
+    assert_eq!(asked(&mut transfers, 5000), "a");
+    transfers.retain_hosts(&[b.clone()].into());
+    assert_eq!(asked(&mut transfers, 5000), "b");
+    transfers.add(&b, Want::record(b.clone(), RecordKey::Host));
+    assert_eq!(asked(&mut transfers, 5000), "b");
 }

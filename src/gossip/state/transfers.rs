@@ -41,11 +41,14 @@ pub struct Transfers {
     /// Number of the last request.
     last: u64,
     partial: BTreeMap<RevisionName, Partial>,
+    /// The last search found nothing to request, and nothing has changed since. Searches follow every event.
+    is_idle: bool,
 }
 
 impl Transfers {
     /// Records whether a host supports pages.
     pub fn set_paging(&mut self, host: &HostId, takes_pages: bool) {
+        self.is_idle = false;
         self.supports_paging.insert(host.clone(), takes_pages);
     }
 
@@ -56,6 +59,7 @@ impl Transfers {
 
     /// Records everything that a host has and this one lacks.
     pub fn offer(&mut self, host: &HostId, want: Want) {
+        self.is_idle = false;
         if self.missing.len() < SOURCES_MAX || self.missing.contains_key(host) {
             self.missing.insert(host.clone(), want);
         }
@@ -63,11 +67,13 @@ impl Transfers {
 
     /// Records that a host has nothing that this one lacks.
     pub fn mark_synced(&mut self, host: &HostId) {
+        self.is_idle = false;
         self.missing.remove(host);
     }
 
     /// Records more state that a host has and this one lacks.
     pub fn add(&mut self, host: &HostId, want: Want) {
+        self.is_idle = false;
         if !want.is_empty() {
             self.missing.entry(host.clone()).or_default().extend(want);
         }
@@ -76,8 +82,10 @@ impl Transfers {
     /// Drops hosts that are dead or removed.
     pub fn retain_hosts(&mut self, alive: &BTreeSet<HostId>) {
         self.supports_paging.retain(|host, _| alive.contains(host));
+        let before = (self.missing.len(), self.pending.len());
         self.missing.retain(|host, _| alive.contains(host));
         self.pending.retain(|_, asked| alive.contains(&asked.host));
+        self.is_idle &= before == (self.missing.len(), self.pending.len());
     }
 
     /// Returns when the next request times out.
@@ -87,6 +95,7 @@ impl Transfers {
 
     /// Starts to receive a large revision. Chunks that are also in `similar` are reused.
     pub fn begin(&mut self, host: &HostId, outline: Outline, similar: Option<&ChunkedRevision>) {
+        self.is_idle = false;
         let name = (outline.app.clone(), outline.id.clone());
         self.missing.entry(host.clone()).or_default().revisions.insert(name.clone());
         self.partial.entry(name).or_insert_with(|| Partial::new(outline, similar));
@@ -94,12 +103,14 @@ impl Transfers {
 
     /// Adds a chunk. Returns false if it is not missing.
     pub fn add_chunk(&mut self, id: ChunkId, text: String) -> bool {
+        self.is_idle = false;
         let partial = self.partial.get_mut(&(id.app, id.revision));
         partial.is_some_and(|partial| partial.take(id.index, text))
     }
 
     /// Returns the large revisions that are now complete.
     pub fn complete(&mut self) -> Vec<SealedRevision> {
+        self.is_idle = false;
         let texts = self.partial.iter().filter_map(|(name, partial)| Some((name, partial.text()?)));
         let complete: Vec<_> = texts.map(|(name, text)| (name.clone(), text)).collect();
         let read = complete.into_iter().filter_map(|(name, text)| {
@@ -113,6 +124,7 @@ impl Transfers {
 
     /// Completes a [`Fetch`], given the useful items of the answer. Returns the revisions that the host does not have.
     pub fn handle_response(&mut self, number: u64, used: Want) -> BTreeSet<RevisionName> {
+        self.is_idle = false;
         let Some(PendingRequest { host, names: mut gone, .. }) = self.pending.remove(&number)
         else {
             return BTreeSet::new();
@@ -126,6 +138,10 @@ impl Transfers {
 
     /// Records state that arrived from a host. Returns the hosts that have nothing more that this one lacks.
     pub fn received(&mut self, from: &HostId, delta: &Delta) -> Vec<HostId> {
+        self.is_idle = false;
+        if self.partial.is_empty() && self.missing.is_empty() && self.pending.is_empty() {
+            return Vec::new();
+        }
         let names = delta.names();
         for revision in &names.revisions {
             self.partial.remove(revision);
@@ -147,6 +163,9 @@ impl Transfers {
 
     /// Returns the requests to send now.
     pub fn next(&mut self, now: Moment) -> Vec<(HostId, Message)> {
+        if self.is_idle && self.next_deadline().is_none_or(|deadline| now < deadline) {
+            return Vec::new();
+        }
         self.pending.retain(|_, asked| asked.deadline > now);
         if self.missing.is_empty() {
             self.partial.clear();
@@ -156,9 +175,12 @@ impl Transfers {
             |host: &HostId| self.pending.values().filter(|request| request.host == *host).count();
         let free = self.missing.keys().filter(|host| n_asked(host) < REQUESTS_MAX);
         let free: Vec<HostId> = free.cloned().collect();
-        free.into_iter()
+        let requests: Vec<_> = free
+            .into_iter()
             .filter_map(|host| Some((host.clone(), self.request(now, &host)?)))
-            .collect()
+            .collect();
+        self.is_idle = requests.is_empty();
+        requests
     }
 
     fn request(&mut self, now: Moment, host: &HostId) -> Option<Message> {

@@ -24,10 +24,10 @@ impl Core {
     }
 
     /// Ensures that peers receive an update even if its broadcast is lost.
-    pub(super) fn record_news(&mut self, now: Moment) {
+    pub(super) fn record_update(&mut self, now: Moment) {
         self.repair.record_change(now);
         if !self.is_large() {
-            self.repair.check_soon(now);
+            self.repair.check_soon(now + self.membership.slack());
         }
     }
 

@@ -8,7 +8,6 @@ use crate::state::chunks::ChunkId;
 use crate::{Delta, Fetch, Message, Page, Want};
 use muster_model::{AppName, HostId, Liveness, RecordKey, StoreWrite};
 
-use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 /// Number of members with which a host synchronizes at the same time.
@@ -262,10 +261,10 @@ impl Core {
         if news == Delta::default() {
             return;
         }
-        self.record_news(self.last);
+        self.record_update(self.last);
         self.tree.update(&self.me, &self.membership);
         if self.is_large() && heard_from.is_some_and(|from| self.tree.is_neighbour(from)) {
-            self.repair.record_push(self.last);
+            self.repair.record_push(self.last, self.membership.members().len() as u32);
         }
         // Merging may have made this host write its own records again.
         let from = heard_from.filter(|_| news.records.iter().all(|record| record.owner != self.me));
@@ -325,24 +324,29 @@ impl Core {
         }
         self.noticed = Some(self.membership.changes());
         self.repair.record_change(now.moment);
-        let alive: BTreeSet<HostId> = self.not_dead().cloned().collect();
-        let come: Vec<HostId> = alive.difference(&self.alive_before).cloned().collect();
-        for host in come {
+        let mut joined = Vec::new();
+        for host in self.membership.take_changed() {
+            if host == self.me || self.membership.liveness(&host) == Liveness::Dead {
+                self.live.remove(&host);
+            } else if self.live.insert(host.clone()) {
+                joined.push(host);
+            }
+        }
+        for host in joined {
             if let Some(address) = self.membership.address(&host) {
                 let write = StoreWrite::Peer { host: host.clone(), address };
                 out.push(Effect::Persist { write, durable: false });
             }
             // A new host discovers the others one by one, so limit the number of concurrent exchanges.
             let has_room = self.unsettled.len() < FANOUT;
-            let is_chosen = has_room && self.rng.below(alive.len() as u64) < FANOUT as u64;
+            let is_chosen = has_room && self.rng.below(self.live.len() as u64) < FANOUT as u64;
             if !self.is_large() || is_chosen {
                 self.unsettled.insert(host.clone(), now.moment + SETTLE_TIMEOUT);
                 self.begin_exchange(&host, MemberDetail::All, out);
             }
         }
-        self.unsettled.retain(|host, _| alive.contains(host));
-        self.transfers.retain_hosts(&alive);
-        self.alive_before = alive;
+        self.unsettled.retain(|host, _| self.live.contains(host));
+        self.transfers.retain_hosts(&self.live);
     }
 
     pub(super) fn alive(&self) -> impl Iterator<Item = &HostId> {

@@ -4,17 +4,17 @@ use super::{BATCH_INTERVAL_PER_HOST, Core, Effect, Now};
 use crate::Want;
 use muster_model::{Fact, Record, RecordKey, StoreWrite};
 
-/// News of others passes several hosts, so it is forwarded this many times per batch.
+/// Updates from peers take several hops, so they are forwarded this many times per batch.
 const FORWARDS_PER_BATCH: u32 = 8;
 
 impl Core {
-    /// Sends all news to a host in one message, so that a revision and its plan arrive together or not at all.
+    /// Sends all updates to a host in one message, so that a revision and its plan arrive together or not at all.
     pub(super) fn flush_gossip(&mut self, now: Now, out: &mut Vec<Effect>) {
         if self.outbox.is_empty() || now.moment < self.next_push {
             return;
         }
         let outbox = std::mem::take(&mut self.outbox);
-        self.record_news(now.moment);
+        self.record_update(now.moment);
         self.tree.update(&self.me, &self.membership);
         let branches = self.tree.branches().to_vec();
         if self.is_large() {
@@ -23,12 +23,16 @@ impl Core {
                 now.moment + if branches.len() > 1 { batch / FORWARDS_PER_BATCH } else { batch };
         }
         for branch in branches {
-            let news = outbox
+            let updates = outbox
                 .iter()
                 .filter(|(from, _)| from.as_ref().is_none_or(|from| !branch.contains(from)));
             let all = Want {
-                records: news.clone().flat_map(|(_, news)| &news.records).cloned().collect(),
-                revisions: news.flat_map(|(_, news)| &news.revisions).cloned().collect(),
+                records: updates
+                    .clone()
+                    .flat_map(|(_, updates)| &updates.records)
+                    .cloned()
+                    .collect(),
+                revisions: updates.flat_map(|(_, updates)| &updates.revisions).cloned().collect(),
             };
             for host in branch.iter().filter(|_| !all.is_empty()) {
                 let message = self.state_message(now, all.clone(), self.supports_paging(host));

@@ -17,17 +17,19 @@ impl Core {
                 continue;
             }
             ready.written = written;
-            let known = std::mem::take(&mut ready.since);
+            let mut entries = Vec::new();
             for (_, fact) in self.state.facts_of(owner) {
                 let Fact::Replicas(statuses) = fact else { continue };
                 for status in statuses.iter().filter(|status| status.ready) {
                     let key = short_hash((&status.replica, status.generation));
                     let spec = short_hash(&status.spec_hash);
-                    let since = known.get(&key).filter(|(_, known)| *known == spec);
+                    let since = ready.get(key).filter(|(_, known)| *known == spec);
                     let since = since.map_or(now, |(since, _)| *since);
-                    ready.since.insert(key, (since, spec));
+                    entries.push((key, (since, spec)));
                 }
             }
+            entries.sort_unstable();
+            ready.since = entries.into();
         }
     }
 

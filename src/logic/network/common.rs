@@ -38,3 +38,8 @@ pub(crate) fn common_networks<'v>(
     }
     common
 }
+
+/// Rebuilds a map with full nodes. Insertions leave up to half of its memory unused.
+pub(crate) fn compact<K: Ord, V>(map: BTreeMap<K, V>) -> BTreeMap<K, V> {
+    map.into_iter().collect()
+}

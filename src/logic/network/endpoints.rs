@@ -41,7 +41,7 @@ pub(crate) fn update_intent(
     let planned = view.plans.iter();
     let apps: Vec<App<'_>> =
         planned.map(|(app, plan)| (*app, *plan, deployments_of(view.state, plan))).collect();
-    let networks = Networks::of(view);
+    let networks = Networks::of(view, subnet);
     let containers = containers(view);
     let by_client = sticky_addresses(&apps);
     let (published, ranges) = published(view, &apps);
@@ -151,7 +151,7 @@ fn is_internal(view: &ClusterView<'_>, block: &NetworkBlock) -> bool {
 /// A running app: its plan and revision.
 pub(crate) type App<'v> = (&'v AppName, &'v Plan, BTreeMap<&'v ServiceName, &'v Deployment>);
 
-/// The networks of all apps.
+/// The networks with a block on this host. Changes to other networks do not affect its rules.
 struct Networks<'v> {
     /// The cluster-wide name of each network that several apps share.
     shared: BTreeMap<AppNetwork<'v>, &'v str>,
@@ -163,16 +163,23 @@ struct Networks<'v> {
 type NetworkId<'v> = (Option<&'v str>, Option<AppNetwork<'v>>);
 
 impl<'v> Networks<'v> {
-    fn of(view: &ClusterView<'v>) -> Self {
+    fn of(view: &ClusterView<'v>, subnet: Ipv4Net) -> Self {
         let shared = common_networks(view).into_iter();
         let shared = shared
             .flat_map(|(name, places)| places.into_iter().map(move |network| (network, name)))
             .collect();
         let mut networks = Self { shared, blocks: BTreeMap::new() };
-        for block in view.hosts.values().flat_map(|host| &host.facts.blocks) {
-            let part = networks.network_id((&block.app, &block.network));
-            networks.blocks.entry(part).or_default().insert(block.subnet);
+        let all = || view.hosts.values().flat_map(|host| &host.facts.blocks);
+        let id = |block: &'v NetworkBlock| networks.network_id((&block.app, &block.network));
+        let local = all().filter(|block| subnet.contains(&block.subnet));
+        let mut blocks: BTreeMap<_, _> = local.map(|block| (id(block), Vec::new())).collect();
+        for block in all() {
+            if let Some(subnets) = blocks.get_mut(&id(block)) {
+                subnets.push(block.subnet);
+            }
         }
+        networks.blocks =
+            blocks.into_iter().map(|(id, subnets)| (id, subnets.into_iter().collect())).collect();
         networks
     }
 
@@ -222,8 +229,8 @@ pub fn ready<'v>(
     network: &'v NetworkName,
 ) -> impl Iterator<Item = (&'v Assignment, Ipv4Addr)> {
     let assignments = view.plans.get(app).into_iter().flat_map(|plan| plan.copies_of(service));
-    let assignments = assignments.filter(move |a| view.accepts_connections(a));
-    assignments.filter_map(move |a| Some((a, *view.status(a)?.addresses.get(network)?)))
+    let assignments = assignments.filter(move |a| !view.is_superseded(a));
+    assignments.filter_map(move |a| Some((a, *view.serving_status(a)?.addresses.get(network)?)))
 }
 
 /// Returns the endpoints for connections to a service: its ready replicas on hosts that this one can reach. If there

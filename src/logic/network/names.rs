@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use super::common::{AppNetwork, Previous, common_networks};
+use super::common::{AppNetwork, Previous, common_networks, compact};
 use super::endpoints::{ipv6_addresses, ready};
 use crate::plan::targets::{deployments_of, spec_of};
 use crate::view::ClusterView;
@@ -79,7 +79,7 @@ pub(crate) fn update_names(
             others.append(&mut own);
             their_ports.append(&mut own_ports);
             table.listening.insert(scope.clone(), their_ports);
-            table.views.insert(scope, others);
+            table.views.insert(scope, compact(others));
         }
     }
     // Containers only get connections from the apps whose names they see.
@@ -93,7 +93,7 @@ pub(crate) fn update_names(
             .reverse
             .extend(addresses.map(|address| (*address, replica_name(app, service, *index))));
     }
-    table
+    NameTable { reverse: compact(table.reverse), ..table }
 }
 
 /// Returns the suffixes for which the resolver is authoritative. Excludes `internal` and the apps' names, because cloud
@@ -111,7 +111,7 @@ fn suffixes(app: &AppName, deployments: &Deployments<'_>) -> impl Iterator<Item 
 
 /// Returns the full name of a replica.
 pub fn replica_name(app: &AppName, service: &ServiceName, index: u32) -> String {
-    format!("{index}.{}.{app}.{SUFFIX}", dns_safe_name(service))
+    [index.to_string().as_str(), &dns_safe_name(service), app.as_str(), SUFFIX].join(".")
 }
 
 /// Returns the other apps on the networks of a scope, with these networks.

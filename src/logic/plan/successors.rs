@@ -26,7 +26,7 @@ impl ClusterView<'_> {
     }
 
     /// Returns true if an old replica only remains as a fallback: its updated successor is serving and reachable.
-    fn is_superseded(&self, old: &Assignment) -> bool {
+    pub(crate) fn is_superseded(&self, old: &Assignment) -> bool {
         let takes_over = |new: &Assignment| {
             new.generation > old.generation
                 && new.spec_hash != old.spec_hash

@@ -47,6 +47,7 @@ pub enum RecordKey {
 
 impl RecordKey {
     /// Returns the app that the record concerns, if any.
+    #[inline]
     pub fn app(&self) -> Option<&AppName> {
         match self {
             Self::Replicas(app) | Self::Plan(app) | Self::Measured(app) | Self::Asked(app) => {
@@ -98,6 +99,7 @@ pub struct Record {
 impl Record {
     /// Returns the parsed body, or `None` if the owner withdrew it or this version cannot read it. A body written by a
     /// newer version must not stop this one.
+    #[inline]
     pub fn fact(&self) -> Option<&Fact> {
         self.body.fact(|body| parse(&self.key, body))
     }
@@ -179,6 +181,7 @@ impl Fact {
     }
 
     /// Returns the replica statuses, if it contains them.
+    #[inline]
     pub fn as_replicas(&self) -> Option<&[ReplicaStatus]> {
         if let Self::Replicas(statuses) = self { Some(statuses) } else { None }
     }

@@ -22,7 +22,8 @@ pub struct NetworkIntent {
     pub subnet: Ipv4Net,
     /// The subnets of the other hosts, with the next hop for each.
     pub routes: BTreeMap<Ipv4Net, NextHop>,
-    /// The address blocks of each network on all hosts. Containers can only reach each other within a network.
+    /// For each network with a block on this host, its blocks on all hosts. Containers can only reach each other within a
+    /// network.
     pub networks: BTreeSet<BTreeSet<Ipv4Net>>,
     /// Service addresses with their ready endpoints. An empty set means that no replica is ready.
     pub services: BTreeMap<Ipv4Addr, BTreeSet<Ipv4Addr>>,

@@ -18,7 +18,7 @@ use muster_swarm::wire::{DATA_MAGIC, HEADER_LEN, Kind};
 /// The TUN device.
 pub const DEVICE: &str = "muster1";
 /// Initial maximum packet size, suitable for a path MTU of 1500 bytes.
-const PACKET_MAX: u16 = 1420;
+const INITIAL_MTU: u16 = 1420;
 /// Length of each queue in packets of up to 64 KiB.
 const TX_QUEUE_LEN: u32 = 500;
 /// One core encrypts several gigabits per second.
@@ -57,7 +57,7 @@ fn is_deleted(queue: &OwnedFd) -> bool {
 /// Opens one queue per core. The device disappears with the last one, because older versions cannot use it.
 fn open_device() -> io::Result<Vec<OwnedFd>> {
     let open = |multi_queue| {
-        let builder = DeviceBuilder::new().name(DEVICE).mtu(PACKET_MAX).tx_queue_len(TX_QUEUE_LEN);
+        let builder = DeviceBuilder::new().name(DEVICE).mtu(INITIAL_MTU).tx_queue_len(TX_QUEUE_LEN);
         let queue = builder.offload(true).multi_queue(multi_queue).build_sync()?;
         queue.set_nonblocking(true)?;
         queue.as_fd().try_clone_to_owned()

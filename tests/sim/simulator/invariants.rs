@@ -73,7 +73,7 @@ pub(crate) fn check_min_serving(world: &World, floor: usize) {
         let core = host.core();
         let Some(plan) = core.state().plan(&shop_name()) else { continue };
         let address = plan.addresses.iter().find(|address| address.service.as_str() == "web");
-        let services = host.applied_network.as_ref();
+        let services = host.applied_network.as_deref();
         let Some((address, services)) = address.zip(services) else { continue };
         let endpoints = services.get(&address.address);
         let n = endpoints.map_or(0, |endpoints| endpoints.intersection(&good).count());
@@ -182,12 +182,12 @@ pub(crate) fn converged(world: &World, app: &AppName) {
         assert_eq!(next, None, "planning a converged state gives a Plan on {}", host.name);
         let derived =
             muster_logic::network::endpoints::network_intent(&core.view(), core.facts().subnet);
-        let published = host.network.as_ref();
+        let published = host.network.as_deref();
         assert_eq!(published, Some(&derived.services), "{} has outdated packet rules", host.name);
         // Packet loss can briefly make a path look broken.
         let reaches_all = |core: &Core| core.view().hosts.keys().all(|id| core.view().reaches(id));
         if reaches_all(core) && reaches_all(first_core) {
-            let expected = first.network.as_ref();
+            let expected = first.network.as_deref();
             assert_eq!(published, expected, "{} sends packets elsewhere", host.name);
         }
         for (app, id, sequence) in &world.acknowledged {

@@ -319,7 +319,9 @@ impl Run {
     fn expect_no_traffic_to(&self, dead: usize) {
         let subnet = self.world.hosts[dead].subnet;
         for host in self.world.running() {
-            let (Some(core), Some(network)) = (&host.core, &host.network) else { continue };
+            let (Some(core), Some(network)) = (&host.core, host.network.as_deref()) else {
+                continue;
+            };
             let view = core.view();
             for item in view.plans.values().flat_map(|plan| &plan.addresses) {
                 let endpoints = network.get(&item.address).into_iter().flatten();

@@ -69,9 +69,9 @@ pub(crate) struct SimHost {
     pub(crate) clock_skew: i64,
     /// Milliseconds that its monotonic clock counts per second.
     pub(crate) clock_rate: u64,
-    pub(crate) network: Option<Endpoints>,
+    pub(crate) network: Option<Arc<Endpoints>>,
     /// The endpoints that its kernel has applied.
-    pub(crate) applied_network: Option<Endpoints>,
+    pub(crate) applied_network: Option<Arc<Endpoints>>,
     pub(crate) names: Arc<NameTable>,
     /// Hosts whose connections it rejects.
     pub(crate) refused: BTreeSet<HostId>,
@@ -152,6 +152,9 @@ pub(crate) struct World {
     /// Boxed, because inserting into a map moves other values.
     queue: BTreeMap<(Moment, u64), Box<SimEvent>>,
     next_item: u64,
+    last_endpoints: Arc<Endpoints>,
+    /// Whether writes succeed without being stored. Only for runs in which no agent restarts.
+    pub(crate) discards_writes: bool,
 }
 
 /// Number of hosts that fit in the default pool. More hosts need a larger pool.
@@ -208,6 +211,8 @@ impl World {
             cpu_time: None,
             queue: BTreeMap::new(),
             next_item: 0,
+            last_endpoints: Arc::default(),
+            discards_writes: false,
             rng: Rng::new(rng.next_u64()),
         };
         for index in 0..n {
@@ -390,12 +395,20 @@ impl World {
             AgentEvent::Wake(_) | AgentEvent::Poll(_) => {}
             AgentEvent::Continue(id, then) => self.proceed(host, id, then),
             AgentEvent::NetworkApplied(intent) => {
-                self.hosts[host].applied_network = Some(intent.services.clone());
+                self.hosts[host].applied_network = Some(self.intern(host, &intent.services));
                 self.event(host, Event::InPlace(intent));
             }
             AgentEvent::Witness(step) => self.step_round(host, *step),
             AgentEvent::Core(event) => self.event(host, *event),
         }
+    }
+
+    /// Shares equal endpoints between hosts, to save memory.
+    fn intern(&mut self, host: usize, endpoints: &Endpoints) -> Arc<Endpoints> {
+        let known = [self.hosts[host].network.as_ref(), Some(&self.last_endpoints)];
+        let same = known.into_iter().flatten().find(|known| ***known == *endpoints).cloned();
+        self.last_endpoints = same.unwrap_or_else(|| Arc::new(endpoints.clone()));
+        Arc::clone(&self.last_endpoints)
     }
 
     fn refuses(&self, host: usize, other: usize) -> bool {
@@ -460,7 +473,8 @@ impl World {
                 {
                     return;
                 }
-                let kept = host.disk.write(&write, durable || host.writes.is_refused());
+                let kept = self.discards_writes
+                    || host.disk.write(&write, durable || host.writes.is_refused());
                 self.track_write(index, Some(&write), kept);
                 self.handle_write_result(index, kept);
             }
@@ -501,7 +515,7 @@ impl World {
             Effect::Execute(id, operation) => self.execute(index, id, operation),
             Effect::Probe(probe) => self.run_probe(index, probe),
             Effect::Network(intent) => {
-                self.hosts[index].network = Some(intent.services.clone());
+                self.hosts[index].network = Some(self.intern(index, &intent.services));
                 let applied = AgentEvent::NetworkApplied(Box::new(intent));
                 self.schedule_on(index, RULE_APPLY_DELAY, applied);
             }

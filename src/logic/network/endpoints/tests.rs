@@ -103,3 +103,21 @@ fn old_replica_gets_no_traffic_while_its_successor_serves() {
     assert_eq!(serving(&["80/tcp"], |new| new.restarts = 1), [1, 2], "it may crash again");
     assert_eq!(serving(&[], |_| {}), [1, 2], "it may not listen yet");
 }
+
+#[test]
+fn intent_omits_networks_without_a_local_block() {
+    let mut cluster = Cluster::new(2);
+    let blocks = [
+        (1, "shop", "10.208.16.64/26"),
+        (2, "shop", "10.208.32.64/26"),
+        (2, "blog", "10.208.32.128/26"),
+    ];
+    let [local, remote, _] = blocks.map(|(index, app, subnet)| {
+        let subnet: Ipv4Net = subnet.parse().unwrap();
+        let block = NetworkBlock { app: app.into(), network: "default".into(), subnet };
+        cluster.change(index, |facts| facts.blocks.push(block));
+        subnet
+    });
+    let intent = cluster.look(|view| network_intent(view, view.hosts[view.me].facts.subnet));
+    assert_eq!(intent.networks, BTreeSet::from([BTreeSet::from([local, remote])]));
+}

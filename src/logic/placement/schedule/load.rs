@@ -39,6 +39,8 @@ pub struct Load {
     refused: BTreeMap<String, Refusal>,
     /// Every host whose load has changed, in order, for updating existing rankings.
     changes: Vec<HostId>,
+    /// The [`service_key`] of the last replica added. The next one usually shares it.
+    last_key: Arc<str>,
 }
 
 /// Why a deployment is not placed although a host may have enough resources for it alone.
@@ -58,7 +60,7 @@ pub(super) struct HostLoad {
     /// Number of replicas without a memory reservation.
     unreserved: u64,
     /// Number of replicas by `app/service`.
-    by_service: BTreeMap<String, u32>,
+    by_service: BTreeMap<Arc<str>, u32>,
     /// Number of replicas by host port. During an update, there may be two.
     host_ports: BTreeMap<(u16, Protocol), u32>,
     /// Reserved generic resources, by kind.
@@ -79,6 +81,10 @@ impl Load {
         if let Some((host, deployment)) = self.promised.remove(replica) {
             self.remove(&host, replica, &deployment, &[]);
         }
+        if self.last_key.split_once('/') != Some((replica.app.as_str(), replica.service.as_str())) {
+            self.last_key = service_key(replica).into();
+        }
+        let key = Arc::clone(&self.last_key);
         let load = self.change(host);
         let resources = &deployment.container.resources;
         let (cpu, memory) = (resources.cpu_reserved_millis, resources.memory_reserved);
@@ -86,7 +92,7 @@ impl Load {
         load.reserved.memory = load.reserved.memory.saturating_add(memory);
         load.replicas += 1;
         load.unreserved += u64::from(memory == 0);
-        *load.by_service.entry(service_key(replica)).or_default() += 1;
+        *load.by_service.entry(key).or_default() += 1;
         for port in host_ports(deployment) {
             *load.host_ports.entry(port).or_default() += 1;
         }
@@ -113,7 +119,7 @@ impl Load {
         load.replicas = load.replicas.saturating_sub(1);
         load.unreserved = load.unreserved.saturating_sub(u64::from(memory == 0));
         let less = |count: &mut u32| *count = count.saturating_sub(1);
-        load.by_service.entry(service_key(replica)).and_modify(less);
+        load.by_service.entry(service_key(replica).into()).and_modify(less);
         for port in host_ports(deployment) {
             load.host_ports.entry(port).and_modify(less);
         }
