@@ -85,7 +85,7 @@ const STALL_THRESHOLD: Duration = Duration::from_secs(1);
 /// Maximum number of pending probes on behalf of others. When exceeded, the oldest is dropped.
 const RELAYS_MAX: usize = 256;
 
-/// Maximum number of peers with fixed timeouts. So few cannot overload each other with suspicions.
+/// Timeouts are fixed up to this many peers, because false suspicions add little load in a small cluster.
 const FIXED_TIMEOUT_PEERS_MAX: usize = 8;
 
 /// Another member.
@@ -833,7 +833,7 @@ impl Membership {
         self.timing.suspicion + self.timing.suspicion / 4 * doublings + self.slack()
     }
 
-    /// Returns the time that is added to timeouts while members answer slowly.
+    /// Returns how much to extend timeouts, based on recent probe latency.
     pub fn slack(&self) -> Duration {
         if self.members.len() <= FIXED_TIMEOUT_PEERS_MAX {
             return Duration::ZERO;

@@ -113,7 +113,7 @@ pub(crate) async fn forward(
         };
         tried.push(address);
         let is_full = ticket.as_mut().is_some_and(|ticket| !ticket.try_assign(address));
-        // A sticky session stays with its replica, however busy that is.
+        // Sticky sessions bypass the per-replica limit.
         if is_full && site.is_queued && chosen != Some(replica) {
             is_overloaded = true;
             continue;

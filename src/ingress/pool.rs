@@ -163,7 +163,7 @@ impl Pool {
                 }
             }
         }
-        // Boxed, because the state of a TLS handshake would otherwise be copied with every request.
+        // Boxed to keep the TLS handshake state out of the per-request future.
         let opened = Box::pin(self.open(address, upstream, purpose)).await;
         replica.avoid_until.set(opened.is_err().then(|| Instant::now() + FAILURE_BACKOFF));
         if let Ok(Sender::Http2(shared)) = &opened {
@@ -209,7 +209,7 @@ impl Pool {
     /// Keeps a connection for the next request, as soon as the response was received.
     pub(crate) fn release(self: &Rc<Self>, address: SocketAddr, sender: Sender) {
         let Sender::Http1(mut sender) = sender else { return };
-        // A small response has arrived together with its head, so no task has to wait for the body.
+        // Fast path: the body arrived with the headers, so the connection is already reusable.
         if sender.is_ready() {
             return self.replica(address).idle.borrow_mut().push((Instant::now(), sender));
         }

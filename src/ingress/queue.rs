@@ -20,7 +20,7 @@ pub(crate) struct Queue {
 struct State {
     /// Maximum number of requests per replica.
     requests_max: usize,
-    /// Requests at each replica that has any.
+    /// In-flight requests per replica. Idle replicas have no entry.
     by_replica: BTreeMap<SocketAddr, usize>,
     capacity: usize,
     /// Slots that are in use, but no longer exist.
@@ -104,7 +104,7 @@ impl Ticket {
         self.has_slot = true;
     }
 
-    /// Counts the request at a replica. Returns false if that is full, which happens while others refuse connections.
+    /// Assigns the request to a replica. Returns false if the replica is at its concurrency limit.
     pub(crate) fn try_assign(&mut self, replica: SocketAddr) -> bool {
         if !self.has_slot {
             return true;

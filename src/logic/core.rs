@@ -123,7 +123,7 @@ pub struct Core {
     container_changes: u64,
     /// Members that are not dead.
     live: BTreeSet<HostId>,
-    /// Version of the membership from which `live` was taken.
+    /// Membership version at the last update of `live`.
     noticed: Option<u64>,
     /// Whether this host is the coordinator of each app, with the input from which this was determined.
     coordinators: Option<(ElectionInput, BTreeMap<AppName, bool>)>,

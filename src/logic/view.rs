@@ -33,7 +33,7 @@ pub type ReadySince = BTreeMap<HostId, ReadyOn>;
 pub struct ReadyOn {
     /// Value of [`State::written`] when it was updated.
     pub written: u64,
-    /// Since when each replica has been ready, with a short hash of its spec. Sorted by a hash of the replica and its
+    /// When each replica became ready, and its spec hash, sorted by key. The key is a hash of the replica and its
     /// generation, because every host has an entry for every replica of the cluster.
     pub since: Box<[(u64, (Moment, u64))]>,
 }
@@ -415,7 +415,7 @@ impl<'a> ClusterView<'a> {
         self.serving_status(assignment).is_some()
     }
 
-    /// Returns the status of an assignment that [serves](Self::serves).
+    /// Returns the assignment's status if it can receive traffic.
     pub(crate) fn serving_status(&self, assignment: &Assignment) -> Option<&'a ReplicaStatus> {
         self.ready_status(assignment).filter(|_| self.liveness(&assignment.host) == Liveness::Alive)
     }

@@ -347,7 +347,7 @@ fn row_14_high_latency_marks_no_host_dead() {
 }
 
 #[test]
-fn slow_answers_cause_no_lasting_suspicions_and_hide_no_death() {
+fn timeouts_adapt_to_high_latency_and_still_detect_dead_hosts() {
     let mut world = simulator::world::World::new(1, 12);
     let changes = |world: &simulator::world::World| {
         world.cores().map(|core| core.membership().changes()).sum::<u64>()

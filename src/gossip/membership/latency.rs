@@ -1,20 +1,20 @@
 //! Measures how long members take to answer probes, so that timeouts can grow under overload.
 //!
 //! Each false suspicion makes every host probe the suspect and update its rules. On overloaded hosts, that work causes
-//! further suspicions, and the cluster never recovers. Only late answers count, so dead hosts extend no timeout.
+//! further suspicions, and the cluster never recovers. Only acks are sampled, so dead hosts have no effect.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use muster_model::Moment;
 
-/// Maximum number of unanswered probes to remember: those of about 15 s.
+/// Maximum number of outstanding probes to track (about 15 s worth).
 const PENDING_MAX: usize = 64;
 /// Limits the effect of a single paused host.
 const SAMPLE_MAX: Duration = Duration::from_secs(2);
 /// Inverse weight of a new sample, as in TCP (RFC 6298).
 const SMOOTHING: u32 = 8;
-/// Timeout as a multiple of the average round trip.
+/// Timeout as a multiple of the smoothed RTT.
 const TIMEOUT_FACTOR: u32 = 4;
 
 #[derive(Debug, Clone, Default)]

@@ -41,7 +41,7 @@ pub struct Transfers {
     /// Number of the last request.
     last: u64,
     partial: BTreeMap<RevisionName, Partial>,
-    /// The last search found nothing to request, and nothing has changed since. Searches follow every event.
+    /// Set when there is nothing to request, and cleared on any change. Avoids a scan after every event.
     is_idle: bool,
 }
 

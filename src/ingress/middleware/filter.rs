@@ -128,7 +128,7 @@ async fn authenticate(
         }
     }
     if let Some(auth) = &filters.forward_auth {
-        // Boxed, so that requests to other sites do not carry its state.
+        // Boxed to keep the per-request future small.
         Box::pin(forward_auth(worker, layer, auth, request)).await?;
     }
     Ok(user)

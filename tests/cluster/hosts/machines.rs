@@ -288,7 +288,7 @@ fn upgrade_from(release: &str, n_resets_max: usize) {
     }
     let folder = cluster.compose("page", PAGE);
     run("h1", &format!("cd {} && muster up", folder.display()));
-    // `up` does not wait for the rules of other hosts.
+    // `up` can return before the other hosts have applied their rules.
     wait_for("every host serves the page", SHORT_TIMEOUT, || {
         hosts.iter().all(|host| cluster.page(host, PORT).is_some())
     });

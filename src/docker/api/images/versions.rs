@@ -65,7 +65,7 @@ pub(super) async fn find(
     tag: &str,
     version: &ImageVersion,
 ) -> Result<Option<(String, ImageInspect)>, EngineError> {
-    // The tag usually still refers to it, and listing all images is slow.
+    // Try the tag first: it rarely moves, and listing all images is slow.
     if let Ok(Some((_, image))) = find_by_name(daemon, tag).await
         && of(&image) == *version
         && let Some(id) = image.id.clone()
