@@ -8,8 +8,8 @@
 
 pub mod coordinator;
 mod gossip_queue;
-mod latency;
 pub mod location;
+mod rtt;
 mod timeouts;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,7 +17,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use self::gossip_queue::GossipQueue;
-use self::latency::Latency;
+use self::rtt::RttEstimator;
 use self::timeouts::Silence;
 use crate::message::{MemberUpdate, Probe, ProbeKind};
 use muster_model::{HostId, Liveness, Moment, Rng, stable_hash};
@@ -139,10 +139,13 @@ pub enum Outgoing {
 #[derive(Debug, Clone)]
 struct Round {
     target: HostId,
+    /// Of the first probe, which is timed.
     sequence: u64,
+    /// Of all further probes, direct or indirect.
+    retry_sequence: u64,
     started: Moment,
-    /// See [`Membership::slack`].
-    slack: Duration,
+    /// See [`Membership::timeout_extension`].
+    timeout_extension: Duration,
     /// How often others were asked to probe it.
     stage: usize,
 }
@@ -175,7 +178,7 @@ pub struct Membership {
     sequence: u64,
     relays: BTreeMap<u64, Relay>,
     gossip: GossipQueue,
-    latency: Latency,
+    rtt: RttEstimator,
     /// Hash of the information last confirmed by another member, and the number of consecutive confirmations.
     agreed: (u64, u32),
     changes: u64,
@@ -203,7 +206,7 @@ impl Membership {
             sequence: 0,
             relays: BTreeMap::new(),
             gossip: GossipQueue::default(),
-            latency: Latency::default(),
+            rtt: RttEstimator::default(),
             agreed: (0, 0),
             changes: 0,
             changed: BTreeSet::new(),
@@ -522,9 +525,11 @@ impl Membership {
             }
             return;
         }
-        self.latency.record_ack(now, sequence);
+        self.rtt.record_ack(now, from, sequence);
         let n_rounds = self.rounds.len();
-        self.rounds.retain(|round| round.sequence != sequence || round.target != *subject);
+        self.rounds.retain(|round| {
+            ![round.sequence, round.retry_sequence].contains(&sequence) || round.target != *subject
+        });
         let ends_round = self.rounds.len() < n_rounds;
         // Another member reached it for us: it is alive, but our own path is broken.
         if from != subject {
@@ -670,7 +675,7 @@ impl Membership {
                 continue;
             }
             let round = &mut self.rounds[index];
-            late.push((round.target.clone(), round.sequence, INDIRECT_PROBES[round.stage]));
+            late.push((round.target.clone(), round.retry_sequence, INDIRECT_PROBES[round.stage]));
             round.stage += 1;
         }
         for (target, sequence, n_helpers) in late {
@@ -693,12 +698,12 @@ impl Membership {
         let timeout = self.timing.direct_timeout;
         let stage =
             u32::try_from(round.stage).ok().filter(|_| round.stage < INDIRECT_PROBES.len())?;
-        Some(round.started + round.slack + timeout + timeout / 2 * stage)
+        Some(round.started + round.timeout_extension + timeout + timeout / 2 * stage)
     }
 
     fn end_rounds(&mut self, now: Moment) {
         for round in std::mem::take(&mut self.rounds) {
-            if now < round.started + self.timing.interval + round.slack {
+            if now < round.started + self.timing.interval + round.timeout_extension {
                 self.rounds.push(round);
                 continue;
             }
@@ -713,17 +718,18 @@ impl Membership {
         for _ in 0..PROBES_PER_ROUND {
             let Some(target) = self.next_target() else { return };
             let Some(address) = self.address(&target) else { return };
-            self.sequence += 1;
-            let sequence = self.sequence;
+            let (sequence, retry_sequence) = (self.sequence + 1, self.sequence + 2);
+            self.sequence = retry_sequence;
             let round = Round {
                 target: target.clone(),
                 sequence,
+                retry_sequence,
                 started: now,
-                slack: self.slack(),
+                timeout_extension: self.timeout_extension(),
                 stage: 0,
             };
             self.rounds.push(round);
-            self.latency.record_probe(now, sequence);
+            self.rtt.record_probe(now, sequence);
             self.send(&target, address, ProbeKind::Ping, sequence, out);
             self.tcp_probe(now, &target, out);
         }
@@ -755,7 +761,7 @@ impl Membership {
 
     /// Probes suspected members often, and dead ones occasionally. Tests their kernels often until they are gone.
     fn probe_silent(&mut self, now: Moment, out: &mut Vec<Outgoing>) {
-        let (retry, revisit) = (self.timing.retry + self.slack(), self.timing.revisit);
+        let (retry, revisit) = (self.timing.retry + self.timeout_extension(), self.timing.revisit);
         let mut due = Vec::new();
         for host in &self.silent {
             let Some(member) = self.members.get_mut(host) else { continue };
@@ -830,15 +836,15 @@ impl Membership {
 
     fn suspicion_timeout(&self) -> Duration {
         let doublings = (self.members.len() as u32 + 1).ilog2().saturating_sub(1);
-        self.timing.suspicion + self.timing.suspicion / 4 * doublings + self.slack()
+        self.timing.suspicion + self.timing.suspicion / 4 * doublings + self.timeout_extension()
     }
 
-    /// Returns how much to extend timeouts, based on recent probe latency.
-    pub fn slack(&self) -> Duration {
+    /// Returns how much to extend timeouts, based on recent round trips.
+    pub fn timeout_extension(&self) -> Duration {
         if self.members.len() <= FIXED_TIMEOUT_PEERS_MAX {
             return Duration::ZERO;
         }
-        self.latency.timeout().saturating_sub(self.timing.interval)
+        self.rtt.timeout().saturating_sub(self.timing.interval)
     }
 
     fn alive(&self) -> impl Iterator<Item = &HostId> {

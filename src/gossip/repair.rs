@@ -31,7 +31,7 @@ impl Repair {
         self.changed_at = now;
     }
 
-    /// Records that the tree has delivered an update in a large cluster, where comparisons are expensive.
+    /// Records that the tree has delivered an update. A comparison would fetch copies of those that are on their way.
     pub fn record_push(&mut self, now: Moment, n_hosts: u32) {
         self.last_push = Some((now, n_hosts));
     }
@@ -39,6 +39,11 @@ impl Repair {
     /// Schedules a comparison with the next host in the ring.
     pub fn check_soon(&mut self, now: Moment) {
         self.next_check.get_or_insert(now + CHECK_DELAY);
+    }
+
+    /// Like [`Self::check_soon`], but postpones a pending comparison, so that it follows the last of many updates.
+    pub fn debounce_check(&mut self, now: Moment) {
+        self.next_check = Some(now + CHECK_DELAY);
     }
 
     /// Returns when that is due.

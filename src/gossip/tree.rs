@@ -21,6 +21,11 @@ pub struct Tree {
 }
 
 impl Tree {
+    /// Returns true if updates pass through other hosts. In a small cluster, their writer sends them to all.
+    pub fn has_hops(membership: &Membership) -> bool {
+        membership.members().len() > DIRECT_BROADCAST_MAX
+    }
+
     /// Follows changes of the membership.
     pub fn update(&mut self, me: &HostId, membership: &Membership) {
         if self.version.replace(membership.changes()) != self.version {

@@ -142,7 +142,7 @@ pub(crate) struct ScaleStats {
 }
 
 /// Returns how many changes all hosts have received, and how many of them were new.
-fn received(world: &World) -> (u64, u64) {
+pub(crate) fn received(world: &World) -> (u64, u64) {
     world
         .cores()
         .map(|core| core.received())

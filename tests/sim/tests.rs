@@ -347,23 +347,6 @@ fn row_14_high_latency_marks_no_host_dead() {
 }
 
 #[test]
-fn timeouts_adapt_to_high_latency_and_still_detect_dead_hosts() {
-    let mut world = simulator::world::World::new(1, 12);
-    let changes = |world: &simulator::world::World| {
-        world.cores().map(|core| core.membership().changes()).sum::<u64>()
-    };
-    world.network.delay = Duration::from_millis(450);
-    world.run_for(Duration::from_secs(20));
-    let before = changes(&world);
-    world.run_for(Duration::from_secs(20));
-    assert_eq!(changes(&world), before, "hosts still suspect each other");
-    world.power_off(0);
-    let noticed =
-        world.wait_for(Duration::from_secs(20), |world| world.declared_dead().len() == 11);
-    assert!(noticed.is_some(), "{:?}", world.declared_dead());
-}
-
-#[test]
 fn row_10_11_one_way_cuts_mark_no_host_dead() {
     let faults = run_seeds("one_way", scenario::one_way, &[3, 5]);
     faults.require(&[("one-way cuts", faults.one_way)]);

@@ -4,6 +4,7 @@
 use super::{Core, Effect, Now};
 use crate::state::parts::{PartHashes, Parts};
 use crate::{Digest, Message, Summary};
+use muster_gossip::tree::Tree;
 use muster_model::{HostId, Moment};
 
 /// Maximum number of members in a small cluster.
@@ -26,8 +27,10 @@ impl Core {
     /// Ensures that peers receive an update even if its broadcast is lost.
     pub(super) fn record_update(&mut self, now: Moment) {
         self.repair.record_change(now);
-        if !self.is_large() {
-            self.repair.check_soon(now + self.membership.slack());
+        if !Tree::has_hops(&self.membership) {
+            self.repair.check_soon(now);
+        } else if !self.is_large() {
+            self.repair.debounce_check(now + self.membership.timeout_extension());
         }
     }
 

@@ -6,6 +6,7 @@ use crate::membership::Outgoing;
 use crate::state::Merged;
 use crate::state::chunks::ChunkId;
 use crate::{Delta, Fetch, Message, Page, Want};
+use muster_gossip::tree::Tree;
 use muster_model::{AppName, HostId, Liveness, RecordKey, StoreWrite};
 
 use std::net::SocketAddr;
@@ -263,7 +264,9 @@ impl Core {
         }
         self.record_update(self.last);
         self.tree.update(&self.me, &self.membership);
-        if self.is_large() && heard_from.is_some_and(|from| self.tree.is_neighbour(from)) {
+        if Tree::has_hops(&self.membership)
+            && heard_from.is_some_and(|from| self.tree.is_neighbour(from))
+        {
             self.repair.record_push(self.last, self.membership.members().len() as u32);
         }
         // Merging may have made this host write its own records again.

@@ -3,6 +3,7 @@
 pub(crate) mod fleet;
 pub(crate) mod healing;
 pub(crate) mod large_state;
+mod overload;
 pub(crate) mod partitions;
 pub(crate) mod poison;
 pub(crate) mod rebalance;
