@@ -370,10 +370,11 @@ impl ZoneBuilder {
     pub fn build(mut self) -> (Zone, Vec<Problem>) {
         let mut implied = BTreeMap::new();
         for (id, view) in &self.zone.views {
-            let mut parents = HashSet::new();
+            let (mut parents, mut visited) = (HashSet::new(), HashSet::new());
             for name in view.names.keys() {
                 let mut parent = name.base_name();
-                while !parent.is_root() {
+                // Most names share their parents, and finding an apex is slow.
+                while !parent.is_root() && visited.insert(parent.clone()) {
                     let ours = self.zone.apex(&parent).or_else(|| view.apex(&parent)).is_some();
                     if ours && !view.names.contains_key(&parent) {
                         parents.insert(parent.clone());

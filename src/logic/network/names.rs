@@ -377,10 +377,9 @@ fn add_srv_records(
         let replicas = ready(view, app, service, network);
         // One-off containers have no numbered names.
         let replicas = replicas.filter(|(a, _)| a.replica.service == **service);
+        let replicas: Vec<String> =
+            replicas.map(|(a, _)| replica_name(app, service, a.replica.index)).collect();
         let service = dns_safe_name(service);
-        let replicas: Vec<String> = replicas
-            .map(|(a, _)| format!("{}.{service}.{app}.{SUFFIX}", a.replica.index))
-            .collect();
         for (port, protocol) in ports(deployment).into_iter().take(PORTS_MAX) {
             let replicas: BTreeSet<(String, u16)> =
                 replicas.iter().map(|replica| (replica.clone(), port)).collect();
