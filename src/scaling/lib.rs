@@ -149,16 +149,17 @@ impl Scaler {
         self.heed(rules, now);
         (self.next, self.decided_at) = (now.0 + rules.interval(), now.0);
         let current = self.target;
-        let (wanted, why) = match self.desired_replicas(rules, readings) {
-            Ok((wanted, why)) => {
+        let (demand, why) = match self.desired_replicas(rules, readings) {
+            Ok(demand) => {
                 self.hold = None;
-                (rules.clamp(wanted), why)
+                demand
             }
             Err(reason) => {
                 self.hold = Some(reason);
                 (current, String::new())
             }
         };
+        let wanted = if self.hold.is_some() { current } else { rules.clamp(demand) };
         let least = self.lowest.push(now.0, wanted, rules.up.window());
         let most = self.highest.push(now.0, wanted, rules.down.window());
         let steady = current.max(least).min(most);
@@ -170,12 +171,13 @@ impl Scaler {
         };
         let to = rules.clamp(to);
         if to != current {
-            let limited = if to == steady {
-                String::new()
-            } else {
-                format!(", limited to {to} by the step size")
+            let needed = if steady == rules.max { demand.max(steady) } else { steady };
+            let limited = match to {
+                _ if to == needed => String::new(),
+                _ if to == steady => format!(", limited to {to} by `max`"),
+                _ => format!(", limited to {to} by the step size"),
             };
-            self.set_target(to, format!("{why}: {steady} replicas needed{limited}"), now);
+            self.set_target(to, format!("{why}: {needed} replicas needed{limited}"), now);
             self.changes.push((now.0, i64::from(to) - i64::from(current)));
         }
     }

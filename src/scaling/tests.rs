@@ -97,6 +97,14 @@ impl Harness {
 }
 
 #[test]
+fn reason_names_max_when_it_limits_the_replicas() {
+    let mut run = Harness::new(rules(1, 4, &[queue(10.0)]), 2);
+    assert_eq!(run.step_each(&[Reading::Total(120.0)]), 4);
+    let last = run.scaler.scaling(run.now).decisions.pop().expect("it decided");
+    assert!(last.reason.ends_with(": 12 replicas needed, limited to 4 by `max`"), "{last:?}");
+}
+
+#[test]
 fn highest_rule_wins_and_missing_metric_blocks_scale_down() {
     let mut run = Harness::new(rules(1, 20, &[queue(10.0), cpu(50.0)]), 4);
     run.rules.down.window_ms = 0;
