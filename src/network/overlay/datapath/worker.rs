@@ -72,6 +72,20 @@ fn classify(packet: &[u8]) -> Class {
     class.unwrap_or(Class::Other)
 }
 
+/// The decrypted packets of one read, in runs by sender. A stream's 64 KiB do not fit into one datagram once they are
+/// encrypted, and the kernel processes and acknowledges them faster in one piece.
+#[derive(Default)]
+struct Opened<'r, 'p>(Vec<(&'r Peer, Vec<&'p [u8]>)>);
+
+impl<'r, 'p> Opened<'r, 'p> {
+    fn add(&mut self, peer: &'r Peer, packets: Vec<&'p [u8]>) {
+        match self.0.last_mut() {
+            Some((last, run)) if std::ptr::eq(*last, peer) => run.extend(packets),
+            Some(_) | None => self.0.push((peer, packets)),
+        }
+    }
+}
+
 pub(super) struct Worker<'w> {
     shared: &'w Shared,
     socket: Socket<'w>,
@@ -106,8 +120,12 @@ impl<'w> Worker<'w> {
             let routes = self.shared.routes();
             if has_input {
                 let metas = self.socket.receive(&mut space);
+                let mut opened = Opened::default();
                 for (meta, buffer) in metas.zip(space.chunks_mut(BUFFER_SIZE)) {
-                    self.forward_inbound(&routes, &mut buffer[..meta.len], &meta);
+                    self.forward_inbound(&routes, &mut buffer[..meta.len], &meta, &mut opened);
+                }
+                for (peer, packets) in opened.0 {
+                    self.deliver(&routes, peer, &packets);
                 }
             }
             self.forward_outbound(&routes, &batch.read(self.queue)?);
@@ -124,14 +142,23 @@ impl<'w> Worker<'w> {
                 }
             }
             (Frame::Sealed, Class::Data(session, skip)) => {
-                self.open(&routes, session, std::iter::once(&mut packet[skip..]));
+                let sealed = std::iter::once(&mut packet[skip..]);
+                if let Some((peer, packets)) = self.open(&routes, session, sealed) {
+                    self.deliver(&routes, peer, &packets);
+                }
             }
             (Frame::Sealed | Frame::Stray { .. } | Frame::Active { .. }, _) => {}
         }
     }
 
     /// The kernel merges consecutive packets from one address (GRO), whatever they contain.
-    fn forward_inbound(&mut self, routes: &Routes, mut buffer: &mut [u8], meta: &RecvMeta) {
+    fn forward_inbound<'r, 'p>(
+        &mut self,
+        routes: &'r Routes,
+        mut buffer: &'p mut [u8],
+        meta: &RecvMeta,
+        opened: &mut Opened<'r, 'p>,
+    ) {
         let stride = meta.stride.max(1);
         while let Some(class) = buffer.chunks(stride).next().map(classify) {
             let same = buffer.chunks(stride).take_while(|packet| classify(packet) == class);
@@ -139,11 +166,10 @@ impl<'w> Worker<'w> {
             let (run, rest) = buffer.split_at_mut(length);
             buffer = rest;
             if let Class::Data(session, skip) = class {
-                self.open(
-                    routes,
-                    session,
-                    run.chunks_mut(stride).map(|packet| &mut packet[skip..]),
-                );
+                let sealed = run.chunks_mut(stride).map(|packet| &mut packet[skip..]);
+                if let Some((peer, packets)) = self.open(routes, session, sealed) {
+                    opened.add(peer, packets);
+                }
             } else if let Class::Relay(target) = class
                 && let Some((hop, sender)) = routes.relay(meta.addr, target)
             {
@@ -158,31 +184,28 @@ impl<'w> Worker<'w> {
         }
     }
 
-    /// Decrypts and delivers packets of one session.
-    fn open<'p>(
+    /// Decrypts packets of one session. Returns their sender, and those to deliver.
+    fn open<'r, 'p>(
         &mut self,
-        routes: &Routes,
+        routes: &'r Routes,
         id: Session,
         packets: impl Iterator<Item = &'p mut [u8]>,
-    ) {
-        let Some(peer) = routes.sender_of(id) else { return };
+    ) -> Option<(&'r Peer, Vec<&'p [u8]>)> {
+        let peer = routes.sender_of(id)?;
         let mut link = peer.link();
-        let Some(session) = link.sessions.iter_mut().find(|one| one.opener.session() == id) else {
-            return;
-        };
+        let session = link.sessions.iter_mut().find(|one| one.opener.session() == id)?;
         let mut packets: Vec<_> =
             packets.filter_map(|packet| session.opener.open(packet)).collect();
         if packets.is_empty() {
-            return;
+            return None;
         }
         session.is_confirmed = true;
         if let Some(hop) = peer.config.hop.filter(|_| packets.contains(&PING)) {
             self.socket.send(&mut session.sealer, (hop, PONG.len()), &[PONG]);
         }
         link.n_unanswered = 0;
-        drop(link);
         packets.retain(|packet| packet.len() > PING.len());
-        self.deliver(routes, peer, &packets);
+        Some((peer, packets))
     }
 
     /// Passes the packets that a host may send to the kernel.
