@@ -13,7 +13,7 @@ mod table;
 pub mod wire;
 
 pub use self::socket::Paths;
-pub(crate) use self::socket::is_alias;
+pub(crate) use self::socket::{PACKET_MAX, is_alias};
 pub use self::table::{Path, Route};
 pub(crate) use self::wire::HEADER_LEN;
 

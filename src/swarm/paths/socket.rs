@@ -28,6 +28,11 @@ use muster_runtime::timers::next_tick;
 const BUSY_TICK_INTERVAL: Duration = Duration::from_millis(50);
 const IDLE_TICK_INTERVAL: Duration = Duration::from_millis(250);
 const QUIET_TICK_INTERVAL: Duration = Duration::from_secs(4);
+/// Largest QUIC packet that others may send, for paths with jumbo frames. quinn passes ten packets to the kernel at
+/// once (GSO), which accepts at most 65507 bytes. Above that, all ten would be lost silently.
+pub(crate) const PACKET_MAX: u16 = 6550;
+/// Largest datagram that the kernel makes by merging packets.
+const GRO_BYTES_MAX: usize = 1 << 16;
 
 /// The paths to the other members.
 pub struct Paths {
@@ -390,7 +395,8 @@ impl AsyncUdpSocket for Paths {
     }
 
     fn max_receive_segments(&self) -> usize {
-        self.socket.max_receive_segments()
+        // quinn multiplies this by the largest packet to size its buffers. Segments may be smaller, and more.
+        self.socket.max_receive_segments().min(GRO_BYTES_MAX.div_ceil(PACKET_MAX.into()))
     }
 
     fn may_fragment(&self) -> bool {

@@ -16,7 +16,7 @@ use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
 use super::congestion::LowDelay;
 use super::thread::PacketThread;
 use crate::identity::Identity;
-use crate::paths::Paths;
+use crate::paths::{PACKET_MAX, Paths};
 use crate::random::random_bytes;
 use crate::tls::server_name_for;
 use crate::tunnel::{NoCongestionControl, marked_id};
@@ -50,9 +50,6 @@ const DATAGRAM_BUFFER: usize = 64 * 1024;
 const SOCKET_BUFFER: usize = 8 * 1024 * 1024;
 /// Size of a tunnel's buffers in bytes, per direction: a few milliseconds of a fast link.
 const TUNNEL_BUFFER: usize = 2 * 1024 * 1024;
-/// Largest packet that path MTU discovery tries in a tunnel, for paths with jumbo frames. quinn passes ten packets to
-/// the kernel at once (GSO), which accepts at most 65507 bytes. Above that, all ten would be lost silently.
-const TUNNEL_MTU_MAX: u16 = 6550;
 /// MTU that is tried on every path: that of Ethernet. The kernel's cached MTU of a temporarily narrow path must not
 /// limit a tunnel forever.
 const ETHERNET_MTU: u32 = 1500;
@@ -131,7 +128,7 @@ pub(crate) fn route_packet_max(address: SocketAddr) -> u16 {
         })
     };
     let largest = query().unwrap_or_default().max(ETHERNET_MTU) - headers;
-    largest.try_into().unwrap_or(u16::MAX).min(TUNNEL_MTU_MAX)
+    largest.try_into().unwrap_or(u16::MAX).min(PACKET_MAX)
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -229,8 +226,7 @@ pub(crate) fn start(
     // The default generator marks its ids with a key of the process and silently drops packets with foreign ids. After
     // a restart, the agent must reply to such packets with a stateless reset.
     config.cid_generator(|| Box::new(RandomIds));
-    // Largest packet that others may send. quinn allocates sixty-four receive buffers of this size.
-    config.max_udp_payload_size(TUNNEL_MTU_MAX).map_err(std::io::Error::other)?;
+    config.max_udp_payload_size(PACKET_MAX).map_err(std::io::Error::other)?;
     let (runtime, secret) = (thread.runtime(), identity.derived_secret("path probes"));
     let paths = Arc::new(Paths::new(socket, &*runtime, identity.host(), secret)?);
     let socket = Arc::clone(&paths);

@@ -8,12 +8,10 @@ use std::sync::{PoisonError, RwLock};
 use futures_util::task::AtomicWaker;
 use quinn::udp::RecvMeta;
 
-use super::Paths;
+use super::{PACKET_MAX, Paths};
 
 /// Maximum number of injected packets that wait for QUIC.
 const BACKLOG_MAX: usize = 1024;
-/// The smallest receive buffer of QUIC.
-const PACKET_MAX: usize = 6550;
 
 type Sink = Box<dyn Fn(&[u8]) + Send + Sync>;
 
@@ -58,7 +56,7 @@ impl Paths {
         self.demultiplex(&mut packet, &mut meta);
         packet.truncate(meta.len);
         let mut backlog = self.backlog.lock().unwrap_or_else(PoisonError::into_inner);
-        if (1..=PACKET_MAX).contains(&meta.len) && backlog.len() < BACKLOG_MAX {
+        if (1..=PACKET_MAX.into()).contains(&meta.len) && backlog.len() < BACKLOG_MAX {
             backlog.push_back((meta, packet));
             self.port.reader.wake();
         }
