@@ -209,14 +209,16 @@ impl Pool {
     /// Keeps a connection for the next request, as soon as the response was received.
     pub(crate) fn release(self: &Rc<Self>, address: SocketAddr, sender: Sender) {
         let Sender::Http1(mut sender) = sender else { return };
+        let pool = Rc::clone(self);
+        let keep =
+            move |sender| pool.replica(address).idle.borrow_mut().push((Instant::now(), sender));
         // Fast path: the body arrived with the headers, so the connection is already reusable.
         if sender.is_ready() {
-            return self.replica(address).idle.borrow_mut().push((Instant::now(), sender));
+            return keep(sender);
         }
-        let pool = Rc::clone(self);
         LocalExecutor.spawn(async move {
             if sender.ready().await.is_ok() {
-                pool.replica(address).idle.borrow_mut().push((Instant::now(), sender));
+                keep(sender);
             }
         });
     }
