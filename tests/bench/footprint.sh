@@ -45,7 +45,8 @@ bench_memory() {
   figure "$name, written per day" "$(ratio "${writes[ours]}" 1000000)" target 20 MB
   figure "$name, resident agent" "$(memory_mb "$agent" VmRSS)" "dockerd beside it" "$(memory_mb "${pids[dockerd]}" VmRSS)" MB
   figure "$name, resident agent" "$(memory_mb "$agent" VmRSS)" target 30 MB
-  say "data: $(memory_mb "$agent" RssAnon) MB in the agent, $(memory_mb "$datapath" RssAnon) MB in the datapath"
+  figure "$name, data of the agent" "$(memory_mb "$agent" RssAnon)" "dockerd beside it" "$(memory_mb "${pids[dockerd]}" RssAnon)" MB
+  figure "$name, data of the datapath" "$(memory_mb "$datapath" RssAnon)" - - MB
 }
 
 # Prints how many changes all hosts have received, and how many of them were new.

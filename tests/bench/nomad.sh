@@ -61,7 +61,7 @@ nomad_form() {
   await 90 nomad_is_ready || fail "Nomad has no cluster: $(tail -n 5 "$WORK"/nomad/*.log)"
 }
 
-nomad_start() {
+nomad_start() { # [NETWORK]
   lab exec h1 env NOMAD_CLI_SHOW_HINTS=0 "$NOMAD" job run -detach - >/dev/null <<HCL
 job "bench" {
   group "small" {
@@ -72,6 +72,7 @@ job "bench" {
       config {
         image = "$IMAGE"
         args = ["sleep", "3600"]
+        network_mode = "${1:-bridge}"
       }
       logs { disabled = true }
       resources {

@@ -249,4 +249,5 @@ bench_overlay() {
   figure "$name" "$ours" "bare network (floor)" "$bare_trip" ms
   figure_of "$name" "${TRIPS[muster1]}" boringtun "${TRIPS[wg0]:-}" ms
   figure "$name" "$ours" "VXLAN" "$(median_of "${TRIPS[vx0]:-}")" ms
+  [[ -z ${TRIPS[wg0]:-} ]] || figure "$name" "$ours" "target (0.8 boringtun)" "$(ratio "$(median_of "${TRIPS[wg0]}")" 1.25)" ms
 }

@@ -30,6 +30,15 @@ take_time() { # HOST…
   TOOK=$(seconds_of $((last / 1000000 - began)))
 }
 
+on_all_hosts() { # COMMAND…
+  local host job jobs=()
+  for host in "${HOSTS[@]}"; do
+    lab exec "$host" "$@" >/dev/null &
+    jobs+=($!)
+  done
+  for job in "${jobs[@]}"; do wait "$job"; done
+}
+
 clear_containers() {
   local host
   for host in "${HOSTS[@]}"; do
@@ -41,19 +50,14 @@ clear_containers() {
 # Plain `docker run`, a third on each host, the hosts side by side, four at a time. With a name, each host first creates
 # that network for its containers, as every Compose tool has to.
 start_floor() { # [NETWORK]
-  local host jobs=() network=${1:-}
+  local network=${1:-}
   start_clock
-  for host in "${HOSTS[@]}"; do
-    lab exec "$host" sh -c "${network:+docker network create $network >/dev/null &&} seq $((REPLICAS / ${#HOSTS[@]})) |
-      xargs -P 4 -I{} docker run -d ${network:+--network $network} --stop-signal KILL $IMAGE sleep 3600 >/dev/null" &
-    jobs+=($!)
-  done
-  for host in "${jobs[@]}"; do wait "$host"; done
+  on_all_hosts sh -c "${network:+docker network create $network &&} seq $((REPLICAS / ${#HOSTS[@]})) |
+    xargs -P 4 -I{} docker run -d ${network:+--network $network} --stop-signal KILL $IMAGE sleep 3600"
   await_running "$REPLICAS" "${HOSTS[@]}"
   take_time "${HOSTS[@]}"
   clear_containers
-  [[ -n $network ]] || return 0
-  for host in "${HOSTS[@]}"; do lab exec "$host" docker network rm "$network" >/dev/null; done
+  [[ -z $network ]] || on_all_hosts docker network rm "$network"
 }
 
 swarm_form() {
@@ -128,37 +132,47 @@ start_muster() {
   muster_stop
 }
 
-start_nomad() {
+# Nomad creates no Docker networks, so each host first creates NETWORK.
+start_nomad() { # [NETWORK]
+  local network=${1:-}
   nomad_form
   start_clock
-  nomad_start
+  [[ -z $network ]] || on_all_hosts docker network create "$network"
+  nomad_start "$network"
   take_time "${HOSTS[@]}"
   nomad_leave
+  [[ -z $network ]] || on_all_hosts docker network rm "$network"
 }
 
-# Runs muster and its peers in turns, so that the machine's noise affects all of them.
+# Runs muster and its peers in turns, so that the machine's noise affects all of them. Sets TIMES by name.
 compare() { # FIGURE OURS NAME:COMMAND…
   local round entry entries=("${@:3}")
-  local -A times=() costs=()
+  local -A costs=()
+  declare -gA TIMES=()
   if with_muster; then entries+=("ours:$2"); fi
   for ((round = 1; round <= ROUNDS; round++)); do
     for entry in "${entries[@]}"; do
       ${entry#*:}
-      times[${entry%:*}]+=" $TOOK" costs[${entry%:*}]+=" $COST"
+      TIMES[${entry%:*}]+=" $TOOK" costs[${entry%:*}]+=" $COST"
       say "round $round, ${entry%:*}: $TOOK s"
     done
   done
   for entry in "${@:3}"; do
-    figure_of "$1" "${times[ours]:-}" "${entry%:*}" "${times[${entry%:*}]}" s
+    figure_of "$1" "${TIMES[ours]:-}" "${entry%:*}" "${TIMES[${entry%:*}]}" s
     figure_of "the same, CPU time of the machine" "${costs[ours]:-}" "${entry%:*}" "${costs[${entry%:*}]}" s
   done
 }
 
 bench_start() {
+  local name="$REPLICAS replicas on 3 hosts, all running" floor
   find_nomad
-  compare "$REPLICAS replicas on 3 hosts, all running" start_muster \
+  compare "$name" start_muster \
     "docker run (floor):start_floor" "docker run, network:start_floor floor" \
-    "docker swarm:start_swarm" "docker swarm, network:start_swarm stack" ${NOMAD:+Nomad:start_nomad}
+    "docker swarm:start_swarm" "docker swarm, network:start_swarm stack" \
+    ${NOMAD:+Nomad:start_nomad "Nomad, network:start_nomad job"}
+  floor=$(median_of "${TIMES[docker run, network]}")
+  figure "$name" "$(median_of "${TIMES[ours]:-}")" "target: 1.05, network" \
+    "$(awk -v floor="$floor" 'BEGIN { printf "%.2f", floor * 1.05 }')" s
 }
 
 # --- a host's cable is pulled ---------------------------------------------------------------------
