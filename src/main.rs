@@ -12,7 +12,7 @@ use muster::cli::{self, Cli};
 use muster::telemetry::{self, LogFormat};
 use tokio::runtime::{Builder, Runtime};
 
-#[cfg(target_env = "musl")]
+#[cfg(all(target_os = "linux", not(debug_assertions)))]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -117,6 +117,10 @@ fn with_escaped(error: clap::Error) -> clap::Error {
 
 fn set_up(cli: &Cli) -> Result<Runtime, CliError> {
     let threads = if cli.is_agent() {
+        // Huge pages would multiply the memory of the agent and of its processes, which inherit this. A failure only
+        // costs memory.
+        #[cfg(target_os = "linux")]
+        let _ = rustix::thread::disable_transparent_huge_pages(true);
         AGENT_THREADS
     } else {
         start_log(cli)?;
