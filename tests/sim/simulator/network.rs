@@ -14,6 +14,8 @@ const REORDER_DELAY: Duration = Duration::from_millis(500);
 /// Bandwidth of a host in each direction, in bytes per millisecond: 100 Mbit/s.
 const BYTES_PER_MS: u64 = 12_500;
 
+const SWEEP_INTERVAL: Duration = Duration::from_millis(100);
+
 /// Network faults and counters.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct SimNetwork {
@@ -42,6 +44,8 @@ pub(crate) struct SimNetwork {
     ingress: BTreeMap<usize, u64>,
     /// Queue between two hosts: departure and size of each message.
     waiting: BTreeMap<(usize, usize), Vec<(u64, usize)>>,
+    /// When empty queues were last dropped. A thousand hosts have a million.
+    swept_at: Moment,
 }
 
 impl SimNetwork {
@@ -62,6 +66,10 @@ impl SimNetwork {
         size: usize,
     ) -> Option<Duration> {
         let at = now.0 * BYTES_PER_MS;
+        if now.since(self.swept_at) >= SWEEP_INTERVAL {
+            self.swept_at = now;
+            self.waiting.retain(|_, queue| queue.last().is_some_and(|(leaves, _)| *leaves > at));
+        }
         let waiting = self.waiting.entry((from, to)).or_default();
         waiting.retain(|(leaves, _)| *leaves > at);
         let bytes = waiting.iter().map(|(_, size)| size).sum::<usize>() + size;
