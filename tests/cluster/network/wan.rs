@@ -66,8 +66,14 @@ impl<'c> Stream<'c> {
 }
 
 #[track_caller]
+/// Waits until `from` lists a host, which takes a moment after a join.
 fn node(cluster: &Cluster, from: &str, name: &str) -> Node {
-    cluster.nodes(from).into_iter().find(|node| node.name == name).expect("it is a member")
+    let mut found = None;
+    wait_for(&format!("{from} lists {name}"), LONG_TIMEOUT, || {
+        found = cluster.nodes(from).into_iter().find(|node| node.name == name);
+        found.is_some()
+    });
+    found.expect("the wait has succeeded")
 }
 
 /// Waits until the path between two hosts is `direct` or `via HOST` in both directions.
