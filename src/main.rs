@@ -117,8 +117,7 @@ fn with_escaped(error: clap::Error) -> clap::Error {
 
 fn set_up(cli: &Cli) -> Result<Runtime, CliError> {
     let threads = if cli.is_agent() {
-        // Huge pages would multiply the memory of the agent and of its processes, which inherit this. A failure only
-        // costs memory.
+        // Transparent huge pages inflate RSS. Child processes inherit the setting. Best effort.
         #[cfg(target_os = "linux")]
         let _ = rustix::thread::disable_transparent_huge_pages(true);
         AGENT_THREADS

@@ -373,7 +373,7 @@ impl ZoneBuilder {
             let (mut parents, mut visited) = (HashSet::new(), HashSet::new());
             for name in view.names.keys() {
                 let mut parent = name.base_name();
-                // Most names share their parents, and finding an apex is slow.
+                // Apex lookups are expensive, so visit each ancestor only once.
                 while !parent.is_root() && visited.insert(parent.clone()) {
                     let ours = self.zone.apex(&parent).or_else(|| view.apex(&parent)).is_some();
                     if ours && !view.names.contains_key(&parent) {

@@ -31,7 +31,7 @@ impl Repair {
         self.changed_at = now;
     }
 
-    /// Records that the tree has delivered an update. A comparison would fetch copies of those that are on their way.
+    /// Records that the tree has delivered an update. Comparisons back off, or they would refetch updates in flight.
     pub fn record_push(&mut self, now: Moment, n_hosts: u32) {
         self.last_push = Some((now, n_hosts));
     }
@@ -41,7 +41,7 @@ impl Repair {
         self.next_check.get_or_insert(now + CHECK_DELAY);
     }
 
-    /// Like [`Self::check_soon`], but postpones a pending comparison, so that it follows the last of many updates.
+    /// Like [`Self::check_soon`], but restarts the timer, so that a burst of updates triggers one comparison.
     pub fn debounce_check(&mut self, now: Moment) {
         self.next_check = Some(now + CHECK_DELAY);
     }

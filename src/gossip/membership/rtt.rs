@@ -13,7 +13,7 @@ use muster_model::{HostId, Moment};
 const PENDING_MAX: usize = 64;
 /// Limits the delay that overload adds to a failover.
 const SAMPLE_MAX: Duration = Duration::from_secs(2);
-/// A sample counts until the end of the following window.
+/// Samples expire after one to two windows.
 const WINDOW: Duration = Duration::from_secs(15);
 /// Timeout as a multiple of the estimate.
 const TIMEOUT_FACTOR: u32 = 3;
@@ -65,7 +65,7 @@ impl RttEstimator {
 mod tests {
     use super::*;
 
-    /// Returns the timeout after one probe per second, given each member and its round trip in milliseconds.
+    /// Feeds one `(member, RTT in ms)` sample per second to an estimator, and returns its timeout.
     fn timeout_ms(answers: &[&[(&str, u64)]]) -> u128 {
         let mut estimator = RttEstimator::default();
         for (second, (host, rtt)) in (0..).zip(answers.concat()) {

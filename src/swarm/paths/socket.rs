@@ -31,7 +31,7 @@ const QUIET_TICK_INTERVAL: Duration = Duration::from_secs(4);
 /// Largest QUIC packet that others may send, for paths with jumbo frames. quinn passes ten packets to the kernel at
 /// once (GSO), which accepts at most 65507 bytes. Above that, all ten would be lost silently.
 pub(crate) const PACKET_MAX: u16 = 6550;
-/// Largest datagram that the kernel makes by merging packets.
+/// Maximum size of a datagram coalesced by GRO.
 const GRO_BYTES_MAX: usize = 1 << 16;
 
 /// The paths to the other members.
@@ -395,7 +395,7 @@ impl AsyncUdpSocket for Paths {
     }
 
     fn max_receive_segments(&self) -> usize {
-        // quinn multiplies this by the largest packet to size its buffers. Segments may be smaller, and more.
+        // quinn only uses this to size its buffers, so it does not limit the number of smaller segments.
         self.socket.max_receive_segments().min(GRO_BYTES_MAX.div_ceil(PACKET_MAX.into()))
     }
 

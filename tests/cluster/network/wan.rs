@@ -66,7 +66,7 @@ impl<'c> Stream<'c> {
 }
 
 #[track_caller]
-/// Waits until `from` lists a host, which takes a moment after a join.
+/// Returns `from`'s view of a host, waiting for a recent join to propagate.
 fn node(cluster: &Cluster, from: &str, name: &str) -> Node {
     let mut found = None;
     wait_for(&format!("{from} lists {name}"), LONG_TIMEOUT, || {

@@ -18,7 +18,7 @@ fn membership_changes(world: &World) -> u64 {
     world.cores().map(|core| core.membership().changes()).sum()
 }
 
-/// Stalls the next three hosts for most of each second, so that most answers are fast and some are late.
+/// Stalls three hosts per second in round-robin order, which gives probe latency a long tail.
 fn stall_hosts(world: &mut World, seconds: usize) {
     for second in 0..seconds {
         for n in 3 * second..3 * (second + 1) {
@@ -29,7 +29,7 @@ fn stall_hosts(world: &mut World, seconds: usize) {
 }
 
 #[track_caller]
-fn assert_death_is_noticed(world: &mut World, timeout: Duration) {
+fn assert_failure_detected(world: &mut World, timeout: Duration) {
     world.power_off(0);
     let noticed = world.wait_for(timeout, |world| world.declared_dead().len() == N_HOSTS - 1);
     assert!(noticed.is_some(), "{:?}", world.declared_dead());
@@ -43,7 +43,7 @@ fn timeouts_adapt_to_high_latency_and_still_detect_dead_hosts() {
     let before = membership_changes(&world);
     world.run_for(Duration::from_secs(20));
     assert_eq!(membership_changes(&world), before, "hosts still suspect each other");
-    assert_death_is_noticed(&mut world, Duration::from_secs(20));
+    assert_failure_detected(&mut world, Duration::from_secs(20));
 }
 
 #[test]
@@ -56,11 +56,11 @@ fn stalls_cause_few_suspicions_and_timeouts_recover() {
     let n_suspicions = (membership_changes(&world) - before) as usize / (2 * N_HOSTS);
     assert!(n_suspicions <= 15, "90 stalls caused {n_suspicions} suspicions");
     world.run_for(Duration::from_secs(32));
-    assert_death_is_noticed(&mut world, Duration::from_secs(6));
+    assert_failure_detected(&mut world, Duration::from_secs(6));
 }
 
 #[test]
-fn packet_loss_and_one_paused_host_extend_no_timeout() {
+fn packet_loss_and_one_paused_host_do_not_extend_timeouts() {
     let mut world = cluster();
     world.network.loss = 100;
     world.pause(0, Duration::from_secs(3));
@@ -69,7 +69,7 @@ fn packet_loss_and_one_paused_host_extend_no_timeout() {
 }
 
 #[test]
-fn changes_on_their_way_through_stalled_hosts_are_rarely_fetched_again() {
+fn stalls_cause_few_duplicate_updates() {
     let mut world = cluster();
     stall_hosts(&mut world, 10);
     let before = received(&world);

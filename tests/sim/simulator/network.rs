@@ -44,7 +44,7 @@ pub(crate) struct SimNetwork {
     ingress: BTreeMap<usize, u64>,
     /// Queue between two hosts: departure and size of each message.
     waiting: BTreeMap<(usize, usize), Vec<(u64, usize)>>,
-    /// When empty queues were last dropped. A thousand hosts have a million.
+    /// Time of the last sweep for empty queues. There is one queue per pair of hosts.
     swept_at: Moment,
 }
 

@@ -72,8 +72,8 @@ fn classify(packet: &[u8]) -> Class {
     class.unwrap_or(Class::Other)
 }
 
-/// The decrypted packets of one read, in runs by sender. A stream's 64 KiB do not fit into one datagram once they are
-/// encrypted, and the kernel processes and acknowledges them faster in one piece.
+/// Decrypted packets from one read, grouped by consecutive sender. Encryption overhead splits a 64 KiB TCP segment
+/// across two datagrams, and delivering both together lets the writer coalesce it again.
 #[derive(Default)]
 struct Opened<'r, 'p>(Vec<(&'r Peer, Vec<&'p [u8]>)>);
 
