@@ -88,7 +88,7 @@ pub(crate) async fn forward(
     // A WebSocket counts as load, but would keep its slot for hours.
     if let Some(ticket) = ticket.as_mut().filter(|_| purpose != Purpose::Upgrade) {
         if site.replicas.is_empty() {
-            site = await_replica(worker, &site, &request, start).await?;
+            site = Box::pin(await_replica(worker, &site, &request, start)).await?;
         }
         site = await_turn(worker, site, ticket).await?;
     }
@@ -108,7 +108,7 @@ pub(crate) async fn forward(
                 tried.clear();
                 sleep(RETRY_DELAY).await;
             }
-            site = await_replica(worker, &site, &request, start).await?;
+            site = Box::pin(await_replica(worker, &site, &request, start)).await?;
             continue;
         };
         tried.push(address);
@@ -122,8 +122,13 @@ pub(crate) async fn forward(
         else {
             continue;
         };
-        let lost = wait_until_lost(address, &active, purpose);
-        match send(&mut sender, request, lost, site.route.filters.timeout_ms).await {
+        let result = tokio::select! {
+            biased;
+            result = send(&mut sender, request) => result,
+            () = wait_until_lost(address, &active, purpose) => Err((None, None)),
+            () = expire(site.route.filters.timeout_ms) => Err((Some(StatusCode::GATEWAY_TIMEOUT), None)),
+        };
+        match result {
             Ok(response) => {
                 if response.status() != StatusCode::SWITCHING_PROTOCOLS {
                     worker.pool.release(address, sender);
@@ -189,35 +194,26 @@ async fn is_reachable(address: SocketAddr) -> bool {
     }
 }
 
-/// Sends a request and waits for the response headers. Gives up when `lost` completes.
+/// Sends a request and waits for the response headers.
 async fn send(
     sender: &mut Sender,
     request: Request<RequestBody>,
-    lost: impl Future<Output = ()>,
-    limit: Option<u64>,
 ) -> Result<Response<Incoming>, SendError> {
-    let answer = async {
-        let answer = match sender {
-            Sender::Http1(sender) => sender.try_send_request(request).await,
-            Sender::Http2(sender) => sender.try_send_request(request).await,
-        };
-        answer.map_err(|mut error| {
-            let unsent = error.take_message();
-            (status_of(error.error()), unsent)
-        })
+    let answer = match sender {
+        Sender::Http1(sender) => sender.try_send_request(request).await,
+        Sender::Http2(sender) => sender.try_send_request(request).await,
     };
-    let unless_lost = async {
-        tokio::select! {
-            biased;
-            answer = answer => answer,
-            () = lost => Err((None, None)),
-        }
-    };
-    match limit {
-        None => unless_lost.await,
-        Some(limit) => timeout(Duration::from_millis(limit), unless_lost)
-            .await
-            .unwrap_or(Err((Some(StatusCode::GATEWAY_TIMEOUT), None))),
+    answer.map_err(|mut error| {
+        let unsent = error.take_message();
+        (status_of(error.error()), unsent)
+    })
+}
+
+/// Completes after the timeout, if there is one.
+async fn expire(timeout_ms: Option<u64>) {
+    match timeout_ms {
+        Some(ms) => sleep(Duration::from_millis(ms)).await,
+        None => std::future::pending().await,
     }
 }
 

@@ -148,7 +148,9 @@ where
     T: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let shared = Arc::clone(&worker.shared);
-    let service = service_fn(move |request| serve(Rc::clone(&worker), Rc::clone(&client), request));
+    // Boxed, because each request becomes a task, and spawning one copies its future several times.
+    let service =
+        service_fn(move |request| Box::pin(serve(Rc::clone(&worker), Rc::clone(&client), request)));
     let mut builder = http2::Builder::new(LocalExecutor);
     builder
         .timer(TokioTimer::new())

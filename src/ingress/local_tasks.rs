@@ -17,6 +17,6 @@ impl LocalExecutor {
 
 impl<F: Future + 'static> Executor<F> for LocalExecutor {
     fn execute(&self, task: F) {
-        spawn_local(async move { _ = task.await });
+        spawn_local(task);
     }
 }

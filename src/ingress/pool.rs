@@ -1,7 +1,7 @@
 //! Connections of a worker to replicas. Those that are idle are used again.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -14,7 +14,7 @@ use muster_model::Upstream;
 use rustix::net::sockopt;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, OnceCell};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
@@ -39,9 +39,11 @@ const KEEP_ALIVE_PROBES: u32 = 5;
 const UPGRADE_KEEP_ALIVE_DELAY: Duration = Duration::from_secs(60);
 const UPGRADE_KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 
+type Http2Sender = http2::SendRequest<RequestBody>;
+
 #[derive(Debug)]
 pub(crate) struct Pool {
-    replicas: RefCell<HashMap<SocketAddr, Rc<Replica>>>,
+    replicas: RefCell<BTreeMap<SocketAddr, Rc<Replica>>>,
     /// Distributes requests among equally busy replicas.
     round_robin: Cell<usize>,
     tls: Arc<rustls::ClientConfig>,
@@ -51,13 +53,37 @@ pub(crate) struct Pool {
 #[derive(Debug, Default)]
 struct Replica {
     idle: RefCell<Vec<(Instant, http1::SendRequest<RequestBody>)>>,
-    /// HTTP/2 needs only one connection.
-    shared: RefCell<Option<http2::SendRequest<RequestBody>>>,
+    /// HTTP/2 needs only one connection. Concurrent requests share one attempt to open it, and its failure.
+    shared: RefCell<Rc<OnceCell<Result<Http2Sender, io::ErrorKind>>>>,
     /// Number of requests in progress.
     in_flight: Cell<usize>,
     avoid_until: Cell<Option<Instant>>,
     /// Notifies requests when the replica has been removed.
     removed: Notify,
+}
+
+impl Replica {
+    async fn connect_http2(&self, address: SocketAddr) -> io::Result<Http2Sender> {
+        let is_over = self
+            .shared
+            .borrow()
+            .get()
+            .is_some_and(|last| last.as_ref().map_or(true, Http2Sender::is_closed));
+        if is_over {
+            self.shared.take();
+        }
+        let attempt = Rc::clone(&self.shared.borrow());
+        let open = async || {
+            let opened = Box::pin(open_http2(address)).await;
+            self.record_attempt(&opened);
+            opened.map_err(|error| error.kind())
+        };
+        Ok(attempt.get_or_init(open).await.clone()?)
+    }
+
+    fn record_attempt<T>(&self, result: &io::Result<T>) {
+        self.avoid_until.set(result.is_err().then(|| Instant::now() + FAILURE_BACKOFF));
+    }
 }
 
 /// What a connection is for.
@@ -77,7 +103,7 @@ pub(crate) enum Sender {
     /// HTTP/1.1.
     Http1(http1::SendRequest<RequestBody>),
     /// HTTP/2.
-    Http2(http2::SendRequest<RequestBody>),
+    Http2(Http2Sender),
 }
 
 /// A request in progress at a replica.
@@ -146,11 +172,9 @@ impl Pool {
         let replica = self.replica(address);
         let busy = ActiveRequest::new(&replica);
         if upstream == Upstream::H2c {
-            let known = replica.shared.borrow().clone().filter(|shared| !shared.is_closed());
-            if let Some(shared) = known {
-                return Ok((Sender::Http2(shared), busy));
-            }
-        } else if purpose != Purpose::Upgrade {
+            return Ok((Sender::Http2(replica.connect_http2(address).await?), busy));
+        }
+        if purpose != Purpose::Upgrade {
             let max = if purpose == Purpose::NonIdempotent {
                 NO_RETRY_IDLE_TIMEOUT
             } else {
@@ -164,46 +188,24 @@ impl Pool {
             }
         }
         // Boxed to keep the TLS handshake state out of the per-request future.
-        let opened = Box::pin(self.open(address, upstream, purpose)).await;
-        replica.avoid_until.set(opened.is_err().then(|| Instant::now() + FAILURE_BACKOFF));
-        if let Ok(Sender::Http2(shared)) = &opened {
-            *replica.shared.borrow_mut() = Some(shared.clone());
-        }
+        let opened = Box::pin(self.open_http1(address, upstream, purpose)).await;
+        replica.record_attempt(&opened);
         opened.map(|sender| (sender, busy))
     }
 
-    async fn open(
+    async fn open_http1(
         &self,
         address: SocketAddr,
         upstream: Upstream,
         purpose: Purpose,
     ) -> io::Result<Sender> {
-        let stream = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await??;
-        stream.set_nodelay(true)?;
-        sockopt::set_socket_keepalive(&stream, true)?;
-        let (after, every) = match purpose {
-            Purpose::Upgrade => (UPGRADE_KEEP_ALIVE_DELAY, UPGRADE_KEEP_ALIVE_INTERVAL),
-            Purpose::NonIdempotent | Purpose::Idempotent => (KEEP_ALIVE_DELAY, KEEP_ALIVE_INTERVAL),
-        };
-        sockopt::set_tcp_keepidle(&stream, after)?;
-        sockopt::set_tcp_keepintvl(&stream, every)?;
-        sockopt::set_tcp_keepcnt(&stream, KEEP_ALIVE_PROBES)?;
-        match upstream {
-            Upstream::Http => handshake_http1(stream).await,
-            Upstream::Https => {
-                let name = address.ip().into();
-                let tls = TlsConnector::from(Arc::clone(&self.tls));
-                handshake_http1(timeout(CONNECT_TIMEOUT, tls.connect(name, stream)).await??).await
-            }
-            Upstream::H2c => {
-                let mut builder = http2::Builder::new(LocalExecutor);
-                builder.timer(TokioTimer::new()).keep_alive_interval(KEEP_ALIVE_DELAY * 3);
-                let (sender, connection) =
-                    builder.handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
-                LocalExecutor.spawn(async move { _ = connection.await });
-                Ok(Sender::Http2(sender))
-            }
+        let stream = open_tcp(address, purpose).await?;
+        if upstream != Upstream::Https {
+            return handshake_http1(stream).await;
         }
+        let tls = TlsConnector::from(Arc::clone(&self.tls));
+        handshake_http1(timeout(CONNECT_TIMEOUT, tls.connect(address.ip().into(), stream)).await??)
+            .await
     }
 
     /// Keeps a connection for the next request, as soon as the response was received.
@@ -240,6 +242,30 @@ impl Pool {
     }
 }
 
+async fn open_tcp(address: SocketAddr, purpose: Purpose) -> io::Result<TcpStream> {
+    let stream = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await??;
+    stream.set_nodelay(true)?;
+    sockopt::set_socket_keepalive(&stream, true)?;
+    let (after, every) = match purpose {
+        Purpose::Upgrade => (UPGRADE_KEEP_ALIVE_DELAY, UPGRADE_KEEP_ALIVE_INTERVAL),
+        Purpose::NonIdempotent | Purpose::Idempotent => (KEEP_ALIVE_DELAY, KEEP_ALIVE_INTERVAL),
+    };
+    sockopt::set_tcp_keepidle(&stream, after)?;
+    sockopt::set_tcp_keepintvl(&stream, every)?;
+    sockopt::set_tcp_keepcnt(&stream, KEEP_ALIVE_PROBES)?;
+    Ok(stream)
+}
+
+async fn open_http2(address: SocketAddr) -> io::Result<Http2Sender> {
+    let stream = open_tcp(address, Purpose::NonIdempotent).await?;
+    let mut builder = http2::Builder::new(LocalExecutor);
+    builder.timer(TokioTimer::new()).keep_alive_interval(KEEP_ALIVE_DELAY * 3);
+    let (sender, connection) =
+        builder.handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
+    LocalExecutor.spawn(async move { _ = connection.await });
+    Ok(sender)
+}
+
 async fn handshake_http1<T>(stream: T) -> io::Result<Sender>
 where
     T: AsyncRead + AsyncWrite + Unpin + Send + 'static,
@@ -258,6 +284,19 @@ mod tests {
     use tokio::task::LocalSet;
 
     use super::*;
+
+    #[tokio::test]
+    async fn concurrent_requests_share_one_http2_connection() {
+        let pool = Pool::new(crate::insecure_tls::config().unwrap());
+        let socket = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        let connect =
+            || pool.connect(socket.local_addr().unwrap(), Upstream::H2c, Purpose::Idempotent);
+        let all = async { tokio::try_join!(connect(), connect(), connect()) };
+        LocalSet::new().run_until(all).await.unwrap();
+        socket.accept().unwrap();
+        socket.set_nonblocking(true).unwrap();
+        assert_eq!(socket.accept().unwrap_err().kind(), io::ErrorKind::WouldBlock);
+    }
 
     #[test]
     fn recovered_replica_is_no_longer_avoided() {

@@ -61,9 +61,10 @@ pub(crate) async fn admit(
             let mut direct = request.clone();
             strip_path_overrides(&mut direct.headers);
             client.set_forwarded(&mut direct.headers, false);
-            authenticate(worker, layer, &mut direct).await?;
+            Box::pin(authenticate(worker, layer, &mut direct)).await?;
         }
-        user = authenticate(worker, layer, request).await?.or(user);
+        // Boxed, like all steps that most requests skip, to keep the future of a request small.
+        user = Box::pin(authenticate(worker, layer, request)).await?.or(user);
     }
     if let Some(path) = rewrite(&site.route, request.uri.path()) {
         let invalid = || plain(StatusCode::BAD_REQUEST, &TargetError::Path.to_string());
