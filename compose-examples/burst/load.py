@@ -1,22 +1,30 @@
 """Sends 100 requests per second, then suddenly many more. Prints a CSV row for each half second.
 
 Requests are due at a fixed rate, whether or not earlier ones were answered. Latency counts from that moment, so it
-includes the wait for a free connection.
+includes the wait for a free stream.
 """
 
 import argparse
-import selectors
+import itertools
+import select
 import socket
+import ssl
 import time
-from collections import defaultdict
+from collections import defaultdict, deque
 from dataclasses import dataclass, field
 
-REQUEST = b"GET / HTTP/1.1\r\nHost: burst.localhost\r\n\r\n"
+import http2
+
+HOST = "burst.localhost"
+# GET, https and / from the static table of RFC 7541, then the authority.
+REQUEST = b"\x82\x87\x84\x01%c%b" % (len(HOST), HOST.encode())
 BASE_RATE, BASE_S = 100, 5
-CONNECTIONS_MAX = 800
+CONNECTIONS, STREAMS_MAX = 4, 250
+# Bytes that a connection may receive: enough for hours.
+WINDOW = 1 << 30
 STEP_S, TIMEOUT_S = 0.5, 30
 # Each turn of the loop handles many requests, which leaves more CPU time to a cluster on the same machine.
-TURN_S = 0.002
+TURN_S = 0.005
 
 
 @dataclass
@@ -27,47 +35,76 @@ class Step:
     failed: int = 0
 
 
+class Client(http2.Connection):
+    """An HTTP/2 connection to the ingress."""
+
+    would_block = ssl.SSLWantReadError
+
+    def __init__(self, address: str) -> None:
+        super().__init__(connect(address))
+        self.output += http2.PREFACE
+        self.write(http2.SETTINGS, 0, 0)
+        self.write(http2.WINDOW_UPDATE, 0, 0, WINDOW.to_bytes(4, "big"))
+        self.streams = itertools.count(1, 2)
+        # When the request of each open stream was due.
+        self.due: dict[int, float] = {}
+
+    def request(self, due: float) -> None:
+        stream = next(self.streams)
+        self.due[stream] = due
+        self.write(http2.HEADERS, http2.END_HEADERS | http2.END_STREAM, stream, REQUEST)
+
+    def count_responses(self, step: Step, now: float) -> None:
+        for kind, flags, stream, payload in self.frames():
+            if stream not in self.due:
+                continue
+            if kind == http2.RST_STREAM or (kind == http2.HEADERS and not payload.startswith(http2.STATUS_200)):
+                step.failed += 1
+                del self.due[stream]
+            elif kind == http2.DATA:
+                if payload:
+                    step.replicas.add(payload)
+                if flags & http2.END_STREAM:
+                    step.latencies.append(now - self.due.pop(stream))
+
+
+def connect(address: str) -> ssl.SSLSocket:
+    """Opens a TLS connection. Retries the handshake, because a new site needs a few seconds to get its certificate."""
+    # That is from the cluster's own CA, and the requests contain nothing to protect.
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
+    tls.set_alpn_protocols(["h2"])
+    deadline = time.monotonic() + TIMEOUT_S
+    while True:
+        try:
+            return tls.wrap_socket(socket.create_connection((address, 443), TIMEOUT_S), server_hostname=HOST)
+        except OSError as error:
+            if not isinstance(error, ssl.SSLError) or time.monotonic() > deadline:
+                raise SystemExit(f"cannot connect to {HOST} at {address}: {error}") from error
+        time.sleep(STEP_S)
+
+
 def run(address: str, schedule: list[float]) -> dict[int, Step]:
     steps: dict[int, Step] = defaultdict(Step)
     for offset in schedule:
         steps[int(offset / STEP_S)].offered += 1
-    selector = selectors.DefaultSelector()
-    idle: list[socket.socket] = []
-    busy: dict[socket.socket, tuple[float, bytes]] = {}
-    start, n_sent = time.monotonic(), 0
-    while (now := time.monotonic() - start) < schedule[-1] + TIMEOUT_S and (busy or n_sent < len(schedule)):
-        step = steps[int(now / STEP_S)]
-        for key, _ in selector.select(0):
-            connection, (due, response) = key.data, busy.pop(key.data, (None, b""))
-            response += (more := receive(connection))
-            if due is None or not more or not response.startswith(b"HTTP/1.1 200"):
-                step.failed += due is not None
-                idle = [other for other in idle if other is not connection]
-                selector.unregister(connection)
-                connection.close()
-            elif replica := response.partition(b"\r\n\r\n")[2]:
-                step.latencies.append(time.monotonic() - start - due)
-                step.replicas.add(replica)
-                idle.append(connection)
-            else:
-                busy[connection] = (due, response)
-        while n_sent < len(schedule) and schedule[n_sent] <= now and len(busy) < CONNECTIONS_MAX:
-            if not idle:
-                idle.append(socket.create_connection((address, 80)))
-                selector.register(idle[0], selectors.EVENT_READ, idle[0])
-            idle[-1].send(REQUEST)
-            busy[idle.pop()] = (schedule[n_sent], b"")
-            n_sent += 1
-        time.sleep(max(0, start + now + TURN_S - time.monotonic()))
-    steps[max(steps)].failed += len(busy) + len(schedule) - n_sent
+    clients = deque(Client(address) for _ in range(CONNECTIONS))
+    start, unsent = time.monotonic(), deque(schedule)
+    while (now := time.monotonic() - start) < schedule[-1] + TIMEOUT_S and (unsent or any(c.due for c in clients)):
+        while readable := select.select([client.socket for client in clients], [], [], 0)[0]:
+            for client in clients:
+                if client.socket in readable and not client.receive():
+                    raise SystemExit(f"{address} closed a connection after {now:.1f} s")
+        now = time.monotonic() - start
+        clients.rotate()
+        for client in clients:
+            client.count_responses(steps[int(now / STEP_S)], now)
+            while unsent and unsent[0] <= now and len(client.due) < STREAMS_MAX:
+                client.request(unsent.popleft())
+            client.flush()
+        time.sleep(TURN_S)
+    steps[max(steps)].failed += len(unsent) + sum(len(client.due) for client in clients)
     return steps
-
-
-def receive(connection: socket.socket) -> bytes:
-    try:
-        return connection.recv(4096)
-    except OSError:
-        return b""
 
 
 def main() -> None:

@@ -10,7 +10,7 @@ in_burst() { (cd "$REPOSITORY/compose-examples/burst" && lab exec "$@"); } # HOS
 jump() { # NAME
   local file=$REPOSITORY/target/burst/$1 before
   before=$(machine_cpu_ms)
-  in_burst outside python3 load.py "$(lab addr h1)" --rate "$BURST_RATE" --seconds 20 >"$file.csv"
+  in_burst outside python3 -B load.py "$(lab addr h1)" --rate "$BURST_RATE" --seconds 20 >"$file.csv"
   echo "$(python3 -B "$HERE/burst.py" <"$file.csv") $((($(machine_cpu_ms) - before) * 1000 / (20 * BURST_RATE)))"
   python3 -B "$REPOSITORY/compose-examples/shop/load/draw.py" <"$file.csv" >"$file.svg"
 }
