@@ -19,12 +19,15 @@ use muster_model::addresses::service_range;
 use muster_model::{
     AppName, Container, ContainerState, Moment, Peak, ReplicaId, ServiceName, Usage,
 };
+use muster_monitoring::trends::history::STEP_SECONDS;
 use muster_monitoring::trends::sample::ResourceUsage;
 use muster_runtime::supervisor::Supervisor;
 
-/// Interval between periodic measurements. Each costs the daemon a few milliseconds per container. Requests return the
-/// average since the last one.
-const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
+/// Interval between periodic measurements: one per step of the usage history. Each costs the daemon a few milliseconds
+/// per container. Requests return the average since the last one.
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(STEP_SECONDS as u64);
+/// Time over which CPU usage is averaged for recommendations.
+const PEAK_WINDOW: Duration = Duration::from_secs(10);
 /// Maximum age of a measurement for a request.
 const SAMPLE_TTL: Duration = Duration::from_secs(1);
 /// Maximum time that a request waits for a new measurement.
@@ -231,7 +234,7 @@ impl Sampler {
             let tracked =
                 state.containers.entry(id).or_insert(TrackedContainer { replica, name, history });
             tracked.history.add(at, usage);
-            if let Some(rates) = tracked.history.rates_over(SAMPLE_INTERVAL) {
+            if let Some(rates) = tracked.history.rates_over(PEAK_WINDOW) {
                 let key = (tracked.replica.app.clone(), tracked.replica.service.clone());
                 let observed = state.observed.entry(key).or_default();
                 observed.add(at, rates.cpus, usage.memory as f64);
