@@ -242,6 +242,12 @@ impl Membership {
         self.members.get(host).is_none_or(|member| member.detours < INDIRECT_ROUNDS_MAX)
     }
 
+    /// Returns true if all members are alive and no updates are queued. A member's ping without updates then gets a
+    /// bare ack, and affects no decision.
+    pub fn is_stable(&self) -> bool {
+        self.silent.is_empty() && self.gossip.is_empty()
+    }
+
     /// Returns the address of a member's agent.
     pub fn address(&self, host: &HostId) -> Option<SocketAddr> {
         self.members.get(host).map(|member| member.address)

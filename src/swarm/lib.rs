@@ -65,7 +65,7 @@ pub use identity::{
 pub use incoming::{Caller, Incoming};
 pub use join::{Enrolled, JoinError, JoinHello, JoinParams, JoinRefused, Joined, enrol, join};
 pub use key_files::write_private;
-pub use paths::{Path, Paths, Route, wire};
+pub use paths::{HeartbeatLease, HeartbeatReply, Path, Paths, Route, wire};
 pub use remote::{Remote, RemoteError, reachable_members};
 pub use store::{Durability, Saved, Store, StoreError};
 pub use stream::{CallStream, RecvStream, SendStream};

@@ -301,6 +301,11 @@ impl Transport {
         self.shared.enqueue(&peer, address, Outgoing::datagram(bytes));
     }
 
+    /// Sends a heartbeat to a connected member. Returns false if the probe has to go over QUIC instead. Never blocks.
+    pub fn send_heartbeat(&self, to: &HostId, sequence: u64) -> bool {
+        self.shared.peer(to).link().is_some() && self.shared.paths.send_heartbeat(to, sequence)
+    }
+
     /// Sends a message on a stream. It is dropped if the host is unreachable for ten seconds or its queue is full.
     /// Never blocks. Messages may arrive out of order.
     pub fn send(&self, to: &HostId, address: SocketAddr, bytes: Bytes) {

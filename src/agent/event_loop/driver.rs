@@ -16,6 +16,7 @@ use super::core_handle::{Command, CoreHandle};
 use super::counters::GossipCounters;
 use super::effect_queue::{CommitAck, Disk, EffectQueue, EffectSink};
 use super::exit_reason::ExitReason;
+use super::heartbeats::Heartbeats;
 use super::progress::Progress;
 use crate::containers::executor::Executor;
 use crate::containers::observer::ObserverHandle;
@@ -71,6 +72,7 @@ pub(crate) fn start(
     let (handle, inbox) = CoreHandle::new(clock);
     let supervisor = handlers.supervisor.clone();
     let host = handlers.host.clone();
+    let heartbeats = Heartbeats::new(handlers.transport.clone(), Arc::clone(&handlers.counters));
     let (writable, disk) = watch::channel(true);
     supervisor.spawn_until_stop("disk state", report_writable(disk, handle.clone()));
     let sink = Arc::new(EffectDispatcher { handlers, core: handle.clone(), writable });
@@ -81,6 +83,7 @@ pub(crate) fn start(
         clock,
         reporter,
         queue,
+        heartbeats,
         changed: handle.changed.clone(),
         changed_at: handle.changed_at.clone(),
     };
@@ -101,6 +104,7 @@ struct Driver {
     clock: Clock,
     reporter: Reporter,
     queue: EffectQueue,
+    heartbeats: Heartbeats,
     changed: watch::Sender<()>,
     changed_at: watch::Sender<Instant>,
 }
@@ -134,12 +138,13 @@ impl Driver {
     async fn run(mut self, mut inbox: mpsc::Receiver<Command>) -> Result<(), BTreeSet<Suspect>> {
         loop {
             let deadline = self.clock.instant(self.core.next_deadline());
-            // Both branches are cancel-safe: commands stay in the channel until they are received.
+            // All branches are cancel-safe: commands stay in the channel until they are received.
             let command = tokio::select! {
                 command = inbox.recv() => match command {
                     Some(command) => command,
                     None => return Ok(()),
                 },
+                ack = self.heartbeats.next_ack() => Command::Event(ack),
                 () = tokio::time::sleep_until(deadline.into()) => Command::Event(Event::Timer),
             };
             match command {
@@ -165,6 +170,11 @@ impl Driver {
         let before = version(&self.core);
         let core = &mut self.core;
         quarantine::handle(core, now, event, &mut effects, Core::handle, self.has_panicked)?;
+        let membership = self.core.membership();
+        self.heartbeats.update_lease(membership, self.clock.instant(membership.next_deadline()));
+        if membership.is_stable() {
+            effects.retain(|effect| !self.heartbeats.try_send(effect));
+        }
         for suspect in self.core.state().quarantine().difference(&known) {
             tracing::error!("this agent {suspect}");
         }

@@ -7,6 +7,7 @@ pub(crate) mod counters;
 pub(crate) mod driver;
 pub(crate) mod effect_queue;
 pub(crate) mod exit_reason;
+mod heartbeats;
 pub(crate) mod panics;
 pub(crate) mod progress;
 pub(crate) mod watchdog;

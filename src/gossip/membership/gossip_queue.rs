@@ -30,6 +30,10 @@ impl GossipQueue {
         self.transmits_left.contains_key(host)
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.order.is_empty()
+    }
+
     pub(super) fn remove(&mut self, host: &HostId) {
         if let Some(transmits) = self.transmits_left.remove(host) {
             self.order.remove(&(Reverse(transmits), host.clone()));

@@ -376,3 +376,18 @@ fn only_suspect_and_dead_members_are_gossiped_after_convergence() {
     member.handle_agreement(summary);
     assert_eq!(updates_of(&member), [update(9, Liveness::Suspect)]);
 }
+
+#[test]
+fn membership_is_unstable_from_the_first_suspicion_until_all_updates_are_sent() {
+    let mut net = Net::new(3);
+    net.run(10_000);
+    assert!(net.members.values().all(Membership::is_stable));
+    net.members.remove(&3);
+    for _ in 0..20 {
+        net.run(1_100);
+        assert!(!net.members.values().any(Membership::is_stable));
+    }
+    net.start(3, vec![1, 2]);
+    net.run(10_000);
+    assert!(net.members.values().all(Membership::is_stable));
+}

@@ -1,6 +1,7 @@
 //! The UDP socket as QUIC sees it: translates between aliases and real paths, answers probes, relays packets for
 //! other members, and diverts container packets to the datapath. [`Table`] makes the decisions.
 
+mod heartbeats;
 mod shared_port;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -14,9 +15,10 @@ use std::time::{Duration, Instant};
 
 use quinn::udp::{RecvMeta, Transmit};
 use quinn::{AsyncUdpSocket, UdpPoller};
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, broadcast, watch};
 
 use self::shared_port::SharedPort;
+use super::heartbeat::HeartbeatReply;
 use super::peer::PathAddress;
 use super::table::{Outbox, Path, Table, index_of};
 use super::wire::{self, HEADER_LEN, Hop, Kind, LocalKey, Session, Tag};
@@ -41,6 +43,7 @@ pub struct Paths {
     is_ipv6: bool,
     table: Mutex<Table>,
     changes: watch::Sender<u64>,
+    replies: broadcast::Sender<HeartbeatReply>,
     wake: Notify,
     port: SharedPort,
     /// Packets that arrived in one buffer with those of another sender. Emptied before the socket is read again.
@@ -89,6 +92,7 @@ impl Paths {
             socket,
             table: Mutex::new(table),
             changes: watch::channel(0).0,
+            replies: broadcast::Sender::new(heartbeats::REPLIES_MAX),
             wake: Notify::new(),
             port,
             backlog: Mutex::default(),
@@ -218,7 +222,10 @@ impl Paths {
         if was_quiet && !table.is_quiet() {
             self.wake.notify_one();
         }
+        let replies = std::mem::take(&mut table.replies);
         drop(table);
+        // This only fails when the agent is stopping.
+        replies.into_iter().for_each(|reply| _ = self.replies.send(reply));
         if after != before {
             self.changes.send_replace(after);
         }

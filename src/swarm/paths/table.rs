@@ -1,11 +1,14 @@
 //! The paths to all members: which member a packet belongs to, and where it goes. Pure.
 
+mod heartbeats;
+
 use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
 
 use data_encoding::HEXLOWER;
 
+use super::heartbeat::{HeartbeatLease, HeartbeatReply, Heartbeats};
 use super::peer::{PathAddress, Peer};
 use super::wire::{self, Hop, Kind, LocalKey, Probe, SharedKey, Tag};
 use muster_model::{Contact, HostId};
@@ -46,6 +49,7 @@ struct Member {
     /// Its public key and the shared one. `None` after it was removed or downgraded; its last path stays in use.
     keys: Option<(String, SharedKey)>,
     peer: Peer,
+    heartbeats: Heartbeats,
 }
 
 /// The paths to all members.
@@ -63,6 +67,9 @@ pub(super) struct Table {
     changes: u64,
     /// Whether all paths worked at the last tick, and nothing has cast doubt on one since.
     is_quiet: bool,
+    pub(super) lease: HeartbeatLease,
+    /// Replies to heartbeats that have not been passed on yet.
+    pub(super) replies: Vec<HeartbeatReply>,
 }
 
 /// Returns the alias of a member. Addresses in 0.0.0.0/8 belong to no host (RFC 1122, 3.2.1.3).
@@ -90,6 +97,8 @@ impl Table {
             last_ping,
             changes: 0,
             is_quiet: false,
+            lease: HeartbeatLease::default(),
+            replies: Vec::new(),
         }
     }
 
@@ -116,7 +125,13 @@ impl Table {
             let tag = Tag::from_host(host);
             let index = *self.by_tag.entry(tag).or_insert_with(|| {
                 let (host, peer) = (host.clone(), Peer::new(now));
-                self.members.push(Member { host, tag, keys: None, peer });
+                self.members.push(Member {
+                    host,
+                    tag,
+                    keys: None,
+                    peer,
+                    heartbeats: Heartbeats::default(),
+                });
                 self.members.len() - 1
             });
             let member = &mut self.members[index];
@@ -268,10 +283,15 @@ impl Table {
     ) -> Option<()> {
         let (Kind::Probe, tag) = wire::parse(packet)? else { return None };
         let index = *self.by_tag.get(&tag)?;
-        let Member { keys, peer, .. } = &mut self.members[index];
+        let probe = self.members[index].keys.as_ref()?.1.open(packet)?;
+        if self.handle_heartbeat(now, index, (way, local), probe, out).is_some() {
+            return Some(());
+        }
+        let peer = &mut self.members[index].peer;
         let direct = if let PathAddress::Direct(address) = way { Some(address) } else { None };
-        match keys.as_ref()?.1.open(packet)? {
-            Probe::Ping { number } => {
+        match probe {
+            Probe::HeartbeatAck { .. } => return None,
+            Probe::Ping { number } | Probe::Heartbeat { number } => {
                 // Send our ping first, so that we know the path before the member uses it.
                 if peer.handle_ping(now, way) {
                     self.ping(now, index, (way, local), out);

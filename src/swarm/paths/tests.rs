@@ -1,5 +1,7 @@
 //! Tables on a simulated network with routers, in virtual time; and real transports that relay on loopback.
 
+mod heartbeats;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};

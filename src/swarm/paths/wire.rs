@@ -19,6 +19,14 @@ const MAGIC: [u8; 4] = *b"mstP";
 pub const HEADER_LEN: usize = 1 + MAGIC.len() + 8;
 /// Length of the truncated HMAC-SHA-256 in bytes.
 const MAC_LEN: usize = 16;
+/// The first byte of a probe after its header.
+const PING: u8 = 0;
+const PONG: u8 = 1;
+const HEARTBEAT_ACK: u8 = 2;
+/// Follows the number of a ping that is a heartbeat.
+const HEARTBEAT_FLAG: u8 = 1;
+/// Length of a heartbeat in bytes. Its ack lacks the flag.
+pub const HEARTBEAT_LEN: usize = HEADER_LEN + 1 + 8 + 1 + MAC_LEN;
 
 /// First bytes of a container packet. No version of QUIC starts with the second one.
 pub const DATA_MAGIC: [u8; 2] = [0xc4, b'd'];
@@ -112,6 +120,13 @@ pub(super) enum Probe {
         /// Source address of the ping, unless it was relayed.
         observed_address: Option<SocketAddr>,
     },
+    /// See [`super::heartbeat`]. Older versions read it as a ping.
+    Heartbeat {
+        number: u64,
+    },
+    HeartbeatAck {
+        number: u64,
+    },
 }
 
 /// This host's X25519 key.
@@ -142,12 +157,16 @@ impl SharedKey {
     /// Encodes a probe of the host `from`.
     pub(super) fn seal(&self, from: Tag, probe: Probe) -> Vec<u8> {
         let mut packet = header(Kind::Probe, from).to_vec();
-        let (is_pong, number, observed_address) = match probe {
-            Probe::Ping { number } => (false, number, None),
-            Probe::Pong { number, observed_address } => (true, number, observed_address),
+        let (kind, number, observed_address) = match probe {
+            Probe::Ping { number } | Probe::Heartbeat { number } => (PING, number, None),
+            Probe::Pong { number, observed_address } => (PONG, number, observed_address),
+            Probe::HeartbeatAck { number } => (HEARTBEAT_ACK, number, None),
         };
-        packet.push(is_pong.into());
+        packet.push(kind);
         packet.extend(number.to_be_bytes());
+        if matches!(probe, Probe::Heartbeat { .. }) {
+            packet.push(HEARTBEAT_FLAG);
+        }
         if let Some(observed_address) = observed_address {
             packet.extend(observed_address.port().to_be_bytes());
             match observed_address.ip() {
@@ -171,9 +190,11 @@ impl SharedKey {
         let (kind, rest) = signed.get(HEADER_LEN..)?.split_first()?;
         let (number, rest) = rest.split_first_chunk()?;
         let number = u64::from_be_bytes(*number);
-        match kind {
-            0 => Some(Probe::Ping { number }),
-            1 => Some(Probe::Pong { number, observed_address: address(rest) }),
+        match *kind {
+            PING if rest == [HEARTBEAT_FLAG] => Some(Probe::Heartbeat { number }),
+            PING => Some(Probe::Ping { number }),
+            HEARTBEAT_ACK => Some(Probe::HeartbeatAck { number }),
+            PONG => Some(Probe::Pong { number, observed_address: address(rest) }),
             _ => None,
         }
     }
@@ -196,7 +217,11 @@ mod tests {
         let shared = |own: &LocalKey, other: &LocalKey| own.shared_key(other.public()).unwrap();
         let pong = |seen: &str| Probe::Pong { number: 7, observed_address: seen.parse().ok() };
         let ping = Probe::Ping { number: u64::MAX };
-        for probe in [ping, pong(""), pong("192.0.2.1:7400"), pong("[2001:db8::1]:9")] {
+        let (heartbeat, ack) = (Probe::Heartbeat { number: 8 }, Probe::HeartbeatAck { number: 8 });
+        assert_eq!(shared(&a, &b).seal(Tag(5), heartbeat).len(), HEARTBEAT_LEN);
+        for probe in
+            [ping, heartbeat, ack, pong(""), pong("192.0.2.1:7400"), pong("[2001:db8::1]:9")]
+        {
             let packet = shared(&a, &b).seal(Tag(5), probe);
             assert_eq!(parse(&packet), Some((Kind::Probe, Tag(5))));
             assert_eq!(shared(&b, &a).open(&packet), Some(probe));

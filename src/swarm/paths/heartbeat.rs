@@ -1,0 +1,69 @@
+//! Heartbeats: liveness probes that bypass QUIC, and that the receiver answers without waking its core. Pure.
+//!
+//! A heartbeat is a path ping with a flag. A host that may not acknowledge it sends an ordinary pong, and so does an
+//! older version. The sender then uses QUIC for a while.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
+use muster_model::HostId;
+
+/// Time without heartbeats to a member after one was lost or declined.
+pub(super) const BACKOFF: Duration = Duration::from_secs(10);
+
+/// A member's reply to a heartbeat.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct HeartbeatReply {
+    /// The member.
+    pub from: HostId,
+    /// Where the reply came from.
+    pub address: SocketAddr,
+    /// The sequence number that the heartbeat was sent with.
+    pub sequence: u64,
+    /// False if the member declined the heartbeat, which says nothing about its liveness.
+    pub is_ack: bool,
+}
+
+/// Whose heartbeats this host may acknowledge, and for how long.
+#[derive(Debug, Default)]
+pub struct HeartbeatLease {
+    /// The members.
+    pub members: BTreeSet<HostId>,
+    /// When it expires, or `None` if it was revoked.
+    pub until: Option<Instant>,
+}
+
+impl HeartbeatLease {
+    pub(super) fn covers(&self, now: Instant, host: &HostId) -> bool {
+        self.until.is_some_and(|until| now < until) && self.members.contains(host)
+    }
+}
+
+/// The heartbeats to one member. Only one is in flight at a time.
+#[derive(Debug, Default)]
+pub(super) struct Heartbeats {
+    /// Ping number and sequence number of the one in flight.
+    pending: Option<(u64, u64)>,
+    paused_until: Option<Instant>,
+}
+
+impl Heartbeats {
+    /// Records an outgoing heartbeat. Returns false if none may be sent now.
+    pub(super) fn begin(&mut self, now: Instant, number: u64, sequence: u64) -> bool {
+        if self.paused_until.is_some_and(|until| now < until) {
+            return false;
+        }
+        *self = Self { pending: Some((number, sequence)), paused_until: Some(now + BACKOFF) };
+        true
+    }
+
+    /// Returns the sequence number if a reply is for the heartbeat in flight.
+    pub(super) fn complete(&mut self, number: u64, is_ack: bool) -> Option<u64> {
+        let (_, sequence) = self.pending.take_if(|(pending, _)| *pending == number)?;
+        if is_ack {
+            self.paused_until = None;
+        }
+        Some(sequence)
+    }
+}
