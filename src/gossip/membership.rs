@@ -490,6 +490,10 @@ impl Membership {
     pub fn handle_agreement(&mut self, summary: u64) {
         let times = if self.agreed.0 == summary { self.agreed.1.saturating_add(1) } else { 1 };
         self.agreed = (summary, times);
+        if times == AGREEMENTS_MIN {
+            // Insertions leave the nodes of a map half empty. Rebuild it once the membership has settled.
+            self.members = std::mem::take(&mut self.members).into_iter().collect();
+        }
         if times >= AGREEMENTS_MIN {
             let members = &self.members;
             let lives = |host: &HostId| {

@@ -41,7 +41,7 @@ impl RecordSet {
             Ok(at) => Some(std::mem::replace(&mut self.sorted[at], record)),
             Err(at) => {
                 if self.sorted.len() == self.sorted.capacity() {
-                    self.sorted.reserve_exact(1 + self.sorted.len() / 8);
+                    self.sorted.reserve_exact(1 + self.sorted.len() / 16);
                 }
                 self.sorted.insert(at, record);
                 self.find_replicas();

@@ -1,6 +1,7 @@
 //! Records since when replicas are ready or moving, and since when hosts have no connection to their engine.
 
 use super::Core;
+use crate::network::common::compact;
 use crate::view::{Watched, short_hash};
 use muster_model::{Fact, HostId, Liveness, Moment};
 
@@ -10,6 +11,7 @@ impl Core {
         // As in `ClusterView::statuses`.
         let counts = |owner: &HostId| self.membership.liveness(owner) != Liveness::Dead;
         self.watched.ready.retain(|owner, _| counts(owner));
+        let (n_hosts, mut entries) = (self.watched.ready.len(), Vec::new());
         for (owner, written) in self.state.written().filter(|(owner, _)| counts(owner)) {
             let ready = self.watched.ready.entry(owner.clone()).or_default();
             // There may be thousands of replicas, but most changes affect only a few hosts.
@@ -17,7 +19,7 @@ impl Core {
                 continue;
             }
             ready.written = written;
-            let mut entries = Vec::new();
+            entries.clear();
             for (_, fact) in self.state.facts_of(owner) {
                 let Fact::Replicas(statuses) = fact else { continue };
                 for status in statuses.iter().filter(|status| status.ready) {
@@ -29,7 +31,10 @@ impl Core {
                 }
             }
             entries.sort_unstable();
-            ready.since = entries.into();
+            ready.since = entries.as_slice().into();
+        }
+        if self.watched.ready.len() > n_hosts {
+            self.watched.ready = compact(std::mem::take(&mut self.watched.ready));
         }
     }
 
