@@ -330,7 +330,8 @@ fn burst_adds_replicas_before_the_next_decision_and_fails_no_request() {
     wait_for("the image on the other host", LONG_TIMEOUT, || {
         cluster.docker("h2", &["images"]).contains("python")
     });
-    let load = ["python3", "-B", "load.py", &cluster.address("h2"), "--rate", "120", "--seconds", "2"];
+    let load =
+        ["python3", "-B", "load.py", &cluster.address("h2"), "--rate", "120", "--seconds", "2"];
     let table = cluster.exec_in("outside", &folder, &load).success();
     let failures: Vec<_> = table.lines().skip(1).map(|row| row.split(',').nth(3)).collect();
     assert!(!failures.is_empty() && failures.iter().all(|n| *n == Some("0")), "{table}");

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use muster::api::{AppStats, NetworkReport};
+use muster_swarm::wire::HEARTBEAT_LEN;
 
 use crate::support::prometheus::{self, Samples};
 use crate::support::{Cluster, LONG_TIMEOUT, MUSTER, SHORT_TIMEOUT, wait_for};
@@ -112,6 +113,7 @@ fn metrics_match_the_generated_load() {
     check_counts_survive_rule_changes(&cluster);
     check_resource_usage(&cluster);
     check_dns_counts(&cluster);
+    check_heartbeats(&cluster);
     check_agent_metrics(&cluster);
     check_network_doctor(&cluster);
     check_dead_host(&cluster);
@@ -209,6 +211,23 @@ fn check_dns_counts(cluster: &Cluster) {
     let after = read();
     // The C library sends one query per lookup, for IPv4 only.
     assert_eq!(after.1 - before.1, N_LOOKUPS, "questions: {}", after.0 - before.0);
+}
+
+/// Probes over QUIC are longer, so the counters show whether all recent ones were heartbeats.
+fn check_heartbeats(cluster: &Cluster) {
+    let read = || {
+        let samples = metrics(cluster, "h1");
+        ["muster_gossip_sent_messages_total", "muster_gossip_sent_bytes_total"]
+            .map(|name| select(&samples, name, &[("kind", "probe")]) as usize)
+    };
+    let mut start = read();
+    wait_for("eight heartbeats in a row", LONG_TIMEOUT, || {
+        let now = read();
+        if now[1] - start[1] != (now[0] - start[0]) * HEARTBEAT_LEN {
+            start = now;
+        }
+        now[0] - start[0] >= 8
+    });
 }
 
 fn check_agent_metrics(cluster: &Cluster) {
