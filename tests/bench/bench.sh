@@ -43,8 +43,8 @@ usage() {
 usage: bench.sh [FIGURE…]       figures: start failover memory redeploy config large bombs dns
                                 overlay wan idle services leaving plans export images adopt moves floating
                                 standby pauses takeover snapshots burst restarts gossip
-                                examples web visits dashboard install deaths build updates (all of these; the
-                                last two take ten to fifteen minutes each), soak (half an hour),
+                                examples web visits dashboard install deaths scale build updates (all of these; the
+                                last three take ten to fifteen minutes each), soak (half an hour),
                 previous (beside an earlier version)
 environment:
   MUSTER   the binary (target/release/muster); `-` measures only floors and peers
@@ -52,6 +52,7 @@ environment:
   ROUNDS   of most groups; the median is printed (5)
   BURST_RATE  requests a second after the jump of `burst` (10000)
   REDEPLOY_ROUNDS  the same of `redeploy` (9)
+  SCALE_HOSTS  simulated hosts of `scale` (1000)
   SOAK_S   seconds of `soak` (1800)
   STANDBY_FILES  files of `standby` (1000000)
   UPDATES_S, UPDATES_RATE  seconds of `updates` (600), requests a second (1700)
@@ -284,9 +285,9 @@ run_group() { # NAME
 
 main() {
   local name wanted prepared=
-  if (($#)); then wanted=("$@"); else wanted=(burst restarts gossip start failover memory redeploy config large bombs dns overlay wan idle services leaving plans export images adopt moves standby pauses takeover snapshots floating examples web visits dashboard install deaths build updates); fi
+  if (($#)); then wanted=("$@"); else wanted=(burst restarts gossip start failover memory redeploy config large bombs dns overlay wan idle services leaving plans export images adopt moves standby pauses takeover snapshots floating examples web visits dashboard install deaths scale build updates); fi
   for name in "${wanted[@]}"; do
-    [[ $name =~ ^(burst|restarts|gossip|start|failover|memory|redeploy|config|large|bombs|dns|overlay|wan|idle|services|leaving|plans|export|images|adopt|moves|standby|pauses|takeover|snapshots|floating|examples|web|visits|dashboard|install|deaths|build|updates|soak|previous)$ ]] || usage
+    [[ $name =~ ^(burst|restarts|gossip|start|failover|memory|redeploy|config|large|bombs|dns|overlay|wan|idle|services|leaving|plans|export|images|adopt|moves|standby|pauses|takeover|snapshots|floating|examples|web|visits|dashboard|install|deaths|scale|build|updates|soak|previous)$ ]] || usage
   done
   if with_muster && [[ ! -x $MUSTER ]]; then fail "no $MUSTER; \`make bench\` builds it"; fi
   trap finish EXIT

@@ -1,4 +1,5 @@
-# What an idle host costs, and how often real agents receive each change, for `bench.sh`. Sourced.
+# What an idle host costs, how often real agents receive each change, and what simulating a large cluster costs,
+# for `bench.sh`. Sourced.
 # shellcheck shell=bash disable=SC2154
 
 # Time for the agents to stop polling after the last change, and the length of a round: their longest regular timer.
@@ -70,4 +71,14 @@ bench_gossip() {
   done
   figure_of "copies of each change, $GOSSIP_HOSTS agents" "$copies" floor 1 ''
   figure_of "copies of each change, $GOSSIP_HOSTS agents" "$copies" target 2 ''
+}
+
+bench_scale() {
+  local cpu memory hosts=${SCALE_HOSTS:-1000}
+  with_muster || return 0
+  make -C "$REPOSITORY" scale HOSTS="$hosts" PART=replicas >"$WORK/scale.log" 2>&1 || fail "$(tail -n 5 "$WORK/scale.log")"
+  read -r cpu memory < <(sed -n 's/ s of processor time,\(.*\) MB at most$/\1/p' "$WORK/scale.log") ||
+    fail "the simulator printed no figures"
+  figure "simulating $hosts hosts, CPU time" "$cpu" target 900 s
+  figure "simulating $hosts hosts, peak memory" "$memory" target 4000 MB
 }
