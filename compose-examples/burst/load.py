@@ -20,7 +20,7 @@ HOST = "burst.localhost"
 REQUEST = b"\x82\x87\x84\x01%c%b" % (len(HOST), HOST.encode())
 BASE_RATE, BASE_S = 100, 5
 CONNECTIONS, STREAMS_MAX = 4, 250
-# Bytes that a connection may receive: enough for hours.
+# Flow-control window in bytes: enough for hours.
 WINDOW = 1 << 30
 STEP_S, TIMEOUT_S = 0.5, 30
 # Each turn of the loop handles many requests, which leaves more CPU time to a cluster on the same machine.
@@ -70,7 +70,7 @@ class Client(http2.Connection):
 
 def connect(address: str) -> ssl.SSLSocket:
     """Opens a TLS connection. Retries the handshake, because a new site needs a few seconds to get its certificate."""
-    # That is from the cluster's own CA, and the requests contain nothing to protect.
+    # Skip verification: the cluster uses a private CA, and the requests carry no sensitive data.
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
     tls.set_alpn_protocols(["h2"])

@@ -126,7 +126,7 @@ pub(crate) async fn forward(
             biased;
             result = send(&mut sender, request) => result,
             () = wait_until_lost(address, &active, purpose) => Err((None, None)),
-            () = expire(site.route.filters.timeout_ms) => Err((Some(StatusCode::GATEWAY_TIMEOUT), None)),
+            () = deadline(site.route.filters.timeout_ms) => Err((Some(StatusCode::GATEWAY_TIMEOUT), None)),
         };
         match result {
             Ok(response) => {
@@ -209,8 +209,8 @@ async fn send(
     })
 }
 
-/// Completes after the timeout, if there is one.
-async fn expire(timeout_ms: Option<u64>) {
+/// Completes when the timeout expires, or never if there is none.
+async fn deadline(timeout_ms: Option<u64>) {
     match timeout_ms {
         Some(ms) => sleep(Duration::from_millis(ms)).await,
         None => std::future::pending().await,

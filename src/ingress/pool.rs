@@ -53,7 +53,7 @@ pub(crate) struct Pool {
 #[derive(Debug, Default)]
 struct Replica {
     idle: RefCell<Vec<(Instant, http1::SendRequest<RequestBody>)>>,
-    /// HTTP/2 needs only one connection. Concurrent requests share one attempt to open it, and its failure.
+    /// The multiplexed HTTP/2 connection. Concurrent requests wait for a single connection attempt.
     shared: RefCell<Rc<OnceCell<Result<Http2Sender, io::ErrorKind>>>>,
     /// Number of requests in progress.
     in_flight: Cell<usize>,
@@ -64,12 +64,12 @@ struct Replica {
 
 impl Replica {
     async fn connect_http2(&self, address: SocketAddr) -> io::Result<Http2Sender> {
-        let is_over = self
+        let must_reconnect = self
             .shared
             .borrow()
             .get()
             .is_some_and(|last| last.as_ref().map_or(true, Http2Sender::is_closed));
-        if is_over {
+        if must_reconnect {
             self.shared.take();
         }
         let attempt = Rc::clone(&self.shared.borrow());

@@ -26,7 +26,7 @@ use muster_runtime::supervisor::Supervisor;
 /// Interval between periodic measurements: one per step of the usage history. Each costs the daemon a few milliseconds
 /// per container. Requests return the average since the last one.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(STEP_SECONDS as u64);
-/// Time over which CPU usage is averaged for recommendations.
+/// Minimum averaging window for CPU recommendations.
 const PEAK_WINDOW: Duration = Duration::from_secs(10);
 /// Maximum age of a measurement for a request.
 const SAMPLE_TTL: Duration = Duration::from_secs(1);

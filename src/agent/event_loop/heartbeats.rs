@@ -1,4 +1,4 @@
-//! Sends the pings of a stable membership as heartbeats, which cost a fraction of a message over QUIC. The core sees
+//! Sends pings as heartbeats while membership is stable, because they are cheaper than QUIC. The core sees
 //! ordinary pings and acks.
 //!
 //! An ack lets its receiver keep writing to volumes that others may take over. So the transport only acknowledges
@@ -26,7 +26,7 @@ pub(super) struct Heartbeats {
     transport: Transport,
     counters: Arc<GossipCounters>,
     replies: broadcast::Receiver<HeartbeatReply>,
-    /// Version of the membership whose members the lease names.
+    /// Membership version at which the lease's member set was last rebuilt.
     leased_version: Option<u64>,
     n_pings: u64,
 }

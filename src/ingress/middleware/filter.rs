@@ -63,7 +63,7 @@ pub(crate) async fn admit(
             client.set_forwarded(&mut direct.headers, false);
             Box::pin(authenticate(worker, layer, &mut direct)).await?;
         }
-        // Boxed, like all steps that most requests skip, to keep the future of a request small.
+        // Boxed to keep the per-request future small.
         user = Box::pin(authenticate(worker, layer, request)).await?.or(user);
     }
     if let Some(path) = rewrite(&site.route, request.uri.path()) {

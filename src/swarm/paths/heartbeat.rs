@@ -1,7 +1,7 @@
 //! Heartbeats: liveness probes that bypass QUIC, and that the receiver answers without waking its core. Pure.
 //!
-//! A heartbeat is a path ping with a flag. A host that may not acknowledge it sends an ordinary pong, and so does an
-//! older version. The sender then uses QUIC for a while.
+//! A heartbeat is a path ping with a flag. Older agents and hosts without a lease reply with an ordinary pong, and the
+//! sender falls back to QUIC until the backoff expires.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use muster_model::HostId;
 
-/// Time without heartbeats to a member after one was lost or declined.
+/// Per-member backoff after a lost or declined heartbeat.
 pub(super) const BACKOFF: Duration = Duration::from_secs(10);
 
 /// A member's reply to a heartbeat.
@@ -40,17 +40,17 @@ impl HeartbeatLease {
     }
 }
 
-/// The heartbeats to one member. Only one is in flight at a time.
+/// Sender state for one member. At most one heartbeat is in flight at a time.
 #[derive(Debug, Default)]
-pub(super) struct Heartbeats {
+pub(super) struct HeartbeatState {
     /// Ping number and sequence number of the one in flight.
     pending: Option<(u64, u64)>,
     paused_until: Option<Instant>,
 }
 
-impl Heartbeats {
-    /// Records an outgoing heartbeat. Returns false if none may be sent now.
-    pub(super) fn begin(&mut self, now: Instant, number: u64, sequence: u64) -> bool {
+impl HeartbeatState {
+    /// Records an outgoing heartbeat. Returns false if one is in flight, or during backoff.
+    pub(super) fn try_start(&mut self, now: Instant, number: u64, sequence: u64) -> bool {
         if self.paused_until.is_some_and(|until| now < until) {
             return false;
         }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use data_encoding::HEXLOWER;
 
-use super::heartbeat::{HeartbeatLease, HeartbeatReply, Heartbeats};
+use super::heartbeat::{HeartbeatLease, HeartbeatReply, HeartbeatState};
 use super::peer::{PathAddress, Peer};
 use super::wire::{self, Hop, Kind, LocalKey, Probe, SharedKey, Tag};
 use muster_model::{Contact, HostId};
@@ -49,7 +49,7 @@ struct Member {
     /// Its public key and the shared one. `None` after it was removed or downgraded; its last path stays in use.
     keys: Option<(String, SharedKey)>,
     peer: Peer,
-    heartbeats: Heartbeats,
+    heartbeats: HeartbeatState,
 }
 
 /// The paths to all members.
@@ -68,7 +68,7 @@ pub(super) struct Table {
     /// Whether all paths worked at the last tick, and nothing has cast doubt on one since.
     is_quiet: bool,
     pub(super) lease: HeartbeatLease,
-    /// Replies to heartbeats that have not been passed on yet.
+    /// Heartbeat replies awaiting delivery to the agent.
     pub(super) replies: Vec<HeartbeatReply>,
 }
 
@@ -130,7 +130,7 @@ impl Table {
                     tag,
                     keys: None,
                     peer,
-                    heartbeats: Heartbeats::default(),
+                    heartbeats: HeartbeatState::default(),
                 });
                 self.members.len() - 1
             });

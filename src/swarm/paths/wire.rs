@@ -23,7 +23,7 @@ const MAC_LEN: usize = 16;
 const PING: u8 = 0;
 const PONG: u8 = 1;
 const HEARTBEAT_ACK: u8 = 2;
-/// Follows the number of a ping that is a heartbeat.
+/// Trailing byte that marks a ping as a heartbeat.
 const HEARTBEAT_FLAG: u8 = 1;
 /// Length of a heartbeat in bytes. Its ack lacks the flag.
 pub const HEARTBEAT_LEN: usize = HEADER_LEN + 1 + 8 + 1 + MAC_LEN;

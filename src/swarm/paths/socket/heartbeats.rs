@@ -13,12 +13,12 @@ use muster_model::HostId;
 pub(super) const REPLIES_MAX: usize = 64;
 
 impl Paths {
-    /// Returns a receiver for the replies to heartbeats.
+    /// Subscribes to heartbeat replies.
     pub fn heartbeat_replies(&self) -> broadcast::Receiver<HeartbeatReply> {
         self.replies.subscribe()
     }
 
-    /// Changes which heartbeats this host acknowledges. It has taken effect when this returns.
+    /// Changes which heartbeats this host acknowledges. Takes effect immediately.
     pub fn update_heartbeat_lease(&self, update: impl FnOnce(&mut HeartbeatLease)) {
         self.with_table(|table| update(&mut table.lease));
     }

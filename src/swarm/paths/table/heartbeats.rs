@@ -1,4 +1,4 @@
-//! Sends and answers [heartbeats](crate::paths::heartbeat) on the paths of the table.
+//! Sends and answers [heartbeats](crate::paths::heartbeat).
 
 use std::net::IpAddr;
 use std::time::Instant;
@@ -10,8 +10,8 @@ use crate::paths::wire::Probe;
 use muster_model::{HostId, NEARBY};
 
 impl Table {
-    /// Sends a heartbeat, if the member is nearby on a direct path. On a slow one, a probe could time out during the
-    /// extra round trip of a declined heartbeat.
+    /// Sends a heartbeat if the path is direct and has a low RTT. Falling back to QUIC costs an extra round trip, which
+    /// could exceed the probe timeout on a slow path.
     pub(in crate::paths) fn send_heartbeat(
         &mut self,
         now: Instant,
@@ -23,7 +23,7 @@ impl Table {
         let Member { peer, heartbeats, .. } = &mut self.members[index];
         let path @ PathAddress::Direct(_) = peer.working()? else { return None };
         let number = self.last_ping.wrapping_add(1);
-        if peer.round_trip()? >= NEARBY || !heartbeats.begin(now, number, sequence) {
+        if peer.round_trip()? >= NEARBY || !heartbeats.try_start(now, number, sequence) {
             return None;
         }
         self.last_ping = number;
@@ -32,7 +32,7 @@ impl Table {
         Some(())
     }
 
-    /// Acknowledges a heartbeat, or records the reply to one. Returns `None` if the probe is left to path discovery.
+    /// Handles a heartbeat or its reply. Returns `None` if path discovery should handle the probe instead.
     pub(super) fn handle_heartbeat(
         &mut self,
         now: Instant,
