@@ -115,12 +115,18 @@ fn counters_reset_when_the_table_is_deleted_externally() {
         });
     }
     // A table to which ours cannot be added, and one that would count a second time.
-    lab.exec("a", "nft delete table ip muster_counters");
-    lab.exec("a", "nft add table ip muster_counters");
-    lab.exec("a", "nft add set ip muster_counters handed_out { type ipv4_addr; }");
+    // Each is a single transaction, or the agent could repair the table halfway through.
+    lab.exec(
+        "a",
+        "nft add table ip muster_counters; delete table ip muster_counters; \
+         add table ip muster_counters; add set ip muster_counters handed_out { type ipv4_addr; }",
+    );
     wait_until("the old table gives way", is_counted);
-    lab.exec("a", "nft add chain ip muster_counters older");
-    lab.exec("a", "nft add rule ip muster_counters older counter");
+    lab.exec(
+        "a",
+        "nft add table ip muster_counters; add chain ip muster_counters older; \
+         add rule ip muster_counters older counter",
+    );
     // List the whole ruleset, because the table is briefly missing.
     wait_until("what an older version left is gone", || {
         let rules = lab.exec("a", "nft list ruleset");
