@@ -2,12 +2,16 @@
 //! dependencies, and the replicas of a service restart one after another.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use super::Planner;
 use muster_model::{
     Assignment, ContainerRequest, Deployment, Held, Hold, Phase, ReplicaStatus, RequestProgress,
     ServiceName,
 };
+
+/// Time for all hosts to learn that a restarted replica is ready, before the next one stops.
+const PROPAGATION_DELAY: Duration = Duration::from_millis(500);
 
 impl Planner<'_> {
     /// Determines which services are stopped or paused now. Services stop after their dependents, and start after their
@@ -109,10 +113,20 @@ impl Planner<'_> {
         let under_way = due.iter().filter(|copy| !self.has_executed(copy, request)).count();
         let (up, down): (Vec<_>, Vec<_>) =
             left.into_iter().partition(|copy| !copy.is_over() && self.view.is_up(copy));
+        let restarted =
+            due.iter().filter(|copy| self.has_executed(copy, request) && self.view.serves(copy));
+        let delays =
+            restarted.map(|copy| PROPAGATION_DELAY.saturating_sub(self.view.ready_for(copy)));
+        let delays: Vec<Duration> = delays.filter(|left| !left.is_zero()).collect();
+        if let Some(left) = delays.iter().min().filter(|_| !up.is_empty()) {
+            self.replan_after(*left);
+        }
         let budget = match deployment.update.parallelism {
             0 => usize::MAX,
             _ if all_at_once => usize::MAX,
-            parallelism => (parallelism as usize).saturating_sub(under_way + down.len()),
+            parallelism => {
+                (parallelism as usize).saturating_sub(under_way + delays.len() + down.len())
+            }
         };
         progress.done = under_way == 0 && up.is_empty() && down.is_empty();
         // Replicas that are not ready do not have to wait for their turn.
