@@ -25,7 +25,7 @@ use muster_model::{HostId, Liveness, Moment, Rng, stable_hash};
 /// Timing. With the defaults, a small cluster detects a dead host in about 3 s.
 #[derive(Debug, Clone, Copy)]
 pub struct Timing {
-    /// Duration of a round. Each round probes two members.
+    /// Duration of a round. Each round probes up to two members.
     pub interval: Duration,
     /// Timeout for a direct response, after which another member is asked to probe. After half this time again, further
     /// members are asked.
@@ -66,6 +66,8 @@ impl Default for Timing {
 /// Number of members probed per round. With two, one in five is probed by another member within a second, and one in
 /// fifty nearly always is.
 const PROBES_PER_ROUND: usize = 2;
+/// In a small, healthy cluster, members other than the ring successor are probed once in this many rounds.
+const ROTATION_ROUNDS: u32 = 4;
 /// Number of members asked to probe on our behalf: first one, as a packet was probably lost, then more, as our path may
 /// be broken. Asking all at once would double the traffic at 10 % packet loss.
 const INDIRECT_PROBES: [usize; 2] = [1, 2];
@@ -725,8 +727,10 @@ impl Membership {
     }
 
     fn begin_rounds(&mut self, now: Moment, out: &mut Vec<Outgoing>) {
+        let mut ring = self.ring_targets(now).map(Vec::into_iter);
         for _ in 0..PROBES_PER_ROUND {
-            let Some(target) = self.next_target() else { return };
+            let target = ring.as_mut().map_or_else(|| self.next_target(), Iterator::next);
+            let Some(target) = target else { return };
             let Some(address) = self.address(&target) else { return };
             let (sequence, retry_sequence) = (self.sequence + 1, self.sequence + 2);
             self.sequence = retry_sequence;
@@ -743,6 +747,25 @@ impl Membership {
             self.send(&target, address, ProbeKind::Ping, sequence, out);
             self.tcp_probe(now, &target, out);
         }
+    }
+
+    /// Returns the ring successor, and the member with the oldest ack if its turn has come. So every member is probed in
+    /// each round with fewer packets. Returns `None` if the cluster is unhealthy, or too large to save any.
+    fn ring_targets(&self, now: Moment) -> Option<Vec<HostId>> {
+        if self.members.len() > ROTATION_ROUNDS as usize
+            || !self.is_stable()
+            || self.members.values().any(|member| member.detours > 0)
+        {
+            return None;
+        }
+        let mut hosts = self.members.keys();
+        let successor = hosts.clone().find(|host| **host > self.me).or_else(|| hosts.next())?;
+        let max_age = self.timing.interval * ROTATION_ROUNDS - self.timing.direct_timeout;
+        let others = self.members.iter().filter(|(host, _)| *host != successor);
+        let due = others
+            .min_by_key(|(_, member)| member.answered)
+            .filter(|(_, member)| member.answered.is_none_or(|at| now.since(at) >= max_age));
+        Some([successor].into_iter().chain(due.map(|(host, _)| host)).cloned().collect())
     }
 
     fn tcp_probe(&mut self, now: Moment, host: &HostId, out: &mut Vec<Outgoing>) {

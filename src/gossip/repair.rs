@@ -6,8 +6,10 @@ use muster_model::Moment;
 
 /// Interval between comparisons with a random member.
 pub const SYNC_INTERVAL: Duration = Duration::from_secs(1);
-/// The same while there is nothing to gain: nothing changes, or states only differ by what is on its way.
+/// The same while states only differ by updates in flight.
 const SLOW_INTERVAL: Duration = Duration::from_secs(5);
+/// The same while nothing changes. A host that misses an update is found by those that have it, which are not quiet.
+const QUIET_INTERVAL: Duration = Duration::from_secs(30);
 /// While updates are in flight, a comparison lists nearly all records, so its interval grows with the cluster.
 const BUSY_INTERVAL_PER_HOST: Duration = Duration::from_millis(30);
 /// Time without a change or a difference after which nothing is left to repair.
@@ -61,7 +63,7 @@ impl Repair {
         let interval = match self.last_push.filter(|(at, _)| now.since(*at) < SYNC_INTERVAL) {
             _ if !is_settled => SYNC_INTERVAL,
             Some((_, n_hosts)) => SLOW_INTERVAL.max(BUSY_INTERVAL_PER_HOST * n_hosts),
-            None if now.since(self.changed_at) >= QUIET_PERIOD => SLOW_INTERVAL,
+            None if now.since(self.changed_at) >= QUIET_PERIOD => QUIET_INTERVAL,
             None => SYNC_INTERVAL,
         };
         let is_due = self.synced_at.is_none_or(|at| now.since(at) >= interval);

@@ -1,5 +1,7 @@
 //! A few members that communicate through a simulated network.
 
+mod ring;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
