@@ -32,7 +32,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use self::containers::stop_tracker::StopRequests;
-use self::containers::{InspectCache, names, pause, signals, usage};
+use self::containers::usage::UsageReader;
+use self::containers::{InspectCache, names, pause, signals};
 use self::hijack::PendingAttaches;
 use self::images::{build, layers, local, registries, versions};
 use self::networks::compose_networks;
@@ -58,6 +59,7 @@ pub struct DockerApi {
     attaches: Arc<PendingAttaches>,
     secrets: Arc<SecretFolder>,
     stops: Arc<StopRequests>,
+    usage: Arc<UsageReader>,
 }
 
 impl DockerApi {
@@ -89,6 +91,7 @@ impl DockerApi {
             attaches: Arc::default(),
             secrets: Arc::new(SecretFolder::new(root)),
             stops: Arc::default(),
+            usage: Arc::default(),
         })
     }
 }
@@ -367,7 +370,7 @@ impl Engine for DockerApi {
     }
 
     async fn usage(&self, id: &str) -> Result<Option<Usage>, EngineError> {
-        usage::read(&self.daemon, id).await
+        self.usage.read(&self.daemon, id).await
     }
 
     fn logs(&self, id: &str, options: LogOptions) -> BoxStream<Result<LogChunk, EngineError>> {

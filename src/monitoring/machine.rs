@@ -3,10 +3,10 @@
 mod disks;
 
 use std::collections::VecDeque;
-use std::fs;
 use std::time::Duration;
 
 use muster_api::{MachineUsage, UsedBytes};
+use muster_runtime::procfs;
 
 /// Time between two calls of [`UsageSampler::measure`].
 pub const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
@@ -23,7 +23,7 @@ pub struct UsageSampler {
 impl UsageSampler {
     /// Returns `None` on the first call, and if the kernel does not report usage. Blocks.
     pub fn measure(&mut self) -> Option<MachineUsage> {
-        let read = |path| fs::read_to_string(path).unwrap_or_default();
+        let read = |path| procfs::read(path).unwrap_or_default();
         let (before, now) = (self.ticks.front().copied(), cpu_time(&read("/proc/stat"))?);
         self.ticks.push_back(now);
         if self.ticks.len() > N_INTERVALS {
@@ -48,8 +48,8 @@ impl LoadSampler {
     /// Returns the used fraction of the CPU since the last call or of the memory, whichever is higher. Returns `None`
     /// if the kernel does not report them.
     pub fn utilization(&mut self) -> Option<f64> {
-        let stat = fs::read_to_string("/proc/stat").ok()?;
-        let memory = fs::read_to_string("/proc/meminfo").ok()?;
+        let stat = procfs::read("/proc/stat").ok()?;
+        let memory = procfs::read("/proc/meminfo").ok()?;
         self.update(&stat, &memory)
     }
 

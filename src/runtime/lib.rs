@@ -4,6 +4,7 @@ pub mod config;
 pub mod http_client;
 #[cfg(target_os = "linux")]
 pub mod messages;
+pub mod procfs;
 pub mod subprocess;
 pub mod supervisor;
 pub mod telemetry;

@@ -1,5 +1,6 @@
 //! Lists, creates, starts and removes containers. Cleans up after failed operations.
 
+mod cgroup;
 pub(super) mod convert;
 mod create;
 pub(super) mod devices;

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use muster_runtime::procfs;
+
 /// A container's id and the time of its last start.
 pub type ContainerStart = (String, i64);
 
@@ -30,7 +32,7 @@ impl Connections {
         let counts = self.processes.iter().filter_map(|((id, _), process)| {
             let process = process.as_ref()?;
             network(process).filter(|network| Some(network) != of_host.as_ref())?;
-            Some((id.clone(), established(&fs::read_to_string(process.join("net/snmp")).ok()?)?))
+            Some((id.clone(), established(&procfs::read(process.join("net/snmp")).ok()?)?))
         });
         counts.collect()
     }
@@ -54,7 +56,7 @@ impl Connections {
 
 /// Returns the control groups of a process, whose names contain the id of its container.
 fn cgroups(process: &Path) -> String {
-    fs::read_to_string(process.join("cgroup")).unwrap_or_default()
+    procfs::read(process.join("cgroup")).unwrap_or_default()
 }
 
 /// Reads `CurrEstab` from `/proc/PID/net/snmp`, which has a line of names and a line of values for each protocol.

@@ -7,8 +7,8 @@ use std::{fs, io};
 
 use tokio::time::{Instant, sleep};
 
-/// Where cgroups are mounted.
-const CGROUP_ROOT: &str = "/sys/fs/cgroup";
+use super::cgroup;
+
 /// Maximum time until all processes have stopped. Only those that wait for a disk take a moment.
 const FREEZE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Polling interval for that.
@@ -33,18 +33,8 @@ impl Freezer {
 
     /// Reads `/proc/PID/cgroup`. The process may be in a group below that of the container.
     fn parse(groups: &str, container: &str) -> Option<Self> {
-        let group = |controller: &str| {
-            let mut lines =
-                groups.lines().filter_map(|line| line.split_once(':')?.1.split_once(':'));
-            let (_, path) =
-                lines.find(|(names, _)| names.split(',').any(|one| one == controller))?;
-            let start = path.find(container)?;
-            let end = path[start..].find('/').map_or(path.len(), |length| start + length);
-            Some(Path::new(CGROUP_ROOT).join(controller).join(path[..end].trim_start_matches('/')))
-        };
-        // With both versions mounted, an exiting process is only listed in its v2 group, which is not at the root.
-        let is_v1 = groups.split([':', ',']).any(|name| name == "freezer");
-        if is_v1 { group("freezer").map(Self::V1) } else { group("").map(Self::V2) }
+        let group = Path::new(cgroup::ROOT).join(cgroup::find(groups, "freezer", container)?);
+        Some(if cgroup::is_v1(groups, "freezer") { Self::V1(group) } else { Self::V2(group) })
     }
 
     /// Lets all processes continue.

@@ -1,23 +1,120 @@
-//! Reads the resource usage of a container with a single request, without the additional second that the daemon takes
-//! to compute a rate.
+//! Reads the resource usage of containers. The first sample comes from the daemon, and later ones straight from the
+//! kernel where possible: a stats request costs dockerd and containerd several milliseconds.
 
-use bollard::models::{ContainerMemoryStats, ContainerStatsResponse};
+mod kernel;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use bollard::models::{ContainerInspectResponse, ContainerMemoryStats, ContainerStatsResponse};
 use bollard::query_parameters::StatsOptions;
 use futures_util::TryStreamExt;
 
+use self::kernel::Counters;
+use super::{cgroup, inspect};
 use crate::EngineError;
 use crate::api::error::not_found_as_none;
 use crate::api::session::{Daemon, QUERY_TIMEOUT};
 use muster_model::Usage;
 
-pub(in crate::api) async fn read(daemon: &Daemon, id: &str) -> Result<Option<Usage>, EngineError> {
+/// How long the daemon's description of a container is cached.
+const CACHE_TTL: Duration = Duration::from_secs(3600);
+/// Runtimes that report the counters of the host's kernel, unlike sandboxes such as gVisor.
+const NATIVE_RUNTIMES: [&str; 3] = ["runc", "crun", "nvidia"];
+
+#[derive(Debug, Default)]
+pub(in crate::api) struct UsageReader {
+    /// By container id.
+    cache: Mutex<BTreeMap<String, Arc<Entry>>>,
+}
+
+#[derive(Debug)]
+struct Entry {
+    created: Instant,
+    /// `None` if only the daemon can read the counters.
+    source: Option<Source>,
+}
+
+/// Where a container's counters are, and how the daemon interprets them.
+#[derive(Debug)]
+struct Source {
+    process: PathBuf,
+    baseline: Counters,
+    /// The interfaces that Docker counts. That excludes the host's, and the container's own tunnels.
+    interfaces: Vec<String>,
+    memory_limit: u64,
+}
+
+impl Source {
+    /// Returns `None` if the container has stopped, or its limit or its networks have changed.
+    fn read(&self, id: &str) -> Option<Usage> {
+        let counters = Counters::read(&self.process, Path::new(cgroup::ROOT), id)?;
+        let usage = counters.usage(&self.interfaces, self.memory_limit)?;
+        counters.has_same_settings(&self.baseline).then_some(usage)
+    }
+}
+
+impl UsageReader {
+    fn cache(&self) -> MutexGuard<'_, BTreeMap<String, Arc<Entry>>> {
+        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(in crate::api) async fn read(
+        &self,
+        daemon: &Daemon,
+        id: &str,
+    ) -> Result<Option<Usage>, EngineError> {
+        let entry =
+            self.cache().get(id).filter(|entry| entry.created.elapsed() < CACHE_TTL).cloned();
+        if let Some(entry) = entry {
+            let Some(source) = &entry.source else {
+                return Ok(request(daemon, id).await?.as_ref().and_then(usage));
+            };
+            if let Some(usage) = source.read(id) {
+                return Ok(Some(usage));
+            }
+        }
+        self.refresh(daemon, id).await
+    }
+
+    /// Asks the daemon, and caches what later samples need.
+    async fn refresh(&self, daemon: &Daemon, id: &str) -> Result<Option<Usage>, EngineError> {
+        self.cache().retain(|cached, entry| cached != id && entry.created.elapsed() < CACHE_TTL);
+        let process = inspect(daemon, id).await?.and_then(native_process);
+        // Before the request, so that the next sample notices a change in between.
+        let baseline = process
+            .as_ref()
+            .and_then(|process| Counters::read(process, Path::new(cgroup::ROOT), id));
+        let Some(stats) = request(daemon, id).await? else { return Ok(None) };
+        let Some(usage) = usage(&stats) else { return Ok(None) };
+        let interfaces = stats.networks.unwrap_or_default().into_keys().collect();
+        let source = process.zip(baseline).map(|(process, baseline)| Source {
+            process,
+            baseline,
+            interfaces,
+            memory_limit: usage.memory_limit,
+        });
+        self.cache().insert(id.to_owned(), Arc::new(Entry { created: Instant::now(), source }));
+        Ok(Some(usage))
+    }
+}
+
+/// Returns the folder of the main process in `/proc`.
+fn native_process(container: ContainerInspectResponse) -> Option<PathBuf> {
+    container.host_config?.runtime.filter(|runtime| NATIVE_RUNTIMES.contains(&runtime.as_str()))?;
+    Some(format!("/proc/{}", container.state?.pid?).into())
+}
+
+/// Requests one sample, without the additional second that the daemon takes to compute a rate.
+async fn request(daemon: &Daemon, id: &str) -> Result<Option<ContainerStatsResponse>, EngineError> {
     let options = StatsOptions { stream: false, one_shot: true };
     let action = format!("read the resource usage of container `{id}`");
     let answer = daemon.call(&action, QUERY_TIMEOUT, |docker| async move {
         std::pin::pin!(docker.stats(id, Some(options))).try_next().await
     });
-    let stats = not_found_as_none(answer.await)?.flatten();
-    Ok(stats.as_ref().and_then(usage))
+    Ok(not_found_as_none(answer.await)?.flatten())
 }
 
 /// Returns `None` if the container is not running; the daemon then returns zeros.
