@@ -52,6 +52,22 @@ fn externally_removed_state_is_restored() {
 }
 
 #[test]
+fn rules_deleted_right_after_an_update_are_restored() {
+    let lab = Lab::new();
+    let agent = lab.agent("a");
+    let rules = || lab.exec("a", "nft list ruleset");
+    for port in 8080..8083 {
+        let mut intent = intent_a();
+        publish(&mut intent, (None, port, muster::model::Protocol::Tcp), &[A1]);
+        serve(&mut intent, &[A2]);
+        agent.apply(&intent);
+        wait_until("the update is applied", || rules().contains(&port.to_string()));
+        lab.exec("a", "nft flush table ip muster");
+        wait_until("the service answers", || lab.query("a1", SERVICE, PORT).is_ok());
+    }
+}
+
+#[test]
 fn correct_state_is_not_rewritten() {
     let lab = Lab::new();
     let agent = lab.agent("a");
