@@ -39,6 +39,11 @@ const KEEP_ALIVE_PROBES: u32 = 5;
 const UPGRADE_KEEP_ALIVE_DELAY: Duration = Duration::from_secs(60);
 const UPGRADE_KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 
+/// A replica with HTTP/2 keeps getting requests until it is ahead by this part of its load, or by this many. Consecutive
+/// requests then share a packet.
+const BATCH_DIVISOR: usize = 3;
+const BATCH_MAX: usize = 16;
+
 type Http2Sender = http2::SendRequest<RequestBody>;
 
 #[derive(Debug)]
@@ -46,6 +51,8 @@ pub(crate) struct Pool {
     replicas: RefCell<BTreeMap<SocketAddr, Rc<Replica>>>,
     /// Distributes requests among equally busy replicas.
     round_robin: Cell<usize>,
+    /// The replica that got the last request over HTTP/2.
+    last_http2: Cell<Option<SocketAddr>>,
     tls: Arc<rustls::ClientConfig>,
 }
 
@@ -136,7 +143,12 @@ impl Drop for ActiveRequest {
 impl Pool {
     /// Creates a pool that uses these settings for replicas with TLS.
     pub(crate) fn new(tls: Arc<rustls::ClientConfig>) -> Self {
-        Self { replicas: RefCell::default(), round_robin: Cell::new(0), tls }
+        Self {
+            replicas: RefCell::default(),
+            round_robin: Cell::new(0),
+            last_http2: Cell::new(None),
+            tls,
+        }
     }
 
     /// Chooses the least busy replica that was not tried yet.
@@ -154,7 +166,10 @@ impl Pool {
         open.min_by_key(|(_, address)| {
             let Some(replica) = by_address.get(address) else { return (false, 0) };
             let is_bad = replica.avoid_until.get().is_some_and(|until| Instant::now() < until);
-            (is_bad, replica.in_flight.get())
+            let (load, is_last) =
+                (replica.in_flight.get(), self.last_http2.get() == Some(*address));
+            let slack = if is_last { (load / BATCH_DIVISOR).min(BATCH_MAX) } else { 0 };
+            (is_bad, load - slack)
         })
     }
 
@@ -172,6 +187,7 @@ impl Pool {
         let replica = self.replica(address);
         let busy = ActiveRequest::new(&replica);
         if upstream == Upstream::H2c {
+            self.last_http2.set(Some(address));
             return Ok((Sender::Http2(replica.connect_http2(address).await?), busy));
         }
         if purpose != Purpose::Upgrade {
@@ -296,6 +312,28 @@ mod tests {
         socket.accept().unwrap();
         socket.set_nonblocking(true).unwrap();
         assert_eq!(socket.accept().unwrap_err().kind(), io::ErrorKind::WouldBlock);
+    }
+
+    #[test]
+    fn busy_http2_replica_gets_a_bounded_run_of_requests() {
+        let pool = Pool::new(crate::insecure_tls::config().unwrap());
+        let [last, other] = [1, 2].map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
+        pool.last_http2.set(Some(last));
+        for (loads, expected) in [
+            ((1, 0), other),
+            ((2, 1), other),
+            ((40, 30), last),
+            ((48, 30), other),
+            ((317, 300), other),
+        ] {
+            pool.replica(last).in_flight.set(loads.0);
+            pool.replica(other).in_flight.set(loads.1);
+            assert_eq!(
+                pool.choose(&[(0, last), (1, other)], &[]).unwrap().1,
+                expected,
+                "{loads:?}"
+            );
+        }
     }
 
     #[test]
