@@ -31,7 +31,7 @@ const UNKNOWN_CLIENT_DELAY: Duration = Duration::from_secs(2);
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// Interval between reads of this host's resolver configuration. Reading it detects every kind of change: in place, by
 /// replacement, or behind a symbolic link.
-const CONF_INTERVAL: Duration = Duration::from_secs(2);
+const CONF_INTERVAL: Duration = Duration::from_secs(5);
 /// Delay before a changed configuration is read again, because it may be incomplete.
 const CONF_SETTLE_DELAY: Duration = Duration::from_millis(100);
 

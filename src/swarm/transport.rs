@@ -11,6 +11,8 @@ pub(crate) mod endpoint;
 pub(crate) mod operator_connections;
 pub(crate) mod peer;
 pub(crate) mod thread;
+#[cfg(target_os = "linux")]
+mod udp;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -26,7 +26,7 @@ use super::requests::owner;
 use crate::event_loop::core_handle::CoreHandle;
 use crate::hosts::boot;
 use muster_docker::dynamic::Engine;
-use muster_docker::{EngineError, EngineInfo, Labelled, Offers};
+use muster_docker::{EngineError, EngineInfo, Labelled};
 use muster_doctor::space_of;
 use muster_logic::core::Event;
 use muster_logic::host::disk_pressure::DiskPressure;
@@ -151,6 +151,9 @@ impl Observer {
                     self.observe_load().await;
                     let is_healthy = !self.is_engine_down && self.is_adapted;
                     if is_healthy && !resync.is_due(&self.core, &self.deps.engine) {
+                        if resync.is_listing_due() {
+                            self.observe_containers().await;
+                        }
                         self.observe_disk_space(false).await;
                         continue;
                     }
@@ -309,7 +312,7 @@ impl Observer {
                 self.is_engine_down = true;
                 self.is_adapted = false;
                 tracing::warn!(%error, "Docker does not respond");
-                unknown_engine()
+                hardware::unknown_engine()
             }
         };
         let offers = info.offers;
@@ -408,17 +411,5 @@ impl Observer {
             let facts = self.facts.borrow().clone();
             self.core.event(Event::Facts(Box::new(facts))).await;
         }
-    }
-}
-
-fn unknown_engine() -> EngineInfo {
-    EngineInfo {
-        version: String::new(),
-        api_version: String::new(),
-        platform: String::new(),
-        cpu_millis: 0,
-        memory: 0,
-        folder: PathBuf::new(),
-        offers: Offers::default(),
     }
 }

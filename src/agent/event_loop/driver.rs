@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::panic::AssertUnwindSafe;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::FutureExt;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 use tracing::{Instrument, Span};
 
 use super::clock::Clock;
@@ -17,6 +17,7 @@ use super::counters::GossipCounters;
 use super::effect_queue::{CommitAck, Disk, EffectQueue, EffectSink};
 use super::exit_reason::ExitReason;
 use super::heartbeats::Heartbeats;
+use super::parker::Parker;
 use super::progress::Progress;
 use crate::containers::executor::Executor;
 use crate::containers::observer::ObserverHandle;
@@ -87,8 +88,15 @@ pub(crate) fn start(
         changed: handle.changed.clone(),
         changed_at: handle.changed_at.clone(),
     };
-    supervisor.spawn_until_stop("core", async move {
-        let result = AssertUnwindSafe(driver.run(inbox)).catch_unwind().await;
+    let stop = supervisor.stop_token().child_token();
+    supervisor.spawn("core", async move {
+        // Also stops the thread if the runtime drops this task.
+        let (_guard, span) = (stop.clone().drop_guard(), Span::current());
+        let run = move || {
+            let parker = Parker::default();
+            span.in_scope(|| parker.block_on(driver.run(inbox, &parker, &stop)))
+        };
+        let result = tokio::task::spawn_blocking(run).await;
         // A panic elsewhere in this task also leaves the host without a core.
         if let Err(quarantine) = result.unwrap_or_else(|_| Err(BTreeSet::new())) {
             end.send_replace(Some(ExitReason::Panicked(quarantine)));
@@ -134,8 +142,14 @@ impl EffectSink for EffectDispatcher {
 }
 
 impl Driver {
-    /// Runs until all handles are dropped. If the core panics, returns what the next one has to ignore.
-    async fn run(mut self, mut inbox: mpsc::Receiver<Command>) -> Result<(), BTreeSet<Suspect>> {
+    /// Runs until it is stopped or all handles are dropped. If the core panics, returns what the next one has to ignore.
+    async fn run(
+        mut self,
+        mut inbox: mpsc::Receiver<Command>,
+        parker: &Parker,
+        stop: &CancellationToken,
+    ) -> Result<(), BTreeSet<Suspect>> {
+        let mut stopped = pin!(stop.cancelled());
         loop {
             let deadline = self.clock.instant(self.core.next_deadline());
             // All branches are cancel-safe: commands stay in the channel until they are received.
@@ -145,7 +159,8 @@ impl Driver {
                     None => return Ok(()),
                 },
                 ack = self.heartbeats.next_ack() => Command::Event(ack),
-                () = tokio::time::sleep_until(deadline.into()) => Command::Event(Event::Timer),
+                () = parker.sleep_until(deadline) => Command::Event(Event::Timer),
+                () = &mut stopped => return Ok(()),
             };
             match command {
                 Command::Event(event) => self.handle_event(event, None).await?,
@@ -171,7 +186,7 @@ impl Driver {
         let core = &mut self.core;
         quarantine::handle(core, now, event, &mut effects, Core::handle, self.has_panicked)?;
         let membership = self.core.membership();
-        self.heartbeats.update_lease(membership, self.clock.instant(membership.next_deadline()));
+        self.heartbeats.update_lease(membership, self.clock);
         if membership.is_stable() {
             effects.retain(|effect| !self.heartbeats.try_send(effect));
         }

@@ -5,10 +5,11 @@
 //! heartbeats under a lease, which ends as soon as the core suspects a member or misses a timer.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tokio::sync::broadcast;
 
+use super::clock::Clock;
 use super::counters::GossipCounters;
 use crate::rpc::encode;
 use muster_logic::core::{Effect, Event};
@@ -38,10 +39,11 @@ impl Heartbeats {
     }
 
     /// Extends the lease to the core's next timer, or revokes it.
-    pub(super) fn update_lease(&mut self, membership: &Membership, next_timer: Instant) {
+    pub(super) fn update_lease(&mut self, membership: &Membership, clock: Clock) {
         let (is_stable, version) = (membership.is_stable(), membership.changes());
         self.transport.paths().update_heartbeat_lease(|lease| {
-            lease.until = is_stable.then(|| next_timer + GRACE_PERIOD);
+            lease.until =
+                is_stable.then(|| clock.instant(membership.next_deadline()) + GRACE_PERIOD);
             if is_stable && self.leased_version.replace(version) != Some(version) {
                 lease.members = membership.members().keys().cloned().collect();
             }

@@ -9,5 +9,6 @@ pub(crate) mod effect_queue;
 pub(crate) mod exit_reason;
 mod heartbeats;
 pub(crate) mod panics;
+mod parker;
 pub(crate) mod progress;
 pub(crate) mod watchdog;

@@ -121,6 +121,7 @@ pub(crate) fn start(
         reported: (facts.address, facts.location.clone()),
         contacts: None,
         unreachable_since: BTreeMap::new(),
+        local: None,
     };
     supervisor.spawn_essential("location", locator.run(intents));
 }
@@ -134,6 +135,8 @@ struct Locator {
     contacts: Option<BTreeMap<HostId, Contact>>,
     /// When each live host became unreachable.
     unreachable_since: BTreeMap<HostId, Instant>,
+    /// This host's addresses. An idle host caches them until the kernel reports a change.
+    local: Option<BTreeSet<IpAddr>>,
 }
 
 impl Locator {
@@ -151,11 +154,15 @@ impl Locator {
                 }
                 Ok(()) = paths.changed() => next = next.min(Instant::now() + DEBOUNCE_DELAY),
                 Ok(()) = addresses.changed() => next = next.min(Instant::now() + DEBOUNCE_DELAY),
-                () = kernel.changed() => next = next.min(Instant::now() + CHECK_INTERVAL),
+                () = kernel.changed() => {
+                    self.local = None;
+                    next = next.min(Instant::now() + CHECK_INTERVAL);
+                }
                 Ok(()) = activity.changed() => next = next.min(Instant::now() + CHECK_INTERVAL),
                 () = tokio::time::sleep_until(next.into()) => {
                     self.check().await;
                     let is_idle = activity.borrow().elapsed() >= BUSY_PERIOD && self.unreachable_since.is_empty();
+                    self.local.take_if(|_| !is_idle);
                     next = next_tick(if is_idle { IDLE_INTERVAL } else { CHECK_INTERVAL }).into();
                 }
             }
@@ -199,13 +206,17 @@ impl Locator {
         }
     }
 
-    async fn check_addresses(&self, paths: &BTreeMap<HostId, Path>) -> Addresses {
+    async fn check_addresses(&mut self, paths: &BTreeMap<HostId, Path>) -> Addresses {
         let listen = self.listen;
-        let local = match listen.ip().is_unspecified() {
-            true => muster_network::local_addresses(self.cluster.settings.pool).await,
-            false => Ok([listen.ip()].into()),
+        let local = match self.local.take() {
+            Some(cached) => Ok(cached),
+            None if listen.ip().is_unspecified() => {
+                muster_network::local_addresses(self.cluster.settings.pool).await
+            }
+            None => Ok([listen.ip()].into()),
         };
         let local = local.inspect_err(|error| tracing::debug!(%error, "no addresses")).ok();
+        self.local.clone_from(&local);
         let seen: BTreeSet<SocketAddr> = paths.values().filter_map(|path| path.seen).collect();
         let default = default_address(listen);
         self.cluster.addresses.send_if_modified(|known| {

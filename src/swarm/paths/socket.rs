@@ -29,7 +29,7 @@ use muster_runtime::timers::next_tick;
 /// Tick intervals: during path checks and searches, while a path is down or in doubt, and otherwise.
 const BUSY_TICK_INTERVAL: Duration = Duration::from_millis(50);
 const IDLE_TICK_INTERVAL: Duration = Duration::from_millis(250);
-const QUIET_TICK_INTERVAL: Duration = Duration::from_secs(4);
+const QUIET_TICK_INTERVAL: Duration = Duration::from_secs(5);
 /// Largest QUIC packet that others may send, for paths with jumbo frames. quinn passes ten packets to the kernel at
 /// once (GSO), which accepts at most 65507 bytes. Above that, all ten would be lost silently.
 pub(crate) const PACKET_MAX: u16 = 6550;

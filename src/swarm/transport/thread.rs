@@ -60,6 +60,9 @@ impl quinn::Runtime for ThreadRuntime {
 
     fn wrap_udp_socket(&self, socket: UdpSocket) -> io::Result<Arc<dyn AsyncUdpSocket>> {
         let _on = self.0.enter();
+        #[cfg(target_os = "linux")]
+        return Ok(Arc::new(super::udp::Socket::new(socket)?));
+        #[cfg(not(target_os = "linux"))]
         TokioRuntime.wrap_udp_socket(socket)
     }
 

@@ -17,6 +17,7 @@ use muster_monitoring::machine::{SAMPLE_INTERVAL, UsageSampler};
 use muster_monitoring::trends::connections::{Connections, ContainerStart};
 use muster_monitoring::trends::history::{STEP_SECONDS, Sample, last_slot};
 use muster_monitoring::trends::sample::{RequestCounters, sample};
+use muster_runtime::timers::tick;
 
 /// Maximum age of a container's measurement in milliseconds. An older one means that the engine does not respond.
 const AGE_MAX_MS: u64 = 30_000;
@@ -48,13 +49,16 @@ async fn run(_: Agent, cluster: Arc<Cluster>) {
 
 async fn measure_machine(_: Agent, cluster: Arc<Cluster>) {
     // CPU usage takes two measurements, so the second one comes early.
-    let (mut sampler, mut pause) = (UsageSampler::default(), Duration::from_secs(1));
+    let (mut sampler, mut is_first) = (UsageSampler::default(), true);
     loop {
         let measured = tokio::task::spawn_blocking(move || (sampler.measure(), sampler)).await;
         let (usage, returned) = measured.unwrap_or_default();
         cluster.trends.set_machine(usage);
-        sleep(pause).await;
-        (sampler, pause) = (returned, SAMPLE_INTERVAL);
+        match is_first {
+            true => sleep(Duration::from_secs(1)).await,
+            false => tick(SAMPLE_INTERVAL).await,
+        }
+        (sampler, is_first) = (returned, false);
     }
 }
 
