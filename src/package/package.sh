@@ -26,6 +26,7 @@ usage: package.sh COMMAND
   release [PLATFORM…]          build a release in OUT/release, for all or some of:
                                ${!TARGETS[*]}
   build [ARCHITECTURE…]        build only binaries and Debian packages, for amd64 and arm64 or one of them
+  binary                       build only the binary for this machine
   pack PROGRAM ARCHITECTURE    only pack a program that exists; it must run on this machine
   tools                        install zig and cargo-zigbuild, and print their virtual environment
   version                      print the version
@@ -34,6 +35,7 @@ environment:
   RELEASE_URL  where the files of this release will be published
   PREBUILT     folder with binaries that need no build, named after their platforms
   SDKROOT      Apple's SDK, to build for macOS
+  STRIP        what to strip from binaries: symbols or none
   COMPRESSION  of packages: xz or none
 USAGE
   exit 2
@@ -59,17 +61,18 @@ can_build() { [[ $1 != macos-* || -d ${SDKROOT:-} ]] || is_prebuilt "$1"; } # PL
 suffix_of() { if [[ $1 == windows-* ]]; then echo .exe; fi; } # PLATFORM
 
 compile() { # PLATFORM FILE
-  local target=${TARGETS[$1]}
+  local target=${TARGETS[$1]} flags=(-C "strip=${STRIP:-symbols}")
   if is_prebuilt "$1"; then
     install "$PREBUILT/$1" "$2"
     return
   fi
   install_tools
   rustup target add "$target" >/dev/null 2>&1 || true # Without rustup, the distribution provides targets.
+  if [[ $1 == linux-* ]]; then flags+=(-C "link-arg=-Wl,-T,$HERE/hot-text.ld"); fi
   (
     cd "$REPOSITORY"
     PATH=$OUT/tools/bin:$PATH VIRTUAL_ENV=$OUT/tools MUSTER_DEFAULT_RELEASE=$RELEASE_URL \
-      "$CARGO" zigbuild --profile dist --locked --package muster --target "$target"
+      cargo-zigbuild rustc --profile dist --locked --package muster --bin muster --target "$target" -- "${flags[@]}"
     install "${CARGO_TARGET_DIR:-target}/$target/dist/muster$(suffix_of "$1")" "$2"
   )
 }
@@ -131,6 +134,8 @@ cmd_pack() { # PROGRAM ARCHITECTURE
   pack_deb "$1" "$2" "$OUT"
 }
 
+cmd_binary() { compile "linux-$HOSTTYPE" "$OUT/muster-$HOSTTYPE"; }
+
 cmd_build() { # [ARCHITECTURE…]
   local name
   (($# > 0)) || set -- amd64 arm64
@@ -191,7 +196,7 @@ cmd_release() { # [PLATFORM…]
 case ${1:-} in
   version) echo "$VERSION" ;;
   tools) install_tools >&2; echo "$OUT/tools" ;;
-  release | build | pack)
+  release | build | binary | pack)
     mkdir -p "$OUT"
     WORK=$(mktemp -d)
     trap 'rm -rf "$WORK"' EXIT
