@@ -162,7 +162,7 @@ lab: setup ## Start three Docker hosts to try things on (tests/lab/lab.sh says h
 	@echo "enter one: tests/lab/lab.sh exec h1 bash    remove them: tests/lab/lab.sh down"
 
 bench: setup ## Measure muster beside plain Docker, Swarm, Nomad and other peers
-	@$(CARGO) build --release --locked
+	@$(if $(MUSTER),,CARGO="$(CARGO)" src/package/package.sh binary)
 	@tests/bench/bench.sh $(FIGURES)
 
 conform: setup build ## Run HTTP conformance suites on a web address: H1SPEC=command H2SPEC=command

@@ -34,7 +34,7 @@ source "$HERE/restarts.sh"
 source "$HERE/footprint.sh"
 
 export MUSTER_LAB_NAME=bench
-MUSTER=${MUSTER:-$REPOSITORY/target/release/muster}
+MUSTER=${MUSTER:-$REPOSITORY/target/package/muster-$HOSTTYPE}
 ROUNDS=${ROUNDS:-5}
 readonly REPLICAS=30 IMAGE=busybox:1 HOSTS=(h1 h2 h3) FIGURES_KEPT=$REPOSITORY/target/figures.tsv
 
@@ -47,7 +47,7 @@ usage: bench.sh [FIGURE…]       figures: start failover memory redeploy config
                                 last three take ten to fifteen minutes each), soak (half an hour),
                 previous (beside an earlier version)
 environment:
-  MUSTER   the binary (target/release/muster); `-` measures only floors and peers
+  MUSTER   the binary (the static one in target/package); `-` measures only floors and peers
   MUSTER_PREVIOUS  the earlier version's binary, for `previous`
   ROUNDS   of most groups; the median is printed (5)
   BURST_RATE  requests a second after the jump of `burst` (10000)

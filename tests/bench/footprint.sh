@@ -2,7 +2,8 @@
 # for `bench.sh`. Sourced.
 # shellcheck shell=bash disable=SC2154
 
-# Time for the agents to stop polling after the last change, and the length of a round: their longest regular timer.
+# Time for the agents to stop polling after the last change, and the length of a round. Five rounds span their longest
+# regular timer.
 readonly SETTLE_S=45 FOOTPRINT_S=60 GOSSIP_HOSTS=20
 
 # Prints CPU time in microseconds, wake-ups, and bytes written to disk. The first includes threads that have ended.
@@ -41,7 +42,7 @@ bench_memory() {
     done
   done
   figure_of "$name, CPU" "${cpus[ours]}" "dockerd beside it" "${cpus[dockerd]}" %
-  figure_of "$name, CPU" "${cpus[ours]}" target 0.2 %
+  figure "$name, mean CPU" "$(xargs -n 1 <<<"${cpus[ours]}" | awk '{ sum += $1 } END { printf "%.3f", sum / NR }')" target 0.2 %
   figure_of "$name, wake-ups per second" "${wakeups[ours]}" "dockerd beside it" "${wakeups[dockerd]}" ''
   figure "$name, written per day" "$(ratio "${writes[ours]}" 1000000)" target 20 MB
   figure "$name, resident agent" "$(memory_mb "$agent" VmRSS)" "dockerd beside it" "$(memory_mb "${pids[dockerd]}" VmRSS)" MB
