@@ -749,8 +749,8 @@ impl Membership {
         }
     }
 
-    /// Returns the ring successor, and the member with the oldest ack if its turn has come. So every member is probed in
-    /// each round with fewer packets. Returns `None` if the cluster is unhealthy, or too large to save any.
+    /// Returns the ring successor, plus the member with the oldest ack if it is due. The ring covers every member in
+    /// each round. Returns `None` if the cluster is unhealthy, or too large for this to save packets.
     fn ring_targets(&self, now: Moment) -> Option<Vec<HostId>> {
         if self.members.len() > ROTATION_ROUNDS as usize
             || !self.is_stable()

@@ -8,7 +8,7 @@ use muster_model::Moment;
 pub const SYNC_INTERVAL: Duration = Duration::from_secs(1);
 /// The same while states only differ by updates in flight.
 const SLOW_INTERVAL: Duration = Duration::from_secs(5);
-/// The same while nothing changes. A host that misses an update is found by those that have it, which are not quiet.
+/// Interval when idle. Missed updates are still repaired quickly, because hosts that received them sync more often.
 const QUIET_INTERVAL: Duration = Duration::from_secs(30);
 /// While updates are in flight, a comparison lists nearly all records, so its interval grows with the cluster.
 const BUSY_INTERVAL_PER_HOST: Duration = Duration::from_millis(30);

@@ -39,8 +39,8 @@ const KEEP_ALIVE_PROBES: u32 = 5;
 const UPGRADE_KEEP_ALIVE_DELAY: Duration = Duration::from_secs(60);
 const UPGRADE_KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 
-/// A replica with HTTP/2 keeps getting requests until it is ahead by this part of its load, or by this many. Consecutive
-/// requests then share a packet.
+/// Imbalance allowed so that consecutive HTTP/2 requests go to one replica and share packets:
+/// `min(in_flight / BATCH_DIVISOR, BATCH_MAX)`.
 const BATCH_DIVISOR: usize = 3;
 const BATCH_MAX: usize = 16;
 
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn busy_http2_replica_gets_a_bounded_run_of_requests() {
+    fn http2_batching_limits_the_imbalance() {
         let pool = Pool::new(crate::insecure_tls::config().unwrap());
         let [last, other] = [1, 2].map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
         pool.last_http2.set(Some(last));

@@ -13,13 +13,13 @@ from collections.abc import Callable
 
 from trace_functions import functions
 
-# Bytes of cold code that are accepted to save one pattern.
+# Cost of one more pattern, in bytes of cold code.
 PATTERN_COST = 1000
 HASH = re.compile(r"(?<=17h)[0-9a-f]{16}E.*")
 
 
 def without_hash(symbol: str) -> str:
-    # The standard library's symbols start with a hash, but it is small.
+    # Standard library symbols start with a hash. The library is small, so match all of it.
     return "_R" if symbol.startswith("_R") else HASH.sub("", symbol)
 
 

@@ -4,10 +4,10 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
-/// Enough for most of them.
+/// Large enough for most files in `/proc` and `/sys`.
 const BUFFER_SIZE: usize = 4096;
 
-/// Like [`std::fs::read_to_string`], with fewer system calls: these files report no size, so that starts with 32 bytes.
+/// Like [`std::fs::read_to_string`], but preallocates: these files report a size of 0, which causes many small reads.
 ///
 /// # Errors
 ///

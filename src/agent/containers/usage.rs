@@ -23,8 +23,7 @@ use muster_monitoring::trends::history::STEP_SECONDS;
 use muster_monitoring::trends::sample::ResourceUsage;
 use muster_runtime::supervisor::Supervisor;
 
-/// Interval between periodic measurements: one per step of the usage history. Requests return the average since the
-/// last one.
+/// Sampling interval, equal to the resolution of the usage history. Rates are averaged since the previous sample.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(STEP_SECONDS as u64);
 /// Minimum averaging window for CPU recommendations.
 const PEAK_WINDOW: Duration = Duration::from_secs(10);

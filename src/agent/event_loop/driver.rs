@@ -142,7 +142,7 @@ impl EffectSink for EffectDispatcher {
 }
 
 impl Driver {
-    /// Runs until it is stopped or all handles are dropped. If the core panics, returns what the next one has to ignore.
+    /// Runs until cancelled or all handles are dropped. If the core panics, returns the inputs to quarantine.
     async fn run(
         mut self,
         mut inbox: mpsc::Receiver<Command>,

@@ -1,5 +1,5 @@
 //! Like quinn's UDP socket, but only subscribes to writability while the send buffer is full. Otherwise, Linux wakes
-//! the packet thread after each packet that is sent.
+//! the packet thread after every send.
 
 use std::io::{self, ErrorKind, IoSliceMut};
 use std::net::{SocketAddr, UdpSocket};
@@ -58,7 +58,7 @@ impl AsyncUdpSocket for Socket {
     ) -> Poll<io::Result<usize>> {
         loop {
             let mut guard = ready!(self.io.poll_read_ready(cx))?;
-            // Like quinn, ignore errors: they concern single packets.
+            // Ignore receive errors, as quinn does: each affects only one packet.
             if let Ok(Ok(n)) =
                 guard.try_io(|io| self.state.recv(io.get_ref().into(), buffers, metas))
             {
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn no_packet_is_left_behind_after_full_or_partial_batches() {
+    async fn full_and_partial_batches_drain_the_socket() {
         let (socket, sender) = (bind(), UdpSocket::bind("127.0.0.1:0").unwrap());
         let (mut storage, mut metas) = ([[0; 8]; 2], [RecvMeta::default(); 2]);
         let mut buffers = storage.each_mut().map(|buffer| IoSliceMut::new(buffer));
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn senders_only_wait_for_the_kernel_after_the_buffer_was_full() {
+    async fn poller_only_waits_after_would_block() {
         let socket = bind();
         let mut poller = Arc::clone(&socket).create_io_poller();
         let mut writable = async || poll_fn(|cx| poller.as_mut().poll_writable(cx)).await.unwrap();

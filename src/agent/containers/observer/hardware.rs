@@ -22,7 +22,7 @@ pub(super) async fn inventory(engine: Option<&dyn Engine>) -> Inventory {
     Inventory { device_paths, interfaces, lans, ..Inventory::default() }
 }
 
-/// Returns what is reported while the engine does not respond.
+/// Returns a placeholder for an unreachable engine.
 pub(super) fn unknown_engine() -> EngineInfo {
     EngineInfo {
         version: String::new(),

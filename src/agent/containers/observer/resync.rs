@@ -13,8 +13,8 @@ use muster_docker::dynamic::Engine;
 use muster_runtime::procfs;
 use muster_runtime::timers::next_tick;
 
-/// Interval between full resyncs while no event triggers one.
-const FULL_INTERVAL: Duration = Duration::from_secs(300);
+/// Maximum time between full resyncs.
+const FULL_RESYNC_INTERVAL: Duration = Duration::from_secs(300);
 
 #[derive(Default)]
 pub(super) struct Resync {
@@ -36,7 +36,7 @@ impl Resync {
         let is_due = machine != self.machine || self.deadline.is_none_or(|at| at <= Instant::now());
         // Resync once more after subscribing, to catch missed events.
         (self.machine, self.deadline) =
-            (machine, self.event.is_some().then(|| next_tick(FULL_INTERVAL)));
+            (machine, self.event.is_some().then(|| next_tick(FULL_RESYNC_INTERVAL)));
         let engine = Arc::clone(engine);
         self.event
             .get_or_insert_with(|| async move { _ = engine.await_object_change().await }.boxed());

@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn new_limit_or_interface_is_a_change_of_settings() {
+    fn limit_and_interface_changes_are_detected() {
         let before = counters(&V2, "abc").unwrap();
         for (file, is_same) in [
             (("docker-abc.scope/memory.current", "600\n"), true),
