@@ -35,7 +35,7 @@ use super::codes::{MESSAGE_MAX, NOT_A_MEMBER, REFUSED, STOPPING, is_rejection, i
 use super::identity::Identity;
 use super::incoming::Incoming;
 use super::join::Issuer;
-use super::paths::{Paths, is_alias};
+use super::paths::Paths;
 use super::stream::{RecvStream, SendStream};
 use super::tls::{self, ALPN_MEMBER, Bearer, CertifiedKeys, Members, Protocol, TlsContext, Trust};
 use super::tokens::Tokens;
@@ -512,10 +512,12 @@ impl Shared {
 
     async fn handshake(self: Arc<Self>, incoming: quinn::Incoming, permit: OwnedSemaphorePermit) {
         let address = incoming.remote_address();
+        // The client may have found the path first. If not, it asks for a short idle timeout and sends the keep-alives.
+        let is_alias = self.paths.is_monitored(address);
         let accepted = if tunnel::is_marked(&incoming) {
-            let path = self.tunnel_path(address);
+            let path = endpoint::TunnelPath { is_alias, ..self.tunnel_path(address) };
             incoming.accept_with(endpoint::for_incoming_tunnel(&self.tunnel_server_config, path))
-        } else if is_alias(address) {
+        } else if is_alias {
             incoming.accept_with(Arc::clone(&self.alias_server_config))
         } else {
             incoming.accept()

@@ -21,7 +21,7 @@ use muster_swarm::{HeartbeatReply, Transport};
 /// How late the core may be for its next timer before the lease expires.
 const GRACE_PERIOD: Duration = Duration::from_millis(100);
 /// One ping in this many goes over QUIC, which can fail while heartbeats get through.
-const QUIC_STRIDE: u64 = 61;
+const QUIC_STRIDE: u64 = 241;
 
 pub(super) struct Heartbeats {
     transport: Transport,

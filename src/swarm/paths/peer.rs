@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use muster_model::NEARBY;
 
 /// Ping interval on a working path. Keeps NAT mappings alive; they can expire after 30 s.
-const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(20);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(20);
 /// Retry interval for unanswered pings.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// Response timeout, on top of two round trips. When it expires, the path is pinged; after twice as long, it is marked
@@ -148,6 +148,10 @@ impl Peer {
             || self.find(path).is_some_and(|candidate| candidate.has_answered(now, PATH_TTL))
     }
 
+    pub(super) fn has_path(&self, address: SocketAddr) -> bool {
+        self.find(PathAddress::Direct(address)).is_some()
+    }
+
     pub(super) fn has_ipv6(&self) -> bool {
         self.candidates
             .iter()
@@ -218,6 +222,12 @@ impl Peer {
     pub(super) fn unanswered_for(&self, now: Instant) -> Duration {
         let (n_unanswered, since) = self.unanswered;
         if n_unanswered >= UNANSWERED_MIN { now - since } else { Duration::ZERO }
+    }
+
+    /// Returns true if the next heartbeat should double as the keep-alive ping.
+    pub(super) fn needs_keep_alive_soon(&self, now: Instant) -> bool {
+        let active = self.active.and_then(|active| self.find(active));
+        active.is_some_and(|active| !active.has_answered(now, KEEP_ALIVE_INTERVAL * 3 / 4))
     }
 
     /// Records an outgoing ping.
@@ -315,7 +325,7 @@ impl Peer {
         self.checking.is_some() || self.n_searches <= SEARCHES_MIN
     }
 
-    /// Returns true if only the heartbeat of a working path is pending.
+    /// Returns true if only the keep-alive of a working path is pending.
     pub(super) fn is_quiet(&self) -> bool {
         self.is_up
             && !self.is_busy()
@@ -328,7 +338,9 @@ impl Peer {
         let active = self.find(self.working()?)?;
         let timeout = RESPONSE_TIMEOUT + active.round_trip().unwrap_or_default() * 2;
         let is_silent = self.unanswered_for(now) >= timeout;
-        if is_silent || !active.has_answered(now, HEARTBEAT_INTERVAL) || active.distance().is_none()
+        if is_silent
+            || !active.has_answered(now, KEEP_ALIVE_INTERVAL)
+            || active.distance().is_none()
         {
             self.check(now);
         }

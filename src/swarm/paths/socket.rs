@@ -1,6 +1,7 @@
 //! The UDP socket as QUIC sees it: translates between aliases and real paths, answers probes, relays packets for
 //! other members, and diverts container packets to the datapath. [`Table`] makes the decisions.
 
+mod demultiplex;
 mod heartbeats;
 mod shared_port;
 
@@ -19,9 +20,8 @@ use tokio::sync::{Notify, broadcast, watch};
 
 use self::shared_port::SharedPort;
 use super::heartbeat::HeartbeatReply;
-use super::peer::PathAddress;
 use super::table::{Outbox, Path, Table, index_of};
-use super::wire::{self, HEADER_LEN, Hop, Kind, LocalKey, Session, Tag};
+use super::wire::{self, HEADER_LEN, Hop, Kind, LocalKey};
 use crate::random::random_bytes;
 use muster_model::{Contact, HostId};
 use muster_runtime::timers::next_tick;
@@ -46,7 +46,7 @@ pub struct Paths {
     replies: broadcast::Sender<HeartbeatReply>,
     wake: Notify,
     port: SharedPort,
-    /// Packets that arrived in one buffer with those of another sender. Emptied before the socket is read again.
+    /// Packets whose source differs from that of their buffer. Emptied before the socket is read again.
     backlog: Mutex<VecDeque<(RecvMeta, Vec<u8>)>>,
 }
 
@@ -67,13 +67,6 @@ fn canonical(address: SocketAddr) -> SocketAddr {
 /// Returns true if an address is the alias of a member.
 pub(crate) fn is_alias(address: SocketAddr) -> bool {
     index_of(canonical(address)).is_some()
-}
-
-/// Returns the header of a packet, and its session if it is a container packet for this host.
-fn classify(packet: &[u8]) -> (Option<(Kind, Tag)>, Option<Session>) {
-    let header = wire::parse(packet);
-    let is_relayed = matches!(header, Some((Kind::Forwarded, _)));
-    (header, wire::session(if is_relayed { &packet[HEADER_LEN..] } else { packet }))
 }
 
 impl Paths {
@@ -149,6 +142,11 @@ impl Paths {
     /// See [`Table::is_owned`].
     pub(crate) fn is_owned(&self, address: SocketAddr) -> bool {
         self.with_table(|table| table.is_owned(canonical(address)))
+    }
+
+    /// Returns true for an alias, and for a real address that gets one as soon as it answers a ping.
+    pub(crate) fn is_monitored(&self, address: SocketAddr) -> bool {
+        is_alias(address) || self.with_table(|table| table.is_candidate(canonical(address)))
     }
 
     /// For an alias, returns how long its packets have been without a response.
@@ -267,93 +265,6 @@ impl Paths {
         };
         let (destination, src_ip) = (self.to_socket_family(hop.to), hop.from);
         self.socket.try_send(&Transmit { destination, ecn: None, contents, segment_size, src_ip })
-    }
-
-    /// Handles the packets in a buffer that are not for QUIC, and moves the others to its start. The kernel merges
-    /// consecutive packets from one address (GRO), whatever they contain.
-    fn demultiplex(&self, buffer: &mut [u8], meta: &mut RecvMeta) {
-        let (from, stride) = (canonical(meta.addr), meta.stride.max(1));
-        let received = *meta;
-        meta.len = 0;
-        if is_alias(from) {
-            return;
-        }
-        let (mut out, mut start) = (Outbox::new(), 0);
-        while start < received.len {
-            let class = classify(&buffer[start..received.len.min(start + stride)]);
-            let same = buffer[start..received.len].chunks(stride);
-            let length: usize = same.take_while(|p| classify(p) == class).map(<[u8]>::len).sum();
-            let run = start..start + length;
-            start = run.end;
-            match class {
-                (_, Some(_)) => self.divert(&buffer[run], stride),
-                (None, None) => {
-                    let addr = self.to_socket_family(self.with_table(|table| table.incoming(from)));
-                    self.append_packets(
-                        buffer,
-                        meta,
-                        RecvMeta { addr, len: length, ..received },
-                        run.start,
-                    );
-                }
-                (Some((Kind::Probe, _)), None) => {
-                    let path = (PathAddress::Direct(from), received.dst_ip);
-                    for packet in buffer[run].chunks(stride) {
-                        self.with_table(|table| {
-                            table.handle_probe(Instant::now(), path, packet, &mut out)
-                        });
-                    }
-                }
-                (Some((Kind::Forward, target)), None) => {
-                    self.relay(&mut buffer[run], stride, from, target)
-                }
-                (Some((Kind::Forwarded, source)), None) => {
-                    for at in run.clone().step_by(stride) {
-                        let inner = at + HEADER_LEN..run.end.min(at + stride);
-                        let (len, packet) = (inner.len(), &buffer[inner]);
-                        let alias = self.with_table(|table| {
-                            table.handle_relayed(Instant::now(), (from, source), packet, &mut out)
-                        });
-                        let Some(addr) = alias.map(|alias| self.to_socket_family(alias)) else {
-                            continue;
-                        };
-                        let packet = RecvMeta { addr, len, stride: len.max(1), ..received };
-                        self.append_packets(buffer, meta, packet, at + HEADER_LEN);
-                    }
-                }
-            }
-        }
-        self.send_probes(out);
-    }
-
-    /// Appends the packets `more` at `start` to those that `kept` describes, or else to the backlog.
-    fn append_packets(&self, buffer: &mut [u8], kept: &mut RecvMeta, more: RecvMeta, start: usize) {
-        let bytes = start..start + more.len;
-        if kept.len == 0 {
-            *kept = RecvMeta { len: 0, ..more };
-        }
-        // Only the last packet of a buffer may be shorter than the others.
-        let fits = more.stride == kept.stride || more.len <= kept.stride.min(more.stride);
-        if kept.addr != more.addr || !fits || !kept.len.is_multiple_of(kept.stride.max(1)) {
-            let mut backlog = self.backlog.lock().unwrap_or_else(PoisonError::into_inner);
-            return backlog.push_back((more, buffer[bytes].to_vec()));
-        }
-        if start != kept.len {
-            buffer.copy_within(bytes, kept.len);
-        }
-        kept.len += more.len;
-    }
-
-    /// Relays packets of `stride` bytes each. Drops them if the send buffer is full.
-    fn relay(&self, packets: &mut [u8], stride: usize, from: SocketAddr, target: Tag) {
-        let found = self.with_table(|table| table.forward(Instant::now(), from, target));
-        let Some((hop, sender)) = found else { return };
-        for packet in packets.chunks_mut(stride) {
-            packet[..HEADER_LEN].copy_from_slice(&wire::header(Kind::Forwarded, sender));
-        }
-        for batch in packets.chunks(stride * self.socket.max_transmit_segments()) {
-            let _ = self.send(hop, batch, (batch.len() > stride).then_some(stride));
-        }
     }
 }
 

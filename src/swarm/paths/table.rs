@@ -214,6 +214,11 @@ impl Table {
         self.owners.contains_key(&address)
     }
 
+    /// Returns true if this real address is a possible path to a member with a key.
+    pub(super) fn is_candidate(&self, address: SocketAddr) -> bool {
+        self.members.iter().any(|member| member.keys.is_some() && member.peer.has_path(address))
+    }
+
     /// Returns how long the packets for a member have been without a response.
     pub(super) fn unanswered_for(&self, now: Instant, index: usize) -> Duration {
         self.members.get(index).map(|member| member.peer.unanswered_for(now)).unwrap_or_default()

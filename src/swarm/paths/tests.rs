@@ -1,5 +1,6 @@
 //! Tables on a simulated network with routers, in virtual time; and real transports that relay on loopback.
 
+mod handshakes;
 mod heartbeats;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -21,7 +21,7 @@ pub const HEADER_LEN: usize = 1 + MAGIC.len() + 8;
 const MAC_LEN: usize = 16;
 /// The first byte of a probe after its header.
 const PING: u8 = 0;
-const PONG: u8 = 1;
+pub(super) const PONG: u8 = 1;
 const HEARTBEAT_ACK: u8 = 2;
 /// Trailing byte that marks a ping as a heartbeat.
 const HEARTBEAT_FLAG: u8 = 1;

@@ -17,7 +17,7 @@ use muster_runtime::timers::next_tick;
 const PATH_SEARCH_TIMEOUT: Duration = Duration::from_millis(250);
 /// Interval between checks for outdated connections, in case one was opened during the last check.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
-const QUIET_SWEEP_INTERVAL: Duration = Duration::from_secs(5);
+const QUIET_SWEEP_INTERVAL: Duration = Duration::from_secs(15);
 /// Loss is reported for the current period and the one before.
 const LOSS_PERIOD: Duration = Duration::from_secs(60);
 /// Extra size of an IPv6 header over IPv4, in bytes.

@@ -27,6 +27,9 @@ impl Table {
             return None;
         }
         self.last_ping = number;
+        if peer.needs_keep_alive_soon(now) {
+            peer.record_ping(now, path, number);
+        }
         let local = self.outgoing(now, index)?.from;
         self.send(index, (path, local), Probe::Heartbeat { number }, out);
         Some(())
@@ -56,6 +59,9 @@ impl Table {
         };
         let sequence = heartbeats.complete(number, is_ack)?;
         peer.record_received();
+        if is_ack && peer.working() == Some(path) {
+            peer.handle_pong(now, (path, local), number, peer.observed_address());
+        }
         self.replies.push(HeartbeatReply { from: host.clone(), address, sequence, is_ack });
         Some(())
     }

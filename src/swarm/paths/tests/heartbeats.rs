@@ -86,3 +86,23 @@ fn replayed_ack_is_ignored() {
         network.nodes[0].table.replies.iter().map(|reply| reply.sequence).collect();
     assert_eq!(sequences, [1]);
 }
+
+#[test]
+fn heartbeats_replace_keep_alive_pings() {
+    for (has_heartbeats, expected) in [(false, 2), (true, 0)] {
+        let (mut network, mut n_pings) = (Network::lan(), 0);
+        for second in 1..=55 {
+            network.now += Duration::from_secs(1);
+            network.renew_lease();
+            if has_heartbeats {
+                assert_eq!(network.heartbeat(), "acknowledged");
+            }
+            let mut out = Outbox::new();
+            network.nodes[0].table.tick(network.now, &mut out);
+            // The first ones belong to the path search.
+            n_pings += if second > 5 { out.len() } else { 0 };
+            network.exchange(0, out);
+        }
+        assert_eq!(n_pings, expected);
+    }
+}
