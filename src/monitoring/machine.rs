@@ -6,18 +6,19 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use muster_api::{MachineUsage, UsedBytes};
-use muster_runtime::procfs;
+use muster_runtime::procfs::{self, field};
 
 /// Time between two calls of [`UsageSampler::measure`].
-pub const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
+pub const SAMPLE_INTERVAL: Duration = Duration::from_secs(15);
 /// Number of intervals over which CPU usage is averaged.
-const N_INTERVALS: usize = 3;
+const N_INTERVALS: usize = 2;
 
 /// Measures CPU, memory and disks for people and alerts.
 #[derive(Debug, Default)]
 pub struct UsageSampler {
     /// Total and idle CPU time of the last calls, oldest first.
     ticks: VecDeque<(u64, u64)>,
+    disks: disks::Disks,
 }
 
 impl UsageSampler {
@@ -33,7 +34,7 @@ impl UsageSampler {
         let mut memory = memory_in_use(&read("/proc/meminfo"))?;
         let cache = zfs_cache(&read("/proc/spl/kstat/zfs/arcstats"));
         memory.used = memory.used.saturating_sub(cache.unwrap_or(0));
-        Some(MachineUsage { cpu_percent, memory, disks: disks::measure() })
+        Some(MachineUsage { cpu_percent, memory, disks: self.disks.measure() })
     }
 }
 
@@ -86,12 +87,6 @@ fn memory_in_use(meminfo: &str) -> Option<UsedBytes> {
 /// Returns the bytes that ZFS would give back. The kernel counts them as used, and they can be most of the memory.
 fn zfs_cache(arcstats: &str) -> Option<u64> {
     field(arcstats, "size ", 1)?.checked_sub(field(arcstats, "c_min ", 1)?)
-}
-
-/// Returns a number from the line that starts with `key`.
-fn field(text: &str, key: &str, index: usize) -> Option<u64> {
-    let line = text.lines().find_map(|line| line.strip_prefix(key))?;
-    line.split_whitespace().nth(index)?.parse().ok()
 }
 
 #[cfg(test)]

@@ -312,7 +312,7 @@ impl Observer {
                 self.is_engine_down = true;
                 self.is_adapted = false;
                 tracing::warn!(%error, "Docker does not respond");
-                hardware::unknown_engine()
+                EngineInfo::default()
             }
         };
         let offers = info.offers;

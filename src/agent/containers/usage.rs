@@ -22,6 +22,7 @@ use muster_model::{
 use muster_monitoring::trends::history::STEP_SECONDS;
 use muster_monitoring::trends::sample::ResourceUsage;
 use muster_runtime::supervisor::Supervisor;
+use muster_runtime::timers::next_tick;
 
 /// Sampling interval, equal to the resolution of the usage history. Rates are averaged since the previous sample.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(STEP_SECONDS as u64);
@@ -189,7 +190,7 @@ impl Sampler {
                 requests.push(reply);
             }
             self.sample_all().await;
-            next = Instant::now() + SAMPLE_INTERVAL;
+            next = next_tick(SAMPLE_INTERVAL);
             for reply in requests {
                 // The requester may be gone.
                 let _ = reply.send(());

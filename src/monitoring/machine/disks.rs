@@ -1,37 +1,67 @@
 //! Finds and measures local file systems. Leaves out network mounts, which can hang and belong to another machine.
 
 use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::Read;
 use std::path::Path;
+
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use muster_api::UsedBytes;
 
 /// Maximum number of file systems in a report. The fullest are kept.
 const DISKS_MAX: usize = 32;
 
-/// Returns the usage by mount point. Blocks.
-pub(super) fn measure() -> BTreeMap<String, UsedBytes> {
-    let mountinfo = std::fs::read("/proc/self/mountinfo").unwrap_or_default();
-    collect(&String::from_utf8_lossy(&mountinfo), |path| {
-        let found = rustix::fs::statvfs(path).ok().filter(|_| Path::new(path).is_dir())?;
-        let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
-        let used = bytes(found.f_blocks.saturating_sub(found.f_bfree));
-        Some(UsedBytes { used, total: used.saturating_add(bytes(found.f_bavail)) })
-    })
+/// A source and its mount point.
+type Mount = (String, String);
+
+/// Caches the local mounts, because every container adds lines to the mount table.
+#[derive(Debug, Default)]
+pub(super) struct Disks {
+    mountinfo: Option<File>,
+    mounts: Vec<Mount>,
 }
 
-/// Lists each device once, under its shortest mount point.
-fn collect(
-    mountinfo: &str,
-    space: impl Fn(&str) -> Option<UsedBytes>,
-) -> BTreeMap<String, UsedBytes> {
+impl Disks {
+    /// Returns the usage by mount point. Blocks.
+    pub(super) fn measure(&mut self) -> BTreeMap<String, UsedBytes> {
+        if self.mountinfo.as_ref().is_none_or(has_changed) {
+            let (file, mut text) = (File::open("/proc/self/mountinfo").ok(), Vec::new());
+            self.mountinfo = file.filter(|mut file| file.read_to_end(&mut text).is_ok());
+            self.mounts = local_mounts(&String::from_utf8_lossy(&text));
+        }
+        collect(&self.mounts, |path| {
+            let found = rustix::fs::statvfs(path).ok().filter(|_| Path::new(path).is_dir())?;
+            let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
+            let used = bytes(found.f_blocks.saturating_sub(found.f_bfree));
+            Some(UsedBytes { used, total: used.saturating_add(bytes(found.f_bavail)) })
+        })
+    }
+}
+
+/// The kernel signals a change of the mount table as a priority event; see proc_pid_mounts(5).
+fn has_changed(mountinfo: &File) -> bool {
+    poll(&mut [PollFd::new(mountinfo, PollFlags::PRI)], Some(&Timespec::default())) != Ok(0)
+}
+
+/// Returns mounts sorted by source, with the shortest mount point first.
+fn local_mounts(mountinfo: &str) -> Vec<Mount> {
     // A later mount hides an earlier one at the same place.
     let visible: BTreeMap<_, _> = mountinfo.lines().filter_map(parse).collect();
     let mut mounts: Vec<_> =
         visible.into_iter().filter_map(|(path, source)| Some((source?, path))).collect();
     mounts.sort_by_key(|(source, path)| (*source, path.len()));
+    mounts.into_iter().map(|(source, path)| (source.to_owned(), path)).collect()
+}
+
+/// Lists each device once, under its first mount point.
+fn collect(
+    mounts: &[Mount],
+    space: impl Fn(&str) -> Option<UsedBytes>,
+) -> BTreeMap<String, UsedBytes> {
     let mut disks: BTreeMap<&str, (String, UsedBytes)> = BTreeMap::new();
     for same in mounts.chunk_by(|a, b| a.0 == b.0) {
-        let measured = same.iter().find_map(|(source, path)| Some((*source, path, space(path)?)));
+        let measured = same.iter().find_map(|(source, path)| Some((source, path, space(path)?)));
         let Some((source, path, bytes)) = measured.filter(|(.., bytes)| bytes.total > 0) else {
             continue;
         };
@@ -74,7 +104,7 @@ mod tests {
 8 2 0:42 / /tank rw - zfs tank rw
 9 8 0:43 / /tank/films rw - zfs tank/films rw
 cut off";
-        let found = collect(mountinfo, |_| Some(UsedBytes { used: 10, total: 100 }));
+        let found = collect(&local_mounts(mountinfo), |_| Some(UsedBytes { used: 10, total: 100 }));
         let found: Vec<_> =
             found.iter().map(|(path, it)| (path.as_str(), it.used, it.total)).collect();
         assert_eq!(found, [("/", 10, 100), ("/mnt/my photos", 10, 100), ("/tank", 20, 110)]);

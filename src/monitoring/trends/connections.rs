@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use muster_runtime::procfs;
+use muster_runtime::procfs::Process;
 
 /// A container's id and the time of its last start.
 pub type ContainerStart = (String, i64);
@@ -13,50 +13,53 @@ pub type ContainerStart = (String, i64);
 /// Remembers a process of each container.
 #[derive(Debug, Default)]
 pub struct Connections {
-    /// Its folder in `/proc`, or `None` if the container has no visible process.
-    processes: BTreeMap<ContainerStart, Option<PathBuf>>,
+    /// `None` if the container uses the host network or has no visible process.
+    processes: BTreeMap<ContainerStart, Option<Process>>,
 }
 
 impl Connections {
     /// Returns the number of established connections by container id. Skips containers that use the host network or
     /// have no process in `proc`. Blocks on file I/O.
     pub fn count(&mut self, proc: &Path, running: &[ContainerStart]) -> BTreeMap<String, u64> {
-        // Process ids are reused.
-        self.processes.retain(|container, process| {
-            running.contains(container)
-                && process.as_ref().is_none_or(|process| cgroups(process).contains(&container.0))
-        });
+        self.processes.retain(|container, _| running.contains(container));
         self.find(proc, running);
-        let network = |process: &Path| fs::read_link(process.join("ns/net")).ok();
-        let of_host = network(&proc.join("self"));
-        let counts = self.processes.iter().filter_map(|((id, _), process)| {
-            let process = process.as_ref()?;
-            network(process).filter(|network| Some(network) != of_host.as_ref())?;
-            Some((id.clone(), established(&procfs::read(process.join("net/snmp")).ok()?)?))
+        let mut counts = BTreeMap::new();
+        // If a process has exited, the next call looks for another one.
+        self.processes.retain(|(id, _), process| {
+            let Some(process) = process else { return true };
+            let count = process.read("net/snmp").ok().and_then(|snmp| established(&snmp));
+            counts.extend(count.map(|count| (id.clone(), count)));
+            count.is_some()
         });
-        counts.collect()
+        counts
     }
 
     /// Scans the processes of the host if a container is new.
     fn find(&mut self, proc: &Path, running: &[ContainerStart]) {
         let mut new: Vec<&ContainerStart> =
             running.iter().filter(|one| !self.processes.contains_key(*one)).collect();
+        if new.is_empty() {
+            return;
+        }
         let mut entries = fs::read_dir(proc).into_iter().flatten().flatten();
         while !new.is_empty()
             && let Some(entry) = entries.next()
         {
-            let groups = cgroups(&entry.path());
+            let Ok(process) = Process::open(&entry.path()) else { continue };
+            // Their names contain the container id.
+            let groups = process.read("cgroup").unwrap_or_default();
             if let Some(n) = new.iter().position(|(id, _)| groups.contains(id)) {
-                self.processes.insert(new.swap_remove(n).clone(), Some(entry.path()));
+                let process = has_own_network(proc, &entry.path()).then_some(process);
+                self.processes.insert(new.swap_remove(n).clone(), process);
             }
         }
         self.processes.extend(new.into_iter().map(|container| (container.clone(), None)));
     }
 }
 
-/// Returns the control groups of a process, whose names contain the id of its container.
-fn cgroups(process: &Path) -> String {
-    procfs::read(process.join("cgroup")).unwrap_or_default()
+fn has_own_network(proc: &Path, process: &Path) -> bool {
+    let network = |process: &Path| fs::read_link(process.join("ns/net")).ok();
+    network(process).is_some_and(|own| Some(own) != network(&proc.join("self")))
 }
 
 /// Reads `CurrEstab` from `/proc/PID/net/snmp`, which has a line of names and a line of values for each protocol.
@@ -95,6 +98,7 @@ mod tests {
         // Another container now has the process id.
         process(proc, "10", "other", "net:[3]", 1);
         process(proc, "12", "web", "net:[2]", 8);
+        assert!(connections.count(proc, &running).is_empty());
         assert_eq!(connections.count(proc, &running), [("web".to_owned(), 8)].into());
     }
 }

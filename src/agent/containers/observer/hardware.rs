@@ -6,7 +6,6 @@ use std::path::PathBuf;
 
 use crate::event_loop::core_handle::CoreHandle;
 use muster_docker::dynamic::Engine;
-use muster_docker::{EngineInfo, Offers};
 use muster_model::{Container, Inventory, is_reported_device};
 use muster_network::lan;
 
@@ -20,19 +19,6 @@ pub(super) async fn inventory(engine: Option<&dyn Engine>) -> Inventory {
     let (device_paths, interfaces) = tokio::task::spawn_blocking(scan).await.unwrap_or_default();
     let lans = engine.lan_networks().await.unwrap_or_default();
     Inventory { device_paths, interfaces, lans, ..Inventory::default() }
-}
-
-/// Returns a placeholder for an unreachable engine.
-pub(super) fn unknown_engine() -> EngineInfo {
-    EngineInfo {
-        version: String::new(),
-        api_version: String::new(),
-        platform: String::new(),
-        cpu_millis: 0,
-        memory: 0,
-        folder: PathBuf::new(),
-        offers: Offers::default(),
-    }
 }
 
 fn device_paths() -> Option<BTreeSet<String>> {

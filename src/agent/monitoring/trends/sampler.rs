@@ -21,6 +21,8 @@ use muster_runtime::timers::tick;
 
 /// Maximum age of a container's measurement in milliseconds. An older one means that the engine does not respond.
 const AGE_MAX_MS: u64 = 30_000;
+/// Slightly less than a slot, because measurements jitter.
+const RATE_WINDOW: Duration = Duration::from_secs(STEP_SECONDS as u64 - 1);
 /// Delay after the end of a slot in milliseconds, so that a timer that fires early does not skip it.
 const DELAY_MS: u64 = 100;
 /// Time between two writes to disk, and so the history that a crash can lose.
@@ -88,7 +90,7 @@ impl Sampler {
         let open = self.count_connections(&running).await;
         let since = Moment(now.moment.0.saturating_sub(AGE_MAX_MS));
         let replicas = running.into_iter().map(|Container { id, replica, .. }| {
-            let taken = cluster.usage.usage(&id, Duration::from_secs(STEP_SECONDS.into()), since);
+            let taken = cluster.usage.usage(&id, RATE_WINDOW, since);
             ((replica.app, replica.service), taken, open.get(&id).copied())
         });
         Some((last_slot(now.wall), sample(replicas.collect(), requests)))

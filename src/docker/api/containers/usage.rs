@@ -12,7 +12,7 @@ use bollard::models::{ContainerInspectResponse, ContainerMemoryStats, ContainerS
 use bollard::query_parameters::StatsOptions;
 use futures_util::TryStreamExt;
 
-use self::kernel::Counters;
+use self::kernel::{CounterFiles, Counters};
 use super::{cgroup, inspect};
 use crate::EngineError;
 use crate::api::error::not_found_as_none;
@@ -40,7 +40,7 @@ struct Entry {
 /// Where a container's counters are, and how the daemon interprets them.
 #[derive(Debug)]
 struct Source {
-    process: PathBuf,
+    files: CounterFiles,
     baseline: Counters,
     /// The interfaces that Docker counts. That excludes the host's, and the container's own tunnels.
     interfaces: Vec<String>,
@@ -49,8 +49,8 @@ struct Source {
 
 impl Source {
     /// Returns `None` if the container has stopped, or its limit or its networks have changed.
-    fn read(&self, id: &str) -> Option<Usage> {
-        let counters = Counters::read(&self.process, Path::new(cgroup::ROOT), id)?;
+    fn read(&self) -> Option<Usage> {
+        let counters = self.files.read()?;
         let usage = counters.usage(&self.interfaces, self.memory_limit)?;
         counters.has_same_settings(&self.baseline).then_some(usage)
     }
@@ -70,9 +70,9 @@ impl UsageReader {
             self.cache().get(id).filter(|entry| entry.created.elapsed() < CACHE_TTL).cloned();
         if let Some(entry) = entry {
             let Some(source) = &entry.source else {
-                return Ok(request(daemon, id).await?.as_ref().and_then(usage));
+                return Ok(request_stats(daemon, id).await?.as_ref().and_then(usage));
             };
-            if let Some(usage) = source.read(id) {
+            if let Some(usage) = source.read() {
                 return Ok(Some(usage));
             }
         }
@@ -81,17 +81,20 @@ impl UsageReader {
 
     /// Asks the daemon, and caches what later samples need.
     async fn refresh(&self, daemon: &Daemon, id: &str) -> Result<Option<Usage>, EngineError> {
-        self.cache().retain(|cached, entry| cached != id && entry.created.elapsed() < CACHE_TTL);
+        self.cache().retain(|cached, entry| {
+            let is_running = entry.source.as_ref().is_none_or(|source| source.files.is_running());
+            cached != id && is_running && entry.created.elapsed() < CACHE_TTL
+        });
         let process = inspect(daemon, id).await?.and_then(native_process);
+        let files =
+            process.and_then(|process| CounterFiles::find(&process, Path::new(cgroup::ROOT), id));
         // Before the request, so that the next sample notices a change in between.
-        let baseline = process
-            .as_ref()
-            .and_then(|process| Counters::read(process, Path::new(cgroup::ROOT), id));
-        let Some(stats) = request(daemon, id).await? else { return Ok(None) };
+        let baseline = files.as_ref().and_then(CounterFiles::read);
+        let Some(stats) = request_stats(daemon, id).await? else { return Ok(None) };
         let Some(usage) = usage(&stats) else { return Ok(None) };
         let interfaces = stats.networks.unwrap_or_default().into_keys().collect();
-        let source = process.zip(baseline).map(|(process, baseline)| Source {
-            process,
+        let source = files.zip(baseline).map(|(files, baseline)| Source {
+            files,
             baseline,
             interfaces,
             memory_limit: usage.memory_limit,
@@ -108,7 +111,10 @@ fn native_process(container: ContainerInspectResponse) -> Option<PathBuf> {
 }
 
 /// Requests one sample, without the additional second that the daemon takes to compute a rate.
-async fn request(daemon: &Daemon, id: &str) -> Result<Option<ContainerStatsResponse>, EngineError> {
+async fn request_stats(
+    daemon: &Daemon,
+    id: &str,
+) -> Result<Option<ContainerStatsResponse>, EngineError> {
     let options = StatsOptions { stream: false, one_shot: true };
     let action = format!("read the resource usage of container `{id}`");
     let answer = daemon.call(&action, QUERY_TIMEOUT, |docker| async move {

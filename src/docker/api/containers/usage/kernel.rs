@@ -1,11 +1,11 @@
 //! Reads a container's counters from the files that Docker reads, for cgroups v1 and v2.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use crate::api::containers::cgroup;
 use muster_model::Usage;
-use muster_runtime::procfs::read;
+use muster_runtime::procfs::{Process, field, read};
 
 #[derive(Debug)]
 pub(super) struct Counters {
@@ -19,32 +19,74 @@ pub(super) struct Counters {
     traffic: BTreeMap<String, (u64, u64)>,
 }
 
-impl Counters {
-    /// Returns `None` if the process is not in the container, or a controller is disabled.
-    pub(super) fn read(process: &Path, cgroup_root: &Path, container: &str) -> Option<Self> {
-        let groups = read(process.join("cgroup")).ok()?;
-        let file = |controller, name| {
-            read(cgroup_root.join(cgroup::find(&groups, controller, container)?).join(name)).ok()
-        };
-        let number = |controller, name| file(controller, name)?.trim().parse::<u64>().ok();
-        let cpu_nanos = match cgroup::is_v1(&groups, "cpuacct") {
-            true => number("cpuacct", "cpuacct.usage")?,
-            false => field(&file("cpu", "cpu.stat")?, "usage_usec")?.checked_mul(1000)?,
+/// Where a container's counters are.
+#[derive(Debug)]
+pub(super) struct CounterFiles {
+    process: Process,
+    /// The file, and the key of its line in microseconds. Without a key, it has a single number in nanoseconds.
+    cpu: (PathBuf, Option<&'static str>),
+    memory: PathBuf,
+    /// The file, and the key of its line.
+    inactive: (PathBuf, &'static str),
+    memory_limit: PathBuf,
+    pids: PathBuf,
+}
+
+impl CounterFiles {
+    /// Returns `None` if the process is not in the container.
+    pub(super) fn find(process: &Path, cgroup_root: &Path, container: &str) -> Option<Self> {
+        let process = Process::open(process).ok()?;
+        let groups = process.read("cgroup").ok()?;
+        let group =
+            |controller| Some(cgroup_root.join(cgroup::find(&groups, controller, container)?));
+        let cpu = match cgroup::is_v1(&groups, "cpuacct") {
+            true => (group("cpuacct")?.join("cpuacct.usage"), None),
+            false => (group("cpu")?.join("cpu.stat"), Some("usage_usec ")),
         };
         let (current, limit, inactive) = match cgroup::is_v1(&groups, "memory") {
-            true => ("memory.usage_in_bytes", "memory.limit_in_bytes", "total_inactive_file"),
-            false => ("memory.current", "memory.max", "inactive_file"),
+            true => ("memory.usage_in_bytes", "memory.limit_in_bytes", "total_inactive_file "),
+            false => ("memory.current", "memory.max", "inactive_file "),
         };
-        let inactive = field(&file("memory", "memory.stat")?, inactive)?;
+        let memory = group("memory")?;
         Some(Self {
-            cpu_nanos,
-            memory: number("memory", current)?.saturating_sub(inactive),
-            memory_limit: file("memory", limit)?,
-            pids: number("pids", "pids.current")?,
-            traffic: read(process.join("net/dev")).ok()?.lines().filter_map(interface).collect(),
+            process,
+            cpu,
+            memory: memory.join(current),
+            inactive: (memory.join("memory.stat"), inactive),
+            memory_limit: memory.join(limit),
+            pids: group("pids")?.join("pids.current"),
         })
     }
 
+    pub(super) fn is_running(&self) -> bool {
+        self.process.read("comm").is_ok()
+    }
+
+    /// Returns `None` if the process has exited, or a controller is disabled.
+    pub(super) fn read(&self) -> Option<Counters> {
+        let number = |path: &Path, key| field(&read(path).ok()?, key, 0);
+        let cpu_nanos = match &self.cpu {
+            (path, Some(key)) => number(path, *key)?.checked_mul(1000)?,
+            (path, None) => number(path, "")?,
+        };
+        let inactive = number(&self.inactive.0, self.inactive.1)?;
+        Some(Counters {
+            cpu_nanos,
+            memory: number(&self.memory, "")?.saturating_sub(inactive),
+            memory_limit: read(&self.memory_limit).ok()?,
+            pids: number(&self.pids, "")?,
+            traffic: self
+                .process
+                .read("net/dev")
+                .ok()?
+                .lines()
+                .filter_map(parse_interface)
+                .collect(),
+        })
+    }
+}
+
+impl Counters {
     pub(super) fn has_same_settings(&self, other: &Self) -> bool {
         self.memory_limit == other.memory_limit && self.traffic.keys().eq(other.traffic.keys())
     }
@@ -62,12 +104,8 @@ impl Counters {
     }
 }
 
-fn field(text: &str, key: &str) -> Option<u64> {
-    text.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix(' '))?.parse().ok()
-}
-
 /// Parses a line of `/proc/net/dev`, which has eight columns per direction.
-fn interface(line: &str) -> Option<(String, (u64, u64))> {
+fn parse_interface(line: &str) -> Option<(String, (u64, u64))> {
     let (name, columns) = line.split_once(':')?;
     let mut bytes = columns.split_ascii_whitespace().step_by(8).map(str::parse);
     Some((name.trim().to_owned(), (bytes.next()?.ok()?, bytes.next()?.ok()?)))
@@ -107,7 +145,7 @@ mod tests {
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, text).unwrap();
         }
-        Counters::read(root.path(), root.path(), container)
+        CounterFiles::find(root.path(), root.path(), container)?.read()
     }
 
     #[test]
