@@ -2,7 +2,8 @@
 
 usage: trace_functions.py OUTPUT PROGRAM [ARGUMENT…]
 
-Each function gets a breakpoint that is removed on its first hit, so the program soon runs at full speed.
+Each function gets a breakpoint that is removed on its first hit, so the program soon runs at full speed. SIGUSR1
+restores the breakpoints.
 """
 
 import ctypes
@@ -24,6 +25,13 @@ def functions(program: str) -> list[tuple[int, int, str]]:
     return [(int(address, 16), int(size, 16), name) for address, size, _, name in code]
 
 
+def set_breakpoints(process: int, pending: set[int]) -> None:
+    """Sets a breakpoint at each address, and empties the set."""
+    with open(f"/proc/{process}/mem", "r+b", buffering=0) as memory:
+        while pending:
+            os.pwrite(memory.fileno(), BREAKPOINT, pending.pop())
+
+
 def main() -> None:
     output, *command = sys.argv[1:]
     names = {address: name for address, _, name in functions(command[0])}
@@ -35,10 +43,11 @@ def main() -> None:
     os.waitpid(child, 0)
     ptrace(SETOPTIONS, child, 0, OPTIONS)
     signal.signal(signal.SIGTERM, lambda number, _: os.kill(child, number))
-    with open(f"/proc/{child}/mem", "r+b", buffering=0) as memory:
+    with open(f"/proc/{child}/mem", "rb", buffering=0) as memory:
         original = {address: os.pread(memory.fileno(), 1, address) for address in names}
-        for address in names:
-            os.pwrite(memory.fileno(), BREAKPOINT, address)
+    unarmed = set(names)
+    set_breakpoints(child, unarmed)
+    signal.signal(signal.SIGUSR1, lambda *_: set_breakpoints(child, unarmed))
     ptrace(CONT, child, 0, 0)
     with open(output, "a", buffering=1) as log:
         while True:
@@ -53,6 +62,7 @@ def main() -> None:
                 with open(f"/proc/{thread}/mem", "r+b", buffering=0) as memory:
                     os.pwrite(memory.fileno(), original[address], address)
                 ptrace(POKEUSER, thread, RIP_OFFSET, address)
+                unarmed.add(address)
                 print(names[address], file=log)
             forwarded = 0 if cause in (signal.SIGTRAP, signal.SIGSTOP) else cause
             ptrace(DETACH if event == EVENT_EXEC else CONT, thread, 0, forwarded)
