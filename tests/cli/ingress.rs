@@ -83,7 +83,11 @@ fn certificates_are_added_and_removed() {
                  2027-01-15T08:00:00Z, is stored on 2 of 3 hosts\n";
     check(&cluster.run("ingress certificate add --cert site.pem --key site.key"), 0, "", message);
     let listed = cluster.run("ingress ls");
-    assert!(listed.stderr.contains("`example.org`, expires at 2027"), "{listed:?}");
+    // A note or a warning, depending on today's date.
+    let line = listed.stderr.lines().find(|line| line.contains("added certificate"));
+    for part in ["`example.org`", "expires at 2027-01-15T08:00:00Z"] {
+        assert!(line.is_some_and(|line| line.contains(part)), "{listed:?}");
+    }
     let wrong = cluster.run("ingress certificate add --cert site.key --key site.key");
     check(&wrong, 1, "", "error: there is no certificate in PEM\n");
     let none = cluster.run("ingress certificate add --cert none --key site.key");
