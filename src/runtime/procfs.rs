@@ -23,7 +23,7 @@ fn read_file(file: File) -> io::Result<String> {
     Ok(text)
 }
 
-/// Returns a number from the first line that starts with `key`.
+/// Finds the first line that starts with `key`, and parses column `index` after it.
 pub fn field(text: &str, key: &str, index: usize) -> Option<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix(key))?;
     line.split_ascii_whitespace().nth(index)?.parse().ok()
@@ -44,7 +44,7 @@ impl Process {
         File::open(path.join("")).map(Self)
     }
 
-    /// Reads a file in it.
+    /// Reads `/proc/PID/NAME`.
     ///
     /// # Errors
     ///
@@ -55,7 +55,7 @@ impl Process {
         read_file(openat(&self.0, name, OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty())?.into())
     }
 
-    /// Reads a file in it.
+    /// Reads `/proc/PID/NAME`.
     ///
     /// # Errors
     ///

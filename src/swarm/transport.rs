@@ -512,7 +512,8 @@ impl Shared {
 
     async fn handshake(self: Arc<Self>, incoming: quinn::Incoming, permit: OwnedSemaphorePermit) {
         let address = incoming.remote_address();
-        // The client may have found the path first. If not, it asks for a short idle timeout and sends the keep-alives.
+        // Candidate addresses get the long timeouts too, because the client may already use an alias. If it does not,
+        // it negotiates a short idle timeout and sends its own keep-alives.
         let is_alias = self.paths.is_monitored(address);
         let accepted = if tunnel::is_marked(&incoming) {
             let path = endpoint::TunnelPath { is_alias, ..self.tunnel_path(address) };

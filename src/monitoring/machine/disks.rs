@@ -39,7 +39,7 @@ impl Disks {
     }
 }
 
-/// The kernel signals a change of the mount table as a priority event; see proc_pid_mounts(5).
+/// The kernel reports mount table changes with `POLLPRI`; see proc_pid_mounts(5).
 fn has_changed(mountinfo: &File) -> bool {
     poll(&mut [PollFd::new(mountinfo, PollFlags::PRI)], Some(&Timespec::default())) != Ok(0)
 }

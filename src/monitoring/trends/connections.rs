@@ -46,7 +46,7 @@ impl Connections {
             && let Some(entry) = entries.next()
         {
             let Ok(process) = Process::open(&entry.path()) else { continue };
-            // Their names contain the container id.
+            // Cgroup paths contain the container id.
             let groups = process.read("cgroup").unwrap_or_default();
             if let Some(n) = new.iter().position(|(id, _)| groups.contains(id)) {
                 let process = has_own_network(proc, &entry.path()).then_some(process);

@@ -46,7 +46,7 @@ pub struct Paths {
     replies: broadcast::Sender<HeartbeatReply>,
     wake: Notify,
     port: SharedPort,
-    /// Packets whose source differs from that of their buffer. Emptied before the socket is read again.
+    /// Packets deferred to a later batch. Drained before the next socket read.
     backlog: Mutex<VecDeque<(RecvMeta, Vec<u8>)>>,
 }
 
@@ -144,7 +144,7 @@ impl Paths {
         self.with_table(|table| table.is_owned(canonical(address)))
     }
 
-    /// Returns true for an alias, and for a real address that gets one as soon as it answers a ping.
+    /// Returns true if the address is a member's alias or one of its candidate addresses.
     pub(crate) fn is_monitored(&self, address: SocketAddr) -> bool {
         is_alias(address) || self.with_table(|table| table.is_candidate(canonical(address)))
     }

@@ -85,7 +85,7 @@ fn follow_continues_when_hosts_restart_or_join() {
             assert_eq!(logs.out.count(message), n, "{message}");
         }
         let text = events.out.text();
-        // On a busy machine, a host's liveness can change several times within a second.
+        // Under load, liveness can flap within a second, which produces identical lines.
         let mut lines: Vec<&str> = text.lines().filter(|line| !line.contains(": host `")).collect();
         let n = lines.len();
         lines.sort();

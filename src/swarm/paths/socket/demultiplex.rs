@@ -22,8 +22,8 @@ fn classify(packet: &[u8]) -> (Option<(Kind, Tag)>, Option<Session>) {
 }
 
 impl Paths {
-    /// Handles the packets in a buffer that are not for QUIC, and moves the others to its start. The kernel merges
-    /// consecutive packets from one address (GRO), whatever they contain.
+    /// Handles non-QUIC packets, and compacts the QUIC packets at the start of the buffer. GRO coalesces packets by
+    /// source address, so a buffer can contain both.
     pub(super) fn demultiplex(&self, buffer: &mut [u8], meta: &mut RecvMeta) {
         let (from, stride) = (canonical(meta.addr), meta.stride.max(1));
         let received = *meta;
@@ -83,7 +83,7 @@ impl Paths {
         self.send_probes(out);
     }
 
-    /// Appends the packets `more` at `start` to those that `kept` describes, or else to the backlog.
+    /// Appends the packets at `start` to the batch `kept`. Defers them if their source or segment size does not match.
     fn append_packets(&self, buffer: &mut [u8], kept: &mut RecvMeta, more: RecvMeta, start: usize) {
         let bytes = start..start + more.len;
         if kept.len == 0 {

@@ -1,4 +1,4 @@
-//! Connections from a client that has found the path before the server.
+//! QUIC handshakes that race with path discovery.
 
 use super::*;
 use crate::testing::{UdpProxy, two_hosts};

@@ -99,7 +99,7 @@ fn heartbeats_replace_keep_alive_pings() {
             }
             let mut out = Outbox::new();
             network.nodes[0].table.tick(network.now, &mut out);
-            // The first ones belong to the path search.
+            // Skip the initial path discovery pings.
             n_pings += if second > 5 { out.len() } else { 0 };
             network.exchange(0, out);
         }

@@ -19,14 +19,14 @@ pub(super) struct Counters {
     traffic: BTreeMap<String, (u64, u64)>,
 }
 
-/// Where a container's counters are.
+/// Paths of a container's counter files.
 #[derive(Debug)]
 pub(super) struct CounterFiles {
     process: Process,
-    /// The file, and the key of its line in microseconds. Without a key, it has a single number in nanoseconds.
+    /// Path and key. cgroup v2 reports microseconds under a key; v1 reports nanoseconds without one.
     cpu: (PathBuf, Option<&'static str>),
     memory: PathBuf,
-    /// The file, and the key of its line.
+    /// Path and key of the inactive file cache counter.
     inactive: (PathBuf, &'static str),
     memory_limit: PathBuf,
     pids: PathBuf,
