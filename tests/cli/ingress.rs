@@ -80,14 +80,11 @@ fn certificates_are_added_and_removed() {
     cluster.sandbox.write("site.pem", certificate);
     cluster.sandbox.write("site.key", "key");
     let message = "the certificate for `example.org`, `www.example.org`, which expires at \
-                 2027-01-15T08:00:00Z, is stored on 2 of 3 hosts\n";
+                 2100-01-01T00:00:00Z, is stored on 2 of 3 hosts\n";
     check(&cluster.run("ingress certificate add --cert site.pem --key site.key"), 0, "", message);
     let listed = cluster.run("ingress ls");
-    // A note or a warning, depending on today's date.
-    let line = listed.stderr.lines().find(|line| line.contains("added certificate"));
-    for part in ["`example.org`", "expires at 2027-01-15T08:00:00Z"] {
-        assert!(line.is_some_and(|line| line.contains(part)), "{listed:?}");
-    }
+    let note = "added certificate: `example.org`, expires at 2100-01-01T00:00:00Z";
+    assert!(listed.stderr.contains(note), "{listed:?}");
     let wrong = cluster.run("ingress certificate add --cert site.key --key site.key");
     check(&wrong, 1, "", "error: there is no certificate in PEM\n");
     let none = cluster.run("ingress certificate add --cert none --key site.key");

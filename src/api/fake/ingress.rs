@@ -98,7 +98,8 @@ impl WebAddresses for FakeBackend {
             name: "example.org".to_owned(),
             hosts: ["example.org".to_owned(), "www.example.org".to_owned()].into(),
             issuer: "Example CA".to_owned(),
-            expires: 1_800_000_000,
+            // Far enough away that `ingress ls` never warns.
+            expires: 4_102_444_800,
         };
         state.certificates.push(certificate.clone());
         Ok(CertificateAdded { certificate, stored: STORED })

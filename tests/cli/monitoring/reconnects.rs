@@ -1,6 +1,8 @@
 //! Commands with `--follow` while hosts and agents stop, restart and join. Uses real agents with fake engines, in
 //! separate namespaces.
 
+use std::collections::BTreeMap;
+
 use jiff::Timestamp;
 
 use crate::access::operators::Host;
@@ -23,6 +25,19 @@ fn write(host: &Host, texts: &[&str]) {
             engine.write(&id, at, text);
         }
     });
+}
+
+/// Liveness can flap within a second under load. So such a line may recur, but only after the opposite event.
+#[track_caller]
+fn assert_no_duplicates(events: &str) {
+    let mut latest = BTreeMap::new();
+    for line in events.lines() {
+        let key = match line.split_once(": host `") {
+            Some((time_and_reporter, rest)) => (time_and_reporter, rest.split('`').next()),
+            None => (line, None),
+        };
+        assert_ne!(latest.insert(key, line), Some(line), "duplicate event in:\n{events}");
+    }
 }
 
 #[test]
@@ -84,12 +99,6 @@ fn follow_continues_when_hosts_restart_or_join() {
         {
             assert_eq!(logs.out.count(message), n, "{message}");
         }
-        let text = events.out.text();
-        // Under load, liveness can flap within a second, which produces identical lines.
-        let mut lines: Vec<&str> = text.lines().filter(|line| !line.contains(": host `")).collect();
-        let n = lines.len();
-        lines.sort();
-        lines.dedup();
-        assert_eq!(lines.len(), n, "no event is told twice");
+        assert_no_duplicates(&events.out.text());
     });
 }
