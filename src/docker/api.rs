@@ -132,6 +132,7 @@ impl Engine for DockerApi {
         // Containers are also listed periodically, whatever happens.
         self.attaches.sweep();
         let mut containers = containers::list(&self.daemon, &self.cache).await?;
+        self.usage.retain(&containers);
         for container in &mut containers {
             container.files = self.secrets.spec_of(container);
             container.was_stopped = container.state.exit_code().is_some()

@@ -22,9 +22,17 @@ impl Connections {
     /// have no process in `proc`. Blocks on file I/O.
     pub fn count(&mut self, proc: &Path, running: &[ContainerStart]) -> BTreeMap<String, u64> {
         self.processes.retain(|container, _| running.contains(container));
+        let counts = self.read();
+        if self.processes.len() == running.len() {
+            return counts;
+        }
         self.find(proc, running);
+        self.read()
+    }
+
+    /// Reads the counts of the known processes, and forgets those that have exited.
+    fn read(&mut self) -> BTreeMap<String, u64> {
         let mut counts = BTreeMap::new();
-        // If a process has exited, the next call looks for another one.
         self.processes.retain(|(id, _), process| {
             let Some(process) = process else { return true };
             let count = process.read("net/snmp").ok().and_then(|snmp| established(&snmp));
@@ -34,13 +42,10 @@ impl Connections {
         counts
     }
 
-    /// Scans the processes of the host if a container is new.
+    /// Scans the processes of the host for containers without a known one.
     fn find(&mut self, proc: &Path, running: &[ContainerStart]) {
         let mut new: Vec<&ContainerStart> =
             running.iter().filter(|one| !self.processes.contains_key(*one)).collect();
-        if new.is_empty() {
-            return;
-        }
         let mut entries = fs::read_dir(proc).into_iter().flatten().flatten();
         while !new.is_empty()
             && let Some(entry) = entries.next()
@@ -98,7 +103,6 @@ mod tests {
         // Another container now has the process id.
         process(proc, "10", "other", "net:[3]", 1);
         process(proc, "12", "web", "net:[2]", 8);
-        assert!(connections.count(proc, &running).is_empty());
         assert_eq!(connections.count(proc, &running), [("web".to_owned(), 8)].into());
     }
 }

@@ -3,7 +3,7 @@
 
 mod kernel;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -17,7 +17,7 @@ use super::{cgroup, inspect};
 use crate::EngineError;
 use crate::api::error::not_found_as_none;
 use crate::api::session::{Daemon, QUERY_TIMEOUT};
-use muster_model::Usage;
+use muster_model::{Container, Usage};
 
 /// How long the daemon's description of a container is cached.
 const CACHE_TTL: Duration = Duration::from_secs(3600);
@@ -79,12 +79,15 @@ impl UsageReader {
         self.refresh(daemon, id).await
     }
 
+    /// Closes the files of containers that no longer exist.
+    pub(in crate::api) fn retain(&self, containers: &[Container]) {
+        let ids: BTreeSet<&String> = containers.iter().map(|container| &container.id).collect();
+        self.cache().retain(|id, _| ids.contains(id));
+    }
+
     /// Asks the daemon, and caches what later samples need.
     async fn refresh(&self, daemon: &Daemon, id: &str) -> Result<Option<Usage>, EngineError> {
-        self.cache().retain(|cached, entry| {
-            let is_running = entry.source.as_ref().is_none_or(|source| source.files.is_running());
-            cached != id && is_running && entry.created.elapsed() < CACHE_TTL
-        });
+        self.cache().remove(id);
         let process = inspect(daemon, id).await?.and_then(native_process);
         let files =
             process.and_then(|process| CounterFiles::find(&process, Path::new(cgroup::ROOT), id));

@@ -58,10 +58,6 @@ impl CounterFiles {
         })
     }
 
-    pub(super) fn is_running(&self) -> bool {
-        self.process.read("comm").is_ok()
-    }
-
     /// Returns `None` if the process has exited, or a controller is disabled.
     pub(super) fn read(&self) -> Option<Counters> {
         let number = |path: &Path, key| field(&read(path).ok()?, key, 0);
