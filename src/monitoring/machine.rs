@@ -18,7 +18,7 @@ const N_INTERVALS: usize = 2;
 pub struct UsageSampler {
     /// Total and idle CPU time of the last calls, oldest first.
     ticks: VecDeque<(u64, u64)>,
-    disks: disks::Disks,
+    disks: disks::DiskSampler,
 }
 
 impl UsageSampler {

@@ -514,11 +514,11 @@ impl Shared {
         let address = incoming.remote_address();
         // Candidate addresses get the long timeouts too, because the client may already use an alias. If it does not,
         // it negotiates a short idle timeout and sends its own keep-alives.
-        let is_alias = self.paths.is_monitored(address);
+        let is_monitored = self.paths.is_monitored(address);
         let accepted = if tunnel::is_marked(&incoming) {
-            let path = endpoint::TunnelPath { is_alias, ..self.tunnel_path(address) };
+            let path = endpoint::TunnelPath { is_monitored, ..self.tunnel_path(address) };
             incoming.accept_with(endpoint::for_incoming_tunnel(&self.tunnel_server_config, path))
-        } else if is_alias {
+        } else if is_monitored {
             incoming.accept_with(Arc::clone(&self.alias_server_config))
         } else {
             incoming.accept()

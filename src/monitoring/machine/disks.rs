@@ -17,12 +17,12 @@ type Mount = (String, String);
 
 /// Caches the local mounts, because every container adds lines to the mount table.
 #[derive(Debug, Default)]
-pub(super) struct Disks {
+pub(super) struct DiskSampler {
     mountinfo: Option<File>,
     mounts: Vec<Mount>,
 }
 
-impl Disks {
+impl DiskSampler {
     /// Returns the usage by mount point. Blocks.
     pub(super) fn measure(&mut self) -> BTreeMap<String, UsedBytes> {
         if self.mountinfo.as_ref().is_none_or(has_changed) {

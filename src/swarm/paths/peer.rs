@@ -148,7 +148,7 @@ impl Peer {
             || self.find(path).is_some_and(|candidate| candidate.has_answered(now, PATH_TTL))
     }
 
-    pub(super) fn has_path(&self, address: SocketAddr) -> bool {
+    pub(super) fn has_candidate(&self, address: SocketAddr) -> bool {
         self.find(PathAddress::Direct(address)).is_some()
     }
 
@@ -180,7 +180,7 @@ impl Peer {
 
     /// Adds an address from which the member has connected.
     pub(super) fn learn(&mut self, now: Instant, address: SocketAddr) {
-        if self.find(PathAddress::Direct(address)).is_none() {
+        if !self.has_candidate(address) {
             self.entry(PathAddress::Direct(address));
             self.restart_search(now);
         }

@@ -216,7 +216,9 @@ impl Table {
 
     /// Returns true if this real address is a possible path to a member with a key.
     pub(super) fn is_candidate(&self, address: SocketAddr) -> bool {
-        self.members.iter().any(|member| member.keys.is_some() && member.peer.has_path(address))
+        self.members
+            .iter()
+            .any(|member| member.keys.is_some() && member.peer.has_candidate(address))
     }
 
     /// Returns how long the packets for a member have been without a response.

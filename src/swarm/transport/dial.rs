@@ -83,11 +83,14 @@ impl Shared {
     /// takes seconds to notice that they have become too large.
     pub(crate) fn tunnel_path(&self, address: SocketAddr) -> TunnelPath {
         let Some((hop, may_use_ipv6)) = self.paths.next_hop(address) else {
-            return TunnelPath { packet_max: endpoint::route_packet_max(address), is_alias: false };
+            return TunnelPath {
+                packet_max: endpoint::route_packet_max(address),
+                is_monitored: false,
+            };
         };
         let family = if may_use_ipv6 && hop.is_ipv4() { IPV6_OVERHEAD } else { 0 };
         let packet_max = endpoint::route_packet_max(hop) - RELAY_OVERHEAD as u16 - family;
-        TunnelPath { packet_max, is_alias: true }
+        TunnelPath { packet_max, is_monitored: true }
     }
 
     /// Keeps past outages out of [`Transport::sent_and_lost`].

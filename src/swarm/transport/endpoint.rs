@@ -69,8 +69,8 @@ pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 const INITIAL_RTT: Duration = Duration::from_millis(100);
 
 /// Transport settings for connections with members.
-fn transport_config(is_alias: bool) -> TransportConfig {
-    let (idle, keep_alive) = if is_alias {
+fn transport_config(is_monitored: bool) -> TransportConfig {
+    let (idle, keep_alive) = if is_monitored {
         (ALIAS_IDLE_TIMEOUT, ALIAS_KEEP_ALIVE_INTERVAL)
     } else {
         (IDLE_TIMEOUT, KEEP_ALIVE_INTERVAL)
@@ -135,12 +135,12 @@ pub(crate) fn route_packet_max(address: SocketAddr) -> u16 {
 pub(crate) struct TunnelPath {
     /// Largest packet to try, in bytes.
     pub(crate) packet_max: u16,
-    pub(crate) is_alias: bool,
+    pub(crate) is_monitored: bool,
 }
 
 /// Transport settings for a tunnel. See [`crate::tunnel`].
-fn tunnel_config(TunnelPath { packet_max, is_alias }: TunnelPath) -> Arc<TransportConfig> {
-    let mut config = transport_config(is_alias);
+fn tunnel_config(TunnelPath { packet_max, is_monitored }: TunnelPath) -> Arc<TransportConfig> {
+    let mut config = transport_config(is_monitored);
     let mut acks = quinn::AckFrequencyConfig::default();
     acks.ack_eliciting_threshold(VarInt::from_u32(PACKETS_PER_ACK));
     let mut discovery = quinn::MtuDiscoveryConfig::default();
@@ -196,10 +196,10 @@ pub(crate) fn for_alias(config: &ClientConfig) -> ClientConfig {
 /// Server settings for everything but tunnels.
 pub(crate) fn server(
     tls: rustls::ServerConfig,
-    is_alias: bool,
+    is_monitored: bool,
 ) -> Result<ServerConfig, NoInitialCipherSuite> {
     let mut server = ServerConfig::with_crypto(Arc::new(QuicServerConfig::try_from(tls)?));
-    let mut unauthenticated = transport_config(is_alias);
+    let mut unauthenticated = transport_config(is_monitored);
     unauthenticated
         .max_concurrent_uni_streams(VarInt::from_u32(UNAUTHENTICATED_STREAMS_MAX))
         .max_concurrent_bidi_streams(VarInt::from_u32(UNAUTHENTICATED_STREAMS_MAX))
