@@ -1,6 +1,8 @@
 //! Shared by all parts of the agent that perform I/O: settings, supervised tasks, logging, HTTP and subprocesses.
 
 pub mod config;
+#[cfg(target_os = "linux")]
+pub mod detached;
 pub mod http_client;
 #[cfg(target_os = "linux")]
 pub mod messages;

@@ -1,29 +1,21 @@
 //! Starts the datapath or takes over the running one, and sends it commands. Every function may block.
 
-use std::fs::{self, Permissions};
+use std::fs;
 use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, UdpSocket};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
-use std::os::unix::fs::PermissionsExt;
-use std::os::unix::net::{UnixListener, UnixStream};
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
-use std::time::Duration;
 
-use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
 use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
-use rustix::process::{Signal, kill_process};
 
 use super::datapath::protocol::{Command, Response, Snapshot};
 use super::datapath::server;
 use super::queues::Queues;
-use muster_runtime::messages::{program, receive, send};
+use muster_runtime::detached::{request, spawn, watch_state};
+use muster_runtime::messages::program;
 
 const CONTROL_SOCKET: &str = "datapath.sock";
-/// The file that agents of all versions open before they bind the port.
-const STATE_LOCK: &str = "state/lock";
-/// Time after which a datapath that does not respond is killed.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Send buffer for frames in bytes, per direction.
 const FRAME_BUFFER: usize = 2 << 20;
 /// Maximum number of stale packets that a new agent discards.
@@ -112,16 +104,9 @@ impl Datapath {
 
     fn start(&mut self, agent: &UdpSocket) -> io::Result<()> {
         self.queues.ensure(agent)?;
-        let watch = inotify::init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK);
         let spawned = self.process.as_ref().map(|(data_dir, listen)| {
-            let watch = watch?;
-            // Deleting the file changes its attributes.
-            inotify::add_watch(
-                &watch,
-                data_dir.join(STATE_LOCK),
-                WatchFlags::OPEN | WatchFlags::ATTRIB,
-            )?;
-            io::Result::Ok((spawn_process(&data_dir.join(CONTROL_SOCKET))?, watch, *listen))
+            let watch = watch_state(data_dir)?;
+            io::Result::Ok((spawn("datapath", &data_dir.join(CONTROL_SOCKET))?, watch, *listen))
         });
         if let Some(Err(error)) = &spawned {
             tracing::warn!(%error, "cannot start the datapath as a process: traffic will pause when the agent restarts");
@@ -141,7 +126,7 @@ impl Datapath {
         (self.control, self.is_outdated) = (None, false);
         let own = self.queues.sockets.iter().chain(&self.queues.device).map(AsFd::as_fd);
         let files: Vec<_> = [agent.as_fd(), watch.as_fd()].into_iter().chain(own).collect();
-        request(&control, &Command::Start { listen, snapshot }, &files)?;
+        request::<Response>(&control, &Command::Start { listen, snapshot }, &files)?;
         self.control = Some(control);
         Ok(())
     }
@@ -156,45 +141,6 @@ impl Datapath {
         self.control = Some(control);
         Ok(response)
     }
-}
-
-fn request(
-    control: &UnixStream,
-    command: &Command,
-    files: &[BorrowedFd<'_>],
-) -> io::Result<(Response, Vec<OwnedFd>)> {
-    control.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
-    control.set_write_timeout(Some(RESPONSE_TIMEOUT))?;
-    let response = send(control, command, files).and_then(|()| receive(control));
-    if response.as_ref().is_err_and(|error| error.kind() == ErrorKind::WouldBlock) {
-        // It has not closed the socket, so the id is still its own.
-        let process = sockopt::socket_peercred(control)?.pid;
-        if process != rustix::process::getpid() {
-            tracing::warn!("the datapath is not responding; killing it");
-            kill_process(process, Signal::KILL)?;
-            // Returns when its files are being closed.
-            _ = receive::<Response>(control);
-        }
-    }
-    response
-}
-
-/// Returns once the process is ready for [`Command::Start`].
-fn spawn_process(socket: &Path) -> io::Result<UnixStream> {
-    // If it cannot be removed, binding fails.
-    _ = fs::remove_file(socket);
-    let listener = UnixListener::bind(socket)?;
-    fs::set_permissions(socket, Permissions::from_mode(0o600))?;
-    let (ready, stdout) = UnixStream::pair()?;
-    let mut command = tokio::process::Command::new("/proc/self/exe");
-    command.arg0("muster").arg("datapath");
-    command.stdin(Stdio::from(OwnedFd::from(listener))).stdout(Stdio::from(OwnedFd::from(stdout)));
-    // A signal for the agent is not for the datapath.
-    command.process_group(0).current_dir("/").spawn()?;
-    drop(command);
-    ready.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
-    receive::<Response>(&ready)?;
-    UnixStream::connect(socket)
 }
 
 fn spawn_thread() -> io::Result<UnixStream> {

@@ -8,46 +8,30 @@ use std::sync::PoisonError;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
-use rustix::io::retry_on_intr;
-use rustix::process::{DumpableBehavior, Gid, Uid, set_dumpable_behavior};
+use rustix::event::{EventfdFlags, eventfd};
 
 use super::frame::{FRAME_MAX, Frame};
 use super::link::ORPHAN_TIMEOUT;
 use super::protocol::{Command, Response};
 use super::routes::Routes;
 use super::worker::{Shared, Worker};
+use muster_runtime::detached::{self, readable};
 use muster_runtime::messages::{program, receive, send};
 
 /// An id that distributions reserve but do not assign. As `nobody`, the ingress could send it signals.
 const USER: u32 = 65_533;
 /// Interval between checks for sessions that have timed out, while there are candidates.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(5);
-const BACKLOG: i32 = 16;
 
-/// Runs the process of the datapath. The agent passes the socket for its commands as standard input, and waits
-/// for a response on standard output.
+/// Runs the process of the datapath.
 ///
 /// # Errors
 ///
 /// If it cannot start, or the device was deleted.
 pub fn run_datapath() -> io::Result<()> {
-    let listener = UnixListener::from(io::stdin().as_fd().try_clone_to_owned()?);
-    // Agents now see the id of this process as their peer, and can kill it if it hangs.
-    rustix::net::listen(&listener, BACKLOG)?;
     let program = program()?;
-    // Threads inherit all of this, and none has been started yet.
-    rustix::thread::set_name(c"muster-datapath")?;
-    rustix::thread::set_thread_groups(&[])?;
-    rustix::thread::set_thread_gid(Gid::from_raw(USER))?;
-    rustix::thread::set_thread_uid(Uid::from_raw(USER))?;
-    rustix::thread::set_no_new_privs(true)?;
-    set_dumpable_behavior(DumpableBehavior::NotDumpable)?;
-    send(&io::stdout().as_fd().try_clone_to_owned()?.into(), &Response::Done, &[])?;
-    // The agent may die before it connects.
-    let [has_agent, ..] = readable([listener.as_fd(); 3], Some(Instant::now() + ORPHAN_TIMEOUT))?;
-    has_agent.then_some(()).ok_or(ErrorKind::TimedOut)?;
-    serve(listener.accept()?.0, Some(&listener), &program)
+    let (listener, agent) = detached::init(c"muster-datapath", USER, ORPHAN_TIMEOUT)?;
+    serve(agent, Some(&listener), &program)
 }
 
 /// Forwards packets for `agent`, and then for those that connect to `listener`.
@@ -218,17 +202,9 @@ impl Server<'_> {
     /// version, which is about to bind the port.
     fn await_agent(&self, listener: &UnixListener) -> io::Result<bool> {
         let (lock, deadline) = (self.files[1].as_fd(), self.attached_at + ORPHAN_TIMEOUT);
-        while rustix::io::read(lock, &mut [0; 4096]).is_ok() {}
+        detached::clear_events(lock);
         let [must_stop, _, has_agent] =
             readable([self.stop, lock, listener.as_fd()], Some(deadline))?;
         Ok(has_agent && !must_stop && Instant::now() < deadline)
     }
-}
-
-/// Waits until a file is readable or closed. Returns which are.
-fn readable(files: [BorrowedFd<'_>; 3], deadline: Option<Instant>) -> io::Result<[bool; 3]> {
-    let mut files = files.map(|file| PollFd::from_borrowed_fd(file, PollFlags::IN));
-    let timeout = deadline.and_then(|at| Timespec::try_from(at - Instant::now()).ok());
-    retry_on_intr(|| poll(&mut files, timeout.as_ref()))?;
-    Ok(files.map(|file| !file.revents().is_empty()))
 }
