@@ -58,6 +58,10 @@ fn run() -> ExitCode {
         return end(&printer, serve("tunnels", muster_network::overlay::run_datapath));
     }
     #[cfg(target_os = "linux")]
+    if cli.is_interim_resolver() {
+        return end(&printer, serve("DNS", muster::agent::run_interim_resolver));
+    }
+    #[cfg(target_os = "linux")]
     if cli.is_docker_api() {
         return end(&printer, serve("Docker sockets", muster_docker_api::run));
     }

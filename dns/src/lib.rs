@@ -36,5 +36,5 @@ pub use crate::deprecated::*;
 pub use crate::forward::{ForwardError, ForwardOptions, Forwarder, ResolvConf};
 pub use crate::limit::SOURCES_MAX;
 pub use crate::network::{Network, NetworkError};
-pub use crate::server::{BindError, Config, Counts, Handle, Limits, Server, Transport};
+pub use crate::server::{BindError, Config, Counts, Handle, Limits, Server, Sockets, Transport};
 pub use crate::zone::{Problem, Srv, ViewId, Zone, ZoneBuilder};

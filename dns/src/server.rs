@@ -98,6 +98,15 @@ pub enum BindError {
     Forward(#[from] ForwardError),
 }
 
+/// The bound sockets of one address.
+#[derive(Debug)]
+pub struct Sockets {
+    /// For queries over UDP.
+    pub udp: std::net::UdpSocket,
+    /// For queries over TCP.
+    pub tcp: std::net::TcpListener,
+}
+
 /// A server with open sockets. It answers queries while [`run`](Self::run) is running.
 #[derive(Debug)]
 pub struct Server {
@@ -119,9 +128,45 @@ impl Server {
             sockets.push((Arc::new(udp), tcp));
             addresses.push(bound);
         }
+        Ok(Self::new(config, zone, sockets, addresses)?)
+    }
+
+    /// Serves on the sockets of another server, instead of [`Config::listen`]. While both run, each query is answered
+    /// by one of them.
+    ///
+    /// # Errors
+    /// If the sockets or the upstream resolvers cannot be set up.
+    pub fn from_sockets(config: Config, zone: Zone, sockets: Sockets) -> io::Result<Self> {
+        let Sockets { udp, tcp } = sockets;
+        udp.set_nonblocking(true)?;
+        tcp.set_nonblocking(true)?;
+        let addresses = vec![udp.local_addr()?];
+        let sockets = vec![(Arc::new(UdpSocket::from_std(udp)?), TcpListener::from_std(tcp)?)];
+        Self::new(config, zone, sockets, addresses).map_err(io::Error::other)
+    }
+
+    fn new(
+        config: Config,
+        zone: Zone,
+        sockets: Vec<(Arc<UdpSocket>, TcpListener)>,
+        addresses: Vec<SocketAddr>,
+    ) -> Result<Self, ForwardError> {
         let forwarders = Forwarders::new(&config.upstreams, config.forward, addresses.clone())?;
         let shared = Arc::new(Shared::new(zone, config.allowed, config.limits, forwarders));
         Ok(Self { sockets, addresses, shared })
+    }
+
+    /// Duplicates the sockets of the first address, for [`from_sockets`](Self::from_sockets).
+    ///
+    /// # Errors
+    /// If there is no address, or no free file descriptor.
+    #[cfg(unix)]
+    pub fn clone_sockets(&self) -> io::Result<Sockets> {
+        use std::os::fd::AsFd;
+
+        let (udp, tcp) = self.sockets.first().ok_or(io::ErrorKind::NotFound)?;
+        let (udp, tcp) = (udp.as_fd().try_clone_to_owned()?, tcp.as_fd().try_clone_to_owned()?);
+        Ok(Sockets { udp: udp.into(), tcp: tcp.into() })
     }
 
     /// Returns the addresses it listens on, with the actual ports.

@@ -42,13 +42,14 @@ use futures_util::future::LocalBoxFuture;
 use rustix::process::{DumpableBehavior, set_dumpable_behavior};
 use tokio::signal::unix::{SignalKind, signal};
 
+pub use self::dns::interim::run_interim_resolver;
 pub use self::embedded::Agent;
 pub use crate::deprecated::root::*;
 
 use self::event_loop::exit_reason::{ExitReason, await_restart};
 use self::event_loop::panics::Panics;
 use self::event_loop::watchdog::{Notification, ServiceManager};
-use self::hosts::shutdown;
+use self::hosts::{boot, shutdown};
 use muster_api::server::{Listener, ServeError};
 use muster_api::{ApiError, scrape};
 use muster_docker::EngineError;
@@ -212,9 +213,12 @@ async fn run_once(
         () = supervisor.essential_task_failed() => ExitReason::Panicked(agent.panics.quarantine().clone()),
     };
     tracing::info!(?end, "the agent is stopping; containers keep running");
+    let mut expects_successor = is_standalone && end == ExitReason::Requested;
     if let Some(manager) = manager.filter(|_| end == ExitReason::Requested) {
         manager.notify(Notification::Stopping);
-        shutdown::drain_if_shutting_down(&agent, &manager).await;
+        let drain = shutdown::drain_if_shutting_down(&agent, &manager);
+        let (stays_stopped, ()) = tokio::join!(boot::has_stop_job(), drain);
+        expects_successor &= !stays_stopped;
     }
     let has_tunnels = |tunnels: &Tunnels| !tunnels.states().is_empty();
     let is_dead = matches!(end, ExitReason::Panicked(_));
@@ -226,6 +230,9 @@ async fn run_once(
     {
         supervisor.announce_stop();
         tokio::time::sleep(SHUTDOWN_DELAY).await;
+    }
+    if expects_successor && let Ok(cluster) = agent.cluster() {
+        cluster.resolver.hand_over().await;
     }
     supervisor.stop().await;
     if end != ExitReason::Requested {

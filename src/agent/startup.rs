@@ -44,6 +44,7 @@ use muster_api::ApiError;
 use muster_logic::core::{Core, Event, Start};
 use muster_logic::membership::Timing;
 use muster_logic::state::quarantine;
+use muster_model::addresses::resolver_address;
 use muster_model::{Fact, HostFacts, HostId, NameTable, Overlay, stable_hash};
 use muster_monitoring::delivery_failures::Failures;
 use muster_monitoring::events::Events;
@@ -86,6 +87,8 @@ pub(super) fn start(agent: &Agent, member: Member) -> Result<Arc<Cluster>, ApiEr
     };
     let resume = || overlay::Datapath::resume(&agent.config.data_dir, listen);
     let (datapath, socket) = agent.is_standalone.then(resume).unwrap_or_default();
+    // Before the network is set up, which would mistake it for another program on port 53.
+    let interim = dns::interim::Interim::connect(&agent.config.data_dir);
     let (transport, incoming) = Transport::with_socket(start, socket, supervisor)
         .map_err(|error| ApiError::user(chain(&error)).hint_if(error.hint()))?;
     let known = settings.members.iter().chain(&saved.peers).map(|(host, _)| host.clone());
@@ -192,8 +195,9 @@ pub(super) fn start(agent: &Agent, member: Member) -> Result<Arc<Cluster>, ApiEr
     let floating = muster_network::floating::Lifecycle::new(firewall.subscribe());
     let reporting = report_applied(applied.clone(), firewall, ingress.clone(), core.clone());
     supervisor.spawn_essential("in place", reporting);
-    let resolver =
-        dns::start(settings.pool, settings.subnet, tables, intents.clone(), applied, supervisor);
+    let (address, data_dir) = (resolver_address(settings.subnet), agent.config.data_dir.clone());
+    let service = dns::Service { pool: settings.pool, address, names: tables, data_dir, interim };
+    let resolver = dns::start(service, intents.clone(), applied, supervisor);
     let trends = SharedTrends::load(&agent.config.data_dir, identity.host());
     let cluster = Arc::new(Cluster {
         host: identity.host().clone(),

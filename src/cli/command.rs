@@ -111,6 +111,8 @@ pub(super) enum Command {
     DockerApiProxy,
     #[command(hide = true)]
     Datapath,
+    #[command(hide = true)]
+    InterimResolver,
 }
 
 /// Runs a command.
@@ -126,6 +128,7 @@ pub(super) async fn dispatch(
         | Command::IngressProxy
         | Command::DockerApiProxy
         | Command::Datapath
+        | Command::InterimResolver
             if !muster_os::HAS_AGENT =>
         {
             Err(CliError::host_only())
@@ -213,6 +216,9 @@ pub(super) async fn dispatch(
         Command::ComposeTop(args) => compose_top::run(args, project, context).await,
         Command::DockerCliPluginMetadata => drop_in::describe(context),
         // `main` runs it without a runtime.
-        Command::IngressProxy | Command::DockerApiProxy | Command::Datapath => Ok(Outcome::Done),
+        Command::IngressProxy
+        | Command::DockerApiProxy
+        | Command::Datapath
+        | Command::InterimResolver => Ok(Outcome::Done),
     }
 }

@@ -86,6 +86,11 @@ impl Cli {
         matches!(&self.command, Command::Datapath)
     }
 
+    /// Returns true for the process that answers DNS queries while the agent restarts.
+    pub fn is_interim_resolver(&self) -> bool {
+        matches!(&self.command, Command::InterimResolver)
+    }
+
     /// Returns true for the process that serves Docker sockets.
     pub fn is_docker_api(&self) -> bool {
         matches!(&self.command, Command::DockerApiProxy)

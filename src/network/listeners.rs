@@ -132,8 +132,10 @@ fn describe_owner(protocol: Protocol, address: SocketAddr) -> Option<String> {
             is_harmless = true;
             continue;
         }
-        let Some(pid) = process_with(&format!("socket:[{inode}]")) else { return Some(message) };
-        let is_ours = pid == std::process::id();
+        let link = format!("socket:[{inode}]");
+        let Some(pid) = process_with(&link) else { return Some(message) };
+        // After a restart, the agent briefly shares sockets with the interim resolver.
+        let is_ours = has_open(Path::new("/proc/self/fd"), &link);
         let everywhere = address.ip() == Ipv4Addr::UNSPECIFIED;
         let is_relay = address.is_ipv4() && local.is_ipv6();
         if is_ours && (everywhere && !local.is_unspecified() || is_relay) || is_ingress(pid) {

@@ -1,7 +1,7 @@
-"""pauses.py serve | pauses.py ADDRESS SECONDS
+"""pauses.py serve | pauses.py HOST SECONDS
 
 The client sends a request every 5 ms, in turn on an open connection and on a new one, and prints the longest time
-between two responses in ms. It fails with the first request that does.
+between two responses in ms. Each new connection resolves HOST again. It fails with the first request that does.
 """
 
 import socket

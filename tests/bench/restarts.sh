@@ -4,12 +4,14 @@
 readonly RESTART_S=8
 
 # Prints the longest pause in ms. An upgrade starts another file, which replaces the datapath too.
-longest_pause() { # none|restart|crash|upgrade ADDRESS
+longest_pause() { # none|restart|crash|upgrade HOST
   local host client signal=TERM MUSTER=$WORK/muster
   [[ $1 != crash ]] || signal=KILL
   [[ $1 != upgrade ]] || { cp "$MUSTER" "$MUSTER.new" && mv "$MUSTER.new" "$MUSTER"; }
   rm -f "$WORK/pause"
-  "${INSIDE_1[@]}" python3 "$HERE/pauses.py" "$2" "$RESTART_S" >"$WORK/pause" &
+  # shellcheck disable=SC2016
+  "${INSIDE_1[@]}" unshare --mount sh -c 'mount --bind "$0" /etc/resolv.conf && exec "$@"' "$WORK/resolv.conf" \
+    python3 "$HERE/pauses.py" "$2" "$RESTART_S" >"$WORK/pause" &
   client=$!
   await 20 grep -qs started "$WORK/pause" || fail "no response from $2"
   for host in h2 h1; do
@@ -32,8 +34,11 @@ bench_restarts() {
   await 30 is_tunnel_ready || fail "no tunnel"
   service=$(lab exec h1 "$MUSTER" ps -p pair --json |
     python3 -c 'import json, sys; print(json.load(sys.stdin)["services"][1]["addresses"]["default"])')
+  echo 'nameserver 127.0.0.11' >"$WORK/resolv.conf" # Docker's resolver in the container.
   for ((round = 1; round <= ROUNDS; round++)); do
-    for kind in none restart crash upgrade; do pauses[$kind]+=" $(longest_pause "$kind" "$service")"; done
+    for kind in none restart upgrade; do pauses[$kind]+=" $(longest_pause "$kind" on-h2)"; done
+    # An agent that crashes leaves no interim resolver.
+    pauses[crash]+=" $(longest_pause crash "$service")"
   done
   for kind in restart crash upgrade; do
     figure_of "longest pause between hosts, $kind" "${pauses[$kind]}" "undisturbed (floor)" "${pauses[none]}" ms

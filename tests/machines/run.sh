@@ -252,6 +252,14 @@ try_unit() {
   step "a program for alerts has a home folder, and sees /tmp" \
     on 1 muster notify add own --command /usr/local/bin/notify
   step "it has run" mentions shared notifications
+  step "names resolve while the agent restarts" on 1 'set -e
+    docker exec $(docker ps -q --filter label=muster.service=client) sh -ec "
+      until rm /tmp/done 2>/dev/null; do nslookup -type=a -retry=1 web.site.internal; usleep 10000; done" &
+    systemctl restart muster && systemctl restart muster
+    timeout 30 pidwait -x muster-resolver || [ $? = 1 ]
+    docker exec $(docker ps -q --filter label=muster.service=client) touch /tmp/done
+    wait $!'
+  step "stopping it leaves no resolver" on 1 'systemctl stop muster && ! pgrep -x muster-resolver && systemctl start muster'
 }
 
 try_data() {

@@ -32,6 +32,14 @@ pub(crate) async fn is_shutting_down() -> bool {
     systemctl("is-system-running").await.is_ok_and(|output| output.stdout == b"stopping\n")
 }
 
+/// Returns true if systemd is stopping the agent's unit, as opposed to restarting it.
+pub(crate) async fn has_stop_job() -> bool {
+    let Ok(jobs) = systemctl("list-jobs").await else { return false };
+    // The columns are id, unit, type and state.
+    let is_stop = |job: &str| job.split_whitespace().skip(1).take(2).eq(["muster.service", "stop"]);
+    String::from_utf8_lossy(&jobs.stdout).lines().any(is_stop)
+}
+
 /// Starts a reboot.
 ///
 /// # Errors

@@ -10,6 +10,7 @@ use ipnet::Ipv4Net;
 use super::admission::JoinResponse;
 use super::location::{self, advertised};
 use crate::cluster::{Cluster, Settings};
+use crate::dns::interim::Interim;
 use crate::handle::Agent;
 use crate::ingress;
 use crate::rpc::{decode, encode};
@@ -237,7 +238,7 @@ pub(crate) async fn resume(agent: &Agent) -> Result<Option<Arc<Cluster>>, ApiErr
     let (directory, encryption) = (agent.config.data_dir.clone(), agent.encryption().clone());
     let read = move || -> Result<_, DiskError> {
         let Some(identity) = Identity::load(&directory, &encryption)? else { return Ok(None) };
-        let _announcement = Datapath::announce(&directory);
+        let _announcements = (Datapath::announce(&directory), Interim::announce(&directory));
         // The identity names the key file. So it is encrypted before the store, and decrypted after it.
         if encryption.is_on() {
             convert(&identity, &directory, &encryption);

@@ -120,3 +120,36 @@ fn compose_and_external_names_resolve() {
         }
     }
 }
+
+#[test]
+fn names_resolve_between_two_agents() {
+    let cluster = Cluster::with_images(1, &["busybox:1"]);
+    let file = "services: { web: { image: 'busybox:1', command: sleep 1d, stop_signal: SIGKILL } }";
+    cluster.up("h1", "shop", file, &[]);
+    cluster.up("h1", "blog", file, &[]);
+    let shell = |line: &str| cluster.exec("h1", &["sh", "-c", line]);
+    let client = shell("docker ps -q --filter label=muster.app=shop").success();
+    let look_up = |name: &str| {
+        shell(&format!("docker exec {} nslookup -type=a {name}", client.trim())).stdout
+    };
+    let answers = || ["web.shop.internal", "web.blog.internal"].map(look_up);
+    let interim = || shell("pgrep -fx -U 65531 'muster interim-resolver'").stdout;
+    let await_exit =
+        || wait_for("the interim resolver exits", SHORT_TIMEOUT, || interim().is_empty());
+    let expected = answers();
+    assert!(expected[0].contains("Name:") && expected[1].contains("NXDOMAIN"), "{expected:?}");
+
+    cluster.control(&["stop", "h1", "agent"]);
+    assert_eq!(interim().lines().count(), 1);
+    assert_eq!(answers(), expected);
+    cluster.start_agent("h1");
+    await_exit();
+    assert_eq!(answers(), expected);
+    assert_eq!(shell("ss -Hlun sport = 7453").success(), "", "the resolver left port 53");
+
+    // Like an older agent, which opens the state and then needs the port.
+    cluster.control(&["stop", "h1", "agent"]);
+    assert_eq!(answers(), expected);
+    shell("cat /var/lib/muster/state/lock").success();
+    await_exit();
+}
