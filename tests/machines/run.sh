@@ -252,13 +252,15 @@ try_unit() {
   step "a program for alerts has a home folder, and sees /tmp" \
     on 1 muster notify add own --command /usr/local/bin/notify
   step "it has run" mentions shared notifications
+  # ExecStartPre runs between the two agents, and fails the restart if the request does.
   step "names resolve while the agent restarts" on 1 'set -e
-    docker exec $(docker ps -q --filter label=muster.service=client) sh -ec "
-      until rm /tmp/done 2>/dev/null; do nslookup -type=a -retry=1 web.site.internal; usleep 10000; done" &
-    systemctl restart muster && systemctl restart muster
-    timeout 30 pidwait -x muster-resolver || [ $? = 1 ]
-    docker exec $(docker ps -q --filter label=muster.service=client) touch /tmp/done
-    wait $!'
+    client=$(docker ps -q --filter label=muster.service=client) folder=/run/systemd/system/muster.service.d
+    mkdir -p "$folder"
+    printf "[Service]\nExecStartPre=docker exec %s wget -qO- web\n" "$client" >"$folder/request.conf"
+    systemctl daemon-reload
+    systemctl restart muster
+    rm "$folder/request.conf"
+    systemctl daemon-reload'
   step "stopping it leaves no resolver" on 1 'systemctl stop muster && ! pgrep -x muster-resolver && systemctl start muster'
 }
 
