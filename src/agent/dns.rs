@@ -17,12 +17,12 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use self::interim::{Interim, Snapshot};
-pub(super) use self::zone::{PORT, VERSION_NAME};
 use self::zone::{allowed, zone};
 use muster_model::{NameTable, NetworkIntent};
 use muster_network::{Applied, DNS_FALLBACK_PORT};
 use muster_runtime::supervisor::Supervisor;
 use muster_runtime::telemetry::chain;
+use muster_views::dns_zone::PORT;
 
 /// Maximum wait for a handover from or to the interim resolver.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(5);

@@ -5,6 +5,7 @@ mod autoscaling;
 mod completion;
 pub mod data_loss;
 mod deprecated;
+pub mod dns_zone;
 pub mod engine_requests;
 pub mod history;
 pub mod hosts;

@@ -1,135 +1,24 @@
-//! Converts the core's names into a DNS zone.
+//! The zone and the clients of a resolver in an address pool.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::Ipv4Net;
-use muster_dns::{Network, Srv, ViewId, Zone, ZoneBuilder};
+use muster_dns::{Network, Zone};
 
-use muster_logic::network::names::SEARCH_DOMAIN;
-use muster_model::{NameTable, Scope, ipv6_range};
-
-/// TTL in seconds. Some resolvers mishandle 0.
-const TTL: u32 = 1;
-/// Name whose TXT record contains the version of the agent.
-pub(crate) const VERSION_NAME: &str = "version.muster.internal";
-pub(crate) const PORT: u16 = 53;
-/// View for queries of this host itself, which test the resolver. No app has this name.
-const HOST_VIEW: &str = "/";
+use muster_model::{NameTable, ipv6_range};
 
 pub(super) fn allowed(pool: Ipv4Net) -> Network {
     Network::new(IpAddr::V4(pool.addr()), pool.prefix_len())
         .expect("the prefix of an IPv4 network is at most 32")
 }
 
-/// Returns the zone for the names, served by the host with that address.
+/// Returns the zone that the resolver at `own` serves, and logs invalid names.
 pub(super) fn zone(table: &NameTable, pool: Ipv4Net, own: Ipv4Addr) -> Zone {
-    let mut builder = ZoneBuilder::new(TTL);
-    for suffix in &table.suffixes {
-        builder.suffix(suffix);
-    }
-    builder.search(SEARCH_DOMAIN);
-    builder.reverse(allowed(pool));
-    let range = ipv6_range(pool);
-    if let Ok(range) = Network::new(range.addr().into(), range.prefix_len()) {
-        builder.reverse(range);
-    }
-    let both = |address: &Ipv4Addr| {
-        let ipv6 = table.ipv6.get(address).copied().map(IpAddr::V6);
-        std::iter::once(IpAddr::V4(*address)).chain(ipv6)
-    };
-    let view = ViewId::new(HOST_VIEW);
-    builder.view(&view);
-    builder.txt(&view, VERSION_NAME, env!("CARGO_PKG_VERSION"));
-    builder.asker(IpAddr::V4(own), &view);
-    for (scope, names) in &table.views {
-        let view = view_id(scope);
-        builder.view(&view);
-        builder.txt(&view, VERSION_NAME, env!("CARGO_PKG_VERSION"));
-        for (name, addresses) in names {
-            builder.address(&view, name, addresses.iter().flat_map(both));
-        }
-        for (name, replicas) in table.listening.get(scope).into_iter().flatten() {
-            for (replica, port) in replicas {
-                builder.srv(&view, name, Srv::new(replica.as_str(), *port));
-            }
-        }
-        for (address, name) in &table.reverse {
-            for address in both(address) {
-                builder.ptr(&view, address, name);
-            }
-        }
-    }
-    for (asker, servers) in &table.servers {
-        let servers: Vec<SocketAddr> =
-            servers.iter().map(|server| SocketAddr::new(*server, PORT)).collect();
-        builder.upstreams(IpAddr::V4(*asker), &servers);
-    }
-    for (asker, scope) in &table.askers {
-        builder.asker(IpAddr::V4(*asker), &view_id(scope));
-    }
-    let (zone, problems) = builder.build();
+    let (mut ranges, ipv6) = (vec![allowed(pool)], ipv6_range(pool));
+    ranges.extend(Network::new(ipv6.addr().into(), ipv6.prefix_len()));
+    let (zone, problems) = muster_views::dns_zone::build(table, &ranges, own);
     for problem in problems {
         tracing::warn!(%problem, "skipping an invalid name");
     }
     zone
-}
-
-fn view_id(scope: &Scope) -> ViewId {
-    let networks: Vec<&str> = scope.networks.iter().map(|network| network.as_str()).collect();
-    ViewId::new(&format!("{}/{}", scope.app, networks.join(",")))
-}
-
-#[cfg(test)]
-mod tests {
-    use muster_dns::hickory_proto::op::Query;
-    use muster_dns::hickory_proto::rr::{Name, RecordType};
-    use muster_dns::{Answer, answer};
-
-    use super::*;
-    use muster_model::AppName;
-
-    #[test]
-    fn only_containers_and_their_host_can_query_the_version() {
-        let pool = "10.208.0.0/12".parse().unwrap();
-        let [host, container, other] =
-            ["10.208.0.1", "10.208.0.66", "10.208.0.67"].map(|text| text.parse().unwrap());
-        let scope = Scope { app: AppName::new("shop"), networks: ["default".into()].into() };
-        let mut table = NameTable::default();
-        table.suffixes.insert("internal".to_owned());
-        table.views.entry(scope.clone()).or_default();
-        table.askers.insert(container, scope);
-        let zone = zone(&table, pool, host);
-        let name = Name::from_ascii(VERSION_NAME).unwrap();
-        let resolve = |asker| {
-            answer(&zone, IpAddr::V4(asker), &Query::query(name.clone(), RecordType::TXT), 0)
-        };
-        for asker in [container, host] {
-            let Answer::Records { answers, .. } = resolve(asker) else {
-                panic!("{:?}", resolve(asker))
-            };
-            let records: Vec<String> =
-                answers.iter().map(|record| record.data.to_string()).collect();
-            assert_eq!(records, [env!("CARGO_PKG_VERSION")]);
-        }
-        assert!(matches!(resolve(other), Answer::Refused(_)), "{:?}", resolve(other));
-    }
-
-    #[test]
-    fn invalid_host_names_resolve_as_in_docker() {
-        let pool = "10.208.0.0/12".parse().unwrap();
-        let [container, service] = ["10.208.0.66", "10.223.0.1"].map(|text| text.parse().unwrap());
-        let scope = Scope { app: AppName::new("shop"), networks: ["default".into()].into() };
-        let mut table = NameTable::default();
-        table.askers.insert(container, scope.clone());
-        let names = ["my_service", "my_service.shop", "api.v1"].map(str::to_owned);
-        let names = names.map(|name| (name, [service].into()));
-        table.views.insert(scope, names.into());
-        let zone = zone(&table, pool, "10.208.0.1".parse().unwrap());
-        for name in ["my_service.", "My_Service.", "my_service.shop.", "api.v1."] {
-            let query = Query::query(Name::from_ascii(name).unwrap(), RecordType::A);
-            let response = answer(&zone, IpAddr::V4(container), &query, 0);
-            let Answer::Records { answers, .. } = response else { panic!("{name}: {response:?}") };
-            assert_eq!(answers[0].data.to_string(), service.to_string(), "{name}");
-        }
-    }
 }
