@@ -81,8 +81,9 @@ impl Machines {
     fn with_ssh(&self, line: &str) -> String {
         let mut line = line.replace("MUSTER", &self.home.join("muster").display().to_string());
         for host in self.cluster.hosts() {
-            line = line
-                .replace(&host.to_uppercase(), &format!("root@{}", self.cluster.address(&host)));
+            // With the space, because a random folder name can contain `H1` too.
+            let placeholder = format!(" {}", host.to_uppercase());
+            line = line.replace(&placeholder, &format!(" root@{}", self.cluster.address(&host)));
         }
         format!("export PATH={}/bin:$PATH; {line}", self.home.display())
     }
