@@ -80,7 +80,7 @@ bench_redeploy() {
   await_redeployed ours
   [[ -z $compose ]] || time_up peer "$compose" up -d >/dev/null
   for ((version = 1; version <= REDEPLOY_ROUNDS; version++)); do
-    redeploy_round ours 8095 "$version" "$MUSTER" up
+    redeploy_round ours 8095 "$version" "$MUSTER" up --no-monitor # As in a terminal.
     [[ -z $compose ]] || redeploy_round peer 8096 "$version" "$compose" up -d
   done
   redeploy_figures web 1.5 "up of one changed service with a port"
