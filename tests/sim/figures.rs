@@ -216,7 +216,7 @@ fn plans(figures: &mut Figures, seeds: u64) {
 const OPTIMISED_SEEDS_MIN: u64 = 100;
 
 /// Resident MB of an agent with almost no state, from `make bench FIGURES=memory`.
-pub(crate) const AGENT_BASELINE_MB: f64 = 24.9;
+pub(crate) const AGENT_BASELINE_MB: f64 = 26.5;
 
 fn partitions(figures: &mut Figures, seeds: u64, seed: u64) {
     // A cluster of 1,000 full cores needs more than 20 GB.
