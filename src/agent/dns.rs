@@ -54,7 +54,7 @@ impl Resolver {
         self.handle.borrow().as_ref().map(Handle::counts)
     }
 
-    /// Passes the sockets to an [`interim`] resolver, and answers the pending queries.
+    /// Hands the sockets to an [`interim`] resolver and drains in-flight queries.
     pub(super) async fn hand_over(&self) {
         self.stopping.cancel();
         if timeout(HANDOVER_TIMEOUT, self.stopped.cancelled()).await.is_err() {
@@ -63,7 +63,7 @@ impl Resolver {
     }
 }
 
-/// What the resolver serves, and where.
+/// State of the resolver task.
 pub(super) struct Service {
     pub(super) pool: Ipv4Net,
     pub(super) address: Ipv4Addr,
@@ -83,7 +83,7 @@ pub(super) fn start(
     let (own, mut port) = (resolver.clone(), ListenPort { intents, applied });
     supervisor.spawn_essential("resolver", async move {
         if service.interim.is_some() {
-            // Its names are better than ours until we have heard from the other hosts and listed the containers.
+            // Our zone is incomplete until we have synced with peers and listed the local containers.
             let caught_up = async {
                 _ = port.applied.wait_for(Option::is_some).await;
                 _ = service.names.wait_for(|names| !names.askers.is_empty()).await;

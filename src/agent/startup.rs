@@ -87,7 +87,7 @@ pub(super) fn start(agent: &Agent, member: Member) -> Result<Arc<Cluster>, ApiEr
     };
     let resume = || overlay::Datapath::resume(&agent.config.data_dir, listen);
     let (datapath, socket) = agent.is_standalone.then(resume).unwrap_or_default();
-    // Before the network is set up, which would mistake it for another program on port 53.
+    // Take the DNS sockets first, or network setup would detect a conflict on port 53.
     let interim = dns::interim::Interim::connect(&agent.config.data_dir);
     let (transport, incoming) = Transport::with_socket(start, socket, supervisor)
         .map_err(|error| ApiError::user(chain(&error)).hint_if(error.hint()))?;

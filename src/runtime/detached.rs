@@ -33,7 +33,7 @@ pub fn spawn(subcommand: &str, socket: &Path) -> io::Result<UnixStream> {
     let mut command = tokio::process::Command::new("/proc/self/exe");
     command.arg0("muster").arg(subcommand);
     command.stdin(Stdio::from(OwnedFd::from(listener))).stdout(Stdio::from(OwnedFd::from(stdout)));
-    // Keeps signals for the agent's process group away from it.
+    // Use a new process group so that Ctrl-C on the agent does not reach the child.
     command.process_group(0).current_dir("/").spawn()?;
     drop(command);
     ready.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
@@ -96,7 +96,7 @@ pub fn watch_state(data_dir: &Path) -> io::Result<OwnedFd> {
     Ok(watch)
 }
 
-/// Discards the pending events of [`watch_state`].
+/// Drains the inotify descriptor returned by [`watch_state`].
 pub fn clear_events(watch: BorrowedFd<'_>) {
     while rustix::io::read(watch, &mut [0; 4096]).is_ok() {}
 }

@@ -11,7 +11,7 @@ use muster_model::{NameTable, Scope};
 const TTL: u32 = 1;
 /// Name whose TXT record contains the version of the agent.
 pub const VERSION_NAME: &str = "version.muster.internal";
-/// The port of DNS servers.
+/// The standard DNS port.
 pub const PORT: u16 = 53;
 /// View for queries of this host itself, which test the resolver. No app has this name.
 const HOST_VIEW: &str = "/";

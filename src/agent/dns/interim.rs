@@ -1,6 +1,6 @@
-//! The interim resolver: a process that answers DNS queries between two agents, with the last names of the first.
+//! The interim resolver: a process that answers DNS queries from a zone snapshot while the agent restarts.
 //!
-//! All three share the same sockets, so no query is lost. Every function may block.
+//! It shares its sockets with the old and new agents, so no query is lost. Every function may block.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind, Read};
@@ -33,7 +33,7 @@ enum Command {
     HandOver,
 }
 
-/// What the interim resolver serves. Both sides are the same version.
+/// Startup state for the interim resolver. Sender and receiver are the same binary, so the format is not versioned.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Snapshot {
     pub(super) pool: Ipv4Net,
@@ -86,7 +86,7 @@ pub(crate) struct Interim {
 }
 
 impl Interim {
-    /// Keeps it running while this agent opens the state. Drop the result afterwards.
+    /// Returns a guard that keeps the interim resolver running while this agent opens the state.
     pub(crate) fn announce(data_dir: &Path) -> Option<UnixStream> {
         UnixStream::connect(data_dir.join(CONTROL_SOCKET)).ok()
     }
@@ -99,13 +99,13 @@ impl Interim {
         Some(Self { _control: control, sockets: Sockets { udp: udp.into(), tcp: tcp.into() } })
     }
 
-    /// Lets it exit. New queries queue up in the returned sockets.
+    /// Closes the control connection, which stops the process. The kernel buffers new queries meanwhile.
     pub(super) fn stop(self) -> Sockets {
         self.sockets
     }
 }
 
-/// Starts the process, and returns once it is ready for queries.
+/// Spawns the interim resolver and waits until it is ready.
 pub(super) fn start(data_dir: &Path, snapshot: &Snapshot, sockets: &Sockets) -> io::Result<()> {
     let watch = detached::watch_state(data_dir)?;
     let control = detached::spawn("interim-resolver", &data_dir.join(CONTROL_SOCKET))?;
@@ -113,7 +113,7 @@ pub(super) fn start(data_dir: &Path, snapshot: &Snapshot, sockets: &Sockets) -> 
     detached::request::<()>(&control, snapshot, &files).map(drop)
 }
 
-/// Runs the process of the interim resolver.
+/// Entry point of `muster interim-resolver`.
 ///
 /// # Errors
 ///

@@ -1,4 +1,4 @@
-//! The zone and the clients of a resolver in an address pool.
+//! Derives the resolver's zone and client allowlist from the address pool.
 
 use std::net::{IpAddr, Ipv4Addr};
 

@@ -30,7 +30,7 @@ impl Connections {
         self.read()
     }
 
-    /// Reads the counts of the known processes, and forgets those that have exited.
+    /// Reads connection counts from the cached processes, evicting any that have exited.
     fn read(&mut self) -> BTreeMap<String, u64> {
         let mut counts = BTreeMap::new();
         self.processes.retain(|(id, _), process| {

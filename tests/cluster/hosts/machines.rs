@@ -81,7 +81,7 @@ impl Machines {
     fn with_ssh(&self, line: &str) -> String {
         let mut line = line.replace("MUSTER", &self.home.join("muster").display().to_string());
         for host in self.cluster.hosts() {
-            // With the space, because a random folder name can contain `H1` too.
+            // Match the leading space, since a temporary path may also contain `H1`.
             let placeholder = format!(" {}", host.to_uppercase());
             line = line.replace(&placeholder, &format!(" root@{}", self.cluster.address(&host)));
         }
