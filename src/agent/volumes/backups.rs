@@ -1,9 +1,9 @@
 //! Backs up the volumes of all hosts with restic, and restores them. [`muster_logic::volumes::backups`] decides what
 //! and when.
 //!
-//! `restic` runs the program in a container, `copies` keeps services away from their volumes while these are copied to
-//! `temporary` ones, `saving` backs up the volumes of this host, `restoring` fetches their files and `swap` puts them
-//! in place, `images` does both for built images, `meetings` waits for other hosts, `rounds` follows the schedule, and
+//! `restic` runs the program in a container, `staging` keeps services away from their volumes while these are copied to
+//! temporary ones, `save` backs up the volumes of this host, `restore` fetches their files and `swap` puts them in
+//! place, `images` does both for built images, `barriers` waits for other hosts, `task` follows the schedule, and
 //! `settings` stores the repository with its credentials.
 
 mod barriers;
@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use tokio::sync::oneshot;
+use tokio::sync::{SemaphorePermit, oneshot};
 use tracing::Instrument;
 
 use self::restic::Restic;
@@ -45,6 +45,8 @@ pub(crate) use muster_storage::temporary::original_of;
 
 /// Timeout for backups and restores on another host.
 const COPY_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+/// Maximum wait for [`Cluster::backup_lock`]. Without it, two operations on the same hosts could deadlock.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[async_trait]
 impl VolumeBackups for Agent {
@@ -163,6 +165,16 @@ impl Agent {
 }
 
 impl Cluster {
+    /// Waits for the backup, restore or snapshot in progress on this host.
+    pub(super) async fn await_backup_lock(&self) -> Result<SemaphorePermit<'_>, ApiError> {
+        let permit = tokio::time::timeout(LOCK_TIMEOUT, self.backup_lock.acquire()).await;
+        permit.ok().and_then(Result::ok).ok_or_else(|| {
+            let seconds = LOCK_TIMEOUT.as_secs();
+            ApiError::user(format!("a backup or restore is still in progress after {seconds} s"))
+                .hint("run `muster backup ls` to see its progress, and try again afterwards")
+        })
+    }
+
     /// Changes what this host reports about its backups. The caller holds [`Cluster::backup_lock`].
     async fn report_backups(&self, change: impl FnOnce(&mut HostBackups)) -> Result<(), ApiError> {
         let mut report = self.core.query(local_report).await?;

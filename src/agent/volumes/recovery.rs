@@ -18,6 +18,7 @@ use muster_api::{ApiError, ClusterVolumes, PromoteVolume, VolumePromoted, Volume
 use muster_logic::core::{Core, Freeze};
 use muster_logic::host::operation::Failure;
 use muster_logic::volumes::aside::{APP, split};
+use muster_logic::volumes::uses::local_uses;
 use muster_model::{HostId, WallSeconds};
 use muster_storage::aside::{self, Reason};
 use muster_storage::start_gate::await_release;
@@ -124,10 +125,13 @@ impl Cluster {
         tracing::info!(%from, "recovering data that was set aside");
         let (original, _) =
             split(name).ok_or_else(|| ApiError::user(format!("`{name}` was not set aside")))?;
-        let _permit = self.backup_lock.try_acquire().map_err(|_| {
-            ApiError::user("the host is backing up or restoring volumes")
-                .hint("run `muster backup ls` to see its progress, and try again afterwards")
-        })?;
+        let _permit = self.await_backup_lock().await?;
+        // The volume may have moved during the wait.
+        let users = self.core.query(|core| local_uses(&core.view())).await?.remove(original);
+        if users.and_then(|users| users.host).is_some_and(|host| host != self.host) {
+            return Err(ApiError::user(format!("volume `{original}` has moved to another host"))
+                .hint("run the command again"));
+        }
         let host = from.clone();
         let address = self.core.query(move |core| core.membership().address(&host)).await?;
         let users = self.storage.volume_users(original).await;

@@ -1,6 +1,7 @@
 //! Backs up volumes with restic into a folder that all hosts share, and restores them.
 
 use std::path::{Path, PathBuf};
+use std::thread;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use muster::api::Liveness;
@@ -238,6 +239,49 @@ fn backups_and_restores_preserve_data_and_locks() {
     wait_for("the service has started", LONG_TIMEOUT, || !inside("cat /a/starts; true").is_empty());
     assert_eq!(inside("cat /a/starts"), "third third");
     assert_eq!(aside(), "second\nfirst\nsecond\nfirst");
+}
+
+/// Its backup waits for as long as `/tmp/hold` exists.
+const SLOW_BACKUP: &str = "services:
+  store:
+    image: busybox:1
+    command: [sleep, 1d]
+    stop_signal: SIGKILL
+    volumes: ['data:/data']
+    x-backup: { before: 'touch /tmp/began; while [ -e /tmp/hold ]; do sleep 0.1; done' }
+volumes:
+  data:
+";
+
+#[test]
+fn restore_and_promote_wait_for_a_running_backup() {
+    let cluster = Cluster::with_images(1, &["busybox:1", RESTIC]);
+    let folder = setup(&cluster, SLOW_BACKUP);
+    let inside =
+        |line: &str| run(&cluster, &folder, &format!("MUSTER exec -T store sh -c '{line}'"));
+    let during_backup = |command: &str, log_line: &str| {
+        inside("rm -f /tmp/began; touch /tmp/hold");
+        thread::scope(|scope| {
+            scope.spawn(|| run(&cluster, &folder, "MUSTER backup run"));
+            wait_for("the backup begins", LONG_TIMEOUT, || inside("ls /tmp").contains("began"));
+            scope.spawn(|| run(&cluster, &folder, command));
+            wait_for("the agent gets the request", LONG_TIMEOUT, || {
+                cluster.output_of("h1", "agent").contains(log_line)
+            });
+            // The container may stop before `exec` returns.
+            cluster.shell("h1", &folder, "MUSTER exec -T store rm /tmp/hold");
+        });
+    };
+    inside("echo first >/data/v");
+    run(&cluster, &folder, "MUSTER backup run");
+    cluster.await_settled("h1", "shop");
+    inside("echo second >/data/v");
+
+    during_backup("MUSTER restore -y", "restoring volumes");
+    assert_eq!(inside("cat /data/v"), "first");
+    let promote = "MUSTER volume promote -y $(docker volume ls -q --filter name=.old-)";
+    during_backup(promote, "recovering data that was set aside");
+    assert_eq!(inside("cat /data/v"), "second");
 }
 
 const STUBBORN: &str = "services:

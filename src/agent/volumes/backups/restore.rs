@@ -123,10 +123,7 @@ impl Agent {
     #[tracing::instrument(name = "volume", skip_all, fields(id = ?order.volumes.keys()))]
     async fn restore_local(&self, cluster: &Cluster, order: &HostRestore) -> Result<(), ApiError> {
         tracing::info!("restoring volumes");
-        let _guard = cluster.backup_lock.try_acquire().map_err(|_| {
-            ApiError::user("the host is already backing up or restoring volumes")
-                .hint("run `muster backup ls` to see its progress, and try again afterwards")
-        })?;
+        let _guard = cluster.await_backup_lock().await?;
         let restic = Restic::new(self, cluster).await?;
         self.recover(cluster).await.map_err(ApiError::cluster)?;
         cluster.update_folders().await;

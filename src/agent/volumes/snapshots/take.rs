@@ -6,7 +6,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use muster_sync::Pass;
-use tokio::sync::SemaphorePermit;
 use tokio::time::Instant;
 
 use crate::cluster::Cluster;
@@ -20,9 +19,7 @@ use muster_model::{Failure, WallSeconds};
 use muster_storage::aside::{self, Reason};
 use muster_storage::{content, find, plain_folder, rename};
 
-/// How long a snapshot waits for a backup, a restore or another snapshot on the same host.
-const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long it waits for the containers of other apps.
+/// How long a snapshot waits for the containers of other apps.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The incomplete copy of a volume or folder.
@@ -44,7 +41,7 @@ impl Cluster {
     /// Copies data that is in use, if there is room for it.
     pub(crate) async fn copy_early(&self, names: &BTreeSet<String>) -> Result<(), ApiError> {
         let copy = async {
-            drop(self.await_backup_lock().await?);
+            drop(self.await_backup_lock().await.map_err(|error| error.message)?);
             self.update_folders().await;
             let copies = self.partial_copies(names).await?;
             let result = match space_shortage(folders(&copies), true).await? {
@@ -60,12 +57,6 @@ impl Cluster {
             ))
             .hint("try again once that is resolved; the app was not changed")
         })
-    }
-
-    async fn await_backup_lock(&self) -> Result<SemaphorePermit<'_>, String> {
-        let permit = tokio::time::timeout(LOCK_TIMEOUT, self.backup_lock.acquire()).await;
-        let permit = permit.ok().and_then(Result::ok);
-        permit.ok_or_else(|| "a backup or restore is in progress".to_owned())
     }
 
     /// Returns the incomplete copy of each volume and folder, and creates those that are missing.
@@ -146,7 +137,7 @@ impl Cluster {
 impl Agent {
     /// Copies the last changes. Containers of other apps that use the data stop too.
     pub(super) async fn take_snapshot(&self, cluster: &Cluster, task: &Task) -> Result<(), String> {
-        let _permit = cluster.await_backup_lock().await?;
+        let _permit = cluster.await_backup_lock().await.map_err(|error| error.message)?;
         self.recover(cluster).await?;
         let copies = cluster.partial_copies(&task.data).await.map_err(|failure| failure.reason)?;
         let frozen = task.data.iter().map(|name| (name.clone(), Freeze::Writers)).collect();

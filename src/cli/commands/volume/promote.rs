@@ -1,6 +1,7 @@
 //! `muster volume promote`.
 
 use crate::Context;
+use crate::commands::backup::with_progress;
 use crate::deploy::volume_users::WaitArgs;
 use crate::errors::{CliResult, Outcome};
 use crate::ui::{show, terminal};
@@ -59,12 +60,18 @@ pub(super) async fn run(args: PromoteArgs, context: &Context) -> CliResult {
         false => "its current data will be set aside for 7 days".to_owned(),
     });
     terminal::confirm(args.yes, &context.printer).await?;
-    context
-        .set_interrupt_hint("the volume may already be active on the other host; run `muster ps`");
+    context.set_interrupt_hint(match is_standby {
+        true => "the volume may already be active on the other host; run `muster ps`",
+        false => "the recovery is still running; `muster volume ls` shows its result",
+    });
     // Exactly what was shown, even if another copy is newer by now.
     let host = Some(if is_standby { found.host } else { found.from });
     let request = PromoteVolume { dry_run: false, host, ..preview };
-    let promoted = client.promote_volume(&request).await?;
+    let promoted = match is_standby {
+        true => client.promote_volume(&request).await?,
+        // It may have to wait for a backup.
+        false => with_progress(context, client.promote_volume(&request)).await?,
+    };
     context.print_if_json(&promoted)?;
     let (app, host) = (&promoted.app, &promoted.host);
     context.printer.say(&format!("the volume is now active on host `{host}`"));
