@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use self::interim::{Interim, Snapshot};
+use self::interim::{InterimResolver, Snapshot};
 use self::zone::{allowed, zone};
 use muster_model::{NameTable, NetworkIntent};
 use muster_network::{Applied, DNS_FALLBACK_PORT};
@@ -64,17 +64,17 @@ impl Resolver {
 }
 
 /// State of the resolver task.
-pub(super) struct Service {
+pub(super) struct ResolverTask {
     pub(super) pool: Ipv4Net,
     pub(super) address: Ipv4Addr,
     pub(super) names: watch::Receiver<Arc<NameTable>>,
     pub(super) data_dir: PathBuf,
     /// Left running by the previous agent.
-    pub(super) interim: Option<Interim>,
+    pub(super) interim: Option<InterimResolver>,
 }
 
 pub(super) fn start(
-    mut service: Service,
+    mut task: ResolverTask,
     intents: watch::Receiver<Option<NetworkIntent>>,
     applied: watch::Receiver<Option<Applied>>,
     supervisor: &Supervisor,
@@ -82,18 +82,18 @@ pub(super) fn start(
     let resolver = Resolver::default();
     let (own, mut port) = (resolver.clone(), ListenPort { intents, applied });
     supervisor.spawn_essential("resolver", async move {
-        if service.interim.is_some() {
+        if task.interim.is_some() {
             // Our zone is incomplete until we have synced with peers and listed the local containers.
             let caught_up = async {
                 _ = port.applied.wait_for(Option::is_some).await;
-                _ = service.names.wait_for(|names| !names.askers.is_empty()).await;
+                _ = task.names.wait_for(|names| !names.askers.is_empty()).await;
             };
             _ = timeout(HANDOVER_TIMEOUT, caught_up).await;
         }
         loop {
             let current = port.get();
             tokio::select! {
-                () = service.run(current, &own) => break,
+                () = task.run(current, &own) => break,
                 () = port.changed(current) => {}
             }
         }
@@ -131,13 +131,13 @@ impl ListenPort {
     }
 }
 
-impl Service {
+impl ResolverTask {
     /// Serves until the core stops or the resolver is handed over.
     async fn run(&mut self, port: u16, resolver: &Resolver) {
         let listen = SocketAddr::from((self.address, port));
         let mut config = Config::new(vec![listen], vec![allowed(self.pool)]);
         config.limits.newcomer = UNKNOWN_CLIENT_DELAY;
-        let conf = ResolvConf::of_host().unwrap_or_else(|error| {
+        let mut conf = ResolvConf::of_host().unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot resolve names outside the cluster");
             ResolvConf::default()
         });
@@ -152,11 +152,11 @@ impl Service {
         resolver.handle.send_replace(Some(handle.clone()));
         let stop = async {
             tokio::select! {
-                () = sync_upstreams(conf, self.address, handle.clone()) => return,
+                () = sync_upstreams(&mut conf, self.address, handle.clone()) => return,
                 () = self.sync_zone(&handle) => return,
                 () = resolver.stopping.cancelled() => {}
             }
-            if let Err(error) = self.start_interim(sockets).await {
+            if let Err(error) = self.start_interim(sockets, &conf).await {
                 tracing::warn!(%error, "cannot start the interim resolver: DNS lookups will wait for the next agent");
             }
         };
@@ -164,7 +164,7 @@ impl Service {
     }
 
     async fn listen(&mut self, config: Config) -> Server {
-        let inherited = self.interim.take().map(Interim::stop).filter(|sockets| {
+        let inherited = self.interim.take().map(InterimResolver::stop).filter(|sockets| {
             sockets.udp.local_addr().is_ok_and(|address| config.listen == [address])
         });
         if let Some(sockets) = inherited {
@@ -200,21 +200,24 @@ impl Service {
         }
     }
 
-    async fn start_interim(&self, sockets: io::Result<Sockets>) -> io::Result<()> {
+    async fn start_interim(
+        &self,
+        sockets: io::Result<Sockets>,
+        conf: &ResolvConf,
+    ) -> io::Result<()> {
         let names = NameTable::clone(&self.names.borrow());
         if names.askers.is_empty() {
             return Ok(());
         }
-        let upstreams = upstreams(&ResolvConf::of_host().unwrap_or_default(), self.address);
-        let snapshot =
-            Snapshot { pool: self.pool, address: self.address, upstreams, names: names.into() };
+        let upstreams = upstreams(conf, self.address);
+        let snapshot = Snapshot { pool: self.pool, address: self.address, upstreams, names };
         let data_dir = self.data_dir.clone();
         tokio::task::spawn_blocking(move || interim::start(&data_dir, &snapshot, &sockets?)).await?
     }
 }
 
 /// Keeps the resolver's upstreams in sync with this host's configuration. Never returns.
-async fn sync_upstreams(mut known: ResolvConf, own: Ipv4Addr, handle: Handle) {
+async fn sync_upstreams(known: &mut ResolvConf, own: Ipv4Addr, handle: Handle) {
     loop {
         tick(CONF_INTERVAL).await;
         let Ok(found) = ResolvConf::of_host() else { continue };
@@ -233,7 +236,7 @@ async fn sync_upstreams(mut known: ResolvConf, own: Ipv4Addr, handle: Handle) {
             ),
             Err(error) => tracing::warn!(%error, "cannot use an upstream DNS server of this host"),
         }
-        known = found;
+        *known = found;
     }
 }
 

@@ -88,7 +88,7 @@ pub(super) fn start(agent: &Agent, member: Member) -> Result<Arc<Cluster>, ApiEr
     let resume = || overlay::Datapath::resume(&agent.config.data_dir, listen);
     let (datapath, socket) = agent.is_standalone.then(resume).unwrap_or_default();
     // Take the DNS sockets first, or network setup would detect a conflict on port 53.
-    let interim = dns::interim::Interim::connect(&agent.config.data_dir);
+    let interim = dns::interim::InterimResolver::connect(&agent.config.data_dir);
     let (transport, incoming) = Transport::with_socket(start, socket, supervisor)
         .map_err(|error| ApiError::user(chain(&error)).hint_if(error.hint()))?;
     let known = settings.members.iter().chain(&saved.peers).map(|(host, _)| host.clone());
@@ -196,8 +196,8 @@ pub(super) fn start(agent: &Agent, member: Member) -> Result<Arc<Cluster>, ApiEr
     let reporting = report_applied(applied.clone(), firewall, ingress.clone(), core.clone());
     supervisor.spawn_essential("in place", reporting);
     let (address, data_dir) = (resolver_address(settings.subnet), agent.config.data_dir.clone());
-    let service = dns::Service { pool: settings.pool, address, names: tables, data_dir, interim };
-    let resolver = dns::start(service, intents.clone(), applied, supervisor);
+    let task = dns::ResolverTask { pool: settings.pool, address, names: tables, data_dir, interim };
+    let resolver = dns::start(task, intents.clone(), applied, supervisor);
     let trends = SharedTrends::load(&agent.config.data_dir, identity.host());
     let cluster = Arc::new(Cluster {
         host: identity.host().clone(),

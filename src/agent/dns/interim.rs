@@ -2,9 +2,8 @@
 //!
 //! It shares its sockets with the old and new agents, so no query is lost. Every function may block.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind, Read};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;
@@ -15,13 +14,13 @@ use muster_dns::{Config, Server, Sockets};
 use serde::{Deserialize, Serialize};
 
 use super::zone::{allowed, zone};
-use muster_model::{AppName, NameTable, NetworkName, Scope};
+use muster_model::NameTable;
 use muster_runtime::detached;
 use muster_runtime::messages::{receive, send};
 
 const CONTROL_SOCKET: &str = "resolver.sock";
 /// An id that distributions reserve but do not assign.
-const USER: u32 = 65_531;
+const UID: u32 = 65_531;
 /// How long it waits for the next agent, equal to the start timeout of the systemd unit.
 const ORPHAN_TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -39,53 +38,16 @@ pub(super) struct Snapshot {
     pub(super) pool: Ipv4Net,
     pub(super) address: Ipv4Addr,
     pub(super) upstreams: Vec<SocketAddr>,
-    pub(super) names: Names,
-}
-
-type ScopeKey = (AppName, BTreeSet<NetworkName>);
-type Records<T> = Vec<(ScopeKey, BTreeMap<String, BTreeSet<T>>)>;
-
-/// A [`NameTable`] for JSON, whose maps cannot have a [`Scope`] as their key.
-#[derive(Serialize, Deserialize)]
-pub(super) struct Names {
-    askers: Vec<(Ipv4Addr, ScopeKey)>,
-    servers: BTreeMap<Ipv4Addr, Vec<IpAddr>>,
-    views: Records<Ipv4Addr>,
-    listening: Records<(String, u16)>,
-    reverse: BTreeMap<Ipv4Addr, String>,
-    ipv6: BTreeMap<Ipv4Addr, Ipv6Addr>,
-    suffixes: BTreeSet<String>,
-}
-
-impl From<NameTable> for Names {
-    fn from(table: NameTable) -> Self {
-        let NameTable { askers, servers, views, listening, reverse, ipv6, suffixes } = table;
-        let key = |Scope { app, networks }| (app, networks);
-        let askers = askers.into_iter().map(|(address, scope)| (address, key(scope))).collect();
-        let views = views.into_iter().map(|(scope, records)| (key(scope), records)).collect();
-        let listening = listening.into_iter().map(|(scope, srv)| (key(scope), srv)).collect();
-        Self { askers, servers, views, listening, reverse, ipv6, suffixes }
-    }
-}
-
-impl From<Names> for NameTable {
-    fn from(names: Names) -> Self {
-        let Names { askers, servers, views, listening, reverse, ipv6, suffixes } = names;
-        let scope = |(app, networks)| Scope { app, networks };
-        let askers = askers.into_iter().map(|(address, key)| (address, scope(key))).collect();
-        let views = views.into_iter().map(|(key, records)| (scope(key), records)).collect();
-        let listening = listening.into_iter().map(|(key, srv)| (scope(key), srv)).collect();
-        Self { askers, servers, views, listening, reverse, ipv6, suffixes }
-    }
+    pub(super) names: NameTable,
 }
 
 /// The next agent's connection to the interim resolver, which exits when this is dropped.
-pub(crate) struct Interim {
+pub(crate) struct InterimResolver {
     _control: UnixStream,
     sockets: Sockets,
 }
 
-impl Interim {
+impl InterimResolver {
     /// Returns a guard that keeps the interim resolver running while this agent opens the state.
     pub(crate) fn announce(data_dir: &Path) -> Option<UnixStream> {
         UnixStream::connect(data_dir.join(CONTROL_SOCKET)).ok()
@@ -119,11 +81,11 @@ pub(super) fn start(data_dir: &Path, snapshot: &Snapshot, sockets: &Sockets) -> 
 ///
 /// If it was not started by an agent.
 pub fn run_interim_resolver() -> io::Result<()> {
-    let (listener, agent) = detached::init(c"muster-resolver", USER, ORPHAN_TIMEOUT)?;
+    let (listener, agent) = detached::init(c"muster-resolver", UID, ORPHAN_TIMEOUT)?;
     let (Snapshot { pool, address, upstreams, names }, files) = receive(&agent)?;
     let [udp, tcp, watch] = <[OwnedFd; 3]>::try_from(files).map_err(|_| ErrorKind::InvalidInput)?;
     let config = Config { upstreams, ..Config::new(Vec::new(), vec![allowed(pool)]) };
-    let zone = zone(&names.into(), pool, address);
+    let zone = zone(&names, pool, address);
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
         let server =
             Server::from_sockets(config, zone, Sockets { udp: udp.into(), tcp: tcp.into() })?;

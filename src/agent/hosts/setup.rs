@@ -10,7 +10,7 @@ use ipnet::Ipv4Net;
 use super::admission::JoinResponse;
 use super::location::{self, advertised};
 use crate::cluster::{Cluster, Settings};
-use crate::dns::interim::Interim;
+use crate::dns::interim::InterimResolver;
 use crate::handle::Agent;
 use crate::ingress;
 use crate::rpc::{decode, encode};
@@ -238,7 +238,8 @@ pub(crate) async fn resume(agent: &Agent) -> Result<Option<Arc<Cluster>>, ApiErr
     let (directory, encryption) = (agent.config.data_dir.clone(), agent.encryption().clone());
     let read = move || -> Result<_, DiskError> {
         let Some(identity) = Identity::load(&directory, &encryption)? else { return Ok(None) };
-        let _announcements = (Datapath::announce(&directory), Interim::announce(&directory));
+        let _announcements =
+            (Datapath::announce(&directory), InterimResolver::announce(&directory));
         // The identity names the key file. So it is encrypted before the store, and decrypted after it.
         if encryption.is_on() {
             convert(&identity, &directory, &encryption);

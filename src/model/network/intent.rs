@@ -184,16 +184,18 @@ impl PublishedRange {
 }
 
 /// The names that this host's resolver serves, by client.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct NameTable {
     /// The container addresses of this host, with the scope of each.
     pub askers: BTreeMap<Ipv4Addr, Scope>,
     /// DNS servers for external names, for clients with servers of their own.
     pub servers: BTreeMap<Ipv4Addr, Vec<IpAddr>>,
     /// The names by scope.
+    #[serde(with = "pairs")]
     pub views: BTreeMap<Scope, BTreeMap<String, BTreeSet<Ipv4Addr>>>,
     /// SRV records (RFC 2782) by scope and name, such as `_80._tcp.web`: a replica's name and the port in its
     /// container.
+    #[serde(with = "pairs")]
     pub listening: BTreeMap<Scope, BTreeMap<String, BTreeSet<(String, u16)>>>,
     /// Names of addresses, for reverse lookups.
     pub reverse: BTreeMap<Ipv4Addr, String>,
@@ -204,10 +206,32 @@ pub struct NameTable {
 }
 
 /// The names visible to a client, determined by its app and networks.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Scope {
     /// The app.
     pub app: AppName,
     /// Its networks.
     pub networks: BTreeSet<NetworkName>,
+}
+
+/// Serializes a map as a list of pairs, because JSON keys can only be strings.
+mod pairs {
+    use std::collections::BTreeMap;
+
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    use super::Scope;
+
+    pub(super) fn serialize<T: Serialize, S: Serializer>(
+        map: &BTreeMap<Scope, T>,
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(map)
+    }
+
+    pub(super) fn deserialize<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<BTreeMap<Scope, T>, D::Error> {
+        Vec::<(Scope, T)>::deserialize(deserializer).map(BTreeMap::from_iter)
+    }
 }

@@ -31,6 +31,9 @@ const HOST_DNS: &str = r#"services:
     deploy: { placement: { constraints: ["node.hostname==h1"] } }
 "#;
 
+const IDLE: &str =
+    "services: { web: { image: 'busybox:1', command: sleep 1d, stop_signal: SIGKILL } }";
+
 /// A name server that gives every name one address.
 const SERVER: &str = r"import socket, sys
 server = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
@@ -122,11 +125,21 @@ fn compose_and_external_names_resolve() {
 }
 
 #[test]
+fn interim_resolver_keeps_the_upstreams_if_resolv_conf_is_empty() {
+    let cluster = Cluster::with_images(1, &["busybox:1"]);
+    name_server(&cluster, "outside", "192.0.2.1");
+    cluster.up("h1", "shop", IDLE, &[]);
+    cluster.exec("h1", &["sh", "-c", ": >/etc/resolv.conf"]).success();
+    cluster.control(&["stop", "h1", "agent"]);
+    let answer = cluster.docker_exec("h1", "web", "nslookup -type=a www.example.org");
+    assert!(answer.contains("192.0.2.1"), "{answer}");
+}
+
+#[test]
 fn names_resolve_between_two_agents() {
     let cluster = Cluster::with_images(1, &["busybox:1"]);
-    let file = "services: { web: { image: 'busybox:1', command: sleep 1d, stop_signal: SIGKILL } }";
-    cluster.up("h1", "shop", file, &[]);
-    cluster.up("h1", "blog", file, &[]);
+    cluster.up("h1", "shop", IDLE, &[]);
+    cluster.up("h1", "blog", IDLE, &[]);
     let shell = |line: &str| cluster.exec("h1", &["sh", "-c", line]);
     let client = shell("docker ps -q --filter label=muster.app=shop").success();
     let look_up = |name: &str| {

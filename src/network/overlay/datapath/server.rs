@@ -19,7 +19,7 @@ use muster_runtime::detached::{self, readable};
 use muster_runtime::messages::{program, receive, send};
 
 /// An id that distributions reserve but do not assign. As `nobody`, the ingress could send it signals.
-const USER: u32 = 65_533;
+const UID: u32 = 65_533;
 /// Interval between checks for sessions that have timed out, while there are candidates.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -30,7 +30,7 @@ const EXPIRY_INTERVAL: Duration = Duration::from_secs(5);
 /// If it cannot start, or the device was deleted.
 pub fn run_datapath() -> io::Result<()> {
     let program = program()?;
-    let (listener, agent) = detached::init(c"muster-datapath", USER, ORPHAN_TIMEOUT)?;
+    let (listener, agent) = detached::init(c"muster-datapath", UID, ORPHAN_TIMEOUT)?;
     serve(agent, Some(&listener), &program)
 }
 
