@@ -18,6 +18,8 @@ use muster_swarm::TransportError;
 
 /// Timeout for storing a revision or checking ports.
 pub(crate) const RPC_TIMEOUT: Duration = Duration::from_secs(3);
+/// Interval between liveness checks of a host that has not responded yet.
+const LIVENESS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Why a request failed.
 #[derive(Debug, thiserror::Error)]
@@ -107,10 +109,15 @@ impl Agent {
             members.map(other).collect::<Vec<_>>()
         });
         let calls = others.await?.into_iter().map(|(name, host, liveness)| async move {
+            let dead = || Err("it is considered dead".to_owned());
             if liveness == Liveness::Dead {
-                return (name, Err("it is considered dead".to_owned()));
+                return (name, dead());
             }
-            let answer = self.call(cluster, &host, request, limit).await;
+            let answer = tokio::select! {
+                biased;
+                answer = self.call(cluster, &host, request, limit) => answer,
+                () = await_death(cluster, &host) => return (name, dead()),
+            };
             (name, answer.map_err(|error| ApiError::from(error).message))
         });
         let (mut responses, mut silent) = (Vec::new(), Vec::new());
@@ -122,6 +129,20 @@ impl Agent {
         }
         silent.sort_by(|a, b| a.host.cmp(&b.host));
         Ok((responses, silent))
+    }
+}
+
+/// Returns once a host is considered dead. Requests to it would otherwise wait for their whole timeout.
+async fn await_death(cluster: &Cluster, host: &HostId) {
+    loop {
+        tokio::time::sleep(LIVENESS_INTERVAL).await;
+        let host = host.clone();
+        let is_dead = move |core: &Core| {
+            core.membership().members().get(&host).is_none_or(|m| m.liveness == Liveness::Dead)
+        };
+        if cluster.core.query(is_dead).await == Ok(true) {
+            return;
+        }
     }
 }
 

@@ -1,20 +1,24 @@
 //! Lists volumes with their sizes and containers.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::time::Duration;
 
 use bollard::Docker;
 use bollard::models::{ContainerSummary, MountPoint, Volume};
 use bollard::query_parameters::{ListContainersOptions, ListVolumesOptions};
 use serde::Deserialize;
+use tokio::time::{Instant, sleep};
 
 use super::hijack;
-use super::session::{CREATE_TIMEOUT, Daemon};
+use super::session::{CREATE_TIMEOUT, Daemon, START_TIMEOUT};
 use crate::EngineError;
 use crate::label::{APP, KEY};
 use muster_model::{LocalVolume, clean_path, is_path_name, is_within};
 
 /// Filter for containers that are not stopped.
 const ACTIVE_STATES: [&str; 3] = ["running", "paused", "restarting"];
+/// Delay between attempts while the engine computes disk usage for another client.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Response of `/system/df`.
 #[derive(Deserialize)]
@@ -122,8 +126,18 @@ fn name(container: &ContainerSummary) -> Option<String> {
 /// Returns the sizes of volumes. Older versions also compute those of images, which takes longer.
 async fn sizes(daemon: &Daemon) -> Result<BTreeMap<String, u64>, EngineError> {
     let action = "determine the sizes of volumes";
-    let usage: DiskUsage =
-        hijack::get_json(daemon, action, "/system/df?type=volume&verbose=1").await?;
+    let deadline = Instant::now() + START_TIMEOUT;
+    let usage: DiskUsage = loop {
+        match hijack::get_json(daemon, action, "/system/df?type=volume&verbose=1").await {
+            // Docker 20.10 serves one such request at a time.
+            Err(EngineError::Refused { detail, .. })
+                if detail.contains("already running") && Instant::now() < deadline =>
+            {
+                sleep(RETRY_DELAY).await;
+            }
+            result => break result?,
+        }
+    };
     let volumes = usage.volume_usage.and_then(|usage| usage.items).or(usage.volumes);
     let sizes = volumes.unwrap_or_default().into_iter().filter_map(|volume| {
         // Negative if the driver does not provide it.

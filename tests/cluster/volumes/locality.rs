@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::thread;
 
 use muster::api::PlanPreview;
 
@@ -346,4 +347,23 @@ fn anonymous_volumes_outlive_their_container() {
     wait_for("the volumes are gone", SHORT_TIMEOUT, || {
         HOSTS[..2].iter().all(|host| cluster.docker(host, &["volume", "ls", "-q"]).is_empty())
     });
+}
+
+#[test]
+fn volume_listing_handles_concurrent_requests_and_a_failing_host() {
+    let cluster = Cluster::form(2);
+    cluster.docker("h2", &["volume", "create", "photos"]);
+    let list = || cluster.muster("h1", &["volume", "ls"]);
+    thread::scope(|scope| {
+        for _ in 0..8 {
+            scope.spawn(|| {
+                let output = list();
+                assert!(output.code == 0 && output.stdout.contains("photos"), "{output:?}");
+            });
+        }
+    });
+
+    // The request is sent before h2 is considered dead, and must not wait for its timeout.
+    cluster.control(&["stop", "h2", "agent", "TERM"]);
+    list().assert_exit(0, "no response from `h2`: it is considered dead");
 }
