@@ -26,7 +26,7 @@ use muster_api::{
 };
 use muster_docker::{BoxStream, BuildEvent, BuildImage};
 use muster_logic::core::Core;
-use muster_model::{AppName, HostId, SealedRevision, WallSeconds};
+use muster_model::{AppName, HostId, SealedRevision};
 use muster_swarm::{Caller, Purpose};
 use muster_views::{self as views, history, networks, whatif};
 
@@ -253,9 +253,8 @@ impl Backend for Agent {
 
     async fn app(&self, app: &AppName) -> Result<AppDetail, ApiError> {
         let cluster = self.cluster()?;
-        let wall: WallSeconds = cluster.core.now().wall;
-        let app = app.clone();
-        cluster.core.query(move |core| views::app(core, &app, wall)).await?
+        let (app, now) = (app.clone(), cluster.core.now());
+        cluster.core.query(move |core| views::app_at(core, &app, now)).await?
     }
 
     async fn state_changes(&self) -> Result<tokio::sync::watch::Receiver<()>, ApiError> {

@@ -41,7 +41,7 @@ use self::standbys::annotate_standbys;
 pub use crate::deprecated::views::*;
 use muster_api::{ApiError, AppDetail, AppSummary, ReplicaView, ServiceView};
 use muster_logic::autoscale::hosts as host_autoscaler;
-use muster_logic::core::Core;
+use muster_logic::core::{Core, Now};
 use muster_logic::placement::drain::{DrainOutcome, drain_outcomes};
 use muster_logic::placement::schedule::lost_port;
 use muster_logic::plan::targets::Target;
@@ -81,8 +81,13 @@ fn annotate_pending_hosts(view: &ClusterView<'_>, replicas: &mut [ReplicaView]) 
 
 /// Returns an app.
 pub fn app(core: &Core, app: &AppName, wall: WallSeconds) -> Result<AppDetail, ApiError> {
+    app_at(core, app, Now { wall, ..Now::default() })
+}
+
+/// Like [`app`], for clients that wait for a period to end. A quiet host has too few events to advance the core's time.
+pub fn app_at(core: &Core, app: &AppName, now: Now) -> Result<AppDetail, ApiError> {
     let revision = core.state().winner(app).ok_or_else(|| ApiError::unknown_app(app))?;
-    let view = core.view();
+    let (view, wall) = (core.view_at(now.moment), now.wall);
     let plan = view.plans.get(app).copied();
     let mut replicas = replicas(&view, revision, plan, wall);
     annotate_drains(&view, &mut replicas);

@@ -411,6 +411,11 @@ fn row_29_first_deploy_that_crashes_early_never_counts_as_stable() {
 }
 
 #[test]
+fn monitor_period_ends_without_an_event() {
+    run_seeds("monitor_period_ends", rollouts::monitored_without_events, &[1]);
+}
+
+#[test]
 fn row_29_update_that_crashes_after_up_returns_is_rolled_back() {
     let faults = run_seeds("row_29_an_update_that_crashes", rollouts::watched, &[1, 3]);
     faults.require(&[("undone", faults.rollbacks)]);

@@ -8,13 +8,18 @@ use crate::membership::Membership;
 use crate::state::State;
 use crate::state::suspect::Suspect;
 use crate::view::ClusterView;
-use muster_model::{HostFacts, HostId};
+use muster_model::{HostFacts, HostId, Moment};
 
 impl Core {
     /// Returns this host's view of the cluster.
     pub fn view(&self) -> ClusterView<'_> {
+        self.view_at(self.last)
+    }
+
+    /// Like [`Self::view`], but measures durations up to `now` instead of the last event.
+    pub fn view_at(&self, now: Moment) -> ClusterView<'_> {
         let view = ClusterView::new(self.pool, &self.me, &self.state, &self.membership);
-        view.with_times(self.last, &self.watched)
+        view.with_times(now.max(self.last), &self.watched)
     }
 
     /// Returns the id of this host.

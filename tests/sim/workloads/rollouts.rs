@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use muster_logic::core::Now;
 use muster_model::{
-    Canary, FailureAction, Intent, Revision, Rollout, RolloutOrder, Stage, UpdatePolicy,
+    Canary, FailureAction, Intent, Moment, Revision, Rollout, RolloutOrder, Stage, UpdatePolicy,
     WallSeconds,
 };
 use muster_views as views;
@@ -149,6 +150,21 @@ pub(crate) fn watched(run: &mut Run) {
         run.world.fault_counts.rollbacks += 1;
     }
     assert!(!is_watched_soon(run, version("mute:1", &["80/tcp"])), "it does not listen");
+}
+
+/// A client sees the end of a monitor period even if the core has had no event since.
+pub(crate) fn monitored_without_events(run: &mut Run) {
+    let is_monitored = |world: &World, moment: Moment| {
+        let now = Now { moment, ..Now::default() };
+        let mut apps = world.cores().filter_map(|core| views::app_at(core, &shop_name(), now).ok());
+        apps.any(|app| app.watched_ms.is_some())
+    };
+    run.apply(&removed(Intent::Remove), "down", "after down");
+    run.up(&shop_of("app:1", REPLICAS, "quiet"), "up");
+    let found = run.world.wait_for(ROLLBACK_TIMEOUT, |world| is_monitored(world, Moment(0)));
+    assert!(found.is_some(), "it was never monitored: {}", run.describe());
+    assert!(!is_monitored(&run.world, Moment(u64::MAX / 2)));
+    run.expect_settled("after the start");
 }
 
 /// Versions whose probes hang or fail are rolled back, and enough replicas serve throughout.
