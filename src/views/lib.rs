@@ -84,7 +84,7 @@ pub fn app(core: &Core, app: &AppName, wall: WallSeconds) -> Result<AppDetail, A
     app_at(core, app, Now { wall, ..Now::default() })
 }
 
-/// Like [`app`], for clients that wait for a period to end. A quiet host has too few events to advance the core's time.
+/// Like [`app`], but as of `now`. The core's clock only advances on events, so it lags on an idle host.
 pub fn app_at(core: &Core, app: &AppName, now: Now) -> Result<AppDetail, ApiError> {
     let revision = core.state().winner(app).ok_or_else(|| ApiError::unknown_app(app))?;
     let (view, wall) = (core.view_at(now.moment), now.wall);

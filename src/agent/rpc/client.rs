@@ -132,7 +132,7 @@ impl Agent {
     }
 }
 
-/// Returns once a host is considered dead. Requests to it would otherwise wait for their whole timeout.
+/// Returns once a host is declared dead, so that a pending request to it can fail early.
 async fn await_death(cluster: &Cluster, host: &HostId) {
     loop {
         tokio::time::sleep(LIVENESS_INTERVAL).await;

@@ -1,8 +1,8 @@
 //! Backs up the volumes of all hosts with restic, and restores them. [`muster_logic::volumes::backups`] decides what
 //! and when.
 //!
-//! `restic` runs the program in a container, `staging` keeps services away from their volumes while these are copied to
-//! temporary ones, `save` backs up the volumes of this host, `restore` fetches their files and `swap` puts them in
+//! `restic` runs the program in a container, `staging` stops services while their data is copied to temporary
+//! volumes, `save` backs up the volumes of this host, `restore` fetches their files and `swap` puts them in
 //! place, `images` does both for built images, `barriers` waits for other hosts, `task` follows the schedule, and
 //! `settings` stores the repository with its credentials.
 
@@ -165,7 +165,7 @@ impl Agent {
 }
 
 impl Cluster {
-    /// Waits for the backup, restore or snapshot in progress on this host.
+    /// Acquires the lock that serializes backups, restores and snapshots. Fails after [`LOCK_TIMEOUT`].
     pub(super) async fn await_backup_lock(&self) -> Result<SemaphorePermit<'_>, ApiError> {
         let permit = tokio::time::timeout(LOCK_TIMEOUT, self.backup_lock.acquire()).await;
         permit.ok().and_then(Result::ok).ok_or_else(|| {

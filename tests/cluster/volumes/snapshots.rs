@@ -241,7 +241,7 @@ fn backups_and_restores_preserve_data_and_locks() {
     assert_eq!(aside(), "second\nfirst\nsecond\nfirst");
 }
 
-/// Its backup waits for as long as `/tmp/hold` exists.
+/// An app whose backup hook blocks while `/tmp/hold` exists.
 const SLOW_BACKUP: &str = "services:
   store:
     image: busybox:1
