@@ -4,7 +4,7 @@
 //! state is already reached.
 //!
 //! - Existing replicas: [`eviction`] leaves them in place, [`rejoin`] handles hosts that come back, [`moves`] cancels
-//!   moves that fail.
+//!   moves that fail, and [`global`] keeps global services at one replica per host.
 //! - Desired specs: [`rollout_health`] evaluates rollouts; [`rollout`] and [`reload`] replace replicas with other
 //!   specs.
 //! - Missing replicas: [`fill`] places them with [`place`], after their dependencies ([`dependencies`]) and one-time
@@ -24,6 +24,7 @@ mod eviction;
 mod failover_limit;
 mod fill;
 pub mod gang;
+mod global;
 mod limits;
 mod moves;
 mod one_time_init;

@@ -10,6 +10,7 @@ pub mod backoff;
 mod deprecated;
 pub mod disk_pressure;
 mod exit_reasons;
+mod global;
 pub mod health;
 mod hold;
 mod hooks;
@@ -453,7 +454,9 @@ impl HostMachine {
         // Keep objects that will be removed together with their app once other containers are gone.
         let decided = desired.iter().filter(|item| !item.undecided);
         for item in decided.filter(|item| runs(&item.assignment.replica.app)) {
-            self.advance(now, item, &wanted, prepare, &mut operations);
+            if !self.awaits_other_index(item, desired) {
+                self.advance(now, item, &wanted, prepare, &mut operations);
+            }
         }
         self.sync_checks(now, desired);
         self.remove_anonymous_volumes(now, desired, known, &mut operations);

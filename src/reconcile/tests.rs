@@ -1,5 +1,6 @@
 //! Tests the host machine with a simulated engine.
 
+mod global;
 mod hold;
 mod hooks;
 mod manual_stop;

@@ -317,6 +317,12 @@ fn row_08_short_partition_stops_no_running_container() {
 }
 
 #[test]
+fn global_service_keeps_one_replica_per_host_after_a_partition() {
+    let faults = run_seeds("global_service", partitions::global_index_conflict, &[3, 4, 5]);
+    faults.require(&[("partitions", faults.partitions)]);
+}
+
+#[test]
 fn row_02_long_pause_stops_no_running_container() {
     let faults = run_seeds("row_02_a_long_pause", partitions::long_pause, &[2, 3, 5]);
     faults.require(&[("pauses", faults.pauses)]);

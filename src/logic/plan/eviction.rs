@@ -75,6 +75,7 @@ impl Planner<'_> {
             self.assignments.insert(kept.replica.clone(), kept);
         }
         self.restore_survivors(&survivors);
+        self.drop_global_duplicates();
         self.record_unreachable(&survivors);
     }
 

@@ -26,7 +26,8 @@ impl<'a> Planner<'a> {
                 host.liveness == Liveness::Alive
                     && schedule::unfit(&target.deployment, &copy.host, host).is_none()
             });
-            if !fits || !self.is_desired(copy, target) || !self.view.is_up(copy) {
+            let is_usable = fits && self.is_desired(copy, target) && self.view.is_up(copy);
+            if !is_usable || self.is_index_taken(copy) {
                 continue;
             }
             let known = oldest.entry(&copy.replica).or_insert(copy);
@@ -93,11 +94,7 @@ impl<'a> Planner<'a> {
     ) {
         for (replica, survivor) in survivors {
             let Some(target) = self.targets.get(&replica.service) else { continue };
-            let is_covered = target.deployment.replicas == Replicas::Global
-                && self
-                    .of_service(&replica.service)
-                    .any(|assignment| assignment.host == survivor.host);
-            if is_covered || self.assignments.contains_key(*replica) {
+            if self.assignments.contains_key(*replica) {
                 continue;
             }
             self.drop_newer_copies(survivor);

@@ -1,13 +1,16 @@
 //! Partitions and agent pauses that last long enough to trigger failover. Containers that ran throughout are neither
-//! stopped nor restarted, on either side.
+//! stopped nor restarted, on either side, unless both sides gave them the same index.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use muster_model::{ContainerSpec, ContainerState, Replicas, Revision, ServiceName};
+use muster_model::{
+    Availability, Container, ContainerSpec, ContainerState, Replicas, Revision, ServiceName,
+};
 
 use crate::simulator::apps::{deployment, shop};
 use crate::simulator::run::Run;
+use crate::simulator::world::World;
 
 /// The shop with a service that runs once on every host.
 fn with_global(replicas: u32) -> Revision {
@@ -71,4 +74,38 @@ pub(crate) fn long_pause(run: &mut Run) {
     run.world.run_for(time + Duration::from_secs(1));
     run.expect_settled("after a long pause");
     expect_untouched(run, &before, "after a long pause");
+}
+
+/// Returns the number of running containers of the global service on each host.
+fn n_global(world: &World) -> Vec<usize> {
+    let is_running = |container: &Container| {
+        container.state == ContainerState::Running
+            && container.replica.service.as_str() == "everywhere"
+    };
+    let hosts = world.hosts.iter();
+    hosts.map(|host| host.engine.truth(world.now).into_iter().filter(is_running).count()).collect()
+}
+
+/// Activates a drained host on each side of a partition, so that both sides give a new replica of the global service
+/// the same index.
+pub(crate) fn global_index_conflict(run: &mut Run) {
+    let (a, b) = run.random_split();
+    let late = [a[0], b[0]];
+    for host in late {
+        run.world.set_availability(host, Availability::Drain);
+    }
+    run.expect_agreement("after draining two hosts");
+    setup(run);
+    run.world.partition(&a, &b);
+    for host in late {
+        run.wait_millis(1, 15_000);
+        run.world.set_availability(host, Availability::Active);
+    }
+    run.wait_millis(1, 15_000);
+    run.world.network.cut.clear();
+    let has_two = |world: &World| n_global(world).iter().any(|n| *n > 1);
+    let overlap = run.world.wait_for(Duration::from_secs(30), has_two);
+    assert_eq!(overlap, None, "a host runs two replicas: {}", run.describe());
+    run.expect_settled("after the partition");
+    assert_eq!(n_global(&run.world), vec![1; run.n_hosts()], "{}", run.describe());
 }
