@@ -19,7 +19,7 @@ use muster_swarm::TransportError;
 /// Timeout for storing a revision or checking ports.
 pub(crate) const RPC_TIMEOUT: Duration = Duration::from_secs(3);
 /// Interval between liveness checks of a host that has not responded yet.
-const LIVENESS_INTERVAL: Duration = Duration::from_secs(1);
+const LIVENESS_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Why a request failed.
 #[derive(Debug, thiserror::Error)]
@@ -135,11 +135,9 @@ impl Agent {
 /// Returns once a host is declared dead, so that a pending request to it can fail early.
 async fn await_death(cluster: &Cluster, host: &HostId) {
     loop {
-        tokio::time::sleep(LIVENESS_INTERVAL).await;
+        tokio::time::sleep(LIVENESS_POLL_INTERVAL).await;
         let host = host.clone();
-        let is_dead = move |core: &Core| {
-            core.membership().members().get(&host).is_none_or(|m| m.liveness == Liveness::Dead)
-        };
+        let is_dead = move |core: &Core| core.membership().liveness(&host) == Liveness::Dead;
         if cluster.core.query(is_dead).await == Ok(true) {
             return;
         }

@@ -31,7 +31,7 @@ const HOST_DNS: &str = r#"services:
     deploy: { placement: { constraints: ["node.hostname==h1"] } }
 "#;
 
-const IDLE: &str =
+const IDLE_APP: &str =
     "services: { web: { image: 'busybox:1', command: sleep 1d, stop_signal: SIGKILL } }";
 
 /// A name server that gives every name one address.
@@ -128,7 +128,7 @@ fn compose_and_external_names_resolve() {
 fn interim_resolver_keeps_the_upstreams_if_resolv_conf_is_empty() {
     let cluster = Cluster::with_images(1, &["busybox:1"]);
     name_server(&cluster, "outside", "192.0.2.1");
-    cluster.up("h1", "shop", IDLE, &[]);
+    cluster.up("h1", "shop", IDLE_APP, &[]);
     cluster.exec("h1", &["sh", "-c", ": >/etc/resolv.conf"]).success();
     cluster.control(&["stop", "h1", "agent"]);
     let answer = cluster.docker_exec("h1", "web", "nslookup -type=a www.example.org");
@@ -138,8 +138,8 @@ fn interim_resolver_keeps_the_upstreams_if_resolv_conf_is_empty() {
 #[test]
 fn names_resolve_between_two_agents() {
     let cluster = Cluster::with_images(1, &["busybox:1"]);
-    cluster.up("h1", "shop", IDLE, &[]);
-    cluster.up("h1", "blog", IDLE, &[]);
+    cluster.up("h1", "shop", IDLE_APP, &[]);
+    cluster.up("h1", "blog", IDLE_APP, &[]);
     let shell = |line: &str| cluster.exec("h1", &["sh", "-c", line]);
     let client = shell("docker ps -q --filter label=muster.app=shop").success();
     let look_up = |name: &str| {

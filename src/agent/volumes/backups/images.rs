@@ -57,14 +57,14 @@ impl Cluster {
         file.flush().await.map_err(failed)
     }
 
-    /// Loads the given images from a snapshot. Other hosts then fetch them from this host.
+    /// Loads the given images from a snapshot. Other hosts then fetch them from this host. The caller holds
+    /// [`Cluster::backup_lock`].
     pub(super) async fn restore_images(
         &self,
         restic: &Restic<'_>,
         snapshot: &Snapshot,
         references: &BTreeSet<String>,
     ) -> Result<(), String> {
-        let _backup = self.backup_lock.acquire().await.map_err(|error| error.to_string())?;
         let _guard = self.mover.try_lock(ARCHIVE_VOLUME).map_err(|failure| failure.reason)?;
         let archives = TempVolume::create(&self.storage, ARCHIVE_VOLUME).await?;
         let load = async {

@@ -59,6 +59,7 @@ impl Agent {
             return Ok(restored);
         }
         if let Some((references, snapshot)) = &images {
+            let _permit = cluster.await_backup_lock().await?;
             let failure = cluster.restore_images(&restic, snapshot, references).await.err();
             let entry = restored.volumes.iter_mut().filter(|volume| volume.snapshot == *snapshot);
             entry.for_each(|volume| volume.failure.clone_from(&failure));
