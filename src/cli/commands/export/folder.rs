@@ -4,7 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{self, Write as _};
+use std::panic::resume_unwind;
 use std::path::{Component, Path, PathBuf};
+use std::thread;
 
 use crate::errors::CliError;
 use muster_kubernetes::{Choices, File};
@@ -13,6 +15,8 @@ use muster_model::sha256_hex;
 /// Contains the path and hash of each exported file, as JSON. The name has no extension, because
 /// `kubectl apply -R -f` would read a `.json` file.
 const MANIFEST_FILE: &str = ".muster-export";
+/// Number of files that are synced concurrently.
+const SYNC_BATCH_SIZE: usize = 32;
 /// The start of the names of all files that muster keeps for itself.
 const OWN_PREFIX: &str = ".muster-";
 
@@ -127,6 +131,7 @@ pub(crate) fn write(folder: &Path, files: &[File], force: bool) -> Result<(), Cl
         if fs::read(folder.join(MANIFEST_FILE)).ok().as_deref() != Some(text.as_bytes()) {
             work.stage(&folder.join(MANIFEST_FILE), &text)?;
         }
+        work.sync_files()?;
         work.swap_in(stale.iter().map(|path| folder.join(path)))?;
         work.sync_folders()
     })();
@@ -217,6 +222,8 @@ struct Transaction {
     folders: Vec<PathBuf>,
     /// New files with temporary names, and their destinations.
     staged: Vec<(PathBuf, PathBuf)>,
+    /// New files that may not be on disk yet.
+    unsynced: Vec<fs::File>,
     /// Renamed files: from, to.
     moved: Vec<(PathBuf, PathBuf)>,
     /// Old files with temporary names.
@@ -255,7 +262,22 @@ impl Transaction {
         if let Some(old) = fs::symlink_metadata(path).ok().filter(fs::Metadata::is_file) {
             muster_os::copy_access(&old, &file)?;
         }
-        file.sync_all()
+        self.unsynced.push(file);
+        if self.unsynced.len() < SYNC_BATCH_SIZE { Ok(()) } else { self.sync_files() }
+    }
+
+    /// Writes the content of new files to disk. Concurrent syncs share the commits of the file system's journal.
+    fn sync_files(&mut self) -> io::Result<()> {
+        let files = std::mem::take(&mut self.unsynced);
+        thread::scope(|scope| {
+            let start = |file: fs::File| {
+                thread::Builder::new().spawn_scoped(scope, move || file.sync_all())
+            };
+            let syncs = files.into_iter().map(start).collect::<io::Result<Vec<_>>>()?;
+            syncs
+                .into_iter()
+                .try_for_each(|sync| sync.join().unwrap_or_else(|panic| resume_unwind(panic)))
+        })
     }
 
     /// Writes the new names to disk.
@@ -300,6 +322,7 @@ impl Transaction {
 
     /// Undoes all changes. Files that cannot be restored keep their temporary names.
     fn roll_back(self) {
+        drop(self.unsynced);
         for (from, to) in self.moved.iter().rev() {
             let _ = fs::rename(to, from);
         }
