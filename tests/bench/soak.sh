@@ -5,12 +5,13 @@
 SOAK_S=${SOAK_S:-1800}
 readonly SOAK_S SOAK_WARM_S=180 SOAK_RATE=200
 
-# `memory kB, open files, tracked connections` of a host.
+# `memory kB, open files, tracked connections` of a host. Unlike the list, `nf_conntrack_count` includes
+# expired entries until the kernel collects them.
 left_on() { # HOST
   local pid
   pid=$(lab pid "$1" agent)
   echo "$(awk '/^VmRSS/ { print $2 }' "/proc/$pid/status") $(find "/proc/$pid/fd" -mindepth 1 | wc -l)" \
-    "$(lab exec "$1" cat /proc/sys/net/netfilter/nf_conntrack_count)"
+    "$(lab exec "$1" cat /proc/net/nf_conntrack | wc -l)"
 }
 
 # Connections to a service from each host, questions for its name, and a stream of packets.
