@@ -41,6 +41,12 @@ fi
 if has shellcheck "shell scripts" "apt-get install shellcheck"; then
   git ls-files -z '*.sh' .ci/run | xargs -0 shellcheck --external-sources --source-path=SCRIPTDIR --severity=warning
 fi
+# bench.sh sources these into one shell, where a later function silently replaces an earlier one.
+duplicates=$(grep -ohE '^\w+\(\)' --exclude=conform.sh tests/bench/*.sh tests/lab/lib.sh | sort | uniq -d)
+if [[ -n $duplicates ]]; then
+  echo "check: defined twice in tests/bench: $duplicates"
+  exit 1
+fi
 if has actionlint "GitHub workflows" "micromamba install -c conda-forge actionlint"; then
   actionlint
 fi

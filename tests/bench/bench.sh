@@ -71,6 +71,7 @@ fail() {
 
 figure() { # NAME OURS OTHER_NAME OTHER UNIT
   local ratio=-
+  [[ -n $2 && -n $4 ]] || fail "no result for \"$1\""
   [[ $2 == - || $4 == - ]] || ratio=$(ratio "$2" "$4")
   printf '%-44s  ours %8s %-3s  %-22s %8s %-3s  ratio %s\n' "$1" "$2" "$5" "$3" "$4" "$5" "$ratio"
   keep_figure "$@"

@@ -4,7 +4,7 @@
 readonly RESTART_S=8
 
 # Prints the longest pause in ms. An upgrade starts another file, which replaces the datapath too.
-longest_pause() { # none|restart|crash|upgrade HOST
+longest_request_pause() { # none|restart|crash|upgrade HOST
   local host client signal=TERM MUSTER=$WORK/muster
   [[ $1 != crash ]] || signal=KILL
   [[ $1 != upgrade ]] || { cp "$MUSTER" "$MUSTER.new" && mv "$MUSTER.new" "$MUSTER"; }
@@ -36,9 +36,9 @@ bench_restarts() {
     python3 -c 'import json, sys; print(json.load(sys.stdin)["services"][1]["addresses"]["default"])')
   echo 'nameserver 127.0.0.11' >"$WORK/resolv.conf" # Docker's resolver in the container.
   for ((round = 1; round <= ROUNDS; round++)); do
-    for kind in none restart upgrade; do pauses[$kind]+=" $(longest_pause "$kind" on-h2)"; done
+    for kind in none restart upgrade; do pauses[$kind]+=" $(longest_request_pause "$kind" on-h2)"; done
     # An agent that crashes leaves no interim resolver.
-    pauses[crash]+=" $(longest_pause crash "$service")"
+    pauses[crash]+=" $(longest_request_pause crash "$service")"
   done
   for kind in restart crash upgrade; do
     figure_of "longest pause between hosts, $kind" "${pauses[$kind]}" "undisturbed (floor)" "${pauses[none]}" ms

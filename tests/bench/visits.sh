@@ -5,7 +5,7 @@
 readonly VISITS_S=${VISITS_S:-90} VISITS_RATE=${VISITS_RATE:-1000}
 
 # Requests through two hosts while the third one dies.
-measure_death() {
+measure_visits_during_death() {
   local report=$WORK/death.requests sending
   lab exec outside python3 "$HERE/requests.py" load "$VISITS_RATE" 30 0 "$(lab addr h1):80" "$(lab addr h2):80" \
     >"$report" 2>"$report.failed" &
@@ -65,5 +65,5 @@ bench_visits() {
   measure_updates muster "$VISITS_S" muster_update
   figure "web address: failed of $SENT, $UPDATED updates" "$FAILED" target 0 ""
   measure_wake
-  measure_death
+  measure_visits_during_death
 }
