@@ -79,6 +79,14 @@ swarm_update() { # VERSION
   lab exec h1 docker service update --quiet --no-resolve-image --env-add "VERSION=$1" pages >/dev/null
 }
 
+# Copies files out of the working folder, which is deleted at the end.
+keep_logs() { # FILE…
+  local folder
+  folder=$(mktemp -d "$REPOSITORY/target/bench-logs.XXXXXX")
+  cp "$@" "$folder"
+  say "the failed requests and the agents' logs are in $folder"
+}
+
 # Requests while updates go on, begun by a command. Updates end some time before the requests do.
 measure_updates() { # NAME SECONDS COMMAND…
   local report=$WORK/$1.requests seconds=$2
@@ -88,6 +96,7 @@ measure_updates() { # NAME SECONDS COMMAND…
   SENT=$(sent_of "$report") FAILED=$(failed_of "$report")
   say "$1: $UPDATED updates, $(<"$report")"
   tail -n 3 "$report.failed" >&2
+  if [[ $1 == muster ]] && ((FAILED > 0)); then keep_logs "$report.failed" "$WORK"/h*.log; fi
   (($(of_report "$report" versions) > UPDATED)) || fail "not all versions were served: $(<"$report")"
 }
 
