@@ -4,7 +4,7 @@
 //! state is already reached.
 //!
 //! - Existing replicas: [`eviction`] leaves them in place, [`rejoin`] handles hosts that come back, [`moves`] cancels
-//!   moves that fail, and [`global`] keeps global services at one replica per host.
+//!   moves that fail, and [`global`] removes duplicate replicas of global services.
 //! - Desired specs: [`rollout_health`] evaluates rollouts; [`rollout`] and [`reload`] replace replicas with other
 //!   specs.
 //! - Missing replicas: [`fill`] places them with [`place`], after their dependencies ([`dependencies`]) and one-time

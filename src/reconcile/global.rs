@@ -1,11 +1,11 @@
-//! Runs one replica of a global service at a time, as all of them on a host use the same volumes and ports. The index
-//! of this host's replica can change after a partition.
+//! Prevents overlap when a global service's replica is renumbered, for example after a partition. The old and new
+//! containers would share volumes and ports.
 
 use super::{Desired, HostMachine};
 use muster_model::{ReplicaId, Replicas};
 
 impl HostMachine {
-    /// Returns true if a new replica of a global service has to wait until one with another index is gone.
+    /// Returns true if a new replica of a global service must wait for its renumbered predecessor to be removed.
     pub(super) fn awaits_other_index(&self, item: &Desired<'_>, desired: &[Desired<'_>]) -> bool {
         if item.deployment.replicas != Replicas::Global || self.container(item.assignment).is_some()
         {

@@ -5,8 +5,8 @@
 SOAK_S=${SOAK_S:-1800}
 readonly SOAK_S SOAK_WARM_S=180 SOAK_RATE=200
 
-# `memory kB, open files, tracked connections` of a host. Unlike the list, `nf_conntrack_count` includes
-# expired entries until the kernel collects them.
+# `memory kB, open files, tracked connections` of a host. Avoids `nf_conntrack_count`, which includes expired
+# entries until the kernel collects them.
 left_on() { # HOST
   local pid
   pid=$(lab pid "$1" agent)

@@ -1,5 +1,5 @@
-//! Keeps a global service at one replica per host. A host can end up with more if both sides of a partition numbered
-//! their replicas independently, or if the service was replicated before.
+//! Enforces one replica per host for global services. Duplicates appear when both sides of a partition assign indices
+//! independently, or when a replicated service becomes global.
 
 use std::collections::BTreeSet;
 
@@ -7,8 +7,8 @@ use super::Planner;
 use muster_model::{Assignment, Replicas};
 
 impl Planner<'_> {
-    /// Removes all but one replica of each global service from each host. Prefers one that is up, then one with the
-    /// current spec, then the oldest.
+    /// Removes duplicate replicas of global services from each host. Picks the one to keep by readiness, then current
+    /// spec, then lowest generation.
     pub(super) fn drop_global_duplicates(&mut self) {
         for (service, target) in self.targets {
             if target.deployment.replicas != Replicas::Global {
@@ -32,8 +32,8 @@ impl Planner<'_> {
         }
     }
 
-    /// Returns true if a copy of a global service has the same index as a replica that is up on another host. Each host
-    /// needs its own, so the copy cannot take the place of that replica.
+    /// Returns true if `copy` belongs to a global service and a ready replica on another host already has its index.
+    /// Both hosts need a replica, so neither can replace the other.
     pub(super) fn is_index_taken(&self, copy: &Assignment) -> bool {
         let target = self.targets.get(&copy.replica.service);
         let mut planned = self.previous.into_iter().flat_map(|plan| plan.of_replica(&copy.replica));

@@ -1,4 +1,4 @@
-//! Replicas of a global service whose index changes.
+//! Tests renumbering of a global service's replicas.
 
 use super::*;
 use muster_model::Replicas;

@@ -86,8 +86,8 @@ fn n_global(world: &World) -> Vec<usize> {
     hosts.map(|host| host.engine.truth(world.now).into_iter().filter(is_running).count()).collect()
 }
 
-/// Activates a drained host on each side of a partition, so that both sides give a new replica of the global service
-/// the same index.
+/// Activates a drained host on each side of a partition, so that both sides assign the same index to their new
+/// global replica.
 pub(crate) fn global_index_conflict(run: &mut Run) {
     let (a, b) = run.random_split();
     let late = [a[0], b[0]];

@@ -15,7 +15,7 @@ use muster_model::sha256_hex;
 /// Contains the path and hash of each exported file, as JSON. The name has no extension, because
 /// `kubectl apply -R -f` would read a `.json` file.
 const MANIFEST_FILE: &str = ".muster-export";
-/// Number of files that are synced concurrently.
+/// Maximum number of concurrent fsync calls.
 const SYNC_BATCH_SIZE: usize = 32;
 /// The start of the names of all files that muster keeps for itself.
 const OWN_PREFIX: &str = ".muster-";
@@ -266,7 +266,7 @@ impl Transaction {
         if self.unsynced.len() < SYNC_BATCH_SIZE { Ok(()) } else { self.sync_files() }
     }
 
-    /// Writes the content of new files to disk. Concurrent syncs share the commits of the file system's journal.
+    /// Flushes the staged files to disk concurrently, so that the file system can batch its journal commits.
     fn sync_files(&mut self) -> io::Result<()> {
         let files = std::mem::take(&mut self.unsynced);
         thread::scope(|scope| {

@@ -1,4 +1,4 @@
-//! Plans in which a global service has several replicas on a host, or one index on several hosts.
+//! Tests duplicate replicas and index conflicts in global services.
 
 use crate::testing::{Cluster, deployment, host, host_number, revision, short};
 use muster_model::{Assignment, Deployment, Generation, Plan, Replicas, Revision};
@@ -8,7 +8,7 @@ fn global(sequence: u64, image: &str) -> Revision {
     revision(sequence, &[("every", every)])
 }
 
-/// Returns `plan` with other replicas, each given by its index, host and generation.
+/// Returns `plan` with its assignments replaced by `(index, host, generation)` tuples.
 fn with_replicas(plan: &Plan, number: u64, replicas: &[(u32, usize, u64)]) -> Plan {
     let assign = |&(index, on, generation): &(u32, usize, u64)| {
         let (host, generation) = (host(on), Generation(generation));
