@@ -5,11 +5,12 @@
 //! metric is back. And a manually chosen number is kept for the duration of the window.
 //!
 //! Knows no cluster, and does not measure, start or stop anything: `recommendation` evaluates each rule, [`usage`]
-//! turns counters into rates, and [`recommender`] turns peaks into limits.
+//! turns counters into rates, [`recommender`] turns peaks into limits, and [`sizer`] decides when to apply them.
 
 pub mod provider;
 mod recommendation;
 pub mod recommender;
+pub mod sizer;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 pub mod usage;

@@ -1,7 +1,26 @@
 //! Rules and readings for tests.
 
 use crate::Reading;
-use muster_model::{Autoscale, ScaleBehavior, ScaleMetric, ScaleRule, ScaleTarget};
+use muster_model::{
+    Autoscale, Bounds, ScaleBehavior, ScaleMetric, ScaleRule, ScaleTarget, Size, Vertical,
+};
+
+/// One mebibyte.
+pub const MIB: u64 = 1 << 20;
+
+/// Returns rules for vertical scaling with a window of one minute.
+pub fn vertical_rules() -> Vertical {
+    Vertical {
+        cpu_millis: Some(Bounds { min: 50, max: 2_000 }),
+        memory: Some(Bounds { min: 32 * MIB, max: 1024 * MIB }),
+        window_ms: 60_000,
+    }
+}
+
+/// Returns a size with both limits.
+pub fn size(cpu_millis: u64, mib: u64) -> Size {
+    Size { cpu_millis: Some(cpu_millis), memory: Some(mib * MIB) }
+}
 
 /// Returns a metric that is fetched from a queue.
 pub fn jobs() -> ScaleMetric {
