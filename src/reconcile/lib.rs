@@ -10,7 +10,6 @@ pub mod backoff;
 mod deprecated;
 pub mod disk_pressure;
 mod exit_reasons;
-mod global;
 pub mod health;
 mod hold;
 mod hooks;
@@ -22,6 +21,7 @@ mod names;
 mod networks;
 pub mod operation;
 mod pod;
+mod predecessors;
 mod reload;
 mod resize;
 mod status;
@@ -147,7 +147,7 @@ pub type Prepare<'p> =
     dyn FnMut(&Desired<'_>, Option<(u32, &Step)>) -> Result<RunReplica, Failure> + 'p;
 
 /// All replicas with their generations that should run on this host.
-type DesiredSet<'a> = BTreeMap<(ReplicaId, Generation), &'a Assignment>;
+type DesiredSet<'a> = BTreeMap<(ReplicaId, Generation), &'a Desired<'a>>;
 
 #[derive(Debug, Clone, Default)]
 struct Instance {
@@ -442,8 +442,7 @@ impl HostMachine {
         self.deadline = None;
         self.now = now;
         let mut operations = Vec::new();
-        let wanted: DesiredSet<'_> =
-            desired.iter().map(|d| (key(d.assignment), d.assignment)).collect();
+        let wanted: DesiredSet<'_> = desired.iter().map(|d| (key(d.assignment), d)).collect();
         self.instances.retain(|key, _| wanted.contains_key(key));
         self.recalled.retain(|key, _| wanted.contains_key(key));
         // A plan that removes an app prevents its old generations from returning.
@@ -454,9 +453,7 @@ impl HostMachine {
         // Keep objects that will be removed together with their app once other containers are gone.
         let decided = desired.iter().filter(|item| !item.undecided);
         for item in decided.filter(|item| runs(&item.assignment.replica.app)) {
-            if !self.awaits_other_index(item, desired) {
-                self.advance(now, item, &wanted, prepare, &mut operations);
-            }
+            self.advance(now, item, &wanted, prepare, &mut operations);
         }
         self.sync_checks(now, desired);
         self.remove_anonymous_volumes(now, desired, known, &mut operations);
@@ -590,15 +587,10 @@ impl HostMachine {
         // First remove an obsolete generation, as there may only be one writer at a time. A later generation is kept,
         // so that it is never followed by an older one. If it no longer exists, the coordinator learns about it and
         // assigns a higher one.
-        let mut containers = self.seen.containers.iter().chain(&self.seen.steps);
-        // One that is still being created has no container yet.
-        let is_coming = desired.deployment.mounts().next().is_some()
-            && self
-                .starting(&instance_key.0)
-                .any(|old| !wanted.contains_key(&(instance_key.0.clone(), old)));
-        let predecessor =
-            is_coming || containers.any(|c| c.replica == instance_key.0 && !is_desired(wanted, c));
-        if predecessor || self.newer_than(&instance_key).is_some() || self.lacks_devices(desired) {
+        if self.has_predecessor(desired, wanted)
+            || self.newer_than(&instance_key).is_some()
+            || self.lacks_devices(desired)
+        {
             return;
         }
         let step = match self.next_step(now, desired, out) {
@@ -915,7 +907,7 @@ fn remove(container: &Container) -> Operation {
 
 fn is_desired(wanted: &DesiredSet<'_>, container: &Container) -> bool {
     let key = (container.replica.clone(), container.generation);
-    wanted.get(&key).is_some_and(|assignment| matches_spec(assignment, container))
+    wanted.get(&key).is_some_and(|desired| matches_spec(desired.assignment, container))
 }
 
 /// Returns true if a container has the spec of an assignment, except for its files.

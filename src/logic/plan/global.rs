@@ -4,11 +4,12 @@
 use std::collections::BTreeSet;
 
 use super::Planner;
+use super::targets::Target;
 use muster_model::{Assignment, Replicas};
 
 impl Planner<'_> {
-    /// Removes duplicate replicas of global services from each host. Picks the one to keep by readiness, then current
-    /// spec, then lowest generation.
+    /// Removes duplicate replicas of global services from each host, together with their outgoing copies. Picks the
+    /// one to keep by readiness, then current spec, then lowest generation.
     pub(super) fn drop_global_duplicates(&mut self) {
         for (service, target) in self.targets {
             if target.deployment.replicas != Replicas::Global {
@@ -34,10 +35,9 @@ impl Planner<'_> {
 
     /// Returns true if `copy` belongs to a global service and a ready replica on another host already has its index.
     /// Both hosts need a replica, so neither can replace the other.
-    pub(super) fn is_index_taken(&self, copy: &Assignment) -> bool {
-        let target = self.targets.get(&copy.replica.service);
+    pub(super) fn has_index_conflict(&self, copy: &Assignment, target: &Target<'_>) -> bool {
         let mut planned = self.previous.into_iter().flat_map(|plan| plan.of_replica(&copy.replica));
-        target.is_some_and(|target| target.deployment.replicas == Replicas::Global)
+        target.deployment.replicas == Replicas::Global
             && planned.any(|ours| ours.host != copy.host && self.view.is_up(ours))
     }
 }

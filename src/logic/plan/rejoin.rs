@@ -27,7 +27,7 @@ impl<'a> Planner<'a> {
                     && schedule::unfit(&target.deployment, &copy.host, host).is_none()
             });
             let is_usable = fits && self.is_desired(copy, target) && self.view.is_up(copy);
-            if !is_usable || self.is_index_taken(copy) {
+            if !is_usable || self.has_index_conflict(copy, target) {
                 continue;
             }
             let known = oldest.entry(&copy.replica).or_insert(copy);

@@ -77,7 +77,7 @@ pub(crate) fn long_pause(run: &mut Run) {
 }
 
 /// Returns the number of running containers of the global service on each host.
-fn n_global(world: &World) -> Vec<usize> {
+fn global_replicas_per_host(world: &World) -> Vec<usize> {
     let is_running = |container: &Container| {
         container.state == ContainerState::Running
             && container.replica.service.as_str() == "everywhere"
@@ -103,9 +103,9 @@ pub(crate) fn global_index_conflict(run: &mut Run) {
     }
     run.wait_millis(1, 15_000);
     run.world.network.cut.clear();
-    let has_two = |world: &World| n_global(world).iter().any(|n| *n > 1);
+    let has_two = |world: &World| global_replicas_per_host(world).iter().any(|n| *n > 1);
     let overlap = run.world.wait_for(Duration::from_secs(30), has_two);
     assert_eq!(overlap, None, "a host runs two replicas: {}", run.describe());
     run.expect_settled("after the partition");
-    assert_eq!(n_global(&run.world), vec![1; run.n_hosts()], "{}", run.describe());
+    assert_eq!(global_replicas_per_host(&run.world), vec![1; run.n_hosts()], "{}", run.describe());
 }

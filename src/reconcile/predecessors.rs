@@ -1,0 +1,31 @@
+//! Keeps a new container from overlapping with the one that it replaces. They would share volumes and ports.
+
+use super::{Desired, DesiredSet, HostMachine, is_desired};
+use muster_model::{Generation, ReplicaId, Replicas};
+
+impl HostMachine {
+    /// Returns true if a container has to be removed before a replica can start: one of an obsolete generation, or one
+    /// of a global service under another index, for example after a partition.
+    pub(super) fn has_predecessor(&self, desired: &Desired<'_>, wanted: &DesiredSet<'_>) -> bool {
+        let own = &desired.assignment.replica;
+        let stays = |replica: &ReplicaId| {
+            wanted.values().any(|item| !item.undecided && item.assignment.replica == *replica)
+        };
+        let is_renumbered = |other: &ReplicaId| {
+            desired.deployment.replicas == Replicas::Global
+                && (&other.app, &other.service) == (&own.app, &own.service)
+                && !stays(other)
+        };
+        let has_mounts = desired.deployment.mounts().next().is_some();
+        let is_obsolete = |other: &ReplicaId, generation: Generation| {
+            other == own && !wanted.contains_key(&(other.clone(), generation))
+        };
+        let mut existing = self.seen.containers.iter().chain(&self.seen.steps);
+        // One that is still being created has no container yet.
+        let mut starting = self.all_starting();
+        existing.any(|c| c.replica == *own && !is_desired(wanted, c) || is_renumbered(&c.replica))
+            || starting.any(|(other, generation)| {
+                has_mounts && is_obsolete(other, generation) || is_renumbered(other)
+            })
+    }
+}
