@@ -163,7 +163,8 @@ impl<'a> Planner<'a> {
             target.policy.start_first.unwrap_or(!target.writes_alone() && !owns_device);
         let start_first = start_first && !deployment.container.has_static_lan_address();
         let start_first = start_first && !target.is_single_writer(old.replica.index);
-        let start_first = self.view.is_up(old) && !pinned && start_first;
+        let is_fallback = self.view.is_up(old) || self.may_recover(old, target);
+        let start_first = is_fallback && !pinned && start_first;
         self.assignments.remove(&old.replica);
         self.load.remove(&old.host, &old.replica, deployment, &old.devices);
         // In parallel with its old copy, it needs other devices. If none are free, it stops first and reuses them.
@@ -192,6 +193,25 @@ impl<'a> Planner<'a> {
         }
     }
 
+    /// Returns true if an update finds a replica running but unready. A short outage of a database can do that to all
+    /// replicas at once, and stopping them would extend it until they have drained and their successors have started.
+    fn may_recover(&self, old: &Assignment, target: &Target<'_>) -> bool {
+        let has_come_up = self.view.status(old).is_some_and(|status| {
+            status.phase == Phase::Running
+                && status.held.is_none()
+                && (status.ready || status.health == Health::Unhealthy)
+        });
+        let mut copies = self.previous.into_iter().flat_map(|plan| plan.of_replica(&old.replica));
+        has_come_up
+            && old.spec_hash != target.spec_hash
+            && !self.is_rolling_back(&old.replica.service)
+            && !copies.any(|copy| copy.outgoing)
+    }
+
+    fn is_rolling_back(&self, service: &ServiceName) -> bool {
+        self.rollouts.get(service).is_some_and(|rollout| rollout.stage.is_back())
+    }
+
     /// Returns true if both copies would use the same host port or device.
     fn clashes(&self, old: &Assignment, deployment: &Deployment) -> bool {
         let new = self.assignments.get(&old.replica).filter(|new| new.host == old.host);
@@ -214,10 +234,20 @@ impl<'a> Planner<'a> {
                 let trouble = !self.tolerates_failure(&new)
                     && *in_trouble.entry(spec).or_insert_with(|| self.is_unstable(&new));
                 let needed = !self.is_proven(&new, Duration::ZERO) || trouble;
-                new.generation > old.generation && needed
+                new.generation > old.generation && needed && !self.is_redundant(old, &new)
             }
         });
         self.outgoing = outgoing;
+    }
+
+    /// Returns true if a rollback has restored the spec of an unready old copy. If that spec is broken, the successor
+    /// never becomes healthy, and both would run forever.
+    fn is_redundant(&self, old: &Assignment, new: &Assignment) -> bool {
+        self.is_rolling_back(&old.replica.service)
+            && old.spec_hash == new.spec_hash
+            && self.view.status(old).is_some()
+            && !self.view.is_up(old)
+            && self.view.status(new).is_some_and(|status| status.phase == Phase::Running)
     }
 
     /// Returns true if a replica with this spec exited and has not been stable since.

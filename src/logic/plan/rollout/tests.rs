@@ -66,6 +66,45 @@ fn row_31_never_healthy_spec_stays_rolled_back() {
     assert_eq!(stage(&cluster.settle()), None);
 }
 
+/// Returns a cluster whose four replicas of `a` all failed their check just as `b` was submitted, and the hash of `a`.
+fn updating_while_unready(policy: UpdatePolicy) -> (Cluster, String) {
+    let mut cluster = Cluster::running(2, web(1, 4, "a", policy));
+    let old = cluster.current().assignments[0].spec_hash.clone();
+    cluster.report(report_unhealthy(&old));
+    cluster.submit(web(2, 4, "b", policy));
+    assert_eq!(count(&cluster.plan().unwrap(), &old), (0, 4));
+    (cluster, old)
+}
+
+#[test]
+fn unready_replicas_stay_until_their_successors_are_healthy() {
+    let (mut cluster, old) = updating_while_unready(UpdatePolicy::default());
+    let plan = cluster.settle_with(|status| {
+        if status.spec_hash != old {
+            (status.health, status.ready) = (Health::Starting, false);
+        }
+    });
+    let serving = cluster.look(|view| plan.assignments.iter().filter(|a| view.serves(a)).count());
+    assert_eq!((n_outgoing(&plan), serving), (4, 4), "{:?}", short(&plan));
+    let plan = cluster.settle();
+    assert_eq!((stage(&plan), count(&plan, &old), n_outgoing(&plan)), (None, (0, 4), 0));
+}
+
+#[test]
+fn unready_replicas_honor_stop_first() {
+    let policy = UpdatePolicy { start_first: Some(false), ..UpdatePolicy::default() };
+    assert_eq!(n_outgoing(&updating_while_unready(policy).0.current()), 0);
+}
+
+#[test]
+fn rollback_to_a_broken_spec_leaves_one_copy_of_each_replica() {
+    let (mut cluster, old) = updating_while_unready(UpdatePolicy::default());
+    let plan =
+        cluster.settle_with(|status| (status.health, status.ready) = (Health::Unhealthy, false));
+    assert_eq!(stage(&plan), Some(Stage::RollbackPaused));
+    assert_eq!((count(&plan, &old), n_outgoing(&plan)), ((4, 0), 0), "{:?}", short(&plan));
+}
+
 #[test]
 fn rollout_is_retried_on_request() {
     let (mut cluster, old, new) = updating(UpdatePolicy::default());
