@@ -101,7 +101,7 @@ class Request:
 
     def __init__(self, to, path):
         self.path, self.began, self.read, self.asked = path, time.monotonic(), b"", False
-        self.socket = socket.socket()
+        self.to, self.socket = to, socket.socket()
         self.socket.setblocking(False)
         self.socket.connect_ex(to)
 
@@ -207,8 +207,9 @@ class Load:
         if ended:
             self.failed[request.path] += 1
             self.reasons[ended] += 1
-            at = time.monotonic() - self.began
-            print(f"failed at {at:.2f} s: {request.path}: {ended}", file=sys.stderr, flush=True)
+            now = time.monotonic()
+            when = f"at {now - self.began:.2f} s, after {now - request.began:.2f} s"
+            print(f"failed {when}: {request.to[0]}{request.path}: {ended}", file=sys.stderr, flush=True)
             return
         self.versions[request.read.partition(b"\r\n\r\n")[2].split(b" ")[0].decode()[:20]] += 1
         if request.path == "/":
