@@ -4,8 +4,8 @@ use super::{Desired, DesiredSet, HostMachine, is_desired};
 use muster_model::{Generation, ReplicaId, Replicas};
 
 impl HostMachine {
-    /// Returns true if a container has to be removed before a replica can start: one of an obsolete generation, or one
-    /// of a global service under another index, for example after a partition.
+    /// Returns true if a container has to be removed before a replica can start: an obsolete generation, or the same
+    /// global service under its previous index, for example after a partition.
     pub(super) fn has_predecessor(&self, desired: &Desired<'_>, wanted: &DesiredSet<'_>) -> bool {
         let own = &desired.assignment.replica;
         let stays = |replica: &ReplicaId| {

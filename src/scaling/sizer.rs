@@ -1,8 +1,8 @@
 //! Vertical scaling: decides the CPU and memory limits of running replicas if the Compose file allows it
-//! (`x-autoscale.vertical`). The target is the recommendation of `peak`, but at least the current usage of the busiest
-//! replica plus a margin. If that replica is close to its limit, the limit is raised by half, because its actual demand
-//! cannot be measured. Limits are raised immediately, and lowered if less would have been sufficient for a whole
-//! window. Changes below 10 % are ignored, and there is at most one change per window.
+//! (`x-autoscale.vertical`). The target is the recommended limit, but at least the current usage of the busiest
+//! replica plus a margin. If that replica is close to its limit, the limit grows by 50 %, because it hides the real
+//! demand. Limits are raised immediately, but only lowered once demand has stayed low for a whole window. Changes
+//! below 10 % are ignored, and limits change at most once per window.
 //!
 //! Does not measure, and does not access containers: the plan contains the limits, and hosts apply them.
 
@@ -60,7 +60,7 @@ pub struct Sizer {
     next: Moment,
 }
 
-/// Since when less would be sufficient, and the maximum demand since then.
+/// When demand dropped below the limit, and its peak since then.
 type PendingShrink = (Moment, u64);
 
 impl Sizer {
@@ -78,8 +78,7 @@ impl Sizer {
         }
     }
 
-    /// Continues from the last plan if it has the same limits in the Compose file. Otherwise a user has changed them,
-    /// so starts again.
+    /// Resumes from the last plan, or starts over if the limits in the Compose file have changed.
     pub fn resume(began: Size, before: Option<&Sizing>, now: Moment) -> Self {
         let Some(before) = before.filter(|before| before.began == began) else {
             return Self::new(began, now);
@@ -115,7 +114,7 @@ impl Sizer {
         }
     }
 
-    /// Applies changes by users immediately, such as new bounds.
+    /// Clamps the limits to the configured bounds, without waiting for the window.
     pub fn heed(&mut self, vertical: &Vertical, now: Now) {
         let within = |amount: Option<u64>, bounds: Option<Bounds>| {
             amount.zip(bounds).map(|(amount, bounds)| bounds.clamp(amount))
@@ -136,7 +135,7 @@ impl Sizer {
         let needs = match known {
             Ok(needs) => needs,
             Err(reason) => {
-                // It is unknown whether less would be sufficient.
+                // Without metrics, demand may not have stayed low.
                 (self.less_cpu, self.less_memory) = (None, None);
                 self.hold = Some(reason);
                 return;
@@ -217,7 +216,7 @@ fn target_amount(need: Need, grain: u64, current: Option<u64>, bounds: Bounds) -
     bounds.clamp(needed.div_ceil(grain).saturating_mul(grain))
 }
 
-/// Returns the next limit if it changes. Records since when less would be sufficient.
+/// Returns the next limit if it changes. Tracks how long demand has been below the current one.
 fn step(
     current: Option<u64>,
     aim: u64,
@@ -252,7 +251,7 @@ pub fn with_sizes(
     })
 }
 
-/// Returns the state in the next plan if no new decision is made.
+/// Carries the previous limits over to the next plan, clamped to the current bounds.
 pub fn carried_on(
     revision: &Revision,
     before: &BTreeMap<ServiceName, Sizing>,

@@ -81,7 +81,7 @@ fn backup_file_is_private_and_not_overwritten_by_default() {
 /// Decrypts a backup without muster's own code.
 fn decrypt(file: &Path) -> serde_json::Value {
     let mut identity = age::scrypt::Identity::new(SecretString::from(PASSPHRASE));
-    // The default limit comes from timing this machine, and is too low while it is busy.
+    // age calibrates its default limit against CPU speed, so it is too low under load.
     identity.set_max_work_factor(18);
     let text = age::decrypt(&identity, &std::fs::read(file).unwrap()).unwrap();
     serde_json::from_slice(&text).unwrap()

@@ -8,8 +8,8 @@ use super::targets::Target;
 use muster_model::{Assignment, Replicas};
 
 impl Planner<'_> {
-    /// Removes duplicate replicas of global services from each host, together with their outgoing copies. Picks the
-    /// one to keep by readiness, then current spec, then lowest generation.
+    /// Removes duplicate replicas of global services from each host, along with their outgoing copies. Prefers to keep
+    /// a ready replica, then one with the current spec, then the oldest.
     pub(super) fn drop_global_duplicates(&mut self) {
         for (service, target) in self.targets {
             if target.deployment.replicas != Replicas::Global {

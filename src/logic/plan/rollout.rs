@@ -193,8 +193,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Returns true if an update finds a replica running but unready. A short outage of a database can do that to all
-    /// replicas at once, and stopping them would extend it until they have drained and their successors have started.
+    /// Returns true if an unready replica should be kept as a fallback during an update. A brief database outage can
+    /// fail every readiness check at once, and stopping the replicas would add their drain and startup time to it.
     fn may_recover(&self, old: &Assignment, target: &Target<'_>) -> bool {
         let has_come_up = self.view.status(old).is_some_and(|status| {
             status.phase == Phase::Running
@@ -240,8 +240,8 @@ impl<'a> Planner<'a> {
         self.outgoing = outgoing;
     }
 
-    /// Returns true if a rollback has restored the spec of an unready old copy. If that spec is broken, the successor
-    /// never becomes healthy, and both would run forever.
+    /// Returns true if a rollback has started a successor with the same spec as an unready old copy. If that spec is
+    /// broken, waiting for the successor to become healthy would keep both running forever.
     fn is_redundant(&self, old: &Assignment, new: &Assignment) -> bool {
         self.is_rolling_back(&old.replica.service)
             && old.spec_hash == new.spec_hash

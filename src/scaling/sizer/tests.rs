@@ -30,7 +30,7 @@ impl Harness {
         Self { vertical: vertical_rules(), sizer: Sizer::new(start, now), now }
     }
 
-    /// Makes repeated decisions for this duration with the same measurements.
+    /// Runs the sizer for `time` with constant demand.
     fn run_for(&mut self, time: Duration, needs: Needs) -> Size {
         let end = self.now + time;
         while self.now < end {

@@ -66,7 +66,7 @@ fn row_31_never_healthy_spec_stays_rolled_back() {
     assert_eq!(stage(&cluster.settle()), None);
 }
 
-/// Returns a cluster whose four replicas of `a` all failed their check just as `b` was submitted, and the hash of `a`.
+/// Starts an update from `a` to `b` while all four replicas are unready. Returns the cluster and the old spec hash.
 fn updating_while_unready(policy: UpdatePolicy) -> (Cluster, String) {
     let mut cluster = Cluster::running(2, web(1, 4, "a", policy));
     let old = cluster.current().assignments[0].spec_hash.clone();
