@@ -89,6 +89,7 @@ test-machines: setup ## Follow the guides on Debian 13 with systemd: FIREWALLS="
 	@tests/machines/run.sh ufw $(or $(MUSTER),target/release/muster) homelab
 	@tests/machines/run.sh ufw $(or $(MUSTER),target/release/muster) pair
 	@tests/machines/run.sh ufw $(or $(MUSTER),target/release/muster) updates
+	@tests/machines/run.sh ufw $(or $(MUSTER),target/release/muster) traffic
 	@tests/machines/run.sh ufw $(or $(MUSTER),target/release/muster) lan
 	@MUSTER_MACHINES_VIRTUAL=2 tests/machines/run.sh ufw $(or $(MUSTER),target/release/muster) memory reboot
 	@MUSTER_MACHINES_VIRTUAL=2 tests/machines/run.sh ufw $(or $(MUSTER),target/release/muster) ipvlan

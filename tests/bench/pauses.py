@@ -1,9 +1,11 @@
-"""pauses.py serve | pauses.py HOST SECONDS
+"""pauses.py serve | pauses.py HOST [SECONDS]
 
 The client sends a request every 5 ms, in turn on an open connection and on a new one, and prints the longest time
 between two responses in ms. Each new connection resolves HOST again. It fails with the first request that does.
+Without SECONDS, it runs until its standard input is closed.
 """
 
+import select
 import socket
 import socketserver
 import sys
@@ -26,11 +28,17 @@ def request(connection: socket.socket) -> float:
     return time.monotonic()
 
 
-def measure(address: tuple[str, int], seconds: float) -> float:
+def is_done(elapsed: float, seconds: float | None) -> bool:
+    if seconds is None:
+        return bool(select.select([sys.stdin], [], [], 0)[0])
+    return elapsed >= seconds
+
+
+def measure(address: tuple[str, int], seconds: float | None) -> float:
     with socket.create_connection(address, TIMEOUT_S) as kept:
         times = [request(kept)]
         print("started", flush=True)
-        while times[-1] < times[0] + seconds:
+        while not is_done(times[-1] - times[0], seconds):
             with socket.create_connection(address, TIMEOUT_S) as new:
                 times += [request(new), request(kept)]
     return max(times[n] - times[n - 1] for n in range(1, len(times)))
@@ -39,4 +47,5 @@ def measure(address: tuple[str, int], seconds: float) -> float:
 if __name__ == "__main__":
     if sys.argv[1] == "serve":
         socketserver.ThreadingTCPServer(("", PORT), Echo).serve_forever()
-    print(round(1000 * measure((sys.argv[1], PORT), float(sys.argv[2]))))
+    duration = float(sys.argv[2]) if len(sys.argv) > 2 else None
+    print(round(1000 * measure((sys.argv[1], PORT), duration)))

@@ -13,6 +13,7 @@ source "$HERE/homelab.sh"
 source "$HERE/lan.sh"
 source "$HERE/pair.sh"
 source "$HERE/readme.sh"
+source "$HERE/traffic.sh"
 source "$HERE/updates.sh"
 WORK=$(mktemp -d)
 export MUSTER_MACHINES_NAME=tour-$FIREWALL${MUSTER_MACHINES_VIRTUAL:+-virtual}
@@ -91,6 +92,7 @@ reload_firewall() { # N
 prepare() { # N
   local images=(busybox:1)
   if [[ " ${parts[*]} " == *" data "* || " ${parts[*]} " == *" files "* ]]; then images+=(restic/restic:0.18.1); fi
+  if [[ ${parts[*]} == traffic ]]; then images+=(python:3.11-slim); fi
   enable_firewall "$1" &&
     "$LAB_SCRIPTS/images.sh" save "${images[@]}" | on "$1" docker load &&
     on "$1" 'mkdir /tmp/shared && echo shared >/tmp/shared/file' &&
@@ -367,5 +369,5 @@ try_guards() {
 parts=("${@:3}")
 ((${#parts[@]} > 0)) || parts=(warnings firewall unit doctor data shutdown reboot pressure failover removal guards)
 set_up
-[[ ${parts[*]} =~ ^(homelab|lan|ipvlan|pair|readme|updates)$ ]] || deploy_site
+[[ ${parts[*]} =~ ^(homelab|lan|ipvlan|pair|readme|traffic|updates)$ ]] || deploy_site
 for part in "${parts[@]}"; do "try_$part"; done
