@@ -52,8 +52,8 @@ pub struct Sizer {
     size: Size,
     began: Size,
     changed: Moment,
-    less_cpu: Option<PendingShrink>,
-    less_memory: Option<PendingShrink>,
+    pending_cpu_shrink: Option<PendingShrink>,
+    pending_memory_shrink: Option<PendingShrink>,
     hold: Option<String>,
     decisions: Vec<SizeDecision>,
     /// Time of the next decision.
@@ -70,8 +70,8 @@ impl Sizer {
             size: Size::default(),
             began,
             changed: now,
-            less_cpu: None,
-            less_memory: None,
+            pending_cpu_shrink: None,
+            pending_memory_shrink: None,
             hold: None,
             decisions: Vec::new(),
             next: now,
@@ -136,7 +136,7 @@ impl Sizer {
             Ok(needs) => needs,
             Err(reason) => {
                 // Without metrics, demand may not have stayed low.
-                (self.less_cpu, self.less_memory) = (None, None);
+                (self.pending_cpu_shrink, self.pending_memory_shrink) = (None, None);
                 self.hold = Some(reason);
                 return;
             }
@@ -144,23 +144,27 @@ impl Sizer {
         self.hold = None;
         let current = self.given();
         let window = vertical.window();
-        let one = |need, grain, given, bounds: Option<Bounds>, less: &mut Option<PendingShrink>| {
-            let aim = target_amount(need, grain, given, bounds?);
-            step(given, aim, less, |since| now.0.since(since) >= window, now.0)
+        let one = |need,
+                   granularity,
+                   given,
+                   bounds: Option<Bounds>,
+                   pending: &mut Option<PendingShrink>| {
+            let target = target_amount(need, granularity, given, bounds?);
+            next_limit(given, target, pending, |since| now.0.since(since) >= window, now.0)
         };
         let cpu = one(
             needs.cpu_millis,
             CPU_GRANULARITY,
             current.cpu_millis,
             vertical.cpu_millis,
-            &mut self.less_cpu,
+            &mut self.pending_cpu_shrink,
         );
         let memory = one(
             needs.memory,
             MEMORY_GRANULARITY,
             current.memory,
             vertical.memory,
-            &mut self.less_memory,
+            &mut self.pending_memory_shrink,
         );
         if (cpu, memory) == (None, None) || now.0.since(self.changed) < window {
             return;
@@ -179,7 +183,7 @@ impl Sizer {
     fn set_size(&mut self, to: Size, reason: String, (moment, at): Now) {
         let from = self.given();
         (self.size, self.changed) = (to, moment);
-        (self.less_cpu, self.less_memory) = (None, None);
+        (self.pending_cpu_shrink, self.pending_memory_shrink) = (None, None);
         self.decisions.push(SizeDecision { at, from, to: to.or(self.began), reason });
         let too_many = self.decisions.len().saturating_sub(Sizing::DECISIONS_MAX);
         self.decisions.drain(..too_many);
@@ -208,37 +212,37 @@ pub fn is_capped(vertical: &Vertical, narrowed: &Vertical, current: Size) -> boo
 }
 
 /// Returns the target amount within the bounds. Treats NaN as 0, and limits large values.
-fn target_amount(need: Need, grain: u64, current: Option<u64>, bounds: Bounds) -> u64 {
+fn target_amount(need: Need, granularity: u64, current: Option<u64>, bounds: Bounds) -> u64 {
     let Need { recommended, now } = need;
     let is_pressed = |current: &u64| now >= *current as f64 * PRESSURE_THRESHOLD;
     let pressed = current.filter(is_pressed).map_or(0.0, |current| current as f64 * GROWTH_FACTOR);
     let needed = recommended.max(now * SAFETY_FACTOR).max(pressed).ceil() as u64;
-    bounds.clamp(needed.div_ceil(grain).saturating_mul(grain))
+    bounds.clamp(needed.div_ceil(granularity).saturating_mul(granularity))
 }
 
 /// Returns the next limit if it changes. Tracks how long demand has been below the current one.
-fn step(
+fn next_limit(
     current: Option<u64>,
-    aim: u64,
-    less: &mut Option<PendingShrink>,
-    is_long: impl Fn(Moment) -> bool,
+    target: u64,
+    pending: &mut Option<PendingShrink>,
+    has_window_passed: impl Fn(Moment) -> bool,
     now: Moment,
 ) -> Option<u64> {
-    if let Some(current) = current.filter(|current| aim >= *current) {
-        *less = None;
-        return exceeds_tolerance(current, aim).then_some(aim);
+    if let Some(current) = current.filter(|current| target >= *current) {
+        *pending = None;
+        return exceeds_tolerance(current, target).then_some(target);
     }
-    if current.is_some_and(|current| !exceeds_tolerance(current, aim)) {
-        *less = None;
+    if current.is_some_and(|current| !exceeds_tolerance(current, target)) {
+        *pending = None;
         return None;
     }
-    let (since, most) = less.map_or((now, aim), |(since, most)| (since, most.max(aim)));
-    *less = Some((since, most));
-    is_long(since).then_some(most)
+    let (since, peak) = pending.map_or((now, target), |(since, peak)| (since, peak.max(target)));
+    *pending = Some((since, peak));
+    has_window_passed(since).then_some(peak)
 }
 
-fn exceeds_tolerance(current: u64, aim: u64) -> bool {
-    aim != current && current.abs_diff(aim) as f64 >= current as f64 * TOLERANCE
+fn exceeds_tolerance(current: u64, target: u64) -> bool {
+    target != current && current.abs_diff(target) as f64 >= current as f64 * TOLERANCE
 }
 
 /// Returns the vertically scaled services of a revision.
