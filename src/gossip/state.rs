@@ -148,7 +148,8 @@ impl State {
         own.map(|record| (record.key.clone(), record.body.clone())).collect()
     }
 
-    fn record(&self, owner: &HostId, key: &RecordKey) -> Option<&Record> {
+    /// Returns one record of a host.
+    pub fn record(&self, owner: &HostId, key: &RecordKey) -> Option<&Record> {
         self.records.get(owner)?.records.get(key)
     }
 

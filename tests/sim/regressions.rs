@@ -4,7 +4,7 @@ use crate::hosts::{fleet, healing, tombstones};
 use crate::simulator::run::run;
 use crate::simulator::{faults, scenario};
 use crate::standby;
-use crate::workloads::{pods, requests};
+use crate::workloads::{pods, requests, rollouts};
 
 #[test]
 fn death_is_detected_in_time_when_the_host_is_probed_last() {
@@ -85,4 +85,10 @@ fn rebalance_right_after_settling_still_converges() {
 fn returning_host_does_not_trigger_an_early_standby_takeover() {
     run("standby_chaos_often", standby::chaos_fast_sync, 9, 3);
     run("standby_chaos_often", standby::chaos_fast_sync, 43, 4);
+}
+
+#[test]
+fn plan_does_not_overtake_the_status_of_a_successor() {
+    run("row_31_never_ready", rollouts::never_ready, 17, 3);
+    run("row_31_never_ready", rollouts::never_ready, 18, 12);
 }

@@ -156,6 +156,7 @@ impl Core {
         }
         let mut due = due.iter();
         while let Some(next) = self.plan_next(now, &mut due) {
+            self.piggyback_statuses(&next, None);
             let key = RecordKey::Plan(next.app.clone());
             let record = self.state.write(key, &Fact::Plan(Box::new(next)));
             self.write_record(record, out);

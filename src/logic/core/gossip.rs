@@ -1,11 +1,15 @@
 //! Broadcasts local updates along the tree, and forwards updates from peers.
 
+use std::collections::BTreeSet;
+
 use super::{BATCH_INTERVAL_PER_HOST, Core, Effect, Now};
-use crate::Want;
-use muster_model::{Fact, Record, RecordKey, StoreWrite};
+use crate::{Delta, Want};
+use muster_model::{Assignment, Fact, HostId, Plan, Record, RecordKey, StoreWrite};
 
 /// Updates from peers take several hops, so they are forwarded this many times per batch.
 const FORWARDS_PER_BATCH: u32 = 8;
+/// Maximum number of hosts whose statuses travel with a plan. A larger service can briefly do without an endpoint.
+const PIGGYBACK_MAX: usize = 8;
 
 impl Core {
     /// Sends all updates to a host in one message, so that a revision and its plan arrive together or not at all.
@@ -37,6 +41,38 @@ impl Core {
             for host in branch.iter().filter(|_| !all.is_empty()) {
                 let message = self.state_message(now, all.clone(), self.supports_paging(host));
                 self.send(host, message, out);
+            }
+        }
+    }
+
+    /// Queues the statuses of services from which a new plan removes a replica, so that they travel in the same message.
+    /// If the plan overtook them, a host would drop the old endpoint before it knows that another one is ready.
+    pub(super) fn piggyback_statuses(&mut self, next: &Plan, from: Option<&HostId>) {
+        let Some(previous) = self.state.plan(&next.app) else { return };
+        let is_removed = |old: &&Assignment| {
+            next.of_replica(&old.replica).iter().all(|new| new.generation != old.generation)
+        };
+        let removed: Vec<_> =
+            previous.assignments.iter().filter(is_removed).take(PIGGYBACK_MAX).collect();
+        let copies = removed.iter().flat_map(|old| previous.of_replica(&old.replica));
+        let siblings = removed.iter().flat_map(|old| previous.copies_of(&old.replica.service));
+        let mut seen = BTreeSet::new();
+        let hosts = copies.chain(siblings).map(|a| &a.host).filter(|host| seen.insert(*host));
+        for host in hosts.take(PIGGYBACK_MAX) {
+            let statuses = Want::record(host.clone(), RecordKey::Replicas(next.app.clone()));
+            self.outbox.push((from.cloned(), statuses));
+        }
+    }
+
+    /// Does the same for the plans that this host will forward. Must be called before they are merged.
+    pub(super) fn piggyback_on_forwarded(&mut self, delta: &Delta, from: &HostId) {
+        for record in delta.records.iter().filter(|record| record.key.is_plan()) {
+            let known = self.state.record(&record.owner, &record.key);
+            if known.is_none_or(|known| known.version < record.version)
+                && self.tree.forwards(from)
+                && let Some(Fact::Plan(plan)) = record.fact()
+            {
+                self.piggyback_statuses(plan, Some(from));
             }
         }
     }
