@@ -236,6 +236,8 @@ pub struct HostMachine {
     leaving: BTreeMap<String, PendingStop>,
     /// Containers with a higher generation than the plan's.
     ahead: BTreeSet<String>,
+    /// Containers of apps that this host does not know.
+    unmanaged: BTreeSet<String>,
     /// Containers that muster has stopped or is stopping, with the start time of their process.
     stopped_by_us: BTreeMap<String, i64>,
     /// The highest generation of each replica that had a container here, even if it was removed.
@@ -272,6 +274,7 @@ impl HostMachine {
             next_operation: 0,
             leaving: BTreeMap::new(),
             ahead: BTreeSet::new(),
+            unmanaged: BTreeSet::new(),
             stopped_by_us: BTreeMap::new(),
             newest: BTreeMap::new(),
             refused: BTreeMap::new(),
@@ -704,6 +707,7 @@ impl HostMachine {
         out: &mut Vec<(OperationId, Operation)>,
     ) {
         self.ahead.clear();
+        self.unmanaged.clear();
         for container in self.seen.containers.clone() {
             let key = (container.replica.clone(), container.generation);
             if is_desired(wanted, &container) {
@@ -712,7 +716,10 @@ impl HostMachine {
             }
             // Keep containers of an unknown app, whose state may not have arrived yet, and those with a higher
             // generation than the plan's, which belong to a plan that has not arrived.
-            let Some(app) = known.get(&container.replica.app) else { continue };
+            let Some(app) = known.get(&container.replica.app) else {
+                self.unmanaged.insert(container.id.clone());
+                continue;
+            };
             let planned = app.generations.get(&container.replica);
             if planned.is_some_and(|planned| *planned < container.generation) {
                 self.ahead.insert(container.id.clone());

@@ -45,11 +45,12 @@ impl HostMachine {
                 (Phase::Stopping, None)
             } else if self.ahead.contains(&container.id) {
                 (Phase::Running, Some("created for a newer plan than the current one".to_owned()))
-            } else if self.recalled.contains_key(&id) {
-                // The status from before this agent started still applies until the first observation.
-                (Phase::Stopping, None)
-            } else {
+            } else if self.unmanaged.contains(&container.id) {
                 continue;
+            } else {
+                // Its removal waits for another operation, or for the state to settle. Without a status, other hosts
+                // would take it for gone, and start a second writer or move its volume.
+                (Phase::Stopping, None)
             };
             if present.insert(id.clone()) {
                 let since = phase_since(&mut self.phases, &id, phase, wall);

@@ -3,8 +3,8 @@
 use crate::hosts::{fleet, healing, tombstones};
 use crate::simulator::run::run;
 use crate::simulator::{faults, scenario};
-use crate::standby;
 use crate::workloads::{pods, requests, rollouts};
+use crate::{shares, standby};
 
 #[test]
 fn death_is_detected_in_time_when_the_host_is_probed_last() {
@@ -91,4 +91,9 @@ fn returning_host_does_not_trigger_an_early_standby_takeover() {
 fn plan_does_not_overtake_the_status_of_a_successor() {
     run("row_31_never_ready", rollouts::never_ready, 17, 3);
     run("row_31_never_ready", rollouts::never_ready, 18, 12);
+}
+
+#[test]
+fn restarted_agent_reports_a_writer_that_the_latest_plan_has_moved() {
+    run("shares_chaos", shares::chaos, 58, 4);
 }

@@ -318,9 +318,11 @@ impl Core {
 
     fn write_statuses(
         &mut self,
-        statuses: BTreeMap<AppName, Vec<ReplicaStatus>>,
+        mut statuses: BTreeMap<AppName, Vec<ReplicaStatus>>,
         out: &mut Vec<Effect>,
     ) {
+        // The containers of an app in quarantine keep running, and keep their last status.
+        statuses.retain(|app, _| !self.state.is_ignored(app));
         let reported = self.state.apps_told_of();
         let is_over = |app: &AppName| !statuses.contains_key(app) && !self.state.is_ignored(app);
         for app in reported.into_iter().filter(is_over).collect::<Vec<_>>() {

@@ -211,3 +211,22 @@ fn terminating_replica_is_reported_until_gone_across_restarts() {
     after.observe(&[]);
     assert_eq!(reported(&mut after), []);
 }
+
+#[test]
+fn unassigned_replica_is_reported_before_its_removal_begins() {
+    let mut bench = Harness::new(&[assignment(1, 1)]);
+    bench.observe(&[container(1, 1, RUNNING)]);
+    bench.want(&[]);
+    assert_eq!(bench.status().phase, Phase::Stopping, "before it decides anything");
+
+    let mut bench = Harness::new(&[assignment(1, 1)]);
+    let unhealthy = Container { health: Health::Unhealthy, ..container(1, 1, RUNNING) };
+    assert_eq!(describe(&bench.observe(&[unhealthy])), ["restart c1.1"]);
+    bench.want(&[]);
+    assert_eq!(describe(&bench.step()), NOTHING);
+    assert_eq!(bench.status().phase, Phase::Stopping, "while another operation is pending");
+
+    bench.known.clear();
+    bench.step();
+    assert_eq!(bench.machine.statuses(WallSeconds(0), &[]), BTreeMap::new(), "of an unknown app");
+}

@@ -93,8 +93,10 @@ pub(crate) fn check_drained(world: &mut World, on: usize, id: &str) {
     let Some(container) = containers.into_iter().find(|container| container.id == id) else {
         return;
     };
-    let core = world.hosts[on].core();
-    let runs = core.state().winner(&container.replica.app).is_some_and(|r| r.intent == Intent::Run);
+    let (state, app) = (world.hosts[on].core().state(), &container.replica.app);
+    // The plan for a `down` does not drain, even if the next `up` has already arrived.
+    let runs = state.winner(app).is_some_and(|revision| revision.intent == Intent::Run)
+        && state.plan(app).is_some_and(|plan| plan.intent == Intent::Run);
     if container.state != ContainerState::Running || !runs {
         return;
     }
