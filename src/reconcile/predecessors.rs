@@ -5,7 +5,7 @@ use muster_model::{Generation, ReplicaId, Replicas};
 
 impl HostMachine {
     /// Returns true if a container has to be removed before a replica can start: an obsolete generation, or the same
-    /// global service under its previous index, for example after a partition.
+    /// global service under its previous index. One that only a rival plan keeps after a partition counts as well.
     pub(super) fn has_predecessor(&self, desired: &Desired<'_>, wanted: &DesiredSet<'_>) -> bool {
         let own = &desired.assignment.replica;
         let stays = |replica: &ReplicaId| {
@@ -18,14 +18,17 @@ impl HostMachine {
         };
         let has_mounts = desired.deployment.mounts().next().is_some();
         let is_obsolete = |other: &ReplicaId, generation: Generation| {
-            other == own && !wanted.contains_key(&(other.clone(), generation))
+            other == own && wanted.get(&(other.clone(), generation)).is_none_or(|it| it.undecided)
         };
         let mut existing = self.seen.containers.iter().chain(&self.seen.steps);
         // One that is still being created has no container yet.
         let mut starting = self.all_starting();
-        existing.any(|c| c.replica == *own && !is_desired(wanted, c) || is_renumbered(&c.replica))
-            || starting.any(|(other, generation)| {
-                has_mounts && is_obsolete(other, generation) || is_renumbered(other)
-            })
+        existing.any(|c| {
+            c.replica == *own && !is_desired(wanted, c)
+                || is_obsolete(&c.replica, c.generation)
+                || is_renumbered(&c.replica)
+        }) || starting.any(|(other, generation)| {
+            has_mounts && is_obsolete(other, generation) || is_renumbered(other)
+        })
     }
 }

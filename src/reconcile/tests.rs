@@ -54,6 +54,8 @@ struct Harness {
     /// Deployment of the service `app`.
     companion: Option<Deployment>,
     desired: Vec<Assignment>,
+    /// The generation that only a rival plan has.
+    undecided: Option<Generation>,
     known: BTreeMap<AppName, KnownApp>,
     /// Limits of the replicas.
     size: Size,
@@ -73,6 +75,7 @@ impl Harness {
             now: Moment(1_000),
             deployment: deployment("web", 1),
             companion: None,
+            undecided: None,
             desired: Vec::new(),
             known: BTreeMap::new(),
             size: Size::default(),
@@ -114,7 +117,7 @@ impl Harness {
             size: self.size,
             capacity: Capacity { cpu_millis: 4_000, memory: 8 << 30 },
             ports: self.ports.clone(),
-            undecided: false,
+            undecided: self.undecided == Some(assignment.generation),
             hold: self.hold,
             request: self.request.as_ref().map(|request| Due { request, is_due: self.is_due }),
             kept_out: None,
@@ -307,6 +310,15 @@ fn newer_generation_waits_for_removal_of_the_older_one() {
     let remove = bench.step();
     assert_eq!(describe(&remove), ["remove c1.1"]);
     bench.wait(100);
+    assert_eq!(describe(&bench.observe(&[])), ["run 1.2"]);
+}
+
+#[test]
+fn newer_generation_waits_for_one_that_a_rival_plan_keeps() {
+    let mut bench = Harness::new(&[assignment(1, 1), assignment(1, 2)]);
+    bench.undecided = Some(Generation(1));
+    assert_eq!(describe(&bench.observe(&[container(1, 1, RUNNING)])), NOTHING);
+    bench.want(&[assignment(1, 2)]);
     assert_eq!(describe(&bench.observe(&[])), ["run 1.2"]);
 }
 

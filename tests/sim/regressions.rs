@@ -97,3 +97,9 @@ fn plan_does_not_overtake_the_status_of_a_successor() {
 fn restarted_agent_reports_a_writer_that_the_latest_plan_has_moved() {
     run("shares_chaos", shares::chaos, 58, 4);
 }
+
+#[test]
+fn rival_plan_does_not_let_a_writer_start_beside_its_predecessor() {
+    run("shares_chaos", shares::chaos, 200, 2);
+    run("shares_chaos", shares::chaos, 115, 5);
+}
