@@ -1,14 +1,35 @@
 //! Stops, pauses, restarts and signals containers on request, and starts them again later.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::operation::{Operation, OperationId};
+use super::operation::{Observation, Operation, OperationId};
 use super::{Desired, HostMachine, Instance, Target, key};
-use muster_model::{Container, ContainerAction, ContainerState, Held, Moment, Phase, Replicas};
+use muster_model::{
+    Container, ContainerAction, ContainerState, Held, Moment, Phase, ReplicaId, Replicas,
+};
 
 /// Minimum drain time before a restart, so that other hosts learn that the replica is no longer ready, and requests in
 /// flight still succeed.
 const DRAIN_PERIOD_MIN: Duration = Duration::from_secs(1);
+
+impl Observation {
+    /// Returns the containers of these replicas that still run, although their generation is no longer assigned to this host.
+    pub fn terminating(
+        &self,
+        replicas: &BTreeSet<ReplicaId>,
+        desired: &[Desired<'_>],
+    ) -> impl Iterator<Item = &Container> {
+        self.containers.iter().filter(move |container| {
+            replicas.contains(&container.replica)
+                && matches!(container.state, ContainerState::Running | ContainerState::Paused)
+                && !desired.iter().any(|item| {
+                    item.assignment.replica == container.replica
+                        && item.assignment.generation == container.generation
+                })
+        })
+    }
+}
 
 impl HostMachine {
     /// Stops, removes or pauses a container as requested. Returns true if no other action is allowed on it.
@@ -130,6 +151,25 @@ impl HostMachine {
             let signal = "SIGKILL".to_owned();
             self.begin(target, false, Operation::Signal { container, signal }, out);
         }
+    }
+
+    /// Kills the terminating containers of these replicas, without waiting for their grace period.
+    pub fn kill_terminating(
+        &mut self,
+        replicas: &BTreeSet<ReplicaId>,
+        desired: &[Desired<'_>],
+    ) -> Vec<(OperationId, Operation)> {
+        let overdue = self.seen.terminating(replicas, desired);
+        let ids: Vec<String> = overdue.map(|container| container.id.clone()).collect();
+        self.killed.retain(|id| ids.contains(id));
+        let mut out = Vec::new();
+        for container in ids {
+            if self.killed.insert(container.clone()) {
+                let (target, signal) = (Target::Signal(container.clone()), "SIGKILL".to_owned());
+                self.begin(target, false, Operation::Signal { container, signal }, &mut out);
+            }
+        }
+        out
     }
 
     /// Carries out a request when it is the replica's turn. Returns true if an operation on the container begins.

@@ -238,6 +238,8 @@ pub struct HostMachine {
     ahead: BTreeSet<String>,
     /// Containers of apps that this host does not know.
     unmanaged: BTreeSet<String>,
+    /// Terminating containers that were sent SIGKILL.
+    killed: BTreeSet<String>,
     /// Containers that muster has stopped or is stopping, with the start time of their process.
     stopped_by_us: BTreeMap<String, i64>,
     /// The highest generation of each replica that had a container here, even if it was removed.
@@ -275,6 +277,7 @@ impl HostMachine {
             leaving: BTreeMap::new(),
             ahead: BTreeSet::new(),
             unmanaged: BTreeSet::new(),
+            killed: BTreeSet::new(),
             stopped_by_us: BTreeMap::new(),
             newest: BTreeMap::new(),
             refused: BTreeMap::new(),

@@ -97,6 +97,31 @@ pub(crate) fn failures(run: &mut Run) {
     assert!(took < FAST_TAKEOVER_DELAY * 3 / 4, "a reader waited for {took:?}");
 }
 
+/// The writer's host is cut off while its container is terminating, with a grace period that outlasts the failover.
+pub(crate) fn cut_off_while_terminating(run: &mut Run) {
+    let lingering = |run: &Run, tag: &str| {
+        let mut app = notes(run, tag);
+        let writer = &mut app.deployments.get_mut(&"notes".into()).expect("it exists").container;
+        (writer.image, writer.stop_grace_ms) = ("lingering:1".to_owned(), Some(90_000));
+        app
+    };
+    run.deploy(&lingering(run, "1"), "with a writer");
+    for is_update in [true, false] {
+        let from = run.world.host_of("notes").expect("it runs");
+        if is_update {
+            run.up(&lingering(run, "2"), "up");
+        } else {
+            run.world.set_availability(from, Availability::Drain);
+        }
+        run.wait_millis(2_000, 5_000);
+        run.world.isolate(from);
+        let took = run.expect_failover("notes", from);
+        assert!(took < 2 * FAST_TAKEOVER_DELAY, "after {took:?}");
+        clear_faults(run);
+        run.expect_settled("after a cut");
+    }
+}
+
 /// A service that tolerates a second copy is replaced while its agent hangs.
 pub(crate) fn unfenced(run: &mut Run) {
     let mut app = notes(run, "1");

@@ -256,6 +256,11 @@ fn single_writer_on_a_file_server_only_fails_over_once_it_has_stopped() {
 }
 
 #[test]
+fn terminating_writer_is_killed_before_a_takeover() {
+    run_seeds("shares_terminating", shares::cut_off_while_terminating, &[3, 4, 5]);
+}
+
+#[test]
 #[should_panic(expected = "the share is written on")]
 fn second_writer_on_a_file_server_is_detected() {
     shares::unfenced(&mut run::Run::start(1, 3));

@@ -11,6 +11,7 @@ use crate::handle::Agent;
 use crate::rpc::calls;
 use crate::rpc::client::live_members;
 use crate::rpc::peer_call::PeerCall;
+use crate::volumes::shares;
 use muster_api::{ApiError, Change, Liveness, Removal, RemoveRequest};
 use muster_logic::core::{Core, Event};
 use muster_logic::view::ClusterView;
@@ -38,14 +39,13 @@ impl Agent {
         if !force {
             check_removable(&removal, &volumes)?;
             let id = removal.id.clone();
-            cluster
-                .core
-                .query(move |core| crate::volumes::shares::check_removal(&core.view(), &id))
-                .await??;
+            cluster.core.query(move |core| shares::check_removal(&core.view(), &id)).await??;
         }
         if dry_run {
             return Ok(removal);
         }
+        let id = removal.id.clone();
+        cluster.core.query(move |core| shares::check_forced_removal(&core.view(), &id)).await??;
         let id = removal.id.clone();
         (removal.stored, removal.alive) = self.revoke_key(cluster, id.clone()).await?;
         removal.removed = true;

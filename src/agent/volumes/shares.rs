@@ -10,7 +10,7 @@ use muster_logic::core::Core;
 use muster_logic::host::operation::Failure;
 use muster_logic::view::ClusterView;
 use muster_logic::volumes::folders;
-use muster_logic::volumes::shares::writers_on;
+use muster_logic::volumes::shares::{running_writer, writers_on};
 use muster_model::{AppName, Generation, HostId, ReplicaId, SealedRevision};
 use muster_storage::Storage;
 use muster_storage::folders::{exists, remove_marker};
@@ -99,4 +99,13 @@ pub(crate) fn check_removal(view: &ClusterView<'_>, host: &HostId) -> Result<(),
     let name = view.host_name(host);
     Err(ApiError::user(format!("`{replica}` may still be writing to `{data}` on `{name}`"))
         .hint("power off the host so that there are never two writers, then add `--force`"))
+}
+
+/// Refuses to remove a live host with a single writer, even with force. Its replacement would not wait for it to stop.
+pub(crate) fn check_forced_removal(view: &ClusterView<'_>, host: &HostId) -> Result<(), ApiError> {
+    let Some(replica) = running_writer(view, host) else { return Ok(()) };
+    let name = view.host_name(host);
+    Err(ApiError::user(format!("`{replica}` is still writing to a file server on `{name}`")).hint(
+        format!("run `muster node drain {name}` first, stop the service, or power off the host"),
+    ))
 }

@@ -297,10 +297,11 @@ impl Core {
                 blocks: &mut self.blocks,
                 out,
             };
-            let operations =
+            let mut operations =
                 machine.reconcile(now.moment, &desired, &known, &mut |desired, step| {
                     preparing.prepare(desired, step)
                 });
+            operations.extend(machine.kill_terminating(&self.fence.overdue, &desired));
             out.extend(operations.into_iter().map(|(id, what)| Effect::Execute(id, what)));
         }
         let statuses = machine.statuses(now.wall, &desired);

@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::shares::writer;
+use super::shares::{terminating_writers, writer};
 use crate::host::Desired;
 use crate::host::operation::Observation;
 use crate::membership::Membership;
@@ -82,6 +82,8 @@ pub(super) struct Fence {
     next_check: Option<Moment>,
     /// Replicas that may not start, because another host may write to their data.
     pub(super) fenced: BTreeSet<ReplicaId>,
+    /// Replicas whose terminating containers have to be killed, because a takeover is near.
+    pub(super) overdue: BTreeSet<ReplicaId>,
 }
 
 /// What is known about a volume that a replica writes to.
@@ -125,8 +127,10 @@ impl Fence {
             desired.iter().map(|item| guard(view, seen, item, &volumes)).collect();
         // A host with copies tracks its contact in advance, so that a takeover need not wait for it.
         let has_copies = view.state.standbys_of(view.me).is_some_and(|own| !own.copies.is_empty());
-        if guards.iter().all(Option::is_none) && volumes.is_empty() && peer.is_none() && !has_copies
-        {
+        let terminating = terminating_writers(view, seen, desired);
+        let has_writers = guards.iter().any(Option::is_some) || !terminating.is_empty();
+        self.overdue.clear();
+        if !has_writers && volumes.is_empty() && peer.is_none() && !has_copies {
             return (BTreeSet::new(), None);
         }
         self.update_members(now, view, membership);
@@ -142,6 +146,7 @@ impl Fence {
         // In other clusters, a copy only takes over on request.
         let counts = |set: &BTreeSet<HostId>| (MEMBERS_MIN..=MEMBERS_MAX).contains(&set.len());
         let may_lose = self.member_sets().any(counts) || peer.is_some();
+        let is_overdue = may_lose && self.is_overdue(now, membership, self.timeouts().kill);
         for (item, guard) in desired.iter_mut().zip(&guards) {
             let Some(guard) = guard else { continue };
             let is_auto = guard.is_auto && may_lose;
@@ -164,12 +169,14 @@ impl Fence {
             if runs(item) {
                 // It also has to stop if two plans disagree about it.
                 item.undecided = false;
-                if is_auto && self.is_overdue(now, membership, self.timeouts().kill) {
+                if is_auto && is_overdue {
                     item.hold = Some(Hold { state: Held::Killed, timeout: None });
+                    self.overdue.insert(item.assignment.replica.clone());
                 }
             }
         }
-        let is_auto = guards.iter().flatten().any(|guard| guard.is_auto);
+        let is_auto = guards.iter().flatten().any(|guard| guard.is_auto) || !terminating.is_empty();
+        self.overdue.extend(terminating.into_iter().filter(|_| is_overdue));
         let voters = (is_auto && counts(&self.members)).then(|| self.members.clone());
         (voters.unwrap_or_default(), Some(volumes))
     }

@@ -43,6 +43,16 @@ fn states<'s>(
     own.map(|container| &container.state)
 }
 
+/// Returns the reported single writers that have a terminating container. They stay fenced until it has exited.
+pub(super) fn terminating_writers(
+    view: &ClusterView<'_>,
+    seen: &Observation,
+    desired: &[Desired<'_>],
+) -> BTreeSet<ReplicaId> {
+    let own = view.state.standbys_of(view.me).into_iter();
+    own.flat_map(|own| seen.terminating(&own.writers, desired)).map(|c| c.replica.clone()).collect()
+}
+
 /// Keeps single writers from starting while another host may run them. Returns those that this host fences.
 pub(super) fn hold_writers(
     desired: &mut [Desired<'_>],
@@ -53,6 +63,7 @@ pub(super) fn hold_writers(
     let before = view.state.standbys_of(view.me).into_iter().flat_map(|own| &own.writers);
     let mut fenced: BTreeSet<ReplicaId> =
         before.filter(|replica| machine.starting(replica).next().is_some()).cloned().collect();
+    fenced.extend(terminating_writers(view, machine.seen(), desired));
     for item in desired {
         let Some(writer) = writer(view, machine.seen(), item) else { continue };
         let replica = &item.assignment.replica;

@@ -148,6 +148,14 @@ pub fn writers_on(view: &ClusterView<'_>, host: &HostId) -> Vec<(ReplicaId, Stri
     writers.collect()
 }
 
+/// Returns a single writer that runs on a live host, and that could start elsewhere.
+pub fn running_writer<'a>(view: &ClusterView<'a>, host: &HostId) -> Option<&'a ReplicaId> {
+    let running = view
+        .statuses_of(host)
+        .filter(|it| matches!(it.phase, Phase::Starting | Phase::Running | Phase::Stopping));
+    running.map(|status| &status.replica).find(|replica| is_fenced(view, host, replica))
+}
+
 /// Returns the time until a silent host has stopped everything that it fences. Returns `None` if this cannot be known,
 /// or if this side of a possible partition may not decide.
 pub fn time_until_fenced(view: &ClusterView<'_>, host: &HostId) -> Option<Duration> {

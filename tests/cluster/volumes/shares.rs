@@ -57,6 +57,7 @@ fn single_writer_never_runs_on_two_hosts() {
     mount(&cluster, "h2", &server);
     cluster.up("h1", "notes", WRITER, &[]);
     let [first, second] = cluster.host_and_other("writer");
+    cluster.muster(&second, &["node", "rm", "--force", &first]).assert_exit(1, "is still writing");
 
     cluster.control(&["stop", &first, "agent", "STOP"]);
     await_reason(&cluster, &second, "notes", "but its agent is not responding");

@@ -27,6 +27,7 @@ pub(crate) fn images() -> Vec<(&'static str, FakeImage)> {
         ("app:1", image(Behaviour { stop_delay: Duration::from_millis(400), ..run.clone() })),
         ("db:1", image(Behaviour { health: health(300, Health::Healthy), ..run.clone() })),
         ("stubborn:1", image(Behaviour { stop_delay: Duration::from_secs(20), ..run.clone() })),
+        ("lingering:1", image(Behaviour { stop_delay: Duration::from_secs(60), ..run.clone() })),
         ("sudden:1", image(run.clone())),
         ("hungry:1", image(Behaviour { exit: oom, ..run.clone() })),
         ("job:1", image(Behaviour { exit: exit(800, 0), ..run.clone() })),
