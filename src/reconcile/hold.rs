@@ -14,8 +14,8 @@ use muster_model::{
 const DRAIN_PERIOD_MIN: Duration = Duration::from_secs(1);
 
 impl Observation {
-    /// Returns the containers of these replicas that still run, although their generation is no longer assigned to this host.
-    pub fn terminating(
+    /// Returns the running containers of these replicas whose generation is no longer assigned to this host.
+    pub fn terminating_containers(
         &self,
         replicas: &BTreeSet<ReplicaId>,
         desired: &[Desired<'_>],
@@ -159,7 +159,7 @@ impl HostMachine {
         replicas: &BTreeSet<ReplicaId>,
         desired: &[Desired<'_>],
     ) -> Vec<(OperationId, Operation)> {
-        let overdue = self.seen.terminating(replicas, desired);
+        let overdue = self.seen.terminating_containers(replicas, desired);
         let ids: Vec<String> = overdue.map(|container| container.id.clone()).collect();
         self.killed.retain(|id| ids.contains(id));
         let mut out = Vec::new();

@@ -5,7 +5,7 @@ use muster_model::{Generation, ReplicaId, Replicas};
 
 impl HostMachine {
     /// Returns true if a container has to be removed before a replica can start: an obsolete generation, or the same
-    /// global service under its previous index. One that only a rival plan keeps after a partition counts as well.
+    /// global service under its previous index. This includes containers that only a rival plan still lists.
     pub(super) fn has_predecessor(&self, desired: &Desired<'_>, wanted: &DesiredSet<'_>) -> bool {
         let own = &desired.assignment.replica;
         let stays = |replica: &ReplicaId| {

@@ -48,8 +48,8 @@ impl HostMachine {
             } else if self.unmanaged.contains(&container.id) {
                 continue;
             } else {
-                // Its removal waits for another operation, or for the state to settle. Without a status, other hosts
-                // would take it for gone, and start a second writer or move its volume.
+                // Removal is pending until another operation ends or the state settles. Without a status, other hosts
+                // would assume that it is gone, and start a second writer or move its volume.
                 (Phase::Stopping, None)
             };
             if present.insert(id.clone()) {

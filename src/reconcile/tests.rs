@@ -314,7 +314,7 @@ fn newer_generation_waits_for_removal_of_the_older_one() {
 }
 
 #[test]
-fn newer_generation_waits_for_one_that_a_rival_plan_keeps() {
+fn newer_generation_waits_for_an_undecided_predecessor() {
     let mut bench = Harness::new(&[assignment(1, 1), assignment(1, 2)]);
     bench.undecided = Some(Generation(1));
     assert_eq!(describe(&bench.observe(&[container(1, 1, RUNNING)])), NOTHING);

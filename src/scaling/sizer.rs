@@ -1,8 +1,8 @@
 //! Vertical scaling: decides the CPU and memory limits of running replicas if the Compose file allows it
 //! (`x-autoscale.vertical`). The target is the recommended limit, but at least the current usage of the busiest
-//! replica plus a margin. If that replica is close to its limit, the limit grows by 50 %, because it hides the real
-//! demand. Limits are raised immediately, but only lowered once demand has stayed low for a whole window. Changes
-//! below 10 % are ignored, and limits change at most once per window.
+//! replica plus a margin. If that replica is close to its limit, the limit grows by 50 %, since capped usage
+//! understates demand. Limits are raised immediately, but only lowered once demand has stayed low for a whole window.
+//! Changes below 10 % are ignored, and limits change at most once per window.
 //!
 //! Does not measure, and does not access containers: the plan contains the limits, and hosts apply them.
 
@@ -135,7 +135,7 @@ impl Sizer {
         let needs = match known {
             Ok(needs) => needs,
             Err(reason) => {
-                // Without metrics, demand may not have stayed low.
+                // A gap in the metrics could hide a spike, so restart the window for shrinking.
                 (self.pending_cpu_shrink, self.pending_memory_shrink) = (None, None);
                 self.hold = Some(reason);
                 return;

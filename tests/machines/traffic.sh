@@ -1,6 +1,6 @@
 # shellcheck shell=bash
-# The part `traffic` of run.sh: the benchmarks `burst` and `restarts`, under systemd and behind a firewall. Fails if a
-# request does. Times are only printed, for each of ROUNDS (1).
+# The part `traffic` of run.sh: the benchmarks `burst` and `restarts`, under systemd and behind a firewall. Fails on any
+# failed request. Timings are printed but not asserted. ROUNDS sets the number of repetitions (default 1).
 
 readonly BENCH=$REPOSITORY/tests/bench BURST=$REPOSITORY/compose-examples/burst
 

@@ -94,12 +94,12 @@ fn plan_does_not_overtake_the_status_of_a_successor() {
 }
 
 #[test]
-fn restarted_agent_reports_a_writer_that_the_latest_plan_has_moved() {
+fn restarted_agent_reports_a_reassigned_writer() {
     run("shares_chaos", shares::chaos, 58, 4);
 }
 
 #[test]
-fn rival_plan_does_not_let_a_writer_start_beside_its_predecessor() {
+fn writers_do_not_overlap_when_a_partition_heals_mid_update() {
     run("shares_chaos", shares::chaos, 200, 2);
     run("shares_chaos", shares::chaos, 115, 5);
 }

@@ -97,7 +97,7 @@ pub(crate) fn failures(run: &mut Run) {
     assert!(took < FAST_TAKEOVER_DELAY * 3 / 4, "a reader waited for {took:?}");
 }
 
-/// The writer's host is cut off while its container is terminating, with a grace period that outlasts the failover.
+/// Partitions the writer's host during a graceful shutdown that takes longer than the failover.
 pub(crate) fn cut_off_while_terminating(run: &mut Run) {
     let lingering = |run: &Run, tag: &str| {
         let mut app = notes(run, tag);

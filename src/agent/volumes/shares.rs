@@ -101,7 +101,7 @@ pub(crate) fn check_removal(view: &ClusterView<'_>, host: &HostId) -> Result<(),
         .hint("power off the host so that there are never two writers, then add `--force`"))
 }
 
-/// Refuses to remove a live host with a single writer, even with force. Its replacement would not wait for it to stop.
+/// Refuses to remove a live host with a single writer, even with force: the replacement would start too early.
 pub(crate) fn check_forced_removal(view: &ClusterView<'_>, host: &HostId) -> Result<(), ApiError> {
     let Some(replica) = running_writer(view, host) else { return Ok(()) };
     let name = view.host_name(host);

@@ -107,7 +107,7 @@ impl Core {
         }
         let count = |delta: &Delta| (delta.records.len() + delta.revisions.len()) as u64;
         self.received.0 += count(&delta);
-        self.piggyback_on_forwarded(&delta, from);
+        self.piggyback_on_forwarded_plans(&delta, from);
         let mut merged = self.state.merge(delta);
         self.received.1 += count(&merged.news);
         let early = std::mem::take(&mut merged.early);

@@ -82,7 +82,7 @@ pub(super) struct Fence {
     next_check: Option<Moment>,
     /// Replicas that may not start, because another host may write to their data.
     pub(super) fenced: BTreeSet<ReplicaId>,
-    /// Replicas whose terminating containers have to be killed, because a takeover is near.
+    /// Replicas whose terminating containers must be killed before another host takes over.
     pub(super) overdue: BTreeSet<ReplicaId>,
 }
 

@@ -8,7 +8,7 @@ use muster_model::{Assignment, Fact, HostId, Plan, Record, RecordKey, StoreWrite
 
 /// Updates from peers take several hops, so they are forwarded this many times per batch.
 const FORWARDS_PER_BATCH: u32 = 8;
-/// Maximum number of hosts whose statuses travel with a plan. A larger service can briefly do without an endpoint.
+/// Maximum number of hosts whose statuses are sent with a plan. Larger services can tolerate a missing endpoint.
 const PIGGYBACK_MAX: usize = 8;
 
 impl Core {
@@ -45,8 +45,8 @@ impl Core {
         }
     }
 
-    /// Queues the statuses of services from which a new plan removes a replica, so that they travel in the same message.
-    /// If the plan overtook them, a host would drop the old endpoint before it knows that another one is ready.
+    /// If a new plan removes a replica, queues the statuses of its service for the same message. Otherwise, the plan
+    /// could arrive first, and a host would drop the old endpoint before learning that the new one is ready.
     pub(super) fn piggyback_statuses(&mut self, next: &Plan, from: Option<&HostId>) {
         let Some(previous) = self.state.plan(&next.app) else { return };
         let is_removed = |old: &&Assignment| {
@@ -64,8 +64,8 @@ impl Core {
         }
     }
 
-    /// Does the same for the plans that this host will forward. Must be called before they are merged.
-    pub(super) fn piggyback_on_forwarded(&mut self, delta: &Delta, from: &HostId) {
+    /// Piggybacks statuses on the plans that this host will forward. Must be called before they are merged.
+    pub(super) fn piggyback_on_forwarded_plans(&mut self, delta: &Delta, from: &HostId) {
         for record in delta.records.iter().filter(|record| record.key.is_plan()) {
             let known = self.state.record(&record.owner, &record.key);
             if known.is_none_or(|known| known.version < record.version)

@@ -43,14 +43,16 @@ fn states<'s>(
     own.map(|container| &container.state)
 }
 
-/// Returns the reported single writers that have a terminating container. They stay fenced until it has exited.
+/// Returns this host's single writers that are still terminating. They stay fenced until their containers exit.
 pub(super) fn terminating_writers(
     view: &ClusterView<'_>,
     seen: &Observation,
     desired: &[Desired<'_>],
 ) -> BTreeSet<ReplicaId> {
     let own = view.state.standbys_of(view.me).into_iter();
-    own.flat_map(|own| seen.terminating(&own.writers, desired)).map(|c| c.replica.clone()).collect()
+    own.flat_map(|own| seen.terminating_containers(&own.writers, desired))
+        .map(|c| c.replica.clone())
+        .collect()
 }
 
 /// Keeps single writers from starting while another host may run them. Returns those that this host fences.

@@ -148,7 +148,7 @@ pub fn writers_on(view: &ClusterView<'_>, host: &HostId) -> Vec<(ReplicaId, Stri
     writers.collect()
 }
 
-/// Returns a single writer that runs on a live host, and that could start elsewhere.
+/// Returns a single writer that is running on a live host and could fail over.
 pub fn running_writer<'a>(view: &ClusterView<'a>, host: &HostId) -> Option<&'a ReplicaId> {
     let running = view
         .statuses_of(host)
