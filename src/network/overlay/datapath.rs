@@ -3,8 +3,9 @@
 //!
 //! Reading order: [`protocol`] and [`frame`] are what it exchanges with the agent, and [`server`] executes the commands.
 //! Each [`worker`] is a thread with its own [`tun`] queue and [`udp`] socket. They share the [`routes`], in which each
-//! host has a [`link`]. [`cipher`], [`clients`] and [`gro`] are pure.
+//! host has a [`link`]. [`bundle`], [`cipher`], [`clients`] and [`gro`] are pure.
 
+mod bundle;
 mod cipher;
 pub(super) mod clients;
 pub(super) mod frame;

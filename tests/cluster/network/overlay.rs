@@ -310,9 +310,9 @@ fn path_uses_jumbo_frames_and_shrinks_to_the_minimum_mtu() {
     wait_for("large packets", LONG_TIMEOUT, || mtu() > 6000);
     load_rules(&cluster, COUNT_LARGE);
     check_download(&cluster);
-    let list = ["nft", "list", "counter", "netdev", "sizes", "large"];
-    let counted = cluster.exec("h1", &list).success();
-    assert!(!counted.contains("packets 0 "), "several packets share one: {counted}");
+    // The tunnel's probes are large too, but there are only a few per second.
+    let (_, bytes) = read_counter(&cluster, "h1", "sizes large");
+    assert!(bytes > 2_000_000, "only {bytes} of 4,000,000 bytes arrived in jumbo frames");
     // An open connection survives a drop in the path MTU.
     std::thread::scope(|scope| {
         let reading = scope.spawn(|| python(&cluster, "h1", "far", &[READER_SCRIPT, "slow"]));
@@ -405,9 +405,9 @@ const EGRESS_COUNTERS: &str = "table netdev watch {
   }
 }";
 
-/// Returns a counter's packets and bytes.
+/// Returns the packets and bytes of a counter, given as `TABLE NAME`.
 fn read_counter(cluster: &Cluster, host: &str, counter: &str) -> (u64, u64) {
-    let list = ["nft", "list", "counter", "netdev", "watch", counter];
+    let list = ["nft", "list", "counter", "netdev", counter];
     let text = cluster.exec(host, &list).success();
     let number = |word: &str| {
         let mut words = text.split_whitespace().skip_while(|found| *found != word);
@@ -431,12 +431,12 @@ fn check_no_plaintext(cluster: &Cluster) {
     check_download(cluster);
     for host in ["h1", "h2"] {
         assert_eq!(
-            read_counter(cluster, host, "in_clear"),
+            read_counter(cluster, host, "watch in_clear"),
             (0, 0),
             "{host} sends packets in clear"
         );
     }
-    let (_, bytes) = read_counter(cluster, "h2", "in_tunnels");
+    let (_, bytes) = read_counter(cluster, "h2", "watch in_tunnels");
     assert!(bytes > 4_000_000, "the tunnel carried {bytes} bytes");
 }
 

@@ -9,6 +9,7 @@ use ring::aead::{AES_256_GCM, Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, No
 use ring::hkdf::{HKDF_SHA256, Prk};
 use serde::{Deserialize, Serialize};
 
+use super::bundle::Bundle;
 use muster_swarm::wire::{HEADER_LEN, Session, data_header, packet_number};
 use muster_swarm::{Cipher, SessionKey};
 
@@ -96,8 +97,8 @@ impl Sealer {
         self.next = self.next.next_multiple_of(PACKETS_PER_EPOCH);
     }
 
-    /// Appends the encrypted packet to `out`.
-    pub(super) fn seal(&mut self, packet: &[u8], out: &mut Vec<u8>) {
+    /// Appends the bundle to `out`, as one encrypted packet.
+    pub(super) fn seal(&mut self, bundle: Bundle<'_>, out: &mut Vec<u8>) {
         let number = self.next;
         self.next += 1;
         while self.key.epoch < number / PACKETS_PER_EPOCH {
@@ -105,7 +106,7 @@ impl Sealer {
         }
         out.extend_from_slice(&data_header(self.key.key.session, number));
         let start = out.len();
-        out.extend_from_slice(packet);
+        bundle.iter().for_each(|packet| out.extend_from_slice(packet));
         let text = &mut out[start..];
         let tag = self.key.aead().seal_in_place_separate_tag(nonce(number), Aad::empty(), text);
         out.extend_from_slice(tag.expect("a packet is within the limit of the cipher").as_ref());
@@ -211,7 +212,7 @@ mod tests {
     fn sealed(number: u64, content: &[u8]) -> Vec<u8> {
         let mut sealer = Sealer { next: number, ..Sealer::new(key(7)) };
         let mut packet = Vec::new();
-        sealer.seal(content, &mut packet);
+        sealer.seal(&[content], &mut packet);
         packet
     }
 
@@ -258,9 +259,9 @@ mod tests {
     fn keys_of_earlier_epochs_are_gone() {
         check(&[(PACKETS_PER_EPOCH, true), (2 * PACKETS_PER_EPOCH, true), (5, false)]);
         let mut sealer = Sealer::new(key(7));
-        sealer.seal(b"first", &mut Vec::new());
+        sealer.seal(&[b"first"], &mut Vec::new());
         sealer.rekey();
-        sealer.seal(b"second", &mut Vec::new());
+        sealer.seal(&[b"second"], &mut Vec::new());
         assert_eq!(
             opened(&mut Opener::new(SessionKey { ..sealer.key.key }), sealed(0, b"first")),
             None
@@ -271,7 +272,7 @@ mod tests {
     fn chacha20_packets_only_open_with_chacha20() {
         let chacha = || SessionKey { cipher: Cipher::ChaCha20Poly1305, ..key(7) };
         let mut packet = Vec::new();
-        Sealer::new(chacha()).seal(b"hello", &mut packet);
+        Sealer::new(chacha()).seal(&[b"hello"], &mut packet);
         assert_eq!(opened(&mut Opener::new(key(7)), packet.clone()), None);
         assert_eq!(opened(&mut Opener::new(chacha()), packet), Some(b"hello".to_vec()));
     }
@@ -279,7 +280,7 @@ mod tests {
     #[test]
     fn sender_never_reuses_a_packet_number() {
         let (mut sealer, mut packets) = (Sealer::new(key(7)), Vec::new());
-        (0..3).for_each(|_| sealer.seal(b"same", &mut packets));
+        (0..3).for_each(|_| sealer.seal(&[b"same"], &mut packets));
         let numbers: Vec<_> = packets.chunks(4 + OVERHEAD).map(packet_number).collect();
         assert_eq!(numbers, [Some(0), Some(1), Some(2)]);
     }

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 
+use super::bundle::{self, Bundle};
 use super::cipher::{OVERHEAD, Opener, Sealer};
 use super::frame::Frame;
 use muster_swarm::TunnelKeys;
@@ -28,6 +29,10 @@ const SAFE_PACKET_SIZE: usize = 1200 - OVERHEAD;
 /// Contents that confirm a session. No IP packet is that short.
 pub(super) const PING: &[u8] = &[0];
 pub(super) const PONG: &[u8] = &[1];
+/// Follows each of these, and announces that the sender can split bundles. Older hosts ignore it.
+pub(super) const ACCEPTS_BUNDLES: &[u8] = &[2];
+/// Only paths that carry more than this get bundles. On others, a container's packets fill the frames by themselves.
+const ETHERNET_MTU: usize = 1500;
 
 /// Traffic counters of one host.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -70,10 +75,19 @@ pub(super) struct Session {
     pub(super) sealer: Sealer,
     pub(super) opener: Opener,
     pub(super) is_confirmed: bool,
+    #[serde(default)]
+    pub(super) accepts_bundles: bool,
     #[serde(skip, default = "Instant::now")]
     rekeyed_at: Instant,
     #[serde(skip)]
     disconnected_at: Option<Instant>,
+}
+
+impl Session {
+    /// Returns the maximum size of a bundle on a path, or 0 if packets are sent one by one.
+    pub(super) fn bundle_max(&self, packet_max: Option<usize>) -> usize {
+        packet_max.filter(|max| self.accepts_bundles && *max > ETHERNET_MTU).unwrap_or_default()
+    }
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -101,6 +115,7 @@ impl Link {
             sealer: Sealer::new(keys.outgoing),
             opener: Opener::new(keys.incoming),
             is_confirmed: false,
+            accepts_bundles: false,
             rekeyed_at: now,
             disconnected_at: None,
         }));
@@ -138,10 +153,10 @@ impl Link {
         &mut self,
         now: Instant,
         subnet: Ipv4Net,
-        packets: &[&[u8]],
+        bundles: &[Bundle<'_>],
     ) -> Option<Frame> {
         self.n_unanswered += 1;
-        self.largest = packets.iter().map(|packet| packet.len()).fold(self.largest, usize::max);
+        self.largest = bundles.iter().copied().map(bundle::size).fold(self.largest, usize::max);
         self.noticed_at.is_none_or(|at| now - at >= NOTICE_INTERVAL).then(|| {
             self.noticed_at = Some(now);
             Frame::Active {
@@ -200,13 +215,27 @@ mod tests {
     }
 
     #[test]
+    fn bundles_need_jumbo_frames_and_a_host_that_accepts_them() {
+        let mut link = link(Instant::now(), &[true]);
+        for (accepts_bundles, packet_max, expected) in [
+            (true, Some(6500), 6500),
+            (true, Some(1420), 0),
+            (true, None, 0),
+            (false, Some(6500), 0),
+        ] {
+            link.sessions[0].accepts_bundles = accepts_bundles;
+            assert_eq!(link.sessions[0].bundle_max(packet_max), expected);
+        }
+    }
+
+    #[test]
     fn successor_neither_reuses_a_nonce_nor_accepts_a_replay() {
         let mut old = link(Instant::now(), &[true]);
         let (mut first, mut second) = (Vec::new(), Vec::new());
-        old.sessions[0].sealer.seal(b"same", &mut first);
+        old.sessions[0].sealer.seal(&[b"same"], &mut first);
         assert!(old.sessions[0].opener.open(&mut first.clone()).is_some());
         let mut new: Link = serde_json::from_str(&serde_json::to_string(&old).unwrap()).unwrap();
-        new.sessions[0].sealer.seal(b"same", &mut second);
+        new.sessions[0].sealer.seal(&[b"same"], &mut second);
         assert_eq!(new.sessions[0].opener.open(&mut first), None);
         assert_eq!(new.sessions[0].opener.open(&mut second), Some(&b"same"[..]));
     }

@@ -6,6 +6,7 @@ use std::os::fd::BorrowedFd;
 use quinn_udp::{RecvMeta, Transmit, UdpSocketState};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
+use super::bundle::{self, Bundle};
 use super::cipher::{OVERHEAD, Sealer};
 use muster_swarm::Sent;
 use muster_swarm::wire::{self, HEADER_LEN, Hop, Kind};
@@ -37,36 +38,38 @@ impl<'s> Socket<'s> {
         metas.into_iter().take(n)
     }
 
-    /// Encrypts and sends the packets that are no larger than `packet_max`.
+    /// Encrypts and sends the bundles that are no larger than `packet_max`.
     pub(super) fn send(
         &mut self,
         sealer: &mut Sealer,
         (hop, packet_max): (Hop, usize),
-        mut packets: &[&[u8]],
+        mut bundles: &[Bundle<'_>],
     ) -> Sent {
         let overhead = OVERHEAD + hop.relayed_to.map_or(0, |_| HEADER_LEN);
+        let n_packets = |bundles: &[Bundle<'_>]| bundles.iter().map(|one| one.len()).sum::<usize>();
         let mut sent = Sent::default();
-        while let Some((first, others)) = packets.split_first() {
-            if first.len() > packet_max {
-                (packets, sent.too_large) = (others, sent.too_large + 1);
+        while let Some((first, others)) = bundles.split_first() {
+            let size = bundle::size(first);
+            if size > packet_max {
+                (bundles, sent.too_large) = (others, sent.too_large + first.len());
                 continue;
             }
-            let stride = first.len() + overhead;
-            let n = n_segments(first.len(), others).min(self.segments_max(stride));
+            let stride = size + overhead;
+            let n = n_segments(size, others).min(self.segments_max(stride));
             self.buffer.clear();
-            for packet in &packets[..n] {
+            for bundle in &bundles[..n] {
                 if let Some(tag) = hop.relayed_to {
                     self.buffer.extend_from_slice(&wire::header(Kind::Forward, tag));
                 }
-                sealer.seal(packet, &mut self.buffer);
+                sealer.seal(bundle, &mut self.buffer);
             }
             if !self.transmit(hop, &self.buffer, stride) {
-                sent.full = packets.len();
+                sent.full = n_packets(bundles);
                 break;
             }
-            sent.packets += n;
+            sent.packets += n_packets(&bundles[..n]);
             sent.bytes += self.buffer.len() - n * overhead;
-            packets = &packets[n..];
+            bundles = &bundles[n..];
         }
         sent
     }
@@ -99,9 +102,9 @@ impl<'s> Socket<'s> {
     }
 }
 
-/// Returns the length of the GSO batch that starts with a packet of `size` bytes, followed by `others`. All segments
+/// Returns the length of the GSO batch that starts with a bundle of `size` bytes, followed by `others`. All segments
 /// must be the same size, except the last, which may be shorter.
-fn n_segments(size: usize, others: &[&[u8]]) -> usize {
-    let n_equal = others.iter().take_while(|packet| packet.len() == size).count();
-    1 + n_equal + usize::from(others.get(n_equal).is_some_and(|last| last.len() < size))
+fn n_segments(size: usize, others: &[Bundle<'_>]) -> usize {
+    let n_equal = others.iter().take_while(|other| bundle::size(other) == size).count();
+    1 + n_equal + usize::from(others.get(n_equal).is_some_and(|last| bundle::size(last) < size))
 }

@@ -15,9 +15,10 @@ use quinn_udp::RecvMeta;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::retry_on_intr;
 
+use super::bundle::{pack, unpack};
 use super::clients::Clients;
 use super::frame::Frame;
-use super::link::{Link, PING, PONG};
+use super::link::{ACCEPTS_BUNDLES, Link, PING, PONG};
 use super::routes::{Peer, Routes};
 use super::tun::{Batch, Writer};
 use super::udp::{BUFFER_SIZE, BUFFERS, Socket};
@@ -195,13 +196,18 @@ impl<'w> Worker<'w> {
         let mut link = peer.link();
         let session = link.sessions.iter_mut().find(|one| one.opener.session() == id)?;
         let mut packets: Vec<_> =
-            packets.filter_map(|packet| session.opener.open(packet)).collect();
+            packets.filter_map(|packet| session.opener.open(packet)).flat_map(unpack).collect();
         if packets.is_empty() {
             return None;
         }
         session.is_confirmed = true;
+        session.accepts_bundles |= packets.contains(&ACCEPTS_BUNDLES);
         if let Some(hop) = peer.config.hop.filter(|_| packets.contains(&PING)) {
-            self.socket.send(&mut session.sealer, (hop, PONG.len()), &[PONG]);
+            self.socket.send(
+                &mut session.sealer,
+                (hop, PONG.len()),
+                &[&[PONG], &[ACCEPTS_BUNDLES]],
+            );
         }
         link.n_unanswered = 0;
         packets.retain(|packet| packet.len() > PING.len());
@@ -287,6 +293,9 @@ impl<'w> Worker<'w> {
     fn send(&mut self, peer: &Peer, packets: &[&[u8]]) {
         let (now, config, mut link) = (Instant::now(), &peer.config, peer.link());
         let mut sent = Sent::default();
+        let tunnel = config.hop.filter(|_| !config.is_legacy).zip(link.current(now));
+        let bundle_max = tunnel.as_ref().map(|(_, session)| session.bundle_max(config.packet_max));
+        let bundles = pack(packets, bundle_max.unwrap_or_default());
         if config.is_legacy {
             for packet in packets {
                 if self.shared.send_to_agent(Frame::Plain(config.subnet), packet) {
@@ -294,13 +303,13 @@ impl<'w> Worker<'w> {
                 }
             }
             sent.full = packets.len() - sent.packets;
-        } else if let Some((hop, session)) = config.hop.zip(link.current(now)) {
+        } else if let Some((hop, session)) = tunnel {
             let path = (hop, config.packet_max.unwrap_or(usize::MAX));
-            sent = self.socket.send(&mut session.sealer, path, packets);
+            sent = self.socket.send(&mut session.sealer, path, &bundles);
         } else {
             sent.closed = packets.len();
         }
-        if let Some(notice) = link.record_sent(now, config.subnet, packets) {
+        if let Some(notice) = link.record_sent(now, config.subnet, &bundles) {
             self.shared.send_to_agent(notice, &[]);
             self.ping(peer, &mut link);
         }
@@ -316,7 +325,11 @@ impl<'w> Worker<'w> {
     pub(super) fn ping(&mut self, peer: &Peer, link: &mut Link) {
         let Some(hop) = peer.config.hop else { return };
         for session in link.sessions.iter_mut().filter(|session| !session.is_confirmed) {
-            self.socket.send(&mut session.sealer, (hop, PING.len()), &[PING]);
+            self.socket.send(
+                &mut session.sealer,
+                (hop, PING.len()),
+                &[&[PING], &[ACCEPTS_BUNDLES]],
+            );
         }
     }
 }
