@@ -289,6 +289,11 @@ async fn start_operation(
 ) -> Result<StartedOperation, ApiError> {
     let (engine, core, host) = (&*cluster.engine, &cluster.core, cluster.settings.name.as_str());
     let ReplicaId { service, index, .. } = &order.replica;
+    let needs_engine = !matches!(order.wish, ExecOperation::Forward { .. });
+    if needs_engine && !cluster.observer.await_containers(core).await {
+        return Err(ApiError::cluster(format!("Docker on `{host}` does not respond"))
+            .hint("run `muster doctor` to find the cause"));
+    }
     match &order.wish {
         ExecOperation::Copy(step) => copy::start(engine, core, host, (&order.replica, step)).await,
         ExecOperation::Fill(request) => Ok(StartedOperation::Fill(request.clone())),

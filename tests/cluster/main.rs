@@ -38,6 +38,7 @@ mod apps {
 mod exec {
     mod cp;
     mod interactive;
+    mod restarts;
 }
 
 mod faults {

@@ -11,6 +11,7 @@ use tokio::sync::{mpsc, watch};
 
 pub(crate) use self::mask::{Masks, mask_message, mask_output};
 use crate::cluster::Cluster;
+use crate::containers::observer::ObserverHandle;
 use crate::event_loop::core_handle::CoreHandle;
 use crate::rpc::write_line;
 use muster_api::{ApiError, Grep, LogLine, LogsQuery, LogsReader, Previous};
@@ -59,6 +60,7 @@ pub(crate) fn stream_apps(
         masks,
         engine: Arc::clone(&cluster.engine),
         core: cluster.core.clone(),
+        observer: cluster.observer.clone(),
         archive: cluster.archive.clone(),
         host: cluster.settings.name.clone(),
         apps,
@@ -99,8 +101,11 @@ fn filter(
 ///
 /// # Errors
 ///
-/// If the agent is stopping.
+/// If the agent is stopping, or does not know its containers.
 pub(crate) async fn containers(cluster: &Cluster) -> Result<BTreeSet<String>, ApiError> {
+    if !cluster.observer.await_containers(&cluster.core).await {
+        return Err(ApiError::cluster("Docker does not respond"));
+    }
     let existing = cluster.core.query(existing).await?;
     let existing = existing.iter().map(|container| short_id(&container.id).to_owned());
     let removed = cluster.archive.parts().await.into_iter().map(|part| part.container);
@@ -115,6 +120,7 @@ fn existing(core: &Core) -> Vec<Container> {
 struct Follower {
     engine: Arc<dyn Engine>,
     core: CoreHandle,
+    observer: ObserverHandle,
     archive: Archive,
     host: String,
     apps: BTreeSet<AppName>,
@@ -130,6 +136,8 @@ impl Follower {
         let mut reading = BTreeSet::new();
         let seen = watch::Sender::new(Vec::new());
         let mut first = true;
+        // The archive can be read without the engine.
+        self.observer.await_containers(&self.core).await;
         loop {
             let Ok(mut containers) = self.core.query(existing).await else { return };
             containers.retain(|container| self.matches_query(&container.replica));

@@ -52,6 +52,12 @@ impl Core {
         &self.machine
     }
 
+    /// Returns true once the engine has been observed. Until then, [`Self::machine`] has no containers, although they
+    /// may be running.
+    pub fn has_observed(&self) -> bool {
+        self.observed
+    }
+
     /// Returns the same core with another quarantine, and derives everything again.
     #[must_use]
     pub fn with_quarantine(&self, quarantine: BTreeSet<Suspect>) -> Self {

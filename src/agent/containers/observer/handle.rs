@@ -2,6 +2,9 @@
 
 use tokio::sync::{mpsc, oneshot};
 
+use crate::event_loop::core_handle::CoreHandle;
+use muster_logic::core::Core;
+
 /// Number of waiting requests. One observation answers all of them.
 const QUEUE_SIZE: usize = 256;
 
@@ -42,6 +45,16 @@ impl ObserverHandle {
     /// Returns once the core has received the current containers, networks and volumes.
     pub(crate) async fn observe(&self) {
         self.request(RefreshScope::Basic).await;
+    }
+
+    /// Returns true once the core knows this host's containers, or false if the engine has not responded since the agent
+    /// started. The API is served earlier than that, so call this before concluding that a container does not exist.
+    pub(crate) async fn await_containers(&self, core: &CoreHandle) -> bool {
+        let has_observed = async || core.query(Core::has_observed).await.unwrap_or_default();
+        has_observed().await || {
+            self.observe().await;
+            has_observed().await
+        }
     }
 
     /// Returns once the core has received the current facts about this host.
