@@ -1,29 +1,35 @@
 //! `muster` runs a Docker Compose file, as it is, on several machines.
 //!
-//! Each layer is a crate in its own folder, and ARCHITECTURE.md describes them. This crate re-exports them for other
-//! programs, and connects the command line to the agent. The agent and its layers only exist on Linux.
+//! Programs can [load](compose::load) a project, [translate](translate::translate) it into a revision,
+//! [export](kubernetes::export) it to Kubernetes, and manage a cluster with the [client](api::client::Client) of its
+//! API. docs/reference/library.md has an example, and says what stays compatible.
+//!
+//! Each layer is a crate in its own folder, and ARCHITECTURE.md describes them. This crate also connects the command
+//! line to the agent, which only exists on Linux.
 
-#[cfg(target_os = "linux")]
-pub use muster_agent as agent;
 pub use muster_api as api;
 pub use muster_compose as compose;
-pub use muster_dashboard as dashboard;
-pub use muster_docker as docker;
-pub use muster_doctor as doctor;
-#[cfg(target_os = "linux")]
-pub use muster_ingress as ingress;
 pub use muster_kubernetes as kubernetes;
-pub use muster_logic as logic;
 pub use muster_model as model;
-#[cfg(target_os = "linux")]
-pub use muster_network as network;
-#[cfg(target_os = "linux")]
-pub use muster_network::overlay;
-pub use muster_runtime::{config, supervisor, telemetry, version};
-pub use muster_swarm as swarm;
 pub use muster_translate as translate;
 
+// Internals that releases have exported. Add none.
+#[cfg(target_os = "linux")]
+#[doc(hidden)]
+pub use {
+    muster_agent as agent, muster_ingress as ingress, muster_network as network,
+    muster_network::overlay,
+};
+#[doc(hidden)]
+pub use {
+    muster_dashboard as dashboard, muster_docker as docker, muster_doctor as doctor,
+    muster_logic as logic,
+    muster_runtime::{config, supervisor, telemetry, version},
+    muster_swarm as swarm,
+};
+
 /// The command line, with the agent that `muster agent` runs.
+#[doc(hidden)]
 pub mod cli {
     use self::ui::printer::Printer;
     use muster_cli::errors::{CliError, Outcome};

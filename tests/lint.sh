@@ -17,7 +17,8 @@ if has ruff "style of Python" "pipx install ruff"; then
 fi
 if has mypy "types of Python" "pipx install mypy"; then
   for tool in tests/behave tests/chaos tests/bench/{ingress_rate,burst,pauses}.py tests/lab/times.py \
-    tests/cluster/support/{restic_key,journal_app}.py tests/kubernetes/migrate.py src/package/{sbom,hot_text}.py; do
+    tests/cluster/support/{restic_key,journal_app}.py tests/kubernetes/migrate.py tests/compat/paths.py \
+    src/package/{sbom,hot_text}.py; do
     mypy --strict --no-error-summary "$tool"
   done
   mypy --strict --no-error-summary --package tests.examples --package tests.kubernetes.live

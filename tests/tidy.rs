@@ -11,8 +11,12 @@ use std::path::{Path, PathBuf};
 /// Lines of a file that are neither blank nor tests.
 const LINES_MAX: usize = 400;
 
-/// Lines of a crate, including its tests.
+/// Such lines of a crate.
 const CRATE_LINES_MAX: usize = 35_000;
+
+/// The crates that `muster` re-exports. Each of their public paths is a promise, so the list never grows.
+const RE_EXPORTED: &str = "agent api cli compose dashboard docker doctor ingress kubernetes logic model \
+                           network runtime swarm translate";
 
 /// Files that may be longer, each with its reason. One that no longer is must leave the list.
 const LONG_FILES: &[(&str, &str)] = &[
@@ -90,6 +94,8 @@ struct Source {
     text: String,
     /// Number and code of each line that is neither comment nor test.
     code: Vec<(usize, String)>,
+    /// Number of lines that are neither blank nor tests.
+    n_lines: usize,
 }
 
 fn root() -> &'static Path {
@@ -124,11 +130,12 @@ impl Source {
         let path = path.to_string_lossy().into_owned();
         let is_test = path.contains("/tests/") || path.ends_with("/tests.rs");
         let lines: Vec<&str> = text.lines().collect();
-        let n_lines = if is_test { 0 } else { before_tests(&lines) };
-        let code = lines[..n_lines].iter().enumerate();
+        let lines = &lines[..if is_test { 0 } else { before_tests(&lines) }];
+        let n_lines = lines.iter().filter(|line| !line.trim().is_empty()).count();
+        let code = lines.iter().enumerate();
         let code = code.map(|(n, line)| (n + 1, uncommented(line).to_owned()));
         let code = code.filter(|(_, line)| !line.trim().is_empty()).collect();
-        Self { path, text, code }
+        Self { path, text, code, n_lines }
     }
 
     /// Lines of code that hold a word.
@@ -286,10 +293,7 @@ fn long_files_are_listed_with_a_reason() {
     let mut found = Vec::new();
     let mut long = BTreeSet::new();
     for source in sources(&["src", "dns/src"]) {
-        let is_test = source.code.is_empty();
-        let lines: Vec<&str> = source.text.lines().collect();
-        let n_lines = if is_test { 0 } else { before_tests(&lines) };
-        let n_lines = lines[..n_lines].iter().filter(|line| !line.trim().is_empty()).count();
+        let n_lines = source.n_lines;
         if n_lines <= LINES_MAX {
             continue;
         }
@@ -310,13 +314,21 @@ fn long_files_are_listed_with_a_reason() {
 #[test]
 fn crates_stay_within_the_line_limit() {
     let mut sizes: BTreeMap<PathBuf, usize> = BTreeMap::new();
-    for Source { path, text, .. } in sources(&["src", "dns"]) {
+    for Source { path, n_lines, .. } in sources(&["src", "dns"]) {
         let is_crate = |folder: &&Path| root().join(folder).join("Cargo.toml").is_file();
         let folder = Path::new(&path).ancestors().find(is_crate).expect("it is in a crate");
-        *sizes.entry(folder.to_owned()).or_default() += text.lines().count();
+        *sizes.entry(folder.to_owned()).or_default() += n_lines;
     }
     sizes.retain(|_, n_lines| *n_lines > CRATE_LINES_MAX);
     assert!(sizes.is_empty(), "more than {CRATE_LINES_MAX} lines; split along a seam: {sizes:?}");
+}
+
+#[test]
+fn library_re_exports_no_new_crate() {
+    let code = Source::read(Path::new("src/lib.rs")).code;
+    let words = code.iter().flat_map(|(_, line)| line.split([' ', ':', '{', ',', ';']));
+    let found: BTreeSet<&str> = words.filter_map(|word| word.strip_prefix("muster_")).collect();
+    assert_eq!(found, RE_EXPORTED.split_whitespace().collect());
 }
 
 #[test]

@@ -98,6 +98,7 @@ mod volumes {
     mod folders;
     mod locality;
     pub(crate) mod moves;
+    mod releases;
     mod repositories;
     mod shares;
     pub(crate) mod snapshots;

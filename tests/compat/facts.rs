@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use serde_json::Value;
 
 /// The folders in `releases`, oldest first.
-pub(crate) const RELEASES: [&str; 2] = ["08e459d", "1daf47a"];
+pub(crate) const RELEASES: [&str; 3] = ["08e459d", "1daf47a", "3e3677f"];
 
 /// If this names a release, tests write its tables instead of comparing with them. Set by `released.sh record`.
 const RECORD: &str = "MUSTER_COMPAT_RECORD";

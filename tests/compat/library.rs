@@ -1,8 +1,9 @@
 //! Rust programs that were written for a release still compile and work. Each release has a list of its public paths,
 //! which only has to compile, and a program that uses the library the way its users do.
 //!
-//! The lists have no signatures. They leave out generic methods, the members of generic types, the fixtures behind the
-//! feature `testing`, and what docs/reference/compatibility.md lists as removed.
+//! From 3e3677f on, a list also has the signatures and struct literals of the part that is meant for programs. If a new
+//! field breaks one, add a method or a new type instead. The lists leave out generic methods, the members of generic
+//! types, the fixtures behind the feature `testing`, and what docs/reference/compatibility.md lists as removed.
 
 #![allow(deprecated, reason = "old names are the subject")]
 
@@ -10,6 +11,8 @@
 mod program_08e459d;
 #[path = "releases/1daf47a/program.rs"]
 mod program_1daf47a;
+#[path = "releases/3e3677f/program.rs"]
+mod program_3e3677f;
 
 use std::error::Error;
 use std::path::Path;
@@ -41,6 +44,23 @@ macro_rules! trait_methods {
     };
 }
 
+/// Calls a function with arguments of these types, and returns its result.
+macro_rules! signature {
+    (fn $($function:ident)::+($($name:ident: $type:ty),*) -> $output:ty) => {
+        const _: () = { fn _calls($($name: $type),*) -> $output { $($function)::+($($name),*) } };
+    };
+    (async fn $($function:ident)::+($($name:ident: $type:ty),*) -> $output:ty) => {
+        const _: () = { async fn _calls($($name: $type),*) -> $output { $($function)::+($($name),*).await } };
+    };
+}
+
+/// Builds a struct from exactly these fields.
+macro_rules! literal {
+    ($($struct:ident)::+ { $($field:ident: $type:ty),* }) => {
+        const _: fn($($type),*) -> $($struct)::+ = |$($field),*| $($struct)::+ { $($field),* };
+    };
+}
+
 #[allow(unused_imports, reason = "importing is the test")]
 mod paths_08e459d {
     use muster::*;
@@ -53,6 +73,14 @@ mod paths_1daf47a {
     use muster::*;
 
     include!("releases/1daf47a/paths.list");
+}
+
+#[allow(unused_imports, reason = "importing is the test")]
+#[allow(clippy::type_complexity, reason = "a literal names the types of all fields")]
+mod paths_3e3677f {
+    use muster::*;
+
+    include!("releases/3e3677f/paths.list");
 }
 
 const PROJECT: &str = "services:
@@ -88,6 +116,11 @@ fn a_program_for_08e459d_deploys_and_exports() {
 #[test]
 fn a_program_for_1daf47a_deploys_and_exports() {
     check(program_1daf47a::run);
+}
+
+#[test]
+fn a_program_for_3e3677f_deploys_and_exports() {
+    check(program_3e3677f::run);
 }
 
 #[test]

@@ -15,6 +15,7 @@ usage() {
 usage: released.sh COMMAND RELEASE
   program   build the release unless the cache has it, and print the path of the program
   record    write the tables in tests/compat/releases/RELEASE with the release itself
+  paths     write paths.list there, from the documentation of its crates
 releases: $(cd "$COMPAT/releases" && echo *)
 environment: MUSTER_RELEASED_CACHE (target/released for builds, ~/.cache/muster/released for programs), CARGO (cargo)
 USAGE
@@ -79,8 +80,20 @@ cmd_record() {
   cp -r "$SOURCE/tests/compat/releases/$RELEASE" "$COMPAT/releases/"
 }
 
+# Only rustdoc gets the unstable features: build scripts would enable them for their crates.
+cmd_paths() {
+  lock_cache
+  fetch_source
+  printf '#!/bin/sh\nRUSTC_BOOTSTRAP=1 exec rustdoc -Z unstable-options --output-format json "$@"\n' >"$CACHE/rustdoc"
+  chmod +x "$CACHE/rustdoc"
+  rm -rf "$CACHE/target/doc"
+  RUSTDOC=$CACHE/rustdoc in_source doc --locked --workspace --exclude muster-sim --lib --no-deps
+  python3 -B "$COMPAT/paths.py" "$CACHE/target/doc" >"$CACHE/paths.list"
+  mv "$CACHE/paths.list" "$COMPAT/releases/$RELEASE/"
+}
+
 [[ $# == 2 && -f $COMPAT/releases/$RELEASE/COMMIT ]] || usage
 case $1 in
-  program | record) "cmd_$1" ;;
+  program | record | paths) "cmd_$1" ;;
   *) usage ;;
 esac

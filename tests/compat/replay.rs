@@ -183,6 +183,10 @@ async fn send(agent: &Router, recorded: &Recorded) -> Vec<Seen> {
     let request = request.body(Body::from(recorded.body())).unwrap();
     let response = agent.clone().call(request).await.unwrap();
     let mut seen = vec![Seen::Status(response.status().as_u16())];
+    // Such a response only ends when the client hangs up.
+    if serde_json::from_str::<Value>(&recorded.text).is_ok_and(|body| body["follow"] == true) {
+        return seen;
+    }
     let bytes = to_bytes(response.into_body(), RESPONSE_MAX).await.unwrap();
     // Streams have a JSON value per line. Output of programs and metrics are not JSON.
     let values = serde_json::Deserializer::from_slice(&bytes).into_iter::<Value>();

@@ -77,8 +77,12 @@ fn in_table() -> Vec<String> {
     paths.collect::<Facts>().into_iter().collect()
 }
 
-/// Returns the strings in the source of the router that look like paths.
+/// Returns the paths in the OpenAPI description, or else the strings in the source of the router that look like paths.
 fn in_source() -> Vec<String> {
+    if let Ok(description) = std::fs::read("docs/reference/openapi.json") {
+        let description: serde_json::Value = serde_json::from_slice(&description).unwrap();
+        return description["paths"].as_object().unwrap().keys().cloned().collect();
+    }
     let parts = std::fs::read_dir("src/api/router").into_iter().flatten();
     let files = parts.map(|entry| entry.unwrap().path()).chain(["src/api/router.rs".into()]);
     let source: String = files.map(|file| std::fs::read_to_string(file).unwrap()).collect();

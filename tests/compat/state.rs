@@ -17,9 +17,11 @@ use crate::machine::{
 
 /// The first release with members, sessions, sites, Git sources, backups and standby copies.
 const SECOND: &str = "1daf47a";
+const THIRD: &str = "3e3677f";
 
 /// Fields that depend on time, on the machine, on Docker or on other hosts, both of which are missing here.
 const CHANGES: &[&str] = &[
+    "agent_commit",
     "agent_version",
     "blocks",
     "capacity",
@@ -63,6 +65,11 @@ fn the_state_of_08e459d_opens_whole() {
 #[test]
 fn the_state_of_1daf47a_opens_whole() {
     isolated("state::the_state_of_1daf47a_opens_whole", || opens_whole("1daf47a"));
+}
+
+#[test]
+fn the_state_of_3e3677f_opens_whole() {
+    isolated("state::the_state_of_3e3677f_opens_whole", || opens_whole(THIRD));
 }
 
 fn opens_whole(release: &str) {
@@ -160,66 +167,84 @@ fn a_host_joins_with_an_old_token(release: &str, agent: &Agent<'_>) {
 }
 
 #[test]
-fn members_sessions_and_links_keep_their_rights() {
-    isolated("state::members_sessions_and_links_keep_their_rights", || {
-        let sandbox = old_machine(SECOND);
-        let _agent = Agent::start(&sandbox, 7400, "");
-        let printed = text(SECOND, "state/printed.tsv");
-        none_differs(&printed, |words| parse(&stdout(sandbox.command(words))));
-        assert_eq!(stdout(sandbox.command("--context anna ls -q")), "notes\n");
+fn members_sessions_and_links_of_1daf47a_keep_their_rights() {
+    let name = "state::members_sessions_and_links_of_1daf47a_keep_their_rights";
+    isolated(name, || people_keep_their_rights(SECOND));
+}
 
-        wait_until("the dashboard", || curl(&sandbox, "/").output().unwrap().status.success());
-        let apps_of = |session: &Value| {
-            let mut request = curl(&sandbox, "/v1/apps");
-            request.args(["--oauth2-bearer", session["token"].as_str().unwrap()]);
-            let apps = parse(&stdout(request));
-            apps.as_array().unwrap().iter().map(|app| app["app"].clone()).collect::<Vec<_>>()
-        };
-        assert_eq!(apps_of(&parse(&text(SECOND, "state/session.json"))), ["notes"]);
+#[test]
+fn members_sessions_and_links_of_3e3677f_keep_their_rights() {
+    let name = "state::members_sessions_and_links_of_3e3677f_keep_their_rights";
+    isolated(name, || people_keep_their_rights(THIRD));
+}
 
-        let mut sign_in = curl(&sandbox, "/v1/session");
-        let link = json!({"code": text(SECOND, "state/link").trim()});
-        sign_in.args(["--header", "content-type: application/json", "--data", &link.to_string()]);
-        assert_eq!(apps_of(&parse(&stdout(sign_in))), ["docs", "notes", "shop"]);
-    });
+fn people_keep_their_rights(release: &str) {
+    let sandbox = old_machine(release);
+    let _agent = Agent::start(&sandbox, 7400, "");
+    let printed = text(release, "state/printed.tsv");
+    none_differs(&printed, |words| parse(&stdout(sandbox.command(words))));
+    assert_eq!(stdout(sandbox.command("--context anna ls -q")), "notes\n");
+
+    let curl = |path| curl(release, &sandbox, path);
+    wait_until("the dashboard", || curl("/").output().unwrap().status.success());
+    let apps_of = |session: &Value| {
+        let mut request = curl("/v1/apps");
+        request.args(["--oauth2-bearer", session["token"].as_str().unwrap()]);
+        let apps = parse(&stdout(request));
+        apps.as_array().unwrap().iter().map(|app| app["app"].clone()).collect::<Vec<_>>()
+    };
+    assert_eq!(apps_of(&parse(&text(release, "state/session.json"))), ["notes"]);
+
+    let mut sign_in = curl("/v1/session");
+    let link = json!({"code": text(release, "state/link").trim()});
+    sign_in.args(["--header", "content-type: application/json", "--data", &link.to_string()]);
+    assert_eq!(apps_of(&parse(&stdout(sign_in))), ["docs", "notes", "shop"]);
 }
 
 /// Returns a request to the dashboard from a browser that trusts the old authority.
-fn curl(sandbox: &Sandbox, path: &str) -> Command {
+fn curl(release: &str, sandbox: &Sandbox, path: &str) -> Command {
     let machine = sandbox.command("");
     let mut command = Command::new("curl");
     command.env_clear().envs(machine.get_envs().filter_map(|(name, value)| Some((name, value?))));
-    command.args(["-fsS", "--max-time", "60", "--cacert"]).arg(released(SECOND, "state/ca.pem"));
+    command.args(["-fsS", "--max-time", "60", "--cacert"]).arg(released(release, "state/ca.pem"));
     command.arg(format!("https://{ADDRESS}:7443{path}"));
     command
 }
 
 #[test]
-fn a_cluster_backup_is_restored() {
-    isolated("state::a_cluster_backup_is_restored", || {
-        let sandbox = empty_machine(SECOND);
-        let agent = Agent::start(&sandbox, 7400, "");
-        sandbox.write("passphrase", "a secret of nobody\n");
-        let options = "--yes --passphrase-file passphrase --advertise 127.0.0.1:7400";
-        let mut restore = sandbox.command(&format!("cluster restore {options}"));
-        restore.arg(released(SECOND, "state/cluster.age"));
-        stdout(restore);
-        let said = text(SECOND, "state/said.tsv");
-        let routes =
-            ["/v1/apps/notes/revision\t", "/v1/stored\t", "/v1/projects\t", "/v1/alerts\t"];
-        for route in routes {
-            let line = said.lines().find(|line| line.starts_with(route)).unwrap();
-            none_differs(line, |path| agent.ask(path).unwrap());
-        }
-    });
+fn a_cluster_backup_of_1daf47a_is_restored() {
+    isolated("state::a_cluster_backup_of_1daf47a_is_restored", || backup_is_restored(SECOND));
 }
 
 #[test]
-fn a_standby_copy_is_complete() {
-    let folder = tempfile::tempdir().unwrap();
-    unpack(&released(SECOND, "state/standby.tar.gz"), folder.path());
-    let (root, journal) = (folder.path().join("_data"), folder.path().join("muster-journal"));
-    let note = muster_sync::apply(&root, &journal).unwrap().expect("the copy is complete");
-    let copy: StandbyCopy = serde_json::from_str(&note).unwrap();
-    assert_eq!((copy.volumes, copy.size), (["notes_data".to_owned()].into(), 8));
+fn a_cluster_backup_of_3e3677f_is_restored() {
+    isolated("state::a_cluster_backup_of_3e3677f_is_restored", || backup_is_restored(THIRD));
+}
+
+fn backup_is_restored(release: &str) {
+    let sandbox = empty_machine(release);
+    let agent = Agent::start(&sandbox, 7400, "");
+    sandbox.write("passphrase", "a secret of nobody\n");
+    let options = "--yes --passphrase-file passphrase --advertise 127.0.0.1:7400";
+    let mut restore = sandbox.command(&format!("cluster restore {options}"));
+    restore.arg(released(release, "state/cluster.age"));
+    stdout(restore);
+    let said = text(release, "state/said.tsv");
+    let routes = ["/v1/apps/notes/revision\t", "/v1/stored\t", "/v1/projects\t", "/v1/alerts\t"];
+    for route in routes {
+        let line = said.lines().find(|line| line.starts_with(route)).unwrap();
+        none_differs(line, |path| agent.ask(path).unwrap());
+    }
+}
+
+#[test]
+fn standby_copies_are_complete() {
+    for release in [SECOND, THIRD] {
+        let folder = tempfile::tempdir().unwrap();
+        unpack(&released(release, "state/standby.tar.gz"), folder.path());
+        let (root, journal) = (folder.path().join("_data"), folder.path().join("muster-journal"));
+        let note = muster_sync::apply(&root, &journal).unwrap().expect("the copy is complete");
+        let copy: StandbyCopy = serde_json::from_str(&note).unwrap();
+        assert_eq!((copy.volumes, copy.size), (["notes_data".to_owned()].into(), 8), "{release}");
+    }
 }

@@ -17,6 +17,7 @@ MUSTER=$("$COMPAT/released.sh" program "$RELEASE")
 WORK=$(mktemp -d)
 ROUTES=(status nodes operators ca provider "audit?limit=1000" networks apps apps/shop apps/shop/jobs apps/shop/history
   apps/shop/revision apps/shop/revisions/1 apps/shop/diff/1/2)
+COMMANDS=("project ls" "deploy ls" "deploy status docs" "dashboard sessions")
 
 clean_up() {
   lab down
@@ -183,10 +184,22 @@ use_more() {
     apps/notes/revision apps/notes volumes/backups ingress ingress/ca dashboard alerts logs/sinks)
 }
 
+# What 3e3677f added to the state, except for its data features, which `data/record.sh` covers.
+use_policies() {
+  on h1 secret create --variable -p notes DB_PASSWORD key
+  on h1 token create -p notes --ttl 90d >/dev/null
+  on h1 image policy patch --after 3d
+  on h1 network address add 10.77.32.100
+  on h1 deploy webhook create "$NAS/docs.git"
+  echo 'middlewares: { office: { allow: [192.0.2.0/24] } }' >"$WORK/middlewares.yaml"
+  on h1 ingress middleware add middlewares.yaml
+  COMMANDS+=("secret ls --variable" "token ls" "image policy" "deploy webhook ls" "ingress middleware ls")
+}
+
 # Saves the output of commands that the fake agent of the scenarios cannot answer.
 save_output() {
   local command words output
-  for command in "project ls" "deploy ls" "deploy status docs" "dashboard sessions"; do
+  for command in "${COMMANDS[@]}"; do
     read -ra words <<<"$command --json"
     output=$(on h1 "${words[@]}" | tr -d '\n' | tr -s ' ')
     printf '%s\t%s\n' "${words[*]}" "$output"
@@ -232,6 +245,7 @@ for host in h1 h2; do "$LAB_SCRIPTS/images.sh" load "$host" busybox:1; done
 form_cluster 2 "$WORK" --label disk=ssd
 use_all
 if has_more; then use_more; fi
+if has_more && [[ $RELEASE != 1daf47a ]]; then use_policies; fi
 on h1 node provider set /usr/bin/true --min 1 --max 3 --pending 1h
 on h1 node drain h2 --yes
 await 60 visit || { echo "the app serves no page, or connections are not counted" >&2; exit 1; }
@@ -253,6 +267,6 @@ for route in "${ROUTES[@]}"; do
 done >"$STATE/said.tsv"
 lab stop h1 agent TERM
 lab exec h1 cp -r /var/lib/muster "$STATE/h1"
-rm -rf "$STATE/h1/restic-cache" "$STATE/h1/ingress.sock"
+rm -rf "$STATE/h1/restic-cache" "$STATE"/h1/*.sock
 cp -r "$WORK/home/.config/muster/contexts" "$STATE/contexts"
 if has_more; then save_more; fi

@@ -156,6 +156,7 @@ fn metrics_of_all_releases_keep_their_types_and_labels() {
     let tables = [
         include_str!("../../../tests/compat/releases/08e459d/metrics.tsv"),
         include_str!("../../../tests/compat/releases/1daf47a/metrics.tsv"),
+        include_str!("../../../tests/compat/releases/3e3677f/metrics.tsv"),
     ];
     assert!(tables.iter().all(|table| table.lines().count() > 30), "the tables are whole");
     for line in tables.iter().flat_map(|table| table.lines()) {

@@ -272,6 +272,11 @@ fn upgrade_from_1daf47a_takes_one_command_and_keeps_serving() {
     upgrade_from("1daf47a", super::upgrade::RESETS_OF_1DAF47A);
 }
 
+#[test]
+fn upgrade_from_3e3677f_takes_one_command_and_drops_no_requests() {
+    upgrade_from("3e3677f", 0);
+}
+
 fn upgrade_from(release: &str, n_resets_max: usize) {
     let released = released(release);
     let machines = Machines::boot(3);

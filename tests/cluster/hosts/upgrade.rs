@@ -2,12 +2,10 @@
 //! pages. Meanwhile, agents and command lines of both versions have to work together.
 
 use std::collections::BTreeSet;
-use std::process::Command;
 
 use crate::apps::updates::pages;
 use crate::support::{
-    Cluster, CommandOutput, LONG_TIMEOUT, LoadGenerator, MUSTER, SHORT_TIMEOUT, Slot, released,
-    repository_file, wait_for,
+    Cluster, CommandOutput, LONG_TIMEOUT, LoadGenerator, MUSTER, SHORT_TIMEOUT, released, wait_for,
 };
 
 const HOSTS: [&str; 3] = ["h1", "h2", "h3"];
@@ -52,16 +50,22 @@ fn upgrade_from_1daf47a_and_back_keeps_serving() {
 }
 
 #[test]
-fn upgrade_from_1daf47a_restores_its_standby_copy_and_backup() {
-    let slot = Slot::take();
-    let mut restore = Command::new(repository_file("tests/compat/restore.sh"));
-    let status = restore.args(["1daf47a", MUSTER]).env("MUSTER_LAB_NAME", &slot.name).status();
-    assert!(status.expect("it is executable").success(), "see its output");
+fn upgrade_from_3e3677f_and_back_keeps_serving() {
+    upgrade_and_back(released("3e3677f"), StateFormat::Encrypted, 0);
 }
 
 #[test]
 fn upgrade_from_1daf47a_moves_a_volume_between_versions() {
-    let (cluster, old) = (Cluster::bare(2), released("1daf47a"));
+    move_between_versions(released("1daf47a"));
+}
+
+#[test]
+fn upgrade_from_3e3677f_moves_a_volume_between_versions() {
+    move_between_versions(released("3e3677f"));
+}
+
+fn move_between_versions(old: String) {
+    let cluster = Cluster::bare(2);
     let folder = cluster.compose("shop", &format!("services:\n{STORE}"));
     let muster = |host: &str, arguments: &[&str]| {
         let program = if host == "h1" { old.as_str() } else { MUSTER };

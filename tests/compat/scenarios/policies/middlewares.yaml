@@ -1,0 +1,4 @@
+middlewares:
+  login:
+    allow: lan
+    rate_limit: 10/s
