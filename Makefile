@@ -1,8 +1,8 @@
 # Everything a developer runs. Thin: what takes more than a line is in a script below tests/.
 .DEFAULT_GOAL := help
-.PHONY: help setup nextest images old-versions build test test-docker28 test-engines test-upgrade test-machines
+.PHONY: help setup nextest images old-versions build build-tests test test-all test-docker28 test-engines test-machines
 .PHONY: check docs parity behave export-check demo lab bench examples proxies api-fuzz package conform sim scale fuzz
-.PHONY: test-long clean protect-check site pictures chaos lint release check-clients
+.PHONY: clean protect-check site pictures chaos lint rustdoc release check-clients kubernetes-programs
 
 export PATH := $(PATH):$(CURDIR)/target/tools/bin
 
@@ -30,9 +30,18 @@ SKIPPED = $(or $(CARGO_TARGET_DIR),target)/tmp/skipped
 nextest = rm -f $(SKIPPED); $(2) $(CARGO) nextest run --workspace --locked --profile $(1) $(TESTS); \
 	code=$$?; [ ! -e $(SKIPPED) ] || cat $(SKIPPED); exit $$code
 
-# Cluster tests that inject faults, boot whole machines, drive a browser or wait for long timers.
-LONG = binary(cluster) & (test(/^(faults|hosts|monitoring|access::dashboard|apps::large|apps::scaling|volumes::folders)::/) \
-	| test(/^(network::overlay|network::wan|volumes::(command_sequences|expiry|repositories|witness))::/))
+# `make test` runs every test that is in none of these groups, so a new test guards each landing by default.
+TEST_GROUPS = kubernetes behave browser slow-links debian upgrade
+group-kubernetes = binary(kubernetes)
+group-behave = binary(behave)
+group-browser = binary(cluster) & test(/^access::dashboard::/)
+group-slow-links = binary(cluster) & test(/^network::wan::/)
+group-debian = binary(cluster) & test(/^hosts::debian::/)
+group-upgrade = test(/::upgrade_from_/)
+GATE = all() $(foreach group,$(TEST_GROUPS),- ($(group-$(group))))
+# The parts of `make test-all`.
+PARTS = test rustdoc site $(TEST_GROUPS:%=test-%) test-docker28 test-engines test-machines
+.PHONY: $(TEST_GROUPS:%=test-%)
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -45,11 +54,14 @@ nextest:
 
 images: setup
 	@tests/lab/images.sh store >/dev/null
+
+kubernetes-programs: setup
 	@tests/lab/kubernetes.sh fetch >/dev/null || [ $$? = 77 ]
 
 # The released versions that upgrades are tested from.
 old-versions:
-	@for commit in 08e459d 1daf47a; do CARGO="$(CARGO)" tests/compat/released.sh program $$commit >/dev/null || exit; done
+	@for commit in $(notdir $(patsubst %/COMMIT,%,$(wildcard tests/compat/releases/*/COMMIT))); do \
+		CARGO="$(CARGO)" tests/compat/released.sh program $$commit >/dev/null || exit; done
 
 build: ## Build the `muster` binary (target/debug/muster)
 	@$(CARGO) build --locked
@@ -63,15 +75,20 @@ release: ## Build all files of a release in target/package/release: RELEASE_URL=
 check-clients: ## Check that the command line builds for macOS and Windows
 	@CARGO="$(CARGO)" src/package/check-clients.sh
 
-test: images ## Run the tests, with those on real Docker hosts (Linux, root): TESTS=NAME selects some
+build-tests:
+	@$(CARGO) test --workspace --locked --no-run --quiet
+
+test: images ## Run the tests that guard each landing, with those on real Docker hosts (Linux, root): TESTS=NAME selects any
 	@$(if $(TESTS),,$(CARGO) test --workspace --locked --doc --quiet)
-	@$(call nextest,default $(if $(TESTS),,--filterset 'not ($(LONG))'))
+	@$(call nextest,default $(if $(TESTS),,--filterset '$(GATE)'))
 
-test-long: images ## Run the long cluster tests, which `make test` only runs by name
-	@$(call nextest,long --filterset '$(LONG)')
+test-all: setup ## Run all tests, which takes hours. Run it again to resume: PARTS="test-browser site" selects some
+	@tests/all.sh $(PARTS)
 
-test-upgrade: images old-versions ## Test rolling upgrades from both releases and back; the first run builds them
-	@$(call nextest,upgrade)
+test-kubernetes: kubernetes-programs
+test-upgrade: old-versions
+$(TEST_GROUPS:%=test-%): test-%: images
+	@$(call nextest,default --filterset '$(group-$*)')
 
 test-docker28: images ## Run the tests that depend on the engine on Docker 28
 	@$(call nextest,engine,tests/lab/engine.sh run 28)
@@ -83,7 +100,7 @@ test-engines: images ## Run all cluster tests on Docker 28, and some on Docker 2
 
 test-machines: setup ## Follow the guides on Debian 13 with systemd: FIREWALLS="ufw firewalld"
 	@MUSTER_MACHINES_VIRTUAL=2 tests/lab/machines.sh image
-	@$(if $(MUSTER),,$(CARGO) build --release --locked)
+	@$(if $(MUSTER),,$(CARGO) build --release --locked --package muster)
 	@$(foreach firewall,$(FIREWALLS),tests/machines/run.sh $(firewall) $(or $(MUSTER),target/release/muster) &&) true
 	@tests/machines/run.sh ufw $(or $(MUSTER),target/release/muster) readme
 	@tests/machines/run.sh ufw $(or $(MUSTER),target/release/muster) homelab
@@ -105,12 +122,14 @@ chaos: setup $(if $(MUSTER),,build) ## Run random faults and commands on a clust
 	@python3 -B tests/chaos/test_model.py --quiet
 	@$(foreach part,$(CHAOS),python3 -B $(or $(chaos-$(part)),$(error unknown PART `$(part)`)) &&) true
 
-# `--examples` selects the same features as the tests, so that `doc` reuses what `clippy` has checked.
-lint: ## Check format, lints, links of the documentation and dependencies
+lint: ## Check format, lints and dependencies
 	@$(CARGO) fmt --all --check
 	@$(CARGO) clippy --workspace --all-targets --locked -- -D warnings
-	@$(CARGO) doc --workspace --lib --examples --no-deps --document-private-items --locked --quiet
 	@tests/lint.sh
+
+# `--examples` selects the same features as the tests, so that `doc` reuses what `clippy` has checked.
+rustdoc: ## Build the documentation of the code in target/doc, and fail on broken links
+	@$(CARGO) doc --workspace --lib --examples --no-deps --document-private-items --locked --quiet
 
 check: lint nextest ## Run the lints and every test that needs neither root nor Docker
 	@$(call nextest,check)
@@ -147,7 +166,7 @@ proxies: setup ## Compare labels on the ingress with the real Traefik and Caddy:
 api-fuzz: setup build ## Send generated requests to the API as each role: SEED=1
 	@tests/schemathesis/run.sh --seed $(SEED)
 
-export-check: images old-versions $(if $(MUSTER),,build) ## Validate exports and run them on Kubernetes: CORPUS=folder PART=texts|files|cases|migrate
+export-check: images kubernetes-programs old-versions $(if $(MUSTER),,build) ## Validate exports and run them on Kubernetes: CORPUS=folder PART=texts|files|cases|migrate
 	@tests/kubernetes/run.sh "$(CORPUS)"
 
 # MUSTER=PATH uses an existing binary. RATE=N sets the shop's highest number of requests per second.

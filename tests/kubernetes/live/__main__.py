@@ -23,7 +23,7 @@ from .project import Project
 def arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser("python3 -m tests.kubernetes.live", description=__doc__)
     parser.add_argument("names", nargs="*", metavar="NAME", help="only the cases with this in their CASE/FORM")
-    parser.add_argument("--quick", action="store_true", help="only those of `make test`, on one node instead of three")
+    parser.add_argument("--quick", action="store_true", help="only those of `make test-kubernetes`, on one node")
     parser.add_argument("--jobs", type=int, default=6, help="cases at a time (6)")
     program = os.environ.get("MUSTER") or REPOSITORY / "target/debug/muster"
     parser.add_argument("--muster", type=os.path.abspath, default=str(program), help="the program")

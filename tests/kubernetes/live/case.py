@@ -30,7 +30,7 @@ CASES: list[Case] = []
 def case(
     forms: Sequence[str] = FORMS[:1], quick: str = "", folder: str = "", parent: pathlib.Path = FOLDER
 ) -> Callable[[Steps], None]:
-    """Declares a case for each form, on the folder with the function's name. `make test` runs the form `quick`."""
+    """Declares a case for each form, on the folder with the function's name. `--quick` runs the form `quick`."""
 
     def declare(steps: Steps) -> None:
         name = steps.__name__.replace("_", "-")
