@@ -45,7 +45,7 @@ usage: bench.sh [FIGURE…]       figures: start failover memory redeploy config
                                 standby pauses takeover snapshots burst restarts gossip
                                 examples web visits dashboard install deaths scale build updates (all of these; the
                                 last three take ten to fifteen minutes each), soak (half an hour),
-                previous (beside an earlier version)
+                stress (updates on a busy machine, two hours), previous (beside an earlier version)
 environment:
   MUSTER   the binary (the static one in target/package); `-` measures only floors and peers
   MUSTER_PREVIOUS  the earlier version's binary, for `previous`
@@ -56,6 +56,7 @@ environment:
   SOAK_S   seconds of `soak` (1800)
   STANDBY_FILES  files of `standby` (1000000)
   UPDATES_S, UPDATES_RATE  seconds of `updates` (600), requests a second (1700)
+  STRESS_RUNS, STRESS_S, STRESS_LOOPS  runs of `stress` (100), their seconds (40), busy loops (2 per core)
   EXAMPLES_S, EXAMPLES_RATE  the same for each of the `examples` (60, 100)
   DEATHS_ROUNDS  hosts, and containers, that die in `deaths` (5)
 USAGE
@@ -288,7 +289,7 @@ main() {
   local name wanted prepared=
   if (($#)); then wanted=("$@"); else wanted=(burst restarts gossip start failover memory redeploy config large bombs dns overlay wan idle services leaving plans export images adopt moves standby pauses takeover snapshots floating examples web visits dashboard install deaths scale build updates); fi
   for name in "${wanted[@]}"; do
-    [[ $name =~ ^(burst|restarts|gossip|start|failover|memory|redeploy|config|large|bombs|dns|overlay|wan|idle|services|leaving|plans|export|images|adopt|moves|standby|pauses|takeover|snapshots|floating|examples|web|visits|dashboard|install|deaths|scale|build|updates|soak|previous)$ ]] || usage
+    [[ $name =~ ^(burst|restarts|gossip|start|failover|memory|redeploy|config|large|bombs|dns|overlay|wan|idle|services|leaving|plans|export|images|adopt|moves|standby|pauses|takeover|snapshots|floating|examples|web|visits|dashboard|install|deaths|scale|build|updates|stress|soak|previous)$ ]] || usage
   done
   if with_muster && [[ ! -x $MUSTER ]]; then fail "no $MUSTER; \`make bench\` builds it"; fi
   trap finish EXIT

@@ -5,6 +5,7 @@
 UPDATES_S=${UPDATES_S:-600}
 UPDATES_RATE=${UPDATES_RATE:-1700}
 readonly UPDATES_S UPDATES_RATE UPDATES_PORT=8088 EXAMPLES_RATE=${EXAMPLES_RATE:-100} EXAMPLES_S=${EXAMPLES_S:-60}
+readonly STRESS_RUNS=${STRESS_RUNS:-100} STRESS_S=${STRESS_S:-40} STRESS_LOOPS=${STRESS_LOOPS:-$((2 * $(nproc)))}
 readonly DEATHS_ROUNDS=${DEATHS_ROUNDS:-5} DEATH_APPS=6 DEATH_PORT=8100
 
 # A page in six replicas whose server ends at once on SIGTERM, with requests of 20 s among others. ENTRY
@@ -84,19 +85,36 @@ keep_logs() { # FILE…
   local folder
   folder=$(mktemp -d "$REPOSITORY/target/bench-logs.XXXXXX")
   cp "$@" "$folder"
-  say "the failed requests and the agents' logs are in $folder"
+  say "the failed requests, the rule sets and the agents' logs are in $folder"
+}
+
+# Once a request has failed, appends the rules and replicas of each host to a file, until the requests end.
+record_rules() { # REPORT
+  local host
+  while kill -0 "$SENDING" 2>/dev/null; do
+    for host in "${HOSTS[@]}"; do
+      [[ -s $1.failed ]] || break
+      echo "# $host at $(date -u +%T.%3N)"
+      lab exec "$host" nft list ruleset || true
+      lab exec "$host" "$MUSTER" -p pages ps || true
+    done
+    sleep 2
+  done >"$1.rules" 2>&1
 }
 
 # Requests while updates go on, begun by a command. Updates end some time before the requests do.
 measure_updates() { # NAME SECONDS COMMAND…
-  local report=$WORK/$1.requests seconds=$2
+  local report=$WORK/$1.requests seconds=$2 recording
   begin_requests "$report" "${ENTRY_RATE:-$UPDATES_RATE}" "$seconds" 1 "${ENTRY_PORT:-$UPDATES_PORT}"
+  record_rules "$report" &
+  recording=$!
   update_for $((seconds * 8 / 10)) "${@:3}"
   wait "$SENDING" || fail "the load ended badly: $(tail -n 3 "$report.failed")"
+  wait "$recording"
   SENT=$(sent_of "$report") FAILED=$(failed_of "$report")
   say "$1: $UPDATED updates, $(<"$report")"
   tail -n 3 "$report.failed" >&2
-  if [[ $1 == muster ]] && ((FAILED > 0)); then keep_logs "$report.failed" "$WORK"/h*.log; fi
+  if [[ $1 == muster ]] && ((FAILED > 0)); then keep_logs "$report".{failed,rules} "$WORK"/h*.log; fi
   (($(of_report "$report" versions) > UPDATED)) || fail "not all versions were served: $(<"$report")"
 }
 
@@ -119,6 +137,23 @@ bench_updates() {
   figure "requests failed of a million, as they are updated" "$mine" "swarm, stop-first" \
     "$(per_million "$FAILED" "$SENT")" ""
   say "that is of $sent in $updated updates, and of Swarm's $SENT in $UPDATED"
+}
+
+# Like `updates`, in short runs on new clusters, while busy loops compete for the CPU. Ends with the first failed run.
+bench_stress() {
+  local SENT=0 FAILED=0 UPDATED=0 SENDING run n sent=0 updated=0
+  with_muster || return 0
+  for ((run = 0; run < STRESS_RUNS && FAILED == 0; run++)); do
+    rm -f "$WORK"/h*.log
+    form_hosts 3 "$PYTHON"
+    muster_update 1
+    for ((n = 0; n < STRESS_LOOPS; n++)); do
+      lab spawn outside "loop$n" /dev/null timeout "$STRESS_S" sh -c 'while :; do :; done'
+    done
+    measure_updates muster "$STRESS_S" muster_update
+    sent=$((sent + SENT)) updated=$((updated + UPDATED))
+  done
+  figure "requests failed of $sent, $updated updates, $run runs" "$FAILED" target 0 ""
 }
 
 # --- deaths ---------------------------------------------------------------------------------------
