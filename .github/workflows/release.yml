@@ -1,4 +1,4 @@
-# Builds a draft release for a tag such as v0.2.0. A maintainer then publishes it.
+# Builds a draft release for a tag such as v0.3.0. A maintainer then publishes it.
 name: Release
 
 on:
@@ -9,6 +9,8 @@ permissions:
   contents: read
 
 env:
+  # New versions of Rust pass new flags to the linker, so update this together with cargo-zigbuild in package.sh.
+  RUSTUP_TOOLCHAIN: 1.95.0
   # The repository variable RELEASE_BASE_URL names another server, with a folder for each tag.
   RELEASE_URL: ${{ vars.RELEASE_BASE_URL || format('{0}/{1}/releases/download', github.server_url, github.repository) }}/${{ github.ref_name }}
 
@@ -28,7 +30,7 @@ jobs:
           persist-credentials: false
       - name: Build the client
         run: |
-          rustup target add "$TARGET"
+          rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --target "$TARGET"
           MUSTER_DEFAULT_RELEASE=$RELEASE_URL cargo build --profile dist --locked --package muster --target "$TARGET"
           cp "target/$TARGET/dist/muster" "$PLATFORM"
       - name: Run it
@@ -48,6 +50,7 @@ jobs:
           persist-credentials: false
       - name: Check that the tag matches the version
         run: test "$GITHUB_REF_NAME" = "v$(src/package/package.sh version)"
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
       - run: sudo apt-get update && sudo apt-get install -y --no-install-recommends rpm qemu-user python3-venv
       - uses: actions/download-artifact@v7
         with:
@@ -69,22 +72,31 @@ jobs:
           name: release
           path: target/package/release
 
-  # A separate job, so that no build script runs with write access.
+  # A separate job, so that no build script can write to the repository or sign anything.
   draft:
     needs: build
     runs-on: ubuntu-24.04
     permissions:
       contents: write
+      id-token: write
+      attestations: write
     steps:
       - uses: actions/download-artifact@v7
         with:
           name: release
+      - run: sha256sum --check SHA256SUMS
+      - name: Sign the provenance of all files
+        id: provenance
+        uses: actions/attest-build-provenance@v3
+        with:
+          subject-path: "*"
       - name: Create the draft
         env:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}
+          BUNDLE: ${{ steps.provenance.outputs.bundle-path }}
         run: |
-          sha256sum --check SHA256SUMS
+          cp "$BUNDLE" provenance.sigstore.json
           changelog=$GITHUB_SERVER_URL/$GH_REPO/blob/$GITHUB_REF_NAME/CHANGELOG.md
           gh release create "$GITHUB_REF_NAME" ./* --draft --verify-tag --title "muster ${GITHUB_REF_NAME#v}" \
             --notes "Install with \`curl -fsSL $RELEASE_URL/install.sh | sh\`. See the [changelog]($changelog)."

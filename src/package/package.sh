@@ -12,7 +12,7 @@ VERSION=$(sed -n '/^\[workspace.package\]/,/^$/s/^version = "\(.*\)"$/\1/p' "$RE
 readonly HERE REPOSITORY OUT VERSION
 readonly CARGO=${CARGO:-cargo} COMPRESSION=${COMPRESSION:-xz} PREBUILT=${PREBUILT:-} RELEASE_URL=${RELEASE_URL:-}
 # zig compiles and links the C parts for another C library and processor.
-readonly TOOLS=(ziglang==0.13.0 cargo-zigbuild==0.20.1)
+readonly TOOLS=(ziglang==0.13.0 cargo-zigbuild==0.24.1)
 readonly NEEDS_SDK="needs Apple's SDK in SDKROOT, or a binary from a Mac in PREBUILT"
 declare -rA TARGETS=(
   [linux-x86_64]=x86_64-unknown-linux-musl [linux-aarch64]=aarch64-unknown-linux-musl
@@ -49,9 +49,10 @@ fail() {
 # --- binaries -----------------------------------------------------------------------------------
 
 install_tools() {
-  if [[ -x $OUT/tools/bin/cargo-zigbuild ]]; then return; fi
-  python3 -m venv "$OUT/tools" || fail "install python3-venv"
-  "$OUT/tools/bin/pip" install --quiet "${TOOLS[@]}"
+  if cmp -s "$OUT/tools/versions" - <<<"${TOOLS[*]}"; then return; fi
+  python3 -m venv --clear "$OUT/tools" || fail "install python3-venv"
+  "$OUT/tools/bin/pip" install --quiet --disable-pip-version-check "${TOOLS[@]}"
+  echo "${TOOLS[*]}" >"$OUT/tools/versions"
 }
 
 is_prebuilt() { [[ -n $PREBUILT && -f $PREBUILT/$1 ]]; } # PLATFORM

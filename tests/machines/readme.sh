@@ -1,8 +1,10 @@
 # shellcheck shell=bash
 # The part `readme` of run.sh: the README's quick start, with its own commands and a release on the laptop's loopback.
-# Only the addresses of the machines differ. They already have the image, because they reach no registry.
+# Only the addresses of the machines differ. They already have the image, because they reach no registry. RELEASE names
+# a folder from `make release`; by default, the program is packed into one.
 
 readonly RELEASE_PORT=8600
+readonly SERVER=http://127.0.0.1:$RELEASE_PORT
 
 # Prints the blocks of the quick start in one language.
 quick_start() { # LANGUAGE
@@ -10,10 +12,15 @@ quick_start() { # LANGUAGE
     sed -e '/^```/d' -e "s/192\.168\.1\./$NET./g"
 }
 
+pack_release() {
+  mkdir "$WORK/prebuilt" && ln "$WORK/muster" "$WORK/prebuilt/linux-$HOSTTYPE" &&
+    OUT=$WORK PREBUILT=$WORK/prebuilt COMPRESSION=none RELEASE_URL=$SERVER \
+      "$REPOSITORY/src/package/package.sh" release "linux-$HOSTTYPE"
+}
+
 serve_release() {
-  mkdir "$WORK/prebuilt" "$WORK/hello" && ln "$WORK/muster" "$WORK/prebuilt/linux-$HOSTTYPE" &&
-    OUT=$WORK PREBUILT=$WORK/prebuilt COMPRESSION=none RELEASE_URL=http://127.0.0.1:$RELEASE_PORT \
-      "$REPOSITORY/src/package/package.sh" release "linux-$HOSTTYPE" || return
+  mkdir "$WORK/hello" || return
+  if [[ -n ${RELEASE:-} ]]; then cp -r "$RELEASE" "$WORK/release"; else pack_release; fi || return
   laptop sh -c 'python3 -m http.server -b 127.0.0.1 -d "$1/release" "$2" >/dev/null 2>&1 & echo $! >>"$1/pids"' \
     sh "$WORK" "$RELEASE_PORT"
 }
@@ -21,13 +28,14 @@ serve_release() {
 # The laptop shares /usr/local/bin with this machine, so muster goes into its home folder.
 follow_readme() {
   quick_start yaml >"$WORK/hello/compose.yaml" &&
-    laptop env -C "$WORK/hello" sh -c 'MUSTER_INSTALL_DIR=$HOME/bin exec sh -exc "$1"' sh "$(quick_start sh)"
+    laptop env -C "$WORK/hello" ${RELEASE:+"MUSTER_RELEASE=$SERVER"} \
+      sh -c 'MUSTER_INSTALL_DIR=$HOME/bin sh install.sh && exec sh -exc "$1"' sh "$(quick_start sh)"
 }
 
 try_readme() {
   local began ended n
-  step "a release is built" serve_release
-  check "its install.sh is downloaded" get -o "$WORK/hello/install.sh" "http://127.0.0.1:$RELEASE_PORT/install.sh"
+  step "a release is served" serve_release
+  check "its install.sh is downloaded" get -o "$WORK/hello/install.sh" "$SERVER/install.sh"
   began=$(now_ms)
   step "the README's commands succeed" follow_readme
   ended=$(now_ms)
