@@ -32,19 +32,15 @@ INTERNAL = {"api::client::Client::relay"}
 OPAQUE = {"Project", "Loaded", "Revision", "SealedRevision", "Diagnostic", "AppSource", "Backup"}
 # Public paths of the other crates' types, whose definitions are in private modules.
 FOREIGN = {
+    "Arc": "std::sync::Arc",
     "BTreeMap": "std::collections::BTreeMap",
     "BTreeSet": "std::collections::BTreeSet",
     "Bytes": "axum::body::Bytes",
-    "Duration": "std::time::Duration",
     "IpAddr": "std::net::IpAddr",
-    "IpNet": "ipnet::IpNet",
-    "Ipv4Addr": "std::net::Ipv4Addr",
     "Ipv4Net": "ipnet::Ipv4Net",
     "Path": "std::path::Path",
     "PathBuf": "std::path::PathBuf",
-    "Arc": "std::sync::Arc",
     "SocketAddr": "std::net::SocketAddr",
-    "Value": "serde_json::Value",
     **{name: name for name in ["Box", "Option", "Result", "String", "Vec"]},
 }
 WIDTH = 120
@@ -154,6 +150,10 @@ def path_lines(library: Library) -> Iterator[str]:
                 yield f"{macro}!({library.path(item)}: {' '.join(library.names(items))});"
 
 
+def foreign_path(written: str) -> str:
+    return "std::io::Result" if written.endswith("io::Result") else FOREIGN[written.rpartition("::")[2]]
+
+
 class Signatures:
     """Renders the functions of `SUPPORTED`, and collects the structs in their parameters."""
 
@@ -208,7 +208,7 @@ class Signatures:
 
     def named(self, user: Item, path: Json, is_input: bool) -> str:
         item = self.library.resolve(user.crate, path["id"])
-        name = self.library.path(item) if item else FOREIGN[path["path"].rpartition("::")[2]]
+        name = self.library.path(item) if item else foreign_path(path["path"])
         if item and is_input and item not in self.inputs and self.has_literal(item):
             self.inputs.append(item)
         arguments = path["args"]["angle_bracketed"]["args"] if path["args"] else []
