@@ -42,11 +42,6 @@ const GATEWAY_MODE_IPV6: &str = "com.docker.network.bridge.gateway_mode_ipv6";
 /// Engine 28.0, the first version that drops them. Earlier ones do not support this mode.
 const DROPS_ROUTED_SINCE: ApiVersion = ApiVersion::minor(48);
 
-/// Engine 25.0: since then, containers on internal networks have no default route, so they could not reach the DNS
-/// server, service addresses or other hosts. Our own rules prevent them from leaving the cluster, so the network is not
-/// declared internal to Docker.
-const NO_DEFAULT_ROUTE_SINCE: ApiVersion = ApiVersion::minor(44);
-
 /// Returns the body of the create call.
 pub(super) fn create_request(network: &CreateNetwork, api: ApiVersion) -> NetworkCreateRequest {
     let options = HashMap::from([
@@ -56,7 +51,6 @@ pub(super) fn create_request(network: &CreateNetwork, api: ApiVersion) -> Networ
     let request = NetworkCreateRequest {
         name: network.spec.name.clone(),
         driver: Some("bridge".to_owned()),
-        internal: Some(network.spec.internal),
         enable_ipv6: network.spec.ipv6.then_some(true),
         ipam: Some(Ipam {
             driver: Some("default".to_owned()),
@@ -70,11 +64,11 @@ pub(super) fn create_request(network: &CreateNetwork, api: ApiVersion) -> Networ
     adapt_request(request, api)
 }
 
-/// Adapts the request to the version of the engine.
+/// Sets the options that muster needs from this version of the engine.
 fn adapt_request(mut request: NetworkCreateRequest, api: ApiVersion) -> NetworkCreateRequest {
-    if api >= NO_DEFAULT_ROUTE_SINCE {
-        request.internal = Some(false);
-    }
+    // Our own rules isolate internal networks. Docker would cut them off from our DNS server too, and from version 25 on
+    // also from service addresses and other hosts. Distributions backport that, so the version tells nothing.
+    request.internal = Some(false);
     if api >= DROPS_ROUTED_SINCE {
         let options = request.options.get_or_insert_default();
         options.insert(GATEWAY_MODE.0.to_owned(), GATEWAY_MODE.1.to_owned());
@@ -90,7 +84,6 @@ pub(super) fn request_like(found: &NetworkInspect, api: ApiVersion) -> NetworkCr
     let request = NetworkCreateRequest {
         name: found.name.clone().unwrap_or_default(),
         driver: found.driver.clone(),
-        internal: found.internal,
         enable_ipv6: found.enable_ipv6,
         ipam: found.ipam.clone(),
         options: found.options.clone(),

@@ -346,7 +346,7 @@ fn network_is_a_bridge_without_masquerading() {
     let mut expected = json!({
         "Name": "shop_front",
         "Driver": "bridge",
-        "Internal": true,
+        "Internal": false,
         "IPAM": {
             "Driver": "default",
             "Config": [{ "Subnet": "10.210.1.32/27", "Gateway": "10.210.1.33" }],
@@ -361,9 +361,7 @@ fn network_is_a_bridge_without_masquerading() {
         let request = networks::create_request(&network, ApiVersion::minor(minor));
         serde_json::to_value(request).unwrap()
     };
-    assert_eq!(request(43), expected);
-    // Engine 25 adds no default route for containers on internal networks.
-    expected["Internal"] = json!(false);
+    assert_eq!(request(41), expected);
     assert_eq!(request(47), expected);
     // Engine 28 drops routed packets unless the network has a special option.
     expected["Options"]["com.docker.network.bridge.gateway_mode_ipv4"] = json!("nat-unprotected");
@@ -374,7 +372,9 @@ fn network_is_a_bridge_without_masquerading() {
 #[track_caller]
 fn check_after_upgrade(internal: bool, before: u16, now: u16, expected: Difference) {
     let network = front_network(internal, "mst-1");
-    let create = networks::create_request(&network, ApiVersion::minor(before));
+    let mut create = networks::create_request(&network, ApiVersion::minor(before));
+    // Version 0.2.0 passed this on to engines before 25.
+    create.internal = Some(internal && before < 44);
     let found: NetworkInspect =
         serde_json::from_value(serde_json::to_value(create).unwrap()).unwrap();
     let request = networks::request_like(&found, ApiVersion::minor(now));
@@ -388,7 +388,7 @@ fn network_is_replaced_when_an_engine_upgrade_changes_options() {
     check_after_upgrade(false, 41, 41, Difference::None);
     check_after_upgrade(false, 41, 47, Difference::None);
     check_after_upgrade(false, 41, 48, Difference::Options);
-    check_after_upgrade(true, 41, 43, Difference::None);
+    check_after_upgrade(true, 41, 41, Difference::Options);
     check_after_upgrade(true, 41, 44, Difference::Options);
     check_after_upgrade(true, 48, 41, Difference::None);
 }

@@ -108,7 +108,7 @@ async fn keeps_subnet(engine: &impl Engine, base: &Base) -> Result<(), CheckFail
     Ok(engine.remove_network(&after.spec.name).await?)
 }
 
-/// Docker before version 25 has to replace a network that becomes internal.
+/// Docker has to replace a network that gets IPv6.
 async fn keeps_containers(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let mut network = base.network("stay", 5)?;
     engine.ensure_network(&network).await?;
@@ -123,7 +123,7 @@ async fn keeps_containers(engine: &impl Engine, base: &Base) -> Result<(), Check
     let before = wait_until(engine, &ids[0], has_address).await?;
     engine.stop(&ids[1]).await?;
     wait_exited(engine, &ids[1]).await?;
-    network.spec.internal = true;
+    network.spec.ipv6 = true;
     engine.ensure_network(&network).await?;
     engine.adapt_networks(&Subnets::new(subnet)).await?;
     engine.start(&ids[1]).await?;
