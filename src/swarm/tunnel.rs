@@ -9,6 +9,7 @@ mod keys;
 mod no_congestion;
 
 use std::fmt;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -75,12 +76,18 @@ impl Tunnel {
 
     /// Returns where those packets have to be sent.
     pub fn hop(&self) -> Option<Hop> {
-        self.paths.hop(self.connection.remote_address(), self.connection.local_ip())
+        self.paths.hop(self.address(), self.connection.local_ip())
     }
 
     /// Records that `n` of those packets got no response, so that the path is checked.
     pub fn record_unanswered(&self, n: u8) {
-        self.paths.record_sent(self.connection.remote_address(), n);
+        self.paths.record_sent(self.address(), n);
+    }
+
+    /// Returns the address of the other host. QUIC only learns its alias from its next packet, which an idle tunnel that
+    /// was accepted before the path was found never gets. Packets would then stay on a path that has failed.
+    fn address(&self) -> SocketAddr {
+        self.paths.working_alias(self.peer()).unwrap_or_else(|| self.connection.remote_address())
     }
 
     /// Sends an empty or a full-sized datagram of zeros, which lets QUIC measure loss and notice a smaller MTU.

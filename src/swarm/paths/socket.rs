@@ -134,6 +134,11 @@ impl Paths {
         self.with_table(|table| table.is_searching(host))
     }
 
+    /// See [`Table::working_alias`].
+    pub(crate) fn working_alias(&self, host: &HostId) -> Option<SocketAddr> {
+        self.with_table(|table| table.working_alias(host))
+    }
+
     /// See [`Table::target`].
     pub(crate) fn target(&self, host: &HostId, hint: SocketAddr) -> Option<SocketAddr> {
         self.with_table(|table| table.target(host, canonical(hint)))

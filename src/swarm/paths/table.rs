@@ -184,13 +184,18 @@ impl Table {
         member.is_some_and(|member| member.keys.is_some() && member.peer.working().is_none())
     }
 
+    /// Returns the alias of a member that has a working path.
+    pub(super) fn working_alias(&self, host: &HostId) -> Option<SocketAddr> {
+        self.index(host).filter(|index| self.members[*index].peer.working().is_some()).map(alias)
+    }
+
     /// Returns the address that QUIC has to dial for a host that is believed to be at `hint`. Returns `None` if another
     /// member is there.
     pub(super) fn target(&mut self, host: &HostId, hint: SocketAddr) -> Option<SocketAddr> {
-        let index = self.index(host);
-        if let Some(index) = index.filter(|index| self.members[*index].peer.working().is_some()) {
-            return Some(alias(index));
+        if let Some(alias) = self.working_alias(host) {
+            return Some(alias);
         }
+        let index = self.index(host);
         match self.owners.get(&hint).copied() {
             None => Some(hint),
             Some(owner) if Some(owner) == index => {
