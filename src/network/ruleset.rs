@@ -24,8 +24,7 @@
 //! `agent_alive`. While the set is empty, new connections are sent to endpoints on this host if there are any.
 //!
 //! Containers that are only on internal networks cannot send packets outside the pool: `filter_forward` rejects them
-//! unless they reply to a connection from outside. Docker has no such rule since version 25; see `NO_DEFAULT_ROUTE` in
-//! `docker::api::networks`.
+//! unless they reply to a connection from outside. Docker does not know that these networks are internal.
 //!
 //! All names contain an underscore to avoid keywords of nft, which gains new ones with each version.
 
