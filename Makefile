@@ -85,8 +85,12 @@ test: images ## Run the tests that guard each landing, with those on real Docker
 test-all: setup ## Run all tests, which takes hours. Run it again to resume: PARTS="test-browser site" selects some
 	@tests/all.sh $(PARTS)
 
-test-kubernetes: kubernetes-programs
-test-upgrade: old-versions
+test-kubernetes: kubernetes-programs ## Run exports on a real Kubernetes
+test-behave: ## Compare the cases in tests/behave with Docker Compose
+test-browser: ## Test the dashboard in Chromium
+test-slow-links: ## Test hosts behind NAT and on slow lines
+test-debian: ## Run a short pass of `make test-machines`
+test-upgrade: old-versions ## Test rolling upgrades from each release and back; the first run builds them
 $(TEST_GROUPS:%=test-%): test-%: images
 	@$(call nextest,default --filterset '$(group-$*)')
 
