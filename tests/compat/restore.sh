@@ -60,7 +60,8 @@ push_commit() {
 runs_commit() { muster -p docs exec -T blog true 2>/dev/null; }
 
 lab up 1
-"$LAB_SCRIPTS/images.sh" load h1 busybox:1 restic/restic:0.18.1
+"$COMPAT/busybox.sh" h1
+"$LAB_SCRIPTS/images.sh" load h1 restic/restic:0.18.1
 copy_files
 snapshot=$(lab exec h1 ls "$NAS/backups/snapshots")
 start_agent h1 "$WORK/h1.log"

@@ -54,6 +54,8 @@ const CHANGES: &[&str] = &[
 const IMMUTABLE: &str = "/revision";
 /// A certificate that the agent issues again when it starts.
 const REISSUED: &str = "/v1/ingress sites[0] expires";
+/// The commit of the agent. Other fields with this name are those of Git sources.
+const AGENT_COMMIT: &str = "/v1/status commit";
 /// Lists that may grow with time.
 const GROWS: [&str; 2] = ["decisions", "runs"];
 
@@ -142,7 +144,7 @@ fn compare(said: &Value, now: &Value, place: &str, changes: &[&str], lost: &mut 
                 compare(said, now, &format!("{place}[{index}]"), changes, lost);
             }
         }
-        (said, now) if said == now || place == REISSUED => {}
+        (said, now) if said == now || [REISSUED, AGENT_COMMIT].contains(&place) => {}
         // The commit of a Git source does not run without Docker.
         (said, now) if said == "synced" && now == "progressing" => {}
         (said, now) => lost.push(format!("{place}: {said}, now {now}")),
@@ -239,12 +241,19 @@ fn backup_is_restored(release: &str) {
 
 #[test]
 fn standby_copies_are_complete() {
-    for release in [SECOND, THIRD] {
+    // The second size is from before the last write, as that release recorded it.
+    for (release, size) in [(SECOND, 8), (THIRD, 7)] {
         let folder = tempfile::tempdir().unwrap();
         unpack(&released(release, "state/standby.tar.gz"), folder.path());
         let (root, journal) = (folder.path().join("_data"), folder.path().join("muster-journal"));
         let note = muster_sync::apply(&root, &journal).unwrap().expect("the copy is complete");
         let copy: StandbyCopy = serde_json::from_str(&note).unwrap();
-        assert_eq!((copy.volumes, copy.size), (["notes_data".to_owned()].into(), 8), "{release}");
+        assert_eq!(
+            (copy.volumes, copy.size),
+            (["notes_data".to_owned()].into(), size),
+            "{release}"
+        );
+        let content = std::fs::read_to_string(root.join("notes_data/index.html")).unwrap();
+        assert_eq!(content, "standby\n", "{release}");
     }
 }

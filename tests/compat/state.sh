@@ -241,7 +241,7 @@ visit() {
 }
 
 lab up 2
-for host in h1 h2; do "$LAB_SCRIPTS/images.sh" load "$host" busybox:1; done
+for host in h1 h2; do "$COMPAT/busybox.sh" "$host"; done
 form_cluster 2 "$WORK" --label disk=ssd
 use_all
 if has_more; then use_more; fi

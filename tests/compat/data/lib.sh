@@ -36,7 +36,8 @@ start_hosts() {
   lab up "${#HOSTS[@]}"
   for host in "${HOSTS[@]}"; do
     mount_disks "$host"
-    "$LAB_SCRIPTS/images.sh" load "$host" busybox:1 restic/restic:0.18.1
+    "$COMPAT/busybox.sh" "$host"
+    "$LAB_SCRIPTS/images.sh" load "$host" restic/restic:0.18.1
   done
 }
 
@@ -52,9 +53,18 @@ append() { await 60 in_app "$1" "$2" "echo $3 >>/data/log"; } # HOST APP WORD
 # Succeeds if the app runs on the host, and its log has exactly these words.
 has_log() { [[ $(in_app "$1" "$2" 'xargs </data/log' 2>/dev/null) == "$3" ]]; } # HOST APP WORDS
 
-# Succeeds if a standby copy on the host has the line.
-has_standby() { # HOST LINE
+copy_has_line() { # HOST LINE
   lab exec "$1" sh -c 'grep -rqsx "$0" /var/lib/docker/volumes/*.standby/_data /srv/.*.standby-*' "$2"
+}
+
+count_updates() { grep -c "updated a standby copy copy=\"$2" "$WORK/$1.log" || true; } # HOST COPY
+
+has_more_updates() { (($(count_updates "$1" "$2") > $3)); } # HOST COPY COUNT
+
+# Waits until a standby copy has the line. Files appear before their update is complete, so it also waits for that.
+await_standby() { # HOST COPY LINE
+  check "$1 has a copy with \`$3\`" copy_has_line "$1" "$3"
+  check "that copy is complete" has_more_updates "$1" "$2" "$(count_updates "$1" "$2")"
 }
 
 volumes_of() { lab exec "$1" docker volume ls --quiet; } # HOST

@@ -45,7 +45,7 @@ move() { # APP
 
 # The line `lost` only exists in the data that h2 sets aside when it returns.
 take_over() {
-  check "h1 has a copy of \`taken\`" has_standby h1 taken-on-h2
+  await_standby h1 taken_data taken-on-h2
   lab cut h2
   append h2 taken lost
   lab kill h2
@@ -87,10 +87,10 @@ move moved
 deploy upgraded data 2 --snapshot
 append h1 upgraded after-snapshot
 back_up
-check "the copy of \`moved\` is current" has_standby h1 moved-after-backup
-for line in after-takeover after-snapshot shared-after-backup; do
-  check "h2 has a copy with \`$line\`" has_standby h2 "$line"
-done
+await_standby h1 moved_data moved-after-backup
+await_standby h2 taken_data after-takeover
+await_standby h2 upgraded_data after-snapshot
+await_standby h2 folder-shared shared-after-backup
 
 for host in "${HOSTS[@]}"; do lab stop "$host" agent TERM; done
 rm -rf "$DATA"

@@ -74,7 +74,7 @@ muster volume mv /srv/shared h2
 for app in writer reader; do check "\`$app\` moves with the folder" has_log h2 "$app" "writer reader"; done
 
 append h2 moved resumed
-check "standby copies are updated" has_standby h1 resumed
+await_standby h1 moved_data resumed
 check "h1 is ready to take over" predicts_takeover
 lab kill h2
 check "the witness lets h1 take over" has_log h1 moved "first moved-on-h2 resumed"
