@@ -158,6 +158,10 @@ fn an_operator_has_the_contexts(release: &str, sandbox: &Sandbox) {
 }
 
 fn a_host_joins_with_an_old_token(release: &str, agent: &Agent<'_>) {
+    // With that release too, a restarted host only accepts its tokens if it can ask the others, or has none.
+    if release == THIRD {
+        stdout(agent.sandbox.command("node rm h2 --force --yes"));
+    }
     let machine = empty_machine(release);
     let other = Agent::start(&machine, 7401, "");
     let token = text(release, "state/token");
