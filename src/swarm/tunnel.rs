@@ -84,8 +84,8 @@ impl Tunnel {
         self.paths.record_sent(self.address(), n);
     }
 
-    /// Returns the address of the other host. QUIC only learns its alias from its next packet, which an idle tunnel that
-    /// was accepted before the path was found never gets. Packets would then stay on a path that has failed.
+    /// Returns the peer's address, preferring its alias, which follows path changes. QUIC only migrates to the alias
+    /// when a packet arrives, so an idle tunnel that predates the alias still has the real address.
     fn address(&self) -> SocketAddr {
         self.paths.working_alias(self.peer()).unwrap_or_else(|| self.connection.remote_address())
     }

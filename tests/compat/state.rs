@@ -158,7 +158,7 @@ fn an_operator_has_the_contexts(release: &str, sandbox: &Sandbox) {
 }
 
 fn a_host_joins_with_an_old_token(release: &str, agent: &Agent<'_>) {
-    // With that release too, a restarted host only accepts its tokens if it can ask the others, or has none.
+    // As in 3e3677f, a restarted host accepts these tokens only if it can reach a peer or is the only member.
     if release == THIRD {
         stdout(agent.sandbox.command("node rm h2 --force --yes"));
     }
@@ -245,7 +245,7 @@ fn backup_is_restored(release: &str) {
 
 #[test]
 fn standby_copies_are_complete() {
-    // The second size is from before the last write, as that release recorded it.
+    // 3e3677f recorded the size from before the last write.
     for (release, size) in [(SECOND, 8), (THIRD, 7)] {
         let folder = tempfile::tempdir().unwrap();
         unpack(&released(release, "state/standby.tar.gz"), folder.path());

@@ -170,7 +170,7 @@ fn check_port(address: SocketAddr) -> Result<(), ApiError> {
 pub(crate) async fn leave(agent: &Agent, cluster: &Cluster) -> Result<(), ApiError> {
     let left_over = |core: &Core| core.machine().seen().containers.len();
     let emptied = async {
-        // A host whose Docker is gone for good must still be able to leave.
+        // Ignore the result: a host whose Docker is gone for good must still be able to leave.
         cluster.observer.await_containers(&cluster.core).await;
         loop {
             match cluster.core.query(left_over).await {

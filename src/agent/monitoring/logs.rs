@@ -136,7 +136,7 @@ impl Follower {
         let mut reading = BTreeSet::new();
         let seen = watch::Sender::new(Vec::new());
         let mut first = true;
-        // The archive can be read without the engine.
+        // Ignore the result: the archive can be read without the engine.
         self.observer.await_containers(&self.core).await;
         loop {
             let Ok(mut containers) = self.core.query(existing).await else { return };

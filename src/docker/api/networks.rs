@@ -67,7 +67,7 @@ pub(super) fn create_request(network: &CreateNetwork, api: ApiVersion) -> Networ
 /// Sets the options that muster needs from this version of the engine.
 fn adapt_request(mut request: NetworkCreateRequest, api: ApiVersion) -> NetworkCreateRequest {
     // Our own rules isolate internal networks. Docker would cut them off from our DNS server too, and from version 25 on
-    // also from service addresses and other hosts. Distributions backport that, so the version tells nothing.
+    // also from service addresses and other hosts. Distributions backport that, so the version is no guide.
     request.internal = Some(false);
     if api >= DROPS_ROUTED_SINCE {
         let options = request.options.get_or_insert_default();

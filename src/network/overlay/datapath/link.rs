@@ -29,7 +29,7 @@ const SAFE_PACKET_SIZE: usize = 1200 - OVERHEAD;
 /// Contents that confirm a session. No IP packet is that short.
 pub(super) const PING: &[u8] = &[0];
 pub(super) const PONG: &[u8] = &[1];
-/// Follows each of these, and announces that the sender can split bundles. Older hosts ignore it.
+/// Sent after each ping and pong. Announces that the sender can split bundles. Older hosts ignore it.
 pub(super) const ACCEPTS_BUNDLES: &[u8] = &[2];
 /// Only paths that carry more than this get bundles. On others, a container's packets fill the frames by themselves.
 const ETHERNET_MTU: usize = 1500;

@@ -1,4 +1,4 @@
-//! A program for the library of 3e3677f. It compiles with that release.
+//! A program for the library of 3e3677f.
 
 use std::error::Error;
 use std::path::Path;
