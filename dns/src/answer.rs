@@ -67,6 +67,9 @@ pub enum Refusal {
     /// newer than the zone would cache a negative answer.
     #[error("the client has no view")]
     NoView,
+    /// The name is external, and the client is in an isolated network.
+    #[error("the client's network is isolated")]
+    Isolated,
 }
 
 /// Answers the `question` of the client `asker` from `zone`. `rotation` determines the order of records: equal numbers
@@ -94,13 +97,16 @@ pub fn answer(zone: &Zone, asker: IpAddr, question: &Query, rotation: u64) -> An
     }
     let apex = zone.apex(&context.name);
     let Some(view) = zone.view(asker) else {
-        return if apex.is_some() { Answer::Refused(Refusal::NoView) } else { context.forward() };
+        // A new client in an isolated network may turn out to be exempt.
+        let needs_view = apex.is_some() || zone.is_isolated(asker);
+        return if needs_view { Answer::Refused(Refusal::NoView) } else { context.forward() };
     };
     let apex = apex.or_else(|| view.apex(&context.name));
     let searched = zone.strip_search_domain(&context.name);
     match (view.entry(searched.as_ref().unwrap_or(&context.name)), apex) {
         (Some(entry), apex) => context.answer_known(view, entry, apex),
         (None, Some(apex)) => context.answer_unknown(view, apex),
+        (None, None) if zone.is_isolated(asker) => Answer::Refused(Refusal::Isolated),
         (None, None) => context.forward(),
     }
 }

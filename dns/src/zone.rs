@@ -3,6 +3,8 @@
 //! A zone maps a client's address to a view, and a view contains names with their records. Changing a name requires a
 //! new zone. Performs no I/O.
 
+mod name;
+
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -11,6 +13,7 @@ use std::sync::Arc;
 use hickory_proto::rr::rdata::{SRV, TXT};
 use hickory_proto::rr::{LowerName, Name};
 
+use self::name::parse_name;
 use crate::network::Network;
 
 /// TXT records consist of strings of at most 255 bytes (RFC 1035 section 3.3).
@@ -144,6 +147,9 @@ pub struct Zone {
     askers: HashMap<IpAddr, ViewId>,
     /// Clients with their own resolvers for other names.
     upstreams: HashMap<IpAddr, Arc<[SocketAddr]>>,
+    /// See [`ZoneBuilder::isolate`].
+    isolated: Vec<Network>,
+    exempt: HashSet<IpAddr>,
     default_view: Option<ViewId>,
     suffixes: HashSet<LowerName>,
     search: Option<LowerName>,
@@ -167,6 +173,12 @@ impl Zone {
     #[must_use]
     pub fn knows(&self, asker: IpAddr) -> bool {
         self.askers.contains_key(&asker.to_canonical())
+    }
+
+    /// Returns true if the client may not resolve external names.
+    pub(crate) fn is_isolated(&self, asker: IpAddr) -> bool {
+        let asker = asker.to_canonical();
+        self.isolated.iter().any(|network| network.contains(asker)) && !self.exempt.contains(&asker)
     }
 
     /// Returns the client's own resolvers.
@@ -305,6 +317,18 @@ impl ZoneBuilder {
         self
     }
 
+    /// Stops forwarding for the clients in `network`. Queries for external names can carry data to whoever serves them.
+    pub fn isolate(&mut self, network: Network) -> &mut Self {
+        self.zone.isolated.push(network);
+        self
+    }
+
+    /// Keeps forwarding for a client in an [isolated](Self::isolate) network.
+    pub fn exempt(&mut self, address: IpAddr) -> &mut Self {
+        self.zone.exempt.insert(address.to_canonical());
+        self
+    }
+
     /// Assigns clients without their own view to `view`. Without a default, queries for our names are refused instead
     /// of denied, as a client may be newer than the zone.
     pub fn default_view(&mut self, view: &ViewId) -> &mut Self {
@@ -414,24 +438,4 @@ fn push_unique<T: PartialEq>(list: &mut Vec<T>, item: T) {
     if !list.contains(&item) {
         list.push(item);
     }
-}
-
-/// Parses a name, with or without trailing dot, as absolute. Only allows letters, digits, `-` and `_`, so that names
-/// never need escaping when they are printed.
-fn parse_name(text: &str) -> Result<Name, &'static str> {
-    let labels = text.strip_suffix('.').unwrap_or(text);
-    for label in labels.split('.') {
-        if label.is_empty() {
-            return Err("it contains an empty label");
-        }
-        if label.len() > 63 {
-            return Err("it contains a label longer than 63 bytes");
-        }
-        if !label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte)) {
-            return Err("only letters, digits, `-` and `_` are allowed");
-        }
-    }
-    let labels = labels.to_ascii_lowercase();
-    Name::from_labels(labels.split('.').map(str::as_bytes))
-        .map_err(|_| "it is longer than 255 bytes")
 }

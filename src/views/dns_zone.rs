@@ -58,6 +58,13 @@ pub fn build(table: &NameTable, ranges: &[Network], own: Ipv4Addr) -> (Zone, Vec
             servers.iter().map(|server| SocketAddr::new(*server, PORT)).collect();
         builder.upstreams(IpAddr::V4(*asker), &servers);
     }
+    for block in &table.isolated {
+        let network = Network::new(block.network().into(), block.prefix_len());
+        builder.isolate(network.expect("the prefix of an IPv4 network is valid"));
+    }
+    for client in &table.exempt {
+        builder.exempt(IpAddr::V4(*client));
+    }
     for (asker, scope) in &table.askers {
         builder.asker(IpAddr::V4(*asker), &view_id(scope));
     }
@@ -73,7 +80,7 @@ fn view_id(scope: &Scope) -> ViewId {
 mod tests {
     use muster_dns::hickory_proto::op::Query;
     use muster_dns::hickory_proto::rr::{Name, RecordType};
-    use muster_dns::{Answer, answer};
+    use muster_dns::{Answer, Refusal, answer};
 
     use super::*;
     use muster_model::AppName;
@@ -102,6 +109,25 @@ mod tests {
             assert_eq!(records, [env!("CARGO_PKG_VERSION")]);
         }
         assert!(matches!(resolve(other), Answer::Refused(_)), "{:?}", resolve(other));
+    }
+
+    #[test]
+    fn external_names_are_not_forwarded_for_internal_networks() {
+        let pool = "10.208.0.0/12".parse().unwrap();
+        let [inside, both, new, other] =
+            [66, 67, 68, 130].map(|last| Ipv4Addr::new(10, 208, 0, last));
+        let scope = Scope { app: AppName::new("shop"), networks: ["back".into()].into() };
+        let table = NameTable {
+            askers: [inside, both].map(|client| (client, scope.clone())).into(),
+            isolated: ["10.208.0.64/26".parse().unwrap()].into(),
+            exempt: [both].into(),
+            ..NameTable::default()
+        };
+        let (zone, _) = build(&table, &[pool], Ipv4Addr::new(10, 208, 0, 1));
+        let query = Query::query(Name::from_ascii("example.org.").unwrap(), RecordType::A);
+        let answers = [inside, both, new, other].map(|it| answer(&zone, it.into(), &query, 0));
+        let [isolated, unknown] = [Refusal::Isolated, Refusal::NoView].map(Answer::Refused);
+        assert_eq!(answers, [isolated, Answer::Forward, unknown, Answer::Forward]);
     }
 
     #[test]

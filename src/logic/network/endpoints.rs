@@ -140,7 +140,7 @@ fn internal_blocks(view: &ClusterView<'_>) -> BTreeSet<Ipv4Net> {
 
 /// Returns true if the network of a block is internal, according to the latest revision that contains it, as replicas
 /// of an older one may still be running. A network that no revision contains counts as internal.
-fn is_internal(view: &ClusterView<'_>, block: &NetworkBlock) -> bool {
+pub(super) fn is_internal(view: &ClusterView<'_>, block: &NetworkBlock) -> bool {
     let revisions = view.state.revisions(&block.app);
     let known = revisions.filter_map(|(_, revision)| {
         Some((revision.sequence(), revision.is_internal(&block.network)?))

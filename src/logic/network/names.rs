@@ -3,22 +3,22 @@
 //! A container sees the names of its own app on the networks that it has joined, and those of other apps on shared
 //! networks.
 
+mod srv;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
+use self::srv::add_srv_records;
 use super::common::{AppNetwork, Previous, common_networks, compact};
-use super::endpoints::{ipv6_addresses, ready};
+use super::endpoints::{ipv6_addresses, is_internal, ready};
 use crate::plan::targets::{deployments_of, spec_of};
 use crate::view::ClusterView;
 use muster_model::hostnames::dns_safe_name;
 pub use muster_model::hostnames::{host_form, host_forms, unresolvable};
 use muster_model::{
     AppName, Attachment, Deployment, Fact, HostId, Liveness, NameTable, NetworkName, Phase, Plan,
-    Protocol, RecordKey, ReplicaId, ReplicaStatus, Scope, ServiceAddress, ServiceName,
+    RecordKey, ReplicaId, ReplicaStatus, Scope, ServiceAddress, ServiceName,
 };
-
-/// Maximum number of named ports of a service. Compose files with more usually expose a range.
-const PORTS_MAX: usize = 64;
 
 /// Suffix of full names, after the app's name.
 const SUFFIX: &str = "internal";
@@ -40,7 +40,9 @@ pub(crate) fn update_names(
     previous: &Previous<'_, NameTable>,
 ) -> NameTable {
     let mut visible = BTreeSet::new();
-    let mut table = NameTable { ipv6, ..NameTable::default() };
+    let blocks = view.hosts.get(view.me).into_iter().flat_map(|host| &host.facts.blocks);
+    let isolated = blocks.filter(|block| is_internal(view, block)).map(|block| block.subnet);
+    let mut table = NameTable { ipv6, isolated: isolated.collect(), ..NameTable::default() };
     table.suffixes.insert(SYSTEM_SUFFIX.to_owned());
     let common = common_networks(view);
     let local: BTreeMap<&AppName, &Vec<ReplicaStatus>> =
@@ -178,9 +180,18 @@ fn add_client(
 ) {
     let networks: BTreeSet<NetworkName> = deployment.networks.keys().cloned().collect();
     let scope = Scope { app: app.clone(), networks };
-    let servers = deployment.name_servers.iter();
-    let servers: Vec<IpAddr> =
-        servers.map(|at| upstream_addresses(plan, deployment, deployments, *at)).collect();
+    let is_internal = |address: &&Ipv4Addr| table.isolated.iter().any(|it| it.contains(*address));
+    let internal: Vec<Ipv4Addr> = status.addresses.values().filter(is_internal).copied().collect();
+    let has_egress =
+        internal.len() < status.addresses.len() || !deployment.container.lans.is_empty();
+    let servers = deployment.name_servers.iter().filter_map(|server| {
+        let service = service_address(plan, deployment, deployments, *server);
+        service.or(has_egress.then_some(*server))
+    });
+    let servers: Vec<IpAddr> = servers.collect();
+    if has_egress || !servers.is_empty() {
+        table.exempt.extend(internal);
+    }
     for address in status.addresses.values() {
         table.askers.insert(*address, scope.clone());
         if !servers.is_empty() {
@@ -200,20 +211,20 @@ fn replicas<'a>(
     }
 }
 
-/// Returns the addresses through which this host reaches the DNS server of a deployment. Containers can use a static
-/// address, while the host needs the service address.
-fn upstream_addresses(
+/// Returns the address at which this host reaches a DNS server that is a service on a network of `asker`. Containers
+/// can use its static address, while the host needs the service address.
+fn service_address(
     plan: &Plan,
     asker: &Deployment,
     deployments: &Deployments<'_>,
     server: IpAddr,
-) -> IpAddr {
+) -> Option<IpAddr> {
     let is_fixed = |item: &&ServiceAddress| {
         let attached = deployments.get(&item.service).and_then(|d| d.networks.get(&item.network));
         let fixed = attached.and_then(|attachment| attachment.fixed);
         asker.networks.contains_key(&item.network) && fixed.map(IpAddr::V4) == Some(server)
     };
-    plan.addresses.iter().find(is_fixed).map_or(server, |item| IpAddr::V4(item.address))
+    plan.addresses.iter().find(is_fixed).map(|item| IpAddr::V4(item.address))
 }
 
 fn names(
@@ -361,45 +372,6 @@ fn running<'v>(
         *known = (*known).max(copy);
     }
     found.into_iter().map(|(replica, (_, address, host))| (replica, (address, host))).collect()
-}
-
-/// Adds SRV records with the names of the ready replicas under `_PORT._PROTOCOL.SERVICE`. Ports have no names in
-/// Compose files, so their numbers are used (RFC 2782).
-fn add_srv_records(
-    view: &ClusterView<'_>,
-    scope: &Scope,
-    deployments: &Deployments<'_>,
-) -> BTreeMap<String, BTreeSet<(String, u16)>> {
-    let mut all: BTreeMap<String, BTreeSet<(String, u16)>> = BTreeMap::new();
-    let app = &scope.app;
-    for (service, deployment) in deployments {
-        let Some((network, _)) = shared_networks(scope, deployment).next() else { continue };
-        let replicas = ready(view, app, service, network);
-        // One-off containers have no numbered names.
-        let replicas = replicas.filter(|(a, _)| a.replica.service == **service);
-        let replicas: Vec<String> =
-            replicas.map(|(a, _)| replica_name(app, service, a.replica.index)).collect();
-        let service = dns_safe_name(service);
-        for (port, protocol) in ports(deployment).into_iter().take(PORTS_MAX) {
-            let replicas: BTreeSet<(String, u16)> =
-                replicas.iter().map(|replica| (replica.clone(), port)).collect();
-            for full in forms(&format!("_{port}._{}.{service}", protocol.as_str()), app) {
-                all.insert(full, replicas.clone());
-            }
-        }
-    }
-    all
-}
-
-/// Returns the ports on which its containers listen, according to the Compose file.
-fn ports(deployment: &Deployment) -> BTreeSet<(u16, Protocol)> {
-    let published = deployment.ports.iter().map(|port| (port.target, port.protocol));
-    let exposed = deployment.container.expose.iter().filter_map(|text| {
-        let (port, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
-        let protocol = Protocol::ALL.into_iter().find(|p| p.as_str() == protocol)?;
-        Some((port.parse().ok()?, protocol))
-    });
-    published.chain(exposed).collect()
 }
 
 /// Returns the networks that a scope and a deployment share. A name resolves to the address on the first one that has

@@ -190,6 +190,12 @@ pub struct NameTable {
     pub askers: BTreeMap<Ipv4Addr, Scope>,
     /// DNS servers for external names, for clients with servers of their own.
     pub servers: BTreeMap<Ipv4Addr, Vec<IpAddr>>,
+    /// This host's address blocks of internal networks. Clients in them cannot resolve external names.
+    #[serde(default)]
+    pub isolated: BTreeSet<Ipv4Net>,
+    /// Clients in these blocks that can: they also have another network, or a DNS server on their own.
+    #[serde(default)]
+    pub exempt: BTreeSet<Ipv4Addr>,
     /// The names by scope.
     #[serde(with = "pairs")]
     pub views: BTreeMap<Scope, BTreeMap<String, BTreeSet<Ipv4Addr>>>,

@@ -166,3 +166,26 @@ fn names_resolve_between_two_agents() {
     shell("cat /var/lib/muster/state/lock").success();
     await_exit();
 }
+
+const INTERNAL_APP: &str = "services:
+  inside: &idle { image: 'busybox:1', command: sleep 1d, stop_signal: SIGKILL, networks: [back] }
+  own-server: { <<: *idle, dns: [10.77.0.1] }
+  both: { <<: *idle, networks: [back, default] }
+networks: { back: { internal: true } }
+";
+
+#[test]
+fn internal_networks_cannot_resolve_external_names() {
+    let cluster = Cluster::with_images(1, &["busybox:1"]);
+    name_server(&cluster, "outside", "192.0.2.1");
+    cluster.up("h1", "shop", INTERNAL_APP, &[]);
+    let look_up = |service: &str, name: &str| {
+        cluster.docker_exec("h1", service, &format!("nslookup -type=a {name} || true"))
+    };
+    assert!(look_up("both", "secret.example.org").contains("192.0.2.1"));
+    for service in ["inside", "own-server"] {
+        assert!(look_up(service, "both.shop.internal").contains("Name:"), "{service}");
+        let answer = look_up(service, "secret.example.org");
+        assert!(!answer.contains("192.0.2.1"), "{service}: {answer}");
+    }
+}
